@@ -6,7 +6,10 @@
 // The one place where exclusive access is built from an atomic.
 #![allow(unsafe_code)]
 
-use std::ops::{Deref, DerefMut};
+use std::{
+    marker::PhantomData,
+    ops::{Deref, DerefMut},
+};
 
 use crate::primitives::{AtomicBool, Ordering, Place, pause};
 
@@ -23,8 +26,24 @@ unsafe impl<T: Send> Sync for Lock<T> {}
 unsafe impl<T: Send> Send for Lock<T> {}
 
 /// A held lock; given back when it is dropped.
+///
+/// Threads that share a guard share its value:
+///
+/// ```
+/// fn share(_: &impl Sync) {}
+/// share(&libprocess_wire::lock::Lock::new(0).lock());
+/// ```
+///
+/// So they cannot where the value may only be sent:
+///
+/// ```compile_fail,E0277
+/// fn share(_: &impl Sync) {}
+/// share(&libprocess_wire::lock::Lock::new(std::cell::Cell::new(0)).lock());
+/// ```
 pub struct Guard<'a, T> {
     lock: &'a Lock<T>,
+    /// Makes it `Sync` only if `T` is; the lock is for any `T` that is `Send`.
+    value: PhantomData<&'a mut T>,
 }
 
 impl<T> Lock<T> {
@@ -45,7 +64,7 @@ impl<T> Lock<T> {
     /// None if another thread holds it.
     #[inline]
     pub fn try_lock(&self) -> Option<Guard<'_, T>> {
-        (!self.held.swap(true, Ordering::Acquire)).then(|| Guard { lock: self })
+        (!self.held.swap(true, Ordering::Acquire)).then(|| Guard { lock: self, value: PhantomData })
     }
 
     #[cold]
