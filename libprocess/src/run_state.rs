@@ -1,11 +1,15 @@
-//! Whether an actor is idle, queued or running: it is in its home's queue at most once, and no wake-up is lost.
+//! Whether an actor is idle or has a turn to take: it is in its home's queue at most once, and no wake-up is lost.
+//!
+//! Invariant: what was written before a wake is seen by a turn that begins after it. The wake that ends idleness hands that
+//! over through the home's queue; every other one leaves `WOKEN`, which only the beginning of a turn takes away.
 
 use crate::primitives::{AtomicU8, Ordering};
 
 const IDLE: u8 = 0;
-const QUEUED: u8 = 1;
-const RUNNING: u8 = 2;
-const RUNNING_WOKEN: u8 = 3;
+/// Queued or running. The two are not told apart, so that most turns begin without an exchange.
+const ACTIVE: u8 = 1;
+/// Active, and woken once more.
+const WOKEN: u8 = 2;
 
 /// Where an actor is between its home's queue and its thread.
 pub(crate) struct RunState(AtomicU8);
@@ -18,33 +22,24 @@ impl RunState {
     /// Something is to be done: true if it has to be put into the queue.
     #[inline]
     pub(crate) fn schedule(&self) -> bool {
-        let mut seen = self.0.load(Ordering::Acquire);
-        loop {
-            let next = match seen {
-                IDLE => QUEUED,
-                RUNNING => RUNNING_WOKEN,
-                _ => return false,
-            };
-            match self.0.compare_exchange_weak(seen, next, Ordering::AcqRel, Ordering::Acquire) {
-                Ok(before) => return before == IDLE,
-                Err(now) => seen = now,
-            }
-        }
+        // It writes even what is there already: a mere look may overtake what the waker wrote before, and a turn that begins
+        // just then would miss both that and the wake.
+        let next = |seen| Some(if seen == IDLE { ACTIVE } else { WOKEN });
+        self.0.fetch_update(Ordering::AcqRel, Ordering::Relaxed, next) == Ok(IDLE)
     }
 
     /// It was taken out of the queue and runs.
     #[inline]
     pub(crate) fn begin(&self) {
-        self.0.store(RUNNING, Ordering::Release);
+        // A wake that this look misses is found by `finish`.
+        if self.0.load(Ordering::Relaxed) == WOKEN {
+            self.0.swap(ACTIVE, Ordering::Acquire);
+        }
     }
 
     /// It has run: true if something came meanwhile, and it has to be put into the queue again.
     #[inline]
     pub(crate) fn finish(&self) -> bool {
-        if self.0.compare_exchange(RUNNING, IDLE, Ordering::AcqRel, Ordering::Acquire).is_ok() {
-            return false;
-        }
-        self.0.store(QUEUED, Ordering::Release);
-        true
+        self.0.compare_exchange(ACTIVE, IDLE, Ordering::Release, Ordering::Relaxed).is_err()
     }
 }
