@@ -54,6 +54,7 @@ mod ring;
 mod role;
 pub mod router;
 mod run_state;
+mod scoped;
 pub mod spans;
 mod spawn;
 mod states;

@@ -1,13 +1,9 @@
 //! Who sends: the actor whose code runs on this thread, and the home that this thread serves.
 
-// The one place that keeps a reference for as long as a call lasts.
-#![allow(unsafe_code)]
-
 use std::{
     cell::{Cell, RefCell},
     future::Future,
     pin::Pin,
-    ptr::NonNull,
     sync::{Arc, Weak},
     task::{Context as TaskContext, Poll},
 };
@@ -20,12 +16,13 @@ use crate::{
     door::Sender,
     engine::Home,
     mailbox::AnySlot,
+    scoped::Scoped,
 };
 
 thread_local! {
     static SENDER: Cell<u64> = const { Cell::new(0) };
-    /// Set by [`with_sender`] alone, for as long as it lasts.
-    static CURRENT: Cell<Option<(u64, NonNull<dyn AnySlot>)>> = const { Cell::new(None) };
+    /// The mailbox of `SENDER`: [`with_sender`] sets both.
+    static CURRENT: Scoped<dyn AnySlot> = const { Scoped::empty() };
     /// The mailbox whose actor has its turn on this thread, as an address: compared, never followed.
     static TURN: Cell<*const ()> = const { Cell::new(std::ptr::null()) };
     static HOME: RefCell<Option<Arc<Home>>> = const { RefCell::new(None) };
@@ -76,10 +73,7 @@ pub(crate) fn say_laden(said: Said) -> Said {
 /// Asks the actor whose code runs on this thread.
 fn with_current<R>(ask: impl FnOnce(u64, &dyn AnySlot) -> R) -> Option<R> {
     // None as well while the thread ends, and nothing runs there as an actor.
-    let (counter, slot) = CURRENT.try_with(Cell::get).ok()??;
-    // SAFETY: `with_sender` holds the reference that this was made of, and takes it out of here before it returns or unwinds.
-    // It is still below this call on the stack, since the pointer is this thread's own.
-    Some(ask(counter, unsafe { slot.as_ref() }))
+    CURRENT.try_with(|current| current.with(|slot| ask(current_sender(), slot))).ok()?
 }
 
 /// The actor whose code runs on this thread.
@@ -122,16 +116,15 @@ pub(crate) fn works_at(home: &Arc<Home>) -> bool {
 /// Runs `f` as code of that actor.
 #[inline]
 pub(crate) fn with_sender<R>(counter: u64, slot: &dyn AnySlot, f: impl FnOnce() -> R) -> R {
-    struct Restore(u64, Option<(u64, NonNull<dyn AnySlot>)>);
+    struct Restore(u64);
     impl Drop for Restore {
         #[inline]
         fn drop(&mut self) {
             SENDER.set(self.0);
-            CURRENT.set(self.1);
         }
     }
-    let _restore = Restore(SENDER.replace(counter), CURRENT.replace(Some((counter, NonNull::from(slot)))));
-    f()
+    let _restore = Restore(SENDER.replace(counter));
+    CURRENT.with(|current| current.lend(slot, f))
 }
 
 /// Names the home that this thread serves.
