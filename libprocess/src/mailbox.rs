@@ -6,6 +6,8 @@
 //! overtakes bulk; exit notices and timers keep their place among the messages but are never refused.
 //!
 //! Invariant: messages that wait = queue + batch ≤ capacity, notices and timers not counted.
+//!
+//! `tests/models` runs these files under loom: what they use of the rest of the crate has a stand-in there.
 
 mod body;
 mod moves;
@@ -18,10 +20,7 @@ use std::{
     any::{Any, TypeId},
     collections::VecDeque,
     fmt::Debug,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering},
-    },
+    sync::{Arc, Weak},
     task::Waker,
     time::Duration,
 };
@@ -42,6 +41,7 @@ use crate::{
     lock::Lock,
     node::NodeCore,
     peek::Waiting,
+    primitives::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering},
     run_state::RunState,
 };
 

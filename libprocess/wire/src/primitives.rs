@@ -2,7 +2,7 @@
 //! of their steps.
 
 use std::cell::UnsafeCell;
-pub use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
+pub use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering};
 
 /// Turns of waiting before the thread gives its core away.
 const SPINS: u32 = 100;

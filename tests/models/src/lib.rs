@@ -1,21 +1,40 @@
-//! The lock of libprocess' mailboxes, and the way a mailbox wakes its reader, in every order of their steps.
+//! The mailbox of libprocess, its lock and the reference to the running actor, in every order of their steps.
 //!
-//! The files are those of libprocess itself; only what they build upon is replaced: by loom's, which tries every order of
-//! two or three threads and every value that a weak memory may show them. Under miri they build upon the standard library,
-//! and miri looks for undefined behaviour.
+//! The files are those of libprocess itself; only what they build upon is replaced: by loom's, which tries the orders of
+//! two or three threads and the values that a weak memory may show them. Under miri they build upon the standard library,
+//! and miri looks for undefined behaviour. A wake-up that is lost leaves all threads waiting, which both report.
+//!
+//! ```text
+//!   mailbox, wakes, scoped    the models; `rig` gives them an actor
+//!   libprocess, spin_lock     what is checked
+//!   stand_ins, primitives     what that finds under `crate::`
+//! ```
 #![cfg(test)]
 
+#[path = "../../../libprocess/src"]
+mod libprocess {
+    pub(crate) mod crowd;
+    #[allow(dead_code, unreachable_pub, reason = "some of it serves only the rest of libprocess")]
+    pub(crate) mod mailbox;
+    pub(crate) mod run_state;
+    pub(crate) mod scoped;
+}
 #[path = "../../../libprocess/wire/src/lock.rs"]
-pub mod lock;
+pub mod spin_lock;
+
 mod mailbox;
 mod primitives;
-#[path = "../../../libprocess/src/run_state.rs"]
-mod run_state;
+mod rig;
+mod scoped;
+mod stand_ins;
+mod wakes;
 
 use std::sync::Arc;
 
-use lock::Lock;
-use primitives::{model, spawn};
+use libprocess::{crowd, run_state};
+use primitives::{lock, model, spawn};
+use spin_lock::Lock;
+use stand_ins::{actor, carried, engine, life, node, peek};
 
 #[test]
 fn one_thread_at_a_time_holds_the_lock_and_sees_what_the_last_one_did() {

@@ -6,12 +6,36 @@ mod chosen {
     pub(crate) use loom::{
         sync::{
             Arc, Mutex,
-            atomic::{AtomicU8, AtomicU32},
+            atomic::{AtomicU8, AtomicU16, AtomicU32, AtomicU64},
         },
-        thread::spawn,
+        thread::{JoinHandle, spawn},
+        thread_local,
     };
 
     use super::Ordering;
+
+    /// The lock of mailboxes, as one that blocks: threads that spin have no end of orders. The one that spins has a model
+    /// of its own, and is that of mailboxes under miri.
+    pub(crate) mod lock {
+        pub(crate) use loom::sync::MutexGuard as Guard;
+
+        #[derive(Default)]
+        pub(crate) struct Lock<T>(super::Mutex<T>);
+
+        impl<T> Lock<T> {
+            pub(crate) fn new(value: T) -> Self {
+                Lock(super::Mutex::new(value))
+            }
+
+            pub(crate) fn lock(&self) -> Guard<'_, T> {
+                self.0.lock().unwrap()
+            }
+
+            pub(crate) fn try_lock(&self) -> Option<Guard<'_, T>> {
+                self.0.try_lock().ok()
+            }
+        }
+    }
 
     /// One that is exchanged only for what it is not: an exchange of true for true changes nothing, and loom would order it
     /// after a later store, which no machine does.
@@ -89,6 +113,7 @@ mod chosen {
 
 #[cfg(miri)]
 #[path = "../../../libprocess/wire/src/primitives.rs"]
+#[allow(unreachable_pub, unused_imports, reason = "it is public where it belongs")]
 mod standard;
 
 #[cfg(miri)]
@@ -96,10 +121,12 @@ mod chosen {
     use std::sync::Condvar;
     pub(crate) use std::{
         sync::{Arc, Mutex},
-        thread::spawn,
+        thread::{JoinHandle, spawn},
+        thread_local,
     };
 
     pub(crate) use super::standard::*;
+    pub(crate) use crate::spin_lock as lock;
 
     pub(crate) fn model(_interrupted_max: Option<usize>, f: impl Fn()) {
         (0..20).for_each(|_| f());
