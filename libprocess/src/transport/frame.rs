@@ -59,6 +59,9 @@ pub(crate) const NAME_MAX: usize = 255;
 /// Longest text of a reason that travels.
 pub(crate) const REASON_MAX: usize = 4096;
 
+/// The reason with which a link is closed by whoever has read [`Control::Bye`] and all that was sent before it.
+pub(crate) const BYE_HEARD: &str = "the good-bye was heard";
+
 const LENGTH: usize = 4;
 const DATA: u8 = 0;
 const ANSWER: u8 = 1;

@@ -152,8 +152,13 @@ impl Network {
         self.core.upgrade()
     }
 
-    pub(crate) fn is_down(&self) -> bool {
+    fn is_down(&self) -> bool {
         self.down.load(Ordering::Relaxed)
+    }
+
+    /// True if this node ends and has no last words left for that one.
+    pub(crate) fn has_parted_from(&self, node: SocketAddr) -> bool {
+        self.is_down() && self.known_at(node).iter().all(|peer| peer.outbox.is_empty())
     }
 
     pub(crate) fn next_key(&self) -> u64 {
@@ -252,6 +257,19 @@ fn is_unused(peer: &Arc<Peer>) -> bool {
     Arc::strong_count(peer) <= 2 && peer.is_idle()
 }
 
+/// Waits, for [`FLUSH`] at most, until each peer has read the good-bye, is out of reach, or is `far_enough`. Whoever hurries the
+/// node's end waits for none.
+async fn part(core: &Arc<NodeCore>, peers: &[Arc<Peer>], far_enough: fn(&Peer) -> bool) {
+    let all = async {
+        for peer in peers {
+            while peer.may_hear_bye(core.clock.now(), FLUSH) && !far_enough(peer) {
+                core.sleep(Duration::from_millis(2)).await;
+            }
+        }
+    };
+    core.ending.patiently(core, core.clock.now() + FLUSH, all).await;
+}
+
 /// Takes the links that other nodes dial.
 async fn accept(network: Arc<Network>) {
     while let Some(link) = network.carrier.accept().await {
@@ -343,24 +361,9 @@ impl Transport for Network {
             me.down.store(true, Ordering::Relaxed);
             let peers = me.all();
             peers.iter().for_each(|peer| peer.say_bye());
-            let written = async {
-                while peers.iter().any(|peer| peer.is_linked() && !peer.outbox.is_written()) {
-                    core.sleep(Duration::from_millis(2)).await;
-                }
-            };
-            // Whoever hurries the end waits for no peer.
-            core.ending.patiently(&core, core.clock.now() + FLUSH, written).await;
-            let links: Vec<_> = peers.iter().filter_map(|peer| peer.link()).collect();
-            let finished = async { drop(futures_util::future::join_all(links.into_iter().map(|link| link.finish())).await) };
-            let until = core.clock.now() + FLUSH;
-            core.ending.patiently(&core, until, finished).await;
-            // Who has read the good-bye, and with it all before, closes its end. What it has not read when ours is closed is lost.
-            let read = async {
-                while peers.iter().any(|peer| peer.is_linked()) {
-                    core.sleep(Duration::from_millis(2)).await;
-                }
-            };
-            core.ending.patiently(&core, until, read).await;
+            part(&core, &peers, |peer| peer.outbox.is_written()).await;
+            // The other side closes the link. A lane that this side ended would end the reading of the other lane too.
+            part(&core, &peers, |_| false).await;
             peers.iter().for_each(|peer| peer.end(&core));
             session::within(&core, DRAIN, me.carrier.shut_down()).await;
             me.peers.lock().clear();

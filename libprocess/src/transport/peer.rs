@@ -83,9 +83,9 @@ struct State {
 pub(crate) enum Loss {
     /// Nothing was heard of it for too long.
     Silent,
-    /// Its machine says that nobody listens at its port.
+    /// Its machine says that nobody listens at its port, or it takes no link since it ends.
     Refused,
-    /// It said that it ends.
+    /// It said good-bye, and all that it said before has come.
     Ended,
     /// It came back with a new life.
     NewLife,
@@ -95,6 +95,8 @@ pub(crate) enum Loss {
     Renewed,
     /// This node ends.
     Closing,
+    /// This node ends, and the peer has read all that it said.
+    Parted,
 }
 
 /// Another node, by its id.

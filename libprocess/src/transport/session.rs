@@ -14,7 +14,7 @@ use libprocess_wire::{Address, with_scope};
 use super::{
     carrier::{Broken, DialError, Lane, Link, Watched},
     credit::MESSAGE_COST,
-    frame::{self, Control, Decoder, Frame, Goodbye, Hello, Purpose},
+    frame::{self, BYE_HEARD, Control, Decoder, Frame, Goodbye, Hello, Purpose},
     network::Network,
     patience::Patience,
     peer::{Loss, Peer},
@@ -93,7 +93,12 @@ struct At {
 
 impl At {
     fn broke(&self, broken: &Broken) {
-        self.peer.broke(self.number, broken);
+        match self.peer.core() {
+            Some(core) if broken.why == BYE_HEARD && self.peer.is_current(self.number) => {
+                self.peer.lost(&core, Loss::Parted)
+            }
+            _ => self.peer.broke(self.number, broken),
+        }
     }
 
     /// The peer sent what it may not: the link is closed.
@@ -533,7 +538,7 @@ fn answer(
     link: &Arc<dyn Link>,
     theirs: &Hello,
 ) -> Result<Option<Arc<Peer>>, Goodbye> {
-    if network.is_down() {
+    if network.has_parted_from(theirs.node) {
         return Err(Goodbye::Ending);
     }
     if !speaks(network.settings.versions, theirs.versions) {
@@ -609,7 +614,7 @@ async fn watch_over(network: Arc<Network>, peer: Arc<Peer>, number: u64) {
                     }
                 }
                 Ok((_, _, Greeted::Goodbye(Goodbye::Ending, node))) if node == peer.address => {
-                    return peer.lost(&core, Loss::Ended);
+                    return peer.lost(&core, Loss::Refused);
                 }
                 // The failure detector decides.
                 Ok((_, _, Greeted::Goodbye(..))) | Err(_) => {}

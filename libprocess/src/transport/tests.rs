@@ -11,6 +11,7 @@ mod lives;
 mod messages;
 mod misunderstood;
 mod noise;
+mod parting;
 mod resume;
 mod scenarios;
 
@@ -27,7 +28,7 @@ use crate::{
     ConnectError,
     keys::{self, ClusterKey, ExecutorCredential},
     prelude::*,
-    testing::Probe,
+    testing::{Probe, Sim},
 };
 
 const SOON: Duration = Duration::from_secs(5);
@@ -182,6 +183,10 @@ async fn node_with(key: &ClusterKey) -> Node {
 async fn pair() -> (Node, Node) {
     let key = ClusterKey::generate();
     (node_with(&key).await, node_with(&key).await)
+}
+
+async fn two(sim: &Sim) -> (Node, Node) {
+    (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await)
 }
 
 fn at(name: &str, node: &Node) -> String {

@@ -118,6 +118,7 @@ impl Peer {
     }
 
     /// The present link.
+    #[cfg(test)]
     pub(crate) fn link(&self) -> Option<Arc<dyn Link>> {
         self.state.lock().session.as_ref().map(|session| session.link.clone())
     }

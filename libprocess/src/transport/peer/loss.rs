@@ -1,12 +1,15 @@
 //! How a peer is given up: because it is lost, because it is known by another name, because this node ends.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use libprocess_wire::{Address, AskError, Pid};
 
 use super::{
     super::{
-        frame::Control,
+        frame::{BYE_HEARD, Control},
         relations::{Connecting, Watching},
     },
     Loss, Peer,
@@ -45,9 +48,9 @@ impl Peer {
         }
         self.inbox.lost.fetch_add(unsent, Ordering::Relaxed);
         if let Some(session) = session {
-            session.end("the peer was given up");
+            session.end(if why == Loss::Ended { BYE_HEARD } else { "the peer was given up" });
         }
-        if why != Loss::Closing && (known.is_some() || unsent > 0) {
+        if !matches!(why, Loss::Closing | Loss::Parted) && (known.is_some() || unsent > 0) {
             // Whoever goes on to write to a node that is gone loses it with every message anew.
             match std::mem::replace(&mut self.state.lock().missed, true) {
                 false => tracing::info!(peer = %self.address, ?why, unsent, "a node is lost"),
@@ -100,10 +103,18 @@ impl Peer {
 
     /// Sends a last word; nothing more is taken.
     pub(crate) fn say_bye(&self) {
-        if self.is_linked() {
+        if self.is_linked() || !self.outbox.is_empty() {
+            // No heart-beat follows that would say what came.
+            self.acknowledge();
             self.after_put(self.outbox.control_after(None, |after| Control::Bye { after }));
         }
         self.outbox.close();
+    }
+
+    /// True while the good-bye is on its way: over a link, or waiting for one that has been missing for less than `patience`.
+    pub(crate) fn may_hear_bye(&self, now: Duration, patience: Duration) -> bool {
+        let state = self.state.lock();
+        state.session.is_some() || state.since.is_none_or(|since| now < since + patience) && !self.outbox.is_empty()
     }
 
     pub(crate) fn end(self: &Arc<Self>, core: &Arc<NodeCore>) {
