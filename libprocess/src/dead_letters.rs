@@ -34,7 +34,7 @@ const FOLLOWERS_MAX: usize = 64;
 pub struct DeadLetter {
     /// Time since the Unix epoch, in seconds.
     pub at: f64,
-    /// Name of the receiver.
+    /// The receiver: `name` of an actor here, `name@ip:port` of one elsewhere.
     pub to: String,
     /// Who sent it: `name` of an actor here, `name@ip:port` of one elsewhere; `(outside of actors)` where no actor did.
     pub from: String,
@@ -79,21 +79,19 @@ impl DeadLetters {
         DeadLetters { node, total: AtomicU64::new(0), clock, kept: Mutex::default(), followers: RwLock::default() }
     }
 
-    /// Counts one; formats it if it is the first for long or one of many, or if somebody follows them.
+    /// Counts one; formats it if it is the first for its receiver or for long, or one of many, or if somebody follows them.
     pub(crate) fn note(&self, to: &Name, from: u64, why: Exit, message: &dyn Debug) {
         let total = self.total.fetch_add(1, Ordering::Relaxed);
         let now = self.clock.now();
         let mut kept = self.kept.lock();
         let known = kept.by_receiver.contains_key(&**to) || kept.by_receiver.len() < RECEIVERS_MAX;
         let receiver = if known { &**to } else { "(others)" };
-        match kept.by_receiver.get_mut(receiver) {
-            Some(count) => *count += 1,
-            None => {
-                kept.by_receiver.insert(receiver.to_owned(), 1);
-            }
+        let is_first = kept.by_receiver.get_mut(receiver).map(|count| *count += 1).is_none();
+        if is_first {
+            kept.by_receiver.insert(receiver.to_owned(), 1);
         }
-        let is_sample =
-            total.is_multiple_of(SAMPLE_EVERY) || now.saturating_sub(kept.last_sample) >= Duration::from_millis(10);
+        let is_news = is_first || now.saturating_sub(kept.last_sample) >= Duration::from_millis(10);
+        let is_sample = is_news || total.is_multiple_of(SAMPLE_EVERY);
         if is_sample {
             kept.last_sample = now;
         }

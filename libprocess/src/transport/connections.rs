@@ -67,7 +67,7 @@ pub struct ConnectionInfo {
     pub messages_received: u64,
     /// Messages that came again after a broken link, and were dropped.
     pub messages_doubled: u64,
-    /// Messages to it that were given up with it.
+    /// Messages that it had not confirmed when it was given up; each is a dead letter.
     pub messages_lost: u64,
     /// What may be sent to its actors.
     pub credit: Vec<ReceiverRoom>,

@@ -574,24 +574,26 @@ fn read(kind: u8, rest: &[u8]) -> Result<Frame<'_>, FrameError> {
     }
 }
 
+/// The bytes of each of the frames that this node has written in a row.
+fn split(mut frames: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || frames.split_off(..LENGTH + u32::from_le_bytes(*frames.first_chunk()?) as usize))
+}
+
+/// The frames that this node has written in a row.
+pub(crate) fn written(frames: &[u8]) -> impl Iterator<Item = Frame<'_>> {
+    split(frames).filter_map(|frame| read(frame[LENGTH], &frame[LENGTH + 1..]).ok())
+}
+
 /// Writes anew what the messages among these frames carry: `anew` makes it of what is before the message and the message,
 /// and says how many bytes it took before.
 pub(crate) fn carry_anew(frames: &mut Vec<u8>, anew: impl Fn(&[u8]) -> (Vec<u8>, usize)) {
-    let before = std::mem::take(frames);
-    let mut rest = before.as_slice();
-    while let Some((head, after)) = rest.split_first_chunk::<LENGTH>()
-        && let Some((frame, later)) = after.split_at_checked(u32::from_le_bytes(*head) as usize)
-    {
-        if let Some((&LADEN, laden)) = frame.split_first()
-            && let Ok(Frame::Laden { channel, number, ask, rest: laden }) = read(LADEN, laden)
-        {
-            let (carried, taken) = anew(laden);
-            put_message(frames, channel, number, ask, &carried, &laden[taken..]);
+    for frame in split(&std::mem::take(frames)) {
+        if let Some(Frame::Laden { channel, number, ask, rest }) = written(frame).next() {
+            let (carried, taken) = anew(rest);
+            put_message(frames, channel, number, ask, &carried, &rest[taken..]);
         } else {
-            frames.extend_from_slice(head);
             frames.extend_from_slice(frame);
         }
-        rest = later;
     }
 }
 

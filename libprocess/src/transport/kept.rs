@@ -86,6 +86,11 @@ impl Kept {
         self.first
     }
 
+    /// All that is kept, in rows of whole frames.
+    pub(crate) fn segments(&self) -> impl Iterator<Item = &[u8]> {
+        self.segments.iter().map(|segment| &segment.bytes[..])
+    }
+
     /// How much is kept.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes

@@ -33,6 +33,12 @@ enum What {
     Answer { question: u64, life: NodeLife },
 }
 
+impl What {
+    fn channel(self) -> Option<u32> {
+        if let What::Message { channel } = self { Some(channel) } else { None }
+    }
+}
+
 struct Entry {
     /// Order among all entries of the peer.
     serial: u64,
@@ -95,6 +101,8 @@ pub(crate) struct Step {
     pub(crate) unblocked: Option<Name>,
     /// A message was finished.
     pub(crate) finished: bool,
+    /// Its channel and its bytes, if it went in parts.
+    pub(crate) cut_up: Option<(u32, usize)>,
 }
 
 /// The streams to one peer.
@@ -140,6 +148,12 @@ impl Streams {
 
     pub(crate) fn messages(&self) -> u64 {
         self.streams.values().map(|stream| stream.queue.len() as u64).sum()
+    }
+
+    /// Channel and bytes of each message that is not cut up yet.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = (u32, usize)> {
+        let streams = self.streams.values();
+        streams.flat_map(|stream| stream.queue.iter().filter_map(|entry| Some((stream.what.channel()?, entry.body.len()))))
     }
 
     /// True if something waits for more than its turn.
@@ -294,6 +308,7 @@ impl Streams {
         if let Some(done) = stream.queue.pop_front() {
             self.bytes -= done.body.len();
             self.begun -= done.part.map_or(0, |_| done.body.len());
+            step.cut_up = what.channel().zip(done.part.map(|_| done.body.len()));
         }
         step.finished = true;
         step.unblocked = (before == 2 && stream.oversized() == 1).then(|| stream.to.clone());

@@ -9,6 +9,7 @@
 //! by its number what they had already. All of it belongs to one association of two lives: see [`super::peer`].
 
 mod filling;
+mod unconfirmed;
 mod writing;
 
 use std::{
@@ -25,6 +26,7 @@ use parking_lot::Mutex;
 
 use self::{
     filling::{CHANNELS_FULL, Out},
+    unconfirmed::Unconfirmed,
     writing::Writing,
 };
 use super::{
@@ -288,12 +290,11 @@ impl Outbox {
         drop(parked);
     }
 
-    /// Forgets all that the peer has not acknowledged, and all channels: the association is over. How many messages that
-    /// were.
-    pub(crate) fn reset(&self) -> u64 {
+    /// Forgets all that the peer has not acknowledged, and all channels: the association is over.
+    pub(crate) fn reset(&self) -> Unconfirmed {
         let mut writing = self.writing.lock();
         let mut out = self.out.lock();
-        let unsent = out.number - writing.bulk.first() + out.streams.messages();
+        let unconfirmed = Unconfirmed::find(&writing.bulk, &out);
         *writing = Writing::default();
         let parked = out.parked.take();
         let waiting = out.all_waiting();
@@ -308,7 +309,7 @@ impl Outbox {
         drop(writing);
         drop(parked);
         waiting.into_iter().for_each(Waker::wake);
-        unsent
+        unconfirmed
     }
 
     /// Nothing more is taken.

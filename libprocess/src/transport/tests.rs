@@ -8,6 +8,7 @@ mod given_up;
 mod large;
 mod links;
 mod lives;
+mod lost;
 mod messages;
 mod misunderstood;
 mod noise;

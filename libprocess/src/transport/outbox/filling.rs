@@ -3,7 +3,12 @@
 //! Invariant: a channel is named to the peer before its first message on each link, and known there until all its messages
 //! came.
 
-use std::{collections::BTreeMap, sync::Arc, task::Waker, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    task::Waker,
+    time::Duration,
+};
 
 use libprocess_wire::{Address, Life, Name, Protocol};
 
@@ -74,6 +79,8 @@ pub(super) struct Out {
     pub(super) streams: Streams,
     /// Of these, what is on its way.
     pub(super) ahead: Ahead,
+    /// Messages that went in parts and are not acknowledged: the number of the frame after each, its channel and its bytes.
+    pub(super) cut_up: VecDeque<(u64, (u32, usize))>,
     pub(super) channels: Vec<Channel>,
     pub(super) index: BTreeMap<Key, usize>,
     pub(super) channels_from: u32,
@@ -246,6 +253,7 @@ impl Out {
         let written = self.bulk.len() - before;
         self.number += step.frames;
         self.ahead.put(self.number, written);
+        self.cut_up.extend(step.cut_up.map(|message| (self.number, message)));
         self.say(step.wish);
         if let Some(to) = step.unblocked {
             if let Some(known) = self.credits.get(&to) {
@@ -342,6 +350,17 @@ impl Out {
         self.channels_from.wrapping_add(self.channels.len() as u32)
     }
 
+    /// The channels of all messages that the peer may not have, in rows, each with the number of its first.
+    fn known_channels(&self) -> impl Iterator<Item = (u32, &Vec<Channel>)> {
+        let retired = self.retired.iter().map(|retired| (retired.from, &retired.channels));
+        retired.chain([(self.channels_from, &self.channels)])
+    }
+
+    /// The one of them with that number.
+    pub(super) fn numbered(&self, channel: u32) -> Option<&Channel> {
+        self.known_channels().find_map(|(from, channels)| channels.get(channel.wrapping_sub(from) as usize))
+    }
+
     /// What a new link begins with on the control lane, where that frame comes first.
     pub(super) fn control_prelude(&self, number: u64) -> Vec<u8> {
         let mut prelude = Vec::new();
@@ -355,8 +374,7 @@ impl Out {
         let channels_from = self.retired.first().map_or(self.channels_from, |retired| retired.from);
         let mut prelude = Vec::new();
         let _ = frame::put_control(&mut prelude, &Control::Begin { number, channels_from });
-        let retired = self.retired.iter().map(|retired| (retired.from, &retired.channels));
-        for (from, channels) in retired.chain([(self.channels_from, &self.channels)]) {
+        for (from, channels) in self.known_channels() {
             for (at, channel) in channels.iter().enumerate() {
                 channel.open(from + at as u32, &mut prelude);
             }

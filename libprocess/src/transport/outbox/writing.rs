@@ -111,6 +111,7 @@ impl Outbox {
         self.control_kept.store(writing.control.bytes(), Ordering::Relaxed);
         let mut out = self.out.lock();
         out.ahead.read(bulk, now, rtt);
+        while out.cut_up.pop_front_if(|(end, _)| *end <= bulk).is_some() {}
         let first = writing.bulk.first();
         out.retired.retain(|retired| retired.until > first);
         let writer = if writing.wants_bulk(&out) { out.parked.take() } else { None };

@@ -245,14 +245,7 @@ impl Peer {
         // Now, though what was said before may still wait: whoever takes the link back until then is told nothing.
         ended.retain(|watching| watching.watcher.learns_of(&watching.target));
         drop(relations);
-        for Watching { target, watcher, by, .. } in ended {
-            let (peer, core, reason) = (self.clone(), core.clone(), reason.clone());
-            let notice: Box<dyn FnOnce() + Send> = Box::new(move || peer.notify(&core, target, reason, watcher));
-            match by {
-                Some(by) => self.inbox.behind(self, &by, notice),
-                None => notice(),
-            }
-        }
+        ended.into_iter().for_each(|watching| self.notify(&core, watching, reason.clone()));
     }
 
     pub(crate) fn on_unlink(&self, to: &str, to_life: Option<Life>, from: &str, from_life: Life) {

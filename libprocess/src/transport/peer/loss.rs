@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Address, AskError, Pid};
+use libprocess_wire::{AskError, Pid};
 
 use super::{
     super::{
@@ -16,9 +16,25 @@ use super::{
 };
 use crate::{
     actor::{Exit, ExitNotice},
-    life::Watcher,
     node::{NodeCore, tell_watcher},
 };
+
+impl Loss {
+    /// Why the messages that were not acknowledged are dead letters; none if they are known to have arrived.
+    fn of_messages(self) -> Option<Exit> {
+        let which = match self {
+            Loss::Silent => "was silent for too long",
+            Loss::Refused => "is gone",
+            Loss::Ended => "has ended",
+            Loss::NewLife => "was started again",
+            Loss::Denied => "does not admit this one or is not admitted",
+            Loss::Renewed => "has begun anew with this one",
+            Loss::Closing => "did not answer before this one ended",
+            Loss::Parted => return None,
+        };
+        Some(Exit::failed(format!("not confirmed by its node, which {which}")))
+    }
+}
 
 impl Peer {
     /// The peer, or this life of it, is given up.
@@ -40,21 +56,22 @@ impl Peer {
         let mut held = self.relations.lock();
         let mut relations = std::mem::take(&mut *held);
         let told = relations.lose();
-        let unsent = self.outbox.reset();
+        let unconfirmed = self.outbox.reset();
         drop(held);
         self.inbox.forget(self, core);
         if let Some(network) = self.network() {
             network.oversized.forget(self, core.clock.now());
         }
-        self.inbox.lost.fetch_add(unsent, Ordering::Relaxed);
+        let unconfirmed = why.of_messages().map_or(0, |why| unconfirmed.note(&core.dead_letters, self.address, &why));
+        self.inbox.lost.fetch_add(unconfirmed, Ordering::Relaxed);
         if let Some(session) = session {
             session.end(if why == Loss::Ended { BYE_HEARD } else { "the peer was given up" });
         }
-        if !matches!(why, Loss::Closing | Loss::Parted) && (known.is_some() || unsent > 0) {
+        if !matches!(why, Loss::Closing | Loss::Parted) && (known.is_some() || unconfirmed > 0) {
             // Whoever goes on to write to a node that is gone loses it with every message anew.
             match std::mem::replace(&mut self.state.lock().missed, true) {
-                false => tracing::info!(peer = %self.address, ?why, unsent, "a node is lost"),
-                true => tracing::debug!(peer = %self.address, ?why, unsent, "a node is still lost"),
+                false => tracing::info!(peer = %self.address, ?why, unconfirmed, "a node is lost"),
+                true => tracing::debug!(peer = %self.address, ?why, unconfirmed, "a node is still lost"),
             }
         }
         let cause = if why == Loss::Denied { AskError::Refused } else { AskError::ConnectionLost };
@@ -67,13 +84,19 @@ impl Peer {
             connecting.reply.refuse(cause);
         }
         for watching in told {
-            self.notify(core, watching.target, Exit::NodeLost, watching.watcher);
+            self.notify(core, watching, Exit::NodeLost);
         }
     }
 
-    pub(super) fn notify(self: &Arc<Self>, core: &Arc<NodeCore>, target: Address, reason: Exit, watcher: Watcher) {
+    /// Tells a watcher of an end, behind the messages of the peer that wait for room in its mailbox.
+    pub(super) fn notify(self: &Arc<Self>, core: &Arc<NodeCore>, watching: Watching, reason: Exit) {
+        let Watching { target, watcher, by, .. } = watching;
         let pid = Pid::foreign(target, self.path(core));
-        tell_watcher(watcher, |relation| ExitNotice { pid, reason, relation });
+        let notice = move || tell_watcher(watcher, |relation| ExitNotice { pid, reason, relation });
+        match by {
+            Some(by) => self.inbox.behind(self, &by, Box::new(notice)),
+            None => notice(),
+        }
     }
 
     /// The node at this address calls itself otherwise: what waits for an answer goes there.
@@ -95,7 +118,8 @@ impl Peer {
             other.watch(key, target, watcher);
         }
         drop(held);
-        self.outbox.reset();
+        let why = format!("its node calls itself {}: use that address, or `Node::connect`, which finds it", other.address);
+        self.outbox.reset().note(&core.dead_letters, self.address, &Exit::failed(why));
         let scope = core.scope();
         libprocess_wire::with_scope(&scope, || core.pending.lost(self.address, AskError::ConnectionLost));
         self.ring();

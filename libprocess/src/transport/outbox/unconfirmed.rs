@@ -1,0 +1,65 @@
+//! The messages that the peer had not acknowledged when the association ended. They may or may not have arrived.
+//!
+//! Nothing is noted of a small message while all goes well: it is found afterwards, in the frames that were kept.
+
+use std::{fmt, net::SocketAddr};
+
+use libprocess_wire::Name;
+
+use super::{
+    super::{
+        frame::{self, Control, Frame},
+        kept::Kept,
+    },
+    filling::{Channel, Out},
+};
+use crate::{actor::Exit, dead_letters::DeadLetters};
+
+/// What was lost on one channel.
+struct Lost {
+    /// Counter of the sending actor.
+    from: u64,
+    to: Name,
+    protocol: &'static str,
+    /// Bytes of each message.
+    sizes: Vec<usize>,
+}
+
+/// What was lost with an association.
+pub(crate) struct Unconfirmed(Vec<Lost>);
+
+impl Unconfirmed {
+    pub(super) fn find(kept: &Kept, out: &Out) -> Unconfirmed {
+        let cut = out.cut_up.iter().map(|(_, message)| *message);
+        let mut messages: Vec<(u32, usize)> = whole(kept, &out.bulk).chain(cut).chain(out.streams.waiting()).collect();
+        messages.sort_by_key(|(channel, _)| *channel);
+        let lost = messages.chunk_by(|a, b| a.0 == b.0).filter_map(|of_channel| {
+            let Channel { key, .. } = out.numbered(of_channel[0].0)?;
+            let sizes = of_channel.iter().map(|(_, bytes)| *bytes).collect();
+            Some(Lost { from: key.from, to: key.to.clone(), protocol: key.protocol, sizes })
+        });
+        Unconfirmed(lost.collect())
+    }
+
+    /// Makes a dead letter of each; how many they are.
+    pub(crate) fn note(self, dead_letters: &DeadLetters, node: SocketAddr, why: &Exit) -> u64 {
+        for Lost { from, to, protocol, sizes } in &self.0 {
+            let to = Name::from(format!("{to}@{node}"));
+            for bytes in sizes {
+                let message = fmt::from_fn(|f| write!(f, "{protocol} ({bytes} bytes to another node)"));
+                dead_letters.note(&to, *from, why.clone(), &message);
+            }
+        }
+        self.0.iter().map(|lost| lost.sizes.len() as u64).sum()
+    }
+}
+
+/// Channel and bytes of each message that is one frame and not acknowledged.
+fn whole<'a>(kept: &'a Kept, filling: &'a [u8]) -> impl Iterator<Item = (u32, usize)> {
+    let frames = kept.segments().chain([filling]).flat_map(frame::written);
+    let counted = frames.filter(|frame| !matches!(frame, Frame::Control(Control::Open { .. } | Control::Forget { .. })));
+    counted.skip(kept.acknowledged_to().saturating_sub(kept.first()) as usize).filter_map(|frame| match frame {
+        Frame::Data { channel, body, .. } | Frame::Laden { channel, rest: body, .. } => Some((channel, body.len())),
+        _ => None,
+    })
+}
