@@ -23,12 +23,15 @@
 //! the same mailbox make that estimate too low, never too high; so a place in the mailbox behind all that came is remembered
 //! as well, and what lies before it was handled when that is reached.
 //!
+//! One large message can take all the credit that the actors of a node share. So it leaves a reserve to those who have sent
+//! none: their small messages pass it, and the credit is overdrawn by that much more. Only the sending node knows of this.
+//!
 //! The budget is for what windows grow by. The first window of a receiver is granted in any case, so that a sender need not
 //! ask for it: a node whose actors all stand still holds up to 128 KiB more for each of them and each node that sends to it,
 //! beside what their mailboxes hold.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicI64, AtomicUsize, Ordering},
@@ -37,8 +40,9 @@ use std::{
 };
 
 use libprocess_wire::Name;
+use parking_lot::Mutex;
 
-use super::frame::OVERSIZED;
+use super::{frame::OVERSIZED, large::PASSED_MAX};
 
 /// What a message costs besides its bytes, on its way and while it waits.
 pub(crate) const MESSAGE_COST: usize = 64;
@@ -61,17 +65,33 @@ pub(crate) const BUDGET: usize = 32 << 20;
 /// Credit that was not used for so many heart-beats is given back, but for a first window.
 const IDLE_BEATS: u32 = 5;
 
+/// What a large message leaves to other senders when there is no credit, in bytes.
+const RESERVE: usize = WINDOW_FIRST;
+
+/// What a further large message takes of it, whose size nobody knew when it was let in: eight may wait for credit.
+const RESERVE_FOR_LARGE: usize = RESERVE / 8;
+
 /// The sender's view of one receiver. Changed under the outbox's lock only, looked at without it.
 pub(crate) struct Credit {
     pub(crate) to: Name,
     left: AtomicI64,
     /// Senders that have two oversized messages on the way to it.
     blocked: AtomicUsize,
+    /// What is left of the [`RESERVE`].
+    reserve: AtomicUsize,
+    /// Who has no part in it: the senders of large messages since credit came last, by their counters.
+    debtors: Mutex<BTreeSet<u64>>,
 }
 
 impl Credit {
     pub(crate) fn new(to: Name) -> Arc<Credit> {
-        Arc::new(Credit { to, left: AtomicI64::new(WINDOW_FIRST as i64), blocked: AtomicUsize::new(0) })
+        Arc::new(Credit {
+            to,
+            left: AtomicI64::new(WINDOW_FIRST as i64),
+            blocked: AtomicUsize::new(0),
+            reserve: AtomicUsize::new(0),
+            debtors: Mutex::default(),
+        })
     }
 
     /// One more message may go. It may be longer than what is left, so that what was encoded is never refused.
@@ -80,9 +100,42 @@ impl Credit {
         self.left.load(Ordering::Relaxed) > 0
     }
 
-    /// Several senders found the same room at once, and what they sent goes far beyond it.
+    /// One more message of that sender may go, on credit or out of the reserve.
     #[inline]
-    pub(crate) fn is_overdrawn(&self) -> bool {
+    pub(crate) fn has_room_for(&self, from: u64) -> bool {
+        self.has_room() || self.reserve.load(Ordering::Relaxed) > 0 && !self.debtors.lock().contains(&from)
+    }
+
+    /// Pays for a message of that sender; false if it has to wait for credit, as others may do already.
+    #[inline]
+    pub(crate) fn charge(&self, from: u64, cost: usize, others_wait: impl FnOnce() -> bool) -> bool {
+        let is_large = cost > PASSED_MAX + MESSAGE_COST;
+        let is_paid = !is_large && self.has_room_for(from) || !self.is_overdrawn() && !others_wait();
+        if !self.has_room() {
+            let taken = if is_large { RESERVE_FOR_LARGE } else { cost };
+            self.reserve.store(self.reserve.load(Ordering::Relaxed).saturating_sub(taken), Ordering::Relaxed);
+        } else if is_large {
+            self.reserve.store(RESERVE, Ordering::Relaxed);
+        }
+        if is_large {
+            self.debtors.lock().insert(from);
+        }
+        if is_paid {
+            self.spend(cost);
+        }
+        is_paid
+    }
+
+    /// Credit came and what waited for it is paid: if some is left, all senders are equal again.
+    pub(crate) fn settle(&self) {
+        if self.has_room() {
+            self.debtors.lock().clear();
+        }
+    }
+
+    /// What was sent goes far beyond the credit: several large messages found the same room, or the reserve.
+    #[inline]
+    fn is_overdrawn(&self) -> bool {
         self.left() <= -(OVERSIZED as i64)
     }
 
@@ -125,6 +178,8 @@ impl Credit {
     /// The association is over. Nobody knows what came: with one message at least the receiver learns what it has to give.
     pub(crate) fn begin_anew(&self, left: i64) {
         self.blocked.store(0, Ordering::Relaxed);
+        self.reserve.store(0, Ordering::Relaxed);
+        self.debtors.lock().clear();
         self.left.store(left.clamp(1, WINDOW_FIRST as i64), Ordering::Relaxed);
     }
 }

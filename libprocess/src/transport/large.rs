@@ -9,7 +9,7 @@
 //! A turn comes when all small messages went, and as long as not too much is on its way: see [`super::ahead`].
 //!
 //! A message over 1 MiB begins only when the receiver's node admits it: one at a time per receiver, whoever sends. And one
-//! that its receiver's credit does not cover, since several threads found the same room at once, begins when that does.
+//! that its receiver's credit does not cover, since several senders found the same room, begins when that does.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -161,7 +161,7 @@ impl Streams {
         self.order.len() < self.streams.len()
     }
 
-    /// True if a message to that receiver waits for its credit: those that come later do too.
+    /// True if a message to that receiver waits for its credit.
     #[inline]
     pub(crate) fn any_unpaid(&self, to: &Name) -> bool {
         let waits = |stream: &Stream| stream.to == *to && stream.queue.iter().any(|entry| entry.unpaid);

@@ -103,7 +103,7 @@ impl Outbox {
             let to = &to.name;
             let credit = out.credits.get(to).map(|known| &known.credit);
             let blocked = || credit.is_some_and(|credit| credit.blocks_some()) && out.streams.is_blocked(from, to);
-            if credit.is_none_or(|credit| credit.has_room()) && !blocked() {
+            if credit.is_none_or(|credit| credit.has_room_for(from)) && !blocked() {
                 return Poll::Ready(());
             }
             out.starved.enter(to, cx.waker());
@@ -161,10 +161,7 @@ impl Outbox {
             let channel = &mut out.channels[at];
             let number = channel.next;
             channel.next += 1;
-            let unpaid = channel.credit.is_overdrawn() || out.streams.any_unpaid(&to.name);
-            if !unpaid {
-                channel.credit.spend(cost(body.len()));
-            }
+            let unpaid = !channel.credit.charge(channel.key.from, cost(body.len()), || out.streams.any_unpaid(&to.name));
             out.messages += 1;
             let name = out.channels_from + at as u32;
             let carried = carried.map_or_else(Vec::new, |carried| out.carried(&carried, now));
@@ -359,6 +356,7 @@ impl Outbox {
         let Some(credit) = out.named.get(&channel).cloned() else { return };
         let has_more = credit.give(bytes);
         let writer = if has_more && out.pay(&credit) { out.parked.take() } else { None };
+        credit.settle();
         let woken = if has_more && credit.has_room() { out.starved.take(&credit.to) } else { Vec::new() };
         drop(out);
         writer.into_iter().chain(woken).for_each(Waker::wake);

@@ -87,16 +87,16 @@ impl PathTo {
         if Arc::ptr_eq(peer, &self.peer) {
             let credit = self.credit.get_or_init(|| peer.outbox.credit_of(to));
             if Arc::ptr_eq(&credit.to, to) || credit.to == *to {
-                return credit.has_room() && !Self::is_blocked(peer, credit, to);
+                return Self::admits(peer, credit);
             }
         }
-        let credit = peer.outbox.credit_of(to);
-        credit.has_room() && !Self::is_blocked(peer, &credit, to)
+        Self::admits(peer, &peer.outbox.credit_of(to))
     }
 
     #[inline]
-    fn is_blocked(peer: &Arc<Peer>, credit: &Credit, to: &Name) -> bool {
-        credit.blocks_some() && peer.outbox.is_blocked(current_sender(), to)
+    fn admits(peer: &Arc<Peer>, credit: &Credit) -> bool {
+        let from = current_sender();
+        credit.has_room_for(from) && !(credit.blocks_some() && peer.outbox.is_blocked(from, &credit.to))
     }
 
     fn put(

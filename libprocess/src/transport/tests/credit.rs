@@ -16,10 +16,6 @@ use crate::{
     transport::credit::{WINDOW_FIRST, WINDOW_MAX},
 };
 
-async fn two(sim: &Sim) -> (Node, Node) {
-    (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await)
-}
-
 fn connection(node: &Node) -> ConnectionInfo {
     node.connections().into_iter().next().expect("there is a connection")
 }
@@ -47,6 +43,57 @@ fn a_remote_tell_knows_at_once_that_the_receiver_is_full() {
         there.tell(Word::Note(1)).unwrap();
         assert_eq!(notes(&there).await.len(), taken + 1);
     });
+}
+
+/// One message of as many bytes as it is told.
+const ONE_LARGE: Part = Part { words: |bytes| vec![Word::Bytes(vec![0; bytes as usize])], fails: false };
+
+/// So many actors send one such message each.
+async fn send_large(sim: &Sim, from: &Node, to: &Pid<Word>, senders: usize, bytes: u64) {
+    for n in 0..senders {
+        let talker = from.spawn::<Talker>(format!("talker-{n}"), ONE_LARGE).await.unwrap();
+        talker.tell(Word::Tell { whom: to.clone(), note: bytes }).unwrap();
+    }
+    sim.settle().await;
+}
+
+#[test]
+fn small_messages_pass_large_ones_of_others_to_the_same_receiver() {
+    simulate(seeds(30), async |sim| {
+        let (a, b) = two(&sim).await;
+        let there = notebook(&b, &a).await;
+        sim.network().delay(millis(5)..=millis(5));
+        let (senders, bytes) = (1 + sim.random().below(4) as usize, 700_000 + sim.random().below(300_000));
+        send_large(&sim, &a, &there, senders, bytes).await;
+        (0..100).for_each(|n| there.tell(Word::Note(n)).expect("large ones of others make nobody full"));
+        sim.clock().advance(secs(2)).await;
+        assert_eq!(notes(&there).await, [(0..100).collect(), vec![bytes; senders]].concat());
+        sim.clock().advance(secs(1)).await;
+        let (left, given) = room(&a, &b);
+        assert_eq!(left, given, "both sides agree");
+    });
+}
+
+#[test]
+fn what_passes_large_messages_to_a_stopped_receiver_is_bounded() {
+    for senders in [1, 30] {
+        simulate(seeds(3), async |sim| {
+            let (a, b) = two(&sim).await;
+            let (there, here) = (notebook(&b, &a).await, b.find::<Word>("notebook").unwrap());
+            assert!(b.suspend(&here, true));
+            send_large(&sim, &a, &there, senders, 500_000).await;
+            let mut small = 0;
+            for _ in 0..5 {
+                sim.clock().advance(secs(1)).await;
+                small += fill(&there, 1000);
+            }
+            let taken = metric(&a, "transport/messages_sent") as usize;
+            assert!(small * 1000 <= WINDOW_FIRST && taken - small <= 9, "{small} small ones of {taken}");
+            assert!(b.suspend(&here, false));
+            sim.clock().advance(secs(2)).await;
+            assert_eq!(notes(&there).await.len(), small + senders);
+        });
+    }
 }
 
 #[test]
