@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{Builder, keys::ClusterKey, prelude::*};
+use libprocess::{keys::ClusterKey, prelude::*};
 use tempfile::TempDir;
 
 use super::{Plan, WITHIN};
@@ -135,16 +135,13 @@ impl Actor for Driver {
     }
 }
 
-fn builder() -> Builder {
-    assert_eq!(size_of::<Message>(), 32, "all contestants send messages of 32 bytes");
-    Node::builder().threads(2).when_idle(memory::give_back)
-}
-
 /// A node with all that a user's has: an address, so that it serves HTTP and can be reached, a cluster key and a journal.
 /// With it the receiver, on another thread than who comes next if `across`, and the journal's folder, to be kept as long.
 async fn scene(across: bool) -> Result<(TempDir, Node, Pid<Message>), String> {
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let node = builder().bind("127.0.0.1:0").key(ClusterKey::generate()).start().await.map_err(|error| error.to_string())?;
+    assert_eq!(size_of::<Message>(), 32, "all contestants send messages of 32 bytes");
+    let node = Node::builder().threads(2).when_idle(memory::give_back);
+    let node = node.bind("127.0.0.1:0").key(ClusterKey::generate()).start().await.map_err(|error| error.to_string())?;
     // Before the journal, which takes the next of the two threads as well.
     let receiver = node.spawn::<Receiver>("receiver", ());
     let receiver = if across { receiver.spread() } else { receiver };
@@ -229,9 +226,9 @@ impl Actor for Parent {
 
 /// Bytes per idle actor, actors started per second, megabytes at the peak, seconds to start a million actors, tell each one
 /// something and stop them all, and what of the peak is still held afterwards, in percent: after five seconds, or as soon as
-/// it is a tenth. The node is bare: what is measured is what actors take.
+/// it is a tenth.
 async fn million(n: u64) -> Result<Vec<f64>, String> {
-    let node = builder().start().await.map_err(|error| error.to_string())?;
+    let (_folder, node, _) = scene(false).await?;
     let parent = node.spawn::<Parent>("parent", ()).await.map_err(|error| error.to_string())?;
     let (before, begun) = (resident(), Instant::now());
     let supervisor = parent.ask(|done| Populate { count: n, done }, LONG).await.map_err(|error| error.to_string())?;

@@ -23,8 +23,14 @@ pub(super) fn plans(quick: bool) -> Vec<Plan> {
         published: None,
     };
     // The numbers of a round: how far the mean of any tenth of the time went from that of the second tenth, in percent; what was
-    // handled. In the first tenth a node gets what it needs.
-    vec![plan("soak", "%", 0, &[Goal::AtMost(5.0)]), plan("soak_handled", "/s", 1, &[]), plan("soak_restarts", "", 2, &[])]
+    // handled; restarts; the means from the second tenth on. In the first tenth a node gets what it needs.
+    vec![
+        plan("soak", "%", 0, &[Goal::AtMost(5.0)]),
+        plan("soak_handled", "/s", 1, &[]),
+        plan("soak_restarts", "", 2, &[]),
+        plan("soak_memory_early", "MB", 3, &[]),
+        plan("soak_memory_last", "MB", 11, &[]),
+    ]
 }
 
 pub(super) async fn round(name: &str, n: u64) -> Option<Result<Vec<f64>, String>> {
@@ -185,5 +191,6 @@ async fn soak(seconds: u64) -> Result<Vec<f64>, String> {
         return Err("the soak was too short to compare anything".into());
     }
     let away = means[2..].iter().map(|mean| (mean - means[1]).abs() / means[1] * 100.0).fold(0.0, f64::max);
-    Ok(vec![away, handled as f64 / begun.elapsed().as_secs_f64(), restarts as f64])
+    let figures = [away, handled as f64 / begun.elapsed().as_secs_f64(), restarts as f64];
+    Ok(figures.into_iter().chain(means[1..].iter().map(|bytes| bytes / 1e6)).collect())
 }
