@@ -1,6 +1,7 @@
 //! [`Context`]: an actor's only way out. Its own pid, timers, children, links, the clock, chance, and futures that come
 //! back as messages.
 
+mod marks;
 mod relations;
 mod sleep;
 mod timers;
@@ -23,6 +24,7 @@ use crate::{
     actor::{Actor, Exit},
     carried::{self, Carried, carrying},
     clock::{Clock, Random},
+    crowd,
     door::{self, Sender},
     engine::Job,
     life::panic_text,
@@ -57,6 +59,8 @@ pub(crate) struct Rare<M> {
     /// The next message panics with this text.
     planted: Option<Arc<str>>,
     jobs: Vec<Arc<Job>>,
+    /// Those of them that wait for an answer, and some that have it.
+    requests: Vec<Arc<Job>>,
     as_parent: Option<Arc<Parent>>,
     periodic: BTreeMap<TimerName, Periodic<M>>,
     /// Number of its history in the node's journal.
@@ -75,6 +79,7 @@ impl<M> Default for Rare<M> {
             states: States::default(),
             planted: None,
             jobs: Vec::new(),
+            requests: Vec::new(),
             as_parent: None,
             periodic: BTreeMap::new(),
             history: None,
@@ -198,11 +203,7 @@ impl<A: Actor> Context<A> {
             }
         };
         let job = Job::start(&self.slot.head.home, crate::node::AsSender::new(sender, watched));
-        let rare = self.rare.get_or_insert_default();
-        if rare.jobs.len() >= 32 && rare.jobs.len().is_power_of_two() {
-            rare.jobs.retain(|job| !job.is_done());
-        }
-        rare.jobs.push(job.clone());
+        crowd::push(&mut self.rare().jobs, job.clone(), |job| !job.is_done());
         job
     }
 
@@ -213,13 +214,16 @@ impl<A: Actor> Context<A> {
         future: impl Future<Output = T> + Send + 'static,
         then: impl FnOnce(T) -> A::Message + Send + 'static,
     ) {
+        self.comes_back(future.map(then));
+    }
+
+    fn comes_back(&mut self, message: impl Future<Output = A::Message> + Send + 'static) -> Arc<Job> {
         let (weak, counter) = (self.slot.me.clone(), self.counter);
-        self.job(async move {
-            let message = then(future.await);
+        self.job(message.map(move |message| {
             if let Some(slot) = weak.upgrade() {
-                slot.deliver_reserved(counter, Body::new(message, carried::going_on()));
+                slot.deliver_reserved(counter, Body::own(message, carried::going_on()));
             }
-        });
+        }))
     }
 
     /// Asks another actor; the answer comes back as the message that `then` makes. The mailbox keeps moving meanwhile.
@@ -230,8 +234,8 @@ impl<A: Actor> Context<A> {
         timeout: Duration,
         then: impl FnOnce(Result<T, AskError>) -> A::Message + Send + 'static,
     ) {
-        let ask = pid.ask(question, timeout);
-        self.pipe(ask, then);
+        let job = self.comes_back(pid.ask(question, timeout).map(then));
+        crowd::push(&mut self.rare().requests, job, |job| !job.is_done());
     }
 
     pub(crate) fn set_observation(&mut self, observation: Box<Observation>) {

@@ -39,7 +39,7 @@ use crate::{
     actor::{Actor, Exit, ExitNotice, Inspection, Relation},
     carried::{self, Carried, Laden},
     engine::{Fire, Job},
-    mailbox::{AnySlot, BUSY_FROM, Body, Bonds, Control, Envelope, Found, InHand, Mark, Slot},
+    mailbox::{AnySlot, BUSY_FROM, Body, Bonds, Control, Envelope, Found, InHand, Slot},
     node::{in_turn, tell_watcher, with_sender},
     observe,
     peek::{EXIT_NOTICE, INSPECTED, READY, STOPPING, Variants},
@@ -178,14 +178,9 @@ impl<A: Actor> Context<A> {
             }
             Body::Tick(arming) => self.tick(arming).map(|message| self.begin(message, 0, sent_ms)),
             Body::Exit(notice) => Some(Step::Exit(notice)),
-            Body::Laden(laden) => self.open(*laden, from, sent_ms),
-            Body::Mark(mark) => match *mark {
-                Mark::Stop(exit) => Some(Step::Stop(exit)),
-                Mark::Reached(reply) => {
-                    reply.send(());
-                    None
-                }
-            },
+            Body::Own(own) if own.carried.is_nothing() => Some(self.begin(own.message, from, sent_ms)),
+            Body::Laden(laden) | Body::Own(laden) => self.open(*laden, from, sent_ms),
+            Body::Mark(mark) => self.reach(*mark).map(Step::Stop),
         }
     }
 
@@ -328,6 +323,8 @@ pub(crate) fn life<A: Actor>(
                 succeed(&ctx.slot.head);
             }
         };
+        // The deadline of the last question is not that of `stop`.
+        carried::leave();
         ctx.slot.head.turn_to(STOPPING);
         actor.stop(&why, &mut ctx).await;
         why

@@ -5,7 +5,8 @@
 //! hence a name-bound pid is one pointer. Control messages (stop, kill, suspend, inspect) have a lane of their own that
 //! overtakes bulk; exit notices and timers keep their place among the messages but are never refused.
 //!
-//! Invariant: messages that wait = queue + batch ≤ capacity, notices and timers not counted.
+//! Invariant: messages that wait = queue + batch ≤ capacity, notices, timers and piped values not counted. A place that
+//! is put aside while a door makes its message may be given out again: so each thread in a door can add one more.
 //!
 //! `tests/models` runs these files under loom: what they use of the rest of the crate has a stand-in there.
 

@@ -166,7 +166,8 @@ impl Node {
         }
     }
 
-    /// Asks an actor of this node to end once it has handled all that waits for it now: nothing accepted is lost.
+    /// Asks an actor of this node to end once it has handled all that waits for it now, and the answers to the
+    /// [requests](crate::Context::request) that are open then. What it has piped or stashed is not waited for.
     pub fn finish<M: 'static>(&self, pid: &Pid<M>) {
         if let Some((slot, counter)) = crate::context::local(&pid.erase()) {
             // One whose life is over has ended already.

@@ -87,9 +87,10 @@ pub(crate) fn waiting<M: Debug>(envelope: &Envelope<M>, now_ms: u32) -> Waiting 
         Body::Message(message) => (variant(message), text(message)),
         Body::Timer(timer) => (variant(&timer.1), text(&timer.1)),
         Body::Tick(_) => ("Tick".to_owned(), "of a periodic timer, whose message is made when its turn comes".to_owned()),
-        Body::Laden(laden) => (variant(&laden.message), text(&laden.message)),
+        Body::Laden(laden) | Body::Own(laden) => (variant(&laden.message), text(&laden.message)),
         Body::Mark(mark) => match &**mark {
             Mark::Stop(exit) => ("Stop".to_owned(), exit.to_string()),
+            Mark::Deferred(_) => ("Mark".to_owned(), "it has waited for the answers to requests".to_owned()),
             Mark::Reached(_) => ("Mark".to_owned(), "whoever waits for it is told".to_owned()),
         },
         Body::Exit(notice) => ("ExitNotice".to_owned(), text(notice)),

@@ -1,7 +1,8 @@
 //! Pools: workers of one kind under a supervisor, behind one pid, as many as are wanted at the moment.
 //!
 //! Each message goes straight to the mailbox of a worker. A worker that fails is restarted and costs the message in work and
-//! those behind it, as for any actor; one that is taken out when the pool shrinks handles all it was given before it ends.
+//! those behind it, as for any actor; one that is taken out when the pool shrinks handles all it was given before it ends,
+//! as for [`Node::finish`].
 //! Workers are not to end by themselves in good order: that would not be a failure, so nobody would take their place.
 //!
 //! ```

@@ -32,6 +32,7 @@
 //! ```
 
 mod asked;
+mod waiting;
 
 use std::{
     any::Any,
@@ -40,7 +41,7 @@ use std::{
     fmt::Debug,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     task::{Context as TaskContext, Poll},
     time::Duration,
@@ -50,7 +51,7 @@ use libprocess_wire::{Address, AnyRoute, AskError, Life, Name, Pid, Reply, Route
 use parking_lot::RwLock;
 
 pub use self::asked::Asked;
-use self::asked::Record;
+use self::{asked::Record, waiting::Waiting};
 use crate::{
     Node,
     mailbox::{AnySlot, LocalActor},
@@ -109,12 +110,14 @@ struct Target<M: 'static> {
     slot: Option<Arc<dyn AnySlot>>,
     /// What this router's questions tell of it.
     record: Arc<Record>,
+    /// The last message that it did not take failed for something else than room: its room is not worth waiting for.
+    refuses: AtomicBool,
 }
 
 impl<M: 'static> Target<M> {
     fn new(pid: Pid<M>) -> Self {
         let slot = crate::context::local(&pid.erase()).map(|(slot, _)| slot);
-        Target { pid, slot, record: Arc::default() }
+        Target { pid, slot, record: Arc::default(), refuses: AtomicBool::new(false) }
     }
 
     /// False if it is known to have ended; on another node that is not known.
@@ -126,7 +129,8 @@ impl<M: 'static> Target<M> {
     }
 
     fn give(&self, message: &mut Option<M>, put: impl Put<M>) -> Result<(), AskError> {
-        put(&**self.pid.route(), self.pid.life(), message)
+        let given = put(&**self.pid.route(), self.pid.life(), message);
+        given.inspect_err(|cause| self.refuses.store(*cause != AskError::Full, Ordering::Relaxed))
     }
 
     fn load(&self) -> Load {
@@ -187,6 +191,7 @@ struct Shared<M: 'static> {
     targets: RwLock<Targets<M>>,
     next: AtomicUsize,
     lost: AtomicU64,
+    waiting: Arc<Waiting>,
     /// Stands for the router where it is watched.
     anchor: Option<Pid>,
 }
@@ -387,22 +392,23 @@ impl<M: Debug + Send + 'static> Route<M> for Shared<M> {
 
     fn poll_room(&self, _life: Option<Life>, message: Option<&M>, cx: &mut TaskContext<'_>) -> Poll<()> {
         let targets = self.targets.read_recursive();
-        let mut has_room = |target: &Target<M>| target.pid.route().poll_room(target.pid.life(), message, cx).is_ready();
+        let has_room = |target: &Target<M>| target.pid.route().poll_room(target.pid.life(), message, cx).is_ready();
         let ready = match (self.routing, message) {
             // Nobody else's room is of use to a key.
             (Routing::ConsistentHash(_), Some(message)) => {
                 targets.all.get(self.first(&targets, message)).is_none_or(has_room)
             }
             _ => {
-                let mut none = true;
-                let any = targets.all.iter().filter(|target| target.is_there()).any(|target| {
-                    none = false;
-                    has_room(target)
-                });
-                any || none
+                let is_full = |target: &&Target<M>| target.is_there() && !target.refuses.load(Ordering::Relaxed);
+                let mut full = targets.all.iter().filter(is_full).peekable();
+                full.peek().is_none() || full.any(has_room)
             }
         };
-        if ready { Poll::Ready(()) } else { Poll::Pending }
+        if ready {
+            return Poll::Ready(());
+        }
+        self.waiting.enter(cx.waker(), &*self.core);
+        Poll::Pending
     }
 }
 
@@ -431,9 +437,9 @@ impl<M: Debug + Send + 'static> Router<M> {
     /// A router over pids that are set.
     pub(crate) fn of_set(core: Arc<NodeCore>, name: Name, routing: Routing<M>, anchor: Option<Pid>) -> Self {
         let targets = RwLock::new(Targets { all: Vec::new(), ring: Vec::new(), seen: 0 });
-        let (next, lost) = (AtomicUsize::new(0), AtomicU64::new(0));
+        let (next, lost, waiting) = Default::default();
         let typed = |_: &Arc<NodeCore>, _: &Address| None;
-        Router(Arc::new(Shared { core, name, source: Source::Set, typed, routing, targets, next, lost, anchor }))
+        Router(Arc::new(Shared { core, name, source: Source::Set, typed, routing, targets, next, lost, waiting, anchor }))
     }
 
     /// The node it sends from.
@@ -510,10 +516,10 @@ impl Node {
     pub fn router<M: Wire + Debug>(&self, group: impl Into<Name>, routing: Routing<M>) -> Router<M> {
         let (core, name) = (self.core.clone(), group.into());
         let targets = RwLock::new(Targets { all: Vec::new(), ring: Vec::new(), seen: u64::MAX });
-        let (next, lost) = (AtomicUsize::new(0), AtomicU64::new(0));
+        let (next, lost, waiting) = Default::default();
         let typed = |core: &Arc<NodeCore>, address: &Address| Some(core.typed::<M>(address));
         let source = Source::Group(name.clone());
-        Router(Arc::new(Shared { core, name, source, typed, routing, targets, next, lost, anchor: None }))
+        Router(Arc::new(Shared { core, name, source, typed, routing, targets, next, lost, waiting, anchor: None }))
     }
 }
 

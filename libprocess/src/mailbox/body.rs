@@ -17,6 +17,8 @@ pub(crate) enum Body<M> {
     Exit(Box<ExitNotice>),
     /// A message with what travels with it.
     Laden(Box<Laden<M>>),
+    /// A message that the actor arranged for itself and counts on, such as what it piped: never dropped for want of room.
+    Own(Box<Laden<M>>),
     Mark(Box<Mark>),
 }
 
@@ -24,8 +26,10 @@ pub(crate) enum Body<M> {
 pub(crate) enum Mark {
     /// The actor ends here.
     Stop(Exit),
-    /// Tells that it was reached.
-    Reached(Reply<()>),
+    /// Tells that it was reached, as which of all that were taken from this mailbox.
+    Reached(Reply<u64>),
+    /// One that was moved behind the answers that the actor waited for when it was first reached.
+    Deferred(Box<Mark>),
 }
 
 impl<M> Body<M> {
@@ -36,18 +40,27 @@ impl<M> Body<M> {
         }
     }
 
+    pub(crate) fn own(message: M, carried: Option<Carried>) -> Self {
+        Body::Own(Box::new(Laden { carried: carried.unwrap_or_default(), message }))
+    }
+
     /// What somebody sent; none for notices and timers.
     pub(crate) fn into_message(self) -> Option<M> {
         match self {
             Body::Message(message) => Some(message),
-            Body::Laden(laden) => Some(laden.message),
+            Body::Laden(laden) | Body::Own(laden) => Some(laden.message),
             Body::Timer(_) | Body::Tick(_) | Body::Exit(_) | Body::Mark(_) => None,
         }
     }
 
     /// True for what somebody sent: only that may be dropped for want of room.
-    pub(super) fn is_message(&self) -> bool {
+    pub(super) fn is_sent(&self) -> bool {
         matches!(self, Body::Message(_) | Body::Laden(_))
+    }
+
+    /// True if [`Body::into_message`] finds one.
+    pub(super) fn is_message(&self) -> bool {
+        self.is_sent() || matches!(self, Body::Own(_))
     }
 }
 

@@ -7,7 +7,8 @@ use libprocess_wire::{AskError, Dropped, Life, dropping_because};
 use super::{Body, Envelope, Senders, Slot};
 use crate::actor::Exit;
 
-/// What happens to messages for which a full mailbox has no room. Exit notices, timers and control are never dropped.
+/// What happens to messages for which a full mailbox has no room. Exit notices, timers, control and what comes back from the
+/// actor's own `pipe` and `request` are never dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Overflow {
     /// `tell` gives them back, `send` waits for room, and from other nodes their senders are slowed.
@@ -64,10 +65,10 @@ impl<M: Debug + Send + 'static> Slot<M> {
             // The reader's next batch, so that the next ones to go are found at its front.
             *batch = VecDeque::from(std::mem::take(&mut senders.queue));
         }
-        let taken = take_first_message(batch);
+        let taken = take_first(batch, Body::is_sent);
         self.head.remaining.store(batch.len() as u32, Ordering::Release);
         taken.or_else(|| {
-            let at = senders.queue.iter().position(|envelope| envelope.body.is_message())?;
+            let at = senders.queue.iter().position(|envelope| envelope.body.is_sent())?;
             Some(senders.queue.remove(at))
         })
     }
@@ -75,7 +76,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     /// Takes the next message from among what the reader has in hand, whatever notices stand before it.
     pub(crate) fn take_next_message(&self) -> Option<Envelope<M>> {
         let mut batch = self.batch.lock();
-        let taken = take_first_message(&mut batch);
+        let taken = take_first(&mut batch, Body::is_message);
         self.head.remaining.store(batch.len() as u32, Ordering::Release);
         taken
     }
@@ -92,7 +93,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 }
 
-fn take_first_message<M>(batch: &mut VecDeque<Envelope<M>>) -> Option<Envelope<M>> {
-    let at = batch.iter().position(|envelope| envelope.body.is_message())?;
+fn take_first<M>(batch: &mut VecDeque<Envelope<M>>, which: fn(&Body<M>) -> bool) -> Option<Envelope<M>> {
+    let at = batch.iter().position(|envelope| which(&envelope.body))?;
     batch.remove(at)
 }

@@ -10,7 +10,7 @@ use std::{
     future::{Future, poll_fn},
     pin::{Pin, pin},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context as TaskContext, Poll, Waker},
@@ -27,7 +27,7 @@ use crate::{
     actor::{Exit, ExitNotice, Relation},
     journal::is_journal,
     life::{Watcher, present, watch},
-    mailbox::{AnySlot, Body},
+    mailbox::{AnySlot, Body, Mark},
     spans::LAST_WITHIN,
     supervisor::{Shutdown, end_and_wait},
 };
@@ -80,6 +80,8 @@ impl State {
 pub(crate) struct Ending {
     /// By phase and life of the actor that joined it.
     joined: Mutex<BTreeMap<(Phase, u64), Tell>>,
+    /// The mailboxes to be drained, by the life that asked for it.
+    drained: Mutex<BTreeMap<u64, Weak<dyn AnySlot>>>,
     state: Mutex<State>,
     /// Nobody is waited for any more.
     hurried: AtomicBool,
@@ -98,6 +100,31 @@ impl Ending {
         let left = PHASES.map(|phase| joined.remove(&(phase, counter)));
         drop(joined);
         drop(left);
+        self.drained.lock().remove(&counter);
+    }
+
+    /// Ends when those who asked for it have handled what waits for them, and what they pass on to each other meanwhile.
+    async fn drain(&self) {
+        // Enough for work that goes through all of them and back. What keeps coming from elsewhere is not waited for.
+        let rounds_max = (2 * self.drained.lock().len()).saturating_sub(1);
+        let mut if_idle = Vec::new();
+        for _ in 0..rounds_max {
+            let handled = self.mark_all().await;
+            if handled == if_idle {
+                return;
+            }
+            if_idle = handled.iter().map(|handled| handled + 1).collect();
+        }
+    }
+
+    /// Puts a mark into each mailbox that is drained; how much each has handled with that.
+    async fn mark_all(&self) -> Vec<u64> {
+        let drained = self.drained.lock().clone();
+        let reached = drained.into_iter().filter_map(|(counter, slot)| {
+            let (reply, reached) = Reply::pair();
+            slot.upgrade()?.mark(counter, Mark::Reached(reply)).ok().map(|()| reached)
+        });
+        join_all(reached).await.into_iter().flatten().collect()
     }
 
     fn members(&self, phase: Phase) -> Vec<Tell> {
@@ -312,13 +339,13 @@ impl Node {
             answer
         };
         let answers: Vec<_> = self.core.ending.members(phase).into_iter().map(tell).collect();
-        if answers.is_empty() {
-            return;
-        }
         let all = async {
             for answer in answers {
                 // Whoever ended, or let the reply go, is done as well.
                 let _done = answer.await;
+            }
+            if phase == Phase::Drain {
+                self.core.ending.drain().await;
             }
         };
         if !self.core.ending.patiently(&self.core, until, all).await {
@@ -394,7 +421,7 @@ impl<A: Actor> Context<A> {
         let (slot, counter) = (self.slot.me.clone(), self.counter);
         let tell = Box::new(move |reply| {
             if let Some(slot) = slot.upgrade() {
-                slot.deliver_reserved(counter, Body::Message(message(reply)));
+                slot.deliver_reserved(counter, Body::own(message(reply), None));
             }
         });
         self.slot.head.bonds.lock().relations.get_or_insert_default().joins = true;
@@ -402,15 +429,10 @@ impl<A: Actor> Context<A> {
     }
 
     /// When the node ends, all that waits for this actor then is handled before it does: [`Phase::Drain`] without a message
-    /// of its own.
+    /// of its own. So are the answers to its open [requests](Context::request), and what others that drain pass on to it. Who has
+    /// more to bring to an end, such as what it piped, uses [`Context::join_shutdown`].
     pub fn drain_at_shutdown(&mut self) {
-        let (slot, counter) = (self.slot.me.clone(), self.counter);
-        let tell = Box::new(move |reply| {
-            if let Some(slot) = slot.upgrade() {
-                let _over = slot.mark(counter, crate::mailbox::Mark::Reached(reply));
-            }
-        });
         self.slot.head.bonds.lock().relations.get_or_insert_default().joins = true;
-        self.slot.head.node.ending.join(Phase::Drain, self.counter, tell);
+        self.slot.head.node.ending.drained.lock().insert(self.counter, self.slot.me.clone());
     }
 }

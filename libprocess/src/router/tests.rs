@@ -380,3 +380,40 @@ fn a_member_whose_node_died_has_nothing_to_answer_and_is_asked_no_more_all_the_s
     });
     report.faults.expect_some();
 }
+
+/// A router whose one member stands still and is full.
+async fn stuck(node: &Node) -> (Router<Job>, Probe<Job>) {
+    let member = Probe::small(node, "stuck", 1).await;
+    node.join_group("workers", &member.pid()).await.unwrap();
+    assert!(node.suspend(&member.pid(), true));
+    member.pid().tell(Job(0)).unwrap();
+    (node.router("workers", Routing::RoundRobin), member)
+}
+
+#[test]
+fn whoever_waits_for_room_finds_a_member_that_joins() {
+    simulate(seeds(10), async |sim| {
+        let node = sim.node("10.0.0.1:5050").start().await;
+        let (router, _stuck) = stuck(&node).await;
+        node.run_beside(async move { router.pid().send(Job(1)).await.unwrap() });
+        sim.clock().advance(secs(1)).await;
+        let mut new = Probe::<Job>::new(&node, "new").await;
+        node.join_group("workers", &new.pid()).await.unwrap();
+        assert_eq!(new.next(millis(200)).await, Job(1));
+    });
+}
+
+#[test]
+fn the_room_of_a_member_that_refuses_the_message_ends_no_wait() {
+    simulate(seeds(10), async |sim| {
+        let node = sim.node("10.0.0.1:5050").start().await;
+        let (_, mut stuck) = stuck(&node).await;
+        let router = Router::of_set(node.core.clone(), "set".into(), Routing::RoundRobin, None);
+        router.add(stuck.pid());
+        router.add(node.pid(&Address::new("no name is so long".repeat(20), "10.0.0.2:5050".parse().unwrap())));
+        node.run_beside(async move { router.pid().send(Job(1)).await.unwrap() });
+        sim.clock().advance(secs(1)).await;
+        assert!(node.suspend(&stuck.pid(), false));
+        assert_eq!((stuck.next(secs(1)).await, stuck.next(secs(1)).await), (Job(0), Job(1)));
+    });
+}

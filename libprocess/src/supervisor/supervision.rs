@@ -280,6 +280,10 @@ impl Supervision {
     /// Counts the failure and has what the strategy names restarted, or fails upward. Even without a wait the restart is a
     /// message of its own: a child that does not start keeps its supervisor from nothing else that is asked of it.
     async fn restart(&mut self, at: usize, why: &Exit, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        // Nothing starts on a node that ends its actors, and the other children end in their turn: later ones may need them.
+        if ctx.slot.head.node.is_down() {
+            return Ok(());
+        }
         let now = ctx.clock().now();
         let (strategy, within) = (self.settings.strategy, self.settings.within);
         while self.restarts.front().is_some_and(|then| now.saturating_sub(*then) > within) {
@@ -332,7 +336,6 @@ impl Supervision {
                     }
                     self.children.runs_again(at, running);
                 }
-                Err(SpawnError::ShuttingDown) => return Err(Exit::failed(SpawnError::ShuttingDown)),
                 // A start that fails is a failure like any other, also when a stranger has the name: it counts, and is tried
                 // again.
                 Err(SpawnError::Failed(why)) => return self.restart(at, &why, ctx).await,

@@ -7,7 +7,7 @@ use libprocess::{
     testing::{Sim, seeds, simulate},
 };
 
-use crate::kit::{Journal, NODE};
+use crate::kit::{Do, Journal, NODE, puppet};
 
 /// How a question is asked on.
 #[derive(Clone, Copy, Debug)]
@@ -255,5 +255,41 @@ fn work_stops_when_its_caller_dies() {
         sim.settle().await;
         assert_eq!(journal.lines(), ["work ended at 7s"]);
         assert!(b.ask(hold(Duration::ZERO), secs(1)).await.is_ok(), "the worker itself goes on");
+    });
+}
+
+#[test]
+fn an_actor_that_fails_at_a_question_does_not_stop_under_its_deadline() {
+    struct Failing(Journal);
+    impl Actor for Failing {
+        type Args = Journal;
+        type Message = Reply<()>;
+        async fn start(journal: Journal, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
+            Ok(Failing(journal))
+        }
+        async fn handle(&mut self, _: Reply<()>, ctx: &mut Context<Self>) -> Result<(), Exit> {
+            self.0.note(format_args!("{:?}", ctx.time_left()));
+            Err(Exit::failed("planted"))
+        }
+        async fn stop(&mut self, _why: &Exit, ctx: &mut Context<Self>) {
+            self.0.note(format_args!("{:?}", ctx.time_left()));
+        }
+    }
+    simulate(seeds(3), async |sim| {
+        let (node, journal) = (sim.node(NODE).start().await, Journal::default());
+        let failing = node.spawn::<Failing>("failing", journal.clone()).await.unwrap();
+        assert_eq!(failing.ask(|reply| reply, secs(1)).await, Err(AskError::HandlerFailed));
+        sim.settle().await;
+        assert_eq!(journal.lines(), ["Some(1s)", "None"]);
+    });
+}
+
+#[test]
+fn a_question_times_out_in_the_task_that_it_was_handed_to() {
+    simulate(seeds(3), async |sim| {
+        let node = sim.node(NODE).start().await;
+        let mut asked = puppet(&node, "slow", &Journal::default()).await.ask(|reply| Do::Hold(mins(1), reply), secs(1));
+        assert_eq!(futures_util::FutureExt::now_or_never(&mut asked), None);
+        assert_eq!((asked.await, sim.clock().now()), (Err(AskError::TimedOut), secs(1)));
     });
 }

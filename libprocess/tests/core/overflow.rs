@@ -214,3 +214,19 @@ async fn a_flood_of_quick_messages_leaves_a_small_actor_its_turns() {
     let between = beside_a_flood(node, Duration::ZERO).await;
     assert!(between.iter().all(|handled| *handled <= 64), "{between:?}");
 }
+
+#[test]
+fn what_an_actor_piped_is_not_dropped_for_newer_messages() {
+    simulate(seeds(10), async |sim| {
+        let (node, journal) = (sim.node(NODE).start().await, Journal::default());
+        let flooded = node.spawn::<Puppet>("flooded", Script::new(&journal)).capacity(2).overflow(Overflow::DropOldest);
+        let flooded = flooded.await.unwrap();
+        flooded.tell(Do::Pipe(secs(1), 100)).unwrap();
+        let _held = flooded.ask(|reply| Do::Hold(secs(3), reply), secs(5));
+        sim.clock().advance(secs(2)).await;
+        (0..10).for_each(|n| flooded.tell(Do::Note(n)).unwrap());
+        sim.clock().advance(secs(2)).await;
+        let noted = journal.of("flooded");
+        assert!(noted[1] == "100" && noted.ends_with(&["9".into()]) && noted.len() <= 4, "{noted:?}");
+    });
+}

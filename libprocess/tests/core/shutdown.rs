@@ -249,3 +249,70 @@ fn what_waits_is_handled_before_a_finish_and_not_before_a_stop() {
         assert_eq!(node.dead_letters().total(), 4);
     });
 }
+
+/// Takes so long for each number and passes it on; the last one notes it.
+struct Stage(Duration, Option<Pid<u64>>, Journal);
+
+impl Actor for Stage {
+    type Args = (Duration, Option<Pid<u64>>, Journal);
+    type Message = u64;
+
+    async fn start((work, next, journal): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.drain_at_shutdown();
+        Ok(Stage(work, next, journal))
+    }
+
+    async fn handle(&mut self, number: u64, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        ctx.node().sleep(self.0).await;
+        match &self.1 {
+            Some(next) => next.tell(number)?,
+            None => self.2.note(number),
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn work_that_is_passed_on_from_one_to_the_next_is_drained_to_its_end() {
+    simulate(seeds(30), async |sim| {
+        let (node, journal, mut first) = (sim.node(NODE).start().await, Journal::default(), None);
+        for work in [1000, 100, 10] {
+            let stage = node.spawn::<Stage>(format!("stage-{work}"), (millis(work), first, journal.clone()));
+            first = Some(stage.await.unwrap());
+        }
+        (0..5).for_each(|number| first.as_ref().unwrap().tell(number).unwrap());
+        node.shut_down(mins(1)).await;
+        assert_eq!(journal.lines(), ["0", "1", "2", "3", "4"]);
+        assert_eq!(sim.clock().now(), millis(5110), "and no longer than that takes");
+    });
+}
+
+#[test]
+fn an_actor_that_is_to_finish_handles_the_answers_to_its_requests_but_waits_for_nothing_piped() {
+    simulate(seeds(30), async |sim| {
+        let (node, journal) = (sim.node(NODE).start().await, Journal::default());
+        let (worker, slow) = (puppet(&node, "worker", &journal).await, puppet(&node, "slow", &journal).await);
+        let _held = slow.ask(|reply| Do::Hold(secs(2), reply), secs(5));
+        worker.tell(Do::Request(slow.clone(), secs(5))).unwrap();
+        worker.tell(Do::Pipe(mins(60), 1)).unwrap();
+        node.finish(&worker);
+        sim.clock().advance(secs(3)).await;
+        assert_eq!(journal.of("worker"), ["start", "got an answer", "stop: shutdown"]);
+    });
+}
+
+#[test]
+fn a_restart_that_falls_due_while_the_node_ends_does_not_change_the_order_of_ends() {
+    simulate(seeds(30), async |sim| {
+        let (node, journal) = (sim.node(NODE).ends_with_its_top(secs(1)).start().await, Journal::default());
+        let top = node.supervisor("top").backoff(secs(1)..=secs(1)).start().await.unwrap();
+        top.child::<Puppet>("store", Script::new(&journal)).start().await.unwrap();
+        top.child::<Puppet>("flaky", Script::new(&journal)).start().await.unwrap().tell(Do::Fail).unwrap();
+        node.spawn::<Puppet>("user", Script { slow_stop: secs(2), ..Script::new(&journal) }).await.unwrap();
+        sim.settle().await;
+        journal.take();
+        node.shut_down(secs(10)).await;
+        assert_eq!(journal.lines(), ["user stop: shutdown", "store stop: shutdown"]);
+        assert_eq!(node.until_ended().await, Ok(()));
+    });
+}

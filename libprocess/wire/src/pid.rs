@@ -359,15 +359,16 @@ impl<M: 'static, T> Future for Ask<M, T> {
             this.disarm();
             return Poll::Ready(result);
         }
-        if this.timer.is_none() {
-            if this.route.runs_now() {
-                return this.fail(AskError::Refused);
-            }
-            this.timer = Some(this.route.runtime().arm(this.ends, cx.waker().clone()));
-        } else if this.route.runtime().now() >= this.ends {
+        if this.timer.is_some() {
+            // Another task may wait for it by now.
             this.disarm();
-            return this.fail(AskError::TimedOut);
+            if this.route.runtime().now() >= this.ends {
+                return this.fail(AskError::TimedOut);
+            }
+        } else if this.route.runs_now() {
+            return this.fail(AskError::Refused);
         }
+        this.timer = Some(this.route.runtime().arm(this.ends, cx.waker().clone()));
         Poll::Pending
     }
 }

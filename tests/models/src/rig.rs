@@ -126,7 +126,7 @@ fn read(slot: &Mailbox, handled: &Mutex<Vec<u32>>) -> Poll<Exit> {
         let number = match body {
             Body::Mark(mark) => match *mark {
                 Mark::Stop(exit) => return Poll::Ready(exit),
-                Mark::Reached(_) => continue,
+                Mark::Reached(_) | Mark::Deferred(_) => continue,
             },
             Body::Exit(_) => NOTICE,
             body => *body.into_message().unwrap(),

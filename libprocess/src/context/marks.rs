@@ -1,0 +1,54 @@
+//! What an actor does at a mark in its mailbox, which means "when all before is done".
+//!
+//! A message whose handler made a request is done when the answer was handled. So a mark is moved behind the answers that are
+//! outstanding. It is moved once, and not for what is piped: an actor that polls or listens for ever would never get there.
+
+use std::time::Duration;
+
+use super::Context;
+use crate::{
+    actor::{Actor, Exit},
+    mailbox::{AnySlot, Mark},
+};
+
+/// How long a mark waits before it looks again whether an answer has come.
+const LOOK_AGAIN: Duration = Duration::from_millis(5);
+
+impl<A: Actor> Context<A> {
+    /// It is the turn of that mark: why the actor ends here, if it does.
+    #[cold]
+    pub(crate) fn reach(&mut self, mark: Mark) -> Option<Exit> {
+        // Also for requests that are over: their answers may wait behind the mark.
+        let has_asked = self.has_rare().is_some_and(|rare| !rare.requests.is_empty());
+        if has_asked && !matches!(mark, Mark::Deferred(_)) {
+            self.defer(mark);
+            return None;
+        }
+        self.obey(mark)
+    }
+
+    fn obey(&self, mark: Mark) -> Option<Exit> {
+        match mark {
+            Mark::Stop(exit) => Some(exit),
+            Mark::Reached(reply) => {
+                let (_, handled) = self.slot.progress();
+                reply.send(handled);
+                None
+            }
+            Mark::Deferred(mark) => self.obey(*mark),
+        }
+    }
+
+    fn defer(&mut self, mark: Mark) {
+        self.rare().requests.retain(|request| !request.is_done());
+        let (open, slot, counter) = (self.rare().requests.clone(), self.any_slot(), self.counter);
+        self.job(async move {
+            for request in open {
+                while !request.is_done() {
+                    slot.head().node.sleep(LOOK_AGAIN).await;
+                }
+            }
+            let _over = slot.mark(counter, Mark::Deferred(Box::new(mark)));
+        });
+    }
+}

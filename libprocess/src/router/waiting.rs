@@ -1,0 +1,37 @@
+//! Who waits for room at a router. The members wake them when they have some; for members that are new, they look again from
+//! time to time, all by one timer.
+
+use std::{
+    sync::Arc,
+    task::{Wake, Waker},
+    time::Duration,
+};
+
+use libprocess_wire::Runtime;
+use parking_lot::Mutex;
+
+/// A new member is found after this time at the latest.
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+
+/// The timer is armed while there are any.
+#[derive(Default)]
+pub(super) struct Waiting(Mutex<Vec<Waker>>);
+
+impl Waiting {
+    pub(super) fn enter(self: &Arc<Self>, task: &Waker, runtime: &dyn Runtime) {
+        let mut tasks = self.0.lock();
+        if tasks.is_empty() {
+            runtime.arm(runtime.now() + LOOK_AGAIN, self.clone().into());
+        }
+        if !tasks.last().is_some_and(|last| last.will_wake(task)) {
+            tasks.push(task.clone());
+        }
+    }
+}
+
+impl Wake for Waiting {
+    fn wake(self: Arc<Self>) {
+        let tasks = std::mem::take(&mut *self.0.lock());
+        tasks.into_iter().for_each(Waker::wake);
+    }
+}
