@@ -268,7 +268,7 @@ pub(crate) struct TraceArgs {
     pub(crate) remote: RemoteFlags,
     /// The actor: its name on the master's node, or name@host:port, which needs no master.
     pub(crate) actor: String,
-    /// Only messages of this type, as `mesos mailbox` names it.
+    /// Only messages of this type, as `mesos mailbox` names it, or with this type inside: Register, Accept.
     #[arg(long = "type", value_name = "TYPE")]
     pub(crate) message: Option<String>,
     /// Only messages from the actor of this name; name@host:port for one of another node.

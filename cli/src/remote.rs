@@ -25,6 +25,9 @@ use crate::{
 /// A node that has not answered after this time is not reached.
 pub(crate) const ANSWER_MAX: Duration = millis(4000);
 
+/// How long a look at all nodes waits for the master's list of agents.
+const AGENTS_WITHIN: Duration = millis(1000);
+
 /// Tasks in one answer of a master, which has to stay below the largest message.
 const TASKS_AT_ONCE: usize = 200;
 
@@ -140,13 +143,21 @@ impl Remote {
     pub(crate) async fn nodes(&self) -> Result<Vec<SocketAddr>, Failure> {
         let lists: &[&str] = match self.is_node {
             true => &["/inspect/cluster"],
-            false => &["/master/slaves", "/inspect/connections", "/inspect/cluster"],
+            false => &["/inspect/connections", "/inspect/cluster"],
         };
         let answers = all(lists.iter().map(|path| self.json(self.master, path))).await;
         let answers = answers.into_iter().collect::<Result<Vec<Value>, Failure>>()?;
         let mut seen = BTreeSet::from([self.master, self.node.address()]);
-        let others = answers.iter().flat_map(nodes_in).filter(|node| seen.insert(*node));
+        let agents = if self.is_node { None } else { self.agents().await };
+        let others = agents.iter().chain(&answers).flat_map(nodes_in).filter(|node| seen.insert(*node));
         Ok(std::iter::once(self.master).chain(others).collect())
+    }
+
+    /// The master's list of agents; none if that actor is stuck, which is just when one looks. Those that are connected are
+    /// found without it.
+    async fn agents(&self) -> Option<Value> {
+        let answer = self.node.fetch(self.master, Request::get("/master/slaves"), AGENTS_WITHIN).await.ok()?;
+        serde_json::from_slice(&answer.body).ok()
     }
 
     fn checked(&self, at: SocketAddr, path: &str, answer: Result<Response, AskError>) -> Result<Response, Failure> {

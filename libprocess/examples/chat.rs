@@ -112,6 +112,7 @@ impl Actor for Guest {
         let ear = ctx.port(|_, message| Message::Room(message));
         room.tell(ToRoom::Join { name, ear })?;
         ctx.link(&room);
+        ctx.drain_at_shutdown();
         Ok(Guest { room })
     }
 

@@ -85,7 +85,7 @@ impl Default for Settings {
 }
 
 /// A request to an endpoint.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Request {
     /// `GET`, `POST` ….
     pub method: String,
@@ -110,6 +110,22 @@ pub struct Request {
     /// The body as it comes, for routes that stream; plain HTTP only.
     #[serde(skip)]
     pub stream: Option<Reader>,
+}
+
+/// Without the values of headers and without the body: they hold passwords and tokens, and whoever may look into mailboxes and
+/// traces reads this text.
+impl std::fmt::Debug for Request {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Request")
+            .field("method", &self.method)
+            .field("path", &self.path)
+            .field("query", &self.query)
+            .field("asker", &self.asker)
+            .field("role", &self.role)
+            .field("headers", &self.headers.keys())
+            .field("body_bytes", &self.body.len())
+            .finish_non_exhaustive()
+    }
 }
 
 impl Request {

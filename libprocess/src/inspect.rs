@@ -511,7 +511,7 @@ impl Feed for DeadLetterFeed {
 fn stream(core: &Arc<NodeCore>, feed: impl Feed, limit: u64) -> Response {
     let (writer, reader) = pipe();
     // The job holds the node for a beat at most, so that a forgotten reader keeps none alive.
-    Job::start(core.engine.main_home(), tell(Arc::downgrade(core), feed, writer, limit));
+    Job::start(&core.home_for_looks(), tell(Arc::downgrade(core), feed, writer, limit));
     Response::stream("application/x-ndjson", reader)
 }
 

@@ -103,14 +103,20 @@ pub(crate) fn serve(core: &Arc<NodeCore>) {
     });
 }
 
-/// The actor that the request names, or the answer that says why not.
-fn target(core: &NodeCore, request: &Request) -> Result<(String, Arc<dyn AnySlot>), Response> {
+/// The actor that the request names and the counter of its life, or the answer that says why not. With `?life=` it is that
+/// life or none.
+fn target(core: &NodeCore, request: &Request) -> Result<(String, Arc<dyn AnySlot>, u64), Response> {
     if request.method != "POST" {
         return Err(Response::error(405, "what changes something is asked for by POST"));
     }
     let name = crate::inspect::name_in(request)?;
     let slot = core.registry.get(&name).ok_or_else(|| crate::inspect::nobody(&name))?;
-    Ok((name, slot))
+    let life = libprocess_wire::Life { node: core.life, counter: slot.counter() };
+    if let Some(meant) = request.query.get("life").filter(|meant| **meant != life.to_string()) {
+        let why = format!("{name} is in its life {life}, not in {meant}; leave the life out to mean whoever holds the name");
+        return Err(Response::error(404, &why));
+    }
+    Ok((name, slot, life.counter))
 }
 
 /// Why an actor may neither stand still nor end as long as its node lives, if that is so.
@@ -124,7 +130,7 @@ fn why_needed(name: &str, slot: &dyn AnySlot) -> Option<String> {
 }
 
 fn steer(core: &NodeCore, request: &Request, act: &str, control: Control) -> Response {
-    let (name, slot) = match target(core, request) {
+    let (name, slot, counter) = match target(core, request) {
         Ok(target) => target,
         Err(refused) => return refused,
     };
@@ -133,7 +139,6 @@ fn steer(core: &NodeCore, request: &Request, act: &str, control: Control) -> Res
     {
         return Response::error(409, &why);
     }
-    let counter = slot.counter();
     core.acted(request, act, &name);
     match slot.control(counter, control) {
         Ok(()) => Response::json(&json!({ "actor": name, "act": act })),
@@ -148,7 +153,7 @@ fn duration_in(request: &Request) -> Result<Option<Duration>, Response> {
 }
 
 fn log_level(core: &Arc<NodeCore>, request: &Request) -> Response {
-    let asked = target(core, request).and_then(|(name, _)| Ok((name, duration_in(request)?)));
+    let asked = target(core, request).and_then(|(name, ..)| Ok((name, duration_in(request)?)));
     let (name, time) = match asked {
         Ok(asked) => asked,
         Err(refused) => return refused,

@@ -20,11 +20,16 @@ use crate::node::NodeCore;
 /// Numbers from here on are senders on other nodes.
 const ELSEWHERE: u64 = 1 << 63;
 
+/// Searches that are remembered.
+const SEARCHED_MAX: usize = 4096;
+
 /// The senders on other nodes that a node hears of.
 #[derive(Default)]
 pub(crate) struct Origins {
     next: AtomicU64,
     names: Mutex<BTreeMap<u64, String>>,
+    /// Actors of this node that were searched for among all, and what was found: a trace asks for the same ones all the time.
+    searched: Mutex<BTreeMap<u64, Option<String>>>,
 }
 
 /// A sender on another node; its number is free again when this is dropped.
@@ -63,7 +68,20 @@ impl Origins {
 impl NodeCore {
     /// A sender by name: `name` of an actor here, `name@ip:port` of one elsewhere.
     pub(crate) fn sender_name(&self, from: u64) -> String {
-        self.sender_among(from, |from| self.registry.by_counter(from).map(|slot| slot.head().name.to_string()))
+        self.sender_among(from, |from| self.name_of_life(from))
+    }
+
+    fn name_of_life(&self, counter: u64) -> Option<String> {
+        if let Some(known) = self.origins.searched.lock().get(&counter) {
+            return known.clone();
+        }
+        let name = self.registry.by_counter(counter).map(|slot| slot.head().name.to_string());
+        let mut searched = self.origins.searched.lock();
+        if searched.len() >= SEARCHED_MAX {
+            searched.clear();
+        }
+        searched.insert(counter, name.clone());
+        name
     }
 
     /// The same, for whoever looks up so many that a search for each takes too long: `here` names an actor of this node.

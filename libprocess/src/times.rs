@@ -61,7 +61,8 @@ impl Histogram {
         let wanted = (self.samples as f64 * share).ceil() as u64;
         let mut seen = 0;
         let longest = u64::try_from(self.longest.as_micros()).unwrap_or(u64::MAX);
-        for (at, count) in self.buckets.iter().enumerate() {
+        // The last bucket has no upper bound.
+        for (at, count) in self.buckets[..BUCKETS - 1].iter().enumerate() {
             seen += u64::from(*count);
             if seen >= wanted {
                 return (1u64 << at).min(longest.max(1));
@@ -126,6 +127,7 @@ mod tests {
         let mut times = Times::default();
         times.note(1, Duration::from_secs(100));
         assert_eq!(times.shown(|_| None)[0].buckets, [(1 << (BUCKETS - 1), 1)]);
+        assert_eq!(times.shown(|_| None)[0].p50_us, 100_000_000);
     }
 
     #[test]

@@ -32,7 +32,8 @@ const TEXT_MAX: usize = 256;
 pub struct TraceFilter {
     /// Only those to the actor of this name; all of the node without.
     pub actor: Option<String>,
-    /// Only those of this variant.
+    /// Only those of this variant, or that hold one of this name, as what came through a door does: `Register` finds
+    /// `Agent { from, message: Register { .. } }`. It is looked for in the text that a record shows.
     pub message: Option<String>,
     /// Only those that were sent by the actor of this name, here or on another node.
     pub from: Option<String>,
@@ -70,10 +71,9 @@ pub(crate) struct Tracing {
 
 impl Tracing {
     /// Is the message to be shown? Counts those that match, for sampling.
-    fn wants(&self, to: &str, message: &str, from: &dyn Fn() -> String) -> bool {
+    fn wants(&self, to: &str, is_of_type: &dyn Fn(&str) -> bool, from: &dyn Fn() -> String) -> bool {
         let filter = &self.filter;
-        let is = |wanted: &Option<String>, found: &str| wanted.as_deref().is_none_or(|wanted| wanted == found);
-        if !is(&filter.actor, to) || !is(&filter.message, message) {
+        if filter.actor.as_deref().is_some_and(|actor| actor != to) || !filter.message.as_deref().is_none_or(is_of_type) {
             return false;
         }
         if let Some(wanted) = &filter.from {
@@ -86,6 +86,13 @@ impl Tracing {
         }
         self.matched.fetch_add(1, Ordering::Relaxed).is_multiple_of(filter.sample.max(1))
     }
+}
+
+/// True if that is a whole word of a `Debug` text, outside of its strings.
+fn names(text: &str, word: &str) -> bool {
+    let unescaped = text.replace(r"\\", "").replace(r#"\""#, "");
+    let mut outside = unescaped.split('"').step_by(2);
+    outside.any(|part| part.split(|c: char| !c.is_alphanumeric() && c != '_').any(|found| found == word))
 }
 
 /// The open traces of a node.
@@ -129,8 +136,10 @@ impl Traces {
         let Begun { core, to, variant, from, waited_ms, message } = *begun;
         let variant = core.variants.name(variant).unwrap_or_default();
         let sender = || core.sender_name(from);
+        let text = std::cell::LazyCell::new(|| crate::peek::text_of(message, TEXT_MAX));
+        let is_of_type = |wanted: &str| wanted == variant || names(&text, wanted);
         let open = self.0.read();
-        let by: Vec<_> = open.iter().filter(|tracing| tracing.wants(to, &variant, &sender)).cloned().collect();
+        let by: Vec<_> = open.iter().filter(|tracing| tracing.wants(to, &is_of_type, &sender)).cloned().collect();
         drop(open);
         if by.is_empty() {
             return None;
@@ -143,7 +152,7 @@ impl Traces {
             waited_ms,
             took_us: 0,
             outcome: String::new(),
-            text: crate::peek::text_of(message, TEXT_MAX),
+            text: text.clone(),
         };
         Some(Traced { by, record })
     }

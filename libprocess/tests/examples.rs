@@ -102,6 +102,12 @@ fn chat_is_heard_by_the_others_and_tells_who_left() {
     hears("bert: good evening");
     bert.kill().unwrap();
     hears("bert is gone");
+    let (mut carl, _carl_hears) = join("carl");
+    let lines: String = (0..300).map(|n| format!("{n}\n")).collect();
+    carl.stdin.take().unwrap().write_all(lines.as_bytes()).unwrap();
+    hears("carl is here");
+    (0..300).for_each(|n| hears(&format!("carl: {n}")));
+    assert!(carl.wait().unwrap().success());
     drop(anna.stdin.take());
     assert!(anna.wait().unwrap().success());
     bert.wait().unwrap();

@@ -45,7 +45,10 @@ impl ActorCommand {
 
 pub(super) async fn carry_out(cluster: &Remote, command: &ActorCommand, as_json: bool) -> Result<(), Failure> {
     let name = name_of(&command.target().actor, cluster.master)?;
-    let request = Request { method: "POST".into(), ..Request::get(&path(command, &name)) };
+    let mut request = Request { method: "POST".into(), ..Request::get(&path(command, &name)) };
+    if let Some((_, life)) = command.target().actor.rsplit_once('@').and_then(|(_, node)| node.split_once('#')) {
+        request.query.insert("life".into(), life.into());
+    }
     let done = cluster.ask(cluster.master, request).await?;
     if as_json { output::json(&done) } else { output::line(describe(command, &done)) }
 }

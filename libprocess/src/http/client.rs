@@ -43,10 +43,17 @@ impl Client {
         let (sender, mut calls) = mpsc::channel::<Call>(WAITING_MAX);
         std::thread::Builder::new().name("libprocess-fetch".into()).spawn(move || {
             actix_rt::System::new().block_on(async move {
-                let client = awc::Client::builder().disable_redirects().finish();
+                let client = awc::Client::builder().disable_redirects().disable_timeout().finish();
                 while let Some(Call { url, request, timeout, reply }) = calls.recv().await {
                     let client = client.clone();
-                    actix_rt::spawn(async move { reply.send(answer(&client, &url, request, timeout).await) });
+                    actix_rt::spawn(async move {
+                        #[allow(
+                            clippy::disallowed_methods,
+                            reason = "this thread belongs to no node, and has no other clock"
+                        )]
+                        let answered = actix_rt::time::timeout(timeout, answer(&client, &url, request)).await;
+                        reply.send(answered.unwrap_or_else(|_| Err(format!("{url} did not answer within {timeout:?}"))));
+                    });
                 }
             });
         })?;
@@ -90,9 +97,9 @@ fn target(request: &Request) -> String {
     format!("{}{mark}{}", path.join("/"), query.join("&"))
 }
 
-async fn answer(client: &awc::Client, url: &str, request: Request, timeout: Duration) -> Result<Response, String> {
+async fn answer(client: &awc::Client, url: &str, request: Request) -> Result<Response, String> {
     let method = Method::from_bytes(request.method.as_bytes()).map_err(|_| format!("{:?} is no method", request.method))?;
-    let mut asked = client.request(method, url).timeout(timeout);
+    let mut asked = client.request(method, url);
     for (name, value) in request.headers {
         asked = asked.insert_header((name, value));
     }

@@ -251,6 +251,11 @@ impl NodeCore {
         self.put_own_route(path, access, help, deliver);
     }
 
+    /// Where the work for those who look is done: beside the actor `http`, if there is one.
+    pub(crate) fn home_for_looks(&self) -> Arc<crate::engine::Home> {
+        self.registry.get(FETCHER).map_or_else(|| self.engine.main_home().clone(), |slot| slot.head().home.clone())
+    }
+
     /// Serves a path by a future, which bounds its own time; as for [`NodeCore::route_fn`] a slash at its end counts.
     pub(crate) fn route_job<F: Future<Output = Response> + Send + 'static>(
         self: &Arc<Self>,
@@ -262,7 +267,7 @@ impl NodeCore {
         let me = Arc::downgrade(self);
         let deliver: Deliver = Arc::new(move |request, reply: Reply<Response>| {
             let core = me.upgrade().ok_or(AskError::NoSuchActor)?;
-            let home = core.engine.main_home().clone();
+            let home = core.home_for_looks();
             Job::start(&home, async move { reply.send(answer(core, request).await) });
             Ok(())
         });
@@ -468,7 +473,11 @@ impl Node {
     ) -> std::io::Result<()> {
         crate::inspect::serve(&self.core, version, flags);
         crate::operate::serve(&self.core);
-        self.spawn::<Fetcher>(FETCHER, ()).await.map_err(std::io::Error::other)?;
+        let fetcher = self.spawn::<Fetcher>(FETCHER, ());
+        // An actor that blocks its thread must not keep out who looks for it. Executors are many, and spare that thread.
+        let is_apart = listener.is_some() && self.core.role != Role::Executor;
+        let fetcher = if is_apart { fetcher.pinned() } else { fetcher };
+        fetcher.await.map_err(std::io::Error::other)?;
         if let Some(listener) = listener {
             let server = match self.core.role {
                 // A short life with few secrets: whoever may look into it does so over QUIC, and its start costs half.

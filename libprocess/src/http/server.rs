@@ -101,6 +101,8 @@ pub(crate) fn start(core: &Arc<NodeCore>, listener: TcpListener, unproved: Unpro
             .keep_alive(Duration::from_secs(75))
             .client_request_timeout(Duration::from_secs(10))
             .client_disconnect_timeout(Duration::from_secs(5))
+            // Else a client that has left a silent stream is noticed only when something is written to it.
+            .h1_allow_half_closed(false)
             .shutdown_timeout(1)
             .disable_signals()
             .listen(listener)

@@ -201,3 +201,18 @@ fn a_trace_that_begins_while_others_end_sees_messages() {
     });
     runtime.block_on(node.shut_down(secs(1)));
 }
+
+#[test]
+fn a_type_is_found_inside_a_message_but_not_inside_its_strings() {
+    simulate(seeds(3), async |sim| {
+        let node = sim.node("10.0.0.1:5050").start().await;
+        let probe = crate::testing::Probe::<Result<Message, &str>>::new(&node, "probe").await;
+        let mut trace = node.trace(TraceFilter { message: Some("Add".into()), ..of("probe") }).unwrap();
+        for message in [Ok(Message::Fail), Err("Add"), Err("\" Add"), Ok(Message::Add(2))] {
+            probe.pid().tell(message).unwrap();
+        }
+        sim.settle().await;
+        let seen = trace.take();
+        assert!(matches!(&seen[..], [record] if record.text.contains("Add(2)")), "{seen:?}");
+    });
+}

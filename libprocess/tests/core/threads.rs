@@ -339,3 +339,27 @@ fn actors_that_are_spread_run_on_all_shared_threads_of_their_node_in_turn() {
         node.shut_down(secs(1)).await;
     });
 }
+
+#[test]
+fn a_node_whose_threads_are_all_blocked_is_looked_into_from_another() {
+    block_on(async {
+        let key = libprocess::keys::ClusterKey::generate();
+        let node = || Node::builder().bind("127.0.0.1:0").key(key.clone()).threads(2);
+        let (node, operator) = (node().start().await.unwrap(), node().role(Role::Operator).start().await.unwrap());
+        let both = [node.spawn::<Blocks>("one", ()).await.unwrap(), node.spawn::<Blocks>("two", ()).spread().await.unwrap()];
+        let holds = both.map(|blocks| {
+            let (holds, gone) = channel();
+            blocks.tell(gone).unwrap();
+            blocks.tell(channel().1).unwrap();
+            holds
+        });
+        until("the handler's start", || node.mailbox("one").is_some_and(|waiting| waiting.len() == 1));
+        for (path, shown) in [("/inspect/mailbox/one", "Receiver"), ("/inspect/top", "two"), ("/metrics", "libprocess")] {
+            let answer = operator.fetch(node.address(), libprocess::http::Request::get(path), secs(20)).await.unwrap();
+            assert!(String::from_utf8_lossy(&answer.body).contains(shown), "{path}: {answer:?}");
+        }
+        drop(holds);
+        node.shut_down(secs(1)).await;
+        operator.shut_down(secs(1)).await;
+    });
+}

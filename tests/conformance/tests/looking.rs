@@ -198,3 +198,18 @@ fn whoever_looks_sees_all_nodes_that_the_first_one_knows() {
     let both = [master.clone(), member];
     assert!(room.eventually(SOON, || seen(&["--master", &master]) == both), "an agent that is a member too comes once");
 }
+
+#[test]
+fn all_nodes_are_seen_while_the_master_stands_still_and_a_life_means_no_other() {
+    let Some(mesos) = binary::with_commands(&COMMANDS) else { return };
+    let room = Room::new(mesos);
+    let (_local, address) = room.local(1, &[]);
+    let former = room.run(&["actor", "stop", &format!("master@{address}#0000000000000001-3")], SOON);
+    assert_eq!(former.status, 1);
+    let life = former.stderr.split_once("is in its life ").and_then(|(_, rest)| rest.split_once(',')).unwrap().0;
+    assert_eq!(room.run(&["actor", "suspend", &format!("master@{address}#{life}")], SOON).status, 0);
+    let top = room.json(&["top", "--master", &address]).unwrap();
+    let state = |id: &str| top["actors"].as_array().unwrap().iter().find(|actor| actor["id"] == id).map(|it| &it["state"]);
+    assert!(state("master").is_some_and(|state| state == "suspended") && state("agent").is_some(), "{top:#}");
+    assert_eq!(room.run(&["actor", "resume", "master", "--master", &address], SOON).status, 0);
+}

@@ -235,3 +235,14 @@ async fn a_page_of_another_site_changes_nothing_by_an_image() {
     }
     assert_eq!(ask("/site/a", Some("cross-site")).await, 200, "its page may not see what it only looks at");
 }
+
+#[tokio::test]
+async fn whoever_looks_inside_sees_no_credentials_of_others() {
+    let node = Node::builder().threads(1).start().await.unwrap();
+    site(&node, "site").await;
+    let mut trace = node.trace(crate::TraceFilter::default()).unwrap();
+    let headers = BTreeMap::from([("authorization".to_owned(), "Bearer secret".to_owned())]);
+    assert_eq!(node.serve(Request { headers, ..Request::get("/site/a") }).await.status, 200);
+    let text = trace.next().await.unwrap().text;
+    assert!(text.contains("/site/a") && text.contains("authorization") && !text.contains("secret"), "{text}");
+}

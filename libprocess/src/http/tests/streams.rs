@@ -262,3 +262,33 @@ async fn a_trace_is_streamed_and_ends_with_its_limit_and_with_its_reader() {
     assert_eq!(node.serve(Request::get("/inspect/trace/nobody")).await.status, 404);
     assert_eq!(node.serve(Request::get("/inspect/trace/tap?sample=few")).await.status, 400);
 }
+
+#[tokio::test]
+async fn the_writer_of_a_silent_stream_learns_that_its_client_has_gone() {
+    let node = Node::builder().bind("127.0.0.1:0").key(crate::keys::ClusterKey::generate()).start().await.unwrap();
+    let (writer, reader) = pipe();
+    let reader = parking_lot::Mutex::new(Some(reader));
+    node.core.route_fn("/quiet", Access::Read, "says little", move |_| {
+        Response::stream("text/plain", reader.lock().take().unwrap())
+    });
+    writer.write("only this".to_owned()).await.unwrap();
+    let mut client = TcpStream::connect(node.address()).unwrap();
+    write!(client, "GET /quiet HTTP/1.1\r\nhost: {}\r\n\r\n", node.address()).unwrap();
+    // All is read: who leaves something unread resets the connection, which is noticed in any case.
+    assert!(std::io::BufRead::lines(std::io::BufReader::new(client)).any(|line| line.unwrap() == "only this"));
+    let gone = futures_util::FutureExt::map(writer.reader_closed(), Ok);
+    assert_eq!(crate::node::within(&node.core, secs(20), gone).await, Ok(()));
+}
+
+#[tokio::test]
+async fn the_time_out_of_a_client_holds_for_a_body_that_stalls() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nsome").unwrap();
+        stream.read_to_end(&mut Vec::new())
+    });
+    let answer = Client::start().unwrap().send(&server, Request::get("/"), millis(300)).await;
+    assert_eq!(answer, Err(format!("{server}/ did not answer within 300ms")));
+}
