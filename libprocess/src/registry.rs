@@ -58,7 +58,10 @@ impl Registry {
     }
 
     fn hash(&self, name: &str) -> (u64, &Mutex<HashTable<Arc<dyn AnySlot>>>) {
-        let hash = self.hasher.hash_one(name);
+        // Many actors are mostly numbered, and are started, told and ended in that order. Names that differ in their last byte
+        // only lie side by side, so that ten of them wait for the table's memory once.
+        let (last, stem) = name.as_bytes().split_last().unwrap_or((&0, &[]));
+        let hash = self.hasher.hash_one(stem).wrapping_add(u64::from(*last) << 57 | u64::from(*last));
         // The table uses the lowest bits and the highest seven.
         (hash, &self.live[(hash >> 40) as usize % SHARDS])
     }
@@ -69,7 +72,7 @@ impl Registry {
         let each = names / SHARDS;
         let each = each + each / 32;
         for shard in &self.live {
-            shard.lock().reserve(each, |slot| self.hasher.hash_one(&*slot.head().name));
+            shard.lock().reserve(each, |slot| self.hash(&slot.head().name).0);
         }
     }
 
@@ -103,7 +106,7 @@ impl Registry {
         }
         let kept = if self.keeps() { self.ended.remove(&(name.clone(), TypeId::of::<Slot<M>>())) } else { None };
         let holder = kept.and_then(|(_, kept)| known(&kept)).unwrap_or_else(|| slot.clone());
-        table.insert_unique(hash, holder.clone(), |slot| self.hasher.hash_one(&*slot.head().name));
+        table.insert_unique(hash, holder.clone(), |slot| self.hash(&slot.head().name).0);
         drop(table);
         self.len.fetch_add(1, Ordering::Relaxed);
         Some(holder)
@@ -166,7 +169,7 @@ impl Registry {
             let mut table = shard.lock();
             if table.len() < table.capacity() / 8 {
                 let room = 2 * table.len();
-                table.shrink_to(room, |slot| self.hasher.hash_one(&*slot.head().name));
+                table.shrink_to(room, |slot| self.hash(&slot.head().name).0);
             }
         }
     }
