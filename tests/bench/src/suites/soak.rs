@@ -80,8 +80,9 @@ impl Actor for Player {
                 let newest = self.newest.entry(throw).or_default();
                 *newest = time.max(*newest);
                 if *newest == time {
-                    // A player that is being started again drops the ball; the referee throws new ones.
-                    let _ = back.tell(Ball::Pass { back: ctx.me(), throw, time, filling });
+                    // A player that is being started again drops the ball; the referee throws new ones. None is dropped
+                    // for want of room: how many are in the game would depend on how the threads take turns.
+                    let _ = back.send(Ball::Pass { back: ctx.me(), throw, time, filling }).await;
                 }
             }
             Ball::Bad { .. } => return Err(Exit::failed("a bad ball")),
@@ -95,8 +96,9 @@ impl Actor for Player {
 /// no growth.
 const PLAYERS: u64 = 768;
 
-/// Balls that a player and its partner begin with.
-const BALLS: usize = 100;
+/// Balls that a player and its partner begin with, at home and over the network: too few to fill a mailbox or use up the credit,
+/// so that the two never wait for each other.
+const BALLS: [usize; 2] = [100, 10];
 
 /// So often that a kilobyte which each leaves behind would be found out.
 const BETWEEN_RESTARTS: Duration = Duration::from_millis(100);
@@ -114,7 +116,7 @@ async fn throw(players: &[(Node, Pid<Ball>)], at: Throw, time: u64) -> Result<()
     let ((node, one), (their_node, partner)) = (&players[at], &players[partner(at, players.len())]);
     let address = format!("{}@{}", partner.address().name, their_node.address());
     let back = between_lives(async || node.connect::<Ball>(address.clone()).await).await?;
-    for _ in 0..BALLS {
+    for _ in 0..BALLS[at % 2] {
         between_lives(async || one.send(Ball::Pass { back: back.clone(), throw: at, time, filling: vec![0; 400] }).await)
             .await?;
     }
