@@ -61,6 +61,8 @@ pub(crate) struct Rare<M> {
     jobs: Vec<Arc<Job>>,
     /// Those of them that wait for an answer, and some that have it.
     requests: Vec<Arc<Job>>,
+    /// How many marks it has reached.
+    marks: u64,
     as_parent: Option<Arc<Parent>>,
     periodic: BTreeMap<TimerName, Periodic<M>>,
     /// Number of its history in the node's journal.
@@ -80,6 +82,7 @@ impl<M> Default for Rare<M> {
             planted: None,
             jobs: Vec::new(),
             requests: Vec::new(),
+            marks: 0,
             as_parent: None,
             periodic: BTreeMap::new(),
             history: None,

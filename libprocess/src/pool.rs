@@ -144,7 +144,8 @@ impl<A: Actor> Pool<A> {
     }
 
     /// Starts or ends workers until there are so many. Those that end are told nothing more from now on and first handle
-    /// all that they were told before: this returns when they have.
+    /// all that they were told before: this returns when they have. An actor whom the workers ask does not await this in a
+    /// handler, since their open requests would have to time out.
     ///
     /// # Errors
     /// A worker that did not start; those before it did.

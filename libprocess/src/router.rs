@@ -337,12 +337,12 @@ impl<M: Debug + Send + 'static> Shared<M> {
         put: impl Put<M>,
     ) -> Result<(), AskError> {
         let Some(original) = message.as_ref() else { return Ok(()) };
-        let (mut told, mut cause) = (0usize, AskError::NoSuchActor);
+        let (mut told, mut lost, mut cause) = (0usize, 0, AskError::NoSuchActor);
         for target in targets.all.iter().filter(|target| target.is_there()) {
             match target.give(&mut Some(copy(original)), put) {
                 Ok(()) => told += 1,
                 Err(why) => {
-                    self.lost.fetch_add(1, Ordering::Relaxed);
+                    lost += 1;
                     cause = why;
                 }
             }
@@ -350,6 +350,7 @@ impl<M: Debug + Send + 'static> Shared<M> {
         if told == 0 {
             return Err(cause);
         }
+        self.lost.fetch_add(lost, Ordering::Relaxed);
         *message = None;
         Ok(())
     }
@@ -407,7 +408,7 @@ impl<M: Debug + Send + 'static> Route<M> for Shared<M> {
         if ready {
             return Poll::Ready(());
         }
-        self.waiting.enter(cx.waker(), &*self.core);
+        self.waiting.enter(cx.waker(), self.core.engine.main_home());
         Poll::Pending
     }
 }
@@ -505,7 +506,7 @@ impl<M: Debug + Send + 'static> Router<M> {
         self.len() == 0
     }
 
-    /// Copies of broadcast messages that a member did not take.
+    /// Copies of broadcast messages that a member did not take. A message that none took is not lost: it comes back.
     pub fn lost(&self) -> u64 {
         self.0.lost.load(Ordering::Relaxed)
     }

@@ -18,8 +18,9 @@ impl<A: Actor> Context<A> {
     /// It is the turn of that mark: why the actor ends here, if it does.
     #[cold]
     pub(crate) fn reach(&mut self, mark: Mark) -> Option<Exit> {
+        self.rare().marks += 1;
         // Also for requests that are over: their answers may wait behind the mark.
-        let has_asked = self.has_rare().is_some_and(|rare| !rare.requests.is_empty());
+        let has_asked = !self.rare().requests.is_empty();
         if has_asked && !matches!(mark, Mark::Deferred(_)) {
             self.defer(mark);
             return None;
@@ -27,12 +28,12 @@ impl<A: Actor> Context<A> {
         self.obey(mark)
     }
 
-    fn obey(&self, mark: Mark) -> Option<Exit> {
+    fn obey(&mut self, mark: Mark) -> Option<Exit> {
         match mark {
             Mark::Stop(exit) => Some(exit),
             Mark::Reached(reply) => {
                 let (_, handled) = self.slot.progress();
-                reply.send(handled);
+                reply.send(handled.saturating_sub(self.rare().marks));
                 None
             }
             Mark::Deferred(mark) => self.obey(*mark),
@@ -40,7 +41,6 @@ impl<A: Actor> Context<A> {
     }
 
     fn defer(&mut self, mark: Mark) {
-        self.rare().requests.retain(|request| !request.is_done());
         let (open, slot, counter) = (self.rare().requests.clone(), self.any_slot(), self.counter);
         self.job(async move {
             for request in open {

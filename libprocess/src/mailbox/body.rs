@@ -26,7 +26,7 @@ pub(crate) enum Body<M> {
 pub(crate) enum Mark {
     /// The actor ends here.
     Stop(Exit),
-    /// Tells that it was reached, as which of all that were taken from this mailbox.
+    /// Tells that it was reached, and how much was handled by then, marks not counted.
     Reached(Reply<u64>),
     /// One that was moved behind the answers that the actor waited for when it was first reached.
     Deferred(Box<Mark>),

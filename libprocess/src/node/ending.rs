@@ -49,6 +49,9 @@ const KILLED_WITHIN: Duration = Duration::from_secs(1);
 /// The last words to others take no longer.
 const PARTING: Duration = Duration::from_secs(10);
 
+/// Work that is drained is followed from one actor to the next so many times at most.
+const PASSED_ON_MAX: usize = 16;
+
 const PHASES: [Phase; 3] = [Phase::StopAccepting, Phase::Drain, Phase::Leave];
 
 /// Tells an actor that its phase has come.
@@ -104,17 +107,20 @@ impl Ending {
     }
 
     /// Ends when those who asked for it have handled what waits for them, and what they pass on to each other meanwhile.
-    async fn drain(&self) {
-        // Enough for work that goes through all of them and back. What keeps coming from elsewhere is not waited for.
-        let rounds_max = (2 * self.drained.lock().len()).saturating_sub(1);
-        let mut if_idle = Vec::new();
-        for _ in 0..rounds_max {
-            let handled = self.mark_all().await;
-            if handled == if_idle {
-                return;
+    async fn drain(&self, core: &Arc<NodeCore>, until: Duration) {
+        let mut handled = self.mark_all().await;
+        // Enough for work that goes through all of them and back.
+        let steps = (2 * handled.len().saturating_sub(1)).min(PASSED_ON_MAX);
+        let passed_on = async {
+            for _ in 0..steps {
+                if std::mem::replace(&mut handled, self.mark_all().await) == handled {
+                    return;
+                }
             }
-            if_idle = handled.iter().map(|handled| handled + 1).collect();
-        }
+        };
+        // Ticks and what keeps coming from elsewhere look the same: they must leave time for the next phase.
+        let now = core.clock.now();
+        self.patiently(core, now + until.saturating_sub(now) / 2, passed_on).await;
     }
 
     /// Puts a mark into each mailbox that is drained; how much each has handled with that.
@@ -345,7 +351,7 @@ impl Node {
                 let _done = answer.await;
             }
             if phase == Phase::Drain {
-                self.core.ending.drain().await;
+                self.core.ending.drain(&self.core, until).await;
             }
         };
         if !self.core.ending.patiently(&self.core, until, all).await {
@@ -429,8 +435,9 @@ impl<A: Actor> Context<A> {
     }
 
     /// When the node ends, all that waits for this actor then is handled before it does: [`Phase::Drain`] without a message
-    /// of its own. So are the answers to its open [requests](Context::request), and what others that drain pass on to it. Who has
-    /// more to bring to an end, such as what it piped, uses [`Context::join_shutdown`].
+    /// of its own. So are the answers to its open [requests](Context::request), and what others that drain pass on to it: over
+    /// 16 steps at most, within half of the time that is left. Who has more to bring to an end, such as what it piped, uses
+    /// [`Context::join_shutdown`].
     pub fn drain_at_shutdown(&mut self) {
         self.slot.head.bonds.lock().relations.get_or_insert_default().joins = true;
         self.slot.head.node.ending.drained.lock().insert(self.counter, self.slot.me.clone());

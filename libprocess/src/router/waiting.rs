@@ -7,8 +7,9 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::Runtime;
 use parking_lot::Mutex;
+
+use crate::engine::{Fire, Home};
 
 /// A new member is found after this time at the latest.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -18,10 +19,10 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 pub(super) struct Waiting(Mutex<Vec<Waker>>);
 
 impl Waiting {
-    pub(super) fn enter(self: &Arc<Self>, task: &Waker, runtime: &dyn Runtime) {
+    pub(super) fn enter(self: &Arc<Self>, task: &Waker, home: &Home) {
         let mut tasks = self.0.lock();
         if tasks.is_empty() {
-            runtime.arm(runtime.now() + LOOK_AGAIN, self.clone().into());
+            home.arm(home.now() + LOOK_AGAIN, Fire::Wake(self.clone().into()));
         }
         if !tasks.last().is_some_and(|last| last.will_wake(task)) {
             tasks.push(task.clone());

@@ -316,3 +316,21 @@ fn a_restart_that_falls_due_while_the_node_ends_does_not_change_the_order_of_end
         assert_eq!(node.until_ended().await, Ok(()));
     });
 }
+
+#[test]
+fn work_that_keeps_coming_leaves_time_for_the_last_phase() {
+    simulate(seeds(10), async |sim| {
+        let (node, journal, _shop) = shop(&sim, secs(1), false).await;
+        for n in 0..8 {
+            let stage =
+                node.spawn::<Stage>(format!("stage-{n}"), (secs(1), None, Journal::default())).capacity(2).await.unwrap();
+            node.run_beside(async move { while stage.send(0).await.is_ok() {} });
+        }
+        sim.settle().await;
+        let leaves_in_time = async {
+            sim.clock().advance(secs(7)).await;
+            assert!(journal.lines().iter().any(|line| line.starts_with("Leave")), "{:?}", journal.lines());
+        };
+        futures_util::future::join(node.shut_down(secs(10)), leaves_in_time).await;
+    });
+}
