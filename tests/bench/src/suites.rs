@@ -40,7 +40,8 @@ struct Plan {
 /// First word of a peer's round that is one of this program's own: the same without what is measured.
 const OURSELVES: &str = "ourselves";
 
-/// First word of a peer that is measured within our own round; the second one says which of the round's numbers it is.
+/// First word of a peer that is measured within our own round; the second one says which of the round's numbers is its
+/// figure, as a multiple of ours.
 const WITHIN: &str = "within";
 
 /// Rounds of each figure.
@@ -110,7 +111,7 @@ fn measure(plans: &[Plan]) -> Result<Vec<Figure>, String> {
         };
         let ours = of(&measured[0], plan.part).ok_or_else(|| format!("a round of {} printed too few numbers", plan.name))?;
         let within = plan.peers.iter().filter_map(|(name, peer)| match words(peer).as_slice() {
-            [WITHIN, part] => Some(((*name).to_owned(), of(&measured[0], part.parse().ok()?)?)),
+            [WITHIN, part] => Some(((*name).to_owned(), ours * of(&measured[0], part.parse().ok()?)?)),
             _ => None,
         });
         let theirs = contestants.iter().zip(&measured).skip(1);

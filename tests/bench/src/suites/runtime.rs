@@ -268,8 +268,9 @@ async fn million(n: u64) -> Result<Vec<f64>, String> {
 /// In so long another process looks at everything once, or nobody does.
 const SIGHT: Duration = Duration::from_millis(250);
 
-/// Messages per second on one thread while somebody looks, and while nobody does. Both by turns and the median of their
-/// turns: two processes of the same program differ more than the two do, and so does the machine from one second to the next.
+/// Messages per second on one thread while somebody looks, and how many times as many while nobody does. Each turn is compared
+/// with its neighbour: two processes of the same program differ more than the two do, and so does the machine from one second
+/// to the next.
 async fn seen(scale: u64) -> Result<Vec<f64>, String> {
     let (_folder, node, receiver) = scene(false).await?;
     let driver = node.spawn::<Driver>("driver", ()).await.map_err(|error| error.to_string())?;
@@ -297,7 +298,9 @@ async fn seen(scale: u64) -> Result<Vec<f64>, String> {
         }
         rates[usize::from(!looked_at)].push(sent as f64 / begun.elapsed().as_secs_f64());
     }
-    Ok(rates.map(median).into())
+    let [seen, unseen] = rates;
+    let times = unseen.iter().zip(&seen).map(|(unseen, seen)| unseen / seen).collect();
+    Ok(vec![median(seen), median(times)])
 }
 
 /// Another process that reads tree, top and a mailbox when it is asked to.
