@@ -167,7 +167,8 @@ impl Node {
     }
 
     /// Asks an actor of this node to end once it has handled all that waits for it now, and the answers to the
-    /// [requests](crate::Context::request) that are open then. What it has piped or stashed is not waited for.
+    /// [requests](crate::Context::request) that are open then. One that has made requests goes on to handle other messages
+    /// until then. What it has piped or stashed is not waited for.
     pub fn finish<M: 'static>(&self, pid: &Pid<M>) {
         if let Some((slot, counter)) = crate::context::local(&pid.erase()) {
             // One whose life is over has ended already.
