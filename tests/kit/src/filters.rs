@@ -1,10 +1,15 @@
 //! Filters for single messages: by type and content, and by where they come from and go to.
 //!
-//! ```ignore
+//! ```
+//! # use libprocess::testing::Verdict;
+//! # use mesos_kit::{Cluster, filters};
+//! # use mesos_protocol::messages::master_agent::ToAgent;
+//! # fn lose_tasks(cluster: &Cluster) {
 //! cluster.sim().network().filter(filters::of(|message: &ToAgent, _| match message {
 //!     ToAgent::RunTask { .. } => Verdict::Drop,
 //!     _ => Verdict::Pass,
 //! }));
+//! # }
 //! ```
 
 use std::sync::atomic::{AtomicU64, Ordering};
