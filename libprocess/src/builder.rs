@@ -115,8 +115,9 @@ impl Builder {
         self
     }
 
-    /// What each thread of actors does after many actors have ended and it has nothing else to do: for instance to have
-    /// the program's allocator give memory back, which some do only while memory is asked for.
+    /// How the program's allocator is made to give free memory back, which some do only while memory is asked for. Each thread
+    /// of actors calls it after many actors have ended, when it has nothing else to do. The node's own thread, where no actor
+    /// lives, calls it twice a second, however busy the others are: so it must be short when nothing is free.
     pub fn when_idle(mut self, do_this: fn()) -> Self {
         self.options.when_idle = Some(do_this);
         self

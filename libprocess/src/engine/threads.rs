@@ -320,7 +320,8 @@ impl Threads {
         }
     }
 
-    /// Looks twice a second, from the system's thread, whether an actor holds up its own for more than a second.
+    /// Looks twice a second, from the system's thread, whether an actor holds up its own for more than a second, and
+    /// has free memory given back.
     fn watch(&self, node: Weak<NodeCore>) {
         self.system.arbiter().spawn(async move {
             let mut told = Vec::new();
@@ -334,6 +335,9 @@ impl Threads {
                 if ends.have_ceased(core.registry.ends()) {
                     core.registry.give_back();
                     core.engine.look_at_homes(&mut |home| home.ask_back(core.when_idle));
+                }
+                if let Some(give_back) = core.when_idle {
+                    give_back();
                 }
             }
         });

@@ -289,7 +289,8 @@ fn after_the_end_of_many_actors_each_thread_gives_back_what_it_can() {
     const MANY: u64 = 5_000;
     block_on(async {
         let gives_back = || {
-            GIVEN_BACK.fetch_add(1, Ordering::Relaxed);
+            let has_actors = std::thread::current().name() != Some("libprocess");
+            GIVEN_BACK.fetch_add(usize::from(has_actors), Ordering::Relaxed);
         };
         let node = Node::builder().threads(2).when_idle(gives_back).start().await.unwrap();
         let supervisor = node.supervisor("many").start().await.unwrap();
@@ -303,6 +304,23 @@ fn after_the_end_of_many_actors_each_thread_gives_back_what_it_can() {
         node.spawn::<Blocks>("idle-7", ()).await.unwrap();
         known.tell(channel().1).unwrap();
         until("the message", || node.top().iter().any(|actor| actor.id == "idle-7" && actor.handled == 1));
+        node.shut_down(Duration::from_secs(1)).await;
+    });
+}
+
+#[test]
+fn memory_is_given_back_again_and_again_though_no_actor_ends_and_their_thread_never_rests() {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    block_on(async {
+        let gives_back = || {
+            CALLS.fetch_add(1, Ordering::Relaxed);
+        };
+        let node = Node::builder().threads(1).when_idle(gives_back).start().await.unwrap();
+        let (go_on, held) = channel();
+        node.spawn::<Blocks>("busy", ()).await.unwrap().tell(held).unwrap();
+        let before = CALLS.load(Ordering::Relaxed);
+        until("three more calls", || CALLS.load(Ordering::Relaxed) >= before + 3);
+        assert!(go_on.send(()).is_ok(), "the handler held its thread all the time");
         node.shut_down(Duration::from_secs(1)).await;
     });
 }

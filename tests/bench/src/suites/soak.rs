@@ -92,7 +92,7 @@ impl Actor for Player {
     }
 }
 
-/// On each of the two nodes. They hold about 100 MB: the few that an allocator keeps, now for these sizes and now for those, are
+/// On each of the two nodes. They hold about 90 MB: the few that an allocator keeps, now for these sizes and now for those, are
 /// no growth.
 const PLAYERS: u64 = 768;
 
@@ -146,8 +146,8 @@ async fn soak(seconds: u64) -> Result<Vec<f64>, String> {
     libprocess::keys::ClusterKey::generate().write(&key).map_err(|error| error.to_string())?;
     let key = key.display().to_string();
     let node = async || {
-        let node = Node::builder().bind("127.0.0.1:0").cluster_key(&key).threads(1).start().await;
-        node.map_err(|error| error.to_string())
+        let node = Node::builder().bind("127.0.0.1:0").cluster_key(&key).threads(1).when_idle(crate::memory::give_back);
+        node.start().await.map_err(|error| error.to_string())
     };
     let (here, there) = (node().await?, node().await?);
     let mut players = Vec::new();
