@@ -6,19 +6,12 @@ mod relations;
 mod sleep;
 mod timers;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Debug,
-    future::Future,
-    panic::AssertUnwindSafe,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, fmt::Debug, future::Future, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use libprocess_wire::{AskError, Dropped, Life, Name, Pid, Reply, Route, Wire, dropping_because};
 
-use self::timers::{Armed, Periodic};
+use self::timers::Armed;
 pub use self::timers::{Key, TimerName};
 use crate::{
     actor::{Actor, Exit},
@@ -51,7 +44,7 @@ pub struct Context<A: Actor> {
 pub(crate) struct Rare<M> {
     /// What it wants to end with after the present message.
     exit: Option<Exit>,
-    timers: Armed,
+    timers: Armed<M>,
     monitors: u64,
     /// Monitors whose notice may come and is wanted.
     monitored: BTreeSet<u64>,
@@ -64,7 +57,6 @@ pub(crate) struct Rare<M> {
     /// How many marks it has reached.
     marks: u64,
     as_parent: Option<Arc<Parent>>,
-    periodic: BTreeMap<TimerName, Periodic<M>>,
     /// Number of its history in the node's journal.
     history: Option<u32>,
     /// The message in work, where it is looked at.
@@ -84,7 +76,6 @@ impl<M> Default for Rare<M> {
             requests: Vec::new(),
             marks: 0,
             as_parent: None,
-            periodic: BTreeMap::new(),
             history: None,
             observation: None,
         }
@@ -310,7 +301,7 @@ impl<A: Actor> Drop for Context<A> {
         for (message, from) in rare.states.left() {
             self.slot.dead_letter(message, from, Exit::NoSuchActor);
         }
-        for (_, key) in rare.timers.by_name.into_values() {
+        for key in rare.timers.keys() {
             self.slot.head.home.disarm(key);
         }
         dropping_because(Dropped::TakenBack, || rare.jobs.iter().for_each(|job| job.cancel()));

@@ -185,6 +185,7 @@ impl<A: Actor> Context<A> {
     }
 
     /// Notes which message is handled from now on.
+    #[inline(always)]
     fn begin(&mut self, message: A::Message, from: u64, sent_ms: u32) -> Step<A::Message> {
         if self.is_observed(&message, from, sent_ms) { Step::Observed(Box::new(message)) } else { Step::Message(message) }
     }
@@ -194,7 +195,7 @@ impl<A: Actor> Context<A> {
         let head = &self.slot.head;
         // The first message of a timed turn stands for all.
         let timed = self.pace.is_first() && head.home.times_turn();
-        (timed || head.node.observers.look()) && self.observe(message, number, from, sent_ms, timed)
+        self.observe(message, number, from, sent_ms, timed)
     }
 
     /// Notes that this message is handled from now on, with what it carries; none if it comes too late to be of use.

@@ -37,6 +37,8 @@ const SLOW: Duration = Duration::from_millis(1);
 #[repr(align(64))]
 pub(crate) struct Observers {
     on: AtomicBool,
+    /// Traces or spans do, not only the record of a simulated run.
+    followed: AtomicBool,
     /// Held by whoever finds out whether it is to be so, until that is stored.
     finding: Mutex<()>,
     /// A simulated run records every message.
@@ -47,8 +49,8 @@ pub(crate) struct Observers {
 
 impl Observers {
     pub(crate) fn new(always: bool) -> Observers {
-        let on = AtomicBool::new(always);
-        Observers { on, finding: Mutex::default(), always, traces: Traces::default(), spans: RwLock::default() }
+        let (on, followed) = (AtomicBool::new(always), AtomicBool::new(false));
+        Observers { on, followed, finding: Mutex::default(), always, traces: Traces::default(), spans: RwLock::default() }
     }
 
     /// Does anybody look at messages?
@@ -61,8 +63,9 @@ impl Observers {
     pub(crate) fn look_again(&self) {
         // Else what was found before somebody began to look could be stored after it.
         let _finding = self.finding.lock();
-        let looks = self.always || !self.traces.is_empty() || self.spans.read().is_some();
-        self.on.store(looks, Ordering::Relaxed);
+        let followed = !self.traces.is_empty() || self.spans.read().is_some();
+        self.followed.store(followed, Ordering::Relaxed);
+        self.on.store(self.always || followed, Ordering::Relaxed);
     }
 
     /// From now on spans go there, or nowhere.
@@ -120,14 +123,21 @@ impl Drop for Observation {
 
 impl<A: Actor> Context<A> {
     /// True if the message whose handler begins is to be looked at.
-    #[cold]
-    #[inline(never)]
+    #[inline]
     pub(crate) fn observe(&mut self, message: &dyn Debug, variant: u32, from: u64, sent_ms: u32, timed: bool) -> bool {
         let head = &self.slot.head;
-        let core = &head.node;
         if let Some(trace) = &head.home.trace {
             trace.message(head.home.index, self.counter, from, variant, message);
         }
+        let wanted = timed || head.node.observers.followed.load(Ordering::Relaxed);
+        wanted && self.begin_observation(message, variant, from, sent_ms, timed)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn begin_observation(&mut self, message: &dyn Debug, variant: u32, from: u64, sent_ms: u32, timed: bool) -> bool {
+        let head = &self.slot.head;
+        let core = &head.node;
         let now = head.home.now();
         let waited_ms = (sent_ms != 0).then(|| u64::from((now.as_millis() as u32).saturating_sub(sent_ms)));
         let begun = Begun { core, to: &head.name, variant, from, waited_ms, message };

@@ -6,7 +6,11 @@ use libprocess_wire::TimerKey;
 use parking_lot::Mutex;
 
 use super::Context;
-use crate::{actor::Actor, engine::Fire, mailbox::Body};
+use crate::{
+    actor::Actor,
+    engine::Fire,
+    mailbox::{Body, Slot},
+};
 
 /// Names a timer of an actor; arming one with the same key replaces it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -32,40 +36,59 @@ impl<T: std::fmt::Display> From<(&'static str, T)> for TimerName {
 }
 
 /// The armed timers of a life, found by name and by the number of their arming: an actor may have one per agent.
-#[derive(Default)]
-pub(super) struct Armed {
-    pub(super) by_name: BTreeMap<TimerName, (u64, TimerKey)>,
-    by_arming: BTreeMap<u64, TimerName>,
+pub(super) struct Armed<M> {
+    by_name: BTreeMap<TimerName, u64>,
+    by_arming: BTreeMap<u64, Timer<M>>,
     armings: u64,
 }
 
-impl Armed {
-    fn next_arming(&mut self) -> u64 {
-        self.armings += 1;
-        self.armings
-    }
+struct Timer<M> {
+    name: TimerName,
+    key: TimerKey,
+    periodic: Option<Box<Periodic<M>>>,
+}
 
-    fn insert(&mut self, name: TimerName, arming: u64, key: TimerKey) {
-        self.by_arming.insert(arming, name.clone());
-        self.by_name.insert(name, (arming, key));
-    }
-
-    fn remove(&mut self, name: &TimerName) -> Option<TimerKey> {
-        let (arming, key) = self.by_name.remove(name)?;
-        self.by_arming.remove(&arming);
-        Some(key)
-    }
-
-    /// Takes the timer that fired; none if it was taken back or replaced meanwhile.
-    fn fired(&mut self, arming: u64) -> Option<TimerName> {
-        let name = self.by_arming.remove(&arming)?;
-        self.by_name.remove(&name);
-        Some(name)
+impl<M> Default for Armed<M> {
+    fn default() -> Self {
+        Armed { by_name: BTreeMap::new(), by_arming: BTreeMap::new(), armings: 0 }
     }
 }
 
-/// What a periodic timer sends, and when.
-pub(super) struct Periodic<M> {
+impl<M> Armed<M> {
+    /// By which their home knows them.
+    pub(super) fn keys(&self) -> impl Iterator<Item = TimerKey> {
+        self.by_arming.values().map(|timer| timer.key)
+    }
+
+    fn remove(&mut self, name: &TimerName) -> Option<TimerKey> {
+        let arming = self.by_name.remove(name)?;
+        self.by_arming.remove(&arming).map(|timer| timer.key)
+    }
+
+    /// Takes the timer that fired; false if it was taken back or replaced meanwhile.
+    fn fired(&mut self, arming: u64) -> bool {
+        self.by_arming.remove(&arming).is_some_and(|timer| self.by_name.remove(&timer.name).is_some())
+    }
+}
+
+/// Has `body` come to that life of the mailbox at that time.
+fn deliver_at<M: Debug + Send + 'static>(
+    slot: &Slot<M>,
+    counter: u64,
+    at: Duration,
+    body: impl FnOnce() -> Body<M> + Send + 'static,
+) -> TimerKey {
+    let weak = slot.me.clone();
+    let deliver = move || {
+        if let Some(slot) = weak.upgrade() {
+            slot.deliver_reserved(counter, body());
+        }
+    };
+    slot.head.home.arm_here(at, Fire::Run(Box::new(deliver)))
+}
+
+/// What a periodic timer sends, and when. All its ticks bear the number of its one arming.
+struct Periodic<M> {
     period: Duration,
     /// When its present tick is due.
     at: Duration,
@@ -80,53 +103,50 @@ impl<A: Actor> Context<A> {
     }
 
     pub(crate) fn arm(&mut self, delay: Duration, name: TimerName, message: A::Message) {
-        self.cancel(name.clone());
         let at = self.slot.head.home.now().saturating_add(delay);
-        self.arm_at(at, name, move |arming| Body::Timer(Box::new((arming, message))));
+        self.arm_at(at, name, None, move |arming| Body::Timer(Box::new((arming, message))));
     }
 
-    fn arm_at(&mut self, at: Duration, name: TimerName, body: impl FnOnce(u64) -> Body<A::Message> + Send + 'static) {
-        let (home, counter, weak) = (self.slot.head.home.clone(), self.counter, self.slot.me.clone());
+    fn arm_at(
+        &mut self,
+        at: Duration,
+        name: TimerName,
+        periodic: Option<Box<Periodic<A::Message>>>,
+        body: impl FnOnce(u64) -> Body<A::Message> + Send + 'static,
+    ) {
+        self.cancel(name.clone());
         let timers = &mut self.rare.get_or_insert_default().timers;
-        let arming = timers.next_arming();
-        let fire = Fire::Run(Box::new(move || {
-            if let Some(slot) = weak.upgrade() {
-                slot.deliver_reserved(counter, body(arming));
-            }
-        }));
-        timers.insert(name, arming, home.arm_here(at, fire));
+        timers.armings += 1;
+        let arming = timers.armings;
+        let key = deliver_at(&self.slot, self.counter, at, move || body(arming));
+        timers.by_name.insert(name.clone(), arming);
+        timers.by_arming.insert(arming, Timer { name, key, periodic });
     }
 
     /// Sends what `make` makes every `period`, first after one period; replaces an earlier timer of that key. An actor that
     /// is late finds one message, not all that it missed.
     pub fn every(&mut self, period: Duration, key: impl Into<TimerName>, make: impl Fn() -> A::Message + Send + 'static) {
-        let name = key.into();
-        self.cancel(name.clone());
         let at = self.slot.head.home.now().saturating_add(period);
         let periodic = Periodic { period, at, make: Mutex::new(Box::new(make)) };
-        self.rare.get_or_insert_default().periodic.insert(name.clone(), periodic);
-        self.arm_at(at, name, Body::Tick);
+        self.arm_at(at, key.into(), Some(Box::new(periodic)), Body::Tick);
     }
 
     /// The message of a periodic timer whose turn has come, unless it was taken back. Only now its next tick is armed: so no
     /// more than one ever waits.
     pub(crate) fn tick(&mut self, arming: u64) -> Option<A::Message> {
         let now = self.slot.head.home.now();
-        let rare = self.rare.as_mut()?;
-        let name = rare.timers.fired(arming)?;
-        let periodic = rare.periodic.get_mut(&name)?;
+        let timer = self.rare.as_mut()?.timers.by_arming.get_mut(&arming)?;
+        let periodic = timer.periodic.as_mut()?;
         let next = periodic.at.saturating_add(periodic.period);
         periodic.at = if next > now { next } else { now.saturating_add(periodic.period) };
-        let (at, message) = (periodic.at, (periodic.make.get_mut())());
-        self.arm_at(at, name, Body::Tick);
-        Some(message)
+        timer.key = deliver_at(&self.slot, self.counter, periodic.at, move || Body::Tick(arming));
+        Some((periodic.make.get_mut())())
     }
 
     /// Takes a timer back; one that has fired but was not handled yet is taken back too.
     pub fn cancel(&mut self, key: impl Into<TimerName>) {
         let name = key.into();
         let Some(rare) = self.rare.as_mut() else { return };
-        rare.periodic.remove(&name);
         if let Some(key) = rare.timers.remove(&name) {
             self.slot.head.home.disarm(key);
         }
@@ -139,6 +159,6 @@ impl<A: Actor> Context<A> {
     }
 
     pub(crate) fn timer_is_current(&mut self, arming: u64) -> bool {
-        self.rare.as_mut().is_some_and(|rare| rare.timers.fired(arming).is_some())
+        self.rare.as_mut().is_some_and(|rare| rare.timers.fired(arming))
     }
 }

@@ -19,15 +19,21 @@ const TICK: Duration = Duration::from_millis(10);
 /// Where `now` comes from.
 #[derive(Debug)]
 pub(crate) enum ClockSource {
-    /// By the machine's monotonic clock.
-    Real { start: Duration },
+    /// By the machine's monotonic clock, which showed so many ns at the start.
+    Real { start: u64 },
     /// The time of a simulated run, and the date that a machine had when the run began, in ns since the Unix epoch.
     Virtual { nanos: Arc<AtomicU64>, epoch: AtomicU64 },
 }
 
-/// Every Linux has these clocks.
-fn read(clock: ClockId) -> Duration {
-    clock_gettime(clock).map_or(Duration::ZERO, Duration::from)
+/// In ns. Every Linux has these clocks.
+fn read(clock: ClockId) -> u64 {
+    clock_gettime(clock).map_or(0, |time| time.tv_sec() as u64 * 1_000_000_000 + time.tv_nsec() as u64)
+}
+
+/// A time in ns; what is more than 584 years counts as that.
+#[inline]
+pub(super) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 #[allow(clippy::disallowed_methods)] // the one place that reads the machine's clocks for actors
@@ -54,15 +60,27 @@ impl ClockSource {
     pub(crate) fn set_date(&self, since_epoch: Duration) {
         if let ClockSource::Virtual { epoch, .. } = self {
             let began = since_epoch.saturating_sub(self.now());
-            epoch.store(u64::try_from(began.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+            epoch.store(nanos(began), Ordering::Relaxed);
         }
     }
 
     /// Time since the clock started; never goes back.
+    #[inline]
     pub(crate) fn now(&self) -> Duration {
+        Duration::from_nanos(self.now_nanos())
+    }
+
+    /// As [`ClockSource::now`], in ns: for what is done in each turn, where the division into seconds counts.
+    #[inline]
+    pub(crate) fn now_nanos(&self) -> u64 {
+        self.nanos_by(ClockId::CLOCK_MONOTONIC)
+    }
+
+    #[inline]
+    fn nanos_by(&self, clock: ClockId) -> u64 {
         match self {
-            ClockSource::Real { start } => read(ClockId::CLOCK_MONOTONIC).saturating_sub(*start),
-            ClockSource::Virtual { nanos, .. } => Duration::from_nanos(nanos.load(Ordering::Relaxed)),
+            ClockSource::Real { start } => read(clock).saturating_sub(*start),
+            ClockSource::Virtual { nanos, .. } => nanos.load(Ordering::Relaxed),
         }
     }
 
@@ -81,11 +99,15 @@ impl ClockSource {
     }
 
     /// As [`ClockSource::now`], but up to a [`TICK`] ago: reading it costs a fifth.
+    #[inline]
     pub(crate) fn lately(&self) -> Duration {
-        match self {
-            ClockSource::Real { start } => read(ClockId::CLOCK_MONOTONIC_COARSE).saturating_sub(*start),
-            ClockSource::Virtual { .. } => self.now(),
-        }
+        Duration::from_nanos(self.lately_nanos())
+    }
+
+    /// As [`ClockSource::lately`], in ns.
+    #[inline]
+    pub(crate) fn lately_nanos(&self) -> u64 {
+        self.nanos_by(ClockId::CLOCK_MONOTONIC_COARSE)
     }
 
     /// Time since the Unix epoch.
@@ -98,9 +120,8 @@ impl ClockSource {
 
     /// Moves virtual time forward to `at`.
     pub(crate) fn advance_to(&self, at: Duration) {
-        if let ClockSource::Virtual { nanos, .. } = self {
-            let at = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX);
-            nanos.fetch_max(at, Ordering::Relaxed);
+        if let ClockSource::Virtual { nanos: now, .. } = self {
+            now.fetch_max(nanos(at), Ordering::Relaxed);
         }
     }
 }

@@ -11,11 +11,7 @@ use std::{
 
 use libprocess_wire::{Scope, TimerKey};
 
-use super::{
-    ClockSource, Fire, Trace,
-    lending::{Lending, nanos},
-    timers::Timers,
-};
+use super::{ClockSource, Fire, Trace, clock::nanos, lending::Lending, timers::Timers};
 use crate::lock::Lock;
 
 /// The first message of one turn in so many is timed, on average.
@@ -49,6 +45,9 @@ pub(crate) struct Home {
     waiting: AtomicUsize,
     /// Taken by other threads seldom, and then for a timer of theirs.
     timers: Lock<Timers>,
+    /// No timer is due before this, in ns of the clock: to be looked at without their lock, written under it. Too early if the
+    /// first one was disarmed since.
+    none_due_before: AtomicU64,
     /// The host went to sleep and nobody has woken it; written under the lock of what is ready.
     asleep: AtomicBool,
     /// An idle host of this home looks for work for a while before it sleeps.
@@ -98,6 +97,7 @@ impl Home {
             ready: Lock::default(),
             waiting: AtomicUsize::new(0),
             timers: Lock::default(),
+            none_due_before: AtomicU64::new(u64::MAX),
             asleep: AtomicBool::new(false),
             lingers: AtomicBool::new(false),
             running: AtomicU64::new(0),
@@ -142,6 +142,7 @@ impl Home {
         Some(host)
     }
 
+    #[inline]
     pub(crate) fn now(&self) -> Duration {
         self.clock.now()
     }
@@ -165,7 +166,7 @@ impl Home {
     pub(super) fn busy(&self) -> Duration {
         let before = self.busy_nanos.load(Ordering::Acquire);
         let since = self.works_since.load(Ordering::Relaxed);
-        let present = if since == 0 { 0 } else { nanos(self.now()).saturating_sub(since) };
+        let present = if since == 0 { 0 } else { self.clock.now_nanos().saturating_sub(since) };
         Duration::from_nanos(before + present)
     }
 
@@ -175,7 +176,7 @@ impl Home {
     /// turn's, else the turn took nothing: that is right on average, and within a tick for each long one.
     #[inline]
     pub(crate) fn lap(&self) -> u64 {
-        let now = nanos(if self.pressed.load(Ordering::Relaxed) { self.clock.lately() } else { self.now() });
+        let now = if self.pressed.load(Ordering::Relaxed) { self.clock.lately_nanos() } else { self.clock.now_nanos() };
         let began = self.began.load(Ordering::Relaxed);
         self.began.store(now, Ordering::Relaxed);
         now.saturating_sub(began)
@@ -183,7 +184,7 @@ impl Home {
 
     /// How long the present turn lasts, give or take the step of the clock that costs a fifth.
     pub(crate) fn turn_lasts(&self) -> Duration {
-        self.clock.lately().saturating_sub(Duration::from_nanos(self.began.load(Ordering::Relaxed)))
+        Duration::from_nanos(self.clock.lately_nanos().saturating_sub(self.began.load(Ordering::Relaxed)))
     }
 
     /// When the present turn began, in ms of the clock, which begin anew after 49 days.
@@ -217,7 +218,12 @@ impl Home {
     }
 
     fn note_timer(&self, at: Duration, fire: Fire) -> TimerKey {
-        let armed = self.timers.lock().arm(at, fire);
+        let (at, mut timers) = (nanos(at), self.timers.lock());
+        let armed = timers.arm(at, fire);
+        if at < self.none_due_before() {
+            self.none_due_before.store(at, Ordering::Relaxed);
+        }
+        drop(timers);
         // What a closed home does not take is dropped here, outside of the lock; the key is nobody's.
         let (slot, generation) = armed.unwrap_or((u32::MAX, 0));
         TimerKey { home: self.index, slot, generation }
@@ -243,21 +249,38 @@ impl Home {
 
     /// Fires what is due; true if anything was.
     pub(crate) fn fire_due(&self) -> bool {
-        let now = self.now();
+        let now = self.clock.now_nanos();
         let mut fired = false;
-        loop {
-            let fire = self.timers.lock().pop_due(now);
+        while self.none_due_before() <= now {
+            let mut timers = self.timers.lock();
+            let fire = timers.pop_due(now);
+            self.note_next(&mut timers);
+            drop(timers);
             match fire {
                 Some(Fire::Wake(waker)) => waker.wake(),
                 Some(Fire::Run(run)) => run(),
-                None => return fired,
+                None => break,
             }
             fired = true;
         }
+        fired
     }
 
-    pub(crate) fn next_deadline(&self) -> Option<Duration> {
-        self.timers.lock().next()
+    /// When the first timer is due, in ns of the clock.
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        self.note_next(&mut self.timers.lock())
+    }
+
+    /// At most [`Home::next_deadline`], and just that after it was asked; takes no lock.
+    #[inline]
+    pub(super) fn none_due_before(&self) -> u64 {
+        self.none_due_before.load(Ordering::Relaxed)
+    }
+
+    fn note_next(&self, timers: &mut Timers) -> Option<u64> {
+        let next = timers.next();
+        self.none_due_before.store(next.unwrap_or(u64::MAX), Ordering::Relaxed);
+        next
     }
 
     /// Swaps the whole queue into `batch`, which must be empty.
@@ -267,10 +290,10 @@ impl Home {
         self.waiting.store(0, Ordering::Relaxed);
     }
 
-    /// Takes the `n`th ready entry; the order of the others stays.
+    /// Takes the `n`th ready entry; the newest takes its place.
     pub(crate) fn take_nth(&self, n: usize) -> Option<Arc<dyn Runnable>> {
         let mut ready = self.ready.lock();
-        let taken = (n < ready.queue.len()).then(|| ready.queue.remove(n));
+        let taken = (n < ready.queue.len()).then(|| ready.queue.swap_remove(n));
         self.waiting.store(ready.queue.len(), Ordering::Relaxed);
         taken
     }
@@ -336,7 +359,7 @@ impl Home {
             return false;
         }
         // Another thread may have armed a timer since `until` was looked up, and found nobody asleep to wake.
-        if self.timers.lock().next().is_some_and(|next| until.is_none_or(|until| next < until)) {
+        if self.next_deadline().is_some_and(|next| until.is_none_or(|until| next < nanos(until))) {
             return false;
         }
         ready.asleep = Some(host.clone());

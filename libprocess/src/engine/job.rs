@@ -11,10 +11,8 @@ use std::{
     task::{Context, Wake, Waker},
 };
 
-use parking_lot::Mutex;
-
 use super::{Home, Runnable};
-use crate::run_state::RunState;
+use crate::{lock::Lock, run_state::RunState};
 
 type JobFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -22,7 +20,7 @@ type JobFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub(crate) struct Job {
     home: Weak<Home>,
     run_state: RunState,
-    work: Mutex<Work>,
+    work: Lock<Work>,
 }
 
 enum Work {
@@ -35,7 +33,7 @@ enum Work {
 impl Job {
     /// Starts `future` on `home`. Dropping the handle does not stop it; [`Job::cancel`] does.
     pub(crate) fn start(home: &Arc<Home>, future: impl Future<Output = ()> + Send + 'static) -> Arc<Job> {
-        let work = Mutex::new(Work::Waits(Box::pin(future)));
+        let work = Lock::new(Work::Waits(Box::pin(future)));
         let job = Arc::new(Job { home: Arc::downgrade(home), run_state: RunState::idle(), work });
         job.clone().wake();
         job
@@ -157,7 +155,7 @@ mod tests {
     #[test]
     fn one_that_is_called_off_while_it_runs_has_no_other_turn() {
         let (home, turns) = (home(), Arc::new(AtomicU32::new(0)));
-        let (counted, me) = (turns.clone(), Arc::new(Mutex::new(None::<Arc<Job>>)));
+        let (counted, me) = (turns.clone(), Arc::new(Lock::new(None::<Arc<Job>>)));
         let own = me.clone();
         let job = Job::start(
             &home,

@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use super::Home;
+use super::{Home, clock::nanos};
 
 /// Most turns that are lent within one, by all that work in it.
 const TURNS: u32 = 64;
@@ -35,11 +35,6 @@ pub(crate) struct Lending {
     depth: AtomicU32,
     /// When the first was lent, in ns of the home's clock.
     since: AtomicU64,
-}
-
-#[inline]
-pub(super) fn nanos(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 impl Lending {

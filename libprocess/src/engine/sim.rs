@@ -26,7 +26,7 @@ use libprocess_wire::TimerKey;
 use parking_lot::Mutex;
 
 use super::{Chance, ClockSource, Engine, Fire, Home, Job, Placement, Runnable, Trace};
-use crate::node::NodeCore;
+use crate::{lock::Lock, node::NodeCore};
 
 /// How far a run may go before it counts as one that never ends.
 #[derive(Clone, Copy, Debug)]
@@ -67,13 +67,13 @@ pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) clock: Arc<ClockSource>,
     pub(crate) trace: Arc<Trace>,
-    order: Mutex<Chance>,
+    order: Lock<Chance>,
     /// By index; those of crashed nodes stay, closed.
     homes: Mutex<Vec<Placed>>,
     /// How often it changed which of them take turns.
     changes: AtomicU64,
     /// Who waits until nothing is ready at this instant, oldest first.
-    quiet: Mutex<VecDeque<Waker>>,
+    quiet: Lock<VecDeque<Waker>>,
     limits: Limits,
     steps: AtomicU64,
 }
@@ -84,11 +84,10 @@ struct Placed {
     runs: bool,
 }
 
-/// The homes that have turns, as the loop last saw them, and when the next timer of each is due.
+/// The homes that have turns, as the loop last saw them.
 #[derive(Default)]
 struct Turns {
     homes: Vec<Arc<Home>>,
-    deadlines: Vec<Option<Duration>>,
     changes: Option<u64>,
 }
 
@@ -98,10 +97,10 @@ impl World {
             seed,
             clock: Arc::new(ClockSource::simulated()),
             trace: Arc::new(Trace::new(texts)),
-            order: Mutex::new(Chance::new(seed, "order")),
+            order: Lock::new(Chance::new(seed, "order")),
             homes: Mutex::default(),
             changes: AtomicU64::new(0),
-            quiet: Mutex::default(),
+            quiet: Lock::default(),
             limits,
             steps: AtomicU64::new(0),
         })
@@ -140,7 +139,8 @@ impl World {
         let mut turns = Turns::default();
         loop {
             self.step(&mut turns)?;
-            if flag.ready.swap(false, Ordering::Relaxed) {
+            if flag.ready.load(Ordering::Relaxed) {
+                flag.ready.store(false, Ordering::Relaxed);
                 let waker = Waker::from(flag.clone());
                 if let Poll::Ready(value) = body.as_mut().poll(&mut Context::from_waker(&waker)) {
                     return Ok(value);
@@ -149,6 +149,7 @@ impl World {
         }
     }
 
+    #[inline]
     fn step(&self, turns: &mut Turns) -> Result<(), Stuck> {
         let changes = Some(self.changes.load(Ordering::Relaxed));
         if turns.changes != changes {
@@ -157,29 +158,20 @@ impl World {
         }
         let homes = &turns.homes;
         let ready: usize = homes.iter().map(|home| home.ready_len()).sum();
-        let at = self.clock.now();
         if ready == 0 {
-            // A timer without delay is something to do at this instant.
-            let is_due = homes.iter().filter_map(|home| home.next_deadline()).any(|next| next <= at);
-            let waiting = if is_due { None } else { self.quiet.lock().pop_front() };
-            return match waiting {
-                Some(waker) => {
-                    waker.wake();
-                    Ok(())
-                }
-                None => self.jump(turns),
-            };
+            return self.pass_time(homes);
         }
-        let steps = self.steps.fetch_add(1, Ordering::Relaxed);
+        let steps = self.steps();
+        self.steps.store(steps + 1, Ordering::Relaxed);
         if steps >= self.limits.steps {
-            return Err(Stuck::Steps { at, steps });
+            return Err(Stuck::Steps { at: self.clock.now(), steps });
         }
         let drawn = self.order.lock().below(ready as u64) as usize;
         let mut left = drawn;
         for home in homes {
             let here = home.ready_len();
             if left < here {
-                self.trace.step(at, home.index, drawn, ready);
+                self.trace.step(self.clock.now_nanos(), home.index, drawn, ready);
                 if let Some(runnable) = home.take_nth(left) {
                     crate::node::enter_home(home);
                     home.run(runnable);
@@ -191,22 +183,25 @@ impl World {
         Ok(())
     }
 
-    /// Moves time to the next timer and fires what is due then.
-    fn jump(&self, Turns { homes, deadlines, .. }: &mut Turns) -> Result<(), Stuck> {
-        let at = self.clock.now();
-        deadlines.clear();
-        deadlines.extend(homes.iter().map(|home| home.next_deadline()));
-        let Some(next) = deadlines.iter().flatten().min().copied() else {
-            return Err(Stuck::Deadlock { at });
-        };
+    /// Nothing is ready: wakes one who waits for that, or moves time to the next timer and fires what is due then.
+    fn pass_time(&self, homes: &[Arc<Home>]) -> Result<(), Stuck> {
+        let now = self.clock.now_nanos();
         // It may have passed while its node stood still.
-        let next = next.max(at);
+        let due = next_deadline(homes).map(|due| due.max(now));
+        // A timer without delay is something to do at this instant.
+        let waiting = if due == Some(now) { None } else { self.quiet.lock().pop_front() };
+        if let Some(waker) = waiting {
+            waker.wake();
+            return Ok(());
+        }
+        let Some(due) = due else { return Err(Stuck::Deadlock { at: self.clock.now() }) };
+        let next = Duration::from_nanos(due);
         if next > self.limits.time {
-            return Err(Stuck::Time { at, next });
+            return Err(Stuck::Time { at: self.clock.now(), next });
         }
         self.clock.advance_to(next);
-        for (home, deadline) in homes.iter().zip(deadlines) {
-            if deadline.is_some_and(|deadline| deadline <= next) {
+        for home in homes {
+            if home.none_due_before() <= due {
                 crate::node::enter_home(home);
                 home.fire_due();
             }
@@ -241,6 +236,18 @@ impl World {
         let quiet = std::mem::take(&mut *self.quiet.lock());
         drop(quiet);
         crate::node::leave_home();
+    }
+}
+
+/// When the first timer of any of these is due, in ns; one that is set to the end of time never is. Only the home that seems
+/// to be first is asked.
+fn next_deadline(homes: &[Arc<Home>]) -> Option<u64> {
+    loop {
+        let first = homes.iter().min_by_key(|home| home.none_due_before())?;
+        let seems = Some(first.none_due_before()).filter(|due| *due < u64::MAX)?;
+        if first.next_deadline() == Some(seems) {
+            return Some(seems);
+        }
     }
 }
 
@@ -349,5 +356,23 @@ impl Engine for SimEngine {
 
     fn loads(&self) -> Vec<(u32, f64)> {
         Vec::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_never_jumps_to_a_timer_that_was_taken_back() {
+        let clock = Arc::new(ClockSource::simulated());
+        let homes = [0, 1].map(|index| Home::new(index, clock.clone()));
+        let arm = |home: usize, at| homes[home].arm(Duration::from_nanos(at), Fire::Wake(Waker::noop().clone()));
+        let (third, second, first) = (arm(0, 30), arm(1, 20), arm(0, 10));
+        for (key, due) in [(first, 10), (second, 20), (third, 30)] {
+            assert_eq!(next_deadline(&homes), Some(due));
+            homes[key.home as usize].disarm(key);
+        }
+        assert_eq!(next_deadline(&homes), None);
     }
 }

@@ -200,7 +200,7 @@ impl Hosting {
                     give_back();
                 }
             }
-            let until = home.next_deadline();
+            let until = home.next_deadline().map(Duration::from_nanos);
             if let Some(at) = until {
                 let deadline = actix_rt::time::Instant::now() + at.saturating_sub(now);
                 self.sleep.as_mut().reset(deadline);

@@ -1,9 +1,9 @@
-//! Timers of one home: a heap of deadlines over a slab of what to do.
+//! Timers of one home: a heap of deadlines, in ns of its clock, over a slab of what to do.
 //!
 //! Arming is O(log n), almost always O(1) since later timers tend to have later deadlines. Disarming is O(1): the entry
 //! in the heap stays until its time or until the heap holds twice as many entries as there are timers.
 
-use std::{cmp::Reverse, collections::BinaryHeap, task::Waker, time::Duration};
+use std::{cmp::Reverse, collections::BinaryHeap, task::Waker};
 
 /// What happens at a deadline.
 pub(crate) enum Fire {
@@ -35,7 +35,7 @@ impl Timers {
     ///
     /// # Errors
     /// What it would have done, if these timers are closed: to be dropped outside of any lock.
-    pub(crate) fn arm(&mut self, at: Duration, fire: Fire) -> Result<(u32, u32), Fire> {
+    pub(crate) fn arm(&mut self, at: u64, fire: Fire) -> Result<(u32, u32), Fire> {
         if self.closed {
             return Err(fire);
         }
@@ -47,7 +47,6 @@ impl Timers {
         entry.fire = Some(fire);
         let generation = entry.generation;
         self.order += 1;
-        let at = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX);
         self.heap.push(Reverse((at, self.order, slot, generation)));
         self.armed += 1;
         Ok((slot, generation))
@@ -92,11 +91,11 @@ impl Timers {
     }
 
     /// The earliest deadline of an armed timer.
-    pub(crate) fn next(&mut self) -> Option<Duration> {
+    pub(crate) fn next(&mut self) -> Option<u64> {
         while let Some(Reverse((at, _, slot, generation))) = self.heap.peek() {
             let entry = &self.slab[*slot as usize];
             if entry.generation == *generation && entry.fire.is_some() {
-                return Some(Duration::from_nanos(*at));
+                return Some(*at);
             }
             self.heap.pop();
         }
@@ -104,7 +103,7 @@ impl Timers {
     }
 
     /// The earliest timer that is due at `now`.
-    pub(crate) fn pop_due(&mut self, now: Duration) -> Option<Fire> {
+    pub(crate) fn pop_due(&mut self, now: u64) -> Option<Fire> {
         if self.next()? > now {
             return None;
         }
@@ -124,7 +123,7 @@ mod tests {
     }
 
     fn fire_all(timers: &mut Timers, now: u64) {
-        while let Some(fire) = timers.pop_due(Duration::from_nanos(now)) {
+        while let Some(fire) = timers.pop_due(now) {
             match fire {
                 Fire::Run(f) => f(),
                 Fire::Wake(w) => w.wake(),
@@ -135,10 +134,10 @@ mod tests {
     #[test]
     fn a_key_from_before_memory_was_given_back_takes_no_new_timer_away() {
         let (mut timers, log) = (Timers::default(), Arc::default());
-        let old = timers.arm(Duration::from_nanos(1), note(&log, 1)).ok().unwrap();
+        let old = timers.arm(1, note(&log, 1)).ok().unwrap();
         fire_all(&mut timers, 1);
         timers.give_back();
-        timers.arm(Duration::from_nanos(2), note(&log, 2)).ok().unwrap();
+        timers.arm(2, note(&log, 2)).ok().unwrap();
         assert!(timers.disarm(old.0, old.1).is_none());
         timers.give_back();
         fire_all(&mut timers, 2);
@@ -149,7 +148,7 @@ mod tests {
     fn timers_fire_by_deadline_then_by_order_of_arming() {
         let (mut timers, log) = (Timers::default(), Arc::default());
         for (n, at) in [(1, 30), (2, 10), (3, 10), (4, 20)] {
-            timers.arm(Duration::from_nanos(at), note(&log, n)).ok().unwrap();
+            timers.arm(at, note(&log, n)).ok().unwrap();
         }
         fire_all(&mut timers, 9);
         assert!(log.lock().unwrap().is_empty());
@@ -161,9 +160,9 @@ mod tests {
     #[test]
     fn a_disarmed_timer_never_fires_and_its_key_names_no_later_one() {
         let (mut timers, log) = (Timers::default(), Arc::default());
-        let (slot, generation) = timers.arm(Duration::from_nanos(5), note(&log, 1)).ok().unwrap();
+        let (slot, generation) = timers.arm(5, note(&log, 1)).ok().unwrap();
         assert!(timers.disarm(slot, generation).is_some());
-        let (again, newer) = timers.arm(Duration::from_nanos(5), note(&log, 2)).ok().unwrap();
+        let (again, newer) = timers.arm(5, note(&log, 2)).ok().unwrap();
         assert_eq!(again, slot);
         assert!(timers.disarm(slot, generation).is_none(), "a stale key must not disarm timer {newer}");
         fire_all(&mut timers, 5);
@@ -174,7 +173,7 @@ mod tests {
     fn a_million_armed_and_disarmed_leave_a_small_heap() {
         let (mut timers, log) = (Timers::default(), Arc::default());
         for n in 0..1_000_000u64 {
-            let (slot, generation) = timers.arm(Duration::from_nanos(1_000_000 + n), note(&log, 0)).ok().unwrap();
+            let (slot, generation) = timers.arm(1_000_000 + n, note(&log, 0)).ok().unwrap();
             timers.disarm(slot, generation);
         }
         assert!(timers.heap.len() <= 65, "{}", timers.heap.len());

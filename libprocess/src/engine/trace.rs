@@ -3,9 +3,7 @@
 
 use std::{fmt::Debug, time::Duration};
 
-use parking_lot::Mutex;
-
-use crate::peek;
+use crate::{lock::Lock, peek};
 
 /// Most steps whose text is kept; the first ones, since runs differ from some step on.
 const LOG_MAX: usize = 200_000;
@@ -17,9 +15,9 @@ struct Recorded {
     panics: Vec<String>,
 }
 
-/// The record of one simulated run.
+/// The record of one simulated run. Its one thread never waits for the lock, so texts may be made under it.
 #[derive(Default)]
-pub(crate) struct Trace(Mutex<Recorded>);
+pub(crate) struct Trace(Lock<Recorded>);
 
 impl Recorded {
     fn mix(&mut self, value: u64) {
@@ -45,15 +43,15 @@ impl Recorded {
 impl Trace {
     /// `texts`: keep each step as a line, with the text of its message, and hash that too.
     pub(crate) fn new(texts: bool) -> Trace {
-        Trace(Mutex::new(Recorded { log: texts.then(Vec::new), ..Recorded::default() }))
+        Trace(Lock::new(Recorded { log: texts.then(Vec::new), ..Recorded::default() }))
     }
 
-    /// The entry that was drawn.
-    pub(crate) fn step(&self, at: Duration, home: u32, drawn: usize, of: usize) {
+    /// The entry that was drawn at that time, in ns.
+    pub(crate) fn step(&self, at: u64, home: u32, drawn: usize, of: usize) {
         let mut recorded = self.0.lock();
-        recorded.mix(at.as_nanos() as u64);
+        recorded.mix(at);
         recorded.mix(u64::from(home) << 48 | (drawn as u64) << 24 | of as u64);
-        recorded.log(|| format!("{at:?} home {home} runs entry {drawn} of {of}"));
+        recorded.log(|| format!("{:?} home {home} runs entry {drawn} of {of}", Duration::from_nanos(at)));
     }
 
     /// An actor handles a message.

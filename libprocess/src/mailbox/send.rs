@@ -104,7 +104,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         senders.room > 0
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn push(&self, senders: &mut Senders<M>, body: Body<M>, from: u64) -> bool {
         let sent_ms = self.sent_ms(senders, || self.head.home.clock.lately());
         senders.queue.push(Envelope { body, from, sent_ms });

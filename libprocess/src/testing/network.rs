@@ -75,14 +75,14 @@ impl Filters {
     }
 
     fn draw(&self) -> Verdict {
-        let (shares, mut chance) = (self.shares.lock().clone(), self.chance.lock());
+        let (shares, mut chance) = (self.shares.lock(), self.chance.lock());
         let drawn = if chance.happens(shares.dropped) {
             Verdict::Drop
         } else if chance.happens(shares.doubled) {
             Verdict::Double
         } else {
-            match shares.late {
-                Some((share, range)) if chance.happens(share) => Verdict::Delay(chance.time(&range)),
+            match &shares.late {
+                Some((share, range)) if chance.happens(*share) => Verdict::Delay(chance.time(range)),
                 _ => return Verdict::Pass,
             }
         };

@@ -123,7 +123,8 @@ impl PathTo {
         (ask, carried): (u64, Option<Carried>),
         body: &mut Vec<u8>,
     ) -> Result<(), AskError> {
-        let filter = peer.network().and_then(|network| network.filter.get().cloned());
+        let network = peer.network();
+        let filter = network.as_ref().and_then(|network| network.filter.get());
         let from = current_name();
         match filter.map_or(Fate::Pass, |filter| filter.fate(from.as_ref(), to, protocol.0, body)) {
             Fate::Pass => Self::put(peer, to, protocol, (ask, carried), body),

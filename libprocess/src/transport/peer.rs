@@ -229,7 +229,7 @@ impl Peer {
 
     /// Something was heard of it just now.
     pub(crate) fn heard_now(&self, core: &NodeCore) {
-        self.heard.store(u64::try_from(core.clock.now().as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.heard.store(core.clock.now_nanos(), Ordering::Relaxed);
     }
 
     fn heard(&self) -> Duration {

@@ -151,7 +151,8 @@ impl SimNet {
     }
 
     pub(crate) fn is_cut(&self, a: SocketAddr, b: SocketAddr) -> bool {
-        self.state.lock().cut.contains_key(&pair(a, b))
+        let cut = &self.state.lock().cut;
+        !cut.is_empty() && cut.contains_key(&pair(a, b))
     }
 
     /// All addresses at which there is or was a node.

@@ -101,6 +101,19 @@ fn a_periodic_timer_taken_back_is_silent_even_if_a_tick_already_waits() {
 }
 
 #[test]
+fn a_periodic_timer_that_has_ticked_and_a_single_one_replace_each_other() {
+    simulate(seeds(20), async |sim| {
+        let (_node, journal, a) = one(&sim).await;
+        a.tell(Do::After(secs(1), "x", 0)).unwrap();
+        a.tell(Do::Every(secs(5), "x", 1)).unwrap();
+        sim.clock().advance(secs(12)).await;
+        a.tell(Do::After(secs(20), "x", 2)).unwrap();
+        sim.clock().advance(mins(1)).await;
+        assert_eq!(journal.of("a"), ["start", "1", "1", "2"]);
+    });
+}
+
+#[test]
 fn a_mailbox_that_drops_messages_drops_no_tick_of_a_periodic_timer() {
     simulate(seeds(20), async |sim| {
         let journal = Journal::default();

@@ -104,10 +104,16 @@ impl Cable {
         self.wake_all();
     }
 
+    fn passes(&self, wires: &Wires) -> bool {
+        !wires.stalled && !self.net.is_cut(self.a, self.b)
+    }
+
     /// Why that end carries nothing any more, if so.
     pub(super) fn broken_at(&self, wires: &mut Wires, end: usize) -> Option<Broken> {
-        let passes = !wires.stalled && !self.net.is_cut(self.a, self.b);
-        if passes && let Some(heard) = wires.unheard[end].take() {
+        if wires.unheard[end].is_some()
+            && self.passes(wires)
+            && let Some(heard) = wires.unheard[end].take()
+        {
             wires.broken[end].get_or_insert(heard);
         }
         wires.broken[end].clone()
@@ -160,13 +166,12 @@ impl Link for End {
     fn poll_read(&self, lane: Lane, cx: &mut Context<'_>, into: &mut Vec<u8>, most: usize) -> Poll<Result<(), Broken>> {
         let cable = &self.cable;
         let now = cable.net.world.clock.now();
-        let is_cut = cable.net.is_cut(cable.a, cable.b);
         let mut wires = cable.state.lock();
         if let Some(broken) = cable.broken_at(&mut wires, self.number()) {
             return Poll::Ready(Err(broken));
         }
-        let passes = !is_cut && !wires.stalled;
         let at = self.pipe(lane, false);
+        let passes = !wires.pipes[at].pieces.is_empty() && cable.passes(&wires);
         let pipe = &mut wires.pipes[at];
         if let Some(key) = pipe.armed.take() {
             self.home().disarm(key);
@@ -174,7 +179,8 @@ impl Link for End {
         match pipe.pieces.front_mut() {
             Some((due, piece)) if passes && *due <= now => {
                 let taken = piece.len().min(most.max(1));
-                into.extend(piece.drain(..taken));
+                into.extend_from_slice(&piece[..taken]);
+                piece.drain(..taken);
                 if piece.is_empty() {
                     pipe.pieces.pop_front();
                 }
@@ -188,7 +194,7 @@ impl Link for End {
             }
             Some((due, _)) if passes => pipe.armed = Some(self.home().arm(*due, Fire::Wake(cx.waker().clone()))),
             None if pipe.finished => return Poll::Ready(Err(Broken::new("the other side ended it"))),
-            // Cut off or empty: woken by the healing, or by the next piece.
+            // Cut off or empty: woken by the healing, or when the next piece arrives.
             Some(_) | None => {}
         }
         wires.pipes[at].reader = Some(cx.waker().clone());
@@ -214,15 +220,15 @@ impl Link for End {
         let due = pipe.pieces.back().map_or(Duration::ZERO, |(due, _)| *due).max(now + latency);
         pipe.pieces.push_back((due, bytes[..taken].to_vec()));
         pipe.under_way += taken;
-        let reader = pipe.reader.take();
+        // Whoever waits has nothing to do until it arrives; behind other pieces it is found in its turn.
+        if let (1, Some(reader)) = (pipe.pieces.len(), &pipe.reader) {
+            pipe.armed = Some(cable.homes[1 - self.number()].arm(due, Fire::Wake(reader.clone())));
+        }
         wires.carried[self.number()] += taken as u64;
         drop(wires);
         let (from, to) = if self.first { (cable.a, cable.b) } else { (cable.b, cable.a) };
         let said = || format!("{from} sends to {to}, {lane:?}");
         cable.net.world.trace.sent(cable.number << 2 | at as u64, &bytes[..taken], said);
-        if let Some(reader) = reader {
-            reader.wake();
-        }
         Poll::Ready(Ok(taken))
     }
 
