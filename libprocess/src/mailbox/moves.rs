@@ -15,6 +15,10 @@ use crate::{
     primitives::{AtomicU32, Ordering},
 };
 
+/// A sender asks for the place so many entries ahead. The reader's core had it last, and taking the lock for the next message
+/// waits until this one is written: where the cores are far apart, that would be some 150 ns each time.
+const AHEAD: usize = 16;
+
 /// Moves a message from where its sender has it to the end of the queue; nothing if there is none.
 #[inline(always)]
 pub(super) fn push<M>(queue: &mut Vec<Envelope<M>>, from_place: &mut Option<M>, from: u64, sent_ms: u32) {
@@ -23,6 +27,9 @@ pub(super) fn push<M>(queue: &mut Vec<Envelope<M>>, from_place: &mut Option<M>, 
     if len == queue.capacity() {
         grow(queue);
     }
+    if let Some(place) = queue.spare_capacity_mut().get(AHEAD) {
+        prefetch_for_writing(place);
+    }
     // SAFETY: `message` is valid and read once: its place is overwritten, without being dropped, before anybody else can
     // look at it. There is room for one more entry behind the last, and nothing here can panic.
     unsafe {
@@ -30,6 +37,16 @@ pub(super) fn push<M>(queue: &mut Vec<Envelope<M>>, from_place: &mut Option<M>, 
         ptr::write(queue.as_mut_ptr().add(len), entry);
         queue.set_len(len + 1);
         ptr::write(from_place, None);
+    }
+}
+
+/// A hint, given only to the processors on which its use was measured.
+#[inline(always)]
+fn prefetch_for_writing<T>(_place: &T) {
+    #[cfg(all(target_arch = "x86_64", not(miri)))]
+    // SAFETY: it changes neither memory nor a register, and faults at no address.
+    unsafe {
+        std::arch::asm!("prefetchw [{}]", in(reg) ptr::from_ref(_place), options(nostack, readonly, preserves_flags));
     }
 }
 
