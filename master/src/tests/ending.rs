@@ -1,5 +1,6 @@
 //! A master whose node ends.
 
+use libprocess::Phase;
 use libprocess::prelude::*;
 use libprocess::testing::{Sim, seeds, simulate};
 use libprocess::wire::Answer;
@@ -17,6 +18,25 @@ fn ending(sim: &Sim, stage: &Stage, patience: Duration) -> Answer<Duration> {
         done.send(clock.now() - begun);
     });
     ended
+}
+
+/// Keeps the node for a moment after it has drained: stand-ins live on it too, and would end with what they were told unread.
+struct Lingers;
+
+impl Actor for Lingers {
+    type Args = ();
+    type Message = Reply<()>;
+
+    async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.join_shutdown(Phase::Leave, |done| done);
+        Ok(Lingers)
+    }
+
+    async fn handle(&mut self, done: Reply<()>, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        ctx.node().sleep(millis(1)).await;
+        done.send(());
+        Ok(())
+    }
 }
 
 /// A master that has told an agent to run three tasks, of which the agent, which stands still, has not heard yet.
@@ -43,6 +63,7 @@ async fn accepted(sim: &Sim) -> (Stage, Scheduler, Agent) {
 fn a_master_that_ends_tells_agents_what_was_accepted_and_takes_nobody_in() {
     simulate(seeds(10), async |sim| {
         let (stage, mut shop, mut agent) = accepted(&sim).await;
+        stage.node.spawn::<Lingers>("lingers", ()).await.unwrap();
         let mut ended = ending(&sim, &stage, secs(5));
         sim.settle().await;
         // It drains: who comes now is left to the next master, and nobody is offered anything.
