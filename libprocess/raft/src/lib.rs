@@ -1,0 +1,1 @@
+//! Replicated state machines for libprocess programs.
