@@ -8,8 +8,10 @@
 pub const MASTER_PORT: u16 = 5050;
 
 pub mod agent_executor;
+pub mod leadership;
 pub mod master_agent;
 pub mod master_scheduler;
+pub mod state;
 
 #[cfg(test)]
 mod tests;
