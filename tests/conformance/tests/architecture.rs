@@ -6,18 +6,19 @@ use mesos_conformance::source;
 use mesos_conformance::workspace::{self, Package};
 
 /// Which folder may use which others of ours; a folder that is not here has no room in the drawing.
-const EDGES: [(&str, &[&str]); 14] = [
+const EDGES: [(&str, &[&str]); 15] = [
     ("libprocess/wire", &[]),
     ("libprocess", &["libprocess/wire"]),
     ("libprocess/raft", &["libprocess"]),
     ("protocol", &["libprocess/wire"]),
+    ("protocol/detector", &["protocol", "libprocess"]),
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
     ("slave/containerizer", &["protocol", "libprocess"]),
     ("executors", &["protocol", "libprocess"]),
-    ("slave", &["slave/containerizer", "protocol/v1", "protocol", "libprocess"]),
+    ("slave", &["slave/containerizer", "protocol/detector", "protocol/v1", "protocol", "libprocess"]),
     ("master", &["master/allocator", "libprocess/raft", "protocol/v1", "protocol", "libprocess"]),
-    ("frameworks/driver", &["protocol/v1", "protocol", "libprocess"]),
+    ("frameworks/driver", &["protocol/detector", "protocol/v1", "protocol", "libprocess"]),
     ("frameworks/marathon", &["frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("frameworks/chronos", &["frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("cli", EVERYTHING),
@@ -29,6 +30,7 @@ const EVERYTHING: &[&str] = &[
     "libprocess",
     "libprocess/raft",
     "protocol",
+    "protocol/detector",
     "protocol/v1",
     "master/allocator",
     "slave/containerizer",

@@ -1,0 +1,71 @@
+//! One entry of a `--master` list.
+
+use std::{fmt, net::SocketAddr, str::FromStr};
+
+use libprocess::os::names;
+use mesos_protocol::messages::MASTER_PORT;
+
+use crate::Error;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Endpoint {
+    Address(SocketAddr),
+    Host(String, u16),
+}
+
+impl Endpoint {
+    /// Blocks on the resolver. IPv4 comes first, because daemons listen on it by default.
+    pub(crate) fn resolve(&self) -> Result<Vec<SocketAddr>, Error> {
+        match self {
+            Endpoint::Address(address) => Ok(vec![*address]),
+            Endpoint::Host(host, port) => {
+                let mut found = names::addresses_of(host, *port).map_err(|cause| self.unresolved(cause))?;
+                found.sort_by_key(SocketAddr::is_ipv6);
+                Ok(found)
+            }
+        }
+    }
+
+    pub(crate) fn unresolved(&self, cause: impl fmt::Display) -> Error {
+        let host = match self {
+            Endpoint::Address(address) => address.ip().to_string(),
+            Endpoint::Host(host, _) => host.clone(),
+        };
+        Error::Unresolved { host, cause: cause.to_string() }
+    }
+}
+
+impl FromStr for Endpoint {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Endpoint, Error> {
+        let invalid = |cause: String| Error::Invalid { text: text.to_owned(), cause };
+        if let Some((scheme, _)) = text.split_once("://") {
+            return Err(invalid(format!("{scheme}:// is not supported")));
+        }
+        let text = text.strip_prefix("master@").unwrap_or(text);
+        if let Ok(ip) = text.trim_matches(['[', ']']).parse() {
+            return Ok(Endpoint::Address(SocketAddr::new(ip, MASTER_PORT)));
+        }
+        let (host, port) = match text.rsplit_once(':') {
+            None => (text, MASTER_PORT),
+            Some((host, port)) => match port.parse() {
+                Ok(port @ 1..) => (host, port),
+                _ => return Err(invalid(format!("{port:?} is not a port"))),
+            },
+        };
+        if host.is_empty() {
+            return Err(invalid("the host is missing".into()));
+        }
+        Ok(text.parse().map_or_else(|_| Endpoint::Host(host.to_owned(), port), Endpoint::Address))
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Endpoint::Address(address) => address.fmt(f),
+            Endpoint::Host(host, port) => write!(f, "{host}:{port}"),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Finds the leading master, given a list of masters, their host names, or any one of them.
+//!
+//! The result can be stale by the time it is used. Callers search again when a request to the leader fails.
+
+mod endpoint;
+mod round;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, fmt, net::SocketAddr, sync::Arc, time::Duration};
+
+use futures_util::future::{self, BoxFuture, FutureExt, Shared};
+use libprocess::{AskError, Node, os::blocking, time::millis};
+use parking_lot::Mutex;
+
+use endpoint::Endpoint;
+use round::Round;
+
+/// The longest duration of [`Detector::find`].
+pub const ROUND_TIMEOUT: Duration = millis(4000);
+
+/// Maximum number of masters remembered from replies.
+const MAX_LEARNED: usize = 32;
+
+/// Why no leader was found.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The list is empty.
+    #[error("no master is named; set --master=HOST:PORT, such as 127.0.0.1:5050")]
+    Empty,
+    /// An entry of the list is malformed.
+    #[error("{text:?} is not an address: {cause}; write HOST:PORT, such as 127.0.0.1:5050")]
+    Invalid {
+        /// The entry.
+        text: String,
+        /// What is wrong with it.
+        cause: String,
+    },
+    /// No host name could be resolved.
+    #[error("the host {host:?} is not known ({cause}); write HOST:PORT, such as 127.0.0.1:5050")]
+    Unresolved {
+        /// One of the names.
+        host: String,
+        /// The resolver's error.
+        cause: String,
+    },
+    /// No master replied, and this one refused the caller's credentials.
+    #[error("the master at {0} refused the connection; use the same cluster key as the master")]
+    Refused(SocketAddr),
+    /// No master replied.
+    #[error("nothing answers at {masters}: {cause}; check --master and that `mesos master` is running")]
+    Unreachable {
+        /// The configured list.
+        masters: String,
+        /// The error of one of the requests.
+        cause: AskError,
+    },
+    /// This master replied, but no leader did.
+    #[error("the master at {0} is running, but no leader was found; a majority of the masters must be up and reachable")]
+    NoLeader(SocketAddr),
+}
+
+/// Finds the leading master. Clones share the masters that they have learned.
+#[derive(Clone, Debug)]
+pub struct Detector {
+    configured: Arc<[Endpoint]>,
+    memory: Arc<Mutex<Memory>>,
+}
+
+type Lookup = BoxFuture<'static, Result<Vec<SocketAddr>, Error>>;
+
+#[derive(Debug, Default)]
+struct Memory {
+    learned: Vec<Endpoint>,
+    /// Rounds share a running lookup, so that a hanging resolver blocks one thread per name.
+    lookups: BTreeMap<Endpoint, Shared<Lookup>>,
+    /// Rotates the choice among several standalone masters.
+    turn: usize,
+}
+
+impl Detector {
+    /// Parses a comma-separated list of `host` or `host:port`. The default port is 5050. Names are not resolved yet.
+    ///
+    /// # Errors
+    /// The list is empty or malformed.
+    pub fn new(spec: &str) -> Result<Detector, Error> {
+        let entries = spec.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        let configured: Arc<[Endpoint]> = entries.map(str::parse).collect::<Result<_, _>>()?;
+        if configured.is_empty() {
+            return Err(Error::Empty);
+        }
+        Ok(Detector { configured, memory: Arc::default() })
+    }
+
+    /// Asks all known masters concurrently, and returns as soon as one claims to lead.
+    ///
+    /// A configured node without a `leadership` actor is a standalone master of release 0.1.0. It counts as the leader
+    /// unless another master claims to lead.
+    ///
+    /// # Errors
+    /// Every master has replied or failed and none leads, or [`ROUND_TIMEOUT`] has passed. The caller retries.
+    pub async fn find(&self, node: &Node) -> Result<SocketAddr, Error> {
+        self.find_polling(node, millis(200)).await
+    }
+
+    /// Like [`find`](Self::find), with the interval at which followers are asked again while another master is silent.
+    /// A shorter interval notices an election sooner and costs the masters more.
+    ///
+    /// # Errors
+    /// As for [`find`](Self::find).
+    pub async fn find_polling(&self, node: &Node, interval: Duration) -> Result<SocketAddr, Error> {
+        Round::new(self, node, interval).run().await
+    }
+
+    /// The members of the group as `host:port`, as the masters last reported them.
+    pub fn members(&self) -> Vec<String> {
+        self.memory.lock().learned.iter().map(Endpoint::to_string).collect()
+    }
+
+    /// Resolves the configured list, skipping unknown names. Blocks on the resolver, so do not call it in an actor.
+    ///
+    /// # Errors
+    /// No entry has an address.
+    pub fn addresses(&self) -> Result<Vec<SocketAddr>, Error> {
+        let (mut found, mut failure) = (Vec::new(), Error::Empty);
+        for endpoint in self.configured.iter() {
+            match endpoint.resolve() {
+                Ok(addresses) => found.extend(addresses),
+                Err(error) => failure = error,
+            }
+        }
+        if found.is_empty() { Err(failure) } else { Ok(found) }
+    }
+
+    fn lookup(&self, endpoint: &Endpoint) -> Lookup {
+        if let Endpoint::Address(address) = endpoint {
+            return future::ok(vec![*address]).boxed();
+        }
+        let mut memory = self.memory.lock();
+        memory.lookups.retain(|_, lookup| lookup.clone().now_or_never().is_none());
+        let lookup = memory.lookups.entry(endpoint.clone()).or_insert_with(|| {
+            let (asked, failed) = (endpoint.clone(), endpoint.clone());
+            let lookup = blocking::run(move || Ok(asked.resolve()));
+            lookup.map(move |result| result.map_err(|cause| failed.unresolved(cause))?).boxed().shared()
+        });
+        lookup.clone().boxed()
+    }
+
+    /// The leader's list replaces the remembered one. A follower's list may be stale, so it only adds to it.
+    fn learn(&self, members: &[Endpoint], from_leader: bool) {
+        let learned = &mut self.memory.lock().learned;
+        if from_leader {
+            learned.clear();
+        }
+        for member in members {
+            if learned.len() < MAX_LEARNED && !learned.contains(member) {
+                learned.push(member.clone());
+            }
+        }
+    }
+}
+
+/// The configured list, with ports.
+impl fmt::Display for Detector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.configured.iter().map(Endpoint::to_string).collect::<Vec<_>>().join(","))
+    }
+}

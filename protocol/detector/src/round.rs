@@ -1,0 +1,153 @@
+//! One search for the leader.
+
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use libprocess::{Address, AskError, Node, time::millis};
+use mesos_protocol::messages::leadership::{ACTOR, Leadership, Request};
+
+use crate::{Detector, Endpoint, Error, MAX_LEARNED, ROUND_TIMEOUT};
+
+/// After a standalone master has replied, the others have this long to claim leadership.
+const CLAIM_TIMEOUT: Duration = millis(250);
+
+enum Step {
+    Resolved(Endpoint, Result<Vec<SocketAddr>, Error>),
+    Replied(SocketAddr, Result<Leadership, AskError>),
+    AskAgain(SocketAddr),
+    Timeout,
+}
+
+pub(crate) struct Round<'a> {
+    detector: &'a Detector,
+    node: &'a Node,
+    interval: Duration,
+    steps: FuturesUnordered<BoxFuture<'a, Step>>,
+    /// Lookups and requests in flight. The round ends when there are none.
+    pending: usize,
+    endpoints: BTreeSet<Endpoint>,
+    asked: BTreeSet<SocketAddr>,
+    /// Addresses of the configured endpoints.
+    configured: Vec<SocketAddr>,
+    standalone: BTreeSet<SocketAddr>,
+    errors: Vec<Error>,
+}
+
+impl<'a> Round<'a> {
+    pub(crate) fn new(detector: &'a Detector, node: &'a Node, interval: Duration) -> Round<'a> {
+        Round {
+            detector,
+            node,
+            interval,
+            steps: FuturesUnordered::new(),
+            pending: 0,
+            endpoints: BTreeSet::new(),
+            asked: BTreeSet::new(),
+            configured: Vec::new(),
+            standalone: BTreeSet::new(),
+            errors: Vec::new(),
+        }
+    }
+
+    pub(crate) async fn run(mut self) -> Result<SocketAddr, Error> {
+        let learned = self.detector.memory.lock().learned.clone();
+        self.detector.configured.iter().cloned().chain(learned).for_each(|endpoint| self.add(endpoint));
+        self.after(ROUND_TIMEOUT, Step::Timeout);
+        while self.pending > 0 {
+            match self.steps.next().await {
+                Some(Step::Resolved(endpoint, result)) => self.on_resolved(&endpoint, result),
+                Some(Step::Replied(master, Ok(view))) if view.leading => {
+                    self.detector.learn(&members(&view), true);
+                    return Ok(master);
+                }
+                Some(Step::Replied(master, reply)) => self.on_not_leading(master, reply),
+                Some(Step::AskAgain(master)) => self.ask(master),
+                Some(Step::Timeout) | None => break,
+            }
+        }
+        self.pick_standalone().ok_or_else(|| self.most_useful_error())
+    }
+
+    fn add(&mut self, endpoint: Endpoint) {
+        if self.endpoints.insert(endpoint.clone()) {
+            self.pending += 1;
+            self.steps.push(self.detector.lookup(&endpoint).map(|result| Step::Resolved(endpoint, result)).boxed());
+        }
+    }
+
+    fn ask(&mut self, master: SocketAddr) {
+        self.pending += 1;
+        let reply = self.node.pid(&Address::new(ACTOR, master)).ask(|reply| Request::Status { reply }, ROUND_TIMEOUT);
+        self.steps.push(reply.map(move |reply| Step::Replied(master, reply)).boxed());
+    }
+
+    fn after(&mut self, delay: Duration, step: Step) {
+        self.steps.push(self.node.sleep(delay).map(|()| step).boxed());
+    }
+
+    fn on_resolved(&mut self, endpoint: &Endpoint, result: Result<Vec<SocketAddr>, Error>) {
+        self.pending -= 1;
+        let mut addresses = match result {
+            Ok(addresses) => addresses,
+            Err(error) => return self.errors.push(error),
+        };
+        // An IPv4 socket would wait in vain for the IPv6 addresses of a dual-stack name.
+        if self.node.address().is_ipv4() && addresses.iter().any(SocketAddr::is_ipv4) {
+            addresses.retain(SocketAddr::is_ipv4);
+        }
+        if self.detector.configured.contains(endpoint) {
+            self.configured.extend(&addresses);
+        }
+        for address in addresses {
+            if self.asked.insert(address) {
+                self.ask(address);
+            }
+        }
+    }
+
+    fn on_not_leading(&mut self, master: SocketAddr, reply: Result<Leadership, AskError>) {
+        self.pending -= 1;
+        match reply {
+            Ok(view) => {
+                let members = members(&view);
+                self.detector.learn(&members, false);
+                view.leader.map(Endpoint::Address).into_iter().chain(members).for_each(|endpoint| self.add(endpoint));
+                self.errors.push(Error::NoLeader(master));
+                // It may win an election while the round waits for a silent master.
+                self.after(self.interval, Step::AskAgain(master));
+            }
+            Err(AskError::NoSuchActor) => {
+                self.standalone.insert(master);
+                self.after(CLAIM_TIMEOUT, Step::Timeout);
+            }
+            Err(AskError::Refused) => self.errors.push(Error::Refused(master)),
+            Err(cause) => self.errors.push(self.unreachable(cause)),
+        }
+    }
+
+    fn pick_standalone(&self) -> Option<SocketAddr> {
+        let candidates: Vec<_> = self.configured.iter().filter(|address| self.standalone.contains(address)).collect();
+        let turn = &mut self.detector.memory.lock().turn;
+        let picked = *candidates[turn.checked_rem(candidates.len())?];
+        *turn = turn.wrapping_add(1);
+        Some(picked)
+    }
+
+    fn unreachable(&self, cause: AskError) -> Error {
+        Error::Unreachable { masters: self.detector.to_string(), cause }
+    }
+
+    fn most_useful_error(&self) -> Error {
+        let best = self.errors.iter().min_by_key(|error| match error {
+            Error::NoLeader(_) => 0,
+            Error::Refused(_) => 1,
+            Error::Unreachable { .. } => 2,
+            _ => 3,
+        });
+        best.cloned().unwrap_or_else(|| self.unreachable(AskError::TimedOut))
+    }
+}
+
+fn members(view: &Leadership) -> Vec<Endpoint> {
+    view.masters.iter().take(MAX_LEARNED).filter_map(|master| master.parse().ok()).collect()
+}
