@@ -1,5 +1,13 @@
 //! The trait [`Actor`], and why actors end: [`Exit`], [`ExitNotice`].
 
+pub(crate) mod context;
+pub(crate) mod lifecycle;
+pub(crate) mod message_context;
+pub(crate) mod outbox;
+pub(crate) mod port;
+pub(crate) mod spawn;
+pub(crate) mod states;
+
 use std::{fmt, future::Future, sync::Arc};
 
 use libprocess_wire::Pid;

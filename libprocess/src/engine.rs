@@ -9,16 +9,18 @@
 //!
 //! Only this folder names actix, and only it and the edges to the real world read clocks or draw unseeded chance.
 
-mod chance;
 mod clock;
-mod home;
+pub(crate) mod handles;
+mod handoff;
 mod job;
-mod lending;
 mod polling;
+mod rng;
 pub(crate) mod sim;
 pub(crate) mod threads;
+pub(crate) mod time_slice;
 mod timers;
 mod trace;
+mod worker;
 
 use std::{
     future::Future,
@@ -26,12 +28,12 @@ use std::{
     sync::{Arc, Weak},
 };
 
-pub(crate) use chance::Chance;
 pub(crate) use clock::ClockSource;
-pub(crate) use home::{Home, Runnable};
 pub(crate) use job::Job;
+pub(crate) use rng::Chance;
 pub(crate) use timers::Fire;
 pub(crate) use trace::Trace;
+pub(crate) use worker::{Home, Runnable};
 
 use crate::node::NodeCore;
 

@@ -41,7 +41,7 @@ pub(crate) use self::{
     guards::{Guards, Realms},
     help::help,
 };
-use crate::role::Role;
+use crate::node::role::Role;
 
 /// What an endpoint needs of who asks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]

@@ -1,6 +1,11 @@
 //! Looking inside a running node, without the help of the actors looked at: the tree, mailboxes, dead letters, exits.
 
-mod many;
+pub(crate) mod control;
+pub(crate) mod handler_times;
+mod listings;
+pub(crate) mod observers;
+pub(crate) mod preview;
+pub(crate) mod trace;
 
 use std::{
     collections::BTreeMap,
@@ -21,9 +26,9 @@ use crate::{
     actor::Inspection,
     engine::Job,
     http::{Access, Request, Response, Writer, pipe},
+    inspect::handler_times::HandlerTime,
     mailbox::{AnySlot, Control},
     node::{Node, NodeCore, within},
-    times::HandlerTime,
 };
 
 /// Messages of a mailbox that are shown.
@@ -109,7 +114,7 @@ fn taken_by(slot: &Arc<dyn AnySlot>, core: &NodeCore) -> usize {
 fn info(slot: &Arc<dyn AnySlot>, core: &NodeCore, errors: &BTreeMap<String, String>) -> ActorInfo {
     let head = slot.head();
     let (queue, capacity, oldest) = slot.depth();
-    let counter = crate::life::present(&**slot);
+    let counter = crate::actor::lifecycle::present(&**slot);
     let life = (counter != 0).then_some(Life { node: core.life, counter });
     // First: a turn that ends meanwhile is counted at the next look, and none twice.
     let busy = Duration::from_nanos(head.busy_nanos.load(Ordering::Acquire));
@@ -283,9 +288,9 @@ pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap
         Response::json(&json!({ "flags": flags }))
     });
     let help = "actors and what waits in their mailboxes; ?sort= and ?limit= as for /inspect/top";
-    core.route_look("/__processes__", Access::Read, help, many::processes);
-    core.route_look("/inspect/tree", Access::Read, TREE_HELP, many::tree);
-    core.route_look("/inspect/top", Access::Read, TOP_HELP, many::top);
+    core.route_look("/__processes__", Access::Read, help, listings::processes);
+    core.route_look("/inspect/tree", Access::Read, TREE_HELP, listings::tree);
+    core.route_look("/inspect/top", Access::Read, TOP_HELP, listings::top);
     core.route_fn(
         "/inspect/mailbox/",
         Access::Read,

@@ -14,14 +14,6 @@
 //! The [`guide`] (`docs/guide.md`) teaches it step by step; `docs/coverage.md` names the test behind each promise.
 
 mod actor;
-mod askers;
-mod builder;
-mod carried;
-mod clock;
-mod context;
-mod crowd;
-mod dead_letters;
-mod door;
 mod durable;
 mod engine;
 pub mod groups;
@@ -29,7 +21,6 @@ pub mod http;
 mod inspect;
 pub mod journal;
 pub mod keys;
-mod life;
 pub mod logging;
 mod mailbox;
 pub mod membership;
@@ -39,57 +30,42 @@ pub mod metrics;
 mod mutations;
 pub mod names;
 mod node;
-mod observe;
-mod operate;
-mod origins;
 pub mod os;
-mod outbox;
-mod pace;
-mod peek;
-mod pending;
 pub mod pool;
-mod registry;
 pub mod reliable;
-mod ring;
-mod role;
 pub mod router;
-mod run_state;
-mod scoped;
 pub mod spans;
-mod spawn;
-mod states;
 mod supervisor;
+mod sync;
 pub mod testing;
-mod times;
 pub mod topics;
-mod trace;
 mod transport;
 
 use libprocess_wire::{lock, primitives};
 
+pub use actor::context::{Context, Key, TimerName};
+pub use actor::lifecycle::after_success;
+pub use actor::outbox::{Outbox, Room};
+pub use actor::port::Sender;
+pub use actor::spawn::{Spawn, SpawnError, Spawning};
 pub use actor::{Actor, Exit, ExitNotice, Inspection, Relation};
-pub use builder::Builder;
-pub use clock::{Clock, Random};
-pub use context::{Context, Key, TimerName};
-pub use dead_letters::{DeadLetter, DeadLetterFeed, DeadLetters};
-pub use door::Sender;
 pub use durable::Durable;
+pub use engine::handles::{Clock, Random};
 pub use http::routes::Endpoint;
+pub use inspect::control::Act;
+pub use inspect::handler_times::HandlerTime;
+pub use inspect::preview::Waiting;
+pub use inspect::trace::{Trace, TraceFilter, TraceRecord};
 pub use inspect::{ActorInfo, Branch};
 pub use libprocess_wire::{
     self as wire, Address, AskError, Life, Name, NodeLife, Pid, Reply, TellError, Untyped, Unwanted, Wire, codec,
 };
-pub use life::after_success;
 pub use mailbox::{CAPACITY, Overflow};
+pub use node::builder::Builder;
+pub use node::dead_letters::{DeadLetter, DeadLetterFeed, DeadLetters};
+pub use node::role::Role;
 pub use node::{ConnectError, ExitRecord, Exits, Node, Phase, run_all_until_told};
-pub use operate::Act;
-pub use outbox::{Outbox, Room};
-pub use peek::Waiting;
-pub use role::Role;
-pub use spawn::{Spawn, SpawnError, Spawning};
 pub use supervisor::{ChildInfo, ChildPolicy, NewChild, Restart, Shutdown, Strategy, Supervising, Supervisor};
-pub use times::HandlerTime;
-pub use trace::{Trace, TraceFilter, TraceRecord};
 pub use transport::connections::{ConnectionInfo, ReceiverRoom, ReceiverWindow};
 
 #[doc = include_str!("../docs/guide.md")]

@@ -10,11 +10,11 @@
 //!
 //! `tests/models` runs these files under loom: what they use of the rest of the crate has a stand-in there.
 
-mod body;
+mod envelope;
+mod handles;
 mod moves;
 mod overflow;
 mod receive;
-mod seen;
 mod send;
 
 use std::{
@@ -30,20 +30,22 @@ use libprocess_wire::{Dropped, Name, Pid, Reply, dropping_because};
 
 pub use self::overflow::Overflow;
 pub(crate) use self::{
-    body::{Body, Envelope, Mark},
+    envelope::{Body, Envelope, Mark},
     moves::InHand,
     receive::Found,
     send::Patience,
 };
 use crate::{
-    actor::{Exit, ExitNotice, Inspection},
+    actor::{
+        Exit, ExitNotice, Inspection,
+        lifecycle::{LifeFuture, Relations},
+    },
     engine::Home,
-    life::{LifeFuture, Relations},
+    inspect::preview::Waiting,
     lock::Lock,
     node::NodeCore,
-    peek::Waiting,
     primitives::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering},
-    run_state::RunState,
+    sync::run_state::RunState,
 };
 
 /// Messages an actor's mailbox holds unless its spawner says otherwise: full of messages of 64 KB it takes 32 MB.
@@ -154,7 +156,7 @@ pub(crate) struct Head {
     pub(crate) home: Arc<Home>,
     /// With fewer messages left in hand the reader wakes some of those who wait; 0 if nobody does.
     wake_below: AtomicU16,
-    /// What is to be done after the handler in work, or before its next turn; see [`crate::life`].
+    /// What is to be done after the handler in work, or before its next turn; see [`crate::actor::lifecycle`].
     pub(crate) after: AtomicU8,
     /// The reader took many at once the last time.
     streams: AtomicBool,
@@ -165,7 +167,7 @@ pub(crate) struct Head {
     pub(crate) busy_nanos: AtomicU64,
     /// Number of the variant in work in the node's table of variants; 0 when idle.
     pub(crate) current: AtomicU32,
-    /// Since when, in ms of the node's clock, if that goes on over several turns; see [`crate::life`].
+    /// Since when, in ms of the node's clock, if that goes on over several turns; see [`crate::actor::lifecycle`].
     pub(crate) since_ms: AtomicU32,
 }
 

@@ -32,9 +32,9 @@
 
 mod actor;
 pub(crate) mod directory;
+mod entry_log;
 mod gossip;
 mod seed;
-mod shelf;
 mod view;
 mod watches;
 

@@ -4,12 +4,19 @@
 //!   Node ── NodeCore ── Registry (names), Doors (protocols), Exits, DeadLetters, Pending (questions), Transport
 //! ```
 
+pub(crate) mod builder;
+pub(crate) mod cancellations;
 mod core;
-mod doors;
-mod ending;
+pub(crate) mod dead_letters;
 mod exits;
+pub(crate) mod pending_requests;
+mod ports;
+pub(crate) mod registry;
+pub(crate) mod remote_senders;
+pub(crate) mod role;
 mod sender;
-mod told;
+mod shutdown;
+mod signals;
 
 use std::{any::TypeId, fmt::Debug, future::Future, net::SocketAddr, sync::Arc, task::Poll, time::Duration};
 
@@ -17,29 +24,31 @@ use libprocess_wire::{Address, AskError, Name, NodeLife, Pid, Reply, Route, Wire
 
 pub(crate) use self::{
     core::{NodeCore, Options, Parts, nowhere, tell_of_nobody, tell_watcher},
-    doors::Doors,
-    ending::Ending,
+    ports::Doors,
     sender::{
         AsSender, Said, converse, current_name, current_sender, current_slot, enter_home, has_turn, in_turn, is_laden,
         leave_home, local_sender, say_laden, sender_and_traced, with_home, with_sender, works_at,
     },
+    shutdown::Ending,
 };
 pub use self::{
-    ending::Phase,
     exits::{ExitRecord, Exits},
-    told::run_all_until_told,
+    shutdown::Phase,
+    signals::run_all_until_told,
 };
 use crate::{
-    actor::{Actor, Exit, Inspection},
-    builder::Builder,
-    clock::{Clock, Random},
-    dead_letters::DeadLetters,
-    engine::Job,
-    life::{Watcher, watch},
+    actor::{
+        Actor, Exit, Inspection,
+        lifecycle::{Watcher, watch},
+        spawn::Spawn,
+    },
+    engine::{
+        Job,
+        handles::{Clock, Random},
+    },
     mailbox::{Control, Mark},
+    node::{builder::Builder, dead_letters::DeadLetters, role::Role},
     os::files::Disk,
-    role::Role,
-    spawn::Spawn,
     supervisor::{Shutdown, Supervising, end_and_wait},
 };
 
@@ -148,7 +157,7 @@ impl Node {
     pub async fn ended<M: 'static>(&self, pid: &Pid<M>) -> Exit {
         let pid = pid.erase();
         let (watcher, ended) = Watcher::outside();
-        match crate::context::local(&pid) {
+        match crate::actor::context::local(&pid) {
             Some((slot, counter)) => {
                 if watch(&slot, counter, watcher).is_err() {
                     return Exit::NoSuchActor;
@@ -161,7 +170,7 @@ impl Node {
 
     /// Asks an actor of this node to end, kills it after `patience`, and waits until it is gone.
     pub async fn stop<M: 'static>(&self, pid: &Pid<M>, patience: Duration) {
-        if let Some((slot, counter)) = crate::context::local(&pid.erase()) {
+        if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
             let _ = end_and_wait(&self.core, &slot, counter, Shutdown::Within(patience)).await;
         }
     }
@@ -170,7 +179,7 @@ impl Node {
     /// [requests](crate::Context::request) that are open then. One that has made requests goes on to handle other messages
     /// until then. What it has piped or stashed is not waited for.
     pub fn finish<M: 'static>(&self, pid: &Pid<M>) {
-        if let Some((slot, counter)) = crate::context::local(&pid.erase()) {
+        if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
             // One whose life is over has ended already.
             let _over = slot.mark(counter, Mark::Stop(Exit::Shutdown));
         }
@@ -178,7 +187,7 @@ impl Node {
 
     /// Ends an actor of this node without its help.
     pub fn kill<M: 'static>(&self, pid: &Pid<M>) {
-        if let Some((slot, counter)) = crate::context::local(&pid.erase()) {
+        if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
             slot.kill(counter);
         }
     }
@@ -186,7 +195,7 @@ impl Node {
     /// Lets an actor of this node stand still, or go on.
     pub fn suspend<M: 'static>(&self, pid: &Pid<M>, suspended: bool) -> bool {
         let control = if suspended { Control::Suspend } else { Control::Resume };
-        crate::context::local(&pid.erase()).is_some_and(|(slot, counter)| slot.control(counter, control).is_ok())
+        crate::actor::context::local(&pid.erase()).is_some_and(|(slot, counter)| slot.control(counter, control).is_ok())
     }
 
     /// An actor's own view of itself.
@@ -194,7 +203,7 @@ impl Node {
     /// # Errors
     /// When it is gone, or does not answer in time.
     pub async fn inspect<M: 'static>(&self, pid: &Pid<M>, timeout: Duration) -> Result<Inspection, AskError> {
-        let (slot, counter) = crate::context::local(&pid.erase()).ok_or(AskError::NoSuchActor)?;
+        let (slot, counter) = crate::actor::context::local(&pid.erase()).ok_or(AskError::NoSuchActor)?;
         let (reply, answer) = Reply::pair();
         slot.control(counter, Control::Inspect(reply)).map_err(|_| AskError::NoSuchActor)?;
         within(&self.core, timeout, answer).await

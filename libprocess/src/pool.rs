@@ -165,7 +165,7 @@ impl<A: Actor> Pool<A> {
         // All at once, and only then waited for.
         let lives: Vec<Pid<A::Message>> = retiring.iter().map(Pid::pin).collect();
         for life in &lives {
-            if let Some((slot, counter)) = crate::context::local(&life.erase()) {
+            if let Some((slot, counter)) = crate::actor::context::local(&life.erase()) {
                 // One whose life is over has handled what it could.
                 let _over = slot.mark(counter, Mark::Stop(Exit::Normal));
             }

@@ -31,8 +31,8 @@
 //! });
 //! ```
 
-mod asked;
-mod waiting;
+mod requests;
+mod waiters;
 
 use std::{
     any::Any,
@@ -50,8 +50,8 @@ use std::{
 use libprocess_wire::{Address, AnyRoute, AskError, Life, Name, Pid, Reply, Route, Runtime, TellError, Term, Wire};
 use parking_lot::RwLock;
 
-pub use self::asked::Asked;
-use self::{asked::Record, waiting::Waiting};
+pub use self::requests::Asked;
+use self::{requests::Record, waiters::Waiting};
 use crate::{
     Node,
     mailbox::{AnySlot, LocalActor},
@@ -116,7 +116,7 @@ struct Target<M: 'static> {
 
 impl<M: 'static> Target<M> {
     fn new(pid: Pid<M>) -> Self {
-        let slot = crate::context::local(&pid.erase()).map(|(slot, _)| slot);
+        let slot = crate::actor::context::local(&pid.erase()).map(|(slot, _)| slot);
         Target { pid, slot, record: Arc::default(), refuses: AtomicBool::new(false) }
     }
 
@@ -370,7 +370,7 @@ impl<M: Debug + Send + 'static> AnyRoute for Shared<M> {
     }
 
     fn into_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync> {
-        let anchor = self.anchor.as_ref().and_then(crate::context::local);
+        let anchor = self.anchor.as_ref().and_then(crate::actor::context::local);
         match anchor {
             Some((slot, _)) => Arc::new(LocalActor(slot)),
             None => Arc::new(()),

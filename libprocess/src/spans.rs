@@ -27,7 +27,7 @@ use tracing::Instrument;
 
 pub use self::otlp::{OtlpHttp, otlp};
 use crate::{
-    carried::{self, Carried, TraceContext, carrying},
+    actor::message_context::{self, Carried, TraceContext, carrying},
     engine::Job,
     node::{Node, NodeCore, current_name, current_sender},
 };
@@ -110,7 +110,7 @@ enum Present {
 }
 
 fn present() -> Present {
-    match carried::current().and_then(|carried| carried.trace) {
+    match message_context::current().and_then(|carried| carried.trace) {
         None => Present::None,
         Some(context) if context.flags & 1 == 1 => Present::Sampled(context),
         Some(_) => Present::Unsampled,
@@ -120,7 +120,7 @@ fn present() -> Present {
 /// The place in the trace of what is sent now on this thread, as the header `traceparent` of W3C names it: for requests to
 /// what is no actor. None if it belongs to no trace.
 pub fn traceparent() -> Option<String> {
-    let TraceContext { trace, span, flags } = carried::current()?.trace?;
+    let TraceContext { trace, span, flags } = message_context::current()?.trace?;
     Some(format!("00-{trace:032x}-{span:016x}-{flags:02x}"))
 }
 

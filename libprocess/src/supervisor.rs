@@ -15,9 +15,9 @@
 //! restarted itself. Those that are added later are gone with its life, like children of any actor.
 
 mod children;
-mod ending;
 mod policy;
 mod supervision;
+mod terminate;
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,17 +28,19 @@ use self::{
     policy::{For, Settings},
     supervision::{Asked, Request},
 };
-pub(crate) use self::{ending::end_and_wait, supervision::Supervision};
 pub use self::{
     policy::{ChildPolicy, Restart, Shutdown, Strategy},
     supervision::ChildInfo,
 };
+pub(crate) use self::{supervision::Supervision, terminate::end_and_wait};
 use crate::{
-    actor::Actor,
+    actor::{
+        Actor,
+        spawn::{Spawn, SpawnError},
+    },
     engine::Placement,
     mailbox::{Overflow, Parent},
     node::NodeCore,
-    spawn::{Spawn, SpawnError},
 };
 
 /// Where a supervisor stands.

@@ -287,7 +287,7 @@ impl<M: Wire + Clone + Debug, W: Debug + Send + 'static> Line<M> for Queue<M, W>
         let message = match catch_unwind(AssertUnwindSafe(|| (self.map)(message.clone()))) {
             Ok(message) => message,
             Err(payload) => {
-                let text = crate::life::panic_text(&*payload);
+                let text = crate::actor::lifecycle::panic_text(&*payload);
                 tracing::error!(topic = %ctx.name(), %text, "a subscriber's own code panicked; its subscription has ended");
                 return false;
             }

@@ -8,27 +8,27 @@
 //!   carrier: quic (bind, socket, tls, renewal) in production, simulated links under the same code in tests
 //! ```
 
-mod ahead;
 mod assembly;
-pub(crate) mod bell;
 pub(crate) mod bind;
 pub(crate) mod carrier;
 pub(crate) mod connections;
 mod credit;
 mod frame;
+mod in_flight;
 mod inbox;
-mod kept;
 mod large;
 pub(crate) mod network;
+pub(crate) mod notify;
 mod outbox;
 mod oversized;
 mod path;
-mod patience;
 mod peer;
 pub(crate) mod quic;
+mod read_backoff;
 pub(crate) mod refusals;
 mod relations;
 pub(crate) mod renewal;
+mod retransmit;
 mod session;
 pub(crate) mod sim;
 mod socket;
@@ -38,7 +38,10 @@ use std::{future::Future, net::SocketAddr, pin::Pin, sync::Arc};
 
 use libprocess_wire::{Address, AskError, Path, Token};
 
-use crate::{actor::Relation, life::Watcher, mailbox::AnySlot};
+use crate::{
+    actor::{Relation, lifecycle::Watcher},
+    mailbox::AnySlot,
+};
 
 /// A future that the transport hands out.
 pub(crate) type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;

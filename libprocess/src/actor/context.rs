@@ -14,21 +14,23 @@ use libprocess_wire::{AskError, Dropped, Life, Name, Pid, Reply, Route, Wire, dr
 use self::timers::Armed;
 pub use self::timers::{Key, TimerName};
 use crate::{
-    actor::{Actor, Exit},
-    carried::{self, Carried, carrying},
-    clock::{Clock, Random},
-    crowd,
-    door::{self, Sender},
-    engine::Job,
-    life::panic_text,
+    actor::{
+        Actor, Exit,
+        lifecycle::panic_text,
+        message_context::{self, Carried, carrying},
+        port::{self, Sender},
+        states::{EVENT_TIMEOUT, States},
+    },
+    engine::{
+        Job,
+        handles::{Clock, Random},
+        time_slice::Pace,
+    },
+    inspect::{observers::Observation, preview::Variants},
     mailbox::{AnySlot, Body, Control, LocalActor, Parent, Slot},
-    node::{Node, NodeCore},
-    observe::Observation,
+    node::{Node, NodeCore, role::Role},
     os::files::Disk,
-    pace::Pace,
-    peek::Variants,
-    role::Role,
-    states::{EVENT_TIMEOUT, States},
+    sync::waiter_list,
 };
 
 /// An actor's only way out; lives as long as one life of it.
@@ -197,7 +199,7 @@ impl<A: Actor> Context<A> {
             }
         };
         let job = Job::start(&self.slot.head.home, crate::node::AsSender::new(sender, watched));
-        crowd::push(&mut self.rare().jobs, job.clone(), |job| !job.is_done());
+        waiter_list::push(&mut self.rare().jobs, job.clone(), |job| !job.is_done());
         job
     }
 
@@ -215,7 +217,7 @@ impl<A: Actor> Context<A> {
         let (weak, counter) = (self.slot.me.clone(), self.counter);
         self.job(message.map(move |message| {
             if let Some(slot) = weak.upgrade() {
-                slot.deliver_reserved(counter, Body::own(message, carried::going_on()));
+                slot.deliver_reserved(counter, Body::own(message, message_context::going_on()));
             }
         }))
     }
@@ -229,7 +231,7 @@ impl<A: Actor> Context<A> {
         then: impl FnOnce(Result<T, AskError>) -> A::Message + Send + 'static,
     ) {
         let job = self.comes_back(pid.ask(question, timeout).map(then));
-        crowd::push(&mut self.rare().requests, job, |job| !job.is_done());
+        waiter_list::push(&mut self.rare().requests, job, |job| !job.is_done());
     }
 
     pub(crate) fn set_observation(&mut self, observation: Box<Observation>) {
@@ -243,7 +245,7 @@ impl<A: Actor> Context<A> {
     /// When the asker of the message in work gives up, on the node's clock; none if it is no question, and none is behind
     /// it. Questions that are asked meanwhile end no later, and so do those of futures that it pipes.
     pub fn deadline(&self) -> Option<Duration> {
-        carried::current()?.deadline
+        message_context::current()?.deadline
     }
 
     /// Time until [`Context::deadline`]: zero when it is over.
@@ -254,7 +256,7 @@ impl<A: Actor> Context<A> {
     /// Runs `f` with all the time it wants: questions that it asks keep their own time-out, whoever gave up meanwhile. For
     /// what has to be brought to its end once it was begun.
     pub fn on_own_time<R>(&mut self, f: impl FnOnce(&mut Self) -> R) -> R {
-        match carried::current() {
+        match message_context::current() {
             Some(carried) => carrying(Carried { deadline: None, ..carried }, || f(self)),
             None => f(self),
         }
@@ -273,7 +275,7 @@ impl<A: Actor> Context<A> {
     /// message of what comes in and of who sent it, as the connection proved it. Executors are not admitted: see
     /// [`Context::port_for`].
     pub fn port<D: Wire + Debug>(&mut self, map: impl Fn(Sender, D) -> A::Message + Send + Sync + 'static) -> Pid<D> {
-        door::open(&self.slot, None, map)
+        port::open(&self.slot, None, map)
     }
 
     /// Opens a door that admits, from other nodes, only those with one of these roles. On an `--insecure` network, where
@@ -283,7 +285,7 @@ impl<A: Actor> Context<A> {
         roles: &[Role],
         map: impl Fn(Sender, D) -> A::Message + Send + Sync + 'static,
     ) -> Pid<D> {
-        door::open(&self.slot, Some(roles), map)
+        port::open(&self.slot, Some(roles), map)
     }
 
     /// Opens this actor to other nodes with its own message type. Until an actor opens a door it is reachable only here.
@@ -291,7 +293,7 @@ impl<A: Actor> Context<A> {
     where
         A::Message: Wire,
     {
-        door::serve(&self.slot);
+        port::serve(&self.slot);
     }
 }
 
@@ -313,7 +315,7 @@ pub(crate) fn local(pid: &Pid) -> Option<(Arc<dyn AnySlot>, u64)> {
     let actor = pid.route().clone().into_any().downcast::<LocalActor>().ok()?;
     let slot = actor.0.clone();
     let counter = match pid.life() {
-        None => crate::life::present(&*slot),
+        None => crate::actor::lifecycle::present(&*slot),
         Some(life) if life.node == slot.head().node.life => life.counter,
         Some(_) => 0,
     };

@@ -4,9 +4,9 @@
 //! allocation and no task. A panic or a kill drops that future, and nothing else.
 
 mod children;
+mod current_message;
 mod links;
 mod watchers;
-mod work;
 
 use std::{
     any::Any,
@@ -22,29 +22,33 @@ use std::{
 use futures_util::task::waker_ref;
 use libprocess_wire::{Dropped, LetGo, Life, Reply, dropping_because};
 
-pub use self::work::after_success;
+pub use self::current_message::after_success;
 use self::{
     children::Parting,
+    current_message::{put_aside, settle, succeed, take_up, taken_let_go},
     links::Links,
-    work::{put_aside, settle, succeed, take_up, taken_let_go},
 };
 pub(crate) use self::{
     children::{Child, adopt, hurry, kill_all, present},
+    current_message::let_go,
     links::{linked_as, untie, with_links},
     watchers::{Watcher, watch, when_ended},
-    work::let_go,
 };
 use crate::{
     Context,
-    actor::{Actor, Exit, ExitNotice, Inspection, Relation},
-    carried::{self, Carried, Laden},
+    actor::{
+        Actor, Exit, ExitNotice, Inspection, Relation,
+        message_context::{self, Carried, Laden},
+    },
     engine::{Fire, Job},
+    inspect::{
+        handler_times::Times,
+        observers,
+        preview::{EXIT_NOTICE, INSPECTED, READY, STOPPING, Variants},
+    },
     mailbox::{AnySlot, BUSY_FROM, Body, Bonds, Control, Envelope, Found, InHand, Slot},
     node::{in_turn, tell_watcher, with_sender},
-    observe,
-    peek::{EXIT_NOTICE, INSPECTED, READY, STOPPING, Variants},
     supervisor::Strategy,
-    times::Times,
 };
 
 pub(crate) type LifeFuture = Pin<Box<dyn Future<Output = Exit> + Send>>;
@@ -206,7 +210,7 @@ impl<A: Actor> Context<A> {
             return None;
         }
         // Before the message is looked at: its span is one of the trace that it carries.
-        carried::enter(carried);
+        message_context::enter(carried);
         let step = self.begin(message, from, sent_ms);
         // What it carries ends with it: before the next one this actor has to look.
         self.pace.stand();
@@ -217,8 +221,8 @@ impl<A: Actor> Context<A> {
     #[cold]
     fn between(&mut self) -> Option<Poll<Step<A::Message>>> {
         let slice = self.slot.head.node.slice;
-        if carried::is_laden() {
-            carried::leave();
+        if message_context::is_laden() {
+            message_context::leave();
             self.pace.go_on(slice);
         }
         if self.is_planted() {
@@ -294,7 +298,7 @@ pub(crate) fn life<A: Actor>(
                     }
                     break 'handled match NextStep(&mut ctx).await {
                         Step::Message(message) => break 'message message,
-                        Step::Observed(message) => observe::handle(&mut actor, *message, &mut ctx).await,
+                        Step::Observed(message) => observers::handle(&mut actor, *message, &mut ctx).await,
                         Step::Exit(notice) => {
                             if !ctx.expects(&notice) {
                                 ctx.goes_unnoticed();
@@ -325,7 +329,7 @@ pub(crate) fn life<A: Actor>(
             }
         };
         // The deadline of the last question is not that of `stop`.
-        carried::leave();
+        message_context::leave();
         ctx.slot.head.turn_to(STOPPING);
         actor.stop(&why, &mut ctx).await;
         why
@@ -368,7 +372,7 @@ pub(crate) fn turn<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>) {
         })) {
             Ok(Poll::Pending) => {
                 settle(head);
-                if carried::is_laden() {
+                if message_context::is_laden() {
                     put_aside(head);
                 }
                 head.go_on();

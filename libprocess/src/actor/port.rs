@@ -12,11 +12,12 @@ use std::{
 use libprocess_wire::{Address, AnyRoute, AskError, Life, Pid, Route, Runtime, Term, Wire, codec};
 
 use crate::{
-    actor::Exit,
-    carried::{Carried, carrying},
+    actor::{
+        Exit,
+        message_context::{Carried, carrying},
+    },
     mailbox::{AnySlot, LocalActor, Patience, Slot},
-    node::NodeCore,
-    role::Role,
+    node::{NodeCore, role::Role},
 };
 
 /// Who sent a message, as the connection proved it.

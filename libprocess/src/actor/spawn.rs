@@ -12,9 +12,11 @@ use libprocess_wire::{Answer, AskError, Life, Name, Pid, Reply, Route};
 
 use crate::{
     Context,
-    actor::{Actor, Exit},
+    actor::{
+        Actor, Exit,
+        lifecycle::{self, Child, Watcher, watch},
+    },
     engine::Placement,
-    life::{self, Child, Watcher, watch},
     mailbox::{self, AnySlot, Overflow, Parent, Slot},
     node::NodeCore,
     supervisor::Shutdown,
@@ -69,7 +71,7 @@ pub struct Spawn<A: Actor> {
 impl<A: Actor> Spawn<A> {
     pub(crate) fn new(core: Arc<NodeCore>, name: Name, args: A::Args, parent: Option<Arc<Parent>>) -> Self {
         let (placement, overflow) = (Placement::Beside, Overflow::Wait);
-        let shutdown = Shutdown::Within(life::SHUTDOWN);
+        let shutdown = Shutdown::Within(lifecycle::SHUTDOWN);
         Spawn { core, name, args, parent, supervised: false, placement, capacity: None, overflow, shutdown }
     }
 
@@ -160,7 +162,7 @@ impl<A: Actor> Spawn<A> {
             drop(bonds);
             slot.head.bonds.lock().parent = Some(parent);
         }
-        *slot.future.lock() = Some(Box::pin(life::life::<A>(Context::new(slot.clone(), counter), args, reply)));
+        *slot.future.lock() = Some(Box::pin(lifecycle::life::<A>(Context::new(slot.clone(), counter), args, reply)));
         let life = Life { node: core.life, counter };
         slot.schedule();
         Ok((slot, life, answer))
@@ -262,7 +264,7 @@ impl<M: Debug + Send + 'static> Drop for Spawning<M> {
             _ => None,
         };
         if let Some((slot, life)) = child {
-            life::adopt(&slot, life, shutdown);
+            lifecycle::adopt(&slot, life, shutdown);
         }
     }
 }

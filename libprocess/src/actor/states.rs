@@ -5,7 +5,8 @@ use std::{collections::VecDeque, time::Duration};
 use parking_lot::Mutex;
 
 use crate::{
-    Actor, Context, Key, carried,
+    Actor, Context, Key,
+    actor::message_context,
     mailbox::{Body, Envelope},
 };
 
@@ -78,7 +79,7 @@ impl<A: Actor> Context<A> {
         if stash.len() >= bound {
             return Err(message);
         }
-        stash.push_back(Envelope { body: Body::new(message, carried::current()), from: 0, sent_ms: 0 });
+        stash.push_back(Envelope { body: Body::new(message, message_context::current()), from: 0, sent_ms: 0 });
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use super::{Home, Runnable};
-use crate::{lock::Lock, run_state::RunState};
+use crate::{lock::Lock, sync::run_state::RunState};
 
 type JobFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -93,7 +93,7 @@ impl Runnable for Job {
             Ok(false) => self.cancel(),
             Err(payload) => {
                 self.cancel();
-                let text = crate::life::panic_text(&*payload);
+                let text = crate::actor::lifecycle::panic_text(&*payload);
                 tracing::error!(%text, "a background task panicked");
                 if let Some(trace) = self.home.upgrade().as_ref().and_then(|home| home.trace.as_ref()) {
                     trace.panicked(format!("a background task panicked: {text}"));

@@ -3,7 +3,7 @@
 
 use std::{fmt::Debug, time::Duration};
 
-use crate::{lock::Lock, peek};
+use crate::{inspect::preview, lock::Lock};
 
 /// Most steps whose text is kept; the first ones, since runs differ from some step on.
 const LOG_MAX: usize = 200_000;
@@ -60,7 +60,7 @@ impl Trace {
         recorded.mix(u64::from(home) << 32 | u64::from(variant));
         recorded.mix(to.rotate_left(32) ^ from);
         if recorded.log.is_some() {
-            let text = peek::text(message);
+            let text = preview::text(message);
             recorded.mix_bytes(text.as_bytes());
             recorded.log(|| format!("  {home}/{to} handles {text} from {from}"));
         }

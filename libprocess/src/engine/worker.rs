@@ -11,7 +11,7 @@ use std::{
 
 use libprocess_wire::{Scope, TimerKey};
 
-use super::{ClockSource, Fire, Trace, clock::nanos, lending::Lending, timers::Timers};
+use super::{ClockSource, Fire, Trace, clock::nanos, handoff::Lending, timers::Timers};
 use crate::lock::Lock;
 
 /// The first message of one turn in so many is timed, on average.

@@ -11,12 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::{Reader, Request, Response, Writer, pipe, routes::Unproved};
 use crate::{
     Wire,
-    actor::{Actor, Exit, ExitNotice, Relation},
-    context::Context,
-    door::Sender,
+    actor::{Actor, Exit, ExitNotice, Relation, context::Context, port::Sender},
     engine::Job,
-    node::{Node, NodeCore, within},
-    role::Role,
+    node::{Node, NodeCore, role::Role, within},
 };
 
 /// Asks a node for an endpoint over QUIC; understood by the actor `http` of every bound node.

@@ -21,13 +21,14 @@ use super::{
     trimmed,
 };
 use crate::{
-    actor::Actor,
-    context::Context,
+    actor::{
+        Actor,
+        context::Context,
+        lifecycle::{Watcher, watch},
+    },
     engine::Job,
-    life::{Watcher, watch},
     mailbox::{AnySlot, Patience, Slot},
-    node::{Node, NodeCore, within},
-    role::Role,
+    node::{Node, NodeCore, role::Role, within},
 };
 
 /// An actor that has not answered after this time is waited for no more, unless it took something of the request's body
@@ -472,7 +473,7 @@ impl Node {
         flags: BTreeMap<String, String>,
     ) -> std::io::Result<()> {
         crate::inspect::serve(&self.core, version, flags);
-        crate::operate::serve(&self.core);
+        crate::inspect::control::serve(&self.core);
         let fetcher = self.spawn::<Fetcher>(FETCHER, ());
         // An actor that blocks its thread must not keep out who looks for it. Executors are many, and spare that thread.
         let is_apart = listener.is_some() && self.core.role != Role::Executor;

@@ -15,9 +15,9 @@ use serde_json::Value;
 use super::{ActorInfo, Branch, SHOWN_MAX, grow, info, node_info, parent, taken_by};
 use crate::{
     http::{Request, Response, fetch::body_max},
+    inspect::preview::STOPPING,
     mailbox::AnySlot,
     node::NodeCore,
-    peek::STOPPING,
 };
 
 /// Actors that are shown unless `limit` says otherwise.

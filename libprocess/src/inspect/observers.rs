@@ -20,11 +20,13 @@ use tracing::Instrument;
 
 use crate::{
     Context,
-    actor::{Actor, Exit},
-    carried::{self, Carried},
+    actor::{
+        Actor, Exit,
+        message_context::{self, Carried},
+    },
+    inspect::trace::{Begun, Traced, Traces},
     mailbox::AnySlot,
     spans::{Open, Spans},
-    trace::{Begun, Traced, Traces},
 };
 
 /// From so many messages on an actor's handlers are timed; before, only slow ones.
@@ -154,7 +156,7 @@ impl<A: Actor> Context<A> {
         }
         let span = span.map(|(open, context)| {
             // What this handler sends belongs to its span.
-            carried::enter(Carried { trace: Some(context), ..carried::current().unwrap_or_default() });
+            message_context::enter(Carried { trace: Some(context), ..carried::current().unwrap_or_default() });
             self.pace.stand();
             open
         });

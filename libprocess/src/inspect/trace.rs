@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     node::{Node, NodeCore},
-    ring::Ring,
+    sync::ring_buffer::Ring,
 };
 
 /// Traces that may be open on a node at once.
@@ -120,7 +120,7 @@ pub(crate) struct Begun<'a> {
     pub(crate) core: &'a NodeCore,
     pub(crate) to: &'a Name,
     pub(crate) variant: u32,
-    /// Number of the sender, see [`crate::origins`].
+    /// Number of the sender, see [`crate::node::remote_senders`].
     pub(crate) from: u64,
     pub(crate) waited_ms: Option<u64>,
     pub(crate) message: &'a dyn fmt::Debug,
@@ -136,7 +136,7 @@ impl Traces {
         let Begun { core, to, variant, from, waited_ms, message } = *begun;
         let variant = core.variants.name(variant).unwrap_or_default();
         let sender = || core.sender_name(from);
-        let text = std::cell::LazyCell::new(|| crate::peek::text_of(message, TEXT_MAX));
+        let text = std::cell::LazyCell::new(|| crate::inspect::preview::text_of(message, TEXT_MAX));
         let is_of_type = |wanted: &str| wanted == variant || names(&text, wanted);
         let open = self.0.read();
         let by: Vec<_> = open.iter().filter(|tracing| tracing.wants(to, &is_of_type, &sender)).cloned().collect();

@@ -2,9 +2,9 @@
 
 use libprocess_wire::Reply;
 
-use crate::{
-    actor::{Exit, ExitNotice},
-    carried::{Carried, Laden},
+use crate::actor::{
+    Exit, ExitNotice,
+    message_context::{Carried, Laden},
 };
 
 /// What waits in a mailbox.

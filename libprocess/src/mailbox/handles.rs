@@ -13,16 +13,18 @@ use libprocess_wire::{Address, AnyRoute, AskError, Dropped, Life, Pid, Route, Ru
 
 use super::{AnySlot, Body, CONTROL, Control, Envelope, Head, LocalActor, Mark, Patience, SAMPLE, SUSPENDED, Slot};
 use crate::{
-    actor::{Exit, ExitNotice},
-    carried::{self, Carried},
+    actor::{
+        Exit, ExitNotice,
+        message_context::{self, Carried},
+    },
     engine::Runnable,
-    peek::{self, Waiting},
+    inspect::preview::{self, Waiting},
 };
 
 impl<M: Debug + Send + 'static> Runnable for Slot<M> {
     fn run(self: Arc<Self>) {
         self.head.run_state.begin();
-        crate::life::turn(&self);
+        crate::actor::lifecycle::turn(&self);
         if self.head.run_state.finish() {
             self.head.home.clone().enqueue(self);
         }
@@ -72,7 +74,7 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
             return self.schedule();
         }
         drop(senders);
-        crate::life::hurry(&self.head, counter);
+        crate::actor::lifecycle::hurry(&self.head, counter);
     }
 
     fn displaced(&self) -> u64 {
@@ -127,7 +129,7 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
         let now = self.head.home.now().as_millis() as u32;
         let batch = self.batch.lock();
         let senders = self.senders.lock();
-        batch.iter().chain(senders.queue.iter()).take(most).map(|envelope| peek::waiting(envelope, now)).collect()
+        batch.iter().chain(senders.queue.iter()).take(most).map(|envelope| preview::waiting(envelope, now)).collect()
     }
 
     fn pid(&self) -> Pid {
@@ -179,8 +181,8 @@ impl<M: Debug + Send + 'static> AnyRoute for Slot<M> {
         // Who looks at messages wants to see one after the other.
         if !self.head.node.observers.look() && crate::node::works_at(home) {
             // Afterwards this thread goes on with the message in work.
-            let in_work = carried::current().unwrap_or_default();
-            carried::carrying(in_work, || home.lend_turn(std::ptr::from_ref(self).cast()));
+            let in_work = message_context::current().unwrap_or_default();
+            message_context::carrying(in_work, || home.lend_turn(std::ptr::from_ref(self).cast()));
         }
     }
 
@@ -215,7 +217,7 @@ impl<M: Debug + Send + 'static> Route<M> for Slot<M> {
 impl<M: Debug + Send + 'static> Slot<M> {
     #[inline(always)]
     fn tell(&self, life: Option<Life>, message: &mut Option<M>, sender: Patience) -> Result<(), AskError> {
-        let (from, carried) = carried::sender();
+        let (from, carried) = message_context::sender();
         let told = match carried {
             None => self.deliver(life, message, from, sender),
             Some(carried) => self.deliver_laden(life, message, (from, sender), carried, None),

@@ -12,10 +12,12 @@ use libprocess_wire::{AskError, Life};
 
 use super::{AnySlot, Body, Envelope, Overflow, Rare, SAMPLE, Senders, Slot, moves};
 use crate::{
-    actor::Exit,
-    carried::{Carried, Laden},
-    crowd,
+    actor::{
+        Exit,
+        message_context::{Carried, Laden},
+    },
     lock::Guard,
+    sync::waiter_list,
 };
 
 /// What a sender does when there is no room.
@@ -71,7 +73,7 @@ impl Rare {
         }
         // A task that gave up and tries again is entered anew each time.
         let mut tasks = BTreeSet::new();
-        crowd::push(&mut self.for_room, waker.clone(), |waker| {
+        waiter_list::push(&mut self.for_room, waker.clone(), |waker| {
             tasks.insert((waker.data().addr(), std::ptr::from_ref(waker.vtable()).addr()))
         });
         asked

@@ -11,10 +11,10 @@
 //! Costs: a change is one message per neighbour (about log2 of the members) and one step in tables per node; nothing is done
 //! per member but comparing, four times a second at most. Never waits for anybody.
 
-mod beat;
 mod entries;
-mod hear;
-mod legacy;
+mod handover;
+mod heartbeat;
+mod receive;
 mod seeds;
 
 use std::{
@@ -28,14 +28,14 @@ use libprocess_wire::{Address, Name, Pid, Reply};
 use super::{
     Member, MemberState, Seed,
     directory::{Changes, Claim, Directory, Tables},
+    entry_log::{ENTRIES_MAX, Shelf},
     gossip::{Delta, Entry, EntryKey, Gossip, Kind, Record},
-    shelf::{ENTRIES_MAX, Shelf},
     view::{Merged, View},
     watches::{News, Tell, Topic, Watches},
 };
 use crate::{Actor, Context, Exit, ExitNotice, Inspection, Key, Relation, Sender, node::NodeCore};
 
-pub(crate) use self::legacy::Legacy;
+pub(crate) use self::handover::Legacy;
 use self::seeds::Seeds;
 
 /// Name of the actor.

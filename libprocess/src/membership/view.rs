@@ -11,8 +11,8 @@ use libprocess_wire::NodeLife;
 
 use super::{
     MemberState,
+    entry_log::{Shelf, Taken},
     gossip::{Delta, Place, Record, Summary},
-    shelf::{Shelf, Taken},
 };
 
 /// Nodes that are remembered, those that are gone included.

@@ -3,13 +3,11 @@
 use std::{collections::BTreeMap, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use crate::{
-    engine::threads::Threads,
+    engine::{threads::Threads, time_slice::Slice},
     http::{self, RateLimit, routes::Unproved},
     keys::{ClusterKey, ExecutorCredential},
     membership::Seed,
-    node::{Node, NodeCore, Options, Parts},
-    pace::Slice,
-    role::Role,
+    node::{Node, NodeCore, Options, Parts, role::Role},
     transport::{
         bind::{Bound, bind},
         network::{Network, Settings},

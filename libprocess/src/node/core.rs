@@ -19,18 +19,16 @@ use libprocess_wire::{
 
 use super::{Doors, Ending, Exits, sender};
 use crate::{
-    actor::{Exit, ExitNotice, Relation},
-    askers, carried,
-    dead_letters::DeadLetters,
-    engine::{ClockSource, Engine, Fire, Home},
-    life::{Watcher, linked_as},
+    actor::{
+        Exit, ExitNotice, Relation,
+        lifecycle::{Watcher, linked_as},
+        message_context,
+    },
+    engine::{ClockSource, Engine, Fire, Home, time_slice::Slice},
+    inspect::preview::VariantNames,
     mailbox::AnySlot,
+    node::{cancellations, dead_letters::DeadLetters, pending_requests::Pending, registry::Registry, role::Role},
     os::files::Disk,
-    pace::Slice,
-    peek::VariantNames,
-    pending::Pending,
-    registry::Registry,
-    role::Role,
     transport::Transport,
 };
 
@@ -46,7 +44,7 @@ pub(crate) struct NodeCore {
     pub(crate) doors: Doors,
     pub(crate) routes: crate::http::routes::Routes,
     pub(crate) guards: crate::http::Guards,
-    pub(crate) acts: crate::operate::Acts,
+    pub(crate) acts: crate::inspect::control::Acts,
     /// Turns of those who ask for all metrics.
     pub(crate) snapshots: crate::http::limit::Turns,
     /// How endpoints are served; set once, while the node is built.
@@ -55,11 +53,11 @@ pub(crate) struct NodeCore {
     pub(crate) life_sizes: crate::inspect::LifeSizes,
     pub(crate) exits: Exits,
     pub(crate) variants: VariantNames,
-    pub(crate) observers: crate::observe::Observers,
-    pub(crate) origins: crate::origins::Origins,
+    pub(crate) observers: crate::inspect::observers::Observers,
+    pub(crate) origins: crate::node::remote_senders::Origins,
     pub(crate) pending: Pending,
     /// Askers of other nodes that wait no more.
-    pub(crate) askers: crate::askers::Askers,
+    pub(crate) askers: crate::node::cancellations::Askers,
     /// Members, names and groups of the cluster.
     pub(crate) directory: crate::membership::directory::Directory,
     pub(crate) metrics: crate::metrics::Metrics,
@@ -125,17 +123,17 @@ impl NodeCore {
             doors: Doors::default(),
             routes: crate::http::routes::Routes::default(),
             guards: crate::http::Guards::default(),
-            acts: crate::operate::Acts::default(),
+            acts: crate::inspect::control::Acts::default(),
             snapshots: crate::http::limit::Turns::default(),
             http: OnceLock::new(),
             dead_letters: DeadLetters::new(me.clone(), clock.clone()),
             exits: Exits::new(clock.clone(), life),
             life_sizes: crate::inspect::LifeSizes::default(),
             variants: VariantNames::default(),
-            observers: crate::observe::Observers::new(simulated),
-            origins: crate::origins::Origins::default(),
+            observers: crate::inspect::observers::Observers::new(simulated),
+            origins: crate::node::remote_senders::Origins::default(),
             pending: Pending::default(),
-            askers: crate::askers::Askers::default(),
+            askers: crate::node::cancellations::Askers::default(),
             directory: crate::membership::directory::Directory::default(),
             metrics: crate::metrics::Metrics::default(),
             unanswered: AtomicU64::new(0),
@@ -351,7 +349,7 @@ impl Runtime for NodeCore {
         // The actor that asks may live on another node of this process, which has another clock.
         let theirs = || sender::with_current_node(|node| if std::ptr::eq(node, self) { asked } else { node.clock.now() });
         let theirs = || theirs().unwrap_or(asked);
-        Term { asked, ends: carried::nearer(ends, asked, theirs) }
+        Term { asked, ends: message_context::nearer(ends, asked, theirs) }
     }
 }
 
@@ -361,7 +359,7 @@ impl Scope for NodeCore {
     }
 
     fn deadline(&self) -> Option<Duration> {
-        carried::current()?.deadline
+        message_context::current()?.deadline
     }
 
     fn export(&self, question: Box<dyn Exported>) -> Result<Token, AskError> {
@@ -377,7 +375,7 @@ impl Scope for NodeCore {
     }
 
     fn asked(&self, token: Token) -> Result<Asked, &'static str> {
-        if let Some(node) = askers::asks_for_itself()
+        if let Some(node) = cancellations::asks_for_itself()
             && !self.may_name(node, token)
         {
             let why = "it asks in the name of another node";
@@ -435,7 +433,7 @@ impl Scope for NodeCore {
     }
 
     fn let_go(&self, question: LetGo) {
-        if let Some(question) = crate::life::let_go(question) {
+        if let Some(question) = crate::actor::lifecycle::let_go(question) {
             self.unanswered(question, sender::current_name().as_ref());
         }
     }

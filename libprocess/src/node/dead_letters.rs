@@ -15,7 +15,7 @@ use libprocess_wire::Name;
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 
-use crate::{actor::Exit, engine::ClockSource, node::NodeCore, peek, ring::Ring};
+use crate::{actor::Exit, engine::ClockSource, inspect::preview, node::NodeCore, sync::ring_buffer::Ring};
 
 /// Samples that are kept.
 const SAMPLES_MAX: usize = 100;
@@ -101,7 +101,7 @@ impl DeadLetters {
             return;
         }
         let at = self.clock.since_epoch().as_secs_f64();
-        let (to, why, message) = (to.to_string(), why.to_string(), peek::text(message));
+        let (to, why, message) = (to.to_string(), why.to_string(), preview::text(message));
         let noted = Noted { from, letter: DeadLetter { at, to, from: String::new(), why, message } };
         followers.iter().for_each(|ring| ring.push(noted.clone()));
         if is_sample {

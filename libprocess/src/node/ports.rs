@@ -8,7 +8,7 @@ use std::{
 use dashmap::DashMap;
 use libprocess_wire::Name;
 
-use crate::{door::Entry, role::Role};
+use crate::{actor::port::Entry, node::role::Role};
 
 /// The doors of a node's actors, by name of the actor.
 #[derive(Default)]

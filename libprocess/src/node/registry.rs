@@ -224,7 +224,7 @@ mod tests {
             let new = Slot::<u8>::new("a".into(), node.core.clone(), home, || "next", false);
             node.stop(&known, secs(1)).await;
             let holder = registry.hold(new).unwrap();
-            let (former, _) = crate::context::local(&known.erase()).unwrap();
+            let (former, _) = crate::actor::context::local(&known.erase()).unwrap();
             assert!(std::ptr::addr_eq(Arc::as_ptr(&holder), Arc::as_ptr(&former)));
         });
     }

@@ -12,11 +12,13 @@ use libprocess_wire::Life;
 
 use super::NodeCore;
 use crate::{
-    carried::{self, Carried, carrying},
-    door::Sender,
+    actor::{
+        message_context::{self, Carried, carrying},
+        port::Sender,
+    },
     engine::Home,
     mailbox::AnySlot,
-    scoped::Scoped,
+    sync::scoped::Scoped,
 };
 
 thread_local! {
@@ -40,7 +42,7 @@ pub(crate) fn current_sender() -> u64 {
     SENDER.get() & !(LADEN | TRACED)
 }
 
-/// True if the message in work carries something, see [`crate::carried`].
+/// True if the message in work carries something, see [`crate::actor::message_context`].
 #[inline]
 pub(crate) fn is_laden() -> bool {
     SENDER.get() & LADEN != 0
@@ -166,7 +168,7 @@ pub(crate) struct AsSender<F> {
 
 impl<F: Future> AsSender<F> {
     pub(crate) fn new(sender: (u64, Arc<dyn AnySlot>), future: F) -> Self {
-        let carried = carried::current().map(Box::new);
+        let carried = message_context::current().map(Box::new);
         AsSender { sender: (sender.0, Arc::downgrade(&sender.1)), carried, future: Box::pin(future) }
     }
 }

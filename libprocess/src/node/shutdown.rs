@@ -24,9 +24,11 @@ use parking_lot::Mutex;
 use super::{Node, NodeCore};
 use crate::{
     Actor, Context,
-    actor::{Exit, ExitNotice, Relation},
+    actor::{
+        Exit, ExitNotice, Relation,
+        lifecycle::{Watcher, present, watch},
+    },
     journal::is_journal,
-    life::{Watcher, present, watch},
     mailbox::{AnySlot, Body, Mark},
     spans::LAST_WITHIN,
     supervisor::{Shutdown, end_and_wait},
@@ -213,7 +215,9 @@ impl Ending {
 impl NodeCore {
     /// A supervisor at the top of the tree, whose failure ends the node if it was built so.
     pub(crate) fn watch_top(self: &Arc<Self>, top: &Pid) {
-        let (Some(patience), Some((slot, counter))) = (self.ends_with_top, crate::context::local(top)) else { return };
+        let (Some(patience), Some((slot, counter))) = (self.ends_with_top, crate::actor::context::local(top)) else {
+            return;
+        };
         let me = self.me.clone();
         let call = Box::new(move |notice: &ExitNotice| {
             let Some(core) = me.upgrade().filter(|_| !notice.reason.is_orderly()) else { return };

@@ -53,7 +53,7 @@ pub fn run<T: Send + 'static>(
     let begun = POOL.enter(Box::new(move || {
         let result = catch_unwind(AssertUnwindSafe(call));
         let panicked = |payload: Box<dyn std::any::Any + Send>| {
-            io::Error::other(format!("the call panicked: {}", crate::life::panic_text(&*payload)))
+            io::Error::other(format!("the call panicked: {}", crate::actor::lifecycle::panic_text(&*payload)))
         };
         reply.send(result.unwrap_or_else(|payload| Err(panicked(payload))));
     }));

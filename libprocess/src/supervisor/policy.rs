@@ -7,11 +7,13 @@ use serde::Serialize;
 
 use super::supervision::Supervision;
 use crate::{
-    actor::Actor,
+    actor::{
+        Actor,
+        spawn::{Spawn, SpawnError},
+    },
     engine::Placement,
     mailbox::{AnySlot, Overflow, Parent},
     node::NodeCore,
-    spawn::{Spawn, SpawnError},
 };
 
 /// Which children are restarted when one ends.
@@ -78,7 +80,7 @@ impl ChildPolicy {
         placement: Placement::Beside,
         capacity: None,
         overflow: Overflow::Wait,
-        shutdown: Shutdown::Within(crate::life::SHUTDOWN),
+        shutdown: Shutdown::Within(crate::actor::lifecycle::SHUTDOWN),
     };
 
     /// When it is restarted: [`Restart::Permanent`] by default.

@@ -17,14 +17,13 @@ use libprocess_wire::{Life, Name, Reply};
 
 use super::{
     children::{Child, Children},
-    ending::end_and_wait,
     policy::{Restart, Settings, Shutdown, Starting, Strategy},
+    terminate::end_and_wait,
 };
 use crate::{
     Context,
-    actor::{Actor, Exit, ExitNotice, Inspection, Relation},
+    actor::{Actor, Exit, ExitNotice, Inspection, Relation, spawn::SpawnError},
     mailbox::AnySlot,
-    spawn::SpawnError,
 };
 
 /// Of many children that start together, so many may be on their way at once.
@@ -175,7 +174,7 @@ impl Drop for Supervision {
             let running = self.children.take_life(at);
             let shutdown = self.children.get(at).map(|child| child.recipe.policy().shutdown);
             if let (Some((slot, life)), Some(shutdown)) = (running, shutdown) {
-                crate::life::adopt(&slot, life, shutdown);
+                crate::actor::lifecycle::adopt(&slot, life, shutdown);
             }
         }
     }
@@ -366,7 +365,7 @@ struct Ending<'a>(Option<(&'a Arc<dyn AnySlot>, u64, Shutdown)>);
 impl Drop for Ending<'_> {
     fn drop(&mut self) {
         if let Some((slot, life, shutdown)) = self.0 {
-            crate::life::adopt(slot, life, shutdown);
+            crate::actor::lifecycle::adopt(slot, life, shutdown);
         }
     }
 }
@@ -375,7 +374,7 @@ impl Drop for Ending<'_> {
 async fn end(running: Option<(Arc<dyn AnySlot>, u64)>, shutdown: Shutdown, ctx: &Context<Supervision>) {
     let Some((slot, counter)) = running else { return };
     let mut ending = Ending(Some((&slot, counter, shutdown)));
-    crate::life::await_end(&slot, counter);
+    crate::actor::lifecycle::await_end(&slot, counter);
     let _ = end_and_wait(&ctx.slot.head.node, &slot, counter, shutdown).await;
     ending.0 = None;
 }

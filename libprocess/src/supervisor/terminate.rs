@@ -12,9 +12,11 @@ use libprocess_wire::AskError;
 
 use super::Shutdown;
 use crate::{
-    actor::Exit,
+    actor::{
+        Exit,
+        lifecycle::{Watcher, kill_all, present, watch},
+    },
     engine::Job,
-    life::{Watcher, kill_all, present, watch},
     mailbox::{AnySlot, Control},
     node::NodeCore,
 };

@@ -131,7 +131,7 @@ impl std::fmt::Debug for Failure {
 
 impl Failure {
     fn text(&self) -> std::sync::Arc<str> {
-        crate::life::panic_text(&*self.panic)
+        crate::actor::lifecycle::panic_text(&*self.panic)
     }
 
     /// What the same failure says in any run: the words of its first sentence that hold no number.

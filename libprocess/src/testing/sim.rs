@@ -11,9 +11,9 @@ use super::{
 };
 use crate::{
     Node, Role,
-    clock::Random,
     engine::{
         ClockSource, Home,
+        handles::Random,
         sim::{Limits, SimEngine, World},
     },
     http::routes::Unproved,
@@ -144,7 +144,7 @@ impl Sim {
     /// Makes the handler of the next message of an actor panic with this text, as a bug would: the same way out of the
     /// handler, the same notices. Such panics do not fail the run. False if the actor is gone.
     pub fn panic<M: 'static>(&self, pid: &Pid<M>, text: &str) -> bool {
-        let Some((slot, counter)) = crate::context::local(&pid.erase()) else { return false };
+        let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) else { return false };
         let planted = slot.control(counter, Control::Panic(text.into())).is_ok();
         if planted {
             self.0.world.trace.event(&format!("panic planted in {}", slot.head().name));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use libprocess_wire::NodeLife;
 
-use crate::carried::Carried;
+use crate::actor::message_context::Carried;
 
 /// Most bytes of what comes in parts without an admission. A peer begins no more than half of it at once, and one more.
 const PARTIAL_MAX: usize = 256 << 20;

@@ -17,7 +17,7 @@ use std::{
 use libprocess_wire::{Address, Name};
 
 use super::{Boxed, connections::LinkStats};
-use crate::{engine::Home, role::Role};
+use crate::{engine::Home, node::role::Role};
 
 /// The two streams of a link. What waits on one does not hold up the other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

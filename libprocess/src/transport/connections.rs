@@ -4,7 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use serde::Serialize;
 
-use crate::{node::NodeCore, role::Role};
+use crate::node::{NodeCore, role::Role};
 
 /// What the carrier counts on one link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

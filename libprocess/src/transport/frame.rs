@@ -24,7 +24,7 @@ use std::{fmt, net::SocketAddr};
 use libprocess_wire::{AskError, Life, NodeLife, codec};
 use serde::{Deserialize, Serialize};
 
-use crate::{actor::Exit, carried::CARRIED_MAX};
+use crate::actor::{Exit, message_context::CARRIED_MAX};
 
 /// The oldest and newest version of frames that this node speaks.
 ///

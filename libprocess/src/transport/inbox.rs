@@ -9,13 +9,13 @@
 //! The lane is always read on: the peer sends no more than its credit with each receiver allows, see [`super::credit`].
 //! Messages to one receiver keep their order, since those that come later wait behind the earlier.
 
+mod announcements;
 mod channel;
-mod counting;
+mod credit_return;
+mod deduplication;
 mod delivery;
-mod giving;
 mod large;
 mod reading;
-mod wishes;
 
 use std::{
     collections::BTreeMap,
@@ -28,15 +28,15 @@ use std::{
 use libprocess_wire::{Name, NodeLife};
 use parking_lot::{Mutex, MutexGuard};
 
-pub(crate) use self::{channel::find_door, counting::ACKNOWLEDGED_EVERY};
 use self::{
+    announcements::Wishes,
     channel::{Channel, Receiver},
-    counting::Counting,
+    credit_return::{give_credit, look_after_closed},
+    deduplication::Counting,
     delivery::{Item, enqueue},
-    giving::{give_credit, look_after_closed},
     reading::{Decoding, Reading},
-    wishes::Wishes,
 };
+pub(crate) use self::{channel::find_door, deduplication::ACKNOWLEDGED_EVERY};
 use super::{
     carrier::Proof,
     credit::Budget,

@@ -27,12 +27,13 @@ use super::{
     tls::ExecutorProof,
 };
 use crate::{
-    actor::{Exit, Relation},
+    actor::{
+        Exit, Relation,
+        lifecycle::{Watcher, watch},
+    },
     engine::Job,
-    life::{Watcher, watch},
     mailbox::AnySlot,
-    node::{NodeCore, nowhere, tell_of_nobody},
-    role::Role,
+    node::{NodeCore, nowhere, role::Role, tell_of_nobody},
 };
 
 /// Most nodes that are known at once.
@@ -330,7 +331,7 @@ impl Transport for Network {
     fn watch(&self, target: Address, watcher: Watcher) {
         let (Some(core), Some(me)) = (self.core(), self.me.upgrade()) else { return };
         let pid = core.untyped(&target);
-        let here = crate::context::local(&pid);
+        let here = crate::actor::context::local(&pid);
         let gone = |watcher, reason| tell_of_nobody(watcher, pid, reason);
         if let Some((slot, counter)) = here {
             return if let Err(watcher) = watch(&slot, counter, watcher) {

@@ -8,7 +8,7 @@
 //! writer took is kept until the peer has it, and is sent again over the next link when this one breaks; receivers drop
 //! by its number what they had already. All of it belongs to one association of two lives: see [`super::peer`].
 
-mod filling;
+mod enqueue;
 mod unconfirmed;
 mod writing;
 
@@ -25,7 +25,7 @@ use libprocess_wire::{Address, AskError, Name, NodeLife, Protocol};
 use parking_lot::Mutex;
 
 use self::{
-    filling::{CHANNELS_FULL, Out},
+    enqueue::{CHANNELS_FULL, Out},
     unconfirmed::Unconfirmed,
     writing::Writing,
 };
@@ -34,7 +34,7 @@ use super::{
     frame::{self, Control, GIVES_UP, RETURNS},
     large::PASSED_MAX,
 };
-use crate::carried::Carried;
+use crate::actor::message_context::Carried;
 
 /// The bulk lane's filling buffer takes messages until it holds this much.
 pub(crate) const FILLING_MAX: usize = 128 << 10;

@@ -13,7 +13,7 @@ use libprocess_wire::{
 
 use super::{carrier::Fate, credit::Credit, frame::NAME_MAX, inbox::find_door, outbox::Put, peer::Peer};
 use crate::{
-    carried::Carried,
+    actor::message_context::Carried,
     engine::Job,
     node::{NodeCore, current_name, current_sender, current_slot, local_sender},
 };

@@ -15,10 +15,10 @@
 //! Invariants: one link at a time; one life at a time. Locks are taken in the order inbox, state, relations, outbox; only
 //! the inbox's is held while foreign code runs, which decodes messages.
 
-mod bonds;
-mod keeper;
+mod keepalive;
 mod links;
 mod loss;
+mod monitors;
 
 use std::{
     net::SocketAddr,
@@ -33,11 +33,11 @@ use libprocess_wire::{AskError, Life, NodeLife, Path};
 use parking_lot::Mutex;
 
 use super::{
-    bell::Bell,
     connections::{ConnectionInfo, ReceiverRoom, ReceiverWindow},
     frame::{Control, GIVES_UP},
     inbox::Inbox,
     network::Network,
+    notify::Bell,
     outbox::{Outbox, Put},
     path::PathTo,
     relations::Relations,
@@ -46,8 +46,7 @@ use super::{
 };
 use crate::{
     engine::{Home, Job},
-    node::NodeCore,
-    role::Role,
+    node::{NodeCore, role::Role},
 };
 
 /// An executor is given no more than one certificate in this time.
@@ -138,7 +137,7 @@ impl Peer {
             filtered: AtomicBool::new(network.filter.get().is_some()),
             renews: Mutex::default(),
         });
-        Job::start(network.carrier.home(), keeper::keep(peer.clone()));
+        Job::start(network.carrier.home(), keepalive::keep(peer.clone()));
         peer
     }
 

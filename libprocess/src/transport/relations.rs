@@ -15,8 +15,10 @@ use libprocess_wire::{Address, Life, Name, Reply};
 
 use super::frame::Control;
 use crate::{
-    actor::{ExitNotice, Relation},
-    life::{Watcher, when_ended},
+    actor::{
+        ExitNotice, Relation,
+        lifecycle::{Watcher, when_ended},
+    },
     mailbox::AnySlot,
 };
 
@@ -299,7 +301,7 @@ mod tests {
         simulate(seeds(1), async |sim| {
             let node = sim.node("10.0.0.1:5050").start().await;
             let probe = Probe::<u64>::new(&node, "here").await;
-            let (slot, counter) = crate::context::local(&probe.pid().erase()).unwrap();
+            let (slot, counter) = crate::actor::context::local(&probe.pid().erase()).unwrap();
             let here = Arc::new(probe.pid().pin().life().unwrap());
             let life = Life { node: 7, counter: 1 };
             let far = |n: u64| Address::new(format!("far-{n}"), ([10, 0, 0, 2], 1).into()).with_life(Some(life));

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
     use crate::{
         keys::ClusterKey,
-        role::Role,
+        node::role::Role,
         testing::{seeds, simulate},
         time::{hours, secs},
         transport::tls::{VALID, configs},

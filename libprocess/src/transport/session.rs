@@ -16,10 +16,13 @@ use super::{
     credit::MESSAGE_COST,
     frame::{self, BYE_HEARD, Control, Decoder, Frame, Goodbye, Hello, Purpose},
     network::Network,
-    patience::Patience,
     peer::{Loss, Peer},
+    read_backoff::Patience,
 };
-use crate::{engine::Job, node::NodeCore, role::Role};
+use crate::{
+    engine::Job,
+    node::{NodeCore, role::Role},
+};
 
 /// Longest time for the hellos of a link that stands.
 const HELLO: Duration = Duration::from_secs(5);

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     engine::{Chance, Home, Job, sim::World},
-    role::Role,
+    node::role::Role,
     testing::Faults,
 };
 

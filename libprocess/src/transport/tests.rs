@@ -1,20 +1,20 @@
 //! Two nodes and more in one process, over real sockets on loopback.
 
 mod admission;
-mod bonds;
-mod carried;
+mod cancellation;
+mod contexts;
 mod credit;
-mod given_up;
+mod incarnations;
 mod large;
 mod links;
-mod lives;
 mod lost;
 mod messages;
 mod misunderstood;
+mod monitors;
 mod noise;
-mod parting;
 mod resume;
 mod scenarios;
+mod shutdown;
 
 use std::{
     io::Write as _,

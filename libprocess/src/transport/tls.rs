@@ -36,7 +36,7 @@ use sha2::Sha256;
 use super::carrier::Proof;
 use crate::{
     keys::{ClusterKey, ExecutorCredential},
-    role::Role,
+    node::role::Role,
 };
 
 /// The protocol of a cluster with a key, and of one without.

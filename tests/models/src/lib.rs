@@ -13,11 +13,13 @@
 
 #[path = "../../../libprocess/src"]
 mod libprocess {
-    pub(crate) mod crowd;
     #[allow(dead_code, unreachable_pub, reason = "some of it serves only the rest of libprocess")]
     pub(crate) mod mailbox;
-    pub(crate) mod run_state;
-    pub(crate) mod scoped;
+    pub(crate) mod sync {
+        pub(crate) mod run_state;
+        pub(crate) mod scoped;
+        pub(crate) mod waiter_list;
+    }
 }
 #[path = "../../../libprocess/wire/src/lock.rs"]
 pub mod spin_lock;
@@ -31,10 +33,10 @@ mod wakes;
 
 use std::sync::Arc;
 
-use libprocess::{crowd, run_state};
+use libprocess::sync;
 use primitives::{lock, model, spawn};
 use spin_lock::Lock;
-use stand_ins::{actor, carried, engine, life, node, peek};
+use stand_ins::{actor, engine, inspect, node};
 
 #[test]
 fn one_thread_at_a_time_holds_the_lock_and_sees_what_the_last_one_did() {

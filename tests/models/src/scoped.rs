@@ -7,8 +7,8 @@ use std::{
 };
 
 use crate::{
-    libprocess::scoped::Scoped,
     primitives::{self, Signal, model, spawn},
+    sync::scoped::Scoped,
 };
 
 primitives::thread_local! {

@@ -4,6 +4,8 @@
 //! steps and no order that could hide a race.
 
 pub(crate) mod actor {
+    pub(crate) use super::{lifecycle, message_context};
+
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub(crate) enum Exit {
         Normal,
@@ -22,7 +24,7 @@ pub(crate) mod actor {
     pub(crate) struct Inspection;
 }
 
-pub(crate) mod carried {
+pub(crate) mod message_context {
     use std::time::Duration;
 
     #[derive(Default)]
@@ -109,7 +111,7 @@ pub(crate) mod engine {
     }
 }
 
-pub(crate) mod life {
+pub(crate) mod lifecycle {
     use std::{
         fmt::Debug,
         pin::Pin,
@@ -228,7 +230,11 @@ pub(crate) mod node {
     }
 }
 
-pub(crate) mod peek {
+pub(crate) mod inspect {
+    pub(crate) use super::preview;
+}
+
+pub(crate) mod preview {
     use crate::libprocess::mailbox::Envelope;
 
     pub(crate) struct Waiting;

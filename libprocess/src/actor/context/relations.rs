@@ -6,10 +6,12 @@ use libprocess_wire::{Life, Name, Pid};
 
 use super::{Context, local};
 use crate::{
-    actor::{Actor, Exit, ExitNotice, Relation},
-    life::{Watcher, linked_as, untie, watch, with_links},
+    actor::{
+        Actor, Exit, ExitNotice, Relation,
+        lifecycle::{Watcher, linked_as, untie, watch, with_links},
+        spawn::Spawn,
+    },
     mailbox::{AnySlot, Parent},
-    spawn::Spawn,
     supervisor::Supervising,
 };
 
@@ -60,7 +62,7 @@ impl<A: Actor> Context<A> {
     /// Asks a child to end, and kills it when it has not after 5 s. Its end comes to `exited`.
     pub fn stop_child<M: Debug + Send + 'static>(&mut self, child: &Pid<M>) {
         if let Some((slot, counter)) = local(&child.erase()) {
-            crate::life::end_child(&slot, counter, crate::life::SHUTDOWN);
+            crate::actor::lifecycle::end_child(&slot, counter, crate::actor::lifecycle::SHUTDOWN);
         }
     }
 

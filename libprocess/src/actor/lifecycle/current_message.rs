@@ -8,10 +8,10 @@ use std::{
 use libprocess_wire::{LetGo, Life};
 
 use crate::{
-    carried,
+    actor::message_context,
+    inspect::preview::{READY, STARTING},
     mailbox::Head,
     node::{current_slot, has_turn},
-    peek::{READY, STARTING},
 };
 
 /// In `Head::after`, which only the thread of the actor writes: something is to be done when the handler in work succeeds.
@@ -129,13 +129,13 @@ pub(super) fn take_up(head: &Head) {
 fn take_up_carried(head: &Head) {
     head.after.store(head.after.load(Ordering::Relaxed) & !LADEN, Ordering::Relaxed);
     if let Some(carried) = head.bonds.lock().relations.as_mut().and_then(|relations| relations.carried.take()) {
-        carried::enter(carried);
+        message_context::enter(carried);
     }
 }
 
 /// A handler awaits something, and its message carries something.
 #[cold]
 pub(super) fn put_aside(head: &Head) {
-    head.bonds.lock().relations.get_or_insert_default().carried = carried::current();
+    head.bonds.lock().relations.get_or_insert_default().carried = message_context::current();
     head.after.store(head.after.load(Ordering::Relaxed) | LADEN, Ordering::Relaxed);
 }

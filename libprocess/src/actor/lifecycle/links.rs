@@ -18,10 +18,9 @@ use libprocess_wire::{Address, Pid};
 
 use super::Watcher;
 use crate::{
-    actor::Relation,
-    context::local,
+    actor::{Relation, context::local},
     mailbox::{AnySlot, Head},
-    role::Role,
+    node::role::Role,
 };
 
 /// Stands for the node of all actors of this process: it may get its address after their links.

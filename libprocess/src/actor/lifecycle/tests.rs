@@ -186,7 +186,7 @@ impl Actor for Brief {
 
 /// How many are kept to be told when that actor ends, or because their ends concern it.
 fn bonds<M: 'static>(pid: &Pid<M>) -> usize {
-    let (slot, _) = crate::context::local(&pid.erase()).unwrap();
+    let (slot, _) = crate::actor::context::local(&pid.erase()).unwrap();
     let held = slot.head().bonds.lock();
     held.relations.as_ref().map_or(0, |relations| relations.watchers.len() + relations.links.len())
 }

@@ -10,8 +10,8 @@ use libprocess_wire::{AskError, Life, Reply};
 
 use crate::{
     actor::{Exit, ExitNotice, Relation},
-    crowd,
     mailbox::AnySlot,
+    sync::waiter_list,
 };
 
 /// Somebody who is told when a life ends.
@@ -59,7 +59,7 @@ pub(crate) fn watch(slot: &Arc<dyn AnySlot>, counter: u64, watcher: Watcher) -> 
     if !bonds.lasts(&**slot, counter) {
         return Err(watcher);
     }
-    crowd::push(&mut bonds.relations.get_or_insert_default().watchers, watcher, Watcher::waits);
+    waiter_list::push(&mut bonds.relations.get_or_insert_default().watchers, watcher, Watcher::waits);
     Ok(())
 }
 

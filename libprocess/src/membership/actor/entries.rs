@@ -112,7 +112,7 @@ impl Membership {
 
     /// The entry of a living actor of this node, known from now on.
     pub(super) fn local(&mut self, pid: &Pid, ctx: &mut Context<Self>) -> Option<u64> {
-        let (slot, counter) = crate::context::local(pid).filter(|(_, counter)| *counter != 0)?;
+        let (slot, counter) = crate::actor::context::local(pid).filter(|(_, counter)| *counter != 0)?;
         if slot.counter() != counter {
             return None;
         }
@@ -175,7 +175,7 @@ impl Membership {
     }
 
     pub(super) fn on_withdraw(&mut self, kind: Kind, key: Name, pid: &Pid, ctx: &mut Context<Self>) {
-        let Some((_, counter)) = crate::context::local(pid) else { return };
+        let Some((_, counter)) = crate::actor::context::local(pid) else { return };
         let entry_key = EntryKey { kind, key: key.clone(), actor: pid.address().name };
         let Some(local) = self.locals.get_mut(&counter) else { return };
         // A group may have the key of a name that it holds.
@@ -244,7 +244,7 @@ impl Membership {
     }
 
     pub(super) fn on_unwatch(&mut self, actor: &Pid, number: u64, ctx: &mut Context<Self>) {
-        let Some((_, counter)) = crate::context::local(actor) else { return };
+        let Some((_, counter)) = crate::actor::context::local(actor) else { return };
         let Some(local) = self.locals.get_mut(&counter) else { return };
         // Other numbers are other actors'.
         if let Some(at) = local.watches.iter().position(|watch| *watch == number) {

@@ -25,7 +25,7 @@ use super::{Appender, Disk, Entry, Io, temporary, told};
 use crate::{
     engine::{Chance, sim::World},
     testing::Faults,
-    transport::bell::Bell,
+    transport::notify::Bell,
 };
 
 #[derive(Clone, Default)]

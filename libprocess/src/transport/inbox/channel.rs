@@ -13,11 +13,8 @@ use parking_lot::Mutex;
 
 use super::{super::credit::Account, delivery::Item};
 use crate::{
-    askers::asking_for_itself,
-    door::{Entry, Sender},
-    node::NodeCore,
-    origins::Origin,
-    role::Role,
+    actor::port::{Entry, Sender},
+    node::{NodeCore, cancellations::asking_for_itself, remote_senders::Origin, role::Role},
 };
 
 /// Messages that wait for one receiver.

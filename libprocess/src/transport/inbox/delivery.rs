@@ -14,7 +14,11 @@ use super::{
     super::peer::Peer,
     channel::{Channel, Receiver},
 };
-use crate::{actor::Exit, carried::Carried, door::Inlet, engine::Job, node::NodeCore};
+use crate::{
+    actor::{Exit, message_context::Carried, port::Inlet},
+    engine::Job,
+    node::NodeCore,
+};
 
 /// What waits in a receiver's line.
 pub(super) enum Item {

@@ -22,7 +22,10 @@ use super::{
     delivery::{Item, deliver, enqueue, failed, release},
     reading::{Behind, Decoding, Reading},
 };
-use crate::{carried::Carried, door::Inlet, node::NodeCore};
+use crate::{
+    actor::{message_context::Carried, port::Inlet},
+    node::NodeCore,
+};
 
 /// An oversized message on its way through the decoder.
 struct Oversized {

@@ -23,11 +23,14 @@ use super::{
     },
     Unexpected,
     channel::{Channel, Receiver},
-    counting::Counting,
+    credit_return::{look_after, look_after_closed},
+    deduplication::Counting,
     delivery::deliver,
-    giving::{look_after, look_after_closed},
 };
-use crate::{carried::Carried, door::Sender, node::NodeCore, role::Role};
+use crate::{
+    actor::{message_context::Carried, port::Sender},
+    node::{NodeCore, role::Role},
+};
 
 /// Most channels that a peer may have open; it closes old ones before it opens so many.
 pub(super) const CHANNELS_MAX: usize = 128 << 10;

@@ -13,12 +13,12 @@ use std::{
 use libprocess_wire::{Address, Life, Name, Protocol};
 
 use super::super::{
-    ahead::Ahead,
     credit::{Credit, Known, Waiting, cost},
     frame::{self, CARRIES, Control, GIVES_UP, PART_MAX},
+    in_flight::Ahead,
     large::{Message, Streams},
 };
-use crate::carried::Carried;
+use crate::actor::message_context::Carried;
 
 /// From here on all channels are closed, and opened again as they are used, when that costs little beside what was sent since:
 /// each new life of an actor opens a channel, and nobody says which of the old ones are used no more.

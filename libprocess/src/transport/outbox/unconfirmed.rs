@@ -9,11 +9,11 @@ use libprocess_wire::Name;
 use super::{
     super::{
         frame::{self, Control, Frame},
-        kept::Kept,
+        retransmit::Kept,
     },
-    filling::{Channel, Out},
+    enqueue::{Channel, Out},
 };
-use crate::{actor::Exit, dead_letters::DeadLetters};
+use crate::{actor::Exit, node::dead_letters::DeadLetters};
 
 /// What was lost on one channel.
 struct Lost {

@@ -9,10 +9,10 @@ use std::{
 use super::{
     super::{
         carrier::{Broken, Lane, Link},
-        kept::Kept,
+        retransmit::Kept,
     },
     Outbox,
-    filling::Out,
+    enqueue::Out,
 };
 
 /// Messages that the peer has not acknowledged: with this much of them the writer takes no more.

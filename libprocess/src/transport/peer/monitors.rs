@@ -14,11 +14,12 @@ use super::{
     Loss, Peer,
 };
 use crate::{
-    actor::{Exit, ExitNotice, Relation},
-    life::{Watcher, present, when_ended, with_links},
+    actor::{
+        Exit, ExitNotice, Relation,
+        lifecycle::{Watcher, present, when_ended, with_links},
+    },
     mailbox::AnySlot,
-    node::NodeCore,
-    role::Role,
+    node::{NodeCore, role::Role},
 };
 
 impl Peer {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    carried::{Carried, TraceContext, carrying, current},
+    actor::message_context::{Carried, TraceContext, carrying, current},
     testing::{seeds, simulate},
 };
 

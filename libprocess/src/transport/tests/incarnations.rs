@@ -137,7 +137,7 @@ fn a_place_put_aside_in_one_life_is_no_way_into_the_next() {
     simulate(seeds(3), async |sim| {
         let node = sim.node("10.0.0.1:1").start().await;
         let first = node.spawn::<Notebook>("notebook", ()).await.unwrap().pin();
-        let (slot, _) = crate::context::local(&first.erase()).unwrap();
+        let (slot, _) = crate::actor::context::local(&first.erase()).unwrap();
         let Ok(slot) = slot.as_any().downcast::<Slot<Word>>() else { panic!("it takes words") };
         for life in [first.life(), None] {
             slot.reserve(life, Patience::Waits).unwrap();

@@ -4,7 +4,7 @@ use libprocess_wire::Life;
 
 use super::*;
 use crate::{
-    life::Watcher,
+    actor::lifecycle::Watcher,
     testing::{seeds, simulate},
     transport::{
         frame::Control,
@@ -83,7 +83,7 @@ fn an_actor_keeps_nothing_of_the_many_links_that_others_took_back() {
             sim.clock().advance(millis(20)).await;
             b.kill(&client);
         }
-        let (slot, _) = crate::context::local(&pool.erase()).unwrap();
+        let (slot, _) = crate::actor::context::local(&pool.erase()).unwrap();
         let kept = slot.head().bonds.lock().relations.as_ref().map_or(0, |relations| relations.watchers.len());
         assert!(kept <= 16, "{kept} are kept");
     });
@@ -95,7 +95,7 @@ fn ends_of_actors_that_linked_themselves_from_another_node_fill_no_mailbox_witho
         let (a, b) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
         let there = notebook(&b, &a).await;
         let here = b.find::<Word>("notebook").unwrap();
-        let (slot, _) = crate::context::local(&here.erase()).unwrap();
+        let (slot, _) = crate::actor::context::local(&here.erase()).unwrap();
         let transport = a.core.transport().unwrap();
         let links_itself_and_ends = |counter| {
             let (to, from, from_life) = ("notebook".to_owned(), "linked".to_owned(), Life { node: a.core.life, counter });
