@@ -30,10 +30,10 @@ use std::{
 
 pub(crate) use clock::ClockSource;
 pub(crate) use job::Job;
-pub(crate) use rng::Chance;
+pub(crate) use rng::Rng;
 pub(crate) use timers::Fire;
 pub(crate) use trace::Trace;
-pub(crate) use worker::{Home, Runnable};
+pub(crate) use worker::{Runnable, Worker};
 
 use crate::node::NodeCore;
 
@@ -54,11 +54,11 @@ pub(crate) enum Placement {
 /// The homes of a node: threads, or the simulator.
 pub(crate) trait Engine: Send + Sync + 'static {
     /// The home for a new actor whose parent lives on `parent`.
-    fn home(&self, placement: Placement, parent: &Arc<Home>) -> Arc<Home>;
+    fn worker(&self, placement: Placement, parent: &Arc<Worker>) -> Arc<Worker>;
     /// The home that timers and futures from outside of actors use.
-    fn main_home(&self) -> &Arc<Home>;
+    fn main_worker(&self) -> &Arc<Worker>;
     /// The home with that index, if it still exists.
-    fn by_index(&self, index: u32) -> Option<Arc<Home>>;
+    fn by_index(&self, index: u32) -> Option<Arc<Worker>>;
     /// 64 random bits: from the operating system, or from the seed.
     fn random(&self) -> u64;
     /// The node whose actors run here, told once.
@@ -66,10 +66,10 @@ pub(crate) trait Engine: Send + Sync + 'static {
     /// Ends threads that serve nobody; the node is gone.
     fn shut_down(&self);
     /// Shows each home on which no actor may block its thread; none where there are no threads.
-    fn look_at_homes(&self, _look: &mut dyn FnMut(&Home)) {}
+    fn scan_workers(&self, _look: &mut dyn FnMut(&Worker)) {}
     /// Runs long work off the threads of actors and sockets.
     fn offload(&self, work: Box<dyn FnOnce() + Send>) {
-        Job::start(self.main_home(), async move { work() });
+        Job::start(self.main_worker(), async move { work() });
     }
     /// Runs a look at very many actors off their threads: one at a time, and also while the disk hangs.
     fn offload_look(&self, work: Box<dyn FnOnce() + Send>) {
@@ -77,7 +77,7 @@ pub(crate) trait Engine: Send + Sync + 'static {
     }
     /// Runs what has to go on whatever actors do to their threads.
     fn run_apart(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        Job::start(self.main_home(), work);
+        Job::start(self.main_worker(), work);
     }
     /// How busy each home is: index and share of the time since the node started, 0 to 1.
     fn loads(&self) -> Vec<(u32, f64)>;

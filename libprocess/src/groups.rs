@@ -47,7 +47,7 @@ use libprocess_wire::{Address, Name, Pid, Wire};
 
 use crate::{
     Actor, Context, Node,
-    membership::{ClusterError, Kind, News, Topic},
+    membership::{ClusterError, Kind, Topic, Update},
     node::NodeCore,
 };
 
@@ -102,8 +102,8 @@ impl Node {
     ) -> Result<u64, ClusterError> {
         let group: Name = group.into();
         let topic = Topic::Group(group.clone());
-        let map = move |core: &Arc<NodeCore>, news| match news {
-            News::Group { joined, left } => {
+        let map = move |core: &Arc<NodeCore>, update| match update {
+            Update::Group { joined, left } => {
                 let pids = |of: Vec<Address>| of.iter().map(|member| core.untyped(member)).collect();
                 Some(map(GroupChanged { group: group.clone(), joined: pids(joined), left: pids(left) }))
             }

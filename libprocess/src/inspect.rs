@@ -101,7 +101,7 @@ impl LifeSizes {
 
 /// Who started it, if that life lasts.
 fn parent(slot: &Arc<dyn AnySlot>) -> Option<Arc<dyn AnySlot>> {
-    let parent = slot.head().bonds.lock().parent.clone()?;
+    let parent = slot.head().family.lock().parent.clone()?;
     parent.slot.upgrade().filter(|slot| slot.counter() == parent.counter)
 }
 
@@ -118,9 +118,9 @@ fn info(slot: &Arc<dyn AnySlot>, core: &NodeCore, errors: &BTreeMap<String, Stri
     let life = (counter != 0).then_some(Life { node: core.life, counter });
     // First: a turn that ends meanwhile is counted at the next look, and none twice.
     let busy = Duration::from_nanos(head.busy_nanos.load(Ordering::Acquire));
-    let turn = head.home.turn_of(counter);
+    let turn = head.worker.turn_of(counter);
     let (current, lasts) = head.in_work(turn);
-    let strategy = head.bonds.lock().relations.as_ref().and_then(|relations| relations.strategy);
+    let strategy = head.family.lock().relations.as_ref().and_then(|relations| relations.strategy);
     ActorInfo {
         id: head.name.to_string(),
         pid: slot.pid().with_life(life).to_string(),
@@ -140,8 +140,8 @@ fn info(slot: &Arc<dyn AnySlot>, core: &NodeCore, errors: &BTreeMap<String, Stri
         restarts: head.restarts.load(Ordering::Relaxed),
         last_error: errors.get(&*head.name).cloned(),
         suspended: head.is_suspended(),
-        thread: head.home.index,
-        doors: core.doors.protocols(&head.name).into_iter().map(str::to_owned).collect(),
+        thread: head.worker.index,
+        doors: core.ports.protocols(&head.name).into_iter().map(str::to_owned).collect(),
     }
 }
 
@@ -236,7 +236,7 @@ fn node_info(core: &NodeCore) -> serde_json::Value {
 }
 
 fn times(slot: &Arc<dyn AnySlot>, core: &NodeCore) -> Vec<HandlerTime> {
-    let times = slot.head().bonds.lock().relations.as_ref().and_then(|relations| relations.times.clone());
+    let times = slot.head().family.lock().relations.as_ref().and_then(|relations| relations.times.clone());
     times.map(|times| times.shown(|number| core.variants.name(number))).unwrap_or_default()
 }
 
@@ -516,7 +516,7 @@ impl Feed for DeadLetterFeed {
 fn stream(core: &Arc<NodeCore>, feed: impl Feed, limit: u64) -> Response {
     let (writer, reader) = pipe();
     // The job holds the node for a beat at most, so that a forgotten reader keeps none alive.
-    Job::start(&core.home_for_looks(), tell(Arc::downgrade(core), feed, writer, limit));
+    Job::start(&core.inspection_worker(), tell(Arc::downgrade(core), feed, writer, limit));
     Response::stream("application/x-ndjson", reader)
 }
 

@@ -160,8 +160,8 @@ impl ClusterKey {
 
 fn user_file() -> io::Result<PathBuf> {
     let folder = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
-    let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
-    let folder = folder.or_else(home).ok_or_else(|| {
+    let worker = || std::env::var_os("HOME").map(|worker| PathBuf::from(worker).join(".local/state"));
+    let folder = folder.or_else(worker).ok_or_else(|| {
         io::Error::other(
             "there is no HOME to keep a cluster key in; name one with --cluster-key FILE, or set MESOS_CLUSTER_KEY",
         )
@@ -177,7 +177,7 @@ pub struct ExecutorCredential {
     pub(crate) node: SocketAddr,
     pub(crate) executor: String,
     /// None on a network where nobody proves anything.
-    pub(crate) proof: Option<tls::ExecutorProof>,
+    pub(crate) proof: Option<tls::ExecutorCredentials>,
 }
 
 impl fmt::Debug for ExecutorCredential {
@@ -208,7 +208,7 @@ impl ExecutorCredential {
     }
 
     /// The same for another time.
-    pub(crate) fn with(self, proof: tls::ExecutorProof) -> ExecutorCredential {
+    pub(crate) fn with(self, proof: tls::ExecutorCredentials) -> ExecutorCredential {
         ExecutorCredential { proof: Some(proof), ..self }
     }
 

@@ -31,16 +31,16 @@ use libprocess_wire::{Dropped, Name, Pid, Reply, dropping_because};
 pub use self::overflow::Overflow;
 pub(crate) use self::{
     envelope::{Body, Envelope, Mark},
-    moves::InHand,
+    moves::PlainBatch,
     receive::Found,
-    send::Patience,
+    send::WhenFull,
 };
 use crate::{
     actor::{
         Exit, ExitNotice, Inspection,
         lifecycle::{LifeFuture, Relations},
     },
-    engine::Home,
+    engine::Worker,
     inspect::preview::Waiting,
     lock::Lock,
     node::NodeCore,
@@ -142,7 +142,7 @@ pub(crate) struct Head {
     /// Counter of the life that reads; 0 between lives. Written under the senders' lock.
     life: AtomicU64,
     pub(crate) name: Name,
-    pub(crate) bonds: Lock<Bonds>,
+    pub(crate) family: Lock<Family>,
     /// Type of the actor, for people.
     pub(crate) kind: fn() -> &'static str,
     pub(crate) restarts: AtomicU32,
@@ -153,7 +153,7 @@ pub(crate) struct Head {
     /// It asked for a thread of its own, which is free when this mailbox is gone.
     tenant: bool,
     pub(crate) node: Arc<NodeCore>,
-    pub(crate) home: Arc<Home>,
+    pub(crate) worker: Arc<Worker>,
     /// With fewer messages left in hand the reader wakes some of those who wait; 0 if nobody does.
     wake_below: AtomicU16,
     /// What is to be done after the handler in work, or before its next turn; see [`crate::actor::lifecycle`].
@@ -163,7 +163,7 @@ pub(crate) struct Head {
     /// Entries left in the reader's batch.
     remaining: AtomicU32,
     pub(crate) handled: AtomicU64,
-    /// What its turns took, but for the present one; see [`Home::lap`].
+    /// What its turns took, but for the present one; see [`Worker::lap`].
     pub(crate) busy_nanos: AtomicU64,
     /// Number of the variant in work in the node's table of variants; 0 when idle.
     pub(crate) current: AtomicU32,
@@ -179,7 +179,7 @@ pub(crate) struct Parent {
 
 /// Whom an actor belongs to, and who belongs to it.
 #[derive(Default)]
-pub(crate) struct Bonds {
+pub(crate) struct Family {
     pub(crate) parent: Option<Arc<Parent>>,
     /// Boxed: most actors have none.
     pub(crate) relations: Option<Box<Relations>>,
@@ -252,7 +252,7 @@ impl Head {
 impl Drop for Head {
     fn drop(&mut self) {
         if self.tenant {
-            self.node.left(&self.home);
+            self.node.left(&self.worker);
         }
     }
 }
@@ -261,7 +261,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     pub(crate) fn new(
         name: Name,
         node: Arc<NodeCore>,
-        home: Arc<Home>,
+        worker: Arc<Worker>,
         kind: fn() -> &'static str,
         tenant: bool,
     ) -> Arc<Self> {
@@ -281,8 +281,8 @@ impl<M: Debug + Send + 'static> Slot<M> {
                 life: AtomicU64::new(0),
                 name,
                 node,
-                home,
-                bonds: Lock::default(),
+                worker,
+                family: Lock::default(),
                 kind,
                 handled: AtomicU64::new(0),
                 busy_nanos: AtomicU64::new(0),
@@ -317,7 +317,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         (senders.parked, senders.shared) = (false, 0);
         self.head.killed.store(false, Ordering::Relaxed);
         self.head.held_up.store(0, Ordering::Relaxed);
-        let now = self.head.home.now();
+        let now = self.head.worker.now();
         senders.started_secs = now.as_secs() as u32;
         // In this order: whoever sees this life knows that it is starting.
         self.head.begin(now);
@@ -368,7 +368,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     /// Makes the home run this actor soon.
     pub(crate) fn schedule(&self) {
         if self.head.run_state.schedule() {
-            self.head.home.enqueue(self.shared());
+            self.head.worker.enqueue(self.shared());
         }
     }
 }

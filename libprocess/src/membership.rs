@@ -46,12 +46,12 @@ use std::{fmt, fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 use libprocess_wire::{Address, AskError, Name, NodeLife, Pid, Reply};
 use serde::{Deserialize, Serialize};
 
-use self::actor::{Legacy, Membership, NAME};
+use self::actor::{Handover, Membership, NAME};
 pub use self::seed::{BadSeed, Seed};
 pub(crate) use self::{
     actor::{Message, Refused},
     gossip::Kind,
-    watches::{News, Tell, Topic},
+    watches::{Tell, Topic, Update},
 };
 use crate::{
     Actor, Context, Node, Role, SpawnError, Supervisor,
@@ -59,7 +59,7 @@ use crate::{
 };
 
 /// Name of the supervisor of the actor that speaks for the node.
-const KEEPER: &str = "membership";
+const SUPERVISOR: &str = "membership";
 
 /// How long a node that leaves waits to say so.
 const GOODBYE: Duration = Duration::from_secs(1);
@@ -154,12 +154,12 @@ impl NodeCore {
         if let Some(speaker) = node.find::<Message>(NAME) {
             return Ok(speaker);
         }
-        let keeper = node.supervisor(KEEPER).with::<Membership>(NAME, Legacy::default(), |child| child).start().await;
+        let keeper = node.supervisor(SUPERVISOR).with::<Membership>(NAME, Handover::default(), |child| child).start().await;
         let why = match keeper {
             Ok(_) => SpawnError::ShuttingDown,
             Err(why) => {
                 // Somebody else starts it at this moment, or it is being restarted: its supervisor answers after that.
-                if let Some(keeper) = Supervisor::find(&node, KEEPER) {
+                if let Some(keeper) = Supervisor::find(&node, SUPERVISOR) {
                     let _started = keeper.list().await;
                 }
                 why
@@ -196,7 +196,7 @@ impl NodeCore {
         self: &Arc<Self>,
         topic: Topic,
         to: &Pid<W>,
-        map: impl Fn(&Arc<NodeCore>, News) -> Option<W> + Send + 'static,
+        map: impl Fn(&Arc<NodeCore>, Update) -> Option<W> + Send + 'static,
     ) -> Result<u64, ClusterError> {
         if let Topic::Name(name) | Topic::Group(name) = &topic {
             checked(name.clone())?;
@@ -212,12 +212,12 @@ impl NodeCore {
     pub(crate) fn teller<W: Debug + Send + 'static>(
         self: &Arc<Self>,
         to: &Pid<W>,
-        map: impl Fn(&Arc<NodeCore>, News) -> Option<W> + Send + 'static,
+        map: impl Fn(&Arc<NodeCore>, Update) -> Option<W> + Send + 'static,
     ) -> Tell {
         let (core, to) = (self.me.clone(), to.pin());
-        Box::new(move |news| {
+        Box::new(move |update| {
             let core = core.upgrade().ok_or(AskError::NoSuchActor)?;
-            match map(&core, news) {
+            match map(&core, update) {
                 Some(message) => to.tell(message).map_err(|error| error.cause()),
                 None => Ok(()),
             }
@@ -282,8 +282,8 @@ impl Node {
         to: &Pid<W>,
         map: impl Fn(Member) -> W + Send + 'static,
     ) -> Result<u64, ClusterError> {
-        let map = move |_: &Arc<NodeCore>, news| match news {
-            News::Member(member) => Some(map(member)),
+        let map = move |_: &Arc<NodeCore>, update| match update {
+            Update::Member(member) => Some(map(member)),
             _ => None,
         };
         self.core.watch_topic(Topic::Members, to, map).await

@@ -51,7 +51,7 @@ use libprocess_wire::{Name, Pid, Wire};
 
 use crate::{
     Actor, Context, Node,
-    membership::{ClusterError, Kind, News, Topic},
+    membership::{ClusterError, Kind, Topic, Update},
     node::NodeCore,
 };
 
@@ -85,8 +85,8 @@ impl Node {
         actor: &Pid<M>,
         lost: impl Fn(NameLost) -> M + Send + 'static,
     ) -> Result<(), ClusterError> {
-        let map = move |core: &Arc<NodeCore>, news| match news {
-            News::Lost { name, to } => Some(lost(NameLost { name, to: core.untyped(&to) })),
+        let map = move |core: &Arc<NodeCore>, update| match update {
+            Update::Lost { name, to } => Some(lost(NameLost { name, to: core.untyped(&to) })),
             _ => None,
         };
         let lost = self.core.teller(actor, map);
@@ -124,8 +124,8 @@ impl Node {
     ) -> Result<u64, ClusterError> {
         let name: Name = name.into();
         let topic = Topic::Name(name.clone());
-        let map = move |core: &Arc<NodeCore>, news| match news {
-            News::Holder(by) => Some(map(NameHeld { name: name.clone(), by: by.map(|by| core.untyped(&by)) })),
+        let map = move |core: &Arc<NodeCore>, update| match update {
+            Update::Holder(by) => Some(map(NameHeld { name: name.clone(), by: by.map(|by| core.untyped(&by)) })),
             _ => None,
         };
         self.core.watch_topic(topic, to, map).await

@@ -24,12 +24,12 @@ use libprocess_wire::{Address, AskError, Name, NodeLife, Pid, Reply, Route, Wire
 
 pub(crate) use self::{
     core::{NodeCore, Options, Parts, nowhere, tell_of_nobody, tell_watcher},
-    ports::Doors,
+    ports::Ports,
     sender::{
-        AsSender, Said, converse, current_name, current_sender, current_slot, enter_home, has_turn, in_turn, is_laden,
-        leave_home, local_sender, say_laden, sender_and_traced, with_home, with_sender, works_at,
+        AsSender, MessageFlags, converse, current_name, current_sender, current_slot, enter_worker, has_context, has_turn,
+        in_turn, leave_worker, local_sender, sender_and_traced, set_has_context, with_sender, with_worker, works_at,
     },
-    shutdown::Ending,
+    shutdown::ShutdownState,
 };
 pub use self::{
     exits::{ExitRecord, Exits},
@@ -129,7 +129,7 @@ impl Node {
             let slot = self.core.registry.get(&address.name);
             let slot = slot.ok_or_else(|| ConnectError::failed(&address, AskError::NoSuchActor))?;
             let understood = slot.own_route(TypeId::of::<M>()).is_some()
-                || self.core.doors.by_message(&address.name, TypeId::of::<M>()).is_some();
+                || self.core.ports.by_message(&address.name, TypeId::of::<M>()).is_some();
             if !understood {
                 return Err(ConnectError::failed(&address, AskError::NotUnderstood));
             }
@@ -168,10 +168,10 @@ impl Node {
         ended.await.unwrap_or(Exit::NoSuchActor)
     }
 
-    /// Asks an actor of this node to end, kills it after `patience`, and waits until it is gone.
-    pub async fn stop<M: 'static>(&self, pid: &Pid<M>, patience: Duration) {
+    /// Asks an actor of this node to end, kills it after `timeout`, and waits until it is gone.
+    pub async fn stop<M: 'static>(&self, pid: &Pid<M>, timeout: Duration) {
         if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
-            let _ = end_and_wait(&self.core, &slot, counter, Shutdown::Within(patience)).await;
+            let _ = end_and_wait(&self.core, &slot, counter, Shutdown::Within(timeout)).await;
         }
     }
 
@@ -241,7 +241,7 @@ impl Node {
 
     /// Runs a future on the node, for edges that are no actors (a command line, an HTTP server).
     pub fn run_beside(&self, future: impl Future<Output = ()> + Send + 'static) {
-        Job::start(self.core.engine.main_home(), future);
+        Job::start(self.core.engine.main_worker(), future);
     }
 }
 

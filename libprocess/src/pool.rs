@@ -180,8 +180,8 @@ impl<A: Actor> Pool<A> {
         Ok(())
     }
 
-    /// Ends the pool: all workers handle what they were told, and those that have not after `patience` are killed.
-    pub async fn end(mut self, patience: Duration) {
+    /// Ends the pool: all workers handle what they were told, and those that have not after `timeout` are killed.
+    pub async fn end(mut self, timeout: Duration) {
         let node = Node::from_core(self.router.core().clone());
         let supervisor = self.supervisor.pid();
         let core = node.core.clone();
@@ -189,7 +189,7 @@ impl<A: Actor> Pool<A> {
             let _ = self.resize(0).await;
             Ok(())
         };
-        let _ = crate::node::within(&core, patience, drained).await;
+        let _ = crate::node::within(&core, timeout, drained).await;
         node.stop(&supervisor, Duration::ZERO).await;
     }
 }

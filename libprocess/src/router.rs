@@ -408,7 +408,7 @@ impl<M: Debug + Send + 'static> Route<M> for Shared<M> {
         if ready {
             return Poll::Ready(());
         }
-        self.waiting.enter(cx.waker(), self.core.engine.main_home());
+        self.waiting.enter(cx.waker(), self.core.engine.main_worker());
         Poll::Pending
     }
 }

@@ -27,7 +27,7 @@ use tracing::Instrument;
 
 pub use self::otlp::{OtlpHttp, otlp};
 use crate::{
-    actor::message_context::{self, Carried, TraceContext, carrying},
+    actor::message_context::{self, MessageContext, TraceContext, with_context},
     engine::Job,
     node::{Node, NodeCore, current_name, current_sender},
 };
@@ -110,7 +110,7 @@ enum Present {
 }
 
 fn present() -> Present {
-    match message_context::current().and_then(|carried| carried.trace) {
+    match message_context::current().and_then(|msg_context| msg_context.trace) {
         None => Present::None,
         Some(context) if context.flags & 1 == 1 => Present::Sampled(context),
         Some(_) => Present::Unsampled,
@@ -249,7 +249,7 @@ impl Node {
         let sink = Box::new(sink);
         let spans = Arc::new(Spans { every, seen: AtomicU64::new(0), lost, waiting: Mutex::default(), sink });
         self.core.observers.set_spans(Some(spans.clone()));
-        Job::start(self.core.engine.main_home(), export(Arc::downgrade(&self.core), Arc::downgrade(&spans)));
+        Job::start(self.core.engine.main_worker(), export(Arc::downgrade(&self.core), Arc::downgrade(&spans)));
     }
 
     /// No spans any more.
@@ -279,9 +279,9 @@ impl Node {
         });
         let shown = open.as_ref().map_or_else(tracing::Span::none, Open::shown);
         let mut working = Working { core: core.clone(), open, begun: core.clock.now() };
-        let carried = || Carried { trace: Some(context), ..carried::current().unwrap_or_default() };
-        let mut work = pin!(carrying(carried(), work).instrument(shown));
-        let result = poll_fn(|cx| carrying(carried(), || work.as_mut().poll(cx))).await;
+        let msg_context = || MessageContext { trace: Some(context), ..message_context::current().unwrap_or_default() };
+        let mut work = pin!(with_context(msg_context(), work).instrument(shown));
+        let result = poll_fn(|cx| with_context(msg_context(), || work.as_mut().poll(cx))).await;
         working.end("handled");
         result
     }

@@ -44,7 +44,7 @@ use crate::{
 };
 
 /// Where a supervisor stands.
-enum Above {
+enum Parentage {
     /// At the top of the node's tree.
     Nobody,
     Actor(Arc<Parent>),
@@ -56,14 +56,14 @@ enum Above {
 pub struct Supervising {
     core: Arc<NodeCore>,
     name: Name,
-    above: Above,
+    above: Parentage,
     settings: Settings,
     placement: Placement,
 }
 
 impl Supervising {
     pub(crate) fn new(core: Arc<NodeCore>, name: Name, parent: Option<Arc<Parent>>) -> Self {
-        let above = parent.map_or(Above::Nobody, Above::Actor);
+        let above = parent.map_or(Parentage::Nobody, Parentage::Actor);
         Supervising { core, name, above, settings: Settings::default(), placement: Placement::Beside }
     }
 
@@ -127,12 +127,12 @@ impl Supervising {
     pub async fn start(self) -> Result<Supervisor, SpawnError> {
         let Supervising { core, name, above, settings, placement } = self;
         let parent = match above {
-            Above::Supervisor(pid) => {
+            Parentage::Supervisor(pid) => {
                 let recipe = policy::supervisor(settings, placement);
                 return Ok(Supervisor { pid: start_child::<Supervision>(&pid, name, recipe).await?, core });
             }
-            Above::Actor(parent) => Some(parent),
-            Above::Nobody => None,
+            Parentage::Actor(parent) => Some(parent),
+            Parentage::Nobody => None,
         };
         let top = parent.is_none();
         let spawn = Spawn::<Supervision>::new(core.clone(), name, settings, parent).placed(placement, None);
@@ -177,7 +177,7 @@ impl Supervisor {
     /// A supervisor as its child: when that fails, this one restarts it or fails upward in turn.
     pub fn supervisor(&self, name: impl Into<Name>) -> Supervising {
         let mut inner = Supervising::new(self.core.clone(), name.into(), None);
-        inner.above = Above::Supervisor(self.pid.clone());
+        inner.above = Parentage::Supervisor(self.pid.clone());
         inner
     }
 
@@ -222,7 +222,7 @@ impl Supervisor {
 async fn start_child<A: Actor>(
     supervisor: &Pid<Request>,
     name: Name,
-    recipe: Box<dyn policy::Recipe>,
+    recipe: Box<dyn policy::ChildFactory>,
 ) -> Result<Pid<A::Message>, SpawnError> {
     let child = Box::new(Child::new(name, recipe));
     let (reply, answer) = Reply::pair();

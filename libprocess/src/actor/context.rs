@@ -17,14 +17,14 @@ use crate::{
     actor::{
         Actor, Exit,
         lifecycle::panic_text,
-        message_context::{self, Carried, carrying},
+        message_context::{self, MessageContext, with_context},
         port::{self, Sender},
         states::{EVENT_TIMEOUT, States},
     },
     engine::{
         Job,
         handles::{Clock, Random},
-        time_slice::Pace,
+        time_slice::SliceUsage,
     },
     inspect::{observers::Observation, preview::Variants},
     mailbox::{AnySlot, Body, Control, LocalActor, Parent, Slot},
@@ -36,7 +36,7 @@ use crate::{
 /// An actor's only way out; lives as long as one life of it.
 pub struct Context<A: Actor> {
     pub(crate) slot: Arc<Slot<A::Message>>,
-    pub(crate) pace: Pace,
+    pub(crate) pace: SliceUsage,
     pub(crate) variants: Option<Box<Variants<A::Message>>>,
     pub(crate) counter: u64,
     /// Boxed: seldom there, and an idle actor is small.
@@ -86,7 +86,7 @@ impl<M> Default for Rare<M> {
 
 impl<A: Actor> Context<A> {
     pub(crate) fn new(slot: Arc<Slot<A::Message>>, counter: u64) -> Self {
-        Context { slot, pace: Pace::new(), variants: None, counter, rare: None }
+        Context { slot, pace: SliceUsage::new(), variants: None, counter, rare: None }
     }
 
     fn core(&self) -> &Arc<NodeCore> {
@@ -198,7 +198,7 @@ impl<A: Actor> Context<A> {
                 let _over = slot.control(counter, Control::Stop(Exit::Panic(panic_text(&*payload))));
             }
         };
-        let job = Job::start(&self.slot.head.home, crate::node::AsSender::new(sender, watched));
+        let job = Job::start(&self.slot.head.worker, crate::node::AsSender::new(sender, watched));
         waiter_list::push(&mut self.rare().jobs, job.clone(), |job| !job.is_done());
         job
     }
@@ -257,7 +257,7 @@ impl<A: Actor> Context<A> {
     /// what has to be brought to its end once it was begun.
     pub fn on_own_time<R>(&mut self, f: impl FnOnce(&mut Self) -> R) -> R {
         match message_context::current() {
-            Some(carried) => carrying(Carried { deadline: None, ..carried }, || f(self)),
+            Some(msg_context) => with_context(MessageContext { deadline: None, ..msg_context }, || f(self)),
             None => f(self),
         }
     }
@@ -304,7 +304,7 @@ impl<A: Actor> Drop for Context<A> {
             self.slot.dead_letter(message, from, Exit::NoSuchActor);
         }
         for key in rare.timers.keys() {
-            self.slot.head.home.disarm(key);
+            self.slot.head.worker.disarm(key);
         }
         dropping_because(Dropped::TakenBack, || rare.jobs.iter().for_each(|job| job.cancel()));
     }

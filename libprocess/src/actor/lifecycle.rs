@@ -24,8 +24,8 @@ use libprocess_wire::{Dropped, LetGo, Life, Reply, dropping_because};
 
 pub use self::current_message::after_success;
 use self::{
-    children::Parting,
-    current_message::{put_aside, settle, succeed, take_up, taken_let_go},
+    children::Terminating,
+    current_message::{put_aside, settle, succeed, take_dropped_requests, take_up},
     links::Links,
 };
 pub(crate) use self::{
@@ -38,7 +38,7 @@ use crate::{
     Context,
     actor::{
         Actor, Exit, ExitNotice, Inspection, Relation,
-        message_context::{self, Carried, Laden},
+        message_context::{self, MessageContext, WithContext},
     },
     engine::{Fire, Job},
     inspect::{
@@ -46,7 +46,7 @@ use crate::{
         observers,
         preview::{EXIT_NOTICE, INSPECTED, READY, STOPPING, Variants},
     },
-    mailbox::{AnySlot, BUSY_FROM, Body, Bonds, Control, Envelope, Found, InHand, Slot},
+    mailbox::{AnySlot, BUSY_FROM, Body, Control, Envelope, Family, Found, PlainBatch, Slot},
     node::{in_turn, tell_watcher, with_sender},
     supervisor::Strategy,
 };
@@ -63,7 +63,7 @@ pub(crate) struct Relations {
     pub(crate) links: Links,
     /// By the number of their lives, which grows.
     pub(crate) children: BTreeMap<u64, Child>,
-    parting: Option<Parting>,
+    terminating: Option<Terminating>,
     /// Its own children get no time to end.
     hurried: bool,
     /// Its spawner ends it and waits for that itself: no notice goes there.
@@ -77,7 +77,7 @@ pub(crate) struct Relations {
     /// It takes part in the phases of its node's end.
     pub(crate) joins: bool,
     /// What the message carries that is being handled, between two turns.
-    carried: Option<Carried>,
+    msg_context: Option<MessageContext>,
     /// What its handler in work wants done when it has succeeded.
     succeeded: Vec<Box<dyn FnOnce() + Send>>,
     /// Questions that its handler in work let go.
@@ -129,10 +129,10 @@ impl<A: Actor> Future for NextStep<'_, A> {
 impl<A: Actor> Context<A> {
     /// The next message in hand, if there is nothing to be done but to handle it: by far the most are such.
     #[inline(always)]
-    fn in_hand(&self) -> Option<InHand<'_, A::Message>> {
+    fn plain_batch(&self) -> Option<PlainBatch<'_, A::Message>> {
         let head = &self.slot.head;
-        let looked_at = self.pace.is_fresh() && head.home.times_turn() || head.node.observers.look();
-        if self.pace.left == 0 || looked_at || self.slot.is_held_up() { None } else { self.slot.in_hand() }
+        let looked_at = self.pace.is_fresh() && head.worker.times_turn() || head.node.observers.look();
+        if self.pace.left == 0 || looked_at || self.slot.is_held_up() { None } else { self.slot.plain_batch() }
     }
 
     /// One more is taken.
@@ -182,8 +182,8 @@ impl<A: Actor> Context<A> {
             }
             Body::Tick(arming) => self.tick(arming).map(|message| self.begin(message, 0, sent_ms)),
             Body::Exit(notice) => Some(Step::Exit(notice)),
-            Body::Own(own) if own.carried.is_nothing() => Some(self.begin(own.message, from, sent_ms)),
-            Body::Laden(laden) | Body::Own(laden) => self.open(*laden, from, sent_ms),
+            Body::Own(own) if own.msg_context.is_nothing() => Some(self.begin(own.message, from, sent_ms)),
+            Body::WithContext(contextual) | Body::Own(contextual) => self.open(*contextual, from, sent_ms),
             Body::Mark(mark) => self.reach(*mark).map(Step::Stop),
         }
     }
@@ -198,19 +198,19 @@ impl<A: Actor> Context<A> {
         let number = self.note(message);
         let head = &self.slot.head;
         // The first message of a timed turn stands for all.
-        let timed = self.pace.is_first() && head.home.times_turn();
+        let timed = self.pace.is_first() && head.worker.times_turn();
         self.observe(message, number, from, sent_ms, timed)
     }
 
     /// Notes that this message is handled from now on, with what it carries; none if it comes too late to be of use.
-    fn open(&mut self, laden: Laden<A::Message>, from: u64, sent_ms: u32) -> Option<Step<A::Message>> {
-        let Laden { carried, message } = laden;
-        if carried.is_late(self.slot.head.home.clock.lately()) {
+    fn open(&mut self, contextual: WithContext<A::Message>, from: u64, sent_ms: u32) -> Option<Step<A::Message>> {
+        let WithContext { msg_context, message } = contextual;
+        if msg_context.is_late(self.slot.head.worker.clock.lately()) {
             self.slot.let_go(message, from);
             return None;
         }
         // Before the message is looked at: its span is one of the trace that it carries.
-        message_context::enter(carried);
+        message_context::enter(msg_context);
         let step = self.begin(message, from, sent_ms);
         // What it carries ends with it: before the next one this actor has to look.
         self.pace.stand();
@@ -221,7 +221,7 @@ impl<A: Actor> Context<A> {
     #[cold]
     fn between(&mut self) -> Option<Poll<Step<A::Message>>> {
         let slice = self.slot.head.node.slice;
-        if message_context::is_laden() {
+        if message_context::has_context() {
             message_context::leave();
             self.pace.go_on(slice);
         }
@@ -235,8 +235,8 @@ impl<A: Actor> Context<A> {
                 return Some(Poll::Ready(Step::Panic(Box::new((text, message)))));
             }
         }
-        let home = &self.slot.head.home;
-        if self.pace.left == 0 && self.pace.is_over(slice, || home.turn_lasts(), || home.now()) {
+        let worker = &self.slot.head.worker;
+        if self.pace.left == 0 && self.pace.is_over(slice, || worker.turn_lasts(), || worker.now()) {
             self.pace.rest();
             self.slot.head.current.store(READY, Ordering::Relaxed);
             self.slot.schedule();
@@ -289,8 +289,8 @@ pub(crate) fn life<A: Actor>(
                 let message = 'message: {
                     'rest: {
                         let message = {
-                            let Some(in_hand) = ctx.in_hand() else { break 'rest };
-                            in_hand.take()
+                            let Some(plain_batch) = ctx.plain_batch() else { break 'rest };
+                            plain_batch.take()
                         };
                         ctx.count();
                         ctx.note(&message);
@@ -321,7 +321,7 @@ pub(crate) fn life<A: Actor>(
             };
             if let Err(exit) = outcome {
                 // Their askers learn that it failed.
-                drop(taken_let_go(&ctx.slot.head));
+                drop(take_dropped_requests(&ctx.slot.head));
                 break 'life exit;
             }
             if ctx.slot.head.after.load(Ordering::Relaxed) != 0 {
@@ -357,8 +357,8 @@ pub(crate) fn turn<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>) {
     let Some(future) = held.as_mut() else { return };
     let counter = slot.counter();
     let head = &slot.head;
-    let home = &head.home;
-    home.running.store(counter, Ordering::Release);
+    let worker = &head.worker;
+    worker.running.store(counter, Ordering::Release);
     let exit = with_sender(counter, &**slot, || {
         if slot.is_killed() {
             return Some(Exit::Killed);
@@ -372,7 +372,7 @@ pub(crate) fn turn<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>) {
         })) {
             Ok(Poll::Pending) => {
                 settle(head);
-                if message_context::is_laden() {
+                if message_context::has_context() {
                     put_aside(head);
                 }
                 head.go_on();
@@ -383,8 +383,8 @@ pub(crate) fn turn<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>) {
         }
     });
     // In this order: whoever looks meanwhile counts no turn twice.
-    home.running.store(0, Ordering::Release);
-    head.busy_nanos.store(head.busy_nanos.load(Ordering::Relaxed) + home.lap(), Ordering::Release);
+    worker.running.store(0, Ordering::Release);
+    head.busy_nanos.store(head.busy_nanos.load(Ordering::Relaxed) + worker.lap(), Ordering::Release);
     let Some(exit) = exit else { return };
     let future = held.take();
     drop(held);
@@ -409,9 +409,9 @@ fn finish<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Ex
     if exit.is_orderly() {
         settle(head);
     }
-    drop(taken_let_go(head));
+    drop(take_dropped_requests(head));
     node.exits.note(&head.name, (head.kind)(), counter, &exit);
-    let hurried = head.bonds.lock().part(counter);
+    let hurried = head.family.lock().part(counter);
     let (left, control) = slot.end();
     dropping_because(Dropped::NoSuchActor, || {
         for envelope in left {
@@ -421,10 +421,10 @@ fn finish<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Ex
         }
         drop(control);
     });
-    let mut bonds = head.bonds.lock();
-    let (serves, joins) = bonds.relations.as_ref().map_or((false, false), |relations| (relations.serves, relations.joins));
-    let children = bonds.children_left();
-    drop(bonds);
+    let mut family = head.family.lock();
+    let (serves, joins) = family.relations.as_ref().map_or((false, false), |relations| (relations.serves, relations.joins));
+    let children = family.children_left();
+    drop(family);
     if serves {
         node.routes.close(counter);
     }
@@ -436,7 +436,7 @@ fn finish<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Ex
         return tell(slot, counter, exit);
     }
     let (slot, ended) = (slot.clone(), children::end_all(node.clone(), children, hurried));
-    Job::start(&head.home, async move {
+    Job::start(&head.worker, async move {
         ended.await;
         tell(&slot, counter, exit);
     });
@@ -447,7 +447,7 @@ fn log<M: Debug + Send + 'static>(slot: &Slot<M>, exit: &Exit) {
     match exit {
         Exit::Panic(text) => {
             tracing::error!(actor = %head.name, %text, "an actor panicked");
-            if let Some(trace) = &head.home.trace {
+            if let Some(trace) = &head.worker.trace {
                 trace.panicked(format!("{} panicked: {text}", slot.pid()));
             }
         }
@@ -461,9 +461,9 @@ fn tell<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Exit
     let head = &slot.head;
     let node = &head.node;
     // Before the name is free: its next life may begin at once, on another thread, with a parent of its own.
-    let Bonds { parent, relations } = std::mem::take(&mut *head.bonds.lock());
+    let Family { parent, relations } = std::mem::take(&mut *head.family.lock());
     let relations = relations.unwrap_or_default();
-    node.doors.close(&head.name);
+    node.ports.close(&head.name);
     // Known to the home that runs it, or to the job that ended its children, and here; to a supervisor that waits for its end as
     // well.
     let own = if relations.awaited { 3 } else { 2 };
@@ -484,15 +484,15 @@ fn tell<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Exit
     }
 }
 
-/// Asks a child to end and kills it when it has not after `patience`.
-pub(crate) fn end_child(child: &Arc<dyn AnySlot>, counter: u64, patience: Duration) {
+/// Asks a child to end and kills it when it has not after `timeout`.
+pub(crate) fn end_child(child: &Arc<dyn AnySlot>, counter: u64, timeout: Duration) {
     if child.control(counter, Control::Stop(Exit::Shutdown)).is_err() {
         return;
     }
     let weak = Arc::downgrade(child);
-    let home = &child.head().home;
-    home.arm(
-        home.now() + patience,
+    let worker = &child.head().worker;
+    worker.arm(
+        worker.now() + timeout,
         Fire::Run(Box::new(move || {
             if let Some(child) = weak.upgrade() {
                 kill_all(&child, counter);
@@ -504,9 +504,9 @@ pub(crate) fn end_child(child: &Arc<dyn AnySlot>, counter: u64, patience: Durati
 /// The spawner of that life waits for its end by other means: a notice would be of no use, and would hold the memory of the
 /// child until it is read.
 pub(crate) fn await_end(child: &Arc<dyn AnySlot>, counter: u64) {
-    let mut bonds = child.head().bonds.lock();
-    if bonds.lasts(&**child, counter) {
-        bonds.relations.get_or_insert_default().awaited = true;
+    let mut family = child.head().family.lock();
+    if family.lasts(&**child, counter) {
+        family.relations.get_or_insert_default().awaited = true;
     }
 }
 

@@ -13,8 +13,8 @@
 
 use std::{cell::Cell, time::Duration};
 
-pub(crate) use crate::node::is_laden;
-use crate::node::{Said, say_laden, sender_and_traced};
+pub(crate) use crate::node::has_context;
+use crate::node::{MessageFlags, sender_and_traced, set_has_context};
 
 /// A place in a trace, as W3C's `traceparent` names it. Aligned as all else is: the allocator takes twice the time for a
 /// question that has to lie at a multiple of 16.
@@ -31,7 +31,7 @@ pub(crate) struct TraceContext {
 
 /// What travels with one message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Carried {
+pub(crate) struct MessageContext {
     /// The asker gives up then, on the clock of the node that the message is on.
     pub(crate) deadline: Option<Duration>,
     /// It is a question: not handled after its deadline. Else it goes on with the work of one, and is handled anyway.
@@ -40,72 +40,72 @@ pub(crate) struct Carried {
     pub(crate) trace: Option<TraceContext>,
 }
 
-/// A message with what travels with it: what `Body::Laden` boxes.
-pub(crate) struct Laden<M> {
-    pub(crate) carried: Carried,
+/// A message with what travels with it: what `Body::WithContext` boxes.
+pub(crate) struct WithContext<M> {
+    pub(crate) msg_context: MessageContext,
     pub(crate) message: M,
 }
 
 thread_local! {
     /// Counts only while the sender's number says so.
-    static CURRENT: Cell<Carried> = const { Cell::new(Carried { deadline: None, asked: false, trace: None }) };
+    static CURRENT: Cell<MessageContext> = const { Cell::new(MessageContext { deadline: None, asked: false, trace: None }) };
 }
 
 /// What the message carries that is handled on this thread.
 #[inline]
-pub(crate) fn current() -> Option<Carried> {
-    is_laden().then(|| CURRENT.get())
+pub(crate) fn current() -> Option<MessageContext> {
+    has_context().then(|| CURRENT.get())
 }
 
 /// The same for a message that goes on with that work, whether its asker still waits or not.
-pub(crate) fn going_on() -> Option<Carried> {
-    current().map(|carried| Carried { asked: false, ..carried })
+pub(crate) fn going_on() -> Option<MessageContext> {
+    current().map(|msg_context| MessageContext { asked: false, ..msg_context })
 }
 
 /// Runs `f` as part of handling a message that carries this.
-pub(crate) fn carrying<R>(carried: Carried, f: impl FnOnce() -> R) -> R {
-    struct Restore(Carried, Said);
+pub(crate) fn with_context<R>(msg_context: MessageContext, f: impl FnOnce() -> R) -> R {
+    struct Restore(MessageContext, MessageFlags);
     impl Drop for Restore {
         fn drop(&mut self) {
             CURRENT.set(self.0);
-            say_laden(self.1);
+            set_has_context(self.1);
         }
     }
-    let _restore = Restore(CURRENT.replace(carried), say_laden(carried.said()));
+    let _restore = Restore(CURRENT.replace(msg_context), set_has_context(msg_context.said()));
     f()
 }
 
 /// From now on this thread handles a message that carries this, until [`leave`] or the end of the actor's turn.
-pub(crate) fn enter(carried: Carried) {
-    CURRENT.set(carried);
-    say_laden(Said::new(true, carried.trace.is_some()));
+pub(crate) fn enter(msg_context: MessageContext) {
+    CURRENT.set(msg_context);
+    set_has_context(MessageFlags::new(true, msg_context.trace.is_some()));
 }
 
 /// That message was handled.
 pub(crate) fn leave() {
-    say_laden(Said::new(false, false));
+    set_has_context(MessageFlags::new(false, false));
 }
 
 /// Longest encoded form in bytes.
-pub(crate) const CARRIED_MAX: usize = 1 + 8 + 16 + 8 + 1;
+pub(crate) const CONTEXT_MAX: usize = 1 + 8 + 16 + 8 + 1;
 
 const DEADLINE: u8 = 1;
 const TRACE: u8 = 2;
 
-impl Carried {
+impl MessageContext {
     pub(crate) fn is_nothing(&self) -> bool {
         self.deadline.is_none() && self.trace.is_none()
     }
 
-    fn said(&self) -> Said {
-        Said::new(!self.is_nothing(), self.trace.is_some())
+    fn said(&self) -> MessageFlags {
+        MessageFlags::new(!self.is_nothing(), self.trace.is_some())
     }
 
     /// What a message carries that is sent now on this thread: `ends` is its own deadline if it is a question.
-    pub(crate) fn going(ends: Option<Duration>) -> Option<Carried> {
-        let trace = current().and_then(|carried| carried.trace);
-        let carried = Carried { deadline: ends, asked: ends.is_some(), trace };
-        (!carried.is_nothing()).then_some(carried)
+    pub(crate) fn going(ends: Option<Duration>) -> Option<MessageContext> {
+        let trace = current().and_then(|msg_context| msg_context.trace);
+        let msg_context = MessageContext { deadline: ends, asked: ends.is_some(), trace };
+        (!msg_context.is_nothing()).then_some(msg_context)
     }
 
     /// True if it is a question whose asker has given up.
@@ -129,9 +129,9 @@ impl Carried {
         }
     }
 
-    /// Reads what [`Carried::encode`] wrote, on the clock of this node, and how many bytes it took. Unknown bits of the
+    /// Reads what [`MessageContext::encode`] wrote, on the clock of this node, and how many bytes it took. Unknown bits of the
     /// first byte and missing bytes make it none: a peer has to have agreed to this form.
-    pub(crate) fn decode(bytes: &[u8], now: Duration) -> Option<(Carried, usize)> {
+    pub(crate) fn decode(bytes: &[u8], now: Duration) -> Option<(MessageContext, usize)> {
         fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
             let (taken, left) = rest.split_first_chunk::<N>()?;
             *rest = left;
@@ -142,23 +142,23 @@ impl Carried {
         if what & !(DEADLINE | TRACE) != 0 {
             return None;
         }
-        let mut carried = Carried::default();
+        let mut msg_context = MessageContext::default();
         if what & DEADLINE != 0 {
             let left = Duration::from_micros(u64::from_le_bytes(take(&mut rest)?));
-            (carried.deadline, carried.asked) = (Some(now.saturating_add(left)), true);
+            (msg_context.deadline, msg_context.asked) = (Some(now.saturating_add(left)), true);
         }
         if what & TRACE != 0 {
             let (trace, span) = (u128::from_le_bytes(take(&mut rest)?), u64::from_le_bytes(take(&mut rest)?));
             let [flags] = take(&mut rest)?;
-            carried.trace = Some(TraceContext { trace, span, flags });
+            msg_context.trace = Some(TraceContext { trace, span, flags });
         }
-        Some((carried, bytes.len() - rest.len()))
+        Some((msg_context, bytes.len() - rest.len()))
     }
 }
 
 /// The nearer of a deadline and that of the message in work, whose node's clock reads `theirs` when ours reads `ours`.
 pub(crate) fn nearer(ends: Duration, ours: Duration, theirs: impl FnOnce() -> Duration) -> Duration {
-    match current().and_then(|carried| carried.deadline) {
+    match current().and_then(|msg_context| msg_context.deadline) {
         Some(deadline) => ends.min(ours.saturating_add(deadline.saturating_sub(theirs()))),
         None => ends,
     }
@@ -166,9 +166,9 @@ pub(crate) fn nearer(ends: Duration, ours: Duration, theirs: impl FnOnce() -> Du
 
 /// The sender of what is sent now, and what goes with it if it is no question.
 #[inline]
-pub(crate) fn sender() -> (u64, Option<Carried>) {
+pub(crate) fn sender() -> (u64, Option<MessageContext>) {
     let (from, traced) = sender_and_traced();
-    (from, if traced { Carried::going(None) } else { None })
+    (from, if traced { MessageContext::going(None) } else { None })
 }
 
 #[cfg(test)]
@@ -187,20 +187,20 @@ mod tests {
         ) {
             let (here, there) = (Duration::from_secs(7), Duration::from_secs(1_000));
             let trace = trace.map(|(trace, span, flags)| TraceContext { trace, span, flags });
-            let carried = Carried { deadline: left.map(|left| here + Duration::from_micros(left)), asked: left.is_some(), trace };
+            let msg_context = MessageContext { deadline: left.map(|left| here + Duration::from_micros(left)), asked: left.is_some(), trace };
             let mut bytes = Vec::new();
-            carried.encode(here, &mut bytes);
+            msg_context.encode(here, &mut bytes);
             let written = bytes.len();
-            prop_assert!(written <= CARRIED_MAX);
+            prop_assert!(written <= CONTEXT_MAX);
             bytes.extend(tail);
             let deadline = left.map(|left| there + Duration::from_micros(left));
-            prop_assert_eq!(Carried::decode(&bytes, there), Some((Carried { deadline, asked: left.is_some(), trace }, written)));
-            prop_assert_eq!(Carried::decode(&bytes[..written - 1], there), None);
+            prop_assert_eq!(MessageContext::decode(&bytes, there), Some((MessageContext { deadline, asked: left.is_some(), trace }, written)));
+            prop_assert_eq!(MessageContext::decode(&bytes[..written - 1], there), None);
         }
 
         #[test]
         fn bytes_of_anybody_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
-            if let Some((_, taken)) = Carried::decode(&bytes, Duration::ZERO) {
+            if let Some((_, taken)) = MessageContext::decode(&bytes, Duration::ZERO) {
                 prop_assert!(taken <= bytes.len());
             }
         }
@@ -209,21 +209,21 @@ mod tests {
     #[test]
     fn what_is_carried_ends_with_the_code_that_carries_it() {
         let trace = Some(TraceContext { trace: 1, span: 2, flags: 1 });
-        let outer = Carried { deadline: Some(Duration::from_secs(5)), asked: true, trace };
+        let outer = MessageContext { deadline: Some(Duration::from_secs(5)), asked: true, trace };
         assert_eq!(current(), None);
-        carrying(outer, || {
+        with_context(outer, || {
             assert_eq!(current(), Some(outer));
-            carrying(Carried::default(), || assert_eq!(current(), None));
+            with_context(MessageContext::default(), || assert_eq!(current(), None));
             let panicked = std::panic::catch_unwind(|| {
-                carrying(Carried { trace, ..Carried::default() }, || panic!("on purpose"));
+                with_context(MessageContext { trace, ..MessageContext::default() }, || panic!("on purpose"));
             });
             assert!(panicked.is_err());
             assert_eq!(current(), Some(outer));
-            assert_eq!(Carried::going(None), Some(Carried { trace, ..Carried::default() }));
+            assert_eq!(MessageContext::going(None), Some(MessageContext { trace, ..MessageContext::default() }));
             let ours = Duration::from_secs(100);
             assert_eq!(nearer(ours + Duration::from_secs(9), ours, || Duration::from_secs(3)), Duration::from_secs(102));
         });
-        assert_eq!((current(), Carried::going(None)), (None, None));
+        assert_eq!((current(), MessageContext::going(None)), (None, None));
     }
 
     #[test]
@@ -233,9 +233,9 @@ mod tests {
             0236470e0e9d92cea3a64db377352ff94bb702a90baa67f00001
             0360e316000000000036470e0e9d92cea3a64db377352ff94bb702a90baa67f00001";
         mutations::mutate(&mutations::from_hex(corpus), |bytes| {
-            let Some((carried, taken)) = Carried::decode(bytes, Duration::ZERO) else { return false };
+            let Some((msg_context, taken)) = MessageContext::decode(bytes, Duration::ZERO) else { return false };
             let mut written = Vec::new();
-            carried.encode(Duration::ZERO, &mut written);
+            msg_context.encode(Duration::ZERO, &mut written);
             assert_eq!(written, bytes[..taken]);
             true
         });

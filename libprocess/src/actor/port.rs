@@ -14,9 +14,9 @@ use libprocess_wire::{Address, AnyRoute, AskError, Life, Pid, Route, Runtime, Te
 use crate::{
     actor::{
         Exit,
-        message_context::{Carried, carrying},
+        message_context::{MessageContext, with_context},
     },
-    mailbox::{AnySlot, LocalActor, Patience, Slot},
+    mailbox::{AnySlot, LocalActor, Slot, WhenFull},
     node::{NodeCore, role::Role},
 };
 
@@ -63,17 +63,17 @@ pub(crate) trait Inlet: Send + Sync {
         life: Option<Life>,
         bytes: &[u8],
         from: (u64, &Sender),
-        carried: Option<Carried>,
+        msg_context: Option<MessageContext>,
     ) -> Result<(), AskError>;
     /// Decodes without delivering; for [`Inlet::put`], on any thread.
-    fn decode(&self, bytes: &[u8], carried: Option<Carried>) -> Result<Box<dyn Any + Send>, AskError>;
+    fn decode(&self, bytes: &[u8], msg_context: Option<MessageContext>) -> Result<Box<dyn Any + Send>, AskError>;
     /// Delivers what was decoded into the place put aside for that life, with what the message carries.
     fn put(
         &self,
         life: Option<Life>,
         decoded: Box<dyn Any + Send>,
         from: (u64, &Sender),
-        carried: Option<Carried>,
+        msg_context: Option<MessageContext>,
     ) -> Result<(), AskError>;
     /// How many messages were handled, in all lives.
     fn handled(&self) -> u64;
@@ -109,8 +109,8 @@ impl Entry {
     }
 }
 
-struct Door<M, D> {
-    me: Weak<Door<M, D>>,
+struct Port<M, D> {
+    me: Weak<Port<M, D>>,
     /// Strong: whoever holds a door's pid follows the restarts of its name.
     slot: Arc<Slot<M>>,
     map: Box<dyn Fn(Sender, D) -> M + Send + Sync>,
@@ -123,24 +123,24 @@ pub(crate) fn open<M: Debug + Send + 'static, D: Wire + Debug>(
     map: impl Fn(Sender, D) -> M + Send + Sync + 'static,
 ) -> Pid<D> {
     let core = slot.head.node.clone();
-    let door = Arc::new_cyclic(|me| Door { me: me.clone(), slot: slot.clone(), map: Box::new(map) });
+    let port = Arc::new_cyclic(|me| Port { me: me.clone(), slot: slot.clone(), map: Box::new(map) });
     let (message, roles) = (TypeId::of::<D>(), roles.map(Arc::from));
-    let entry = Entry { protocol: D::NAME, version: D::VERSION, message, roles, inlet: door.clone() };
-    core.doors.open(&slot.head.name, entry);
-    Pid::from_route(door as Arc<dyn Route<D>>)
+    let entry = Entry { protocol: D::NAME, version: D::VERSION, message, roles, inlet: port.clone() };
+    core.ports.open(&slot.head.name, entry);
+    Pid::from_route(port as Arc<dyn Route<D>>)
 }
 
 /// Opens an actor's own message type to other nodes.
 pub(crate) fn serve<M: Wire + Debug>(slot: &Arc<Slot<M>>) {
     let inlet = Arc::new(Own(slot.clone()));
     let entry = Entry { protocol: M::NAME, version: M::VERSION, message: TypeId::of::<M>(), roles: None, inlet };
-    slot.head.node.doors.open(&slot.head.name, entry);
+    slot.head.node.ports.open(&slot.head.name, entry);
 }
 
 /// Replies in the message learn when their asker gives up.
-fn decode<D: Wire>(bytes: &[u8], carried: Option<Carried>) -> Result<D, AskError> {
-    let decoded = match carried {
-        Some(carried) => carrying(carried, || codec::decode(bytes)),
+fn decode<D: Wire>(bytes: &[u8], msg_context: Option<MessageContext>) -> Result<D, AskError> {
+    let decoded = match msg_context {
+        Some(msg_context) => with_context(msg_context, || codec::decode(bytes)),
         None => codec::decode(bytes),
     };
     decoded.map_err(|error| match error {
@@ -150,7 +150,7 @@ fn decode<D: Wire>(bytes: &[u8], carried: Option<Carried>) -> Result<D, AskError
 }
 
 /// What is different between doors: which mailbox is behind it, and what becomes of a message on its way in.
-trait Way: Send + Sync {
+trait Adapter: Send + Sync {
     type Wired: Wire;
     type Held: Debug + Send + 'static;
 
@@ -162,7 +162,7 @@ trait Way: Send + Sync {
 /// An actor's own message type.
 struct Own<M>(Arc<Slot<M>>);
 
-impl<M: Wire + Debug> Way for Own<M> {
+impl<M: Wire + Debug> Adapter for Own<M> {
     type Wired = M;
     type Held = M;
 
@@ -179,7 +179,7 @@ impl<M: Wire + Debug> Way for Own<M> {
     }
 }
 
-impl<M: Debug + Send + 'static, D: Wire + Debug> Way for Door<M, D> {
+impl<M: Debug + Send + 'static, D: Wire + Debug> Adapter for Port<M, D> {
     type Wired = D;
     type Held = M;
 
@@ -192,14 +192,14 @@ impl<M: Debug + Send + 'static, D: Wire + Debug> Way for Door<M, D> {
     }
 
     fn route(&self) -> Option<Arc<dyn Route<D>>> {
-        self.me.upgrade().map(|door| door as Arc<dyn Route<D>>)
+        self.me.upgrade().map(|port| port as Arc<dyn Route<D>>)
     }
 }
 
 /// A place put aside in the mailbox, given back when it is dropped.
-struct Place<'a, W: Way>(&'a W);
+struct Reservation<'a, W: Adapter>(&'a W);
 
-impl<W: Way> Drop for Place<'_, W> {
+impl<W: Adapter> Drop for Reservation<'_, W> {
     fn drop(&mut self) {
         self.0.slot().give_back();
     }
@@ -208,26 +208,26 @@ impl<W: Way> Drop for Place<'_, W> {
 /// Delivers what could be read into the place put aside, or gives the place back. What makes the actor's message of it is
 /// anybody's code: a panic there costs that message and nothing else.
 #[inline]
-fn enter<W: Way>(
+fn enter<W: Adapter>(
     way: &W,
     life: Option<Life>,
     read: impl FnOnce() -> Result<W::Wired, AskError>,
     (from, sender): (u64, &Sender),
-    carried: Option<Carried>,
+    msg_context: Option<MessageContext>,
 ) -> Result<(), AskError> {
     let entered = catch_unwind(AssertUnwindSafe(|| {
-        let place = Place(way);
+        let place = Reservation(way);
         let message = way.map(sender, read()?);
         mem::forget(place);
-        way.slot().deliver_into_reserve(life, message, from, carried);
+        way.slot().deliver_into_reserve(life, message, from, msg_context);
         Ok(())
     }));
     entered.unwrap_or(Err(AskError::HandlerFailed))
 }
 
-impl<W: Way> Inlet for W {
+impl<W: Adapter> Inlet for W {
     fn try_reserve(&self, life: Option<Life>) -> Result<(), AskError> {
-        self.slot().reserve(life, Patience::Waits)
+        self.slot().reserve(life, WhenFull::Waits)
     }
 
     fn poll_reserve(&self, life: Option<Life>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>> {
@@ -239,17 +239,17 @@ impl<W: Way> Inlet for W {
         life: Option<Life>,
         bytes: &[u8],
         from: (u64, &Sender),
-        carried: Option<Carried>,
+        msg_context: Option<MessageContext>,
     ) -> Result<(), AskError> {
-        enter(self, life, || decode(bytes, carried), from, carried)
+        enter(self, life, || decode(bytes, msg_context), from, msg_context)
     }
 
     fn give_back(&self) {
         self.slot().give_back();
     }
 
-    fn decode(&self, bytes: &[u8], carried: Option<Carried>) -> Result<Box<dyn Any + Send>, AskError> {
-        decode::<W::Wired>(bytes, carried).map(|message| Box::new(message) as Box<dyn Any + Send>)
+    fn decode(&self, bytes: &[u8], msg_context: Option<MessageContext>) -> Result<Box<dyn Any + Send>, AskError> {
+        decode::<W::Wired>(bytes, msg_context).map(|message| Box::new(message) as Box<dyn Any + Send>)
     }
 
     fn put(
@@ -257,10 +257,10 @@ impl<W: Way> Inlet for W {
         life: Option<Life>,
         decoded: Box<dyn Any + Send>,
         from: (u64, &Sender),
-        carried: Option<Carried>,
+        msg_context: Option<MessageContext>,
     ) -> Result<(), AskError> {
         let message = || decoded.downcast::<W::Wired>().map(|message| *message).map_err(|_| AskError::NotUnderstood);
-        enter(self, life, message, from, carried)
+        enter(self, life, message, from, msg_context)
     }
 
     fn handled(&self) -> u64 {
@@ -276,11 +276,11 @@ impl<W: Way> Inlet for W {
     }
 
     fn route(&self) -> Option<Box<dyn Any>> {
-        Way::route(self).map(|route| Box::new(route) as Box<dyn Any>)
+        Adapter::route(self).map(|route| Box::new(route) as Box<dyn Any>)
     }
 }
 
-impl<M: Debug + Send + 'static, D: Wire + Debug> AnyRoute for Door<M, D> {
+impl<M: Debug + Send + 'static, D: Wire + Debug> AnyRoute for Port<M, D> {
     fn address(&self) -> Address {
         self.slot.address()
     }
@@ -302,13 +302,13 @@ impl<M: Debug + Send + 'static, D: Wire + Debug> AnyRoute for Door<M, D> {
     }
 }
 
-impl<M: Debug + Send + 'static, D: Wire + Debug> Door<M, D> {
+impl<M: Debug + Send + 'static, D: Wire + Debug> Port<M, D> {
     fn take(
         &self,
         life: Option<Life>,
         message: &mut Option<D>,
-        sender: Patience,
-        carried: Option<Carried>,
+        sender: WhenFull,
+        msg_context: Option<MessageContext>,
     ) -> Result<(), AskError> {
         // What the map has made of a message cannot be given back: its place comes first.
         self.slot.reserve(life, sender)?;
@@ -316,7 +316,7 @@ impl<M: Debug + Send + 'static, D: Wire + Debug> Door<M, D> {
             Some(message) => {
                 let node = &self.slot.head.node;
                 let (from, sender) = crate::node::local_sender(node);
-                if let Err(cause) = enter(self, life, || Ok(message), (from, &sender), carried) {
+                if let Err(cause) = enter(self, life, || Ok(message), (from, &sender), msg_context) {
                     // It has left its sender, who did nothing wrong.
                     let (name, message) = (&self.slot.head.name, format_args!("{}", D::NAME));
                     node.dead_letters.note(name, from, Exit::failed(cause), &message);
@@ -328,17 +328,17 @@ impl<M: Debug + Send + 'static, D: Wire + Debug> Door<M, D> {
     }
 }
 
-impl<M: Debug + Send + 'static, D: Wire + Debug> Route<D> for Door<M, D> {
+impl<M: Debug + Send + 'static, D: Wire + Debug> Route<D> for Port<M, D> {
     fn offer(&self, life: Option<Life>, message: &mut Option<D>) -> Result<(), AskError> {
-        self.take(life, message, Patience::None, Carried::going(None))
+        self.take(life, message, WhenFull::None, MessageContext::going(None))
     }
 
     fn offer_or_wait(&self, life: Option<Life>, message: &mut Option<D>) -> Result<(), AskError> {
-        self.take(life, message, Patience::Waits, Carried::going(None))
+        self.take(life, message, WhenFull::Waits, MessageContext::going(None))
     }
 
     fn ask(&self, life: Option<Life>, message: &mut Option<D>, term: Term) -> Result<(), AskError> {
-        self.take(life, message, Patience::None, Carried::going(Some(term.ends)))
+        self.take(life, message, WhenFull::None, MessageContext::going(Some(term.ends)))
     }
 
     fn poll_room(&self, _life: Option<Life>, _message: Option<&D>, cx: &mut TaskContext<'_>) -> Poll<()> {

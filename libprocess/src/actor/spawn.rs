@@ -147,9 +147,9 @@ impl<A: Actor> Spawn<A> {
         let (reply, answer) = Reply::pair();
         if let (Some(parent), Some(parent_slot)) = (parent, parent_slot) {
             // A parent that ended meanwhile takes its child with it.
-            let mut bonds = parent_slot.head().bonds.lock();
+            let mut family = parent_slot.head().family.lock();
             if parent_slot.counter() != parent.counter {
-                drop(bonds);
+                drop(family);
                 slot.end();
                 core.registry.ended(&(slot as Arc<dyn AnySlot>), 1);
                 return Err(SpawnError::ShuttingDown);
@@ -157,10 +157,10 @@ impl<A: Actor> Spawn<A> {
             if !supervised {
                 let child: Arc<dyn AnySlot> = slot.clone();
                 let child = Child { slot: Arc::downgrade(&child), shutdown };
-                bonds.relations.get_or_insert_default().children.insert(counter, child);
+                family.relations.get_or_insert_default().children.insert(counter, child);
             }
-            drop(bonds);
-            slot.head.bonds.lock().parent = Some(parent);
+            drop(family);
+            slot.head.family.lock().parent = Some(parent);
         }
         *slot.future.lock() = Some(Box::pin(lifecycle::life::<A>(Context::new(slot.clone(), counter), args, reply)));
         let life = Life { node: core.life, counter };
@@ -183,10 +183,10 @@ fn slot_for<A: Actor>(
     parent: Option<&Arc<dyn AnySlot>>,
 ) -> Result<Arc<Slot<A::Message>>, SpawnError> {
     let slot = core.registry.former::<A::Message>(name).unwrap_or_else(|| {
-        let beside = parent.map_or_else(|| core.engine.main_home().clone(), |slot| slot.head().home.clone());
-        let home = core.engine.home(placement, &beside);
+        let beside = parent.map_or_else(|| core.engine.main_worker().clone(), |slot| slot.head().worker.clone());
+        let worker = core.engine.worker(placement, &beside);
         let tenant = matches!(placement, Placement::Pinned | Placement::Blocking);
-        Slot::new(name.clone(), core.clone(), home, std::any::type_name::<A>, tenant)
+        Slot::new(name.clone(), core.clone(), worker, std::any::type_name::<A>, tenant)
     });
     core.registry.hold(slot).ok_or_else(|| SpawnError::NameTaken(name.clone()))
 }

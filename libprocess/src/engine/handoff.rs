@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use super::{Home, clock::nanos};
+use super::{Worker, clock::nanos};
 
 /// Most turns that are lent within one, by all that work in it.
 const TURNS: u32 = 64;
@@ -30,14 +30,14 @@ const DEPTH: u32 = 4;
 
 /// What the present turn of a home has lent. Written by the thread of that home only.
 #[derive(Default)]
-pub(crate) struct Lending {
+pub(crate) struct Handoff {
     turns: AtomicU32,
     depth: AtomicU32,
     /// When the first was lent, in ns of the home's clock.
     since: AtomicU64,
 }
 
-impl Lending {
+impl Handoff {
     /// A turn begins that nobody lent.
     #[inline]
     pub(super) fn begin(&self) {
@@ -61,11 +61,11 @@ impl Lending {
     }
 }
 
-impl Home {
+impl Worker {
     /// Lets an actor of this home work at once, within the turn of the one that waits for it: on the thread of this home, and
     /// only if nothing came after what it has to do.
     pub(crate) fn lend_turn(&self, wanted: *const ()) {
-        if self.trace.is_some() || !self.lending.may(|| self.now()) {
+        if self.trace.is_some() || !self.handoff.may(|| self.now()) {
             return;
         }
         if let Some(runnable) = self.take_newest(wanted) {
@@ -75,13 +75,13 @@ impl Home {
 
     /// Runs another turn within the present one, which goes on afterwards as if nothing had been.
     fn run_within(&self, run: impl FnOnce()) {
-        let lending = &self.lending;
+        let handoff = &self.handoff;
         let running = self.running.load(Relaxed);
         let took = self.lap();
-        lending.depth.store(lending.depth.load(Relaxed) + 1, Relaxed);
+        handoff.depth.store(handoff.depth.load(Relaxed) + 1, Relaxed);
         // An actor that panics ends itself; its turn returns.
         run();
-        lending.depth.store(lending.depth.load(Relaxed) - 1, Relaxed);
+        handoff.depth.store(handoff.depth.load(Relaxed) - 1, Relaxed);
         // The other one ended its own time: what came before it counts again.
         self.began.store(self.began.load(Relaxed).saturating_sub(took), Relaxed);
         self.running.store(running, Release);

@@ -11,14 +11,14 @@ use std::{
     task::{Context, Wake, Waker},
 };
 
-use super::{Home, Runnable};
+use super::{Runnable, Worker};
 use crate::{lock::Lock, sync::run_state::RunState};
 
 type JobFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// What `pipe`, `request` and the runtime's own parts use.
 pub(crate) struct Job {
-    home: Weak<Home>,
+    worker: Weak<Worker>,
     run_state: RunState,
     work: Lock<Work>,
 }
@@ -31,10 +31,10 @@ enum Work {
 }
 
 impl Job {
-    /// Starts `future` on `home`. Dropping the handle does not stop it; [`Job::cancel`] does.
-    pub(crate) fn start(home: &Arc<Home>, future: impl Future<Output = ()> + Send + 'static) -> Arc<Job> {
+    /// Starts `future` on `worker`. Dropping the handle does not stop it; [`Job::cancel`] does.
+    pub(crate) fn start(worker: &Arc<Worker>, future: impl Future<Output = ()> + Send + 'static) -> Arc<Job> {
         let work = Lock::new(Work::Waits(Box::pin(future)));
-        let job = Arc::new(Job { home: Arc::downgrade(home), run_state: RunState::idle(), work });
+        let job = Arc::new(Job { worker: Arc::downgrade(worker), run_state: RunState::idle(), work });
         job.clone().wake();
         job
     }
@@ -67,8 +67,8 @@ impl Wake for Job {
         if !self.run_state.schedule() {
             return;
         }
-        match self.home.upgrade() {
-            Some(home) => home.enqueue(self),
+        match self.worker.upgrade() {
+            Some(worker) => worker.enqueue(self),
             None => self.cancel(),
         }
     }
@@ -95,15 +95,15 @@ impl Runnable for Job {
                 self.cancel();
                 let text = crate::actor::lifecycle::panic_text(&*payload);
                 tracing::error!(%text, "a background task panicked");
-                if let Some(trace) = self.home.upgrade().as_ref().and_then(|home| home.trace.as_ref()) {
+                if let Some(trace) = self.worker.upgrade().as_ref().and_then(|worker| worker.trace.as_ref()) {
                     trace.panicked(format!("a background task panicked: {text}"));
                 }
             }
         }
         if self.run_state.finish()
-            && let Some(home) = self.home.upgrade()
+            && let Some(worker) = self.worker.upgrade()
         {
-            home.enqueue(self);
+            worker.enqueue(self);
         }
     }
 }
@@ -119,23 +119,23 @@ mod tests {
     use super::*;
     use crate::engine::ClockSource;
 
-    fn home() -> Arc<Home> {
-        Home::new(0, Arc::new(ClockSource::simulated()))
+    fn worker() -> Arc<Worker> {
+        Worker::new(0, Arc::new(ClockSource::simulated()))
     }
 
     /// Runs what is ready now, not what becomes so meanwhile.
-    fn pass(home: &Home) {
+    fn pass(worker: &Worker) {
         let mut batch = Vec::new();
-        home.take_ready(&mut batch);
-        batch.into_iter().for_each(|entry| home.run(entry));
+        worker.take_ready(&mut batch);
+        batch.into_iter().for_each(|entry| worker.run(entry));
     }
 
     #[test]
     fn one_that_wakes_itself_has_one_turn_in_each_pass() {
-        let (home, turns) = (home(), Arc::new(AtomicU32::new(0)));
+        let (worker, turns) = (worker(), Arc::new(AtomicU32::new(0)));
         let counted = turns.clone();
         let job = Job::start(
-            &home,
+            &worker,
             poll_fn(move |cx| {
                 cx.waker().wake_by_ref();
                 cx.waker().wake_by_ref();
@@ -144,21 +144,21 @@ mod tests {
         );
         for turn in 1..=10 {
             assert!(!job.is_done());
-            pass(&home);
+            pass(&worker);
             assert_eq!(turns.load(Ordering::Relaxed), turn);
         }
         assert!(job.is_done());
-        pass(&home);
-        assert_eq!((turns.load(Ordering::Relaxed), home.ready_len()), (10, 0));
+        pass(&worker);
+        assert_eq!((turns.load(Ordering::Relaxed), worker.ready_len()), (10, 0));
     }
 
     #[test]
     fn one_that_is_called_off_while_it_runs_has_no_other_turn() {
-        let (home, turns) = (home(), Arc::new(AtomicU32::new(0)));
+        let (worker, turns) = (worker(), Arc::new(AtomicU32::new(0)));
         let (counted, me) = (turns.clone(), Arc::new(Lock::new(None::<Arc<Job>>)));
         let own = me.clone();
         let job = Job::start(
-            &home,
+            &worker,
             poll_fn(move |cx| {
                 counted.fetch_add(1, Ordering::Relaxed);
                 cx.waker().wake_by_ref();
@@ -167,9 +167,9 @@ mod tests {
             }),
         );
         *me.lock() = Some(job.clone());
-        pass(&home);
+        pass(&worker);
         assert!(job.is_done());
-        pass(&home);
-        assert_eq!((turns.load(Ordering::Relaxed), home.ready_len()), (1, 0));
+        pass(&worker);
+        assert_eq!((turns.load(Ordering::Relaxed), worker.ready_len()), (1, 0));
     }
 }

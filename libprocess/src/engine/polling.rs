@@ -13,7 +13,7 @@ const PAUSE_MAX: Duration = Duration::from_micros(250);
 /// What a thread has learnt of its pauses.
 #[derive(Debug, Default)]
 pub(super) struct Polling {
-    patience: Duration,
+    timeout: Duration,
     /// When it had nothing to do any more.
     idle_since: Duration,
 }
@@ -22,17 +22,17 @@ impl Polling {
     /// It worked from `begun` until now; `conversed` says whether it asked or answered another node.
     pub(super) fn worked(&mut self, begun: Duration, now: Duration, conversed: bool) {
         let pause = begun.saturating_sub(self.idle_since);
-        self.patience = match pause <= PAUSE_MAX {
+        self.timeout = match pause <= PAUSE_MAX {
             _ if !conversed => Duration::ZERO,
             true => (2 * pause).min(PAUSE_MAX),
-            false => self.patience / 2,
+            false => self.timeout / 2,
         };
         self.idle_since = now;
     }
 
     /// True if it should look once more; else it sleeps.
     pub(super) fn looks_on(&self, now: Duration) -> bool {
-        now.saturating_sub(self.idle_since) < self.patience
+        now.saturating_sub(self.idle_since) < self.timeout
     }
 }
 

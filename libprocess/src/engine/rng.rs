@@ -4,16 +4,16 @@ use std::{ops::RangeInclusive, time::Duration};
 
 /// A stream of draws from one seed (SplitMix64).
 #[derive(Clone, Debug)]
-pub(crate) struct Chance(u64);
+pub(crate) struct Rng(u64);
 
-impl Chance {
+impl Rng {
     /// The stream of `seed` for one purpose: streams of different purposes do not disturb each other.
-    pub(crate) fn new(seed: u64, purpose: &str) -> Chance {
-        let mut chance = Chance(seed);
+    pub(crate) fn new(seed: u64, purpose: &str) -> Rng {
+        let mut rng = Rng(seed);
         for byte in purpose.bytes() {
-            chance.0 = chance.bits() ^ u64::from(byte);
+            rng.0 = rng.bits() ^ u64::from(byte);
         }
-        chance
+        rng
     }
 
     /// 64 bits.
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn purposes_and_seeds_give_streams_of_their_own() {
-        let draw = |seed, purpose| Chance::new(seed, purpose).bits();
+        let draw = |seed, purpose| Rng::new(seed, purpose).bits();
         assert_eq!(draw(1, "order"), draw(1, "order"));
         assert_ne!(draw(1, "order"), draw(2, "order"));
         assert_ne!(draw(1, "order"), draw(1, "disk"));
@@ -58,11 +58,11 @@ mod tests {
 
     #[test]
     fn draws_stay_in_their_range_and_shares_come_true() {
-        let mut chance = Chance::new(7, "test");
+        let mut rng = Rng::new(7, "test");
         let range = Duration::from_millis(2)..=Duration::from_millis(3);
-        let hits = (0..10_000).filter(|_| chance.happens(0.1)).count();
+        let hits = (0..10_000).filter(|_| rng.happens(0.1)).count();
         assert!((800..1200).contains(&hits), "{hits} of 10000");
-        assert!((0..1000).all(|_| chance.below(5) < 5 && range.contains(&chance.time(&range))));
-        assert!(!chance.happens(0.0));
+        assert!((0..1000).all(|_| rng.below(5) < 5 && range.contains(&rng.time(&range))));
+        assert!(!rng.happens(0.0));
     }
 }

@@ -25,7 +25,7 @@ use std::{
 use libprocess_wire::TimerKey;
 use parking_lot::Mutex;
 
-use super::{Chance, ClockSource, Engine, Fire, Home, Job, Placement, Runnable, Trace};
+use super::{ClockSource, Engine, Fire, Job, Placement, Rng, Runnable, Trace, Worker};
 use crate::{lock::Lock, node::NodeCore};
 
 /// How far a run may go before it counts as one that never ends.
@@ -67,9 +67,9 @@ pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) clock: Arc<ClockSource>,
     pub(crate) trace: Arc<Trace>,
-    order: Lock<Chance>,
+    order: Lock<Rng>,
     /// By index; those of crashed nodes stay, closed.
-    homes: Mutex<Vec<Placed>>,
+    workers: Mutex<Vec<Placed>>,
     /// How often it changed which of them take turns.
     changes: AtomicU64,
     /// Who waits until nothing is ready at this instant, oldest first.
@@ -79,7 +79,7 @@ pub(crate) struct World {
 }
 
 struct Placed {
-    home: Arc<Home>,
+    worker: Arc<Worker>,
     /// It has turns: its node neither ended nor stands still.
     runs: bool,
 }
@@ -87,7 +87,7 @@ struct Placed {
 /// The homes that have turns, as the loop last saw them.
 #[derive(Default)]
 struct Turns {
-    homes: Vec<Arc<Home>>,
+    workers: Vec<Arc<Worker>>,
     changes: Option<u64>,
 }
 
@@ -97,8 +97,8 @@ impl World {
             seed,
             clock: Arc::new(ClockSource::simulated()),
             trace: Arc::new(Trace::new(texts)),
-            order: Lock::new(Chance::new(seed, "order")),
-            homes: Mutex::default(),
+            order: Lock::new(Rng::new(seed, "order")),
+            workers: Mutex::default(),
             changes: AtomicU64::new(0),
             quiet: Lock::default(),
             limits,
@@ -107,35 +107,36 @@ impl World {
     }
 
     /// Draws for one purpose.
-    pub(crate) fn chance(&self, purpose: &str) -> Chance {
-        Chance::new(self.seed, purpose)
+    pub(crate) fn rng(&self, purpose: &str) -> Rng {
+        Rng::new(self.seed, purpose)
     }
 
     pub(crate) fn steps(&self) -> u64 {
         self.steps.load(Ordering::Relaxed)
     }
 
-    fn new_home(&self) -> Arc<Home> {
-        let mut homes = self.homes.lock();
-        let home = Home::traced(homes.len() as u32, self.clock.clone(), self.trace.clone());
-        homes.push(Placed { home: home.clone(), runs: true });
+    fn new_worker(&self) -> Arc<Worker> {
+        let mut workers = self.workers.lock();
+        let worker = Worker::traced(workers.len() as u32, self.clock.clone(), self.trace.clone());
+        workers.push(Placed { worker: worker.clone(), runs: true });
         self.changes.fetch_add(1, Ordering::Relaxed);
-        home
+        worker
     }
 
     /// Whether a home has turns from now on. Without them its timers wait as well, as those of a stopped process do.
-    pub(crate) fn let_run(&self, home: &Home, runs: bool) {
-        if let Some(placed) = self.homes.lock().get_mut(home.index as usize) {
+    pub(crate) fn let_run(&self, worker: &Worker, runs: bool) {
+        if let Some(placed) = self.workers.lock().get_mut(worker.index as usize) {
             placed.runs = runs;
         }
         self.changes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Runs all homes until `body`, which lives on `home`, is done.
-    pub(crate) fn run<T>(&self, home: &Arc<Home>, body: impl Future<Output = T>) -> Result<T, Stuck> {
+    /// Runs all homes until `body`, which lives on `worker`, is done.
+    pub(crate) fn run<T>(&self, worker: &Arc<Worker>, body: impl Future<Output = T>) -> Result<T, Stuck> {
         let mut body = std::pin::pin!(body);
-        let flag = Arc::new(BodyReady { home: home.clone(), queued: AtomicBool::new(true), ready: AtomicBool::new(false) });
-        home.enqueue(flag.clone());
+        let flag =
+            Arc::new(BodyReady { worker: worker.clone(), queued: AtomicBool::new(true), ready: AtomicBool::new(false) });
+        worker.enqueue(flag.clone());
         let mut turns = Turns::default();
         loop {
             self.step(&mut turns)?;
@@ -154,12 +155,13 @@ impl World {
         let changes = Some(self.changes.load(Ordering::Relaxed));
         if turns.changes != changes {
             turns.changes = changes;
-            turns.homes = self.homes.lock().iter().filter(|placed| placed.runs).map(|placed| placed.home.clone()).collect();
+            turns.workers =
+                self.workers.lock().iter().filter(|placed| placed.runs).map(|placed| placed.worker.clone()).collect();
         }
-        let homes = &turns.homes;
-        let ready: usize = homes.iter().map(|home| home.ready_len()).sum();
+        let workers = &turns.workers;
+        let ready: usize = workers.iter().map(|worker| worker.ready_len()).sum();
         if ready == 0 {
-            return self.pass_time(homes);
+            return self.pass_time(workers);
         }
         let steps = self.steps();
         self.steps.store(steps + 1, Ordering::Relaxed);
@@ -168,13 +170,13 @@ impl World {
         }
         let drawn = self.order.lock().below(ready as u64) as usize;
         let mut left = drawn;
-        for home in homes {
-            let here = home.ready_len();
+        for worker in workers {
+            let here = worker.ready_len();
             if left < here {
-                self.trace.step(self.clock.now_nanos(), home.index, drawn, ready);
-                if let Some(runnable) = home.take_nth(left) {
-                    crate::node::enter_home(home);
-                    home.run(runnable);
+                self.trace.step(self.clock.now_nanos(), worker.index, drawn, ready);
+                if let Some(runnable) = worker.take_nth(left) {
+                    crate::node::enter_worker(worker);
+                    worker.run(runnable);
                 }
                 break;
             }
@@ -184,10 +186,10 @@ impl World {
     }
 
     /// Nothing is ready: wakes one who waits for that, or moves time to the next timer and fires what is due then.
-    fn pass_time(&self, homes: &[Arc<Home>]) -> Result<(), Stuck> {
+    fn pass_time(&self, workers: &[Arc<Worker>]) -> Result<(), Stuck> {
         let now = self.clock.now_nanos();
         // It may have passed while its node stood still.
-        let due = next_deadline(homes).map(|due| due.max(now));
+        let due = next_deadline(workers).map(|due| due.max(now));
         // A timer without delay is something to do at this instant.
         let waiting = if due == Some(now) { None } else { self.quiet.lock().pop_front() };
         if let Some(waker) = waiting {
@@ -200,10 +202,10 @@ impl World {
             return Err(Stuck::Time { at: self.clock.now(), next });
         }
         self.clock.advance_to(next);
-        for home in homes {
-            if home.none_due_before() <= due {
-                crate::node::enter_home(home);
-                home.fire_due();
+        for worker in workers {
+            if worker.none_due_before() <= due {
+                crate::node::enter_worker(worker);
+                worker.fire_due();
             }
         }
         Ok(())
@@ -211,9 +213,9 @@ impl World {
 
     /// Runs what goes on though the node ends that began it: on the first home, where the test's body stands.
     pub(crate) fn run_beside(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let first = self.homes.lock().first().map(|placed| placed.home.clone());
-        if let Some(home) = first {
-            Job::start(&home, work);
+        let first = self.workers.lock().first().map(|placed| placed.worker.clone());
+        if let Some(worker) = first {
+            Job::start(&worker, work);
         }
     }
 
@@ -229,21 +231,21 @@ impl World {
 
     /// Forgets all entries, timers and waiting tasks: the run is over.
     pub(crate) fn close(&self) {
-        let homes: Vec<_> = self.homes.lock().iter().map(|placed| placed.home.clone()).collect();
-        for home in homes {
-            home.close();
+        let workers: Vec<_> = self.workers.lock().iter().map(|placed| placed.worker.clone()).collect();
+        for worker in workers {
+            worker.close();
         }
         let quiet = std::mem::take(&mut *self.quiet.lock());
         drop(quiet);
-        crate::node::leave_home();
+        crate::node::leave_worker();
     }
 }
 
 /// When the first timer of any of these is due, in ns; one that is set to the end of time never is. Only the home that seems
 /// to be first is asked.
-fn next_deadline(homes: &[Arc<Home>]) -> Option<u64> {
+fn next_deadline(workers: &[Arc<Worker>]) -> Option<u64> {
     loop {
-        let first = homes.iter().min_by_key(|home| home.none_due_before())?;
+        let first = workers.iter().min_by_key(|worker| worker.none_due_before())?;
         let seems = Some(first.none_due_before()).filter(|due| *due < u64::MAX)?;
         if first.next_deadline() == Some(seems) {
             return Some(seems);
@@ -255,13 +257,13 @@ fn next_deadline(homes: &[Arc<Home>]) -> Option<u64> {
 pub(crate) struct Sleep {
     world: Arc<World>,
     at: Duration,
-    key: Option<(Arc<Home>, TimerKey)>,
+    key: Option<(Arc<Worker>, TimerKey)>,
 }
 
 impl Sleep {
     fn disarm(&mut self) {
-        if let Some((home, key)) = self.key.take() {
-            home.disarm(key);
+        if let Some((worker, key)) = self.key.take() {
+            worker.disarm(key);
         }
     }
 }
@@ -275,9 +277,9 @@ impl Future for Sleep {
             return Poll::Ready(());
         }
         // The loop enters a home before it runs anything.
-        if let Some(home) = crate::node::with_home(|home| home.cloned()) {
-            let key = home.arm(self.at, Fire::Wake(cx.waker().clone()));
-            self.key = Some((home, key));
+        if let Some(worker) = crate::node::with_worker(|worker| worker.cloned()) {
+            let key = worker.arm(self.at, Fire::Wake(cx.waker().clone()));
+            self.key = Some((worker, key));
         }
         Poll::Pending
     }
@@ -291,7 +293,7 @@ impl Drop for Sleep {
 
 /// Makes the loop poll the body of the run, in its drawn turn like everything else.
 struct BodyReady {
-    home: Arc<Home>,
+    worker: Arc<Worker>,
     queued: AtomicBool,
     ready: AtomicBool,
 }
@@ -299,7 +301,7 @@ struct BodyReady {
 impl Wake for BodyReady {
     fn wake(self: Arc<Self>) {
         if !self.queued.swap(true, Ordering::Relaxed) {
-            self.home.clone().enqueue(self);
+            self.worker.clone().enqueue(self);
         }
     }
 }
@@ -314,44 +316,44 @@ impl Runnable for BodyReady {
 /// The engine of one simulated node: one home, since its threads could not be told apart anyway.
 pub(crate) struct SimEngine {
     world: Arc<World>,
-    home: Arc<Home>,
-    chance: Mutex<Chance>,
+    worker: Arc<Worker>,
+    rng: Mutex<Rng>,
 }
 
 impl SimEngine {
     /// `name` tells this start of the node from all others of the run: its chance derives from it.
     pub(crate) fn new(world: &Arc<World>, name: &str) -> Arc<SimEngine> {
-        let chance = Mutex::new(world.chance(name));
-        Arc::new(SimEngine { world: world.clone(), home: world.new_home(), chance })
+        let rng = Mutex::new(world.rng(name));
+        Arc::new(SimEngine { world: world.clone(), worker: world.new_worker(), rng })
     }
 }
 
 impl Engine for SimEngine {
-    fn home(&self, _placement: Placement, _parent: &Arc<Home>) -> Arc<Home> {
-        self.home.clone()
+    fn worker(&self, _placement: Placement, _parent: &Arc<Worker>) -> Arc<Worker> {
+        self.worker.clone()
     }
 
-    fn main_home(&self) -> &Arc<Home> {
-        &self.home
+    fn main_worker(&self) -> &Arc<Worker> {
+        &self.worker
     }
 
-    fn by_index(&self, index: u32) -> Option<Arc<Home>> {
+    fn by_index(&self, index: u32) -> Option<Arc<Worker>> {
         // A timer lives on the home of whoever armed it, which may belong to another node of the run.
-        self.world.homes.lock().get(index as usize).map(|placed| placed.home.clone())
+        self.world.workers.lock().get(index as usize).map(|placed| placed.worker.clone())
     }
 
     fn random(&self) -> u64 {
-        self.chance.lock().bits()
+        self.rng.lock().bits()
     }
 
     fn adopt(&self, node: Weak<NodeCore>) {
         // Told once, while the node is made.
-        let _ = self.home.scope.set(node);
+        let _ = self.worker.scope.set(node);
     }
 
     fn shut_down(&self) {
-        self.home.close();
-        self.world.let_run(&self.home, false);
+        self.worker.close();
+        self.world.let_run(&self.worker, false);
     }
 
     fn loads(&self) -> Vec<(u32, f64)> {
@@ -366,13 +368,13 @@ mod tests {
     #[test]
     fn time_never_jumps_to_a_timer_that_was_taken_back() {
         let clock = Arc::new(ClockSource::simulated());
-        let homes = [0, 1].map(|index| Home::new(index, clock.clone()));
-        let arm = |home: usize, at| homes[home].arm(Duration::from_nanos(at), Fire::Wake(Waker::noop().clone()));
+        let workers = [0, 1].map(|index| Worker::new(index, clock.clone()));
+        let arm = |worker: usize, at| workers[worker].arm(Duration::from_nanos(at), Fire::Wake(Waker::noop().clone()));
         let (third, second, first) = (arm(0, 30), arm(1, 20), arm(0, 10));
         for (key, due) in [(first, 10), (second, 20), (third, 30)] {
-            assert_eq!(next_deadline(&homes), Some(due));
-            homes[key.home as usize].disarm(key);
+            assert_eq!(next_deadline(&workers), Some(due));
+            workers[key.home as usize].disarm(key);
         }
-        assert_eq!(next_deadline(&homes), None);
+        assert_eq!(next_deadline(&workers), None);
     }
 }

@@ -20,7 +20,7 @@ use std::{
 use actix::prelude::*;
 use parking_lot::{Mutex, RwLock};
 
-use super::{ClockSource, Engine, Home, Placement, Runnable, polling::Polling};
+use super::{ClockSource, Engine, Placement, Runnable, Worker, polling::Polling};
 use crate::node::NodeCore;
 
 /// After so many entries the host lets the thread's sockets and timers have their turn.
@@ -36,7 +36,7 @@ const LINGER: (Duration, Duration) = (Duration::from_micros(10), Duration::from_
 const BLOCKING_THREADS_MAX: usize = 64;
 
 struct Arbiter {
-    home: Arc<Home>,
+    worker: Arc<Worker>,
     arbiter: actix::Arbiter,
     /// Actors placed here, if they want a thread for themselves: it is made for the first one.
     tenants: AtomicUsize,
@@ -51,13 +51,13 @@ const LOOK: Duration = Duration::from_millis(500);
 const HELD_MAX: Duration = Duration::from_secs(1);
 
 /// Logs a turn that lasts too long, once; `told` has the last such turn of each home.
-fn look(core: &Arc<NodeCore>, home: &Home, told: &mut Vec<u64>) {
-    let at = home.index as usize;
+fn look(core: &Arc<NodeCore>, worker: &Worker, told: &mut Vec<u64>) {
+    let at = worker.index as usize;
     if told.len() <= at {
         told.resize(at + 1, 0);
     }
-    let (turn, running) = (home.turns.load(Ordering::Relaxed), home.running.load(Ordering::Relaxed));
-    if let Some(held) = home.turn_of(running).filter(|held| *held > HELD_MAX)
+    let (turn, running) = (worker.turns.load(Ordering::Relaxed), worker.running.load(Ordering::Relaxed));
+    if let Some(held) = worker.turn_of(running).filter(|held| *held > HELD_MAX)
         && told[at] != turn
     {
         told[at] = turn;
@@ -90,7 +90,7 @@ impl Ends {
 pub(crate) struct Threads {
     clock: Arc<ClockSource>,
     system: System,
-    shared: Vec<Arc<Home>>,
+    shared: Vec<Arc<Worker>>,
     next: AtomicUsize,
     arbiters: RwLock<Vec<Arbiter>>,
     seed: AtomicU64,
@@ -103,7 +103,7 @@ pub(crate) struct Threads {
 
 /// The host actor of an arbiter: owns the future that runs its home.
 struct Host {
-    home: Arc<Home>,
+    worker: Arc<Worker>,
     linger: bool,
 }
 
@@ -111,25 +111,25 @@ impl actix::Actor for Host {
     type Context = actix::Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.spawn(host(self.home.clone(), self.linger).into_actor(self));
+        ctx.spawn(host(self.worker.clone(), self.linger).into_actor(self));
     }
 }
 
 /// Runs the ready entries of a home for ever.
-async fn host(home: Arc<Home>, linger: bool) {
+async fn host(worker: Arc<Worker>, linger: bool) {
     #[allow(clippy::disallowed_methods)] // the timer that all timers of the node hang on
     let sleep = Box::pin(actix_rt::time::sleep(Duration::ZERO));
     // With a single core whoever lingers keeps away whom it waits for.
     let linger = linger && cores_run_in_parallel();
-    home.lingers.store(linger, Ordering::Relaxed);
+    worker.lingers.store(linger, Ordering::Relaxed);
     let linger = linger.then_some(LINGER.0);
-    let mut hosting = Hosting { home, linger, polling: Polling::default(), batch: Vec::new(), sleep };
+    let mut hosting = Hosting { worker, linger, polling: Polling::default(), batch: Vec::new(), sleep };
     poll_fn(move |cx| hosting.turn(cx)).await
 }
 
 /// A host at work.
 struct Hosting {
-    home: Arc<Home>,
+    worker: Arc<Worker>,
     /// How long it looks for new work before it sleeps: doubled when some came, halved when none did.
     linger: Option<Duration>,
     /// Likewise for its sockets, if it has any.
@@ -140,26 +140,26 @@ struct Hosting {
 
 impl Hosting {
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let home = &self.home;
-        crate::node::enter_home(home);
-        let mut begun = home.begin_work();
+        let worker = &self.worker;
+        crate::node::enter_worker(worker);
+        let mut begun = worker.begin_work();
         let mut left = TURN;
         let mut worked = false;
         let mut passes = 0u32;
         loop {
             // Looking at the timers costs as much as a short message: every so many passes, and whenever there is no work.
             if passes.is_multiple_of(TIMER_PASSES) {
-                home.fire_due();
+                worker.fire_due();
             }
             passes += 1;
-            home.take_ready(&mut self.batch);
+            worker.take_ready(&mut self.batch);
             // With those that were lent.
-            let before = home.turns.load(Ordering::Relaxed);
+            let before = worker.turns.load(Ordering::Relaxed);
             for runnable in self.batch.drain(..) {
-                home.run(runnable);
+                worker.run(runnable);
             }
-            let ran = (home.turns.load(Ordering::Relaxed) - before) as usize;
-            if ran == 0 && home.fire_due() {
+            let ran = (worker.turns.load(Ordering::Relaxed) - before) as usize;
+            if ran == 0 && worker.fire_due() {
                 continue;
             }
             left = left.saturating_sub(ran);
@@ -167,16 +167,16 @@ impl Hosting {
             if ran > 0 && left > 0 {
                 continue;
             }
-            let now = home.now();
-            home.end_work(now);
+            let now = worker.now();
+            worker.end_work(now);
             if left == 0 {
-                home.pressed.store(true, Ordering::Relaxed);
+                worker.pressed.store(true, Ordering::Relaxed);
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
             let has_worked = std::mem::take(&mut worked);
             if has_worked {
-                self.polling.worked(begun, now, home.has_conversed());
+                self.polling.worked(begun, now, worker.has_conversed());
             }
             if self.polling.looks_on(now) {
                 // Whom it waits for may want this very core.
@@ -186,21 +186,21 @@ impl Hosting {
             }
             // An answer from another core often comes within microseconds; waking this one would take tens of them.
             if has_worked && let Some(linger) = &mut self.linger {
-                let found = home.linger(now + *linger);
+                let found = worker.linger(now + *linger);
                 *linger = if found { (*linger * 2).min(LINGER.1) } else { (*linger / 2).max(LINGER.0) };
                 if found {
-                    begun = home.begin_work();
+                    begun = worker.begin_work();
                     continue;
                 }
             }
-            home.pressed.store(false, Ordering::Relaxed);
-            if home.give_back() {
+            worker.pressed.store(false, Ordering::Relaxed);
+            if worker.give_back() {
                 self.batch = Vec::new();
-                if let Some(give_back) = home.when_idle.get() {
+                if let Some(give_back) = worker.when_idle.get() {
                     give_back();
                 }
             }
-            let until = home.next_deadline().map(Duration::from_nanos);
+            let until = worker.next_deadline().map(Duration::from_nanos);
             if let Some(at) = until {
                 let deadline = actix_rt::time::Instant::now() + at.saturating_sub(now);
                 self.sleep.as_mut().reset(deadline);
@@ -209,10 +209,10 @@ impl Hosting {
                     return Poll::Pending;
                 }
             }
-            if home.sleep(cx.waker(), until) {
+            if worker.sleep(cx.waker(), until) {
                 return Poll::Pending;
             }
-            begun = home.begin_work();
+            begun = worker.begin_work();
             left = TURN;
         }
     }
@@ -246,13 +246,13 @@ impl Threads {
             frugal,
         };
         for _ in 0..shared.unwrap_or_else(cores).max(1) {
-            let home = threads.arbiter(Some(Placement::Spread))?;
-            threads.shared.push(home);
+            let worker = threads.arbiter(Some(Placement::Spread))?;
+            threads.shared.push(worker);
         }
         Ok(Arc::new(threads))
     }
 
-    fn arbiter(&self, kind: Option<Placement>) -> std::io::Result<Arc<Home>> {
+    fn arbiter(&self, kind: Option<Placement>) -> std::io::Result<Arc<Worker>> {
         // An arbiter belongs to the system of the thread that makes it: that must be ours, not the caller's. No lock is
         // held meanwhile, since that thread looks at the arbiters too.
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
@@ -261,21 +261,21 @@ impl Threads {
         });
         let arbiter = receiver.recv().map_err(|_| std::io::Error::other("the node has no threads any more"))?;
         let mut arbiters = self.arbiters.write();
-        let home = Home::new(arbiters.len() as u32, self.clock.clone());
+        let worker = Worker::new(arbiters.len() as u32, self.clock.clone());
         if let Some(node) = self.node.get() {
-            let _ = home.scope.set(node.clone());
+            let _ = worker.scope.set(node.clone());
         }
-        let host = home.clone();
+        let host = worker.clone();
         arbiter.spawn_fn(move || {
             // Where sockets are served, answers come by way of the kernel: looking for them in the queue only delays them.
-            Host { home: host, linger: kind.is_some() }.start();
+            Host { worker: host, linger: kind.is_some() }.start();
         });
-        arbiters.push(Arbiter { home: home.clone(), arbiter, tenants: AtomicUsize::new(1), kind });
-        Ok(home)
+        arbiters.push(Arbiter { worker: worker.clone(), arbiter, tenants: AtomicUsize::new(1), kind });
+        Ok(worker)
     }
 
     /// A thread of this kind without tenants, a new one, or (when there are too many) the least used.
-    fn own(&self, kind: Placement) -> Arc<Home> {
+    fn own(&self, kind: Placement) -> Arc<Worker> {
         let found = {
             let arbiters = self.arbiters.read();
             let same = || arbiters.iter().filter(|a| a.kind == Some(kind));
@@ -288,7 +288,7 @@ impl Threads {
                     a.tenants.fetch_add(1, Ordering::Relaxed);
                 })
             };
-            same().find(take).or_else(share).map(|a| a.home.clone())
+            same().find(take).or_else(share).map(|a| a.worker.clone())
         };
         // No thread is left: share the first one.
         found.or_else(|| self.arbiter(Some(kind)).ok()).unwrap_or_else(|| self.shared[0].clone())
@@ -299,8 +299,8 @@ impl Threads {
     }
 
     /// A thread of that index has one tenant fewer.
-    pub(crate) fn leave(&self, home: &Home) {
-        if let Some(arbiter) = self.arbiters.read().get(home.index as usize)
+    pub(crate) fn leave(&self, worker: &Worker) {
+        if let Some(arbiter) = self.arbiters.read().get(worker.index as usize)
             && arbiter.kind != Some(Placement::Spread)
         {
             arbiter.tenants.fetch_sub(1, Ordering::Relaxed);
@@ -310,10 +310,10 @@ impl Threads {
     /// Runs a future that need not be `Send` on the thread of a home, beside its actors.
     pub(crate) fn spawn_local(
         &self,
-        home: &Home,
+        worker: &Worker,
         make: impl FnOnce() -> Pin<Box<dyn Future<Output = ()>>> + Send + 'static,
     ) {
-        if let Some(arbiter) = self.arbiters.read().get(home.index as usize) {
+        if let Some(arbiter) = self.arbiters.read().get(worker.index as usize) {
             arbiter.arbiter.spawn_fn(move || {
                 actix_rt::spawn(make());
             });
@@ -330,11 +330,11 @@ impl Threads {
                 #[allow(clippy::disallowed_methods)] // it watches the very threads whose timers it must not depend on
                 actix_rt::time::sleep(LOOK).await;
                 let Some(core) = node.upgrade() else { return };
-                core.engine.look_at_homes(&mut |home| look(&core, home, &mut told));
+                core.engine.scan_workers(&mut |worker| look(&core, worker, &mut told));
                 core.ending.look(core.clock.now());
                 if ends.have_ceased(core.registry.ends()) {
                     core.registry.give_back();
-                    core.engine.look_at_homes(&mut |home| home.ask_back(core.when_idle));
+                    core.engine.scan_workers(&mut |worker| worker.ask_back(core.when_idle));
                 }
                 if let Some(give_back) = core.when_idle {
                     give_back();
@@ -346,7 +346,7 @@ impl Threads {
     /// A thread for the runtime's own I/O: one without actors, so that none of them holds it up. A frugal node has them
     /// share one, and so has a single core: there a question to another node would switch threads four times more, for half of
     /// its time.
-    pub(crate) fn io_thread(&self) -> std::io::Result<Arc<Home>> {
+    pub(crate) fn io_thread(&self) -> std::io::Result<Arc<Worker>> {
         match self.shared.as_slice() {
             // Of frugal ones there may be hundreds, which are to sleep whenever they can.
             [only] if self.frugal => Ok(only.clone()),
@@ -379,7 +379,7 @@ fn runtime() -> tokio::runtime::Runtime {
 }
 
 impl Engine for Threads {
-    fn home(&self, placement: Placement, parent: &Arc<Home>) -> Arc<Home> {
+    fn worker(&self, placement: Placement, parent: &Arc<Worker>) -> Arc<Worker> {
         match placement {
             Placement::Beside => parent.clone(),
             Placement::Spread => {
@@ -390,15 +390,15 @@ impl Engine for Threads {
         }
     }
 
-    fn main_home(&self) -> &Arc<Home> {
+    fn main_worker(&self) -> &Arc<Worker> {
         &self.shared[0]
     }
 
-    fn by_index(&self, index: u32) -> Option<Arc<Home>> {
-        if let Some(home) = self.shared.get(index as usize) {
-            return Some(home.clone());
+    fn by_index(&self, index: u32) -> Option<Arc<Worker>> {
+        if let Some(worker) = self.shared.get(index as usize) {
+            return Some(worker.clone());
         }
-        self.arbiters.read().get(index as usize).map(|a| a.home.clone())
+        self.arbiters.read().get(index as usize).map(|a| a.worker.clone())
     }
 
     fn random(&self) -> u64 {
@@ -416,7 +416,7 @@ impl Engine for Threads {
         let arbiters = self.arbiters.read();
         for arbiter in arbiters.iter() {
             // Told once, while the node is made.
-            let _ = arbiter.home.scope.set(node.clone());
+            let _ = arbiter.worker.scope.set(node.clone());
         }
         let _ = self.node.set(node.clone());
         drop(arbiters);
@@ -451,19 +451,21 @@ impl Engine for Threads {
         self.system.arbiter().spawn(work);
     }
 
-    fn look_at_homes(&self, look: &mut dyn FnMut(&Home)) {
+    fn scan_workers(&self, look: &mut dyn FnMut(&Worker)) {
         let arbiters = self.arbiters.read();
-        let homes =
-            arbiters.iter().filter(|arbiter| arbiter.kind != Some(Placement::Blocking)).map(|arbiter| arbiter.home.clone());
-        let homes: Vec<_> = homes.collect();
+        let workers = arbiters
+            .iter()
+            .filter(|arbiter| arbiter.kind != Some(Placement::Blocking))
+            .map(|arbiter| arbiter.worker.clone());
+        let workers: Vec<_> = workers.collect();
         drop(arbiters);
-        homes.iter().for_each(|home| look(home));
+        workers.iter().for_each(|worker| look(worker));
     }
 
     fn loads(&self) -> Vec<(u32, f64)> {
         let total = self.clock.now().as_nanos().max(1) as f64;
         let arbiters = self.arbiters.read();
-        arbiters.iter().map(|a| (a.home.index, a.home.busy().as_nanos() as f64 / total)).collect()
+        arbiters.iter().map(|a| (a.worker.index, a.worker.busy().as_nanos() as f64 / total)).collect()
     }
 }
 
@@ -478,7 +480,7 @@ mod tests {
         // The look is queued before the making, and comes to the list of threads when the making waits for it.
         threads.system.arbiter().spawn_fn(move || {
             std::thread::sleep(Duration::from_millis(50));
-            looking.look_at_homes(&mut |_| {});
+            looking.scan_workers(&mut |_| {});
         });
         let making = threads.clone();
         std::thread::spawn(move || made.send(making.own(Placement::Pinned).index));
@@ -494,10 +496,10 @@ mod tests {
             let mut indexes = Vec::new();
             for _ in 0..2000 {
                 moment.wait();
-                let home = threads.own(Placement::Pinned);
-                indexes.push(home.index);
+                let worker = threads.own(Placement::Pinned);
+                indexes.push(worker.index);
                 moment.wait();
-                threads.leave(&home);
+                threads.leave(&worker);
             }
             indexes
         };
@@ -506,8 +508,8 @@ mod tests {
             placing.into_iter().map(|thread| thread.join().unwrap()).collect()
         });
         for round in 0..placed[0].len() {
-            let homes: std::collections::BTreeSet<u32> = placed.iter().map(|indexes| indexes[round]).collect();
-            assert_eq!(homes.len(), TOGETHER, "round {round}: {homes:?}");
+            let workers: std::collections::BTreeSet<u32> = placed.iter().map(|indexes| indexes[round]).collect();
+            assert_eq!(workers.len(), TOGETHER, "round {round}: {workers:?}");
         }
         threads.shut_down();
     }

@@ -40,7 +40,7 @@ impl Default for Slice {
 }
 
 /// How far an actor is in its turn.
-pub(crate) struct Pace {
+pub(crate) struct SliceUsage {
     /// Messages until the actor has to look.
     pub(crate) left: u16,
     /// Messages of this turn, with those that are left.
@@ -52,9 +52,9 @@ pub(crate) struct Pace {
     pub(crate) traps_exits: bool,
 }
 
-impl Pace {
-    pub(crate) fn new() -> Pace {
-        Pace { left: FIRST_COARSE, granted: FIRST_COARSE, began: 0, slow: false, traps_exits: false }
+impl SliceUsage {
+    pub(crate) fn new() -> SliceUsage {
+        SliceUsage { left: FIRST_COARSE, granted: FIRST_COARSE, began: 0, slow: false, traps_exits: false }
     }
 
     /// The next turn begins.
@@ -94,13 +94,13 @@ impl Pace {
         }
     }
 
-    /// Makes the actor look before its next message; [`Pace::go_on`] gives back what it had left.
+    /// Makes the actor look before its next message; [`SliceUsage::go_on`] gives back what it had left.
     pub(crate) fn stand(&mut self) {
         self.granted = self.granted.saturating_sub(self.left);
         self.left = 0;
     }
 
-    /// After [`Pace::stand`]: what was granted up to the next look at the clock, maybe nothing.
+    /// After [`SliceUsage::stand`]: what was granted up to the next look at the clock, maybe nothing.
     pub(crate) fn go_on(&mut self, slice: Slice) {
         let until = self.granted.checked_next_power_of_two().unwrap_or(u16::MAX).clamp(self.first(), slice.messages);
         self.left = until.saturating_sub(self.granted);
@@ -150,7 +150,7 @@ mod tests {
 
     /// Messages of each turn of an actor whose messages take that long.
     fn turns(each: Duration, slice: Slice) -> Vec<u32> {
-        let (mut pace, mut now, mut turns, mut handled) = (Pace::new(), Duration::from_secs(3), Vec::new(), 0);
+        let (mut pace, mut now, mut turns, mut handled) = (SliceUsage::new(), Duration::from_secs(3), Vec::new(), 0);
         let mut began = now;
         while turns.len() < 5 {
             if pace.left == 0 && pace.is_over(slice, || now - began, || now) {
@@ -188,7 +188,7 @@ mod tests {
         for messages in [32, 100, 256] {
             let slice = Slice::new(messages, Duration::from_secs(1));
             for every in [1, 3, 32] {
-                let (mut pace, mut handled) = (Pace::new(), 0);
+                let (mut pace, mut handled) = (SliceUsage::new(), 0);
                 loop {
                     if pace.left == 0 && handled % every == 0 && handled > 0 {
                         pace.go_on(slice);

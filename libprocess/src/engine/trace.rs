@@ -47,22 +47,22 @@ impl Trace {
     }
 
     /// The entry that was drawn at that time, in ns.
-    pub(crate) fn step(&self, at: u64, home: u32, drawn: usize, of: usize) {
+    pub(crate) fn step(&self, at: u64, worker: u32, drawn: usize, of: usize) {
         let mut recorded = self.0.lock();
         recorded.mix(at);
-        recorded.mix(u64::from(home) << 48 | (drawn as u64) << 24 | of as u64);
-        recorded.log(|| format!("{:?} home {home} runs entry {drawn} of {of}", Duration::from_nanos(at)));
+        recorded.mix(u64::from(worker) << 48 | (drawn as u64) << 24 | of as u64);
+        recorded.log(|| format!("{:?} home {worker} runs entry {drawn} of {of}", Duration::from_nanos(at)));
     }
 
     /// An actor handles a message.
-    pub(crate) fn message(&self, home: u32, to: u64, from: u64, variant: u32, message: &dyn Debug) {
+    pub(crate) fn message(&self, worker: u32, to: u64, from: u64, variant: u32, message: &dyn Debug) {
         let mut recorded = self.0.lock();
-        recorded.mix(u64::from(home) << 32 | u64::from(variant));
+        recorded.mix(u64::from(worker) << 32 | u64::from(variant));
         recorded.mix(to.rotate_left(32) ^ from);
         if recorded.log.is_some() {
             let text = preview::text(message);
             recorded.mix_bytes(text.as_bytes());
-            recorded.log(|| format!("  {home}/{to} handles {text} from {from}"));
+            recorded.log(|| format!("  {worker}/{to} handles {text} from {from}"));
         }
     }
 

@@ -11,7 +11,7 @@ use std::{
 
 use libprocess_wire::{Scope, TimerKey};
 
-use super::{ClockSource, Fire, Trace, clock::nanos, handoff::Lending, timers::Timers};
+use super::{ClockSource, Fire, Trace, clock::nanos, handoff::Handoff, timers::Timers};
 use crate::lock::Lock;
 
 /// The first message of one turn in so many is timed, on average.
@@ -37,7 +37,7 @@ struct Ready {
 }
 
 /// The queue of ready actors of one thread, and its timers.
-pub(crate) struct Home {
+pub(crate) struct Worker {
     pub(crate) index: u32,
     pub(crate) clock: Arc<ClockSource>,
     ready: Lock<Ready>,
@@ -57,12 +57,12 @@ pub(crate) struct Home {
     pub(crate) turns: AtomicU64,
     /// When the present turn began, in ns of the clock; later by as much as it lent to others.
     pub(super) began: AtomicU64,
-    /// Its thread had more to do than for one round and has not slept since: see [`Home::lap`].
+    /// Its thread had more to do than for one round and has not slept since: see [`Worker::lap`].
     pub(super) pressed: AtomicBool,
     /// How long its thread has worked, and since when it works now, in ns of the clock; 0 while it waits for something to do.
     busy_nanos: AtomicU64,
     works_since: AtomicU64,
-    pub(crate) lending: Lending,
+    pub(crate) handoff: Handoff,
     /// The next turn that is timed, and the state from which the one after it is drawn.
     timed_turn: AtomicU64,
     draws: AtomicU64,
@@ -80,18 +80,18 @@ pub(crate) struct Home {
     pub(crate) scope: OnceLock<Weak<dyn Scope>>,
 }
 
-impl Home {
-    pub(crate) fn new(index: u32, clock: Arc<ClockSource>) -> Arc<Home> {
-        Home::make(index, clock, None)
+impl Worker {
+    pub(crate) fn new(index: u32, clock: Arc<ClockSource>) -> Arc<Worker> {
+        Worker::make(index, clock, None)
     }
 
     /// A home of a simulated run.
-    pub(crate) fn traced(index: u32, clock: Arc<ClockSource>, trace: Arc<Trace>) -> Arc<Home> {
-        Home::make(index, clock, Some(trace))
+    pub(crate) fn traced(index: u32, clock: Arc<ClockSource>, trace: Arc<Trace>) -> Arc<Worker> {
+        Worker::make(index, clock, Some(trace))
     }
 
-    fn make(index: u32, clock: Arc<ClockSource>, trace: Option<Arc<Trace>>) -> Arc<Home> {
-        Arc::new(Home {
+    fn make(index: u32, clock: Arc<ClockSource>, trace: Option<Arc<Trace>>) -> Arc<Worker> {
+        Arc::new(Worker {
             index,
             clock,
             ready: Lock::default(),
@@ -106,7 +106,7 @@ impl Home {
             pressed: AtomicBool::new(false),
             busy_nanos: AtomicU64::new(0),
             works_since: AtomicU64::new(0),
-            lending: Lending::default(),
+            handoff: Handoff::default(),
             timed_turn: AtomicU64::new(1),
             draws: AtomicU64::new(u64::from(index)),
             gives_back: AtomicBool::new(false),
@@ -208,7 +208,7 @@ impl Home {
         key
     }
 
-    /// As [`Home::arm`], on this home's own thread: its host is at work, but for what else runs there.
+    /// As [`Worker::arm`], on this home's own thread: its host is at work, but for what else runs there.
     pub(crate) fn arm_here(&self, at: Duration, fire: Fire) -> TimerKey {
         let key = self.note_timer(at, fire);
         if self.asleep.load(Ordering::Relaxed) {
@@ -271,7 +271,7 @@ impl Home {
         self.note_next(&mut self.timers.lock())
     }
 
-    /// At most [`Home::next_deadline`], and just that after it was asked; takes no lock.
+    /// At most [`Worker::next_deadline`], and just that after it was asked; takes no lock.
     #[inline]
     pub(super) fn none_due_before(&self) -> u64 {
         self.none_due_before.load(Ordering::Relaxed)
@@ -405,7 +405,7 @@ impl Home {
 
     /// Runs one entry of the queue. What it may lend others is counted anew.
     pub(crate) fn run(&self, runnable: Arc<dyn Runnable>) {
-        self.lending.begin();
+        self.handoff.begin();
         // What was before is no part of its turn.
         self.lap();
         self.run_entry(runnable);
@@ -443,17 +443,17 @@ mod tests {
 
     #[test]
     fn a_thread_is_busy_also_with_what_it_has_not_ended() {
-        let home = Home::new(0, Arc::new(ClockSource::simulated()));
-        let pass = |time: u64| home.clock.advance_to(home.now() + Duration::from_secs(time));
+        let worker = Worker::new(0, Arc::new(ClockSource::simulated()));
+        let pass = |time: u64| worker.clock.advance_to(worker.now() + Duration::from_secs(time));
         pass(1);
-        home.begin_work();
+        worker.begin_work();
         pass(3);
-        assert_eq!(home.busy(), Duration::from_secs(3));
-        home.end_work(home.now());
+        assert_eq!(worker.busy(), Duration::from_secs(3));
+        worker.end_work(worker.now());
         pass(10);
-        assert_eq!(home.busy(), Duration::from_secs(3));
-        home.begin_work();
+        assert_eq!(worker.busy(), Duration::from_secs(3));
+        worker.begin_work();
         pass(2);
-        assert_eq!(home.busy(), Duration::from_secs(5));
+        assert_eq!(worker.busy(), Duration::from_secs(5));
     }
 }

@@ -89,11 +89,11 @@ impl Actor for Fetcher {
 
     async fn handle(&mut self, message: Fetched, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let core = ctx.slot.head.node.clone();
-        let home = &ctx.slot.head.home;
+        let worker = &ctx.slot.head.worker;
         match message {
             Fetched::Whole(sender, fetch) => {
                 let (request, unproved) = proved(&core, fetch.request, &sender);
-                Job::start(home, async move {
+                Job::start(worker, async move {
                     let most = body_max(&core);
                     let response = async move { sendable(whole(core.serve(request, unproved).await).await, most) };
                     if let Some(response) = fetch.reply.while_wanted(response).await {
@@ -103,7 +103,7 @@ impl Actor for Fetcher {
             }
             Fetched::Stream(sender, fetch) => {
                 let (request, unproved) = proved(&core, fetch.request, &sender);
-                Job::start(home, async move {
+                Job::start(worker, async move {
                     let response = fetch.reply.while_wanted(core.clone().serve(request, unproved)).await;
                     let Some(mut response) = response else { return };
                     let stream = response.stream.take();

@@ -258,7 +258,7 @@ impl<A: Actor> Context<A> {
     pub fn provide(&mut self, path: &str, access: Access, help: &'static str, files: Files) {
         self.route_beside(path, access, help, move |node, request, reply: Reply<Response>| {
             let files = files.clone();
-            let home = node.core.engine.main_home().clone();
+            let home = node.core.engine.main_worker().clone();
             Job::start(&home, async move { reply.send(files.serve(&node, &request).await) });
         });
     }

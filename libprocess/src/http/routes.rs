@@ -27,7 +27,7 @@ use crate::{
         lifecycle::{Watcher, watch},
     },
     engine::Job,
-    mailbox::{AnySlot, Patience, Slot},
+    mailbox::{AnySlot, Slot, WhenFull},
     node::{Node, NodeCore, role::Role, within},
 };
 
@@ -205,7 +205,7 @@ impl<A: Actor> Context<A> {
         let slot: Weak<Slot<A::Message>> = self.slot.me.clone();
         let deliver: Deliver = Arc::new(move |request, reply| {
             let slot = slot.upgrade().ok_or(AskError::NoSuchActor)?;
-            slot.deliver(None, &mut Some(make(request, reply)), 0, Patience::None)
+            slot.deliver(None, &mut Some(make(request, reply)), 0, WhenFull::None)
         });
         self.put_route(path, access, help, takes, deliver);
     }
@@ -230,7 +230,7 @@ impl<A: Actor> Context<A> {
     fn put_route(&mut self, path: &str, access: Access, help: &'static str, takes: Takes, deliver: Deliver) {
         let any: Weak<dyn AnySlot> = self.slot.me.clone();
         let life = Some((self.life().counter, any));
-        self.slot.head.bonds.lock().relations.get_or_insert_default().serves = true;
+        self.slot.head.family.lock().relations.get_or_insert_default().serves = true;
         let target = Target { access, help, takes, below: true, life, deliver };
         self.slot.head.node.routes.add(trimmed(path).to_owned(), target);
     }
@@ -253,8 +253,8 @@ impl NodeCore {
     }
 
     /// Where the work for those who look is done: beside the actor `http`, if there is one.
-    pub(crate) fn home_for_looks(&self) -> Arc<crate::engine::Home> {
-        self.registry.get(FETCHER).map_or_else(|| self.engine.main_home().clone(), |slot| slot.head().home.clone())
+    pub(crate) fn inspection_worker(&self) -> Arc<crate::engine::Worker> {
+        self.registry.get(FETCHER).map_or_else(|| self.engine.main_worker().clone(), |slot| slot.head().worker.clone())
     }
 
     /// Serves a path by a future, which bounds its own time; as for [`NodeCore::route_fn`] a slash at its end counts.
@@ -268,8 +268,8 @@ impl NodeCore {
         let me = Arc::downgrade(self);
         let deliver: Deliver = Arc::new(move |request, reply: Reply<Response>| {
             let core = me.upgrade().ok_or(AskError::NoSuchActor)?;
-            let home = core.home_for_looks();
-            Job::start(&home, async move { reply.send(answer(core, request).await) });
+            let worker = core.inspection_worker();
+            Job::start(&worker, async move { reply.send(answer(core, request).await) });
             Ok(())
         });
         self.put_own_route(path, access, help, deliver);

@@ -200,6 +200,6 @@ fn toggle(core: &Arc<NodeCore>, request: &Request) -> Response {
 
 /// Gives a level back after that time, unless it was changed anew meanwhile.
 fn take_back_after(core: &Arc<NodeCore>, time: Duration, change: logging::Change) {
-    let home = core.engine.main_home();
-    home.arm(home.now() + time, crate::engine::Fire::Run(Box::new(move || logging::take_back(change))));
+    let worker = core.engine.main_worker();
+    worker.arm(worker.now() + time, crate::engine::Fire::Run(Box::new(move || logging::take_back(change))));
 }

@@ -22,7 +22,7 @@ use crate::{
     Context,
     actor::{
         Actor, Exit,
-        message_context::{self, Carried},
+        message_context::{self, MessageContext},
     },
     inspect::trace::{Begun, Traced, Traces},
     mailbox::AnySlot,
@@ -97,10 +97,10 @@ pub(crate) struct Observation {
 impl Observation {
     fn end(&mut self, outcome: impl FnOnce() -> String) {
         let head = self.slot.head();
-        let took = head.home.now().saturating_sub(self.begun);
+        let took = head.worker.now().saturating_sub(self.begun);
         if std::mem::take(&mut self.timed) && (took >= SLOW || head.handled.load(Ordering::Relaxed) >= TIMED_FROM) {
-            let mut bonds = head.bonds.lock();
-            bonds.relations.get_or_insert_default().times.get_or_insert_default().note(self.variant, took);
+            let mut family = head.family.lock();
+            family.relations.get_or_insert_default().times.get_or_insert_default().note(self.variant, took);
         }
         let (traced, span) = (self.traced.take(), self.span.take());
         if traced.is_none() && span.is_none() {
@@ -128,8 +128,8 @@ impl<A: Actor> Context<A> {
     #[inline]
     pub(crate) fn observe(&mut self, message: &dyn Debug, variant: u32, from: u64, sent_ms: u32, timed: bool) -> bool {
         let head = &self.slot.head;
-        if let Some(trace) = &head.home.trace {
-            trace.message(head.home.index, self.counter, from, variant, message);
+        if let Some(trace) = &head.worker.trace {
+            trace.message(head.worker.index, self.counter, from, variant, message);
         }
         let wanted = timed || head.node.observers.followed.load(Ordering::Relaxed);
         wanted && self.begin_observation(message, variant, from, sent_ms, timed)
@@ -140,7 +140,7 @@ impl<A: Actor> Context<A> {
     fn begin_observation(&mut self, message: &dyn Debug, variant: u32, from: u64, sent_ms: u32, timed: bool) -> bool {
         let head = &self.slot.head;
         let core = &head.node;
-        let now = head.home.now();
+        let now = head.worker.now();
         let waited_ms = (sent_ms != 0).then(|| u64::from((now.as_millis() as u32).saturating_sub(sent_ms)));
         let begun = Begun { core, to: &head.name, variant, from, waited_ms, message };
         let looks = core.observers.look();
@@ -156,7 +156,10 @@ impl<A: Actor> Context<A> {
         }
         let span = span.map(|(open, context)| {
             // What this handler sends belongs to its span.
-            message_context::enter(Carried { trace: Some(context), ..carried::current().unwrap_or_default() });
+            message_context::enter(MessageContext {
+                trace: Some(context),
+                ..message_context::current().unwrap_or_default()
+            });
             self.pace.stand();
             open
         });

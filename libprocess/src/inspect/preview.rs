@@ -32,14 +32,14 @@ pub struct Waiting {
 }
 
 /// Takes text up to a bound; what is beyond ends the formatting.
-struct Cut {
+struct Truncating {
     text: String,
     most: usize,
     /// Stop at the first character that is no part of an identifier.
     word: bool,
 }
 
-impl Write for Cut {
+impl Write for Truncating {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         for c in text.chars() {
             if self.word && !(c.is_alphanumeric() || c == '_') {
@@ -56,7 +56,7 @@ impl Write for Cut {
 }
 
 fn format_cut(value: &dyn Debug, most: usize, word: bool) -> String {
-    let mut cut = Cut { text: String::new(), most, word };
+    let mut cut = Truncating { text: String::new(), most, word };
     // An error only says that the bound was reached.
     let formatted = catch_unwind(AssertUnwindSafe(|| {
         let _ = write!(cut, "{value:?}");
@@ -87,7 +87,7 @@ pub(crate) fn waiting<M: Debug>(envelope: &Envelope<M>, now_ms: u32) -> Waiting 
         Body::Message(message) => (variant(message), text(message)),
         Body::Timer(timer) => (variant(&timer.1), text(&timer.1)),
         Body::Tick(_) => ("Tick".to_owned(), "of a periodic timer, whose message is made when its turn comes".to_owned()),
-        Body::Laden(laden) | Body::Own(laden) => (variant(&laden.message), text(&laden.message)),
+        Body::WithContext(contextual) | Body::Own(contextual) => (variant(&contextual.message), text(&contextual.message)),
         Body::Mark(mark) => match &**mark {
             Mark::Stop(exit) => ("Stop".to_owned(), exit.to_string()),
             Mark::Deferred(_) => ("Mark".to_owned(), "it has waited for the answers to requests".to_owned()),

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     node::{Node, NodeCore},
-    sync::ring_buffer::Ring,
+    sync::ring_buffer::RingBuffer,
 };
 
 /// Traces that may be open on a node at once.
@@ -66,7 +66,7 @@ pub struct TraceRecord {
 pub(crate) struct Tracing {
     filter: TraceFilter,
     matched: AtomicU64,
-    ring: Ring<TraceRecord>,
+    ring: RingBuffer<TraceRecord>,
 }
 
 impl Tracing {
@@ -173,7 +173,7 @@ pub struct Trace {
 impl Node {
     /// Opens a trace of the messages that match; none if 64 are open already.
     pub fn trace(&self, filter: TraceFilter) -> Option<Trace> {
-        let tracing = Arc::new(Tracing { filter, matched: AtomicU64::new(0), ring: Ring::default() });
+        let tracing = Arc::new(Tracing { filter, matched: AtomicU64::new(0), ring: RingBuffer::default() });
         let mut open = self.core.observers.traces.0.write();
         if open.len() >= OPEN_MAX {
             return None;

@@ -4,7 +4,7 @@ use libprocess_wire::Reply;
 
 use crate::actor::{
     Exit, ExitNotice,
-    message_context::{Carried, Laden},
+    message_context::{MessageContext, WithContext},
 };
 
 /// What waits in a mailbox.
@@ -16,9 +16,9 @@ pub(crate) enum Body<M> {
     Tick(u64),
     Exit(Box<ExitNotice>),
     /// A message with what travels with it.
-    Laden(Box<Laden<M>>),
+    WithContext(Box<WithContext<M>>),
     /// A message that the actor arranged for itself and counts on, such as what it piped: never dropped for want of room.
-    Own(Box<Laden<M>>),
+    Own(Box<WithContext<M>>),
     Mark(Box<Mark>),
 }
 
@@ -33,29 +33,29 @@ pub(crate) enum Mark {
 }
 
 impl<M> Body<M> {
-    pub(crate) fn new(message: M, carried: Option<Carried>) -> Self {
-        match carried {
+    pub(crate) fn new(message: M, msg_context: Option<MessageContext>) -> Self {
+        match msg_context {
             None => Body::Message(message),
-            Some(carried) => Body::Laden(Box::new(Laden { carried, message })),
+            Some(msg_context) => Body::WithContext(Box::new(WithContext { msg_context, message })),
         }
     }
 
-    pub(crate) fn own(message: M, carried: Option<Carried>) -> Self {
-        Body::Own(Box::new(Laden { carried: carried.unwrap_or_default(), message }))
+    pub(crate) fn own(message: M, msg_context: Option<MessageContext>) -> Self {
+        Body::Own(Box::new(WithContext { msg_context: msg_context.unwrap_or_default(), message }))
     }
 
     /// What somebody sent; none for notices and timers.
     pub(crate) fn into_message(self) -> Option<M> {
         match self {
             Body::Message(message) => Some(message),
-            Body::Laden(laden) | Body::Own(laden) => Some(laden.message),
+            Body::WithContext(contextual) | Body::Own(contextual) => Some(contextual.message),
             Body::Timer(_) | Body::Tick(_) | Body::Exit(_) | Body::Mark(_) => None,
         }
     }
 
     /// True for what somebody sent: only that may be dropped for want of room.
     pub(super) fn is_sent(&self) -> bool {
-        matches!(self, Body::Message(_) | Body::Laden(_))
+        matches!(self, Body::Message(_) | Body::WithContext(_))
     }
 
     /// True if [`Body::into_message`] finds one.

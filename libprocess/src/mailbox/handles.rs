@@ -11,11 +11,11 @@ use std::{
 use futures_util::task::ArcWake;
 use libprocess_wire::{Address, AnyRoute, AskError, Dropped, Life, Pid, Route, Runtime, Term, dropping_because};
 
-use super::{AnySlot, Body, CONTROL, Control, Envelope, Head, LocalActor, Mark, Patience, SAMPLE, SUSPENDED, Slot};
+use super::{AnySlot, Body, CONTROL, Control, Envelope, Head, LocalActor, Mark, SAMPLE, SUSPENDED, Slot, WhenFull};
 use crate::{
     actor::{
         Exit, ExitNotice,
-        message_context::{self, Carried},
+        message_context::{self, MessageContext},
     },
     engine::Runnable,
     inspect::preview::{self, Waiting},
@@ -26,7 +26,7 @@ impl<M: Debug + Send + 'static> Runnable for Slot<M> {
         self.head.run_state.begin();
         crate::actor::lifecycle::turn(&self);
         if self.head.run_state.finish() {
-            self.head.home.clone().enqueue(self);
+            self.head.worker.clone().enqueue(self);
         }
     }
 }
@@ -115,7 +115,7 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
         let capacity = senders.capacity as usize;
         drop(senders);
         drop(batch);
-        let now = self.head.home.now().as_millis() as u32;
+        let now = self.head.worker.now().as_millis() as u32;
         (len, capacity, oldest.map(|ms| Duration::from_millis(u64::from(now.saturating_sub(ms)))))
     }
 
@@ -126,7 +126,7 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
     }
 
     fn peek(&self, most: usize) -> Vec<Waiting> {
-        let now = self.head.home.now().as_millis() as u32;
+        let now = self.head.worker.now().as_millis() as u32;
         let batch = self.batch.lock();
         let senders = self.senders.lock();
         batch.iter().chain(senders.queue.iter()).take(most).map(|envelope| preview::waiting(envelope, now)).collect()
@@ -142,7 +142,7 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
 
     fn vanish(&self) {
         let (left, control) = self.end();
-        let relations = self.head.bonds.lock().relations.take();
+        let relations = self.head.family.lock().relations.take();
         // Held while the actor runs: then it is its own code that asks, and the kill ends it after this turn.
         let future = self.future.try_lock().and_then(|mut future| future.take());
         self.head.killed.store(true, Ordering::Release);
@@ -177,12 +177,12 @@ impl<M: Debug + Send + 'static> AnyRoute for Slot<M> {
     }
 
     fn lend_turn(&self) {
-        let home = &self.head.home;
+        let worker = &self.head.worker;
         // Who looks at messages wants to see one after the other.
-        if !self.head.node.observers.look() && crate::node::works_at(home) {
+        if !self.head.node.observers.look() && crate::node::works_at(worker) {
             // Afterwards this thread goes on with the message in work.
             let in_work = message_context::current().unwrap_or_default();
-            message_context::carrying(in_work, || home.lend_turn(std::ptr::from_ref(self).cast()));
+            message_context::with_context(in_work, || worker.lend_turn(std::ptr::from_ref(self).cast()));
         }
     }
 
@@ -194,18 +194,18 @@ impl<M: Debug + Send + 'static> AnyRoute for Slot<M> {
 impl<M: Debug + Send + 'static> Route<M> for Slot<M> {
     #[inline]
     fn offer(&self, life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
-        self.tell(life, message, Patience::None)
+        self.tell(life, message, WhenFull::None)
     }
 
     #[inline]
     fn offer_or_wait(&self, life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
-        self.tell(life, message, Patience::Waits)
+        self.tell(life, message, WhenFull::Waits)
     }
 
     fn ask(&self, life: Option<Life>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
         let from = crate::node::current_sender();
-        let carried = Carried::going(Some(term.ends)).unwrap_or_default();
-        let told = self.deliver_laden(life, message, (from, Patience::None), carried, Some(term.asked));
+        let msg_context = MessageContext::going(Some(term.ends)).unwrap_or_default();
+        let told = self.deliver_with_context(life, message, (from, WhenFull::None), msg_context, Some(term.asked));
         self.noted(told, message, from)
     }
 
@@ -216,11 +216,11 @@ impl<M: Debug + Send + 'static> Route<M> for Slot<M> {
 
 impl<M: Debug + Send + 'static> Slot<M> {
     #[inline(always)]
-    fn tell(&self, life: Option<Life>, message: &mut Option<M>, sender: Patience) -> Result<(), AskError> {
-        let (from, carried) = message_context::sender();
-        let told = match carried {
+    fn tell(&self, life: Option<Life>, message: &mut Option<M>, sender: WhenFull) -> Result<(), AskError> {
+        let (from, msg_context) = message_context::sender();
+        let told = match msg_context {
             None => self.deliver(life, message, from, sender),
-            Some(carried) => self.deliver_laden(life, message, (from, sender), carried, None),
+            Some(msg_context) => self.deliver_with_context(life, message, (from, sender), msg_context, None),
         };
         self.noted(told, message, from)
     }

@@ -57,15 +57,15 @@ fn grow<M>(queue: &mut Vec<Envelope<M>>) {
 }
 
 /// A batch whose first entry is a message and nothing more.
-pub(crate) struct InHand<'a, M> {
+pub(crate) struct PlainBatch<'a, M> {
     batch: Guard<'a, VecDeque<Envelope<M>>>,
     remaining: &'a AtomicU32,
 }
 
-impl<'a, M> InHand<'a, M> {
+impl<'a, M> PlainBatch<'a, M> {
     #[inline(always)]
     pub(super) fn new(batch: Guard<'a, VecDeque<Envelope<M>>>, remaining: &'a AtomicU32) -> Option<Self> {
-        matches!(batch.front(), Some(Envelope { body: Body::Message(_), .. })).then_some(InHand { batch, remaining })
+        matches!(batch.front(), Some(Envelope { body: Body::Message(_), .. })).then_some(PlainBatch { batch, remaining })
     }
 
     /// Takes it out.

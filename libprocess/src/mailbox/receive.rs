@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, fmt::Debug, sync::atomic::Ordering, task::Waker};
 
-use super::{BUSY_FROM, CONTROL, Control, Envelope, GATHERED, InHand, KEPT_MAX, RESIZED_EVERY, STREAM, Senders, Slot};
+use super::{BUSY_FROM, CONTROL, Control, Envelope, GATHERED, KEPT_MAX, PlainBatch, RESIZED_EVERY, STREAM, Senders, Slot};
 
 /// What a reader without messages in hand finds.
 pub(crate) enum Found {
@@ -22,7 +22,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     /// The next message in hand.
     #[inline]
     pub(crate) fn pop(&self) -> Option<Envelope<M>> {
-        if self.has_none_in_hand() {
+        if self.batch_is_empty() {
             return None;
         }
         // Nothing is called from here on: the message would be put aside meanwhile, which costs more than all the rest.
@@ -34,13 +34,13 @@ impl<M: Debug + Send + 'static> Slot<M> {
 
     /// The next in hand, if it is a message and nothing more.
     #[inline(always)]
-    pub(crate) fn in_hand(&self) -> Option<InHand<'_, M>> {
-        if self.has_none_in_hand() { None } else { InHand::new(self.batch.lock(), &self.head.remaining) }
+    pub(crate) fn plain_batch(&self) -> Option<PlainBatch<'_, M>> {
+        if self.batch_is_empty() { None } else { PlainBatch::new(self.batch.lock(), &self.head.remaining) }
     }
 
     /// A look without the lock. A sender may put the next batch together meanwhile: then the reader finds it there.
     #[inline(always)]
-    fn has_none_in_hand(&self) -> bool {
+    fn batch_is_empty(&self) -> bool {
         let left = self.head.remaining.load(Ordering::Relaxed);
         if left < u32::from(self.head.wake_below.load(Ordering::Relaxed)) {
             self.wake_waiting();
@@ -77,7 +77,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
                 gathered = true;
                 drop(senders);
                 drop(batch);
-                self.head.home.lull();
+                self.head.worker.lull();
                 continue;
             }
             if !senders.queue.is_empty() {
@@ -111,7 +111,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
                 self.head.streams.store(false, Ordering::Relaxed);
                 drop(senders);
                 drop(batch);
-                self.head.home.lull();
+                self.head.worker.lull();
                 continue;
             }
             senders.parked = true;

@@ -14,7 +14,7 @@ use super::{AnySlot, Body, Envelope, Overflow, Rare, SAMPLE, Senders, Slot, move
 use crate::{
     actor::{
         Exit,
-        message_context::{Carried, Laden},
+        message_context::{MessageContext, WithContext},
     },
     lock::Guard,
     sync::waiter_list,
@@ -22,7 +22,7 @@ use crate::{
 
 /// What a sender does when there is no room.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub(crate) enum WhenFull {
     /// It gets its message back.
     None,
     /// It waits, and so may take any place. Others have a share meanwhile, so that neither keeps the other out.
@@ -67,7 +67,7 @@ impl Rare {
         if self.for_room.last().is_some_and(|last| last.will_wake(waker)) {
             return asked;
         }
-        if self.for_room.len() >= CROWD && now_ms.wrapping_sub(self.asked_ms) >= 1000 {
+        if self.for_room.len() >= MANY_WAITERS && now_ms.wrapping_sub(self.asked_ms) >= 1000 {
             self.asked_ms = now_ms;
             asked = std::mem::take(&mut self.for_room);
         }
@@ -89,7 +89,7 @@ impl Rare {
 }
 
 /// So many tasks that wait for room are worth finding out which of them still do.
-const CROWD: usize = 16;
+const MANY_WAITERS: usize = 16;
 
 impl<M: Debug + Send + 'static> Slot<M> {
     #[inline]
@@ -108,7 +108,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
 
     #[inline(always)]
     pub(super) fn push(&self, senders: &mut Senders<M>, body: Body<M>, from: u64) -> bool {
-        let sent_ms = self.sent_ms(senders, || self.head.home.clock.lately());
+        let sent_ms = self.sent_ms(senders, || self.head.worker.clock.lately());
         senders.queue.push(Envelope { body, from, sent_ms });
         std::mem::replace(&mut senders.parked, false)
     }
@@ -120,13 +120,13 @@ impl<M: Debug + Send + 'static> Slot<M> {
         life: Option<Life>,
         message: &mut Option<M>,
         from: u64,
-        sender: Patience,
+        sender: WhenFull,
     ) -> Result<(), AskError> {
         let mut senders = self.senders.lock();
         if let Err(cause) = self.take_room(&mut senders, life, sender) {
             return self.no_room(senders, cause, life, message, from);
         }
-        let sent_ms = self.sent_ms(&senders, || self.head.home.clock.lately());
+        let sent_ms = self.sent_ms(&senders, || self.head.worker.clock.lately());
         moves::push(&mut senders.queue, message, from, sent_ms);
         let wake = std::mem::replace(&mut senders.parked, false);
         drop(senders);
@@ -137,29 +137,29 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     /// As [`Slot::deliver`], with what travels with the message; for a question, when it was asked.
-    pub(super) fn deliver_laden(
+    pub(super) fn deliver_with_context(
         &self,
         life: Option<Life>,
         message: &mut Option<M>,
-        (from, sender): (u64, Patience),
-        carried: Carried,
+        (from, sender): (u64, WhenFull),
+        msg_context: MessageContext,
         asked: Option<Duration>,
     ) -> Result<(), AskError> {
         let Some(held) = message.take() else { return Ok(()) };
         // Boxed outside of the lock; it comes back if there is no room.
-        let laden = Box::new(Laden { carried, message: held });
+        let contextual = Box::new(WithContext { msg_context, message: held });
         let mut senders = self.senders.lock();
         if let Err(cause) = self.take_room(&mut senders, life, sender) {
             let displaces = cause == AskError::Full && senders.overflow != Overflow::Wait;
             drop(senders);
             if displaces {
-                return self.displace(life, Body::Laden(laden), from);
+                return self.displace(life, Body::WithContext(contextual), from);
             }
-            *message = Some(laden.message);
+            *message = Some(contextual.message);
             return Err(cause);
         }
-        let sent_ms = self.sent_ms(&senders, || asked.unwrap_or_else(|| self.head.home.clock.lately()));
-        senders.queue.push(Envelope { body: Body::Laden(laden), from, sent_ms });
+        let sent_ms = self.sent_ms(&senders, || asked.unwrap_or_else(|| self.head.worker.clock.lately()));
+        senders.queue.push(Envelope { body: Body::WithContext(contextual), from, sent_ms });
         let wake = std::mem::replace(&mut senders.parked, false);
         drop(senders);
         if wake {
@@ -188,7 +188,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
 
     /// Takes the place of one message, if there is one.
     #[inline]
-    pub(super) fn take_room(&self, senders: &mut Senders<M>, life: Option<Life>, sender: Patience) -> Result<(), AskError> {
+    pub(super) fn take_room(&self, senders: &mut Senders<M>, life: Option<Life>, sender: WhenFull) -> Result<(), AskError> {
         if !self.admits(life) {
             return Err(AskError::NoSuchActor);
         }
@@ -201,8 +201,8 @@ impl<M: Debug + Send + 'static> Slot<M> {
 
     /// While those who do not wait have a share: true if this one may take a place.
     #[cold]
-    fn has_share(&self, senders: &mut Senders<M>, sender: Patience) -> bool {
-        if sender == Patience::Waits {
+    fn has_share(&self, senders: &mut Senders<M>, sender: WhenFull) -> bool {
+        if sender == WhenFull::Waits {
             senders.share();
             return true;
         }
@@ -240,7 +240,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     /// Puts a place in the mailbox aside for one message.
-    pub(crate) fn reserve(&self, life: Option<Life>, sender: Patience) -> Result<(), AskError> {
+    pub(crate) fn reserve(&self, life: Option<Life>, sender: WhenFull) -> Result<(), AskError> {
         let mut senders = self.senders.lock();
         match self.take_room(&mut senders, life, sender) {
             // Place is made when the message is there.
@@ -252,7 +252,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     /// Puts a place aside, or wakes the task when there is one.
     pub(crate) fn poll_reserve(&self, life: Option<Life>, cx: &mut std::task::Context<'_>) -> Poll<Result<(), AskError>> {
         loop {
-            match self.reserve(life, Patience::Waits) {
+            match self.reserve(life, WhenFull::Waits) {
                 Err(AskError::Full) if self.poll_room(cx).is_pending() => return Poll::Pending,
                 Err(AskError::Full) => {}
                 result => return Poll::Ready(result),
@@ -271,7 +271,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
             senders.share();
         }
         senders.shared = SHARED;
-        let now_ms = self.head.home.clock.lately().as_millis() as u32;
+        let now_ms = self.head.worker.clock.lately().as_millis() as u32;
         let asked = senders.rare.get_or_insert_default().wait_for_room(cx.waker(), now_ms);
         self.plan_waking(&senders);
         drop(senders);
@@ -311,7 +311,13 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     /// Delivers into a place put aside for that life.
-    pub(crate) fn deliver_into_reserve(&self, life: Option<Life>, message: M, from: u64, carried: Option<Carried>) {
+    pub(crate) fn deliver_into_reserve(
+        &self,
+        life: Option<Life>,
+        message: M,
+        from: u64,
+        msg_context: Option<MessageContext>,
+    ) {
         let mut senders = self.senders.lock();
         if !self.admits(life) {
             drop(senders);
@@ -322,10 +328,10 @@ impl<M: Debug + Send + 'static> Slot<M> {
         if senders.overflow != Overflow::Wait && waiting >= senders.capacity {
             drop(senders);
             // Errors belong to messages that come back; this one has left its sender.
-            let _taken = self.displace(life, Body::new(message, carried), from);
+            let _taken = self.displace(life, Body::new(message, msg_context), from);
             return;
         }
-        let wake = self.push(&mut senders, Body::new(message, carried), from);
+        let wake = self.push(&mut senders, Body::new(message, msg_context), from);
         drop(senders);
         if wake {
             self.schedule();

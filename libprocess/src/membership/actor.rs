@@ -28,14 +28,14 @@ use libprocess_wire::{Address, Name, Pid, Reply};
 use super::{
     Member, MemberState, Seed,
     directory::{Changes, Claim, Directory, Tables},
-    entry_log::{ENTRIES_MAX, Shelf},
+    entry_log::{ENTRIES_MAX, EntryLog},
     gossip::{Delta, Entry, EntryKey, Gossip, Kind, Record},
     view::{Merged, View},
-    watches::{News, Tell, Topic, Watches},
+    watches::{Tell, Topic, Update, Watches},
 };
 use crate::{Actor, Context, Exit, ExitNotice, Inspection, Key, Relation, Sender, node::NodeCore};
 
-pub(crate) use self::handover::Legacy;
+pub(crate) use self::handover::Handover;
 use self::seeds::Seeds;
 
 /// Name of the actor.
@@ -176,7 +176,7 @@ struct Local {
 #[derive(Default)]
 struct Fresh {
     records: BTreeSet<SocketAddr>,
-    shelves: BTreeSet<SocketAddr>,
+    entry_logs: BTreeSet<SocketAddr>,
     armed: bool,
 }
 
@@ -184,7 +184,7 @@ struct Fresh {
 pub(crate) struct Membership {
     core: std::sync::Weak<NodeCore>,
     /// For the next life, if this one fails.
-    legacy: Legacy,
+    handover: Handover,
     /// It ended in order: nobody takes over.
     ended: bool,
     view: View,
@@ -203,10 +203,10 @@ pub(crate) struct Membership {
 }
 
 impl Actor for Membership {
-    type Args = Legacy;
+    type Args = Handover;
     type Message = Message;
 
-    async fn start(legacy: Legacy, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+    async fn start(handover: Handover, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(Message::Heard);
         let node = ctx.node();
         let incarnation = u64::try_from(ctx.clock().since_epoch().as_micros()).unwrap_or(0).max(1);
@@ -214,7 +214,7 @@ impl Actor for Membership {
             Record { node: node.address(), life: node.life(), role: node.role(), incarnation, state: MemberState::Alive };
         let mut membership = Membership {
             core: std::sync::Arc::downgrade(&node.core),
-            legacy,
+            handover,
             ended: false,
             view: View::new(record),
             seeds: Seeds::default(),
@@ -284,7 +284,7 @@ impl Actor for Membership {
             "incarnation": own.incarnation,
             "state": own.state.to_string(),
             "neighbours": self.probes.keys().map(SocketAddr::to_string).collect::<Vec<_>>(),
-            "entries": self.view.get(&own.node).map_or(0, |known| known.shelf.len()),
+            "entries": self.view.get(&own.node).map_or(0, |known| known.entry_log.len()),
             "digest": format!("{:016x}", self.view.digest()),
         }))
     }
@@ -368,7 +368,7 @@ impl Membership {
         self.view.set_own(left);
         self.with_directory(|directory| directory.member(member(&left)));
         for node in self.contacts(ctx.clock().now()) {
-            self.send(node, Gossip::News { records: vec![left], deltas: Vec::new() });
+            self.send(node, Gossip::Update { records: vec![left], deltas: Vec::new() });
         }
         for probe in std::mem::take(&mut self.probes) {
             ctx.demonitor(&self.peer(&probe.0), probe.1.monitor);
@@ -408,11 +408,11 @@ impl Membership {
             .filter_map(|node| self.view.get(&node).map(|known| known.record))
             .collect();
         let mut deltas = Vec::new();
-        for owner in std::mem::take(&mut self.fresh.shelves) {
+        for owner in std::mem::take(&mut self.fresh.entry_logs) {
             if let Some((delta, more)) = self.view.untold(&owner) {
                 deltas.push(delta);
                 if more {
-                    self.fresh.shelves.insert(owner);
+                    self.fresh.entry_logs.insert(owner);
                 }
             }
         }
@@ -426,10 +426,10 @@ impl Membership {
         }
         for (records, deltas) in parts {
             for node in &contacts {
-                self.send(*node, Gossip::News { records: records.clone(), deltas: deltas.clone() });
+                self.send(*node, Gossip::Update { records: records.clone(), deltas: deltas.clone() });
             }
         }
-        if !self.fresh.shelves.is_empty() {
+        if !self.fresh.entry_logs.is_empty() {
             self.gather(ctx);
         }
     }

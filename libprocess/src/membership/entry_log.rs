@@ -1,4 +1,4 @@
-//! [`Shelf`]: one node's entries, at their owner and at everybody else.
+//! [`EntryLog`]: one node's entries, at their owner and at everybody else.
 //!
 //! The owner numbers its changes; a key keeps its last change only. So a copy is brought up to date by the changes beyond
 //! the last number it has, from whoever has them. What was removed leaves a mark; when there are more marks than entries
@@ -21,13 +21,13 @@ const MARKS: usize = 1024;
 
 /// The entries of one node.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Shelf {
+pub(crate) struct EntryLog {
     place: Place,
     log: BTreeMap<u64, Change>,
     places: BTreeMap<EntryKey, u64>,
     marks: usize,
     /// The next epoch, of which not everything came yet.
-    next: Option<Box<Shelf>>,
+    next: Option<Box<EntryLog>>,
 }
 
 /// What a copy did with a delta.
@@ -39,7 +39,7 @@ pub(crate) struct Taken {
     pub(crate) more: bool,
 }
 
-impl Shelf {
+impl EntryLog {
     /// How much of it is known, for comparing and asking.
     pub(crate) fn place(&self) -> Place {
         self.next.as_ref().map_or(self.place, |next| next.place)
@@ -95,7 +95,7 @@ impl Shelf {
         let removed = self.set(self.place.seq, Change::Removed(key.clone()));
         if self.marks > MARKS.max(self.len()) {
             let entries: Vec<Entry> = self.entries().cloned().collect();
-            *self = Shelf { place: Place { epoch: self.place.epoch + 1, seq: 0 }, ..Shelf::default() };
+            *self = EntryLog { place: Place { epoch: self.place.epoch + 1, seq: 0 }, ..EntryLog::default() };
             for entry in entries {
                 self.put(entry);
             }
@@ -128,7 +128,7 @@ impl Shelf {
         }
         let next = match self.next.take() {
             Some(next) if next.place.epoch >= delta.epoch => next,
-            _ => Box::new(Shelf { place: Place { epoch: delta.epoch, seq: 0 }, ..Shelf::default() }),
+            _ => Box::new(EntryLog { place: Place { epoch: delta.epoch, seq: 0 }, ..EntryLog::default() }),
         };
         let (mut next, head) = (next, delta.head);
         let mut taken = next.take(delta);
@@ -181,7 +181,7 @@ mod tests {
         ([10, 0, 0, 1], 1).into()
     }
 
-    fn catch_up(copy: &mut Shelf, from: &Shelf) -> usize {
+    fn catch_up(copy: &mut EntryLog, from: &EntryLog) -> usize {
         let mut steps = 0;
         while let Some(delta) = from.after(owner(), 1, copy.place()) {
             steps += 1;
@@ -192,9 +192,9 @@ mod tests {
         steps
     }
 
-    fn same(a: &Shelf, b: &Shelf) {
-        let sorted = |shelf: &Shelf| {
-            let mut all: Vec<Entry> = shelf.entries().cloned().collect();
+    fn same(a: &EntryLog, b: &EntryLog) {
+        let sorted = |entry_log: &EntryLog| {
+            let mut all: Vec<Entry> = entry_log.entries().cloned().collect();
             all.sort_by(|a, b| a.key.cmp(&b.key));
             all
         };
@@ -204,61 +204,61 @@ mod tests {
     proptest! {
         #[test]
         fn copies_that_miss_and_repeat_deltas_become_equal(steps in prop::collection::vec((0u16..40, any::<bool>(), 0u8..4), 0..400)) {
-            let (mut shelf, mut copy, mut second) = (Shelf::default(), Shelf::default(), Shelf::default());
+            let (mut entry_log, mut copy, mut second) = (EntryLog::default(), EntryLog::default(), EntryLog::default());
             for (at, (n, put, deliver)) in steps.into_iter().enumerate() {
-                if put { shelf.put(Entry { key: key(n), counter: at as u64 + 1, since: 0 }); } else { shelf.remove(&key(n)); }
-                let delta = shelf.after(owner(), 1, copy.place());
+                if put { entry_log.put(Entry { key: key(n), counter: at as u64 + 1, since: 0 }); } else { entry_log.remove(&key(n)); }
+                let delta = entry_log.after(owner(), 1, copy.place());
                 match (deliver, delta) {
                     (0, _) | (_, None) => {}
                     (1, Some(delta)) => drop(copy.take(delta)),
                     (_, Some(delta)) => { copy.take(delta.clone()); copy.take(delta); }
                 }
             }
-            catch_up(&mut copy, &shelf);
-            same(&copy, &shelf);
+            catch_up(&mut copy, &entry_log);
+            same(&copy, &entry_log);
             // Copies serve each other as the owner would.
             catch_up(&mut second, &copy);
-            same(&second, &shelf);
-            prop_assert_eq!(second.place(), shelf.place());
+            same(&second, &entry_log);
+            prop_assert_eq!(second.place(), entry_log.place());
         }
     }
 
     #[test]
     fn what_is_removed_again_and_again_costs_no_memory_and_copies_follow_into_the_new_epoch() {
-        let (mut shelf, mut copy) = (Shelf::default(), Shelf::default());
+        let (mut entry_log, mut copy) = (EntryLog::default(), EntryLog::default());
         for n in 0..2000 {
-            shelf.put(Entry { key: key(n), counter: 1, since: 0 });
+            entry_log.put(Entry { key: key(n), counter: 1, since: 0 });
         }
-        catch_up(&mut copy, &shelf);
+        catch_up(&mut copy, &entry_log);
         for round in 0..20u16 {
             for n in 0..1000 {
-                shelf.remove(&key(n + round * 1000));
-                shelf.put(Entry { key: key(n + round * 1000 + 2000), counter: 1, since: 0 });
+                entry_log.remove(&key(n + round * 1000));
+                entry_log.put(Entry { key: key(n + round * 1000 + 2000), counter: 1, since: 0 });
             }
-            assert!(shelf.log.len() <= 2 * 2000 + 1, "{} changes are kept", shelf.log.len());
+            assert!(entry_log.log.len() <= 2 * 2000 + 1, "{} changes are kept", entry_log.log.len());
         }
-        assert!(shelf.place.epoch > 0, "there was no new epoch");
-        let steps = catch_up(&mut copy, &shelf);
+        assert!(entry_log.place.epoch > 0, "there was no new epoch");
+        let steps = catch_up(&mut copy, &entry_log);
         assert!(steps > 1, "the epoch came in one message");
-        same(&copy, &shelf);
+        same(&copy, &entry_log);
     }
 
     #[test]
     fn while_a_new_epoch_comes_in_parts_the_old_one_is_seen() {
-        let (mut shelf, mut copy) = (Shelf::default(), Shelf::default());
+        let (mut entry_log, mut copy) = (EntryLog::default(), EntryLog::default());
         for n in 0..3000 {
-            shelf.put(Entry { key: key(n), counter: 1, since: 0 });
+            entry_log.put(Entry { key: key(n), counter: 1, since: 0 });
         }
-        catch_up(&mut copy, &shelf);
+        catch_up(&mut copy, &entry_log);
         for n in 0..1600 {
-            shelf.remove(&key(n));
+            entry_log.remove(&key(n));
         }
-        assert_eq!(shelf.place.epoch, 1);
-        let first = shelf.after(owner(), 1, copy.place()).unwrap();
+        assert_eq!(entry_log.place.epoch, 1);
+        let first = entry_log.after(owner(), 1, copy.place()).unwrap();
         let taken = copy.take(first);
         assert!(taken.more && taken.removed.is_empty());
         assert_eq!(copy.len(), 3000);
-        catch_up(&mut copy, &shelf);
+        catch_up(&mut copy, &entry_log);
         assert_eq!(copy.len(), 1400);
     }
 }

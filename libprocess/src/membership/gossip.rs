@@ -103,7 +103,7 @@ pub(crate) enum Gossip {
     /// That node answered.
     Reached { target: SocketAddr },
     /// Something changed, or you seem not to know it.
-    News { records: Vec<Record>, deltas: Vec<Delta> },
+    Update { records: Vec<Record>, deltas: Vec<Delta> },
     /// Our digests differ. All that I know of nodes beyond `after` and up to `until`, in the order of their addresses.
     Compare { after: Option<SocketAddr>, until: Option<SocketAddr>, known: Vec<Summary> },
     /// Of that node's entries I know so much: tell me more.

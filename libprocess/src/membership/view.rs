@@ -11,7 +11,7 @@ use libprocess_wire::NodeLife;
 
 use super::{
     MemberState,
-    entry_log::{Shelf, Taken},
+    entry_log::{EntryLog, Taken},
     gossip::{Delta, Place, Record, Summary},
 };
 
@@ -30,14 +30,14 @@ pub(crate) struct Known {
     pub(crate) record: Record,
     /// When it came into its present state, on this node's clock.
     pub(crate) since: Duration,
-    pub(crate) shelf: Shelf,
+    pub(crate) entry_log: EntryLog,
     /// Up to here neighbours were told of its entries.
     pub(crate) told: Place,
 }
 
 impl Known {
     fn summary(&self) -> Summary {
-        Summary { record: self.record, place: self.shelf.place() }
+        Summary { record: self.record, place: self.entry_log.place() }
     }
 }
 
@@ -46,7 +46,7 @@ pub(crate) enum Merged {
     /// Nothing: it was known, or is older than what is known.
     Known,
     /// What is known of the node now is newer; with the entries to be forgotten if it is another life.
-    Newer { before: Option<Record>, forgotten: Option<Shelf> },
+    Newer { before: Option<Record>, forgotten: Option<EntryLog> },
     /// It says something of this node that is not so: its incarnation was raised.
     Refuted,
 }
@@ -141,7 +141,7 @@ impl View {
     }
 
     fn enter(&mut self, record: Record, now: Duration) {
-        let known = Known { record, since: now, shelf: Shelf::default(), told: Place::default() };
+        let known = Known { record, since: now, entry_log: EntryLog::default(), told: Place::default() };
         self.digest ^= fingerprint(&known.summary());
         self.members.insert(record.node, known);
         self.place(record);
@@ -192,7 +192,7 @@ impl View {
             known.since = now;
             (before.life != record.life).then(|| {
                 known.told = Place::default();
-                std::mem::take(&mut known.shelf)
+                std::mem::take(&mut known.entry_log)
             })
         });
         self.place(record);
@@ -257,9 +257,9 @@ impl View {
     // --- entries ----------------------------------------------------------------------------------------------------
 
     /// Changes this node's own entries.
-    pub(crate) fn own_shelf<R>(&mut self, f: impl FnOnce(&mut Shelf) -> R) -> Option<R> {
+    pub(crate) fn own_log<R>(&mut self, f: impl FnOnce(&mut EntryLog) -> R) -> Option<R> {
         let me = self.me;
-        self.change(&me, |known| f(&mut known.shelf))
+        self.change(&me, |known| f(&mut known.entry_log))
     }
 
     /// Brings the copy of a node's entries forward; none if it is of a life that is not known.
@@ -268,19 +268,19 @@ impl View {
         if owner == self.me || self.members.get(&owner)?.record.life != delta.life {
             return None;
         }
-        self.change(&owner, |known| known.shelf.take(delta))
+        self.change(&owner, |known| known.entry_log.take(delta))
     }
 
     /// What follows in a node's entries after that place.
     pub(crate) fn after(&self, owner: &SocketAddr, life: NodeLife, place: Place) -> Option<Delta> {
         let known = self.members.get(owner).filter(|known| known.record.life == life)?;
-        known.shelf.after(*owner, life, place)
+        known.entry_log.after(*owner, life, place)
     }
 
     /// What neighbours were not told yet of a node's entries; true if more remains.
     pub(crate) fn untold(&mut self, owner: &SocketAddr) -> Option<(Delta, bool)> {
         let known = self.members.get_mut(owner)?;
-        let delta = known.shelf.after(*owner, known.record.life, known.told)?;
+        let delta = known.entry_log.after(*owner, known.record.life, known.told)?;
         known.told = Place { epoch: delta.epoch, seq: delta.to };
         let more = delta.to < delta.head;
         Some((delta, more))
@@ -355,7 +355,7 @@ impl View {
                     let same = mine.record.life == theirs.record.life;
                     let place = if same { theirs.place } else { Place::default() };
                     if mine.record.state.is_present()
-                        && mine.shelf.place() > place
+                        && mine.entry_log.place() > place
                         && (same || mine.record.beats(&theirs.record))
                     {
                         places.push((mine.record, place));

@@ -19,7 +19,7 @@ pub(crate) enum Topic {
 
 /// What a watcher is told.
 #[derive(Clone, Debug)]
-pub(crate) enum News {
+pub(crate) enum Update {
     Member(Member),
     /// Who holds the name now.
     Holder(Option<Address>),
@@ -36,11 +36,11 @@ pub(crate) enum News {
 }
 
 /// Tells a watcher; gives the news back when it has no room.
-pub(crate) type Tell = Box<dyn Fn(News) -> Result<(), AskError> + Send>;
+pub(crate) type Tell = Box<dyn Fn(Update) -> Result<(), AskError> + Send>;
 
 /// What a watcher was not told yet.
 #[derive(Default)]
-struct Untold {
+struct Backlog {
     members: BTreeMap<std::net::SocketAddr, Member>,
     holder: Option<Option<Address>>,
     /// True for those that came, false for those that left.
@@ -48,12 +48,12 @@ struct Untold {
     lost: Option<(Name, Address)>,
 }
 
-impl Untold {
-    fn add(&mut self, news: News) {
-        match news {
-            News::Member(member) => drop(self.members.insert(member.node, member)),
-            News::Holder(holder) => self.holder = Some(holder),
-            News::Group { joined, left } => {
+impl Backlog {
+    fn add(&mut self, update: Update) {
+        match update {
+            Update::Member(member) => drop(self.members.insert(member.node, member)),
+            Update::Holder(holder) => self.holder = Some(holder),
+            Update::Group { joined, left } => {
                 // What came and went without its watcher knowing cancels out.
                 for (actor, is_in) in joined.into_iter().map(|a| (a, true)).chain(left.into_iter().map(|a| (a, false))) {
                     match self.group.get(&actor) {
@@ -62,30 +62,30 @@ impl Untold {
                     }
                 }
             }
-            News::Lost { name, to } => self.lost = Some((name, to)),
+            Update::Lost { name, to } => self.lost = Some((name, to)),
         }
     }
 
-    fn first(&self) -> Option<News> {
+    fn first(&self) -> Option<Update> {
         if let Some((name, to)) = &self.lost {
-            return Some(News::Lost { name: name.clone(), to: to.clone() });
+            return Some(Update::Lost { name: name.clone(), to: to.clone() });
         }
         if let Some(holder) = &self.holder {
-            return Some(News::Holder(holder.clone()));
+            return Some(Update::Holder(holder.clone()));
         }
         if let Some(member) = self.members.values().next() {
-            return Some(News::Member(member.clone()));
+            return Some(Update::Member(member.clone()));
         }
         let of = |wanted: bool| self.group.iter().filter(|(_, is_in)| **is_in == wanted).map(|(a, _)| a.clone()).collect();
-        (!self.group.is_empty()).then(|| News::Group { joined: of(true), left: of(false) })
+        (!self.group.is_empty()).then(|| Update::Group { joined: of(true), left: of(false) })
     }
 
-    fn told(&mut self, news: &News) {
-        match news {
-            News::Member(member) => drop(self.members.remove(&member.node)),
-            News::Holder(_) => self.holder = None,
-            News::Group { .. } => self.group.clear(),
-            News::Lost { .. } => self.lost = None,
+    fn told(&mut self, update: &Update) {
+        match update {
+            Update::Member(member) => drop(self.members.remove(&member.node)),
+            Update::Holder(_) => self.holder = None,
+            Update::Group { .. } => self.group.clear(),
+            Update::Lost { .. } => self.lost = None,
         }
     }
 }
@@ -93,7 +93,7 @@ impl Untold {
 struct Watch {
     topic: Option<Topic>,
     tell: Tell,
-    untold: Untold,
+    untold: Backlog,
 }
 
 /// All watchers of a node.
@@ -113,7 +113,7 @@ impl Watches {
         if let Some(topic) = &topic {
             self.by_topic.entry(topic.clone()).or_default().insert(self.last);
         }
-        self.by_number.insert(self.last, Watch { topic, tell, untold: Untold::default() });
+        self.by_number.insert(self.last, Watch { topic, tell, untold: Backlog::default() });
         self.last
     }
 
@@ -131,31 +131,31 @@ impl Watches {
     }
 
     /// Tells all watchers of a topic.
-    pub(crate) fn publish(&mut self, topic: &Topic, news: &News) {
+    pub(crate) fn publish(&mut self, topic: &Topic, update: &Update) {
         let numbers: Vec<u64> = self.by_topic.get(topic).into_iter().flatten().copied().collect();
         for number in numbers {
-            self.tell(number, news.clone());
+            self.tell(number, update.clone());
         }
     }
 
     /// Tells one watcher, behind what it was not told yet.
-    pub(crate) fn tell(&mut self, number: u64, news: News) {
+    pub(crate) fn tell(&mut self, number: u64, update: Update) {
         let Some(watch) = self.by_number.get_mut(&number) else { return };
-        watch.untold.add(news);
+        watch.untold.add(update);
         self.go_on(number);
     }
 
     fn go_on(&mut self, number: u64) {
         let Some(watch) = self.by_number.get_mut(&number) else { return };
-        while let Some(news) = watch.untold.first() {
-            match (watch.tell)(news.clone()) {
-                Ok(()) => watch.untold.told(&news),
+        while let Some(update) = watch.untold.first() {
+            match (watch.tell)(update.clone()) {
+                Ok(()) => watch.untold.told(&update),
                 Err(AskError::Full) => {
                     self.late.insert(number);
                     return;
                 }
                 // It is gone; the notice of its end takes everything of it away.
-                Err(_) => watch.untold = Untold::default(),
+                Err(_) => watch.untold = Backlog::default(),
             }
         }
         self.late.remove(&number);

@@ -226,8 +226,8 @@ impl Builder {
 
     /// A supervisor at the top of the tree that fails ends the whole node in order, as [`Node::shut_down`] does with this
     /// patience; [`Node::until_ended`] tells why.
-    pub fn ends_with_its_top(mut self, patience: Duration) -> Self {
-        self.options.ends_with_top = Some(patience);
+    pub fn ends_with_its_top(mut self, timeout: Duration) -> Self {
+        self.options.ends_with_top = Some(timeout);
         self
     }
 
@@ -264,7 +264,7 @@ impl Builder {
         let threads = Threads::start(self.threads, role == Role::Executor)?;
         let leave = {
             let threads = threads.clone();
-            Box::new(move |home: &crate::engine::Home| threads.leave(home))
+            Box::new(move |worker: &crate::engine::Worker| threads.leave(worker))
         };
         let parts = Parts {
             role,

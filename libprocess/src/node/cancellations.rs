@@ -66,14 +66,14 @@ impl Table {
 
 /// What is known of askers elsewhere.
 #[derive(Default)]
-pub(crate) struct Askers {
+pub(crate) struct Cancellations {
     losses: AtomicU64,
     /// Questions whose askers gave up.
     given_up: AtomicUsize,
     table: Mutex<Table>,
 }
 
-impl Askers {
+impl Cancellations {
     pub(crate) fn asked(&self, token: Token) -> Asked {
         Asked { token, losses: self.losses.load(Ordering::Relaxed) }
     }
@@ -173,53 +173,53 @@ mod tests {
         SocketAddr::from(([10, 0, 0, n], 1))
     }
 
-    fn question(askers: &Askers, n: u8, id: u64) -> Asked {
-        askers.asked(Token { node: node(n), life: 7, id })
+    fn question(cancellations: &Cancellations, n: u8, id: u64) -> Asked {
+        cancellations.asked(Token { node: node(n), life: 7, id })
     }
 
     #[test]
     fn whoever_works_for_an_asker_that_gives_up_is_woken_and_nobody_else() {
-        let (askers, woken) = (Askers::default(), Arc::new(Woken(AtomicU32::new(0))));
-        let [one, two, other] = [(1, 1), (1, 2), (2, 1)].map(|(n, id)| question(&askers, n, id));
-        let key = askers.attend(&one, woken.clone().into());
-        askers.give_up(node(1), 7, 2);
-        askers.give_up(node(2), 8, 1);
+        let (cancellations, woken) = (Cancellations::default(), Arc::new(Woken(AtomicU32::new(0))));
+        let [one, two, other] = [(1, 1), (1, 2), (2, 1)].map(|(n, id)| question(&cancellations, n, id));
+        let key = cancellations.attend(&one, woken.clone().into());
+        cancellations.give_up(node(1), 7, 2);
+        cancellations.give_up(node(2), 8, 1);
         assert_eq!(woken.0.load(Ordering::Relaxed), 0);
-        assert_eq!([&one, &two, &other].map(|asked| askers.is_wanted(asked)), [true, false, true], "of another life");
-        askers.give_up(node(1), 7, 1);
+        assert_eq!([&one, &two, &other].map(|asked| cancellations.is_wanted(asked)), [true, false, true], "of another life");
+        cancellations.give_up(node(1), 7, 1);
         assert_eq!(woken.0.load(Ordering::Relaxed), 1);
-        askers.leave(&one, key);
-        askers.settled(&one);
-        askers.settled(&two);
-        let table = askers.table.lock();
+        cancellations.leave(&one, key);
+        cancellations.settled(&one);
+        cancellations.settled(&two);
+        let table = cancellations.table.lock();
         assert!(table.attending.is_empty() && !table.given_up.contains_key(&node(1)));
     }
 
     #[test]
     fn a_lost_node_wants_nothing_of_what_it_asked_before() {
-        let (askers, woken) = (Askers::default(), Arc::new(Woken(AtomicU32::new(0))));
-        let (before, other) = (question(&askers, 1, 1), question(&askers, 2, 1));
-        askers.attend(&before, woken.clone().into());
-        askers.attend(&other, woken.clone().into());
-        askers.lose(node(1));
+        let (cancellations, woken) = (Cancellations::default(), Arc::new(Woken(AtomicU32::new(0))));
+        let (before, other) = (question(&cancellations, 1, 1), question(&cancellations, 2, 1));
+        cancellations.attend(&before, woken.clone().into());
+        cancellations.attend(&other, woken.clone().into());
+        cancellations.lose(node(1));
         assert_eq!(woken.0.load(Ordering::Relaxed), 1);
-        let after = question(&askers, 1, 2);
-        assert_eq!([&before, &other, &after].map(|asked| askers.is_wanted(asked)), [false, true, true]);
+        let after = question(&cancellations, 1, 2);
+        assert_eq!([&before, &other, &after].map(|asked| cancellations.is_wanted(asked)), [false, true, true]);
     }
 
     #[test]
     fn a_peer_that_gives_up_without_end_costs_a_bounded_table() {
-        let askers = Askers::default();
+        let cancellations = Cancellations::default();
         for id in 0..2 * GIVEN_UP_MAX as u64 {
-            askers.give_up(node(1), 7, id);
-            askers.lose(SocketAddr::from(([10, 1, (id >> 8) as u8, id as u8], 1)));
+            cancellations.give_up(node(1), 7, id);
+            cancellations.lose(SocketAddr::from(([10, 1, (id >> 8) as u8, id as u8], 1)));
         }
-        assert_eq!(askers.given_up.load(Ordering::Relaxed), GIVEN_UP_MAX);
-        let table = askers.table.lock();
+        assert_eq!(cancellations.given_up.load(Ordering::Relaxed), GIVEN_UP_MAX);
+        let table = cancellations.table.lock();
         assert_eq!((table.given_up[&node(1)].len(), table.lost.len()), (GIVEN_UP_MAX, LOST_MAX));
         drop(table);
-        assert!(!askers.is_wanted(&question(&askers, 1, 2 * GIVEN_UP_MAX as u64 - 1)));
-        askers.lose(node(1));
-        assert_eq!(askers.given_up.load(Ordering::Relaxed), 0);
+        assert!(!cancellations.is_wanted(&question(&cancellations, 1, 2 * GIVEN_UP_MAX as u64 - 1)));
+        cancellations.lose(node(1));
+        assert_eq!(cancellations.given_up.load(Ordering::Relaxed), 0);
     }
 }

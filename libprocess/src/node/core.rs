@@ -17,14 +17,14 @@ use libprocess_wire::{
     Scope, Term, TimerKey, Token, Wire, with_scope,
 };
 
-use super::{Doors, Ending, Exits, sender};
+use super::{Exits, Ports, ShutdownState, sender};
 use crate::{
     actor::{
         Exit, ExitNotice, Relation,
         lifecycle::{Watcher, linked_as},
         message_context,
     },
-    engine::{ClockSource, Engine, Fire, Home, time_slice::Slice},
+    engine::{ClockSource, Engine, Fire, Worker, time_slice::Slice},
     inspect::preview::VariantNames,
     mailbox::AnySlot,
     node::{cancellations, dead_letters::DeadLetters, pending_requests::Pending, registry::Registry, role::Role},
@@ -41,7 +41,7 @@ pub(crate) struct NodeCore {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) registry: Registry,
-    pub(crate) doors: Doors,
+    pub(crate) ports: Ports,
     pub(crate) routes: crate::http::routes::Routes,
     pub(crate) guards: crate::http::Guards,
     pub(crate) acts: crate::inspect::control::Acts,
@@ -54,10 +54,10 @@ pub(crate) struct NodeCore {
     pub(crate) exits: Exits,
     pub(crate) variants: VariantNames,
     pub(crate) observers: crate::inspect::observers::Observers,
-    pub(crate) origins: crate::node::remote_senders::Origins,
+    pub(crate) remote_senders: crate::node::remote_senders::RemoteSenders,
     pub(crate) pending: Pending,
     /// Askers of other nodes that wait no more.
-    pub(crate) askers: crate::node::cancellations::Askers,
+    pub(crate) cancellations: crate::node::cancellations::Cancellations,
     /// Members, names and groups of the cluster.
     pub(crate) directory: crate::membership::directory::Directory,
     pub(crate) metrics: crate::metrics::Metrics,
@@ -74,7 +74,7 @@ pub(crate) struct NodeCore {
     transport: OnceLock<Arc<dyn Transport>>,
     counter: AtomicU64,
     pub(super) down: AtomicBool,
-    pub(crate) ending: Ending,
+    pub(crate) ending: ShutdownState,
     /// Messages dropped by mailboxes that were full.
     pub(crate) displaced: AtomicU64,
     pub(crate) slice: Slice,
@@ -84,7 +84,7 @@ pub(crate) struct NodeCore {
     /// Every mailbox gets this capacity: for tests that no queue needs more.
     capacity: Option<usize>,
     /// Leaves a thread that had a tenant.
-    leave: Box<dyn Fn(&Home) + Send + Sync>,
+    leave: Box<dyn Fn(&Worker) + Send + Sync>,
 }
 
 pub(crate) struct Parts {
@@ -93,7 +93,7 @@ pub(crate) struct Parts {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) options: Options,
-    pub(crate) leave: Box<dyn Fn(&Home) + Send + Sync>,
+    pub(crate) leave: Box<dyn Fn(&Worker) + Send + Sync>,
 }
 
 /// What whoever starts a node may choose of how its actors run.
@@ -114,13 +114,13 @@ impl NodeCore {
         let Parts { role, clock, engine, disk, options, leave } = parts;
         let Options { capacity, slice, when_idle, ends_with_top } = options;
         let life = engine.random();
-        let simulated = engine.main_home().trace.is_some();
+        let simulated = engine.main_worker().trace.is_some();
         let core = Arc::new_cyclic(|me| NodeCore {
             me: me.clone(),
             life,
             role,
             registry: Registry::new(),
-            doors: Doors::default(),
+            ports: Ports::default(),
             routes: crate::http::routes::Routes::default(),
             guards: crate::http::Guards::default(),
             acts: crate::inspect::control::Acts::default(),
@@ -131,9 +131,9 @@ impl NodeCore {
             life_sizes: crate::inspect::LifeSizes::default(),
             variants: VariantNames::default(),
             observers: crate::inspect::observers::Observers::new(simulated),
-            origins: crate::node::remote_senders::Origins::default(),
+            remote_senders: crate::node::remote_senders::RemoteSenders::default(),
             pending: Pending::default(),
-            askers: crate::node::cancellations::Askers::default(),
+            cancellations: crate::node::cancellations::Cancellations::default(),
             directory: crate::membership::directory::Directory::default(),
             metrics: crate::metrics::Metrics::default(),
             unanswered: AtomicU64::new(0),
@@ -148,7 +148,7 @@ impl NodeCore {
             clock,
             engine,
             disk,
-            ending: Ending::default(),
+            ending: ShutdownState::default(),
             displaced: AtomicU64::new(0),
             slice,
             when_idle,
@@ -240,8 +240,8 @@ impl NodeCore {
         self.capacity.unwrap_or(wanted)
     }
 
-    pub(crate) fn left(&self, home: &Home) {
-        (self.leave)(home);
+    pub(crate) fn left(&self, worker: &Worker) {
+        (self.leave)(worker);
     }
 
     pub(crate) fn scope(&self) -> Weak<dyn Scope> {
@@ -316,8 +316,8 @@ impl NodeCore {
 
     /// True for a home whose timers this node finds again: one of its own, and in the simulator any of the run. A thread may
     /// run code that holds pids of another node.
-    fn has_home(&self, home: &Home) -> bool {
-        home.trace.is_some() || home.scope.get().is_some_and(|node| std::ptr::addr_eq(node.as_ptr(), self))
+    fn has_worker(&self, worker: &Worker) -> bool {
+        worker.trace.is_some() || worker.scope.get().is_some_and(|node| std::ptr::addr_eq(node.as_ptr(), self))
     }
 }
 
@@ -327,18 +327,18 @@ impl Runtime for NodeCore {
     }
 
     fn arm(&self, at: Duration, waker: Waker) -> TimerKey {
-        sender::with_home(|here| match here.filter(|home| self.has_home(home)) {
-            Some(home) => home.arm_here(at, Fire::Wake(waker)),
-            None => self.engine.main_home().arm(at, Fire::Wake(waker)),
+        sender::with_worker(|here| match here.filter(|worker| self.has_worker(worker)) {
+            Some(worker) => worker.arm_here(at, Fire::Wake(waker)),
+            None => self.engine.main_worker().arm(at, Fire::Wake(waker)),
         })
     }
 
     fn disarm(&self, key: TimerKey) {
-        sender::with_home(|here| match here.filter(|home| home.index == key.home && self.has_home(home)) {
-            Some(home) => home.disarm(key),
+        sender::with_worker(|here| match here.filter(|worker| worker.index == key.home && self.has_worker(worker)) {
+            Some(worker) => worker.disarm(key),
             None => {
-                if let Some(home) = self.engine.by_index(key.home) {
-                    home.disarm(key);
+                if let Some(worker) = self.engine.by_index(key.home) {
+                    worker.disarm(key);
                 }
             }
         });
@@ -382,23 +382,23 @@ impl Scope for NodeCore {
             self.refusals.note(node, why);
             return Err(why);
         }
-        Ok(self.askers.asked(token))
+        Ok(self.cancellations.asked(token))
     }
 
     fn is_wanted(&self, asked: &Asked) -> bool {
-        self.askers.is_wanted(asked)
+        self.cancellations.is_wanted(asked)
     }
 
     fn attend(&self, asked: &Asked, waker: Waker) -> u64 {
-        self.askers.attend(asked, waker)
+        self.cancellations.attend(asked, waker)
     }
 
     fn leave(&self, asked: &Asked, key: u64) {
-        self.askers.leave(asked, key);
+        self.cancellations.leave(asked, key);
     }
 
     fn settled(&self, asked: &Asked) {
-        self.askers.settled(asked);
+        self.cancellations.settled(asked);
     }
 
     fn answer(&self, token: Token, result: Result<Vec<u8>, AskError>) {
@@ -418,7 +418,7 @@ impl Scope for NodeCore {
         if let Some(route) = slot.own_route(message) {
             return Some(route);
         }
-        self.doors.by_message(&address.name, message).and_then(|door| door.inlet.route())
+        self.ports.by_message(&address.name, message).and_then(|port| port.inlet.route())
     }
 
     fn untyped(&self, address: &Address) -> Pid {

@@ -15,7 +15,7 @@ use libprocess_wire::Name;
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 
-use crate::{actor::Exit, engine::ClockSource, inspect::preview, node::NodeCore, sync::ring_buffer::Ring};
+use crate::{actor::Exit, engine::ClockSource, inspect::preview, node::NodeCore, sync::ring_buffer::RingBuffer};
 
 /// Samples that are kept.
 const SAMPLES_MAX: usize = 100;
@@ -46,12 +46,12 @@ pub struct DeadLetter {
 
 /// As it is kept: the sender by its number, which is looked up only for those who read.
 #[derive(Clone)]
-struct Noted {
+struct Sample {
     from: u64,
     letter: DeadLetter,
 }
 
-impl Noted {
+impl Sample {
     fn shown(self, core: Option<&NodeCore>) -> DeadLetter {
         let from = core.map_or_else(|| "(gone)".to_owned(), |core| core.sender_name(self.from));
         DeadLetter { from, ..self.letter }
@@ -63,14 +63,14 @@ pub struct DeadLetters {
     node: Weak<NodeCore>,
     total: AtomicU64,
     clock: Arc<ClockSource>,
-    kept: Mutex<Kept>,
-    followers: RwLock<Vec<Arc<Ring<Noted>>>>,
+    kept: Mutex<Recent>,
+    followers: RwLock<Vec<Arc<RingBuffer<Sample>>>>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct Recent {
     by_receiver: BTreeMap<String, u64>,
-    samples: VecDeque<Noted>,
+    samples: VecDeque<Sample>,
     last_sample: Duration,
 }
 
@@ -102,7 +102,7 @@ impl DeadLetters {
         }
         let at = self.clock.since_epoch().as_secs_f64();
         let (to, why, message) = (to.to_string(), why.to_string(), preview::text(message));
-        let noted = Noted { from, letter: DeadLetter { at, to, from: String::new(), why, message } };
+        let noted = Sample { from, letter: DeadLetter { at, to, from: String::new(), why, message } };
         followers.iter().for_each(|ring| ring.push(noted.clone()));
         if is_sample {
             let letter = &noted.letter;
@@ -137,7 +137,7 @@ impl DeadLetters {
         if followers.len() >= FOLLOWERS_MAX {
             return None;
         }
-        let ring = Arc::new(Ring::default());
+        let ring = Arc::new(RingBuffer::default());
         followers.push(ring.clone());
         Some(DeadLetterFeed { node: self.node.clone(), ring })
     }
@@ -152,7 +152,7 @@ impl DeadLetters {
 /// Dead letters as they come, see [`DeadLetters::follow`]. At most 1024 wait for their reader. Dropping it ends it.
 pub struct DeadLetterFeed {
     node: Weak<NodeCore>,
-    ring: Arc<Ring<Noted>>,
+    ring: Arc<RingBuffer<Sample>>,
 }
 
 impl DeadLetterFeed {

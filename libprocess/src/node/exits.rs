@@ -44,7 +44,7 @@ struct Ended {
 
 /// A ring for each, so that the many that end in order push out none of the others.
 #[derive(Default)]
-struct Kept {
+struct Recent {
     failed: VecDeque<Ended>,
     orderly: VecDeque<Ended>,
 }
@@ -53,7 +53,7 @@ struct Kept {
 pub struct Exits {
     clock: Arc<ClockSource>,
     node: NodeLife,
-    kept: Mutex<Kept>,
+    kept: Mutex<Recent>,
 }
 
 impl Exits {

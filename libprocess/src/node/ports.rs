@@ -12,13 +12,13 @@ use crate::{actor::port::Entry, node::role::Role};
 
 /// The doors of a node's actors, by name of the actor.
 #[derive(Default)]
-pub(crate) struct Doors {
+pub(crate) struct Ports {
     by_name: DashMap<Name, Vec<Entry>>,
     /// Raised by every change, so that what was found may be kept until then.
     changes: AtomicU64,
 }
 
-impl Doors {
+impl Ports {
     /// Another number means that doors were opened or closed.
     pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
@@ -26,14 +26,14 @@ impl Doors {
 
     /// Does any door of the actor admit that role from another node?
     pub(crate) fn admit(&self, name: &str, role: Role) -> bool {
-        self.by_name.get(name).is_some_and(|doors| doors.iter().any(|door| door.admits(role)))
+        self.by_name.get(name).is_some_and(|ports| ports.iter().any(|port| port.admits(role)))
     }
 
     pub(crate) fn open(&self, name: &Name, entry: Entry) {
-        let mut doors = self.by_name.entry(name.clone()).or_default();
-        doors.retain(|known| known.protocol != entry.protocol);
-        doors.push(entry);
-        drop(doors);
+        let mut ports = self.by_name.entry(name.clone()).or_default();
+        ports.retain(|known| known.protocol != entry.protocol);
+        ports.push(entry);
+        drop(ports);
         self.changes.fetch_add(1, Ordering::Release);
     }
 
@@ -52,6 +52,6 @@ impl Doors {
     }
 
     pub(crate) fn protocols(&self, name: &str) -> Vec<&'static str> {
-        self.by_name.get(name).map(|doors| doors.iter().map(|door| door.protocol).collect()).unwrap_or_default()
+        self.by_name.get(name).map(|ports| ports.iter().map(|port| port.protocol).collect()).unwrap_or_default()
     }
 }

@@ -220,8 +220,8 @@ mod tests {
             let known = Probe::<u8>::new(&node, "a").await.pid();
             let registry = &node.core.registry;
             assert!(registry.former::<u8>(&"a".into()).is_none(), "it has not ended");
-            let home = node.core.engine.main_home().clone();
-            let new = Slot::<u8>::new("a".into(), node.core.clone(), home, || "next", false);
+            let worker = node.core.engine.main_worker().clone();
+            let new = Slot::<u8>::new("a".into(), node.core.clone(), worker, || "next", false);
             node.stop(&known, secs(1)).await;
             let holder = registry.hold(new).unwrap();
             let (former, _) = crate::actor::context::local(&known.erase()).unwrap();

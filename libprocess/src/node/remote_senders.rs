@@ -25,7 +25,7 @@ const SEARCHED_MAX: usize = 4096;
 
 /// The senders on other nodes that a node hears of.
 #[derive(Default)]
-pub(crate) struct Origins {
+pub(crate) struct RemoteSenders {
     next: AtomicU64,
     names: Mutex<BTreeMap<u64, String>>,
     /// Actors of this node that were searched for among all, and what was found: a trace asks for the same ones all the time.
@@ -47,12 +47,12 @@ impl Origin {
 impl Drop for Origin {
     fn drop(&mut self) {
         if let Some(core) = self.core.upgrade() {
-            core.origins.names.lock().remove(&self.number);
+            core.remote_senders.names.lock().remove(&self.number);
         }
     }
 }
 
-impl Origins {
+impl RemoteSenders {
     /// Enters a sender: an actor, or whoever sends from outside of actors on that node.
     pub(crate) fn enter(&self, core: &NodeCore, pid: Option<&Pid>, node: SocketAddr) -> Origin {
         let number = ELSEWHERE | self.next.fetch_add(1, Ordering::Relaxed);
@@ -72,11 +72,11 @@ impl NodeCore {
     }
 
     fn name_of_life(&self, counter: u64) -> Option<String> {
-        if let Some(known) = self.origins.searched.lock().get(&counter) {
+        if let Some(known) = self.remote_senders.searched.lock().get(&counter) {
             return known.clone();
         }
         let name = self.registry.by_counter(counter).map(|slot| slot.head().name.to_string());
-        let mut searched = self.origins.searched.lock();
+        let mut searched = self.remote_senders.searched.lock();
         if searched.len() >= SEARCHED_MAX {
             searched.clear();
         }
@@ -89,7 +89,7 @@ impl NodeCore {
         match from {
             0 => "(outside of actors)".to_owned(),
             ELSEWHERE.. => {
-                let known = self.origins.names.lock().get(&from).cloned();
+                let known = self.remote_senders.names.lock().get(&from).cloned();
                 known.unwrap_or_else(|| "(another node)".to_owned())
             }
             from => here(from).unwrap_or_else(|| format!("#{from}")),

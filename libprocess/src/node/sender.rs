@@ -13,10 +13,10 @@ use libprocess_wire::Life;
 use super::NodeCore;
 use crate::{
     actor::{
-        message_context::{self, Carried, carrying},
+        message_context::{self, MessageContext, with_context},
         port::Sender,
     },
-    engine::Home,
+    engine::Worker,
     mailbox::AnySlot,
     sync::scoped::Scoped,
 };
@@ -27,11 +27,11 @@ thread_local! {
     static CURRENT: Scoped<dyn AnySlot> = const { Scoped::empty() };
     /// The mailbox whose actor has its turn on this thread, as an address: compared, never followed.
     static TURN: Cell<*const ()> = const { Cell::new(std::ptr::null()) };
-    static HOME: RefCell<Option<Arc<Home>>> = const { RefCell::new(None) };
+    static WORKER: RefCell<Option<Arc<Worker>>> = const { RefCell::new(None) };
 }
 
 /// In the number of the sender: the message in work carries something. No counter grows so large.
-const LADEN: u64 = 1 << 63;
+const HAS_CONTEXT: u64 = 1 << 63;
 
 /// In the number of the sender: what it carries goes on with what is sent now, a question or not.
 const TRACED: u64 = 1 << 62;
@@ -39,37 +39,37 @@ const TRACED: u64 = 1 << 62;
 /// Counter of the actor whose code runs on this thread; 0 outside of actors.
 #[inline]
 pub(crate) fn current_sender() -> u64 {
-    SENDER.get() & !(LADEN | TRACED)
+    SENDER.get() & !(HAS_CONTEXT | TRACED)
 }
 
 /// True if the message in work carries something, see [`crate::actor::message_context`].
 #[inline]
-pub(crate) fn is_laden() -> bool {
-    SENDER.get() & LADEN != 0
+pub(crate) fn has_context() -> bool {
+    SENDER.get() & HAS_CONTEXT != 0
 }
 
 /// The sender of what is sent now, and whether what the message in work carries goes with it.
 #[inline]
 pub(crate) fn sender_and_traced() -> (u64, bool) {
     let sender = SENDER.get();
-    (sender & !(LADEN | TRACED), sender & TRACED != 0)
+    (sender & !(HAS_CONTEXT | TRACED), sender & TRACED != 0)
 }
 
-/// What is said of the message in work; see [`say_laden`].
+/// What is said of the message in work; see [`set_has_context`].
 #[derive(Clone, Copy)]
-pub(crate) struct Said(u64);
+pub(crate) struct MessageFlags(u64);
 
-impl Said {
-    pub(crate) fn new(laden: bool, traced: bool) -> Said {
-        Said(if laden { LADEN } else { 0 } | if traced { TRACED } else { 0 })
+impl MessageFlags {
+    pub(crate) fn new(contextual: bool, traced: bool) -> MessageFlags {
+        MessageFlags(if contextual { HAS_CONTEXT } else { 0 } | if traced { TRACED } else { 0 })
     }
 }
 
 /// Says whether the message in work carries something, and whether that is a trace; what was said before.
-pub(crate) fn say_laden(said: Said) -> Said {
+pub(crate) fn set_has_context(said: MessageFlags) -> MessageFlags {
     let before = SENDER.get();
-    SENDER.set(before & !(LADEN | TRACED) | said.0);
-    Said(before & (LADEN | TRACED))
+    SENDER.set(before & !(HAS_CONTEXT | TRACED) | said.0);
+    MessageFlags(before & (HAS_CONTEXT | TRACED))
 }
 
 /// Asks the actor whose code runs on this thread.
@@ -111,8 +111,8 @@ pub(crate) fn has_turn(slot: *const ()) -> bool {
 }
 
 /// True if an actor of that home has its turn on this thread.
-pub(crate) fn works_at(home: &Arc<Home>) -> bool {
-    !TURN.get().is_null() && HOME.with_borrow(|held| held.as_ref().is_some_and(|held| Arc::ptr_eq(held, home)))
+pub(crate) fn works_at(worker: &Arc<Worker>) -> bool {
+    !TURN.get().is_null() && WORKER.with_borrow(|held| held.as_ref().is_some_and(|held| Arc::ptr_eq(held, worker)))
 }
 
 /// Runs `f` as code of that actor.
@@ -130,31 +130,31 @@ pub(crate) fn with_sender<R>(counter: u64, slot: &dyn AnySlot, f: impl FnOnce() 
 }
 
 /// Names the home that this thread serves.
-pub(crate) fn enter_home(home: &Arc<Home>) {
-    let changes = HOME.with_borrow(|held| !held.as_ref().is_some_and(|held| Arc::ptr_eq(held, home)));
+pub(crate) fn enter_worker(worker: &Arc<Worker>) {
+    let changes = WORKER.with_borrow(|held| !held.as_ref().is_some_and(|held| Arc::ptr_eq(held, worker)));
     if changes {
-        HOME.set(Some(home.clone()));
+        WORKER.set(Some(worker.clone()));
     }
-    if let Some(scope) = home.scope.get() {
+    if let Some(scope) = worker.scope.get() {
         libprocess_wire::enter_scope(scope);
     }
 }
 
 /// This thread serves no home any more.
-pub(crate) fn leave_home() {
-    HOME.set(None);
+pub(crate) fn leave_worker() {
+    WORKER.set(None);
 }
 
 /// Asks the home that this thread serves, if it serves one.
-pub(crate) fn with_home<R>(ask: impl FnOnce(Option<&Arc<Home>>) -> R) -> R {
-    HOME.with_borrow(|home| ask(home.as_ref()))
+pub(crate) fn with_worker<R>(ask: impl FnOnce(Option<&Arc<Worker>>) -> R) -> R {
+    WORKER.with_borrow(|worker| ask(worker.as_ref()))
 }
 
 /// A question or an answer goes from this thread to another node.
 pub(crate) fn converse() {
-    with_home(|home| {
-        if let Some(home) = home {
-            home.converse();
+    with_worker(|worker| {
+        if let Some(worker) = worker {
+            worker.converse();
         }
     });
 }
@@ -162,14 +162,14 @@ pub(crate) fn converse() {
 /// A future whose sends count as those of an actor, and as part of the work on the message that started it.
 pub(crate) struct AsSender<F> {
     sender: (u64, Weak<dyn AnySlot>),
-    carried: Option<Box<Carried>>,
+    msg_context: Option<Box<MessageContext>>,
     future: Pin<Box<F>>,
 }
 
 impl<F: Future> AsSender<F> {
     pub(crate) fn new(sender: (u64, Arc<dyn AnySlot>), future: F) -> Self {
-        let carried = message_context::current().map(Box::new);
-        AsSender { sender: (sender.0, Arc::downgrade(&sender.1)), carried, future: Box::pin(future) }
+        let msg_context = message_context::current().map(Box::new);
+        AsSender { sender: (sender.0, Arc::downgrade(&sender.1)), msg_context, future: Box::pin(future) }
     }
 }
 
@@ -179,9 +179,9 @@ impl<F: Future> Future for AsSender<F> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<F::Output> {
         let (counter, slot) = (self.sender.0, self.sender.1.upgrade());
         let Some(slot) = slot else { return self.future.as_mut().poll(cx) };
-        let carried = self.carried.as_deref().copied();
-        with_sender(counter, &*slot, || match carried {
-            Some(carried) => carrying(carried, || self.future.as_mut().poll(cx)),
+        let msg_context = self.msg_context.as_deref().copied();
+        with_sender(counter, &*slot, || match msg_context {
+            Some(msg_context) => with_context(msg_context, || self.future.as_mut().poll(cx)),
             None => self.future.as_mut().poll(cx),
         })
     }

@@ -49,7 +49,7 @@ pub enum Phase {
 const KILLED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The last words to others take no longer.
-const PARTING: Duration = Duration::from_secs(10);
+const GRACEFUL_CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Work that is drained is followed from one actor to the next so many times at most.
 const PASSED_ON_MAX: usize = 16;
@@ -82,7 +82,7 @@ impl State {
 
 /// The end of a node.
 #[derive(Default)]
-pub(crate) struct Ending {
+pub(crate) struct ShutdownState {
     /// By phase and life of the actor that joined it.
     joined: Mutex<BTreeMap<(Phase, u64), Tell>>,
     /// The mailboxes to be drained, by the life that asked for it.
@@ -92,7 +92,7 @@ pub(crate) struct Ending {
     hurried: AtomicBool,
 }
 
-impl Ending {
+impl ShutdownState {
     fn join(&self, phase: Phase, counter: u64, tell: Tell) {
         // Dropped outside of the lock: it holds a message.
         let before = self.joined.lock().insert((phase, counter), tell);
@@ -215,7 +215,7 @@ impl Ending {
 impl NodeCore {
     /// A supervisor at the top of the tree, whose failure ends the node if it was built so.
     pub(crate) fn watch_top(self: &Arc<Self>, top: &Pid) {
-        let (Some(patience), Some((slot, counter))) = (self.ends_with_top, crate::actor::context::local(top)) else {
+        let (Some(timeout), Some((slot, counter))) = (self.ends_with_top, crate::actor::context::local(top)) else {
             return;
         };
         let me = self.me.clone();
@@ -224,7 +224,7 @@ impl NodeCore {
             tracing::error!(top = %notice.pid, why = %notice.reason, "a supervisor at the top failed: the node ends");
             core.ending.because(&notice.reason);
             let node = Node::from_core(core.clone());
-            core.engine.run_apart(Box::pin(async move { node.shut_down(patience).await }));
+            core.engine.run_apart(Box::pin(async move { node.shut_down(timeout).await }));
         });
         // It may have failed already, right after its start.
         if let Err(Watcher::Call { call, .. }) = watch(&slot, counter, Watcher::Call { by: self.me.clone(), call })
@@ -246,9 +246,9 @@ impl NodeCore {
 }
 
 /// The end of a node, which goes on though whoever asked for it is gone: perhaps an actor that it ended.
-struct GoesOn(Arc<NodeCore>, Option<Pin<Box<dyn Future<Output = ()> + Send>>>);
+struct DetachedShutdown(Arc<NodeCore>, Option<Pin<Box<dyn Future<Output = ()> + Send>>>);
 
-impl Future for GoesOn {
+impl Future for DetachedShutdown {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<()> {
@@ -261,7 +261,7 @@ impl Future for GoesOn {
     }
 }
 
-impl Drop for GoesOn {
+impl Drop for DetachedShutdown {
     fn drop(&mut self) {
         if let Some(end) = self.1.take() {
             self.0.engine.run_apart(end);
@@ -270,42 +270,42 @@ impl Drop for GoesOn {
 }
 
 impl Node {
-    /// Ends the node: the phases that actors joined ([`Context::join_shutdown`]), together within `patience`; then all
-    /// actors, from the newest to the oldest at the top of the tree, again together within `patience` (those that have not
+    /// Ends the node: the phases that actors joined ([`Context::join_shutdown`]), together within `timeout`; then all
+    /// actors, from the newest to the oldest at the top of the tree, again together within `timeout` (those that have not
     /// ended by then are killed); then the journal, connections and threads. An actor that blocks its thread for ever is left
     /// behind with it soon after that time.
     ///
     /// Asked a second time while it is under way, it hurries: after the (shorter) patience of that call nobody is waited
     /// for any more. Each call returns when the node has ended.
-    pub async fn shut_down(&self, patience: Duration) {
+    pub async fn shut_down(&self, timeout: Duration) {
         let core = &self.core;
         if core.ending.begin() {
             let node = self.clone();
-            return GoesOn(core.clone(), Some(Box::pin(async move { node.end(patience).await }))).await;
+            return DetachedShutdown(core.clone(), Some(Box::pin(async move { node.end(timeout).await }))).await;
         }
-        if !core.ending.patiently(core, core.clock.now() + patience, async { drop(core.ending.over().await) }).await {
+        if !core.ending.patiently(core, core.clock.now() + timeout, async { drop(core.ending.over().await) }).await {
             core.hurry();
             core.ending.over().await;
         }
     }
 
-    async fn end(&self, patience: Duration) {
+    async fn end(&self, timeout: Duration) {
         let core = &self.core;
-        self.unless_blocked(patience, self.run_phases(patience)).await;
+        self.unless_blocked(timeout, self.run_phases(timeout)).await;
         core.down.store(true, Ordering::Relaxed);
-        if !self.unless_blocked(patience, self.end_actors(patience)).await {
+        if !self.unless_blocked(timeout, self.end_actors(timeout)).await {
             let left: Vec<String> = core.registry.all().iter().map(|slot| slot.head().name.to_string()).collect();
             tracing::error!(?left, "the node ends without actors that block their threads");
         }
-        self.unless_blocked(PARTING, self.part()).await;
+        self.unless_blocked(GRACEFUL_CLOSE_TIMEOUT, self.part()).await;
         core.observers.traces.close();
         core.dead_letters.close();
         core.ending.wake_all(|state| state.over = true);
         core.engine.shut_down();
     }
 
-    async fn run_phases(&self, patience: Duration) {
-        let until = self.core.clock.now().saturating_add(patience);
+    async fn run_phases(&self, timeout: Duration) {
+        let until = self.core.clock.now().saturating_add(timeout);
         for phase in PHASES {
             if phase == Phase::Leave {
                 self.leave_cluster().await;
@@ -365,14 +365,14 @@ impl Node {
 
     /// Ends all actors, at the top from the newest to the oldest. When four fifths of the time are over, somebody stands still:
     /// then all that are left are asked at once, so that the others come to their end in order, and killed when it is over.
-    async fn end_actors(&self, patience: Duration) {
+    async fn end_actors(&self, timeout: Duration) {
         let core = &self.core;
-        let for_each = core.clock.now().saturating_add(patience / 5 * 4);
+        let for_each = core.clock.now().saturating_add(timeout / 5 * 4);
         if core.ending.patiently(core, for_each, self.end_one_by_one()).await {
             return;
         }
         // From now on: where a thread is blocked, the clock is looked at late.
-        let for_all = core.clock.now().saturating_add(patience / 5);
+        let for_all = core.clock.now().saturating_add(timeout / 5);
         let in_order = async {
             let (journal, others) = self.newest_first().into_iter().partition(|slot| is_journal(&**slot));
             self.end_at_once(others, Shutdown::Unlimited).await;
@@ -388,7 +388,7 @@ impl Node {
         // Those at the top first: they end their own. The journal last: others may write to it until they have ended.
         let place = |slot: &Arc<dyn AnySlot>| match is_journal(&**slot) {
             true => 2,
-            false => u8::from(slot.head().bonds.lock().parent.is_some()),
+            false => u8::from(slot.head().family.lock().parent.is_some()),
         };
         for last in 0..=2 {
             for slot in self.newest_first().into_iter().filter(|slot| place(slot) <= last) {
@@ -434,7 +434,7 @@ impl<A: Actor> Context<A> {
                 slot.deliver_reserved(counter, Body::own(message(reply), None));
             }
         });
-        self.slot.head.bonds.lock().relations.get_or_insert_default().joins = true;
+        self.slot.head.family.lock().relations.get_or_insert_default().joins = true;
         self.slot.head.node.ending.join(phase, self.counter, tell);
     }
 
@@ -443,7 +443,7 @@ impl<A: Actor> Context<A> {
     /// 16 steps at most, within half of the time that is left. Who has more to bring to an end, such as what it piped, uses
     /// [`Context::join_shutdown`].
     pub fn drain_at_shutdown(&mut self) {
-        self.slot.head.bonds.lock().relations.get_or_insert_default().joins = true;
+        self.slot.head.family.lock().relations.get_or_insert_default().joins = true;
         self.slot.head.node.ending.drained.lock().insert(self.counter, self.slot.me.clone());
     }
 }

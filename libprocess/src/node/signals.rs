@@ -26,10 +26,10 @@ impl Node {
     /// What `work` ended with, if nobody told it to end before; and when signals cannot be watched.
     pub async fn run_until_told<E: From<Exit>>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         work: impl Future<Output = Result<(), E>>,
     ) -> Result<(), E> {
-        run_all_until_told(slice::from_ref(self), patience, work).await
+        run_all_until_told(slice::from_ref(self), timeout, work).await
     }
 }
 
@@ -39,7 +39,7 @@ impl Node {
 /// As there.
 pub async fn run_all_until_told<E: From<Exit>>(
     nodes: &[Node],
-    patience: Duration,
+    timeout: Duration,
     work: impl Future<Output = Result<(), E>>,
 ) -> Result<(), E> {
     let (running, told) = Reply::<()>::pair();
@@ -58,7 +58,7 @@ pub async fn run_all_until_told<E: From<Exit>>(
         Err(error) => Some(Err(Exit::from(error).into())),
     };
     for node in nodes {
-        node.shut_down(patience).await;
+        node.shut_down(timeout).await;
     }
     done.unwrap_or(Ok(()))
 }

@@ -135,7 +135,7 @@ proptest! {
     #[test]
     fn more_senders_than_there_is_room_for_are_all_heard_once_and_in_order(seed: u64) {
         const ROOM: usize = 4;
-        let mut chance = crate::engine::Chance::new(seed, "senders");
+        let mut rng = crate::engine::Rng::new(seed, "senders");
         let mut incoming = Incoming::new(ROOM);
         let mut took: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
         let mut senders: Vec<Outgoing<u64>> = (1..=30).map(|stream| Outgoing::new(stream, 5)).collect();
@@ -153,11 +153,11 @@ proptest! {
                         incoming.took(sent.stream, sent.number);
                         took.entry(sent.stream).or_default().push(sent.message);
                     }
-                    if chance.below(2) == 0 {
+                    if rng.below(2) == 0 {
                         out.confirmed(incoming.confirm(sent.stream));
                     }
                 }
-                if chance.below(8) == 0 {
+                if rng.below(8) == 0 {
                     *out = restarted(out);
                 }
             }
@@ -166,7 +166,7 @@ proptest! {
                 if out.waiting() == 0 {
                     incoming.forget(out.stream());
                 }
-                out.waiting() > 0 || chance.below(2) == 0
+                out.waiting() > 0 || rng.below(2) == 0
             });
             incoming = restarted(&incoming);
             prop_assert!(incoming.taken.len() <= ROOM);

@@ -9,7 +9,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::engine::{Fire, Home};
+use crate::engine::{Fire, Worker};
 
 /// A new member is found after this time at the latest.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -19,10 +19,10 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 pub(super) struct Waiting(Mutex<Vec<Waker>>);
 
 impl Waiting {
-    pub(super) fn enter(self: &Arc<Self>, task: &Waker, home: &Home) {
+    pub(super) fn enter(self: &Arc<Self>, task: &Waker, worker: &Worker) {
         let mut tasks = self.0.lock();
         if tasks.is_empty() {
-            home.arm(home.now() + LOOK_AGAIN, Fire::Wake(self.clone().into()));
+            worker.arm(worker.now() + LOOK_AGAIN, Fire::Wake(self.clone().into()));
         }
         if !tasks.last().is_some_and(|last| last.will_wake(task)) {
             tasks.push(task.clone());

@@ -5,19 +5,19 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess_wire::Name;
 
-use super::policy::Recipe;
+use super::policy::ChildFactory;
 use crate::mailbox::AnySlot;
 
 pub(super) struct Child {
     pub(super) name: Name,
-    pub(super) recipe: Box<dyn Recipe>,
+    pub(super) recipe: Box<dyn ChildFactory>,
     /// None while it waits for its restart.
     running: Option<Arc<dyn AnySlot>>,
 }
 
 impl Child {
     /// One that was not started yet.
-    pub(super) fn new(name: Name, recipe: Box<dyn Recipe>) -> Child {
+    pub(super) fn new(name: Name, recipe: Box<dyn ChildFactory>) -> Child {
         Child { name, recipe, running: None }
     }
 

@@ -136,10 +136,10 @@ impl ChildPolicy {
 pub(super) type Starting = Pin<Box<dyn Future<Output = Result<(Arc<dyn AnySlot>, u64), SpawnError>> + Send>>;
 
 /// How to start a child, again and again.
-pub(super) trait Recipe: Send {
+pub(super) trait ChildFactory: Send {
     fn start(&self, core: &Arc<NodeCore>, name: &Name, parent: Arc<Parent>) -> Starting;
     fn policy(&self) -> ChildPolicy;
-    fn again(&self) -> Box<dyn Recipe>;
+    fn again(&self) -> Box<dyn ChildFactory>;
 }
 
 pub(super) struct For<A: Actor> {
@@ -154,7 +154,7 @@ impl<A: Actor> For<A> {
     }
 }
 
-impl<A: Actor> Recipe for For<A> {
+impl<A: Actor> ChildFactory for For<A> {
     fn start(&self, core: &Arc<NodeCore>, name: &Name, parent: Arc<Parent>) -> Starting {
         let policy = self.policy();
         let spawning = Spawn::<A>::new(core.clone(), name.clone(), self.args.clone(), Some(parent))
@@ -173,7 +173,7 @@ impl<A: Actor> Recipe for For<A> {
         self.policy.as_deref().copied().unwrap_or(ChildPolicy::DEFAULT)
     }
 
-    fn again(&self) -> Box<dyn Recipe> {
+    fn again(&self) -> Box<dyn ChildFactory> {
         For::<A>::new(self.args.clone(), self.policy())
     }
 }
@@ -202,7 +202,7 @@ pub(crate) struct Settings {
     pub(super) backoff: Option<(Duration, Duration)>,
     pub(super) stable: Option<Duration>,
     /// The children that it starts with.
-    pub(super) first: Vec<(Name, Box<dyn Recipe>)>,
+    pub(super) first: Vec<(Name, Box<dyn ChildFactory>)>,
 }
 
 impl Settings {
@@ -233,7 +233,7 @@ impl Clone for Settings {
 }
 
 /// A supervisor as the child of another: it gets all the time it needs for its own children.
-pub(super) fn supervisor(settings: Settings, placement: Placement) -> Box<dyn Recipe> {
+pub(super) fn supervisor(settings: Settings, placement: Placement) -> Box<dyn ChildFactory> {
     let policy = ChildPolicy { placement, shutdown: Shutdown::Unlimited, ..ChildPolicy::DEFAULT };
     For::<Supervision>::new(settings, policy)
 }

@@ -83,7 +83,7 @@ pub struct ChildInfo {
 
 /// Failures of one child in a row, for its next wait.
 #[derive(Default)]
-struct Setback {
+struct FailureStreak {
     failures: u32,
     /// When it was started after the last one.
     started: Option<Duration>,
@@ -95,7 +95,7 @@ pub(crate) struct Supervision {
     children: Children,
     restarts: VecDeque<Duration>,
     /// Of children that failed, where restarts wait.
-    setbacks: BTreeMap<Name, Setback>,
+    setbacks: BTreeMap<Name, FailureStreak>,
 }
 
 impl Actor for Supervision {
@@ -103,7 +103,7 @@ impl Actor for Supervision {
     type Message = Request;
 
     async fn start(settings: Settings, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.slot.head.bonds.lock().relations.get_or_insert_default().strategy = Some(settings.strategy);
+        ctx.slot.head.family.lock().relations.get_or_insert_default().strategy = Some(settings.strategy);
         let first = settings.first.iter().map(|(name, recipe)| (name.clone(), recipe.again())).collect::<Vec<_>>();
         let mut supervision =
             Supervision { settings, children: Children::default(), restarts: VecDeque::new(), setbacks: BTreeMap::new() };
@@ -360,9 +360,9 @@ fn start(child: &Child, ctx: &mut Context<Supervision>) -> Starting {
 }
 
 /// A child whose end its supervisor waits for, and has in no list meanwhile: if that one ends before, it takes the child along.
-struct Ending<'a>(Option<(&'a Arc<dyn AnySlot>, u64, Shutdown)>);
+struct TerminatingChild<'a>(Option<(&'a Arc<dyn AnySlot>, u64, Shutdown)>);
 
-impl Drop for Ending<'_> {
+impl Drop for TerminatingChild<'_> {
     fn drop(&mut self) {
         if let Some((slot, life, shutdown)) = self.0 {
             crate::actor::lifecycle::adopt(slot, life, shutdown);
@@ -373,7 +373,7 @@ impl Drop for Ending<'_> {
 /// Ends one child and waits for its end.
 async fn end(running: Option<(Arc<dyn AnySlot>, u64)>, shutdown: Shutdown, ctx: &Context<Supervision>) {
     let Some((slot, counter)) = running else { return };
-    let mut ending = Ending(Some((&slot, counter, shutdown)));
+    let mut ending = TerminatingChild(Some((&slot, counter, shutdown)));
     crate::actor::lifecycle::await_end(&slot, counter);
     let _ = end_and_wait(&ctx.slot.head.node, &slot, counter, shutdown).await;
     ending.0 = None;

@@ -39,12 +39,12 @@ pub(crate) async fn end_and_wait(
         }
     }
     let Shutdown::Within(time) = shutdown else { return ended.await.map(drop) };
-    let patience = Patience { core, slot, counter, ends: core.clock.now().saturating_add(time), waits: true };
-    patience.wait(ended).await.map(drop)
+    let timeout = KillTimer { core, slot, counter, ends: core.clock.now().saturating_add(time), waits: true };
+    timeout.wait(ended).await.map(drop)
 }
 
 /// Kills a life that does not end in time, also when nobody waits for it any more.
-struct Patience<'a> {
+struct KillTimer<'a> {
     core: &'a Arc<NodeCore>,
     slot: &'a Arc<dyn AnySlot>,
     counter: u64,
@@ -52,7 +52,7 @@ struct Patience<'a> {
     waits: bool,
 }
 
-impl Patience<'_> {
+impl KillTimer<'_> {
     async fn wait<T>(mut self, answer: impl Future<Output = T>) -> T {
         let (mut answer, mut sleep) = (pin!(answer), pin!(self.core.sleep_until(self.ends)));
         let in_time = poll_fn(|cx| match answer.as_mut().poll(cx) {
@@ -71,11 +71,11 @@ impl Patience<'_> {
     }
 }
 
-impl Drop for Patience<'_> {
+impl Drop for KillTimer<'_> {
     fn drop(&mut self) {
         if self.waits {
             let (weak, counter, sleep) = (Arc::downgrade(self.slot), self.counter, self.core.sleep_until(self.ends));
-            Job::start(&self.slot.head().home, async move {
+            Job::start(&self.slot.head().worker, async move {
                 sleep.await;
                 if let Some(slot) = weak.upgrade() {
                     kill(&slot, counter);

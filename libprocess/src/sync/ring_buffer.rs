@@ -13,25 +13,25 @@ use parking_lot::Mutex;
 /// Records that wait for their reader.
 const RING: usize = 1024;
 
-struct Kept<T> {
+struct Contents<T> {
     records: VecDeque<T>,
     reader: Option<Waker>,
     ended: bool,
 }
 
-pub(crate) struct Ring<T> {
-    kept: Mutex<Kept<T>>,
+pub(crate) struct RingBuffer<T> {
+    kept: Mutex<Contents<T>>,
     lost: AtomicU64,
 }
 
-impl<T> Default for Ring<T> {
+impl<T> Default for RingBuffer<T> {
     fn default() -> Self {
-        let kept = Kept { records: VecDeque::new(), reader: None, ended: false };
-        Ring { kept: Mutex::new(kept), lost: AtomicU64::new(0) }
+        let kept = Contents { records: VecDeque::new(), reader: None, ended: false };
+        RingBuffer { kept: Mutex::new(kept), lost: AtomicU64::new(0) }
     }
 }
 
-impl<T> Ring<T> {
+impl<T> RingBuffer<T> {
     pub(crate) fn push(&self, record: T) {
         let mut kept = self.kept.lock();
         let oldest = if kept.records.len() == RING { kept.records.pop_front() } else { None };

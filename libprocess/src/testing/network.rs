@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use super::Faults;
 use crate::{
     Node,
-    engine::Chance,
+    engine::Rng,
     transport::{
-        carrier::{Fate, Filter},
+        carrier::{Filter, FilterVerdict},
         sim::SimNet,
     },
 };
@@ -54,16 +54,16 @@ struct Shares {
 }
 
 pub(super) struct Filters {
-    chance: Mutex<Chance>,
+    rng: Mutex<Rng>,
     shares: Mutex<Shares>,
     judges: Mutex<Vec<Arc<Judge>>>,
     faults: Faults,
 }
 
 impl Filters {
-    pub(super) fn new(chance: Chance, faults: &Faults) -> Arc<Filters> {
-        let (chance, faults) = (Mutex::new(chance), faults.clone());
-        Arc::new(Filters { chance, shares: Mutex::default(), judges: Mutex::default(), faults })
+    pub(super) fn new(rng: Rng, faults: &Faults) -> Arc<Filters> {
+        let (rng, faults) = (Mutex::new(rng), faults.clone());
+        Arc::new(Filters { rng, shares: Mutex::default(), judges: Mutex::default(), faults })
     }
 
     fn judge(&self, passing: &Passing<'_>) -> Verdict {
@@ -75,14 +75,14 @@ impl Filters {
     }
 
     fn draw(&self) -> Verdict {
-        let (shares, mut chance) = (self.shares.lock(), self.chance.lock());
-        let drawn = if chance.happens(shares.dropped) {
+        let (shares, mut rng) = (self.shares.lock(), self.rng.lock());
+        let drawn = if rng.happens(shares.dropped) {
             Verdict::Drop
-        } else if chance.happens(shares.doubled) {
+        } else if rng.happens(shares.doubled) {
             Verdict::Double
         } else {
             match &shares.late {
-                Some((share, range)) if chance.happens(*share) => Verdict::Delay(chance.time(range)),
+                Some((share, range)) if rng.happens(*share) => Verdict::Delay(rng.time(range)),
                 _ => return Verdict::Pass,
             }
         };
@@ -107,13 +107,13 @@ pub(super) struct FilterOf {
 }
 
 impl Filter for FilterOf {
-    fn fate(&self, from: Option<&Name>, to: &Address, protocol: &'static str, bytes: &[u8]) -> Fate {
+    fn fate(&self, from: Option<&Name>, to: &Address, protocol: &'static str, bytes: &[u8]) -> FilterVerdict {
         let from = from.map(|name| &**name);
         match self.filters.judge(&Passing { from_node: self.node, from, to, protocol, bytes }) {
-            Verdict::Pass => Fate::Pass,
-            Verdict::Drop => Fate::Drop,
-            Verdict::Double => Fate::Double,
-            Verdict::Delay(time) => Fate::Delay(time),
+            Verdict::Pass => FilterVerdict::Pass,
+            Verdict::Drop => FilterVerdict::Drop,
+            Verdict::Double => FilterVerdict::Double,
+            Verdict::Delay(time) => FilterVerdict::Delay(time),
         }
     }
 }

@@ -44,8 +44,8 @@ pub fn seeds(n: u64) -> Seeds {
     let seeds = match chosen {
         Some(seed) => vec![seed],
         None => {
-            let mut chance = crate::engine::Chance::new(read("MESOS_SEED_BASE").unwrap_or(BASE), "seeds");
-            (0..n).map(|_| chance.bits()).collect()
+            let mut rng = crate::engine::Rng::new(read("MESOS_SEED_BASE").unwrap_or(BASE), "seeds");
+            (0..n).map(|_| rng.bits()).collect()
         }
     };
     let limits = Limits { time: TIME_MAX, steps: STEPS_MAX };
@@ -57,7 +57,7 @@ fn parse(text: &str) -> u64 {
         Some(hex) => u64::from_str_radix(hex, 16),
         None => text.parse(),
     };
-    number.unwrap_or_else(|_| crate::engine::Chance::new(0, text).bits())
+    number.unwrap_or_else(|_| crate::engine::Rng::new(0, text).bits())
 }
 
 impl Seeds {
@@ -302,7 +302,8 @@ fn allowed() -> Allowed {
 
 fn run<B: AsyncFn(Sim)>(seed: u64, limits: Limits, texts: bool, allowed: &Allowed, body: &B) -> Run {
     let sim = Sim::new(seed, limits, texts, Faults::allowing(allowed.clone()));
-    let (outcome, at) = panics::noted(|| catch_unwind(AssertUnwindSafe(|| sim.world().run(sim.home(), body(sim.clone())))));
+    let (outcome, at) =
+        panics::noted(|| catch_unwind(AssertUnwindSafe(|| sim.world().run(sim.worker(), body(sim.clone())))));
     let unexpected = sim.unexpected_panics();
     let waiting = sim.who_waits();
     sim.close();

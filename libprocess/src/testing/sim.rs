@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Node, Role,
     engine::{
-        ClockSource, Home,
+        ClockSource, Worker,
         handles::Random,
         sim::{Limits, SimEngine, World},
     },
@@ -65,8 +65,8 @@ impl Sim {
         let disk = SimDisk::new(&world, "the test", &faults);
         let test = Node::from_core(node_core(&world, address, 0, shape, disk, world.clock.clone()));
         let network = Network {
-            net: SimNet::new(&world, test.core.engine.main_home(), &faults),
-            filters: Filters::new(world.chance("filters"), &faults),
+            net: SimNet::new(&world, test.core.engine.main_worker(), &faults),
+            filters: Filters::new(world.rng("filters"), &faults),
         };
         connect(&test.core, address, &network);
         Sim(Arc::new(Inner { world, test, nodes: Mutex::default(), faults, network, expected: Mutex::default() }))
@@ -76,8 +76,8 @@ impl Sim {
         &self.0.world
     }
 
-    pub(crate) fn home(&self) -> &Arc<Home> {
-        self.0.test.core.engine.main_home()
+    pub(crate) fn worker(&self) -> &Arc<Worker> {
+        self.0.test.core.engine.main_worker()
     }
 
     /// The seed of this run.
@@ -179,8 +179,8 @@ impl Sim {
     /// does; a test that repeats this with the same seed for one `n` after the other cuts the power everywhere. Dropped before
     /// that step, it crashes nobody.
     pub async fn crash_at_step(&self, node: &Node, n: u64) {
-        let bell = self.disk(node).disk.halt_before(n);
-        bell.wait().await;
+        let notify = self.disk(node).disk.halt_before(n);
+        notify.wait().await;
         self.crash(node);
     }
 
@@ -217,13 +217,13 @@ impl Sim {
     pub fn pause(&self, node: &Node) {
         self.0.world.trace.event(&format!("{} stands still", node.address()));
         self.0.faults.note("stopped nodes");
-        self.0.world.let_run(node.core.engine.main_home(), false);
+        self.0.world.let_run(node.core.engine.main_worker(), false);
     }
 
     /// Lets a stopped node go on, as SIGCONT does.
     pub fn go_on(&self, node: &Node) {
         self.0.world.trace.event(&format!("{} goes on", node.address()));
-        self.0.world.let_run(node.core.engine.main_home(), true);
+        self.0.world.let_run(node.core.engine.main_worker(), true);
     }
 
     /// Sets the date of a node's machine, as time since the Unix epoch: the clocks of machines differ, and jump. Time-outs
@@ -324,8 +324,8 @@ impl NodeSpec {
     }
 
     /// As [`Builder::ends_with_its_top`](crate::Builder::ends_with_its_top).
-    pub fn ends_with_its_top(mut self, patience: Duration) -> Self {
-        self.shape.options.ends_with_top = Some(patience);
+    pub fn ends_with_its_top(mut self, timeout: Duration) -> Self {
+        self.shape.options.ends_with_top = Some(timeout);
         self
     }
 
@@ -362,7 +362,7 @@ impl NodeSpec {
 
 /// Gives a node its way to the others: the simulated carrier under the same frames and reconnect logic as ever.
 fn connect(core: &Arc<NodeCore>, address: SocketAddr, network: &Network) {
-    let carrier = network.net.station(address, core.role, core.engine.main_home());
+    let carrier = network.net.station(address, core.role, core.engine.main_worker());
     let way = crate::transport::network::Network::start(core, carrier, Settings::default());
     way.set_filter(Arc::new(FilterOf { filters: network.filters.clone(), node: address }));
     core.bind(address, way);

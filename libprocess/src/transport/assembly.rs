@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use libprocess_wire::NodeLife;
 
-use crate::actor::message_context::Carried;
+use crate::actor::message_context::MessageContext;
 
 /// Most bytes of what comes in parts without an admission. A peer begins no more than half of it at once, and one more.
 const PARTIAL_MAX: usize = 256 << 20;
@@ -23,7 +23,7 @@ pub(crate) enum What {
         channel: u32,
         number: u64,
         ask: u64,
-        carried: Option<Carried>,
+        msg_context: Option<MessageContext>,
         admitted: u64,
     },
     Answer {

@@ -17,7 +17,7 @@ use std::{
 use libprocess_wire::{Address, Name};
 
 use super::{Boxed, connections::LinkStats};
-use crate::{engine::Home, node::role::Role};
+use crate::{engine::Worker, node::role::Role};
 
 /// The two streams of a link. What waits on one does not hold up the other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,7 +30,7 @@ pub(crate) enum Lane {
 
 /// What the other side of a link proved.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Proof {
+pub(crate) struct PeerIdentity {
     /// What its node is certified to be; [`Role::Anyone`] where nobody proves anything.
     pub(crate) role: Role,
     /// The node's advertised address where its certificate names it.
@@ -41,7 +41,7 @@ pub(crate) struct Proof {
     pub(crate) executor: Option<Arc<str>>,
 }
 
-impl Proof {
+impl PeerIdentity {
     /// True if a node that proved this may call itself so.
     pub(crate) fn admits(&self, node: SocketAddr) -> bool {
         match (self.node, self.seen_at) {
@@ -100,7 +100,7 @@ pub(crate) enum Watched {
 /// One connection to another node. Each direction of a lane is polled by one task at a time.
 pub(crate) trait Link: Send + Sync + 'static {
     /// What the other side proved.
-    fn proof(&self) -> &Proof;
+    fn proof(&self) -> &PeerIdentity;
     /// Appends at least one and at most `most` bytes to `into`.
     fn poll_read(&self, lane: Lane, cx: &mut Context<'_>, into: &mut Vec<u8>, most: usize) -> Poll<Result<(), Broken>>;
     /// Takes a part of `bytes`, which are not empty; how many. Taken is not arrived: a break may lose them.
@@ -116,7 +116,7 @@ pub(crate) trait Link: Send + Sync + 'static {
 /// Makes links.
 pub(crate) trait Carrier: Send + Sync + 'static {
     /// Where the jobs of connections run.
-    fn home(&self) -> &Arc<Home>;
+    fn worker(&self) -> &Arc<Worker>;
     /// A new link to the node at that address.
     fn dial(&self, node: SocketAddr) -> Boxed<Result<Arc<dyn Link>, DialError>>;
     /// The next link that another node dialled; none once the carrier is shut down.
@@ -129,7 +129,7 @@ pub(crate) trait Carrier: Send + Sync + 'static {
 
 /// What becomes of one message on its way, as filters of the test kit decide.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum FilterVerdict {
     /// It goes on.
     Pass,
     /// It is lost.
@@ -143,5 +143,5 @@ pub(crate) enum Fate {
 /// A filter between encoding and the buffer of a peer.
 pub(crate) trait Filter: Send + Sync + 'static {
     /// What becomes of a message: from which actor (none from outside of actors), to whom, its protocol, its bytes.
-    fn fate(&self, from: Option<&Name>, to: &Address, protocol: &'static str, bytes: &[u8]) -> Fate;
+    fn fate(&self, from: Option<&Name>, to: &Address, protocol: &'static str, bytes: &[u8]) -> FilterVerdict;
 }

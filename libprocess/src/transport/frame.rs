@@ -24,7 +24,7 @@ use std::{fmt, net::SocketAddr};
 use libprocess_wire::{AskError, Life, NodeLife, codec};
 use serde::{Deserialize, Serialize};
 
-use crate::actor::{Exit, message_context::CARRIED_MAX};
+use crate::actor::{Exit, message_context::CONTEXT_MAX};
 
 /// The oldest and newest version of frames that this node speaks.
 ///
@@ -67,7 +67,7 @@ const DATA: u8 = 0;
 const ANSWER: u8 = 1;
 const CONTROL: u8 = 2;
 const PART: u8 = 3;
-const LADEN: u8 = 4;
+const HAS_CONTEXT: u8 = 4;
 const DATA_HEADER: usize = 1 + 4 + 8 + 8;
 const ANSWER_HEADER: usize = 1 + 8 + 8 + 1;
 const PART_HEADER: usize = 1 + 4;
@@ -78,7 +78,7 @@ pub(crate) enum Frame<'a> {
     /// A message.
     Data { channel: u32, number: u64, ask: u64, body: &'a [u8] },
     /// A message behind what it carries.
-    Laden { channel: u32, number: u64, ask: u64, rest: &'a [u8] },
+    WithContext { channel: u32, number: u64, ask: u64, rest: &'a [u8] },
     /// What became of a question of the receiving node.
     Answer { question: u64, life: NodeLife, result: Result<&'a [u8], AskError> },
     /// A piece of a message or answer that was cut.
@@ -249,7 +249,7 @@ pub(crate) enum Control {
         ask: u64,
         bytes: u64,
         /// What it carries, if anything.
-        carried: Vec<u8>,
+        msg_context: Vec<u8>,
     },
     /// On the bulk lane: likewise, an answer.
     LargeAnswer {
@@ -259,7 +259,7 @@ pub(crate) enum Control {
         bytes: u64,
     },
     /// An oversized message is next on that channel to `to`, and waits to be admitted.
-    Wish {
+    Announce {
         channel: u32,
         to: String,
         bytes: u64,
@@ -321,7 +321,7 @@ impl Control {
                 [to, from, ""]
             }
             Control::Connect { name, protocol, .. } => [name, protocol, ""],
-            Control::Watch { name, .. } | Control::Wish { to: name, .. } => [name, "", ""],
+            Control::Watch { name, .. } | Control::Announce { to: name, .. } => [name, "", ""],
             _ => return true,
         };
         names.iter().all(|name| name.len() <= NAME_MAX)
@@ -408,22 +408,22 @@ fn put_data(out: &mut Vec<u8>, channel: u32, number: u64, ask: u64, body: &[u8])
 
 /// Appends a message behind what it carries; `body` must not be longer than [`WHOLE_MAX`].
 #[cold]
-fn put_laden(out: &mut Vec<u8>, channel: u32, number: u64, ask: u64, carried: &[u8], body: &[u8]) {
-    out.extend_from_slice(&((DATA_HEADER + carried.len() + body.len()) as u32).to_le_bytes());
-    out.push(LADEN);
+fn put_with_context(out: &mut Vec<u8>, channel: u32, number: u64, ask: u64, msg_context: &[u8], body: &[u8]) {
+    out.extend_from_slice(&((DATA_HEADER + msg_context.len() + body.len()) as u32).to_le_bytes());
+    out.push(HAS_CONTEXT);
     out.extend_from_slice(&channel.to_le_bytes());
     out.extend_from_slice(&number.to_le_bytes());
     out.extend_from_slice(&ask.to_le_bytes());
-    out.extend_from_slice(carried);
+    out.extend_from_slice(msg_context);
     out.extend_from_slice(body);
 }
 
 /// Appends a message, and what it carries if that is anything; `body` must not be longer than [`WHOLE_MAX`].
 #[inline]
-pub(crate) fn put_message(out: &mut Vec<u8>, channel: u32, number: u64, ask: u64, carried: &[u8], body: &[u8]) {
-    match carried {
+pub(crate) fn put_message(out: &mut Vec<u8>, channel: u32, number: u64, ask: u64, msg_context: &[u8], body: &[u8]) {
+    match msg_context {
         [] => put_data(out, channel, number, ask, body),
-        carried => put_laden(out, channel, number, ask, carried, body),
+        msg_context => put_with_context(out, channel, number, ask, msg_context, body),
     }
 }
 
@@ -520,7 +520,7 @@ impl Decoder {
             DATA => (DATA_HEADER, DATA_HEADER + WHOLE_MAX),
             ANSWER => (ANSWER_HEADER, ANSWER_HEADER + WHOLE_MAX),
             PART => (PART_HEADER, PART_HEADER + PART_MAX),
-            LADEN => (DATA_HEADER + 1, DATA_HEADER + CARRIED_MAX + WHOLE_MAX),
+            HAS_CONTEXT => (DATA_HEADER + 1, DATA_HEADER + CONTEXT_MAX + WHOLE_MAX),
             CONTROL => (2, CONTROL_MAX),
             unknown => return Err(FrameError::Kind(unknown)),
         };
@@ -542,14 +542,14 @@ impl Decoder {
 fn read(kind: u8, rest: &[u8]) -> Result<Frame<'_>, FrameError> {
     let short = FrameError::TooShort { kind, length: rest.len() + 1 };
     match kind {
-        DATA | LADEN => {
+        DATA | HAS_CONTEXT => {
             let (channel, rest) = rest.split_first_chunk().ok_or(short)?;
             let (number, rest) = rest.split_first_chunk().ok_or(short)?;
             let (ask, body) = rest.split_first_chunk().ok_or(short)?;
             let channel = u32::from_le_bytes(*channel);
             let (number, ask) = (u64::from_le_bytes(*number), u64::from_le_bytes(*ask));
-            if kind == LADEN {
-                return Ok(Frame::Laden { channel, number, ask, rest: body });
+            if kind == HAS_CONTEXT {
+                return Ok(Frame::WithContext { channel, number, ask, rest: body });
             }
             Ok(Frame::Data { channel, number, ask, body })
         }
@@ -588,9 +588,9 @@ pub(crate) fn written(frames: &[u8]) -> impl Iterator<Item = Frame<'_>> {
 /// and says how many bytes it took before.
 pub(crate) fn carry_anew(frames: &mut Vec<u8>, anew: impl Fn(&[u8]) -> (Vec<u8>, usize)) {
     for frame in split(&std::mem::take(frames)) {
-        if let Some(Frame::Laden { channel, number, ask, rest }) = written(frame).next() {
-            let (carried, taken) = anew(rest);
-            put_message(frames, channel, number, ask, &carried, &rest[taken..]);
+        if let Some(Frame::WithContext { channel, number, ask, rest }) = written(frame).next() {
+            let (msg_context, taken) = anew(rest);
+            put_message(frames, channel, number, ask, &msg_context, &rest[taken..]);
         } else {
             frames.extend_from_slice(frame);
         }

@@ -16,7 +16,7 @@ const MOST: usize = 1280 << 10;
 const MEASURED: Duration = Duration::from_millis(1);
 
 /// Large messages between this node's writer and the peer's reader.
-pub(crate) struct Ahead {
+pub(crate) struct InFlight {
     /// Number of the frame after each piece, and its bytes.
     pieces: VecDeque<(u64, usize)>,
     bytes: usize,
@@ -26,13 +26,13 @@ pub(crate) struct Ahead {
     read: usize,
 }
 
-impl Default for Ahead {
+impl Default for InFlight {
     fn default() -> Self {
-        Ahead { pieces: VecDeque::new(), bytes: 0, window: LEAST, since: Duration::ZERO, read: 0 }
+        InFlight { pieces: VecDeque::new(), bytes: 0, window: LEAST, since: Duration::ZERO, read: 0 }
     }
 }
 
-impl Ahead {
+impl InFlight {
     /// One more piece may follow.
     #[inline]
     pub(crate) fn has_room(&self) -> bool {
@@ -73,7 +73,7 @@ mod tests {
     /// Sends as much as goes over a link of this speed (bytes per second) and round trip for that many round trips, as
     /// long as the peer reads at once; the window at the end.
     fn window_after(trips: u32, rtt: Duration, speed: f64) -> usize {
-        let (mut ahead, mut number, mut now) = (Ahead::default(), 0, Duration::from_secs(5));
+        let (mut ahead, mut number, mut now) = (InFlight::default(), 0, Duration::from_secs(5));
         for _ in 0..trips {
             let begun = number;
             while ahead.has_room() {
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn what_was_read_makes_room_and_a_pause_leads_back_to_the_least() {
-        let mut ahead = Ahead::default();
+        let mut ahead = InFlight::default();
         for number in 1..=4 {
             assert!(ahead.has_room());
             ahead.put(number, 64 << 10);

@@ -29,16 +29,16 @@ use libprocess_wire::{Name, NodeLife};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::{
-    announcements::Wishes,
+    announcements::Announcements,
     channel::{Channel, Receiver},
     credit_return::{give_credit, look_after_closed},
-    deduplication::Counting,
+    deduplication::Deduplicator,
     delivery::{Item, enqueue},
     reading::{Decoding, Reading},
 };
-pub(crate) use self::{channel::find_door, deduplication::ACKNOWLEDGED_EVERY};
+pub(crate) use self::{channel::find_port, deduplication::ACKNOWLEDGED_EVERY};
 use super::{
-    carrier::Proof,
+    carrier::PeerIdentity,
     credit::Budget,
     frame::{Control, REASON_MAX},
     peer::Peer,
@@ -55,7 +55,7 @@ const REASONS: (usize, usize) = (4096, 64);
 #[derive(Default)]
 struct Controls {
     link: u64,
-    counting: Counting,
+    counting: Deduplicator,
 }
 
 /// Why the bulk lane cannot be read on.
@@ -67,7 +67,7 @@ pub(crate) struct Inbox {
     reading: Mutex<Reading>,
     controls: Mutex<Controls>,
     /// Oversized messages that are to come.
-    wishes: Mutex<Wishes>,
+    announcements: Mutex<Announcements>,
     budget: Arc<Budget>,
     /// Receivers for which messages wait in a line.
     lines: AtomicUsize,
@@ -84,7 +84,7 @@ impl Inbox {
         Inbox {
             reading: Mutex::default(),
             controls: Mutex::default(),
-            wishes: Mutex::default(),
+            announcements: Mutex::default(),
             budget,
             lines: AtomicUsize::new(0),
             watching: Mutex::default(),
@@ -96,7 +96,7 @@ impl Inbox {
     }
 
     /// From now on that link is read, on which the peer proved this in that life.
-    pub(crate) fn link_up(&self, link: u64, proof: &Proof, life: NodeLife) {
+    pub(crate) fn link_up(&self, link: u64, proof: &PeerIdentity, life: NodeLife) {
         let mut reading = self.reading.lock();
         reading.link = link;
         reading.counting.begun = false;
@@ -137,7 +137,7 @@ impl Inbox {
         let receivers = reading.receivers.values().filter_map(Weak::upgrade);
         receivers.for_each(|receiver| receiver.account.lock().disown());
         *self.controls.lock() = Controls::default();
-        *self.wishes.lock() = Wishes::default();
+        *self.announcements.lock() = Announcements::default();
         before
     }
 
@@ -237,8 +237,14 @@ impl Inbox {
     }
 
     /// The peer wants to send an oversized message on that channel.
-    pub(crate) fn wish(&self, peer: &Arc<Peer>, core: &Arc<NodeCore>, channel: u32, bytes: u64) -> Result<(), Unexpected> {
-        self.reading.lock().on_wish(peer, core, channel, bytes)
+    pub(crate) fn announcement(
+        &self,
+        peer: &Arc<Peer>,
+        core: &Arc<NodeCore>,
+        channel: u32,
+        bytes: u64,
+    ) -> Result<(), Unexpected> {
+        self.reading.lock().on_announcement(peer, core, channel, bytes)
     }
 
     /// The peer gives credit back. What it says of a closed channel is said again when it opens another.
@@ -254,7 +260,7 @@ impl Inbox {
 
     /// An oversized message may come on that channel.
     pub(crate) fn admit(&self, channel: u32, id: u64) {
-        self.wishes.lock().admit(channel, id);
+        self.announcements.lock().admit(channel, id);
     }
 
     /// Runs `notice` behind the messages that wait for that actor.

@@ -44,7 +44,7 @@ struct Entry {
     serial: u64,
     number: u64,
     ask: u64,
-    carried: Vec<u8>,
+    msg_context: Vec<u8>,
     body: Vec<u8>,
     /// Its receiver's credit does not cover it yet.
     unpaid: bool,
@@ -71,7 +71,7 @@ impl Stream {
     }
 
     /// True if the first one may only begin when it is admitted.
-    fn must_wish(&self) -> bool {
+    fn must_announce(&self) -> bool {
         matches!(self.what, What::Message { .. }) && self.queue.front().is_some_and(|entry| entry.body.len() > OVERSIZED)
     }
 }
@@ -84,7 +84,7 @@ pub(crate) struct Message {
     pub(crate) number: u64,
     pub(crate) ask: u64,
     /// What it carries, if anything.
-    pub(crate) carried: Vec<u8>,
+    pub(crate) msg_context: Vec<u8>,
     pub(crate) body: Vec<u8>,
     /// Its receiver's credit does not cover it yet.
     pub(crate) unpaid: bool,
@@ -96,7 +96,7 @@ pub(crate) struct Step {
     /// Counted frames that were written.
     pub(crate) frames: u64,
     /// Asks to begin an oversized message.
-    pub(crate) wish: Option<Control>,
+    pub(crate) announcement: Option<Control>,
     /// Senders to this receiver that could put nothing behind two oversized messages may go on.
     pub(crate) unblocked: Option<Name>,
     /// A message was finished.
@@ -184,14 +184,14 @@ impl Streams {
         let bytes = entry.body.len();
         self.unpaid -= 1;
         // Else it is its turn behind those before it.
-        let wish = if at == 0 { self.go_on(key) } else { None };
-        Some((bytes, wish))
+        let announcement = if at == 0 { self.go_on(key) } else { None };
+        Some((bytes, announcement))
     }
 
     /// Replaces what messages carry by what `anew` makes of it.
     pub(crate) fn carry_anew(&mut self, anew: impl Fn(&[u8]) -> Vec<u8>) {
         let entries = self.streams.values_mut().flat_map(|stream| &mut stream.queue);
-        entries.for_each(|entry| entry.carried = anew(&entry.carried));
+        entries.for_each(|entry| entry.msg_context = anew(&entry.msg_context));
     }
 
     /// True if two oversized messages of that sender to that receiver wait: a third would have no bound. These have one, since
@@ -202,10 +202,10 @@ impl Streams {
 
     /// Puts a message into its channel's stream; what to say, and true if the channel is blocked from now on.
     pub(crate) fn put(&mut self, message: Message) -> (Option<Control>, bool) {
-        let Message { from, to, channel, number, ask, carried, body, unpaid } = message;
+        let Message { from, to, channel, number, ask, msg_context, body, unpaid } = message;
         let oversized = body.len() > OVERSIZED;
         self.unpaid += usize::from(unpaid);
-        let entry = Entry { unpaid, ..self.entry((number, ask), carried, body) };
+        let entry = Entry { unpaid, ..self.entry((number, ask), msg_context, body) };
         if let Some(stream) = self.by_channel.get(&channel).and_then(|key| self.streams.get_mut(key)) {
             stream.queue.push_back(entry);
             return (None, oversized && stream.oversized() == 2);
@@ -222,10 +222,10 @@ impl Streams {
         self.order.push_back(key);
     }
 
-    fn entry(&mut self, (number, ask): (u64, u64), carried: Vec<u8>, body: Vec<u8>) -> Entry {
+    fn entry(&mut self, (number, ask): (u64, u64), msg_context: Vec<u8>, body: Vec<u8>) -> Entry {
         self.serial += 1;
         self.bytes += body.len();
-        Entry { serial: self.serial, number, ask, carried, body, unpaid: false, at: 0, part: None }
+        Entry { serial: self.serial, number, ask, msg_context, body, unpaid: false, at: 0, part: None }
     }
 
     fn open(&mut self, from: u64, to: Name, what: What, entry: Entry) -> u64 {
@@ -239,8 +239,8 @@ impl Streams {
         let stream = self.streams.get(&key)?;
         let bytes = stream.queue.front().filter(|entry| !entry.unpaid)?.body.len() as u64;
         match stream.what {
-            What::Message { channel } if stream.must_wish() => {
-                Some(Control::Wish { channel, to: stream.to.as_ref().to_owned(), bytes })
+            What::Message { channel } if stream.must_announce() => {
+                Some(Control::Announce { channel, to: stream.to.as_ref().to_owned(), bytes })
             }
             _ => {
                 self.order.push_back(key);
@@ -274,7 +274,7 @@ impl Streams {
         let Some(entry) = stream.queue.front_mut() else { return step };
         let whole = match what {
             What::Message { channel } if entry.body.len() <= WHOLE_MAX => {
-                frame::put_message(out, channel, entry.number, entry.ask, &entry.carried, &entry.body);
+                frame::put_message(out, channel, entry.number, entry.ask, &entry.msg_context, &entry.body);
                 step.frames = 1;
                 true
             }
@@ -282,9 +282,9 @@ impl Streams {
                 let part = *entry.part.get_or_insert_with(|| {
                     self.part = self.part.wrapping_add(1);
                     let (part, bytes, number, ask) = (self.part, entry.body.len() as u64, entry.number, entry.ask);
-                    let carried = std::mem::take(&mut entry.carried);
+                    let msg_context = std::mem::take(&mut entry.msg_context);
                     let begins = match what {
-                        What::Message { channel } => Control::Large { part, channel, number, ask, bytes, carried },
+                        What::Message { channel } => Control::Large { part, channel, number, ask, bytes, msg_context },
                         What::Answer { question, life } => Control::LargeAnswer { part, question, life, bytes },
                     };
                     // A few numbers: never too long.
@@ -318,7 +318,7 @@ impl Streams {
                 self.by_channel.remove(&channel);
             }
         } else {
-            step.wish = self.go_on(key);
+            step.announcement = self.go_on(key);
         }
         step
     }
@@ -358,7 +358,7 @@ mod tests {
             channel,
             number,
             ask: 0,
-            carried: Vec::new(),
+            msg_context: Vec::new(),
             body: vec![channel as u8; bytes],
             unpaid: false,
         }
@@ -394,8 +394,8 @@ mod tests {
     #[test]
     fn an_oversized_message_waits_to_be_admitted_and_a_third_one_blocks_its_sender() {
         let mut streams = Streams::default();
-        let (wish, _) = streams.put(message(1, 0, OVERSIZED + 1));
-        assert_eq!(wish, Some(Control::Wish { channel: 1, to: "to".into(), bytes: OVERSIZED as u64 + 1 }));
+        let (announcement, _) = streams.put(message(1, 0, OVERSIZED + 1));
+        assert_eq!(announcement, Some(Control::Announce { channel: 1, to: "to".into(), bytes: OVERSIZED as u64 + 1 }));
         assert!(!streams.is_ready());
         assert_eq!(streams.put(message(1, 1, OVERSIZED + 1)), (None, true));
         assert!(streams.is_blocked(1, &"to".into()) && !streams.is_blocked(2, &"to".into()));
@@ -408,7 +408,7 @@ mod tests {
             }
         };
         assert_eq!(last.unblocked.as_deref(), Some("to"));
-        assert!(matches!(last.wish, Some(Control::Wish { channel: 1, .. })) && !streams.is_ready());
+        assert!(matches!(last.announcement, Some(Control::Announce { channel: 1, .. })) && !streams.is_ready());
     }
 
     #[test]

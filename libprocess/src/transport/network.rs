@@ -21,10 +21,10 @@ use super::{
     credit::Budget,
     frame::{NAME_MAX, VERSIONS},
     oversized::Oversized,
-    path::PathHome,
+    path::LocalPath,
     peer::Peer,
     session,
-    tls::ExecutorProof,
+    tls::ExecutorCredentials,
 };
 use crate::{
     actor::{
@@ -117,7 +117,7 @@ impl Network {
             renewing: Mutex::default(),
             budget: Arc::default(),
         });
-        Job::start(network.carrier.home(), accept(network.clone()));
+        Job::start(network.carrier.worker(), accept(network.clone()));
         network.publish(core);
         network
     }
@@ -207,7 +207,7 @@ impl Network {
     }
 
     /// Asks a node for another certificate like the one that this executor shows.
-    pub(crate) async fn renew(self: &Arc<Self>, core: &Arc<NodeCore>, agent: SocketAddr) -> io::Result<ExecutorProof> {
+    pub(crate) async fn renew(self: &Arc<Self>, core: &Arc<NodeCore>, agent: SocketAddr) -> io::Result<ExecutorCredentials> {
         let peer = self.peer(core, agent).ok_or_else(|| io::Error::other("there are too many peers"))?;
         let (reply, answer) = Reply::pair();
         let before = self.renewing.lock().replace((agent, reply));
@@ -217,7 +217,7 @@ impl Network {
         }
         let answer = session::within(core, RENEWAL, answer).await;
         let answer = answer.and_then(Result::ok).ok_or_else(|| io::Error::other(format!("{agent} does not answer")))?;
-        ExecutorProof::from_bytes(&answer)
+        ExecutorCredentials::from_bytes(&answer)
     }
 
     /// A certificate came from that node.
@@ -280,7 +280,7 @@ async fn accept(network: Arc<Network>) {
             continue;
         }
         let greeted = network.clone();
-        Job::start(network.carrier.home(), async move {
+        Job::start(network.carrier.worker(), async move {
             session::accept(greeted.clone(), link).await;
             greeted.greeting.fetch_sub(1, Ordering::Relaxed);
         });
@@ -291,7 +291,7 @@ impl Transport for Network {
     fn path(&self, node: SocketAddr) -> Arc<dyn Path> {
         let (Some(core), Some(me)) = (self.core(), self.me.upgrade()) else { return nowhere() };
         if node == core.address() {
-            return Arc::new(PathHome::new(core));
+            return Arc::new(LocalPath::new(core));
         }
         match me.peer(&core, node) {
             Some(peer) => peer.path(&core),

@@ -19,9 +19,9 @@ struct State {
 
 /// Wakes one waiting task, once per ring at most.
 #[derive(Default)]
-pub(crate) struct Bell(Mutex<State>);
+pub(crate) struct Notify(Mutex<State>);
 
-impl Bell {
+impl Notify {
     pub(crate) fn ring(&self) {
         let mut state = self.0.lock();
         state.rung = true;

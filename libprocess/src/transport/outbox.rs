@@ -34,7 +34,7 @@ use super::{
     frame::{self, Control, GIVES_UP, RETURNS},
     large::PASSED_MAX,
 };
-use crate::actor::message_context::Carried;
+use crate::actor::message_context::MessageContext;
 
 /// The bulk lane's filling buffer takes messages until it holds this much.
 pub(crate) const FILLING_MAX: usize = 128 << 10;
@@ -143,7 +143,7 @@ impl Outbox {
         to: &Address,
         protocol: Protocol,
         ask: u64,
-        (carried, now): (Option<Carried>, impl FnOnce() -> Duration),
+        (msg_context, now): (Option<MessageContext>, impl FnOnce() -> Duration),
         body: &mut Vec<u8>,
     ) -> Result<Put, AskError> {
         self.put(|out| {
@@ -164,11 +164,11 @@ impl Outbox {
             let unpaid = !channel.credit.charge(channel.key.from, cost(body.len()), || out.streams.any_unpaid(&to.name));
             out.messages += 1;
             let name = out.channels_from + at as u32;
-            let carried = carried.map_or_else(Vec::new, |carried| out.carried(&carried, now));
+            let msg_context = msg_context.map_or_else(Vec::new, |msg_context| out.msg_context(&msg_context, now));
             if unpaid || body.len() > PASSED_MAX || out.streams.holds(name) {
-                return out.stream(at, (number, ask), carried, std::mem::take(body), unpaid);
+                return out.stream(at, (number, ask), msg_context, std::mem::take(body), unpaid);
             }
-            frame::put_message(&mut out.bulk, name, number, ask, &carried, body);
+            frame::put_message(&mut out.bulk, name, number, ask, &msg_context, body);
             out.number += 1;
             self.level.store(out.bulk.len(), Ordering::Relaxed);
         })

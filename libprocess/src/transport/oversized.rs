@@ -44,7 +44,7 @@ struct Admitted {
 struct Turn<P> {
     address: SocketAddr,
     peer: P,
-    wishes: VecDeque<(u32, u64)>,
+    announcements: VecDeque<(u32, u64)>,
 }
 
 struct Receiver<P> {
@@ -66,12 +66,12 @@ impl<P> Default for Table<P> {
 }
 
 impl<P: Clone> Table<P> {
-    fn wish(&mut self, to: Name, (address, peer): (SocketAddr, P), wish: (u32, u64)) {
+    fn announcement(&mut self, to: Name, (address, peer): (SocketAddr, P), announcement: (u32, u64)) {
         let receiver =
             self.receivers.entry(to).or_insert_with(|| Receiver { admitted: Vec::new(), waiting: VecDeque::new() });
         match receiver.waiting.iter_mut().find(|turn| turn.address == address) {
-            Some(turn) => turn.wishes.push_back(wish),
-            None => receiver.waiting.push_back(Turn { address, peer, wishes: VecDeque::from([wish]) }),
+            Some(turn) => turn.announcements.push_back(announcement),
+            None => receiver.waiting.push_back(Turn { address, peer, announcements: VecDeque::from([announcement]) }),
         }
     }
 
@@ -116,13 +116,13 @@ impl<P: Clone> Table<P> {
             };
             let first = receiver.waiting.iter().position(may);
             let Some(mut turn) = first.and_then(|at| receiver.waiting.remove(at)) else { continue };
-            let Some((channel, bytes)) = turn.wishes.pop_front() else { continue };
+            let Some((channel, bytes)) = turn.announcements.pop_front() else { continue };
             *next += 1;
             *coming.entry(turn.address).or_default() += 1;
             let until = now + TIME_LEAST + Duration::from_secs(bytes / BYTES_PER_SECOND);
             receiver.admitted.push(Admitted { id: *next, peer: turn.address, until: Some(until) });
             begin.push((turn.peer.clone(), channel, *next));
-            if !turn.wishes.is_empty() {
+            if !turn.announcements.is_empty() {
                 receiver.waiting.push_back(turn);
             }
         }
@@ -147,9 +147,9 @@ pub(crate) struct Oversized(Mutex<Table<Arc<Peer>>>);
 
 impl Oversized {
     /// A peer wants to send one of so many bytes on that channel: it is told when it may.
-    pub(crate) fn wish(&self, to: Name, peer: &Arc<Peer>, wish: (u32, u64), now: Duration) {
+    pub(crate) fn announcement(&self, to: Name, peer: &Arc<Peer>, announcement: (u32, u64), now: Duration) {
         let mut table = self.0.lock();
-        table.wish(to, (peer.address, peer.clone()), wish);
+        table.announcement(to, (peer.address, peer.clone()), announcement);
         Self::go_on(table, now);
     }
 
@@ -199,8 +199,8 @@ mod tests {
     #[test]
     fn peers_take_turns_at_a_receiver_however_much_one_of_them_wants() {
         let (mut table, to) = (Table::default(), Name::from("to"));
-        (0..100).for_each(|channel| table.wish(to.clone(), peer(1), (channel, 2 * MB)));
-        table.wish(to.clone(), peer(2), (7, 2 * MB));
+        (0..100).for_each(|channel| table.announcement(to.clone(), peer(1), (channel, 2 * MB)));
+        table.announcement(to.clone(), peer(2), (7, 2 * MB));
         let mut turns = Vec::new();
         for _ in 0..4 {
             let admitted = table.admit(Duration::ZERO);
@@ -214,9 +214,9 @@ mod tests {
     #[test]
     fn whoever_is_admitted_and_does_not_come_gives_its_place_to_the_next_and_must_send_before_it_gets_another() {
         let (mut table, to) = (Table::default(), Name::from("to"));
-        (0..100).for_each(|channel| table.wish(to.clone(), peer(1), (channel, 64 * MB)));
+        (0..100).for_each(|channel| table.announcement(to.clone(), peer(1), (channel, 64 * MB)));
         let first = table.admit(Duration::ZERO)[0].2;
-        table.wish(to.clone(), peer(2), (7, 2 * MB));
+        table.announcement(to.clone(), peer(2), (7, 2 * MB));
         assert!(table.admit(Duration::from_secs(20)).is_empty(), "it has time for its size");
         let honest = table.admit(Duration::from_secs(21));
         assert_eq!(honest[0].0, 2);
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn a_peer_has_few_messages_to_come_however_many_receivers_there_are() {
         let mut table = Table::default();
-        (0..100).for_each(|n| table.wish(format!("to-{n}").into(), peer(1), (n, 2 * MB)));
+        (0..100).for_each(|n| table.announcement(format!("to-{n}").into(), peer(1), (n, 2 * MB)));
         let first = table.admit(Duration::ZERO);
         assert_eq!(first.len(), COMING_MAX);
         assert!(table.admit(Duration::from_secs(60_000)).is_empty());

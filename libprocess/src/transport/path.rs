@@ -11,9 +11,9 @@ use libprocess_wire::{
     Address, AskError, Encode, Life, Name, Path, Protocol, Runtime, Scope, codec::CodecError, with_scope,
 };
 
-use super::{carrier::Fate, credit::Credit, frame::NAME_MAX, inbox::find_door, outbox::Put, peer::Peer};
+use super::{carrier::FilterVerdict, credit::Credit, frame::NAME_MAX, inbox::find_port, outbox::Put, peer::Peer};
 use crate::{
-    actor::message_context::Carried,
+    actor::message_context::MessageContext,
     engine::Job,
     node::{NodeCore, current_name, current_sender, current_slot, local_sender},
 };
@@ -65,7 +65,7 @@ fn fail<R>(core: &NodeCore, (ask, cause): (u64, AskError)) -> Result<R, AskError
 }
 
 /// The way to a peer.
-pub(crate) struct PathTo {
+pub(crate) struct PeerPath {
     core: Arc<NodeCore>,
     scope: Weak<dyn Scope>,
     peer: Arc<Peer>,
@@ -73,9 +73,9 @@ pub(crate) struct PathTo {
     credit: OnceLock<Arc<Credit>>,
 }
 
-impl PathTo {
-    pub(crate) fn new(core: Arc<NodeCore>, peer: Arc<Peer>) -> PathTo {
-        PathTo { scope: core.scope(), core, peer, credit: OnceLock::new() }
+impl PeerPath {
+    pub(crate) fn new(core: Arc<NodeCore>, peer: Arc<Peer>) -> PeerPath {
+        PeerPath { scope: core.scope(), core, peer, credit: OnceLock::new() }
     }
 
     /// Is there room on the way to that receiver, up to its handler?
@@ -103,11 +103,11 @@ impl PathTo {
         peer: &Arc<Peer>,
         to: &Address,
         protocol: Protocol,
-        (ask, carried): (u64, Option<Carried>),
+        (ask, msg_context): (u64, Option<MessageContext>),
         body: &mut Vec<u8>,
     ) -> Result<(), AskError> {
         let now = || peer.core().map_or(Duration::ZERO, |core| core.clock.now());
-        let put = peer.outbox.message((current_sender(), current_name), to, protocol, ask, (carried, now), body)?;
+        let put = peer.outbox.message((current_sender(), current_name), to, protocol, ask, (msg_context, now), body)?;
         if put == Put::LinkWanted {
             peer.ring();
         }
@@ -120,39 +120,39 @@ impl PathTo {
         peer: &Arc<Peer>,
         to: &Address,
         protocol: Protocol,
-        (ask, carried): (u64, Option<Carried>),
+        (ask, msg_context): (u64, Option<MessageContext>),
         body: &mut Vec<u8>,
     ) -> Result<(), AskError> {
         let network = peer.network();
         let filter = network.as_ref().and_then(|network| network.filter.get());
         let from = current_name();
-        match filter.map_or(Fate::Pass, |filter| filter.fate(from.as_ref(), to, protocol.0, body)) {
-            Fate::Pass => Self::put(peer, to, protocol, (ask, carried), body),
-            Fate::Drop => Ok(()),
-            Fate::Double => {
-                Self::put(peer, to, protocol, (ask, carried), &mut body.clone())?;
-                Self::put(peer, to, protocol, (ask, carried), body)
+        match filter.map_or(FilterVerdict::Pass, |filter| filter.fate(from.as_ref(), to, protocol.0, body)) {
+            FilterVerdict::Pass => Self::put(peer, to, protocol, (ask, msg_context), body),
+            FilterVerdict::Drop => Ok(()),
+            FilterVerdict::Double => {
+                Self::put(peer, to, protocol, (ask, msg_context), &mut body.clone())?;
+                Self::put(peer, to, protocol, (ask, msg_context), body)
             }
-            Fate::Delay(time) => {
+            FilterVerdict::Delay(time) => {
                 let (core, peer, to) = (self.core.clone(), peer.clone(), to.clone());
                 let mut body = body.clone();
                 let sender = current_slot();
                 let late = async move {
                     core.sleep(time).await;
-                    let mut put = || Self::put(&peer, &to, protocol, (ask, carried), &mut body);
+                    let mut put = || Self::put(&peer, &to, protocol, (ask, msg_context), &mut body);
                     let _ = match sender {
                         Some((counter, slot)) => crate::node::with_sender(counter, &*slot, put),
                         None => put(),
                     };
                 };
-                Job::start(self.core.engine.main_home(), late);
+                Job::start(self.core.engine.main_worker(), late);
                 Ok(())
             }
         }
     }
 }
 
-impl Path for PathTo {
+impl Path for PeerPath {
     fn tell(&self, to: &Address, protocol: Protocol, ends: Option<Duration>, encode: Encode<'_>) -> Result<(), AskError> {
         let peer = self.peer.target();
         let waits = || peer.outbox.is_crowded() && peer.outbox.shuts_out(current_sender(), to, protocol);
@@ -165,12 +165,12 @@ impl Path for PathTo {
         if ends.is_some() {
             crate::node::converse();
         }
-        let carried = Carried::going(ends);
+        let msg_context = MessageContext::going(ends);
         encoded(&self.core, &self.scope, to, encode, |ask, body| {
             if peer.is_filtered() {
-                return self.filtered(peer, to, protocol, (ask, carried), body);
+                return self.filtered(peer, to, protocol, (ask, msg_context), body);
             }
-            Self::put(peer, to, protocol, (ask, carried), body)
+            Self::put(peer, to, protocol, (ask, msg_context), body)
         })
     }
 
@@ -188,32 +188,32 @@ impl Path for PathTo {
 }
 
 /// The way to this node itself, for pids of names that had no holder when they came in.
-pub(crate) struct PathHome {
+pub(crate) struct LocalPath {
     core: Arc<NodeCore>,
     scope: Weak<dyn Scope>,
 }
 
-impl PathHome {
-    pub(crate) fn new(core: Arc<NodeCore>) -> PathHome {
-        PathHome { scope: core.scope(), core }
+impl LocalPath {
+    pub(crate) fn new(core: Arc<NodeCore>) -> LocalPath {
+        LocalPath { scope: core.scope(), core }
     }
 }
 
-impl Path for PathHome {
+impl Path for LocalPath {
     fn tell(&self, to: &Address, protocol: Protocol, ends: Option<Duration>, encode: Encode<'_>) -> Result<(), AskError> {
-        let door = find_door(&self.core, &to.name, protocol, self.core.role);
-        let door = door.or_else(|cause| match cause {
+        let port = find_port(&self.core, &to.name, protocol, self.core.role);
+        let port = port.or_else(|cause| match cause {
             // Its own actors are admitted by every door.
-            AskError::Refused => self.core.doors.by_protocol(&to.name, protocol.0).ok_or(AskError::NoSuchActor),
+            AskError::Refused => self.core.ports.by_protocol(&to.name, protocol.0).ok_or(AskError::NoSuchActor),
             cause => Err(cause),
         })?;
-        door.inlet.try_reserve(to.life)?;
-        let mut reserved = Some(door.inlet.clone());
+        port.inlet.try_reserve(to.life)?;
+        let mut reserved = Some(port.inlet.clone());
         let told = encoded(&self.core, &self.scope, to, encode, |_, body| {
             let (from, sender) = local_sender(&self.core);
             match reserved.take() {
                 Some(inlet) => {
-                    with_scope(&self.scope, || inlet.deliver(to.life, body, (from, &sender), Carried::going(ends)))
+                    with_scope(&self.scope, || inlet.deliver(to.life, body, (from, &sender), MessageContext::going(ends)))
                 }
                 None => Ok(()),
             }

@@ -37,15 +37,15 @@ use super::{
     frame::{Control, GIVES_UP},
     inbox::Inbox,
     network::Network,
-    notify::Bell,
+    notify::Notify,
     outbox::{Outbox, Put},
-    path::PathTo,
+    path::PeerPath,
     relations::Relations,
     renewal,
     session::Session,
 };
 use crate::{
-    engine::{Home, Job},
+    engine::{Job, Worker},
     node::{NodeCore, role::Role},
 };
 
@@ -107,7 +107,7 @@ pub(crate) struct Peer {
     pub(crate) inbox: Inbox,
     relations: Mutex<Relations>,
     state: Mutex<State>,
-    bell: Bell,
+    notify: Notify,
     /// When something was last heard, in nanoseconds of the node's clock.
     heard: AtomicU64,
     /// Where it was found, if not at its own address, and whether it is dialled there now.
@@ -130,14 +130,14 @@ impl Peer {
             inbox: Inbox::new(network.budget.clone()),
             relations: Mutex::default(),
             state: Mutex::new(state),
-            bell: Bell::default(),
+            notify: Notify::default(),
             heard: AtomicU64::new(0),
             reach: Mutex::new(None),
             renamed: OnceLock::new(),
             filtered: AtomicBool::new(network.filter.get().is_some()),
             renews: Mutex::default(),
         });
-        Job::start(network.carrier.home(), keepalive::keep(peer.clone()));
+        Job::start(network.carrier.worker(), keepalive::keep(peer.clone()));
         peer
     }
 
@@ -145,8 +145,8 @@ impl Peer {
         self.core.upgrade()
     }
 
-    pub(crate) fn home(&self) -> Option<Arc<Home>> {
-        self.network.upgrade().map(|network| network.carrier.home().clone())
+    pub(crate) fn worker(&self) -> Option<Arc<Worker>> {
+        self.network.upgrade().map(|network| network.carrier.worker().clone())
     }
 
     pub(crate) fn network(&self) -> Option<Arc<Network>> {
@@ -203,7 +203,7 @@ impl Peer {
 
     /// The way to it, for pids.
     pub(crate) fn path(self: &Arc<Self>, core: &Arc<NodeCore>) -> Arc<dyn Path> {
-        Arc::new(PathTo::new(core.clone(), self.clone()))
+        Arc::new(PeerPath::new(core.clone(), self.clone()))
     }
 
     /// True if filters of the test kit look at each message.
@@ -243,7 +243,7 @@ impl Peer {
         let since = session.map(|session| session.since.as_secs_f64());
         drop(state);
         let stats = link.as_ref().map(|link| link.stats());
-        let carried = stats.unwrap_or_default();
+        let msg_context = stats.unwrap_or_default();
         let (frames_queued, bytes_queued) = self.outbox.queued();
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let room = |(to, left): (libprocess_wire::Name, i64)| ReceiverRoom { to: to.as_ref().to_owned(), left };
@@ -258,9 +258,9 @@ impl Peer {
             dialled,
             since,
             rtt: stats.map(|stats| stats.rtt.as_secs_f64()),
-            bytes_out: carried.bytes_out,
-            bytes_in: carried.bytes_in,
-            lost_packets: carried.lost_packets,
+            bytes_out: msg_context.bytes_out,
+            bytes_in: msg_context.bytes_in,
+            lost_packets: msg_context.lost_packets,
             frames_queued,
             bytes_queued,
             messages_received: count(&self.inbox.received),
@@ -273,7 +273,7 @@ impl Peer {
 
     /// Makes the keeper look again.
     pub(crate) fn ring(&self) {
-        self.bell.ring();
+        self.notify.ring();
     }
 
     pub(crate) fn after_put(&self, put: Result<Put, AskError>) {
@@ -344,7 +344,7 @@ impl Peer {
     /// The asker of a question of the peer gave up.
     pub(crate) fn on_given_up(&self, core: &NodeCore, question: u64) {
         if let Some(life) = self.life() {
-            core.askers.give_up(self.address, life, question);
+            core.cancellations.give_up(self.address, life, question);
         }
     }
 
@@ -356,9 +356,9 @@ impl Peer {
         // Who answers outside of its handler has handled the question long ago, and the peer has its credit.
         let Some(slow) = self.inbox.slow_one_here() else { return self.answer_now(question, life, result) };
         // Elsewhere: whoever answers may hold a lock of its mailbox, since a reply that is dropped answers too.
-        let (Some(core), Some(home)) = (self.core(), self.home()) else { return };
+        let (Some(core), Some(worker)) = (self.core(), self.worker()) else { return };
         let (peer, result) = (self.clone(), result.map(<[u8]>::to_vec));
-        Job::start(&home, async move {
+        Job::start(&worker, async move {
             peer.inbox.give_for(&slow, &peer, &core);
             peer.answer_now(question, life, result.as_deref().map_err(|error| *error));
         });

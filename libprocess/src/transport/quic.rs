@@ -40,13 +40,13 @@ use tokio::{
 
 use super::{
     Boxed,
-    carrier::{Broken, Carrier, DialError, Lane, Link, Proof, Watched},
+    carrier::{Broken, Carrier, DialError, Lane, Link, PeerIdentity, Watched},
     connections::LinkStats,
-    socket::Counting,
-    tls::{Configs, ProofReader, SERVER_NAME},
+    socket::CountingSocket,
+    tls::{Configs, IdentityReader, SERVER_NAME},
 };
 use crate::{
-    engine::{Home, threads::Threads},
+    engine::{Worker, threads::Threads},
     node::NodeCore,
 };
 
@@ -80,10 +80,10 @@ const PIECES: usize = 16;
 
 /// QUIC over one socket.
 pub(crate) struct Quic {
-    home: Arc<Home>,
+    worker: Arc<Worker>,
     endpoint: Endpoint,
-    shown: Arc<Mutex<Arc<Shown>>>,
-    reader: ProofReader,
+    shown: Arc<Mutex<Arc<TlsConfigs>>>,
+    reader: IdentityReader,
     accepted: Arc<tokio::sync::Mutex<mpsc::Receiver<Arc<dyn Link>>>>,
 }
 
@@ -117,39 +117,39 @@ impl Quic {
         configs: Configs,
     ) -> io::Result<Arc<Quic>> {
         let Configs { server, client, reader } = configs;
-        let shown = Shown::new(server, client)?;
-        let home = threads.io_thread()?;
+        let shown = TlsConfigs::new(server, client)?;
+        let worker = threads.io_thread()?;
         let strays = Arc::new(AtomicU64::new(0));
         let counted = strays.clone();
         core.metrics.pull("transport/stray_datagrams", move || counted.load(Ordering::Relaxed) as f64);
         let (started, endpoint) = oneshot::channel();
         let (links, accepted) = mpsc::channel(ACCEPTED_MAX);
-        let door = Door {
+        let listener = Listener {
             shown: Arc::new(Mutex::new(Arc::new(shown))),
             reader: reader.clone(),
             links,
             half_open: Arc::default(),
             core: Arc::downgrade(core),
         };
-        let shown = door.shown.clone();
-        threads.spawn_local(&home, move || {
+        let shown = listener.shown.clone();
+        threads.spawn_local(&worker, move || {
             Box::pin(async move {
-                let server = door.shown.lock().servers[0].clone();
+                let server = listener.shown.lock().servers[0].clone();
                 let endpoint = open(socket, strays, &server);
                 let opened = endpoint.as_ref().ok().cloned();
                 let _ = started.send(endpoint);
                 if let Some(endpoint) = opened {
-                    door.serve(endpoint).await;
+                    listener.serve(endpoint).await;
                 }
             })
         });
         let endpoint = endpoint.await.map_err(|_| io::Error::other("the thread of QUIC did not start"))??;
-        Ok(Arc::new(Quic { home, endpoint, shown, reader, accepted: Arc::new(tokio::sync::Mutex::new(accepted)) }))
+        Ok(Arc::new(Quic { worker, endpoint, shown, reader, accepted: Arc::new(tokio::sync::Mutex::new(accepted)) }))
     }
 
     /// From now on new connections show what these say; those that stand are not touched.
     pub(crate) fn show(&self, configs: Configs) -> io::Result<()> {
-        let shown = Arc::new(Shown::new(configs.server, configs.client)?);
+        let shown = Arc::new(TlsConfigs::new(configs.server, configs.client)?);
         *self.shown.lock() = shown;
         Ok(())
     }
@@ -160,13 +160,13 @@ impl Quic {
 }
 
 /// What a node shows on both sides of a connection: to other machines, and on this one.
-struct Shown {
+struct TlsConfigs {
     servers: [Arc<ServerConfig>; 2],
     clients: [ClientConfig; 2],
 }
 
-impl Shown {
-    fn new(server: rustls::ServerConfig, client: rustls::ClientConfig) -> io::Result<Shown> {
+impl TlsConfigs {
+    fn new(server: rustls::ServerConfig, client: rustls::ClientConfig) -> io::Result<TlsConfigs> {
         let client: Arc<QuicClientConfig> = Arc::new(client.try_into().map_err(crypto)?);
         let server: Arc<QuicServerConfig> = Arc::new(server.try_into().map_err(crypto)?);
         let clients = [MTU.0, MTU.1].map(|mtu| {
@@ -179,13 +179,13 @@ impl Shown {
             config.transport_config(transport(mtu));
             Arc::new(config)
         });
-        Ok(Shown { servers, clients })
+        Ok(TlsConfigs { servers, clients })
     }
 }
 
 fn open(socket: UdpSocket, strays: Arc<AtomicU64>, server: &Arc<ServerConfig>) -> io::Result<Endpoint> {
     let runtime = Arc::new(quinn::TokioRuntime);
-    let socket = Arc::new(Counting::new(runtime.wrap_udp_socket(socket)?, strays));
+    let socket = Arc::new(CountingSocket::new(runtime.wrap_udp_socket(socket)?, strays));
     let mut config = EndpointConfig::default();
     config.max_udp_payload_size(MTU.1).map_err(crypto)?;
     // Else half of all packets lack the bit by which strays are told from them.
@@ -195,15 +195,15 @@ fn open(socket: UdpSocket, strays: Arc<AtomicU64>, server: &Arc<ServerConfig>) -
 
 /// Where other nodes come in.
 #[derive(Clone)]
-struct Door {
-    shown: Arc<Mutex<Arc<Shown>>>,
-    reader: ProofReader,
+struct Listener {
+    shown: Arc<Mutex<Arc<TlsConfigs>>>,
+    reader: IdentityReader,
     links: mpsc::Sender<Arc<dyn Link>>,
     half_open: Arc<AtomicUsize>,
     core: std::sync::Weak<NodeCore>,
 }
 
-impl Door {
+impl Listener {
     async fn serve(self, endpoint: Endpoint) {
         while let Some(incoming) = endpoint.accept().await {
             let half_open = self.half_open.load(Ordering::Relaxed);
@@ -214,19 +214,19 @@ impl Door {
                 let _ = incoming.retry();
             } else {
                 self.half_open.fetch_add(1, Ordering::Relaxed);
-                let door = self.clone();
+                let listener = self.clone();
                 tokio::task::spawn_local(async move {
                     let from = incoming.remote_address();
-                    match timeout(HANDSHAKE, door.greet(incoming)).await {
+                    match timeout(HANDSHAKE, listener.greet(incoming)).await {
                         Ok(Ok(link)) => {
-                            if let Err(refused) = door.links.try_send(link) {
+                            if let Err(refused) = listener.links.try_send(link) {
                                 refused.into_inner().close("too many links wait to be taken");
                             }
                         }
-                        Ok(Err(why)) => door.refused(from, &why),
-                        Err(_) => door.refused(from, "its handshake took too long"),
+                        Ok(Err(why)) => listener.refused(from, &why),
+                        Err(_) => listener.refused(from, "its handshake took too long"),
                     }
-                    door.half_open.fetch_sub(1, Ordering::Relaxed);
+                    listener.half_open.fetch_sub(1, Ordering::Relaxed);
                 });
             }
         }
@@ -268,7 +268,7 @@ impl Door {
 }
 
 /// What the certificate of a connection proves.
-fn prove(reader: &ProofReader, connection: &Connection) -> Result<Proof, String> {
+fn prove(reader: &IdentityReader, connection: &Connection) -> Result<PeerIdentity, String> {
     let shown = connection.peer_identity().and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());
     let certificate = shown.as_ref().and_then(|chain| chain.first());
     reader.read(certificate, canonical(connection.remote_address()))
@@ -278,7 +278,7 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-async fn connect(connecting: quinn::Connecting, reader: ProofReader) -> Result<Arc<dyn Link>, DialError> {
+async fn connect(connecting: quinn::Connecting, reader: IdentityReader) -> Result<Arc<dyn Link>, DialError> {
     let failed = |error: ConnectionError| {
         let broken = broken(&error);
         if broken.denied { DialError::Denied(broken.why) } else { DialError::Unreachable(broken.why) }
@@ -303,8 +303,8 @@ async fn connect(connecting: quinn::Connecting, reader: ProofReader) -> Result<A
 }
 
 impl Carrier for Quic {
-    fn home(&self) -> &Arc<Home> {
-        &self.home
+    fn worker(&self) -> &Arc<Worker> {
+        &self.worker
     }
 
     fn dial(&self, node: SocketAddr) -> Boxed<Result<Arc<dyn Link>, DialError>> {
@@ -398,7 +398,7 @@ async fn either<T>(one: impl Future<Output = T>, other: impl Future<Output = T>)
 /// One connection.
 struct QuicLink {
     connection: Connection,
-    proof: Proof,
+    proof: PeerIdentity,
     /// By lane. Each half is polled by one job, so nobody waits for these locks.
     send: [Mutex<SendStream>; 2],
     receive: [Mutex<RecvStream>; 2],
@@ -407,7 +407,7 @@ struct QuicLink {
 impl QuicLink {
     fn over(
         connection: Connection,
-        proof: Proof,
+        proof: PeerIdentity,
         control: (SendStream, RecvStream),
         bulk: (SendStream, RecvStream),
     ) -> Arc<dyn Link> {
@@ -460,7 +460,7 @@ fn read(error: &ReadError) -> Broken {
 }
 
 impl Link for QuicLink {
-    fn proof(&self) -> &Proof {
+    fn proof(&self) -> &PeerIdentity {
         &self.proof
     }
 

@@ -8,13 +8,13 @@ const TURNS: u32 = 4;
 
 /// What the reader of a lane knows of lines in front of full mailboxes.
 #[derive(Default)]
-pub(crate) struct Patience {
+pub(crate) struct ReadBackoff {
     /// Lines that were waited for in vain.
     standing: usize,
     waited: u32,
 }
 
-impl Patience {
+impl ReadBackoff {
     /// A line is new: the reader has reason to stop.
     #[inline]
     pub(crate) fn is_wanted(&self, lines: usize) -> bool {
@@ -39,11 +39,11 @@ mod tests {
 
     #[test]
     fn new_lines_are_waited_for_a_while_and_those_that_stand_no_more() {
-        let mut patience = Patience::default();
-        assert!(!patience.waits(0) && patience.is_wanted(1));
-        assert_eq!((0..9).filter(|_| patience.waits(1)).count(), 4, "then it stands");
-        assert!(!patience.is_wanted(1) && patience.is_wanted(2));
-        assert!(patience.waits(2) && !patience.waits(1), "the second one is gone after one turn");
-        assert!(!patience.waits(0) && patience.is_wanted(1), "and now the first one");
+        let mut backoff = ReadBackoff::default();
+        assert!(!backoff.waits(0) && backoff.is_wanted(1));
+        assert_eq!((0..9).filter(|_| backoff.waits(1)).count(), 4, "then it stands");
+        assert!(!backoff.is_wanted(1) && backoff.is_wanted(2));
+        assert!(backoff.waits(2) && !backoff.waits(1), "the second one is gone after one turn");
+        assert!(!backoff.waits(0) && backoff.is_wanted(1), "and now the first one");
     }
 }

@@ -23,7 +23,7 @@ use super::{
     Boxed,
     network::Network,
     quic::Quic,
-    tls::{self, ExecutorProof, Trust},
+    tls::{self, ExecutorCredentials, Trust},
 };
 use crate::{engine::Job, keys::ExecutorCredential, node::NodeCore};
 
@@ -43,7 +43,7 @@ pub(crate) fn start(
     valid: Duration,
 ) {
     let weak = Arc::downgrade(core);
-    let home = core.engine.main_home();
+    let worker = core.engine.main_worker();
     match trust {
         Trust::Executor(credential) => {
             let Some(ends) = credential.ends() else { return };
@@ -52,7 +52,7 @@ pub(crate) fn start(
                 let at = at.clone();
                 Box::pin(async move { noted(&at.core, at.ask().await) })
             };
-            Job::start(home, keep_valid(weak, ends, renew));
+            Job::start(worker, keep_valid(weak, ends, renew));
         }
         Trust::Cluster(_) | Trust::Nobody => {
             let ends = core.clock.since_epoch() + valid;
@@ -61,7 +61,7 @@ pub(crate) fn start(
                 let renewed = noted(&core, make(&core, &quic, &trust, node, valid));
                 Box::pin(std::future::ready(renewed))
             };
-            Job::start(home, keep_valid(weak, ends, renew));
+            Job::start(worker, keep_valid(weak, ends, renew));
         }
     }
 }
@@ -149,7 +149,7 @@ fn noted(weak: &Weak<NodeCore>, renewed: io::Result<Duration>) -> Option<Duratio
 /// What an executor that proved to be this run gets, as it travels.
 pub(crate) fn issue(core: &NodeCore, executor: &str) -> Option<Vec<u8>> {
     let issued = core.issuer.get()?.executor(executor, core.clock.since_epoch());
-    let written = issued.and_then(|proof| proof.as_ref().map(ExecutorProof::to_bytes).transpose());
+    let written = issued.and_then(|proof| proof.as_ref().map(ExecutorCredentials::to_bytes).transpose());
     written.inspect_err(|error| tracing::error!(%executor, %error, "the executor's certificate is not renewed")).ok()?
 }
 
@@ -200,7 +200,7 @@ mod tests {
                 attempts += 1;
                 // Two attempts of three meet an agent that is away.
                 let renewed = (attempts % 3 == 0).then(|| own.executor("e1/run-1", clock()).unwrap().unwrap());
-                let ends = renewed.as_ref().and_then(ExecutorProof::ends);
+                let ends = renewed.as_ref().and_then(ExecutorCredentials::ends);
                 if let Some(proof) = renewed {
                     let mut held = held.lock();
                     *held = (proof, held.1 + 1);

@@ -32,7 +32,7 @@ struct Segment {
 
 /// The frames of one lane between the writer and the peer's acknowledgement.
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct RetransmitBuffer {
     /// What the present link begins with; not numbered.
     prelude: Vec<u8>,
     prelude_sent: usize,
@@ -47,7 +47,7 @@ pub(crate) struct Kept {
     spare: Vec<Vec<u8>>,
 }
 
-impl Kept {
+impl RetransmitBuffer {
     /// What the link takes next.
     pub(crate) fn rest(&self) -> &[u8] {
         let rest = if self.prelude_sent < self.prelude.len() {
@@ -168,14 +168,14 @@ impl Kept {
 mod tests {
     use super::*;
 
-    fn filled(kept: &mut Kept, bytes: &[u8], end: u64) {
+    fn filled(kept: &mut RetransmitBuffer, bytes: &[u8], end: u64) {
         let mut filling = bytes.to_vec();
         kept.take(&mut filling, end);
         assert!(filling.is_empty());
     }
 
     /// Writes all that is left, in steps.
-    fn written(kept: &mut Kept, step: usize) -> Vec<u8> {
+    fn written(kept: &mut RetransmitBuffer, step: usize) -> Vec<u8> {
         let mut all = Vec::new();
         while !kept.is_written() {
             let n = kept.rest().len().min(step);
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn what_is_not_acknowledged_is_written_again_behind_the_prelude() {
-        let mut kept = Kept::default();
+        let mut kept = RetransmitBuffer::default();
         kept.begin(b"<".to_vec());
         let large = vec![7; JOINED_MAX];
         filled(&mut kept, b"ab", 2);
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn what_was_not_written_is_not_let_go_of() {
-        let mut kept = Kept::default();
+        let mut kept = RetransmitBuffer::default();
         filled(&mut kept, b"abc", 1);
         kept.advance(1);
         kept.acknowledged(1);

@@ -17,7 +17,7 @@ use super::{
     frame::{self, BYE_HEARD, Control, Decoder, Frame, Goodbye, Hello, Purpose},
     network::Network,
     peer::{Loss, Peer},
-    read_backoff::Patience,
+    read_backoff::ReadBackoff,
 };
 use crate::{
     engine::Job,
@@ -62,13 +62,13 @@ impl Session {
         (number, since): (u64, Duration),
         dialled: bool,
     ) -> Session {
-        let home = network.carrier.home();
+        let worker = network.carrier.worker();
         let at = At { peer: peer.clone(), link: link.clone(), number };
         let jobs = vec![
-            Job::start(home, write(at.clone())),
-            Job::start(home, read_control(at.clone(), decoder)),
-            Job::start(home, read_bulk(at)),
-            Job::start(home, watch_over(network.clone(), peer.clone(), number)),
+            Job::start(worker, write(at.clone())),
+            Job::start(worker, read_control(at.clone(), decoder)),
+            Job::start(worker, read_bulk(at)),
+            Job::start(worker, watch_over(network.clone(), peer.clone(), number)),
         ];
         Session { link, number, since, dialled, jobs }
     }
@@ -173,17 +173,17 @@ async fn read(
 }
 
 async fn read_bulk(at: At) {
-    let mut patience = Patience::default();
+    let mut backoff = ReadBackoff::default();
     let take = |core: &Arc<NodeCore>, decoder: &mut Decoder| {
         let peer = &at.peer;
         let Some(mut reading) = peer.inbox.read(at.number) else { return Ok(Taken::All) };
-        if patience.waits(peer.inbox.lines()) {
+        if backoff.waits(peer.inbox.lines()) {
             return Ok(Taken::Some);
         }
         let mut taken = Taken::All;
         while let Some(frame) = decoder.next().map_err(|error| error.to_string())? {
             reading.on_frame(peer, core, frame).map_err(|error| error.0.to_owned())?;
-            if patience.is_wanted(peer.inbox.lines()) {
+            if backoff.is_wanted(peer.inbox.lines()) {
                 taken = Taken::Some;
                 break;
             }
@@ -239,7 +239,7 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
             return Ok(());
         }
         Frame::Control(control) => control,
-        Frame::Data { .. } | Frame::Laden { .. } | Frame::Part { .. } => {
+        Frame::Data { .. } | Frame::WithContext { .. } | Frame::Part { .. } => {
             return Err("a message came on the control lane".to_owned());
         }
     };
@@ -273,8 +273,8 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
         }
         Control::Credit { channel, bytes } => peer.outbox.credit(channel, bytes),
         Control::Returned { channel, bytes } => peer.inbox.returned(peer, core, channel, bytes),
-        Control::Wish { channel, to: _, bytes } => {
-            peer.inbox.wish(peer, core, channel, bytes).map_err(|error| error.0.to_owned())?;
+        Control::Announce { channel, to: _, bytes } => {
+            peer.inbox.announcement(peer, core, channel, bytes).map_err(|error| error.0.to_owned())?;
         }
         Control::Admit { channel } => peer.outbox.admitted(channel),
         Control::Connect { id, name, life, protocol, version } => {

@@ -27,10 +27,10 @@ use parking_lot::Mutex;
 use self::cable::{Cable, End};
 use super::{
     Boxed,
-    carrier::{Carrier, DialError, Link, Proof, Watched},
+    carrier::{Carrier, DialError, Link, PeerIdentity, Watched},
 };
 use crate::{
-    engine::{Chance, Home, Job, sim::World},
+    engine::{Job, Rng, Worker, sim::World},
     node::role::Role,
     testing::Faults,
 };
@@ -52,7 +52,7 @@ enum Station {
 }
 
 struct State {
-    chance: Chance,
+    rng: Rng,
     latency: RangeInclusive<Duration>,
     stations: BTreeMap<SocketAddr, Station>,
     links: BTreeMap<u64, Weak<Cable>>,
@@ -68,7 +68,7 @@ struct State {
 pub(crate) struct SimNet {
     world: Arc<World>,
     /// Where the network's own jobs run.
-    home: Arc<Home>,
+    worker: Arc<Worker>,
     faults: Faults,
     state: Mutex<State>,
 }
@@ -78,9 +78,9 @@ fn pair(a: SocketAddr, b: SocketAddr) -> (SocketAddr, SocketAddr) {
 }
 
 impl SimNet {
-    pub(crate) fn new(world: &Arc<World>, home: &Arc<Home>, faults: &Faults) -> Arc<SimNet> {
+    pub(crate) fn new(world: &Arc<World>, worker: &Arc<Worker>, faults: &Faults) -> Arc<SimNet> {
         let state = State {
-            chance: world.chance("network"),
+            rng: world.rng("network"),
             latency: crate::testing::Network::DELAY,
             stations: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -89,13 +89,13 @@ impl SimNet {
             cuts: 0,
             watching: Vec::new(),
         };
-        Arc::new(SimNet { world: world.clone(), home: home.clone(), faults: faults.clone(), state: Mutex::new(state) })
+        Arc::new(SimNet { world: world.clone(), worker: worker.clone(), faults: faults.clone(), state: Mutex::new(state) })
     }
 
     /// A node appears at an address.
-    pub(crate) fn station(self: &Arc<Self>, address: SocketAddr, role: Role, home: &Arc<Home>) -> Arc<SimCarrier> {
+    pub(crate) fn station(self: &Arc<Self>, address: SocketAddr, role: Role, worker: &Arc<Worker>) -> Arc<SimCarrier> {
         let carrier =
-            Arc::new(SimCarrier { net: self.clone(), address, role, home: home.clone(), incoming: Arc::default() });
+            Arc::new(SimCarrier { net: self.clone(), address, role, worker: worker.clone(), incoming: Arc::default() });
         self.state.lock().stations.insert(address, Station::Up(carrier.clone()));
         carrier
     }
@@ -127,7 +127,7 @@ impl SimNet {
         self.faults.note("cuts");
         self.world.trace.event(&format!("cut {a} {b}"));
         let net = self.clone();
-        Job::start(&self.home, async move {
+        Job::start(&self.worker, async move {
             net.world.sleep(IDLE_MAX).await;
             // Healed and cut again meanwhile, it is another cut, with a time of its own.
             let lasts = net.state.lock().cut.get(&pair(a, b)) == Some(&number);
@@ -202,7 +202,7 @@ impl SimNet {
         let links = self.links_of(|link| link.a == node || link.b == node);
         links.iter().for_each(|link| link.stall());
         let net = self.clone();
-        Job::start(&self.home, async move {
+        Job::start(&self.worker, async move {
             net.world.sleep(IDLE_MAX).await;
             links.iter().for_each(|link| link.cut_off("nothing was heard for too long"));
         });
@@ -224,7 +224,7 @@ impl SimNet {
     fn draw_latency(&self) -> Duration {
         let mut state = self.state.lock();
         let latency = state.latency.clone();
-        state.chance.time(&latency)
+        state.rng.time(&latency)
     }
 
     fn station_at(&self, node: SocketAddr) -> Option<Station> {
@@ -264,7 +264,7 @@ impl SimNet {
             net: self.clone(),
             a: here.address,
             b: there.address,
-            homes: [here.home.clone(), there.home.clone()],
+            workers: [here.worker.clone(), there.worker.clone()],
             state: Mutex::default(),
         });
         state.links.insert(number, Arc::downgrade(&cable));
@@ -304,7 +304,7 @@ pub(crate) struct SimCarrier {
     net: Arc<SimNet>,
     address: SocketAddr,
     role: Role,
-    home: Arc<Home>,
+    worker: Arc<Worker>,
     incoming: Arc<Mutex<Incoming>>,
 }
 
@@ -337,14 +337,14 @@ impl Incoming {
 }
 
 impl SimCarrier {
-    fn proof(&self) -> Proof {
-        Proof { role: self.role, node: Some(self.address), seen_at: Some(self.address), executor: None }
+    fn proof(&self) -> PeerIdentity {
+        PeerIdentity { role: self.role, node: Some(self.address), seen_at: Some(self.address), executor: None }
     }
 }
 
 impl Carrier for SimCarrier {
-    fn home(&self) -> &Arc<Home> {
-        &self.home
+    fn worker(&self) -> &Arc<Worker> {
+        &self.worker
     }
 
     fn dial(&self, node: SocketAddr) -> Boxed<Result<Arc<dyn Link>, DialError>> {

@@ -31,14 +31,14 @@ const BUFFERS: usize = 8;
 
 /// A socket that counts strays.
 #[derive(Debug)]
-pub(crate) struct Counting {
+pub(crate) struct CountingSocket {
     inner: Arc<dyn AsyncUdpSocket>,
     strays: Arc<AtomicU64>,
 }
 
-impl Counting {
-    pub(crate) fn new(inner: Arc<dyn AsyncUdpSocket>, strays: Arc<AtomicU64>) -> Counting {
-        Counting { inner, strays }
+impl CountingSocket {
+    pub(crate) fn new(inner: Arc<dyn AsyncUdpSocket>, strays: Arc<AtomicU64>) -> CountingSocket {
+        CountingSocket { inner, strays }
     }
 }
 
@@ -50,7 +50,7 @@ fn is_stray(datagram: &[u8]) -> bool {
     datagram.len() < SHORTEST || first & FIXED == 0 || foreign
 }
 
-impl AsyncUdpSocket for Counting {
+impl AsyncUdpSocket for CountingSocket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
         self.inner.clone().create_io_poller()
     }

@@ -33,7 +33,7 @@ use rustls::{
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
-use super::carrier::Proof;
+use super::carrier::PeerIdentity;
 use crate::{
     keys::{ClusterKey, ExecutorCredential},
     node::role::Role,
@@ -66,7 +66,7 @@ pub(crate) enum Trust {
 
 /// What an executor shows and trusts.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct ExecutorProof {
+pub(crate) struct ExecutorCredentials {
     certificate: Vec<u8>,
     key: Vec<u8>,
     /// The certificate of the cluster's authority, which tells nothing of its key.
@@ -77,7 +77,7 @@ pub(crate) struct ExecutorProof {
 pub(crate) struct Configs {
     pub(crate) server: rustls::ServerConfig,
     pub(crate) client: rustls::ClientConfig,
-    pub(crate) reader: ProofReader,
+    pub(crate) reader: IdentityReader,
 }
 
 /// Signs the certificates of executors.
@@ -91,18 +91,18 @@ struct Executors {
 
 impl Issuer {
     /// What an executor run shows; none where nobody proves anything.
-    pub(crate) fn executor(&self, executor: &str, now: Duration) -> io::Result<Option<ExecutorProof>> {
+    pub(crate) fn executor(&self, executor: &str, now: Duration) -> io::Result<Option<ExecutorCredentials>> {
         let Some(executors) = &self.0 else { return Ok(None) };
         if executor.len() > EXECUTOR_MAX || executor.chars().any(char::is_control) {
             return Err(io::Error::other("the name of an executor run is too long, or holds control characters"));
         }
         let (certificate, key) = executors.authority.issue(&format!("executor {executor}"), now, executors.valid)?;
         let (certificate, authority) = (certificate.to_vec(), executors.cluster.to_vec());
-        Ok(Some(ExecutorProof { certificate, key: key.secret_pkcs8_der().to_vec(), authority }))
+        Ok(Some(ExecutorCredentials { certificate, key: key.secret_pkcs8_der().to_vec(), authority }))
     }
 }
 
-impl ExecutorProof {
+impl ExecutorCredentials {
     /// Until when it is valid, as time since the epoch of Unix; none if nobody can read that in it.
     pub(crate) fn ends(&self) -> Option<Duration> {
         let (_, parsed) = x509_parser::parse_x509_certificate(&self.certificate).ok()?;
@@ -113,7 +113,7 @@ impl ExecutorProof {
         codec::encode(self).map_err(io::Error::other)
     }
 
-    pub(crate) fn from_bytes(bytes: &[u8]) -> io::Result<ExecutorProof> {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> io::Result<ExecutorCredentials> {
         codec::decode(bytes).map_err(|error| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
@@ -126,7 +126,7 @@ impl ExecutorProof {
 #[cfg(test)]
 impl Issuer {
     /// True if the node that issues for executors would let one in with it at that time.
-    pub(crate) fn is_valid(&self, proof: &ExecutorProof, at: Duration) -> bool {
+    pub(crate) fn is_valid(&self, proof: &ExecutorCredentials, at: Duration) -> bool {
         let mut roots = RootCertStore::empty();
         roots.add(self.0.as_ref().unwrap().authority.certificate.clone()).unwrap();
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider()).build().unwrap();
@@ -198,20 +198,24 @@ fn subject(says: &str) -> DistinguishedName {
 
 /// Reads what the certificate of a connection proves.
 #[derive(Clone, Debug)]
-pub(crate) struct ProofReader {
+pub(crate) struct IdentityReader {
     proves: bool,
     /// An executor believes no node but this one.
     only: Option<SocketAddr>,
 }
 
-impl ProofReader {
+impl IdentityReader {
     /// What the other side of a connection proved, whose datagrams come from `seen_at`.
     ///
     /// # Errors
     /// A certificate that says nothing which this version understands, or a node that this one does not talk to.
-    pub(crate) fn read(&self, certificate: Option<&CertificateDer<'_>>, seen_at: SocketAddr) -> Result<Proof, String> {
+    pub(crate) fn read(
+        &self,
+        certificate: Option<&CertificateDer<'_>>,
+        seen_at: SocketAddr,
+    ) -> Result<PeerIdentity, String> {
         if !self.proves {
-            return Ok(Proof { role: Role::Anyone, node: None, seen_at: None, executor: None });
+            return Ok(PeerIdentity { role: Role::Anyone, node: None, seen_at: None, executor: None });
         }
         let certificate = certificate.ok_or("it shows no certificate")?;
         let (_, parsed) =
@@ -221,10 +225,10 @@ impl ProofReader {
         let role = Role::from_word(role).ok_or("its certificate names an unknown role")?;
         let proof = if role == Role::Executor {
             // It chose its port after the certificate was made; it may claim only the address that it sends from.
-            Proof { role, node: None, seen_at: Some(seen_at), executor: Some(who.into()) }
+            PeerIdentity { role, node: None, seen_at: Some(seen_at), executor: Some(who.into()) }
         } else {
             let node = who.parse().map_err(|_| "its certificate names no address".to_owned())?;
-            Proof { role, node: Some(node), seen_at: None, executor: None }
+            PeerIdentity { role, node: Some(node), seen_at: None, executor: None }
         };
         match self.only {
             Some(only) if proof.node != Some(only) => Err(format!("an executor talks to its own agent at {only} only")),
@@ -276,12 +280,12 @@ impl Configs {
         let roots = Arc::new(roots);
         let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build().map_err(failed)?;
         let servers = WebPkiServerVerifier::builder_with_provider(roots, provider()).build().map_err(failed)?;
-        Configs::new(clients, servers, shown, ALPN.0, ProofReader { proves: true, only })
+        Configs::new(clients, servers, shown, ALPN.0, IdentityReader { proves: true, only })
     }
 
     fn believing_all(shown: Shown) -> io::Result<Configs> {
-        let all = Arc::new(BelieveAll(provider()));
-        Configs::new(all.clone(), all, shown, ALPN.1, ProofReader { proves: false, only: None })
+        let all = Arc::new(AcceptAnyCertificate(provider()));
+        Configs::new(all.clone(), all, shown, ALPN.1, IdentityReader { proves: false, only: None })
     }
 
     fn new(
@@ -289,7 +293,7 @@ impl Configs {
         servers: Arc<dyn ServerCertVerifier>,
         (certificate, key): Shown,
         alpn: &[u8],
-        reader: ProofReader,
+        reader: IdentityReader,
     ) -> io::Result<Configs> {
         let (chain, key) = (vec![certificate], PrivateKeyDer::Pkcs8(key));
         let versions = [&rustls::version::TLS13];
@@ -312,9 +316,9 @@ impl Configs {
 
 /// Takes every certificate, but checks that its owner signs the handshake: encryption without proof.
 #[derive(Debug)]
-struct BelieveAll(Arc<CryptoProvider>);
+struct AcceptAnyCertificate(Arc<CryptoProvider>);
 
-impl BelieveAll {
+impl AcceptAnyCertificate {
     fn check(
         &self,
         message: &[u8],
@@ -352,7 +356,7 @@ macro_rules! any_signature_of_its_key {
     };
 }
 
-impl ServerCertVerifier for BelieveAll {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,
@@ -367,7 +371,7 @@ impl ServerCertVerifier for BelieveAll {
     any_signature_of_its_key!();
 }
 
-impl ClientCertVerifier for BelieveAll {
+impl ClientCertVerifier for AcceptAnyCertificate {
     fn root_hint_subjects(&self) -> &[Subject] {
         &[]
     }
@@ -386,9 +390,9 @@ impl ClientCertVerifier for BelieveAll {
 
 /// Proofs that hold the certificates of an executor and of an agent.
 #[cfg(test)]
-pub(crate) fn kept_proofs() -> Vec<ExecutorProof> {
+pub(crate) fn kept_proofs() -> Vec<ExecutorCredentials> {
     let kept = crate::mutations::from_hex(include_str!("tls/proofs.txt"));
-    kept.iter().map(|bytes| ExecutorProof::from_bytes(bytes).unwrap()).collect()
+    kept.iter().map(|bytes| ExecutorCredentials::from_bytes(bytes).unwrap()).collect()
 }
 
 #[cfg(test)]
@@ -402,7 +406,7 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(1_767_225_600);
 
-    fn proof(trust: &Trust, role: Role, node: &str) -> Proof {
+    fn proof(trust: &Trust, role: Role, node: &str) -> PeerIdentity {
         let (configs, _) = configs(trust, role, at(node), NOW, VALID).unwrap();
         let Trust::Cluster(key) = trust else { panic!("only nodes with a key prove anything") };
         let authority = Authority::derive(key.bytes(), "authority of the cluster", "libprocess cluster").unwrap();
@@ -446,7 +450,7 @@ mod tests {
     #[test]
     fn an_executor_believes_its_own_agent_only() {
         let trust = Trust::Cluster(ClusterKey::generate());
-        let reader = ProofReader { proves: true, only: Some(at("10.0.0.7:5051")) };
+        let reader = IdentityReader { proves: true, only: Some(at("10.0.0.7:5051")) };
         let Trust::Cluster(key) = &trust else { panic!("a key was given") };
         let authority = Authority::derive(key.bytes(), "authority of the cluster", "libprocess cluster").unwrap();
         let read = |says: &str| {
@@ -460,7 +464,7 @@ mod tests {
 
     #[test]
     fn a_certificate_that_says_nothing_is_refused() {
-        let reader = ProofReader { proves: true, only: None };
+        let reader = IdentityReader { proves: true, only: None };
         let authority = Authority::derive(ClusterKey::generate().bytes(), "x", "y").unwrap();
         for says in ["", "agent", "cook 10.0.0.7:5051", "agent nowhere"] {
             let (certificate, _) = authority.issue(says, NOW, VALID).unwrap();
@@ -474,15 +478,15 @@ mod tests {
     fn mutated_proofs_are_read_or_refused() {
         let corpus: Vec<Vec<u8>> = kept_proofs().iter().map(|proof| proof.to_bytes().unwrap()).collect();
         mutations::mutate(&corpus, |bytes| {
-            let Ok(proof) = ExecutorProof::from_bytes(bytes) else { return false };
+            let Ok(proof) = ExecutorCredentials::from_bytes(bytes) else { return false };
             let _ = proof.ends();
-            mutations::reads::<ExecutorProof>(bytes)
+            mutations::reads::<ExecutorCredentials>(bytes)
         });
     }
 
     #[test]
     fn mutated_certificates_prove_something_or_are_refused() {
-        let reader = ProofReader { proves: true, only: None };
+        let reader = IdentityReader { proves: true, only: None };
         let corpus: Vec<Vec<u8>> = kept_proofs().into_iter().map(|proof| proof.certificate).collect();
         mutations::mutate(&corpus, |bytes| {
             let read = reader.read(Some(&CertificateDer::from(bytes)), at("10.0.0.9:9"));

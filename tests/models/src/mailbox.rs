@@ -1,8 +1,8 @@
 //! Messages on their way from senders to the reader.
 
 mod control;
-mod doors;
 mod lives;
+mod ports;
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use libprocess_wire::{Route, Term};
 
 use crate::{
     actor::{Exit, ExitNotice},
-    libprocess::mailbox::{AnySlot, Found, InHand, Overflow},
+    libprocess::mailbox::{AnySlot, Found, Overflow, PlainBatch},
     primitives::model,
     rig::{Actor, FIRST, Message, NOTICE, block_on, pid, tell, together},
 };
@@ -79,7 +79,7 @@ fn what_waits_when_a_mailbox_ends_is_let_go_of_once() {
         tell(&actor.slot, 1);
         tell(&actor.slot, 2);
         assert!(matches!(actor.slot.find(), Found::Messages));
-        assert_eq!(actor.slot.in_hand().map(InHand::take).as_deref(), Some(&1));
+        assert_eq!(actor.slot.plain_batch().map(PlainBatch::take).as_deref(), Some(&1));
         tell(&actor.slot, 3);
         let left = actor.slot.end().0.into_iter().map(|envelope| *envelope.body.into_message().unwrap());
         assert_eq!(Vec::from_iter(left), [2, 3]);

@@ -11,8 +11,8 @@ use libprocess_wire::{Life, Pid};
 
 use crate::{
     actor::Exit,
-    engine::Home,
-    libprocess::mailbox::{AnySlot, Body, Control, Found, InHand, Mark, Overflow, Slot},
+    engine::Worker,
+    libprocess::mailbox::{AnySlot, Body, Control, Found, Mark, Overflow, PlainBatch, Slot},
     primitives::{self, JoinHandle, Ordering, Signal, spawn},
 };
 
@@ -35,7 +35,7 @@ pub(crate) struct Actor {
 impl Actor {
     /// In the queue for its first turn.
     pub(crate) fn queued(capacity: usize, overflow: Overflow) -> Self {
-        let slot = Slot::new("actor".into(), Arc::default(), Arc::new(Home::new()), || "Actor", false);
+        let slot = Slot::new("actor".into(), Arc::default(), Arc::new(Worker::new()), || "Actor", false);
         let actor = Actor { slot, handled: Arc::default() };
         actor.begin(FIRST.counter, capacity, overflow);
         actor
@@ -64,7 +64,7 @@ impl Actor {
 
     /// Waits until it is scheduled, and runs it.
     pub(crate) fn turn(&self) {
-        self.slot.head.home.run_next();
+        self.slot.head.worker.run_next();
     }
 
     pub(crate) fn run_until(&self, enough: impl Fn(&[u32]) -> bool) {
@@ -84,7 +84,7 @@ impl Actor {
 
     /// For when the other threads are over.
     pub(crate) fn run_while_queued(&self) {
-        self.run_until(|_| self.slot.head.home.ready.lock().unwrap().is_none());
+        self.run_until(|_| self.slot.head.worker.ready.lock().unwrap().is_none());
     }
 
     /// In all lives.
@@ -106,14 +106,14 @@ impl Drop for Actor {
             return std::mem::forget(self.slot.clone());
         }
         self.slot.vanish();
-        self.slot.head.home.ready.lock().unwrap().take();
+        self.slot.head.worker.ready.lock().unwrap().take();
     }
 }
 
 /// Asks the mailbox what a life of libprocess asks, in the same order, until there is nothing.
 fn read(slot: &Mailbox, handled: &Mutex<Vec<u32>>) -> Poll<Exit> {
     loop {
-        let plain = if slot.is_held_up() { None } else { slot.in_hand().map(InHand::take) };
+        let plain = if slot.is_held_up() { None } else { slot.plain_batch().map(PlainBatch::take) };
         let any = || if slot.is_held_up() { None } else { slot.pop().map(|envelope| envelope.body) };
         let Some(body) = plain.map(Body::Message).or_else(any) else {
             match slot.find() {

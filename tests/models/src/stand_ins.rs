@@ -28,29 +28,29 @@ pub(crate) mod message_context {
     use std::time::Duration;
 
     #[derive(Default)]
-    pub(crate) struct Carried;
+    pub(crate) struct MessageContext;
 
-    impl Carried {
-        pub(crate) fn going(_ends: Option<Duration>) -> Option<Carried> {
+    impl MessageContext {
+        pub(crate) fn going(_ends: Option<Duration>) -> Option<MessageContext> {
             None
         }
     }
 
-    pub(crate) struct Laden<M> {
+    pub(crate) struct WithContext<M> {
         #[allow(dead_code, reason = "a mailbox only writes it")]
-        pub(crate) carried: Carried,
+        pub(crate) msg_context: MessageContext,
         pub(crate) message: M,
     }
 
-    pub(crate) fn current() -> Option<Carried> {
+    pub(crate) fn current() -> Option<MessageContext> {
         None
     }
 
-    pub(crate) fn sender() -> (u64, Option<Carried>) {
+    pub(crate) fn sender() -> (u64, Option<MessageContext>) {
         (0, None)
     }
 
-    pub(crate) fn carrying(_carried: Carried, f: impl FnOnce()) {
+    pub(crate) fn with_context(_carried: MessageContext, f: impl FnOnce()) {
         f();
     }
 }
@@ -68,15 +68,15 @@ pub(crate) mod engine {
     }
 
     /// The home of one actor.
-    pub(crate) struct Home {
+    pub(crate) struct Worker {
         pub(crate) clock: Clock,
         pub(crate) ready: Mutex<Option<Arc<dyn Runnable>>>,
         enqueued: Signal,
     }
 
-    impl Home {
+    impl Worker {
         pub(crate) fn new() -> Self {
-            Home { clock: Clock, ready: Mutex::new(None), enqueued: Signal::new() }
+            Worker { clock: Clock, ready: Mutex::new(None), enqueued: Signal::new() }
         }
 
         pub(crate) fn enqueue(&self, actor: Arc<dyn Runnable>) {
@@ -166,7 +166,7 @@ pub(crate) mod node {
 
     use libprocess_wire::{Name, NodeLife, Runtime, TimerKey};
 
-    use crate::{actor::Exit, engine::Home, rig::Message};
+    use crate::{actor::Exit, engine::Worker, rig::Message};
 
     #[derive(Default)]
     pub(crate) struct NodeCore {
@@ -184,7 +184,7 @@ pub(crate) mod node {
             ([127, 0, 0, 1], 0).into()
         }
 
-        pub(crate) fn left(&self, _home: &Home) {}
+        pub(crate) fn left(&self, _home: &Worker) {}
     }
 
     impl Runtime for NodeCore {
@@ -225,7 +225,7 @@ pub(crate) mod node {
         false
     }
 
-    pub(crate) fn works_at(_home: &Home) -> bool {
+    pub(crate) fn works_at(_home: &Worker) -> bool {
         false
     }
 }

@@ -44,7 +44,7 @@ impl<A: Actor> Context<A> {
         match notice.relation {
             Relation::Child => {
                 if let Some(life) = notice.pid.life()
-                    && let Some(relations) = self.slot.head.bonds.lock().relations.as_mut()
+                    && let Some(relations) = self.slot.head.family.lock().relations.as_mut()
                 {
                     relations.children.remove(&life.counter);
                 }
@@ -53,7 +53,7 @@ impl<A: Actor> Context<A> {
             Relation::Monitor(reference) => self.rare.as_mut().is_some_and(|rare| rare.monitored.remove(&reference)),
             Relation::Link => {
                 let (ended, me) = (linked_as(&notice.pid), &self.slot.head);
-                let end = me.bonds.lock().relations.as_mut().and_then(|relations| relations.links.read(&ended));
+                let end = me.family.lock().relations.as_mut().and_then(|relations| relations.links.read(&ended));
                 end.is_some_and(|end| end.concerns(me))
             }
         }
@@ -166,8 +166,8 @@ impl<A: Actor> Context<A> {
 
 /// False if it was not there: it was told already.
 fn remove_watcher(of: &Arc<dyn AnySlot>, watcher: &Arc<dyn AnySlot>, counter: u64, relation: Relation) -> bool {
-    let mut bonds = of.head().bonds.lock();
-    let Some(relations) = bonds.relations.as_mut() else { return false };
+    let mut family = of.head().family.lock();
+    let Some(relations) = family.relations.as_mut() else { return false };
     // From the end: mostly somebody watches whom it asks until the answer comes, and many others have watched for longer.
     let at = relations.watchers.iter().rposition(|held| match held {
         Watcher::Local { slot, counter: held_counter, relation: held_relation } => {

@@ -84,7 +84,7 @@ fn deliver_at<M: Debug + Send + 'static>(
             slot.deliver_reserved(counter, body());
         }
     };
-    slot.head.home.arm_here(at, Fire::Run(Box::new(deliver)))
+    slot.head.worker.arm_here(at, Fire::Run(Box::new(deliver)))
 }
 
 /// What a periodic timer sends, and when. All its ticks bear the number of its one arming.
@@ -103,7 +103,7 @@ impl<A: Actor> Context<A> {
     }
 
     pub(crate) fn arm(&mut self, delay: Duration, name: TimerName, message: A::Message) {
-        let at = self.slot.head.home.now().saturating_add(delay);
+        let at = self.slot.head.worker.now().saturating_add(delay);
         self.arm_at(at, name, None, move |arming| Body::Timer(Box::new((arming, message))));
     }
 
@@ -126,7 +126,7 @@ impl<A: Actor> Context<A> {
     /// Sends what `make` makes every `period`, first after one period; replaces an earlier timer of that key. An actor that
     /// is late finds one message, not all that it missed.
     pub fn every(&mut self, period: Duration, key: impl Into<TimerName>, make: impl Fn() -> A::Message + Send + 'static) {
-        let at = self.slot.head.home.now().saturating_add(period);
+        let at = self.slot.head.worker.now().saturating_add(period);
         let periodic = Periodic { period, at, make: Mutex::new(Box::new(make)) };
         self.arm_at(at, key.into(), Some(Box::new(periodic)), Body::Tick);
     }
@@ -134,7 +134,7 @@ impl<A: Actor> Context<A> {
     /// The message of a periodic timer whose turn has come, unless it was taken back. Only now its next tick is armed: so no
     /// more than one ever waits.
     pub(crate) fn tick(&mut self, arming: u64) -> Option<A::Message> {
-        let now = self.slot.head.home.now();
+        let now = self.slot.head.worker.now();
         let timer = self.rare.as_mut()?.timers.by_arming.get_mut(&arming)?;
         let periodic = timer.periodic.as_mut()?;
         let next = periodic.at.saturating_add(periodic.period);
@@ -148,7 +148,7 @@ impl<A: Actor> Context<A> {
         let name = key.into();
         let Some(rare) = self.rare.as_mut() else { return };
         if let Some(key) = rare.timers.remove(&name) {
-            self.slot.head.home.disarm(key);
+            self.slot.head.worker.disarm(key);
         }
     }
 

@@ -12,7 +12,7 @@ use libprocess_wire::{Answer, Reply};
 
 use super::await_end;
 use crate::{
-    mailbox::{AnySlot, Bonds, Head},
+    mailbox::{AnySlot, Family, Head},
     node::{NodeCore, current_slot},
     supervisor::{Shutdown, end_and_wait},
 };
@@ -25,7 +25,7 @@ pub(crate) struct Child {
 }
 
 /// A life that is about to be over.
-pub(super) struct Parting {
+pub(super) struct Terminating {
     counter: u64,
     /// Told when it is killed once more.
     hurry: Option<Reply<()>>,
@@ -34,7 +34,7 @@ pub(super) struct Parting {
 /// A child that still lives, the number of its life, and how long it may take to end.
 pub(super) type Left = (Arc<dyn AnySlot>, u64, Shutdown);
 
-impl Bonds {
+impl Family {
     /// From now on that life takes no messages, and is over when its name is free: after its children, if it has any. Tells when
     /// it is killed while they end.
     pub(super) fn part(&mut self, counter: u64) -> Option<Answer<()>> {
@@ -45,7 +45,7 @@ impl Bonds {
             hurried = Some(answer);
             if relations.hurried { reply.send(()) } else { hurry = Some(reply) }
         }
-        relations.parting = Some(Parting { counter, hurry });
+        relations.terminating = Some(Terminating { counter, hurry });
         hurried
     }
 
@@ -56,30 +56,34 @@ impl Bonds {
     }
 
     /// The life that is about to be over; 0 if none is.
-    fn parting(&self) -> u64 {
-        self.relations.as_ref().and_then(|relations| relations.parting.as_ref()).map_or(0, |parting| parting.counter)
+    fn terminating(&self) -> u64 {
+        self.relations
+            .as_ref()
+            .and_then(|relations| relations.terminating.as_ref())
+            .map_or(0, |terminating| terminating.counter)
     }
 
     /// True for the present life of that mailbox, also while its children end.
     pub(super) fn lasts(&self, slot: &dyn AnySlot, counter: u64) -> bool {
-        counter != 0 && (slot.counter() == counter || self.parting() == counter)
+        counter != 0 && (slot.counter() == counter || self.terminating() == counter)
     }
 }
 
 /// The number of the present life, also while its children end; 0 between lives.
 pub(crate) fn present(slot: &dyn AnySlot) -> u64 {
     match slot.counter() {
-        0 => slot.head().bonds.lock().parting(),
+        0 => slot.head().family.lock().terminating(),
         counter => counter,
     }
 }
 
 /// Kills the children of a life that waits only for them.
 pub(crate) fn hurry(head: &Head, counter: u64) {
-    let mut bonds = head.bonds.lock();
-    let parting = bonds.relations.as_mut().and_then(|relations| relations.parting.as_mut());
-    let told = parting.filter(|parting| parting.counter == counter).and_then(|parting| parting.hurry.take());
-    drop(bonds);
+    let mut family = head.family.lock();
+    let terminating = family.relations.as_mut().and_then(|relations| relations.terminating.as_mut());
+    let told =
+        terminating.filter(|terminating| terminating.counter == counter).and_then(|terminating| terminating.hurry.take());
+    drop(family);
     if let Some(told) = told {
         told.send(());
     }
@@ -87,11 +91,11 @@ pub(crate) fn hurry(head: &Head, counter: u64) {
 
 /// Kills an actor, and with it at once all that belongs to it: the time that it had was theirs too.
 pub(crate) fn kill_all(child: &Arc<dyn AnySlot>, life: u64) {
-    let mut bonds = child.head().bonds.lock();
-    if bonds.lasts(&**child, life) {
-        bonds.relations.get_or_insert_default().hurried = true;
+    let mut family = child.head().family.lock();
+    if family.lasts(&**child, life) {
+        family.relations.get_or_insert_default().hurried = true;
     }
-    drop(bonds);
+    drop(family);
     child.kill(life);
 }
 
@@ -100,8 +104,8 @@ pub(crate) fn adopt(child: &Arc<dyn AnySlot>, life: u64, shutdown: Shutdown) {
     let Some((_, parent)) = current_slot() else { return };
     // A node that crashes is taken apart from outside of it.
     if Arc::ptr_eq(&child.head().node, &parent.head().node) {
-        let mut bonds = parent.head().bonds.lock();
-        bonds.relations.get_or_insert_default().children.insert(life, Child { slot: Arc::downgrade(child), shutdown });
+        let mut family = parent.head().family.lock();
+        family.relations.get_or_insert_default().children.insert(life, Child { slot: Arc::downgrade(child), shutdown });
     }
 }
 

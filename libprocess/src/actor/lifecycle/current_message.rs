@@ -18,7 +18,7 @@ use crate::{
 const SUCCEEDS: u8 = 1;
 
 /// The message in work carries something, and its handler awaits.
-const LADEN: u8 = 2;
+const HAS_CONTEXT: u8 = 2;
 
 /// What is in work goes on over several turns: `Head::since_ms` says since when.
 const LASTS: u8 = 4;
@@ -34,7 +34,7 @@ pub fn after_success(of: Life, then: impl FnOnce() + Send + 'static) {
     let Some((counter, slot)) = current_slot() else { return };
     let head = slot.head();
     if counter == of.counter && head.node.life == of.node {
-        head.bonds.lock().relations.get_or_insert_default().succeeded.push(Box::new(then));
+        head.family.lock().relations.get_or_insert_default().succeeded.push(Box::new(then));
         head.after.store(head.after.load(Ordering::Relaxed) | SUCCEEDS, Ordering::Relaxed);
     }
 }
@@ -48,7 +48,7 @@ pub(super) fn succeed(head: &Head) {
     if after & SUCCEEDS == 0 {
         return;
     }
-    let wanted = head.bonds.lock().relations.as_mut().map(|relations| std::mem::take(&mut relations.succeeded));
+    let wanted = head.family.lock().relations.as_mut().map(|relations| std::mem::take(&mut relations.succeeded));
     wanted.into_iter().flatten().for_each(|then| then());
 }
 
@@ -58,23 +58,23 @@ pub(crate) fn let_go(question: LetGo) -> Option<LetGo> {
     let slot = current_slot().map(|(_, slot)| slot);
     let Some(slot) = slot.filter(|slot| has_turn(Arc::as_ptr(slot).cast())) else { return Some(question) };
     let head = slot.head();
-    head.bonds.lock().relations.get_or_insert_default().let_go.push(question);
+    head.family.lock().relations.get_or_insert_default().let_go.push(question);
     head.after.store(head.after.load(Ordering::Relaxed) | LETS_GO, Ordering::Relaxed);
     None
 }
 
-pub(super) fn taken_let_go(head: &Head) -> Vec<LetGo> {
+pub(super) fn take_dropped_requests(head: &Head) -> Vec<LetGo> {
     let after = head.after.load(Ordering::Relaxed);
     if after & LETS_GO == 0 {
         return Vec::new();
     }
     head.after.store(after & !LETS_GO, Ordering::Relaxed);
-    head.bonds.lock().relations.as_mut().map(|relations| std::mem::take(&mut relations.let_go)).unwrap_or_default()
+    head.family.lock().relations.as_mut().map(|relations| std::mem::take(&mut relations.let_go)).unwrap_or_default()
 }
 
 /// The handler in work goes on, or has succeeded: questions that it let go are its mistake.
 pub(super) fn settle(head: &Head) {
-    taken_let_go(head).into_iter().for_each(|question| head.node.unanswered(question, Some(&head.name)));
+    take_dropped_requests(head).into_iter().for_each(|question| head.node.unanswered(question, Some(&head.name)));
 }
 
 impl Head {
@@ -100,7 +100,7 @@ impl Head {
     pub(super) fn go_on(&self) {
         let after = self.after.load(Ordering::Relaxed);
         if self.current.load(Ordering::Relaxed) > READY && after & LASTS == 0 {
-            self.since_ms.store(self.home.began_ms(), Ordering::Relaxed);
+            self.since_ms.store(self.worker.began_ms(), Ordering::Relaxed);
             self.after.store(after | LASTS, Ordering::Release);
         }
     }
@@ -111,7 +111,7 @@ impl Head {
         let lasts = self.after.load(Ordering::Acquire) & LASTS != 0;
         let since = self.since_ms.load(Ordering::Relaxed);
         let passed = |now: Duration| Duration::from_millis(u64::from((now.as_millis() as u32).wrapping_sub(since)));
-        let time = if lasts { Some(passed(self.home.now())) } else { turn };
+        let time = if lasts { Some(passed(self.worker.now())) } else { turn };
         let current = self.current.load(Ordering::Relaxed);
         (current, time.filter(|_| current > READY))
     }
@@ -120,22 +120,22 @@ impl Head {
 /// A turn begins: a handler may go on whose message carries something.
 #[inline]
 pub(super) fn take_up(head: &Head) {
-    if head.after.load(Ordering::Relaxed) & LADEN != 0 {
-        take_up_carried(head);
+    if head.after.load(Ordering::Relaxed) & HAS_CONTEXT != 0 {
+        restore_context(head);
     }
 }
 
 #[cold]
-fn take_up_carried(head: &Head) {
-    head.after.store(head.after.load(Ordering::Relaxed) & !LADEN, Ordering::Relaxed);
-    if let Some(carried) = head.bonds.lock().relations.as_mut().and_then(|relations| relations.carried.take()) {
-        message_context::enter(carried);
+fn restore_context(head: &Head) {
+    head.after.store(head.after.load(Ordering::Relaxed) & !HAS_CONTEXT, Ordering::Relaxed);
+    if let Some(msg_context) = head.family.lock().relations.as_mut().and_then(|relations| relations.msg_context.take()) {
+        message_context::enter(msg_context);
     }
 }
 
 /// A handler awaits something, and its message carries something.
 #[cold]
 pub(super) fn put_aside(head: &Head) {
-    head.bonds.lock().relations.get_or_insert_default().carried = message_context::current();
-    head.after.store(head.after.load(Ordering::Relaxed) | LADEN, Ordering::Relaxed);
+    head.family.lock().relations.get_or_insert_default().msg_context = message_context::current();
+    head.after.store(head.after.load(Ordering::Relaxed) | HAS_CONTEXT, Ordering::Relaxed);
 }

@@ -46,7 +46,7 @@ impl End {
     pub(crate) fn concerns(&self, head: &Head) -> bool {
         match self {
             End::Here(_) | End::There => true,
-            End::Came(role) => head.node.doors.admit(&head.name, *role),
+            End::Came(role) => head.node.ports.admit(&head.name, *role),
         }
     }
 }
@@ -146,14 +146,14 @@ impl Links {
 
 /// Changes the links of that life; none if it is over.
 pub(crate) fn with_links<R>(slot: &Arc<dyn AnySlot>, counter: u64, change: impl FnOnce(&mut Links) -> R) -> Option<R> {
-    let mut bonds = slot.head().bonds.lock();
-    let lasts = bonds.lasts(&**slot, counter);
-    lasts.then(|| change(&mut bonds.relations.get_or_insert_default().links))
+    let mut family = slot.head().family.lock();
+    let lasts = family.lasts(&**slot, counter);
+    lasts.then(|| change(&mut family.relations.get_or_insert_default().links))
 }
 
 /// Takes back the links of an actor, which is called `me` there, with another one, at both ends as far as they are here.
 pub(crate) fn untie(slot: &Arc<dyn AnySlot>, me: &Address, with: &Address) {
-    let cut = slot.head().bonds.lock().relations.as_mut().map(|relations| relations.links.cut(with));
+    let cut = slot.head().family.lock().relations.as_mut().map(|relations| relations.links.cut(with));
     for (held, end) in cut.into_iter().flatten() {
         if let (End::Here(theirs), Some(life)) = (end, held.life)
             && let Some(theirs) = theirs.upgrade()

@@ -185,9 +185,9 @@ impl Actor for Brief {
 }
 
 /// How many are kept to be told when that actor ends, or because their ends concern it.
-fn bonds<M: 'static>(pid: &Pid<M>) -> usize {
+fn family<M: 'static>(pid: &Pid<M>) -> usize {
     let (slot, _) = crate::actor::context::local(&pid.erase()).unwrap();
-    let held = slot.head().bonds.lock();
+    let held = slot.head().family.lock();
     held.relations.as_ref().map_or(0, |relations| relations.watchers.len() + relations.links.len())
 }
 
@@ -202,7 +202,7 @@ fn an_actor_keeps_none_of_the_many_that_watched_it_and_ended() {
             assert_eq!(gave_up, None);
             sim.settle().await;
         }
-        let kept = bonds(&holder);
+        let kept = family(&holder);
         assert!(kept <= 8, "{kept} are kept");
     });
 }
@@ -234,7 +234,7 @@ fn an_actor_keeps_none_of_the_monitors_that_were_taken_back_by_a_pid_which_is_ol
         let careful = node.spawn::<Careful>("careful", early).await.unwrap();
         (0..100).for_each(|_| careful.tell(()).unwrap());
         sim.settle().await;
-        assert_eq!(bonds(&holder), 0);
+        assert_eq!(family(&holder), 0);
     });
 }
 
@@ -261,7 +261,7 @@ fn an_actor_of_another_node_keeps_few_of_the_many_that_watched_it_and_ended() {
             }
         }
         sim.clock().advance(secs(1)).await;
-        let kept = bonds(&probe.pid());
+        let kept = family(&probe.pid());
         assert!(kept <= 1500, "{kept} of 6000 are kept");
         // Whoever watches it now is told its own end, and only that.
         let (ended, ()) = tokio::join!(here.ended(&far), async {

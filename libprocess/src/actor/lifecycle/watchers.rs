@@ -54,12 +54,12 @@ impl Watcher {
 
 /// Adds a watcher to a life, or calls it back if that life is over.
 pub(crate) fn watch(slot: &Arc<dyn AnySlot>, counter: u64, watcher: Watcher) -> Result<(), Watcher> {
-    let mut bonds = slot.head().bonds.lock();
+    let mut family = slot.head().family.lock();
     // `finish` ends the life first and takes the relations then: whoever enters here in between is told late, not never.
-    if !bonds.lasts(&**slot, counter) {
+    if !family.lasts(&**slot, counter) {
         return Err(watcher);
     }
-    waiter_list::push(&mut bonds.relations.get_or_insert_default().watchers, watcher, Watcher::waits);
+    waiter_list::push(&mut family.relations.get_or_insert_default().watchers, watcher, Watcher::waits);
     Ok(())
 }
 

@@ -11,15 +11,15 @@ use crate::{
 
 /// An entry that lets time pass and may lend its turn to the next ones.
 struct Entry {
-    home: Arc<Home>,
+    worker: Arc<Worker>,
     takes: Duration,
     asks: Mutex<Vec<Arc<Entry>>>,
     ran: AtomicBool,
 }
 
 impl Entry {
-    fn new(home: &Arc<Home>, takes: Duration, asks: Vec<Arc<Entry>>) -> Arc<Entry> {
-        Arc::new(Entry { home: home.clone(), takes, asks: Mutex::new(asks), ran: AtomicBool::new(false) })
+    fn new(worker: &Arc<Worker>, takes: Duration, asks: Vec<Arc<Entry>>) -> Arc<Entry> {
+        Arc::new(Entry { worker: worker.clone(), takes, asks: Mutex::new(asks), ran: AtomicBool::new(false) })
     }
 
     fn has_run(&self) -> bool {
@@ -30,18 +30,18 @@ impl Entry {
 impl Runnable for Entry {
     fn run(self: Arc<Self>) {
         self.ran.store(true, Ordering::Relaxed);
-        self.home.clock.advance_to(self.home.now() + self.takes);
+        self.worker.clock.advance_to(self.worker.now() + self.takes);
         for asked in std::mem::take(&mut *self.asks.lock().unwrap()) {
-            self.home.enqueue(asked.clone());
-            self.home.lend_turn(Arc::as_ptr(&asked).cast());
+            self.worker.enqueue(asked.clone());
+            self.worker.lend_turn(Arc::as_ptr(&asked).cast());
         }
         // As the turn of an actor does.
-        self.home.lap();
+        self.worker.lap();
     }
 }
 
-fn home() -> Arc<Home> {
-    Home::new(0, Arc::new(ClockSource::simulated()))
+fn worker() -> Arc<Worker> {
+    Worker::new(0, Arc::new(ClockSource::simulated()))
 }
 
 const SHORT: Duration = Duration::from_nanos(100);
@@ -49,57 +49,57 @@ const SHORT: Duration = Duration::from_nanos(100);
 #[test]
 fn a_turn_lends_so_many_others_and_not_for_long() {
     for (takes, lent) in [(SHORT, 64), (Duration::from_micros(100), 8), (Duration::from_millis(1), 1)] {
-        let home = home();
-        let asked: Vec<_> = (0..100).map(|_| Entry::new(&home, takes, Vec::new())).collect();
-        home.run(Entry::new(&home, SHORT, asked.clone()));
+        let worker = worker();
+        let asked: Vec<_> = (0..100).map(|_| Entry::new(&worker, takes, Vec::new())).collect();
+        worker.run(Entry::new(&worker, SHORT, asked.clone()));
         assert_eq!(asked.iter().filter(|entry| entry.has_run()).count(), lent, "{takes:?} each");
-        assert_eq!(home.ready_len(), 100 - lent, "the others wait as ever");
+        assert_eq!(worker.ready_len(), 100 - lent, "the others wait as ever");
         // The next turn may do so again.
-        let more = Entry::new(&home, takes, Vec::new());
-        home.run(Entry::new(&home, SHORT, vec![more.clone()]));
+        let more = Entry::new(&worker, takes, Vec::new());
+        worker.run(Entry::new(&worker, SHORT, vec![more.clone()]));
         assert!(more.has_run());
     }
 }
 
 #[test]
 fn turns_are_lent_on_four_deep() {
-    let home = home();
+    let worker = worker();
     let chain = (0..6).fold(Vec::new(), |mut chain: Vec<Arc<Entry>>, _| {
-        chain.push(Entry::new(&home, SHORT, chain.last().cloned().into_iter().collect()));
+        chain.push(Entry::new(&worker, SHORT, chain.last().cloned().into_iter().collect()));
         chain
     });
-    home.run(chain[5].clone());
+    worker.run(chain[5].clone());
     let ran: Vec<bool> = chain.iter().rev().map(|entry| entry.has_run()).collect();
     assert_eq!(ran, [true, true, true, true, true, false]);
 }
 
 #[test]
 fn who_became_ready_before_others_keeps_its_place() {
-    let home = home();
-    let (early, late) = (Entry::new(&home, SHORT, Vec::new()), Entry::new(&home, SHORT, Vec::new()));
-    home.enqueue(early.clone());
-    home.enqueue(late.clone());
-    home.lend_turn(Arc::as_ptr(&early).cast());
-    assert!(!early.has_run() && home.ready_len() == 2);
-    home.lend_turn(Arc::as_ptr(&late).cast());
-    assert!(late.has_run() && home.ready_len() == 1);
+    let worker = worker();
+    let (early, late) = (Entry::new(&worker, SHORT, Vec::new()), Entry::new(&worker, SHORT, Vec::new()));
+    worker.enqueue(early.clone());
+    worker.enqueue(late.clone());
+    worker.lend_turn(Arc::as_ptr(&early).cast());
+    assert!(!early.has_run() && worker.ready_len() == 2);
+    worker.lend_turn(Arc::as_ptr(&late).cast());
+    assert!(late.has_run() && worker.ready_len() == 1);
 }
 
 #[test]
 fn a_turn_took_what_it_used_itself_and_not_what_it_lent() {
-    let home = home();
-    let work = |millis| home.clock.advance_to(home.now() + Duration::from_millis(millis));
+    let worker = worker();
+    let work = |millis| worker.clock.advance_to(worker.now() + Duration::from_millis(millis));
     work(100);
-    home.lap();
-    home.running.store(7, Relaxed);
+    worker.lap();
+    worker.running.store(7, Relaxed);
     work(1);
-    let asked = Entry::new(&home, Duration::from_millis(30), Vec::new());
-    home.enqueue(asked.clone());
-    home.lend_turn(Arc::as_ptr(&asked).cast());
+    let asked = Entry::new(&worker, Duration::from_millis(30), Vec::new());
+    worker.enqueue(asked.clone());
+    worker.lend_turn(Arc::as_ptr(&asked).cast());
     work(2);
     assert!(asked.has_run());
-    assert_eq!((home.turn_of(7), home.turn_of(8)), (Some(Duration::from_millis(3)), None));
-    assert_eq!(home.lap(), 3_000_000);
+    assert_eq!((worker.turn_of(7), worker.turn_of(8)), (Some(Duration::from_millis(3)), None));
+    assert_eq!(worker.lap(), 3_000_000);
 }
 
 #[derive(Debug)]

@@ -54,7 +54,7 @@ impl Actor for Worker {
 
 /// Lets time pass within the present turn.
 fn block(ctx: &Context<Worker>, time: Duration) {
-    let clock = &ctx.slot.head.home.clock;
+    let clock = &ctx.slot.head.worker.clock;
     clock.advance_to(clock.now() + time);
 }
 

@@ -7,12 +7,12 @@ impl Membership {
         &mut self,
         before: Option<Record>,
         after: Record,
-        forgotten: Option<Shelf>,
+        forgotten: Option<EntryLog>,
         ctx: &mut Context<Self>,
     ) {
         let was = before.filter(|before| before.state.is_present());
         if let (Some(was), true) = (was, before.is_some_and(|before| before.life != after.life)) {
-            let entries = forgotten.iter().flat_map(Shelf::entries).cloned().collect();
+            let entries = forgotten.iter().flat_map(EntryLog::entries).cloned().collect();
             self.entries_of(&was, entries, Vec::new(), ctx);
         } else if let (Some(was), false) = (was, after.state.is_present()) {
             let entries = self.entries(&after.node);
@@ -25,13 +25,13 @@ impl Membership {
         let told = |record: &Record| (record.life, record.state, record.role);
         if before.as_ref().map(told) != Some(told(&after)) && (was.is_some() || after.state.is_present()) {
             self.with_directory(|directory| directory.member(member(&after)));
-            self.watches.publish(&Topic::Members, &News::Member(member(&after)));
+            self.watches.publish(&Topic::Members, &Update::Member(member(&after)));
             self.late(ctx);
         }
     }
 
     pub(super) fn entries(&self, owner: &SocketAddr) -> Vec<Entry> {
-        self.view.get(owner).map(|known| known.shelf.entries().cloned().collect()).unwrap_or_default()
+        self.view.get(owner).map(|known| known.entry_log.entries().cloned().collect()).unwrap_or_default()
     }
 
     pub(super) fn entries_changed(
@@ -75,13 +75,13 @@ impl Membership {
         }
         for (group, (joined, left)) in groups {
             if !joined.is_empty() || !left.is_empty() {
-                self.watches.publish(&Topic::Group(group), &News::Group { joined, left });
+                self.watches.publish(&Topic::Group(group), &Update::Group { joined, left });
             }
         }
         for (name, before) in holders {
             let now = directory.holder(&name);
             if now != before {
-                self.watches.publish(&Topic::Name(name.clone()), &News::Holder(now));
+                self.watches.publish(&Topic::Name(name.clone()), &Update::Holder(now));
             }
             self.yield_name(&name, ctx);
         }
@@ -103,7 +103,7 @@ impl Membership {
             tracing::info!(%name, loser = %claim.actor, holder = %first.actor, "two held a name of the cluster; the older one keeps it");
             self.take_out(&key, ctx);
             if let Some(number) = lost {
-                self.watches.tell(number, News::Lost { name: name.clone(), to: first.actor.clone() });
+                self.watches.tell(number, Update::Lost { name: name.clone(), to: first.actor.clone() });
             }
         }
     }
@@ -140,7 +140,7 @@ impl Membership {
         let counter = self.local(pid, ctx).ok_or(Refused::Gone)?;
         let own = self.view.own();
         let entry_key = EntryKey { kind, key: key.clone(), actor: pid.address().name };
-        let held = self.view.get(&own.node).map(|known| (known.shelf.len(), known.shelf.get(&entry_key).cloned()));
+        let held = self.view.get(&own.node).map(|known| (known.entry_log.len(), known.entry_log.get(&entry_key).cloned()));
         let (len, before) = held.unwrap_or_default();
         if kind == Kind::Name
             && let Some(core) = self.core.upgrade()
@@ -166,9 +166,9 @@ impl Membership {
         }
         let since = u64::try_from(ctx.clock().since_epoch().as_micros()).unwrap_or(u64::MAX);
         let entry = Entry { key: entry_key.clone(), counter, since };
-        let replaced = self.view.own_shelf(|shelf| shelf.put(entry.clone())).flatten();
+        let replaced = self.view.own_log(|entry_log| entry_log.put(entry.clone())).flatten();
         self.locals.entry(counter).or_default().entries.insert(entry_key);
-        self.fresh.shelves.insert(own.node);
+        self.fresh.entry_logs.insert(own.node);
         self.gather(ctx);
         self.entries_of(&own, replaced.into_iter().collect(), vec![entry], ctx);
         Ok(())
@@ -203,11 +203,11 @@ impl Membership {
     /// Takes one of this node's own entries out.
     pub(super) fn take_out(&mut self, key: &EntryKey, ctx: &mut Context<Self>) {
         let own = self.view.own();
-        let Some(removed) = self.view.own_shelf(|shelf| shelf.remove(key)).flatten() else { return };
+        let Some(removed) = self.view.own_log(|entry_log| entry_log.remove(key)).flatten() else { return };
         if let Some(local) = self.locals.get_mut(&removed.counter) {
             local.entries.remove(key);
         }
-        self.fresh.shelves.insert(own.node);
+        self.fresh.entry_logs.insert(own.node);
         self.gather(ctx);
         self.entries_of(&own, vec![removed], Vec::new(), ctx);
     }
@@ -219,7 +219,7 @@ impl Membership {
         }
         for key in local.entries {
             // A later life of that name may stand there by now.
-            let own = self.view.get(&self.view.me).and_then(|known| known.shelf.get(&key));
+            let own = self.view.get(&self.view.me).and_then(|known| known.entry_log.get(&key));
             if own.is_some_and(|entry| entry.counter == counter) {
                 self.take_out(&key, ctx);
             }
@@ -229,15 +229,15 @@ impl Membership {
     pub(super) fn on_watch(&mut self, topic: Topic, actor: &Pid, tell: Tell, ctx: &mut Context<Self>) -> Option<u64> {
         let counter = self.local(actor, ctx)?;
         let core = self.core.upgrade()?;
-        let now: Vec<News> = match &topic {
-            Topic::Members => core.directory.members().into_iter().map(News::Member).collect(),
-            Topic::Name(name) => vec![News::Holder(core.directory.holder(name))],
-            Topic::Group(group) => vec![News::Group { joined: core.directory.group(group), left: Vec::new() }],
+        let now: Vec<Update> = match &topic {
+            Topic::Members => core.directory.members().into_iter().map(Update::Member).collect(),
+            Topic::Name(name) => vec![Update::Holder(core.directory.holder(name))],
+            Topic::Group(group) => vec![Update::Group { joined: core.directory.group(group), left: Vec::new() }],
         };
         let number = self.watches.add(Some(topic), tell);
         self.locals.entry(counter).or_default().watches.push(number);
-        for news in now {
-            self.watches.tell(number, news);
+        for update in now {
+            self.watches.tell(number, update);
         }
         self.late(ctx);
         Some(number)

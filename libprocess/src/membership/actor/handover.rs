@@ -12,7 +12,7 @@ use super::*;
 
 /// Handed from life to life.
 #[derive(Clone, Default)]
-pub(crate) struct Legacy(Arc<Mutex<Option<Left>>>);
+pub(crate) struct Handover(Arc<Mutex<Option<Left>>>);
 
 /// What was known at the end of a life.
 struct Left {
@@ -34,14 +34,14 @@ impl Drop for Membership {
             locals: std::mem::take(&mut self.locals),
             watches: std::mem::take(&mut self.watches),
         };
-        *self.legacy.0.lock() = Some(left);
+        *self.handover.0.lock() = Some(left);
     }
 }
 
 impl Membership {
     /// Takes over from a life that failed, if there was one.
     pub(super) fn inherit(&mut self, ctx: &mut Context<Self>) {
-        let left = self.legacy.0.lock().take();
+        let left = self.handover.0.lock().take();
         let Some(Left { view, seeds, locals, watches }) = left else {
             let own = self.view.own();
             return self.with_directory(|directory| {
@@ -61,7 +61,7 @@ impl Membership {
         }
         self.renew_directory();
         self.fresh.records.insert(own.node);
-        self.fresh.shelves.insert(own.node);
+        self.fresh.entry_logs.insert(own.node);
         self.gather(ctx);
         self.late(ctx);
         self.keep_ticking(ctx);
@@ -71,7 +71,7 @@ impl Membership {
         let mut tables = Tables::default();
         for known in self.view.all().filter(|known| known.record.state.is_present()) {
             tables.member(member(&known.record));
-            for entry in known.shelf.entries() {
+            for entry in known.entry_log.entries() {
                 match entry.key.kind {
                     Kind::Name => tables.claim(&entry.key.key, claim(&known.record, entry)),
                     Kind::Group => drop(tables.enter(&entry.key.key, actor(&known.record, entry))),
@@ -81,13 +81,13 @@ impl Membership {
         let Some(core) = self.core.upgrade() else { return };
         let Changes { members, holders, groups } = core.directory.replace(tables);
         for member in members {
-            self.watches.publish(&Topic::Members, &News::Member(member));
+            self.watches.publish(&Topic::Members, &Update::Member(member));
         }
         for (name, holder) in holders {
-            self.watches.publish(&Topic::Name(name), &News::Holder(holder));
+            self.watches.publish(&Topic::Name(name), &Update::Holder(holder));
         }
         for (group, joined, left) in groups {
-            self.watches.publish(&Topic::Group(group), &News::Group { joined, left });
+            self.watches.publish(&Topic::Group(group), &Update::Group { joined, left });
         }
     }
 }

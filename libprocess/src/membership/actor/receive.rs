@@ -11,7 +11,7 @@ impl Membership {
         };
         if self.has_left() {
             if matches!(gossip, Gossip::Ping { .. } | Gossip::Compare { .. }) {
-                self.send(node, Gossip::News { records: vec![self.view.own()], deltas: Vec::new() });
+                self.send(node, Gossip::Update { records: vec![self.view.own()], deltas: Vec::new() });
             }
             return;
         }
@@ -21,11 +21,11 @@ impl Membership {
             Gossip::PingFor { me, target } if me.node == node => self.on_ping_for(me, target, ctx),
             Gossip::Ping { .. } | Gossip::Pong { .. } | Gossip::PingFor { .. } => {}
             Gossip::Reached { target } => self.answered(&target),
-            Gossip::News { records, deltas } => self.on_news(node, records, deltas, ctx),
+            Gossip::Update { records, deltas } => self.on_news(node, records, deltas, ctx),
             Gossip::Compare { after, until, known } => self.on_compare(node, (after, until), &known, ctx),
             Gossip::Pull { owner, life, place } => {
                 if let Some(delta) = self.view.after(&owner, life, place) {
-                    self.send(node, Gossip::News { records: Vec::new(), deltas: vec![delta] });
+                    self.send(node, Gossip::Update { records: Vec::new(), deltas: vec![delta] });
                 }
             }
         }
@@ -44,8 +44,8 @@ impl Membership {
     pub(super) fn on_pong(&mut self, me: Record, digest: u64, ctx: &mut Context<Self>) {
         self.merge(me, ctx);
         self.answered(&me.node);
-        if let Some((_, askers)) = self.asked.remove(&me.node) {
-            askers.into_iter().for_each(|asker| self.send(asker, Gossip::Reached { target: me.node }));
+        if let Some((_, cancellations)) = self.asked.remove(&me.node) {
+            cancellations.into_iter().for_each(|asker| self.send(asker, Gossip::Reached { target: me.node }));
         }
         self.correct(me);
         self.compare(me.node, digest, ctx.clock().now());
@@ -56,7 +56,7 @@ impl Membership {
         if let Some(known) = self.view.get(&me.node)
             && known.record.beats(&me)
         {
-            self.send(me.node, Gossip::News { records: vec![known.record], deltas: Vec::new() });
+            self.send(me.node, Gossip::Update { records: vec![known.record], deltas: Vec::new() });
         }
     }
 
@@ -104,18 +104,18 @@ impl Membership {
     ) {
         let (records, places) = self.view.newer_than(after, until, known);
         for part in records.chunks(PART) {
-            self.send(node, Gossip::News { records: part.to_vec(), deltas: Vec::new() });
+            self.send(node, Gossip::Update { records: part.to_vec(), deltas: Vec::new() });
         }
         for (record, place) in places {
             if let Some(delta) = self.view.after(&record.node, record.life, place) {
-                self.send(node, Gossip::News { records: Vec::new(), deltas: vec![delta] });
+                self.send(node, Gossip::Update { records: Vec::new(), deltas: vec![delta] });
             }
         }
         for summary in known {
             self.merge(summary.record, ctx);
             let mine = self.view.get(&summary.record.node).filter(|known| known.record.life == summary.record.life);
-            if let Some(mine) = mine.filter(|mine| mine.shelf.place() < summary.place) {
-                let (owner, life, place) = (summary.record.node, summary.record.life, mine.shelf.place());
+            if let Some(mine) = mine.filter(|mine| mine.entry_log.place() < summary.place) {
+                let (owner, life, place) = (summary.record.node, summary.record.life, mine.entry_log.place());
                 self.send(node, Gossip::Pull { owner, life, place });
             }
         }
@@ -131,10 +131,10 @@ impl Membership {
             if taken.more
                 && let Some(known) = self.view.get(&owner)
             {
-                self.send(from, Gossip::Pull { owner, life, place: known.shelf.place() });
+                self.send(from, Gossip::Pull { owner, life, place: known.entry_log.place() });
             }
             if !taken.put.is_empty() || !taken.removed.is_empty() {
-                self.fresh.shelves.insert(owner);
+                self.fresh.entry_logs.insert(owner);
                 self.gather(ctx);
                 self.entries_changed(&owner, taken.removed, taken.put, ctx);
             }

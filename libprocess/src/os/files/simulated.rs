@@ -23,9 +23,9 @@ use parking_lot::Mutex;
 
 use super::{Appender, Disk, Entry, Io, temporary, told};
 use crate::{
-    engine::{Chance, sim::World},
+    engine::{Rng, sim::World},
     testing::Faults,
-    transport::notify::Bell,
+    transport::notify::Notify,
 };
 
 #[derive(Clone, Default)]
@@ -79,7 +79,7 @@ impl Stored {
 
     /// What was not synced is lost in part: the file ends earlier, or sectors of it are zeros; always so where it had room
     /// that was synced.
-    fn tear(&mut self, chance: &mut Chance, faults: &Faults) {
+    fn tear(&mut self, chance: &mut Rng, faults: &Faults) {
         let at_risk = self.bytes.len() - self.synced;
         if at_risk > 0 {
             let ends_earlier = self.length < self.bytes.len() && chance.below(2) == 0;
@@ -123,7 +123,7 @@ struct State {
     files: BTreeMap<PathBuf, Stored>,
     folders: Vec<PathBuf>,
     undo: Vec<Undo>,
-    chance: Chance,
+    chance: Rng,
     /// Share of syncs that fail.
     sync_failures: f64,
     fail_next_sync: bool,
@@ -136,7 +136,7 @@ struct State {
     syncs: u64,
     /// Steps of all calls so far, and the one before which the disk stands still as long as somebody has the bell.
     steps: u64,
-    halt: Option<(u64, Weak<Bell>)>,
+    halt: Option<(u64, Weak<Notify>)>,
     /// Raised by each crash: handles opened before it are dead.
     life: u64,
     /// Files whose folder somebody keeps for himself, and in which life.
@@ -171,7 +171,7 @@ impl SimDisk {
             files: BTreeMap::new(),
             folders: vec![PathBuf::from("/"), PathBuf::new()],
             undo: Vec::new(),
-            chance: world.chance(&format!("disk of {name}")),
+            chance: world.rng(&format!("disk of {name}")),
             sync_failures: 0.0,
             fail_next_sync: false,
             fail_next: None,
@@ -230,8 +230,8 @@ impl SimDisk {
     }
 
     /// The disk rings this bell just before its `n`-th step from now on, and stands still there as long as somebody has it.
-    pub(crate) fn halt_before(&self, n: u64) -> Arc<Bell> {
-        let bell = Arc::new(Bell::default());
+    pub(crate) fn halt_before(&self, n: u64) -> Arc<Notify> {
+        let bell = Arc::new(Notify::default());
         let mut state = self.state.lock();
         let step = state.steps + n;
         state.halt = Some((step, Arc::downgrade(&bell)));

@@ -57,9 +57,9 @@ fn controls() -> Vec<Control> {
         Control::Connect { id: 1, name: to, life: None, protocol: "count".into(), version: 1 },
         Control::Connected { id: 1, result: Err(AskError::NoSuchActor) },
         Control::Ack { bulk: 1, control: 2 },
-        Control::Large { part: 1, channel: 2, number: 3, ask: 4, bytes: 5, carried: vec![6, 7] },
+        Control::Large { part: 1, channel: 2, number: 3, ask: 4, bytes: 5, msg_context: vec![6, 7] },
         Control::LargeAnswer { part: 1, question: 2, life: 3, bytes: 4 },
-        Control::Wish { channel: 1, to: "counter".into(), bytes: 2 },
+        Control::Announce { channel: 1, to: "counter".into(), bytes: 2 },
         Control::Admit { channel: 1 },
         Control::Credit { channel: 1, bytes: 2 },
         Control::Bye { after: 10 },
@@ -77,7 +77,7 @@ fn all() -> Vec<Vec<u8>> {
     put_answer(&mut frames[1], 4, 5, Ok(b"answer"));
     put_answer(&mut frames[2], 4, 5, Err(AskError::HandlerFailed));
     put_part(&mut frames[3], 6, b"part");
-    put_laden(&mut frames[4], 3, 18, 4, b"carried", b"message");
+    put_with_context(&mut frames[4], 3, 18, 4, b"carried", b"message");
     for control in controls() {
         let mut out = Vec::new();
         assert!(put_control(&mut out, &control));
@@ -120,8 +120,8 @@ fn every_frame_is_read_as_it_was_written() {
     assert_eq!(decoder.next(), Ok(Some(Frame::Answer { question: 4, life: 5, result: Ok(b"answer") })));
     assert_eq!(decoder.next(), Ok(Some(Frame::Answer { question: 4, life: 5, result: Err(AskError::HandlerFailed) })));
     assert_eq!(decoder.next(), Ok(Some(Frame::Part { part: 6, body: b"part" })));
-    let laden = Frame::Laden { channel: 3, number: 18, ask: 4, rest: b"carriedmessage" };
-    assert_eq!(decoder.next(), Ok(Some(laden)));
+    let contextual = Frame::WithContext { channel: 3, number: 18, ask: 4, rest: b"carriedmessage" };
+    assert_eq!(decoder.next(), Ok(Some(contextual)));
     for control in controls() {
         assert_eq!(decoder.next(), Ok(Some(Frame::Control(control))));
     }
@@ -173,7 +173,7 @@ fn a_length_beyond_the_bound_is_refused_before_its_bytes_come() {
         (DATA, DATA_HEADER + WHOLE_MAX),
         (ANSWER, ANSWER_HEADER + WHOLE_MAX),
         (PART, PART_HEADER + PART_MAX),
-        (LADEN, DATA_HEADER + CARRIED_MAX + WHOLE_MAX),
+        (HAS_CONTEXT, DATA_HEADER + CONTEXT_MAX + WHOLE_MAX),
         (CONTROL, CONTROL_MAX),
     ];
     for (kind, most) in bounds {
@@ -211,12 +211,12 @@ fn what_messages_carry_is_written_anew_and_all_else_stays_as_it_is() {
     let mut expected = Vec::new();
     for frame in all() {
         match frame[4] {
-            LADEN => put_laden(&mut expected, 3, 18, 4, b"anew", b"message"),
+            HAS_CONTEXT => put_with_context(&mut expected, 3, 18, 4, b"anew", b"message"),
             _ => expected.extend(frame),
         }
     }
-    carry_anew(&mut frames, |laden| {
-        assert_eq!(laden, b"carriedmessage");
+    carry_anew(&mut frames, |contextual| {
+        assert_eq!(contextual, b"carriedmessage");
         (b"anew".to_vec(), b"carried".len())
     });
     assert_eq!(frames, expected);

@@ -15,15 +15,15 @@ struct Announced {
 }
 
 #[derive(Default)]
-pub(super) struct Wishes {
+pub(super) struct Announcements {
     announced: BTreeMap<u32, Announced>,
     /// Bytes of those whose turn on their channel comes later.
     later: BTreeMap<u32, u64>,
 }
 
-impl Wishes {
+impl Announcements {
     /// The peer wants to send so many bytes on that channel: true if it is the turn of that wish.
-    pub(super) fn wish(&mut self, channel: u32, bytes: u64, is_open: bool) -> Result<bool, Unexpected> {
+    pub(super) fn announcement(&mut self, channel: u32, bytes: u64, is_open: bool) -> Result<bool, Unexpected> {
         let before = self.announced.get(&channel);
         if before.is_none() && is_open {
             self.announced.insert(channel, Announced { bytes, admitted: None });
@@ -65,28 +65,28 @@ mod tests {
 
     #[test]
     fn an_admission_admits_one_message_and_no_larger_one() {
-        let mut wishes = Wishes::default();
-        assert!(wishes.begin(1, 5).is_err(), "nobody asked");
-        assert_eq!(wishes.wish(1, 5, true).ok(), Some(true));
-        wishes.admit(1, 7);
-        assert_eq!(wishes.begin(1, 5).ok(), Some(7));
-        assert!(wishes.begin(1, 5).is_err(), "it is used up");
-        assert_eq!(wishes.wish(1, 5, true).ok(), Some(true));
-        assert!(wishes.any_below(2) && !wishes.any_below(1));
-        wishes.admit(1, 8);
-        assert!(wishes.begin(1, 6).is_err());
+        let mut announcements = Announcements::default();
+        assert!(announcements.begin(1, 5).is_err(), "nobody asked");
+        assert_eq!(announcements.announcement(1, 5, true).ok(), Some(true));
+        announcements.admit(1, 7);
+        assert_eq!(announcements.begin(1, 5).ok(), Some(7));
+        assert!(announcements.begin(1, 5).is_err(), "it is used up");
+        assert_eq!(announcements.announcement(1, 5, true).ok(), Some(true));
+        assert!(announcements.any_below(2) && !announcements.any_below(1));
+        announcements.admit(1, 8);
+        assert!(announcements.begin(1, 6).is_err());
     }
 
     #[test]
     fn a_wish_waits_for_its_channel_and_a_second_one_for_the_first() {
-        let mut wishes = Wishes::default();
-        assert_eq!(wishes.wish(1, 5, false).ok(), Some(false));
-        assert!(wishes.wish(1, 5, false).is_err());
-        assert_eq!(wishes.next(1), Some(5));
-        assert_eq!(wishes.wish(1, 5, true).ok(), Some(true));
-        assert!(wishes.wish(1, 6, true).is_err(), "not before the first is admitted");
-        wishes.admit(1, 7);
-        assert_eq!(wishes.wish(1, 6, true).ok(), Some(false));
-        assert!(wishes.wish(1, 6, true).is_err());
+        let mut announcements = Announcements::default();
+        assert_eq!(announcements.announcement(1, 5, false).ok(), Some(false));
+        assert!(announcements.announcement(1, 5, false).is_err());
+        assert_eq!(announcements.next(1), Some(5));
+        assert_eq!(announcements.announcement(1, 5, true).ok(), Some(true));
+        assert!(announcements.announcement(1, 6, true).is_err(), "not before the first is admitted");
+        announcements.admit(1, 7);
+        assert_eq!(announcements.announcement(1, 6, true).ok(), Some(false));
+        assert!(announcements.announcement(1, 6, true).is_err());
     }
 }

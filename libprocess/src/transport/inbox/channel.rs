@@ -40,18 +40,18 @@ pub(super) struct Channel {
     /// Number of the sender in the node's table of senders elsewhere.
     pub(super) origin: Origin,
     /// The door, as of that many changes of doors.
-    pub(super) door: Mutex<(u64, Result<Entry, AskError>)>,
+    pub(super) port: Mutex<(u64, Result<Entry, AskError>)>,
 }
 
 impl Channel {
     /// Runs `f` with the door, looked up again if any door changed meanwhile.
     pub(super) fn at_door<R>(&self, core: &NodeCore, f: impl FnOnce(Result<&Entry, AskError>) -> R) -> R {
-        let mut door = self.door.lock();
-        let changes = core.doors.changes();
-        if door.0 != changes {
-            *door = (changes, find_door(core, &self.receiver.name, (&self.protocol, self.version), self.sender.role));
+        let mut port = self.port.lock();
+        let changes = core.ports.changes();
+        if port.0 != changes {
+            *port = (changes, find_port(core, &self.receiver.name, (&self.protocol, self.version), self.sender.role));
         }
-        f(door.1.as_ref().map_err(|error| *error))
+        f(port.1.as_ref().map_err(|error| *error))
     }
 
     /// The sender, by its number and as it was proved.
@@ -76,13 +76,13 @@ impl Channel {
 }
 
 /// The door of an actor for a protocol, if the role may use it.
-pub(crate) fn find_door(core: &NodeCore, name: &str, protocol: (&str, u16), role: Role) -> Result<Entry, AskError> {
-    let Some(door) = core.doors.by_protocol(name, protocol.0) else {
+pub(crate) fn find_port(core: &NodeCore, name: &str, protocol: (&str, u16), role: Role) -> Result<Entry, AskError> {
+    let Some(port) = core.ports.by_protocol(name, protocol.0) else {
         let there = core.registry.get(name).is_some();
         return Err(if there { AskError::NotUnderstood } else { AskError::NoSuchActor });
     };
-    if !door.admits(role) {
+    if !port.admits(role) {
         return Err(AskError::Refused);
     }
-    if door.version != protocol.1 { Err(AskError::NotUnderstood) } else { Ok(door) }
+    if port.version != protocol.1 { Err(AskError::NotUnderstood) } else { Ok(port) }
 }

@@ -21,7 +21,7 @@ pub(super) fn give_credit(peer: &Arc<Peer>, core: &NodeCore, channel: &Arc<Chann
     // In the order in which messages go on, so that none is missed: what came, what waits in the line, and in the mailbox.
     let mut account = receiver.account.lock();
     let line = receiver.behind.load(Ordering::Acquire) + receiver.backlog.load(Ordering::Acquire);
-    let at_door = channel.at_door(core, |door| door.ok().map(|door| (door.inlet.waiting(), door.inlet.handled())));
+    let at_door = channel.at_door(core, |port| port.ok().map(|port| (port.inlet.waiting(), port.inlet.handled())));
     // What others sent waits there, too, if this channel has no door.
     let (mailbox, handled) = at_door.or_else(|| Some(core.registry.get(&receiver.name)?.progress())).unwrap_or_default();
     let credit = account.settle(Waits { line, mailbox, handled });
@@ -37,10 +37,10 @@ pub(super) fn give_credit(peer: &Arc<Peer>, core: &NodeCore, channel: &Arc<Chann
 pub(super) fn look_after(peer: &Arc<Peer>, core: &NodeCore, channel: &Arc<Channel>) {
     if give_credit(peer, core, channel)
         && !channel.receiver.watched.swap(true, Ordering::AcqRel)
-        && let Some(home) = peer.home()
+        && let Some(worker) = peer.worker()
     {
         peer.inbox.watches(channel, true);
-        Job::start(&home, watch(peer.clone(), channel.clone()));
+        Job::start(&worker, watch(peer.clone(), channel.clone()));
     }
 }
 
@@ -63,7 +63,7 @@ async fn watch(peer: Arc<Peer>, channel: Arc<Channel>) {
     let receiver = &channel.receiver;
     loop {
         let Some(core) = peer.core() else { return };
-        let inlet = channel.at_door(&core, |door| door.ok().map(|door| door.inlet.clone()));
+        let inlet = channel.at_door(&core, |port| port.ok().map(|port| port.inlet.clone()));
         match inlet.filter(|inlet| inlet.waiting() > 0) {
             Some(inlet) => {
                 drop(core);

@@ -7,7 +7,7 @@ pub(crate) const ACKNOWLEDGED_EVERY: usize = 128 << 10;
 
 /// Counts the frames of a lane, those that come again over a new link only once.
 #[derive(Default)]
-pub(super) struct Counting {
+pub(super) struct Deduplicator {
     /// Number of the next frame that is new, and of the next one on this link.
     pub(super) position: u64,
     pub(super) cursor: u64,
@@ -17,7 +17,7 @@ pub(super) struct Counting {
     pub(super) unsaid: usize,
 }
 
-impl Counting {
+impl Deduplicator {
     pub(super) fn begin(&mut self, number: u64) -> Result<(), Unexpected> {
         if number > self.position {
             return Err(Unexpected("frames are missing that were sent before"));

@@ -15,7 +15,7 @@ use super::{
     channel::{Channel, Receiver},
 };
 use crate::{
-    actor::{Exit, message_context::Carried, port::Inlet},
+    actor::{Exit, message_context::MessageContext, port::Inlet},
     engine::Job,
     node::NodeCore,
 };
@@ -26,7 +26,7 @@ pub(super) enum Item {
         channel: Arc<Channel>,
         ask: u64,
         body: Box<[u8]>,
-        carried: Option<Box<Carried>>,
+        msg_context: Option<Box<MessageContext>>,
     },
     /// An oversized one, decoded elsewhere, and the id under which it was admitted.
     Decoded {
@@ -35,7 +35,7 @@ pub(super) enum Item {
         bytes: usize,
         message: Box<dyn Any + Send>,
         admitted: u64,
-        carried: Option<Box<Carried>>,
+        msg_context: Option<Box<MessageContext>>,
     },
     Notice(Box<dyn FnOnce() + Send>),
 }
@@ -62,36 +62,41 @@ pub(super) fn deliver(
     peer: &Arc<Peer>,
     core: &Arc<NodeCore>,
     channel: &Arc<Channel>,
-    (ask, carried): (u64, Option<Carried>),
+    (ask, msg_context): (u64, Option<MessageContext>),
     body: &[u8],
 ) {
     if channel.receiver.backlog.load(Ordering::Acquire) > 0 {
-        return wait(peer, channel, (ask, carried), body);
+        return wait(peer, channel, (ask, msg_context), body);
     }
-    let delivered = channel.at_door(core, |door| {
-        let inlet = &door?.inlet;
+    let delivered = channel.at_door(core, |port| {
+        let inlet = &port?.inlet;
         inlet.try_reserve(channel.life)?;
-        channel.reads(|| inlet.deliver(channel.life, body, channel.from(), carried))
+        channel.reads(|| inlet.deliver(channel.life, body, channel.from(), msg_context))
     });
     match delivered {
         Ok(()) => {}
-        Err(AskError::Full) => wait(peer, channel, (ask, carried), body),
+        Err(AskError::Full) => wait(peer, channel, (ask, msg_context), body),
         Err(cause) => failed(peer, core, channel, ask, body.len(), cause),
     }
 }
 
-pub(super) fn wait(peer: &Arc<Peer>, channel: &Arc<Channel>, (ask, carried): (u64, Option<Carried>), body: &[u8]) {
-    let item = Item::Message { channel: channel.clone(), ask, body: body.into(), carried: carried.map(Box::new) };
+pub(super) fn wait(
+    peer: &Arc<Peer>,
+    channel: &Arc<Channel>,
+    (ask, msg_context): (u64, Option<MessageContext>),
+    body: &[u8],
+) {
+    let item = Item::Message { channel: channel.clone(), ask, body: body.into(), msg_context: msg_context.map(Box::new) };
     enqueue(peer, &channel.receiver, item);
 }
 
 pub(super) fn enqueue(peer: &Arc<Peer>, receiver: &Arc<Receiver>, item: Item) {
     receiver.queue.lock().push_back(item);
     if receiver.backlog.fetch_add(1, Ordering::AcqRel) == 0
-        && let Some(home) = peer.home()
+        && let Some(worker) = peer.worker()
     {
         peer.inbox.lines.fetch_add(1, Ordering::Relaxed);
-        Job::start(&home, drain(peer.clone(), receiver.clone()));
+        Job::start(&worker, drain(peer.clone(), receiver.clone()));
     }
 }
 
@@ -99,7 +104,7 @@ pub(super) fn enqueue(peer: &Arc<Peer>, receiver: &Arc<Receiver>, item: Item) {
 pub(super) async fn reserve(core: &Arc<NodeCore>, channel: &Channel) -> Result<Arc<dyn Inlet>, AskError> {
     poll_fn(|cx| {
         // The inlet outlives its lock, since waiting for room may take long.
-        let inlet = channel.at_door(core, |door| door.map(|door| door.inlet.clone()));
+        let inlet = channel.at_door(core, |port| port.map(|port| port.inlet.clone()));
         match inlet {
             Ok(inlet) => inlet.poll_reserve(channel.life, cx).map(|reserved| reserved.map(|()| inlet)),
             Err(cause) => Poll::Ready(Err(cause)),
@@ -114,21 +119,21 @@ pub(super) async fn drain(peer: Arc<Peer>, receiver: Arc<Receiver>) {
         let Some(item) = receiver.queue.lock().pop_front() else { return };
         match item {
             Item::Notice(notice) => notice(),
-            Item::Decoded { channel, ask, bytes, message, admitted, carried } => {
+            Item::Decoded { channel, ask, bytes, message, admitted, msg_context } => {
                 let Some(core) = peer.core() else { return };
                 let reserved = reserve(&core, &channel).await;
                 let delivered = match reserved {
-                    Ok(inlet) => {
-                        inlet.put(channel.life, message, channel.from(), carried.map(|carried| *carried)).map(|()| inlet)
-                    }
+                    Ok(inlet) => inlet
+                        .put(channel.life, message, channel.from(), msg_context.map(|msg_context| *msg_context))
+                        .map(|()| inlet),
                     Err(cause) => {
                         libprocess_wire::dropping_because(libprocess_wire::Dropped::NoSuchActor, || drop(message));
                         Err(cause)
                     }
                 };
-                match (delivered, peer.home()) {
-                    (Ok(inlet), Some(home)) => {
-                        Job::start(&home, release_when_handled(peer.clone(), channel, inlet, admitted));
+                match (delivered, peer.worker()) {
+                    (Ok(inlet), Some(worker)) => {
+                        Job::start(&worker, release_when_handled(peer.clone(), channel, inlet, admitted));
                     }
                     (Ok(_), None) => return,
                     (Err(cause), _) => {
@@ -137,13 +142,14 @@ pub(super) async fn drain(peer: Arc<Peer>, receiver: Arc<Receiver>) {
                     }
                 }
             }
-            Item::Message { channel, ask, body, carried } => {
+            Item::Message { channel, ask, body, msg_context } => {
                 let Some(core) = peer.core() else { return };
                 let reserved = reserve(&core, &channel).await;
                 let scope = core.scope();
-                let carried = carried.map(|carried| *carried);
-                let deliver =
-                    |inlet: Arc<dyn Inlet>| channel.reads(|| inlet.deliver(channel.life, &body, channel.from(), carried));
+                let msg_context = msg_context.map(|msg_context| *msg_context);
+                let deliver = |inlet: Arc<dyn Inlet>| {
+                    channel.reads(|| inlet.deliver(channel.life, &body, channel.from(), msg_context))
+                };
                 libprocess_wire::with_scope(&scope, || {
                     if let Err(cause) = reserved.and_then(deliver) {
                         failed(&peer, &core, &channel, ask, body.len(), cause);

@@ -23,7 +23,7 @@ use super::{
     reading::{Behind, Decoding, Reading},
 };
 use crate::{
-    actor::{message_context::Carried, port::Inlet},
+    actor::{message_context::MessageContext, port::Inlet},
     node::NodeCore,
 };
 
@@ -33,7 +33,7 @@ struct Oversized {
     ask: u64,
     bytes: usize,
     admitted: u64,
-    carried: Option<Carried>,
+    msg_context: Option<MessageContext>,
 }
 
 /// Why a message of so many bytes on that channel cannot be taken in, if that is so.
@@ -41,7 +41,7 @@ fn refusal(core: &NodeCore, channel: &Channel, bytes: u64) -> Option<AskError> {
     if bytes > core.message_max() as u64 {
         return Some(AskError::TooLarge);
     }
-    channel.at_door(core, |door| door.err())
+    channel.at_door(core, |port| port.err())
 }
 
 /// All parts of an answer came.
@@ -56,7 +56,7 @@ fn on_whole_answer(peer: &Arc<Peer>, core: &Arc<NodeCore>, question: u64, (bytes
 
 impl Reading {
     /// The peer wants to send an oversized message on that channel.
-    pub(super) fn on_wish(
+    pub(super) fn on_announcement(
         &mut self,
         peer: &Arc<Peer>,
         core: &Arc<NodeCore>,
@@ -65,7 +65,7 @@ impl Reading {
     ) -> Result<(), Unexpected> {
         let at = number.checked_sub(self.channels_from).map(|at| at as usize);
         let open = at.and_then(|at| self.channels.get(at));
-        if !peer.inbox.wishes.lock().wish(number, bytes, open.is_some())? {
+        if !peer.inbox.announcements.lock().announcement(number, bytes, open.is_some())? {
             return Ok(());
         }
         let (Some(open), Some(network)) = (open, peer.network()) else { return Ok(()) };
@@ -74,15 +74,20 @@ impl Reading {
             peer.admit(number, 0);
         } else {
             let to = open.channel.receiver.name.clone();
-            network.oversized.wish(to, peer, (number, bytes), core.clock.now());
+            network.oversized.announcement(to, peer, (number, bytes), core.clock.now());
         }
         Ok(())
     }
 
     /// That channel is open, or the oversized message before has begun: a wish may have waited for it.
-    pub(super) fn next_wish(&mut self, peer: &Arc<Peer>, core: &Arc<NodeCore>, channel: u32) -> Result<(), Unexpected> {
-        let next = peer.inbox.wishes.lock().next(channel);
-        next.map_or(Ok(()), |bytes| self.on_wish(peer, core, channel, bytes))
+    pub(super) fn next_announcement(
+        &mut self,
+        peer: &Arc<Peer>,
+        core: &Arc<NodeCore>,
+        channel: u32,
+    ) -> Result<(), Unexpected> {
+        let next = peer.inbox.announcements.lock().next(channel);
+        next.map_or(Ok(()), |bytes| self.on_announcement(peer, core, channel, bytes))
     }
 
     /// A message or an answer begins that comes in parts.
@@ -100,8 +105,8 @@ impl Reading {
         let is_oversized = bytes > OVERSIZED as u64;
         let is_wanted = match &mut what {
             What::Message { channel, admitted, .. } if is_oversized => {
-                *admitted = peer.inbox.wishes.lock().begin(*channel, bytes)?;
-                self.next_wish(peer, core, *channel)?;
+                *admitted = peer.inbox.announcements.lock().begin(*channel, bytes)?;
+                self.next_announcement(peer, core, *channel)?;
                 *admitted != 0
             }
             What::Message { .. } => true,
@@ -127,8 +132,8 @@ impl Reading {
         }
         let whole = self.assemblies.part(part, body).map_err(|()| Unexpected("a part came that belongs to nothing"))?;
         match whole {
-            Some(Whole { what: What::Message { channel, number, ask, carried, admitted }, bytes, body }) => {
-                self.on_whole(peer, core, (channel, number), (ask, carried), (bytes, body), admitted)
+            Some(Whole { what: What::Message { channel, number, ask, msg_context, admitted }, bytes, body }) => {
+                self.on_whole(peer, core, (channel, number), (ask, msg_context), (bytes, body), admitted)
             }
             Some(Whole { what: What::Answer { question, life }, bytes, body }) => {
                 // Another life of this node may have asked under the same number.
@@ -147,7 +152,7 @@ impl Reading {
         peer: &Arc<Peer>,
         core: &Arc<NodeCore>,
         (name, number): (u32, u64),
-        (ask, carried): (u64, Option<Carried>),
+        (ask, msg_context): (u64, Option<MessageContext>),
         (bytes, body): (usize, Option<Vec<u8>>),
         admitted: u64,
     ) -> Result<(), Unexpected> {
@@ -158,7 +163,7 @@ impl Reading {
             return Ok(());
         };
         if bytes <= OVERSIZED {
-            self.deliver_behind(peer, core, &channel, (ask, carried), &body);
+            self.deliver_behind(peer, core, &channel, (ask, msg_context), &body);
             return Ok(());
         }
         if let Some(network) = peer.network() {
@@ -166,15 +171,15 @@ impl Reading {
         }
         // Nothing of its channel overtakes it, everything else does.
         self.decoding.push(Decoding { channel: channel.clone(), behind: VecDeque::new() });
-        let inlet = channel.at_door(core, |door| door.map(|door| door.inlet.clone()));
+        let inlet = channel.at_door(core, |port| port.map(|port| port.inlet.clone()));
         let (peer, core_too, scope) = (peer.clone(), core.clone(), core.scope());
         core.engine.offload(Box::new(move || {
             let decode = |inlet: Arc<dyn Inlet>| {
-                libprocess_wire::with_scope(&scope, || channel.reads(|| inlet.decode(&body, carried)))
+                libprocess_wire::with_scope(&scope, || channel.reads(|| inlet.decode(&body, msg_context)))
             };
             let decoded = inlet.and_then(decode);
             drop(body);
-            peer.inbox.decoded(&peer, &core_too, Oversized { channel, ask, bytes, admitted, carried }, decoded);
+            peer.inbox.decoded(&peer, &core_too, Oversized { channel, ask, bytes, admitted, msg_context }, decoded);
         }));
         Ok(())
     }
@@ -189,7 +194,7 @@ impl Inbox {
         oversized: Oversized,
         decoded: Result<Box<dyn Any + Send>, AskError>,
     ) {
-        let Oversized { channel, ask, bytes, admitted, carried } = oversized;
+        let Oversized { channel, ask, bytes, admitted, msg_context } = oversized;
         let mut reading = self.reading.lock();
         let Some(at) = reading.decoding.iter().position(|decoding| Arc::ptr_eq(&decoding.channel, &channel)) else {
             // The association is over.
@@ -204,8 +209,8 @@ impl Inbox {
         let mut unused = 0;
         match decoded {
             Ok(message) => {
-                let carried = carried.map(Box::new);
-                let item = Item::Decoded { channel: channel.clone(), ask, bytes, message, admitted, carried };
+                let msg_context = msg_context.map(Box::new);
+                let item = Item::Decoded { channel: channel.clone(), ask, bytes, message, admitted, msg_context };
                 enqueue(peer, &channel.receiver, item);
             }
             Err(cause) => {
@@ -215,7 +220,7 @@ impl Inbox {
         }
         libprocess_wire::with_scope(&core.scope(), || {
             let waiting = behind.into_iter();
-            waiting.for_each(|Behind { ask, body, carried }| deliver(peer, core, &channel, (ask, carried), &body));
+            waiting.for_each(|Behind { ask, body, msg_context }| deliver(peer, core, &channel, (ask, msg_context), &body));
         });
         channel.receiver.behind.fetch_sub(waited, Ordering::Release);
         let due = reading.due();

@@ -24,11 +24,11 @@ use super::{
     Unexpected,
     channel::{Channel, Receiver},
     credit_return::{look_after, look_after_closed},
-    deduplication::Counting,
+    deduplication::Deduplicator,
     delivery::deliver,
 };
 use crate::{
-    actor::{message_context::Carried, port::Sender},
+    actor::{message_context::MessageContext, port::Sender},
     node::{NodeCore, role::Role},
 };
 
@@ -59,7 +59,7 @@ impl Open {
 pub(super) struct Behind {
     pub(super) ask: u64,
     pub(super) body: Box<[u8]>,
-    pub(super) carried: Option<Carried>,
+    pub(super) msg_context: Option<MessageContext>,
 }
 
 /// An oversized message that is being decoded, away from the thread that reads, and what must not overtake it.
@@ -90,7 +90,7 @@ pub(crate) struct Reading {
     pub(super) assemblies: Assemblies,
     /// Few, if any: ends wait for them.
     pub(super) decoding: Vec<Decoding>,
-    pub(super) counting: Counting,
+    pub(super) counting: Deduplicator,
     /// Messages that came since they were counted.
     pub(super) fresh: u64,
     pub(super) receivers: BTreeMap<Name, Weak<Receiver>>,
@@ -105,14 +105,14 @@ impl Reading {
     pub(crate) fn on_frame(&mut self, peer: &Arc<Peer>, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Unexpected> {
         match frame {
             Frame::Data { channel, ask, body, number } => self.on_message(peer, core, (channel, number), (ask, None), body),
-            Frame::Laden { channel, ask, rest, number } => {
-                let (carried, taken) = carried(rest, core)?;
-                self.on_message(peer, core, (channel, number), (ask, Some(carried)), &rest[taken..])
+            Frame::WithContext { channel, ask, rest, number } => {
+                let (msg_context, taken) = msg_context(rest, core)?;
+                self.on_message(peer, core, (channel, number), (ask, Some(msg_context)), &rest[taken..])
             }
             Frame::Part { part, body } => self.on_part(peer, core, part, body),
-            Frame::Control(Control::Large { part, channel, number, ask, bytes, carried: laden }) => {
-                let carried = if laden.is_empty() { None } else { Some(carried(&laden, core)?.0) };
-                self.on_large(peer, core, part, What::Message { channel, number, ask, carried, admitted: 0 }, bytes)
+            Frame::Control(Control::Large { part, channel, number, ask, bytes, msg_context: contextual }) => {
+                let msg_context = if contextual.is_empty() { None } else { Some(msg_context(&contextual, core)?.0) };
+                self.on_large(peer, core, part, What::Message { channel, number, ask, msg_context, admitted: 0 }, bytes)
             }
             Frame::Control(Control::LargeAnswer { part, question, life, bytes }) => {
                 self.on_large(peer, core, part, What::Answer { question, life }, bytes)
@@ -131,7 +131,7 @@ impl Reading {
     }
 
     fn close_below(&mut self, peer: &Arc<Peer>, core: &Arc<NodeCore>, below: u32) -> Result<(), Unexpected> {
-        if peer.inbox.wishes.lock().any_below(below) {
+        if peer.inbox.announcements.lock().any_below(below) {
             return Err(Unexpected("a channel was closed on which an oversized message is to come"));
         }
         // What came on them counts before it is said what the next ones lack.
@@ -180,16 +180,16 @@ impl Reading {
             Pid::foreign(Address::new(from, peer.address).with_life(Some(life)), peer.path(core))
         });
         let role = self.role.ok_or(Unexpected("a channel was opened before the hello"))?;
-        let origin = core.origins.enter(core, pid.as_ref(), peer.address);
+        let origin = core.remote_senders.enter(core, pid.as_ref(), peer.address);
         let sender =
             Sender { pid, role, executor: self.executor.clone(), address: Some(peer.address), node: Some(core.clone()) };
         // Never the present number, so that the door is looked up when the first message comes.
-        let door = Mutex::new((core.doors.changes().wrapping_sub(1), Err(AskError::NoSuchActor)));
-        let channel = Arc::new(Channel { receiver, life, protocol, version, sender, origin, door });
+        let port = Mutex::new((core.ports.changes().wrapping_sub(1), Err(AskError::NoSuchActor)));
+        let channel = Arc::new(Channel { receiver, life, protocol, version, sender, origin, port });
         let open = Open { channel, granted, next: 0, touched: 0 };
         open.name(peer, number);
         self.channels.push_back(open);
-        self.next_wish(peer, core, number)
+        self.next_announcement(peer, core, number)
     }
 
     fn receiver(&mut self, name: &Name, budget: &Arc<Budget>) -> Arc<Receiver> {
@@ -217,7 +217,7 @@ impl Reading {
         peer: &Arc<Peer>,
         core: &Arc<NodeCore>,
         (channel, number): (u32, u64),
-        (ask, carried): (u64, Option<Carried>),
+        (ask, msg_context): (u64, Option<MessageContext>),
         body: &[u8],
     ) -> Result<(), Unexpected> {
         if !self.counting.is_new(body.len() + MESSAGE_COST)? {
@@ -228,9 +228,9 @@ impl Reading {
         let open = self.arrived((channel, number), cost(body.len()))?;
         if decodes {
             let channel = open.channel.clone();
-            self.deliver_behind(peer, core, &channel, (ask, carried), body);
+            self.deliver_behind(peer, core, &channel, (ask, msg_context), body);
         } else {
-            deliver(peer, core, &open.channel, (ask, carried), body);
+            deliver(peer, core, &open.channel, (ask, msg_context), body);
         }
         Ok(())
     }
@@ -243,15 +243,15 @@ impl Reading {
         peer: &Arc<Peer>,
         core: &Arc<NodeCore>,
         channel: &Arc<Channel>,
-        (ask, carried): (u64, Option<Carried>),
+        (ask, msg_context): (u64, Option<MessageContext>),
         body: &[u8],
     ) {
         match self.decoding.iter_mut().find(|earlier| channel.goes_on_from(&earlier.channel)) {
             Some(earlier) => {
                 channel.receiver.behind.fetch_add(1, Ordering::Relaxed);
-                earlier.behind.push_back(Behind { ask, body: body.into(), carried });
+                earlier.behind.push_back(Behind { ask, body: body.into(), msg_context });
             }
-            None => deliver(peer, core, channel, (ask, carried), body),
+            None => deliver(peer, core, channel, (ask, msg_context), body),
         }
     }
 
@@ -310,6 +310,6 @@ impl Reading {
 }
 
 /// What a frame says that its message carries, and how many bytes that took.
-pub(super) fn carried(bytes: &[u8], core: &NodeCore) -> Result<(Carried, usize), Unexpected> {
-    Carried::decode(bytes, core.clock.now()).ok_or(Unexpected("what a message carries cannot be read"))
+pub(super) fn msg_context(bytes: &[u8], core: &NodeCore) -> Result<(MessageContext, usize), Unexpected> {
+    MessageContext::decode(bytes, core.clock.now()).ok_or(Unexpected("what a message carries cannot be read"))
 }

@@ -15,10 +15,10 @@ use libprocess_wire::{Address, Life, Name, Protocol};
 use super::super::{
     credit::{Credit, Known, Waiting, cost},
     frame::{self, CARRIES, Control, GIVES_UP, PART_MAX},
-    in_flight::Ahead,
+    in_flight::InFlight,
     large::{Message, Streams},
 };
-use crate::actor::message_context::Carried;
+use crate::actor::message_context::MessageContext;
 
 /// From here on all channels are closed, and opened again as they are used, when that costs little beside what was sent since:
 /// each new life of an actor opens a channel, and nobody says which of the old ones are used no more.
@@ -28,7 +28,7 @@ const CHANNELS_MANY: usize = 256;
 const USED: u64 = 4096;
 
 /// See [`Out::many_wait`].
-const CROWD: usize = 64;
+const MANY_WAITERS: usize = 64;
 
 /// Channels that are known at once: from here on they are closed in any case.
 const CHANNELS_MAX: usize = 16 << 10;
@@ -78,7 +78,7 @@ pub(super) struct Out {
     /// Large messages and answers, and what waits behind them.
     pub(super) streams: Streams,
     /// Of these, what is on its way.
-    pub(super) ahead: Ahead,
+    pub(super) ahead: InFlight,
     /// Messages that went in parts and are not acknowledged: the number of the frame after each, its channel and its bytes.
     pub(super) cut_up: VecDeque<(u64, (u32, usize))>,
     pub(super) channels: Vec<Channel>,
@@ -190,11 +190,11 @@ impl Out {
 
     /// What a message carries, as bytes. Until it is known what the peer understands, and when it will get them, they tell
     /// the deadline on this node's clock.
-    pub(super) fn carried(&self, carried: &Carried, now: impl FnOnce() -> Duration) -> Vec<u8> {
+    pub(super) fn msg_context(&self, msg_context: &MessageContext, now: impl FnOnce() -> Duration) -> Vec<u8> {
         let mut bytes = Vec::new();
         match self.version {
-            0 => carried.encode(Duration::ZERO, &mut bytes),
-            CARRIES.. => carried.encode(now(), &mut bytes),
+            0 => msg_context.encode(Duration::ZERO, &mut bytes),
+            CARRIES.. => msg_context.encode(now(), &mut bytes),
             _ => {}
         }
         bytes
@@ -203,8 +203,8 @@ impl Out {
     /// The first link of the association says what the peer understands: what was told before is brought into that form.
     pub(super) fn agreed(&mut self, now: Duration) {
         let (mut bulk, mut streams) = (std::mem::take(&mut self.bulk), std::mem::take(&mut self.streams));
-        let anew = |before: &[u8]| match Carried::decode(before, Duration::ZERO) {
-            Some((carried, taken)) => (self.carried(&carried, || now), taken),
+        let anew = |before: &[u8]| match MessageContext::decode(before, Duration::ZERO) {
+            Some((msg_context, taken)) => (self.msg_context(&msg_context, || now), taken),
             None => (Vec::new(), 0),
         };
         frame::carry_anew(&mut bulk, anew);
@@ -218,15 +218,22 @@ impl Out {
     }
 
     /// Puts a message of the channel at that place into its stream.
-    pub(super) fn stream(&mut self, at: usize, (number, ask): (u64, u64), carried: Vec<u8>, body: Vec<u8>, unpaid: bool) {
+    pub(super) fn stream(
+        &mut self,
+        at: usize,
+        (number, ask): (u64, u64),
+        msg_context: Vec<u8>,
+        body: Vec<u8>,
+        unpaid: bool,
+    ) {
         let channel = &self.channels[at];
         let (from, to) = (channel.key.from, channel.key.to.clone());
-        let message = Message { from, to, channel: self.channels_from + at as u32, number, ask, carried, body, unpaid };
-        let (wish, blocked) = self.streams.put(message);
+        let message = Message { from, to, channel: self.channels_from + at as u32, number, ask, msg_context, body, unpaid };
+        let (announcement, blocked) = self.streams.put(message);
         if blocked {
             self.channels[at].credit.block();
         }
-        self.say(wish);
+        self.say(announcement);
     }
 
     /// Appends a counted control frame that is known to be short.
@@ -254,7 +261,7 @@ impl Out {
         self.number += step.frames;
         self.ahead.put(self.number, written);
         self.cut_up.extend(step.cut_up.map(|message| (self.number, message)));
-        self.say(step.wish);
+        self.say(step.announcement);
         if let Some(to) = step.unblocked {
             if let Some(known) = self.credits.get(&to) {
                 known.credit.unblock();
@@ -275,10 +282,10 @@ impl Out {
     pub(super) fn pay(&mut self, credit: &Credit) -> bool {
         let mut paid = false;
         while credit.has_room()
-            && let Some((bytes, wish)) = self.streams.pay(&credit.to)
+            && let Some((bytes, announcement)) = self.streams.pay(&credit.to)
         {
             credit.spend(cost(bytes));
-            self.say(wish);
+            self.say(announcement);
             paid = true;
         }
         paid
@@ -336,7 +343,7 @@ impl Out {
 
     /// True if so many wait that it is worth finding out which of them still do.
     pub(super) fn many_wait(&self) -> bool {
-        self.starved.len() + self.waiting.len() >= CROWD
+        self.starved.len() + self.waiting.len() >= MANY_WAITERS
     }
 
     pub(super) fn all_waiting(&mut self) -> Vec<Waker> {

@@ -9,7 +9,7 @@ use libprocess_wire::Name;
 use super::{
     super::{
         frame::{self, Control, Frame},
-        retransmit::Kept,
+        retransmit::RetransmitBuffer,
     },
     enqueue::{Channel, Out},
 };
@@ -29,7 +29,7 @@ struct Lost {
 pub(crate) struct Unconfirmed(Vec<Lost>);
 
 impl Unconfirmed {
-    pub(super) fn find(kept: &Kept, out: &Out) -> Unconfirmed {
+    pub(super) fn find(kept: &RetransmitBuffer, out: &Out) -> Unconfirmed {
         let cut = out.cut_up.iter().map(|(_, message)| *message);
         let mut messages: Vec<(u32, usize)> = whole(kept, &out.bulk).chain(cut).chain(out.streams.waiting()).collect();
         messages.sort_by_key(|(channel, _)| *channel);
@@ -55,11 +55,11 @@ impl Unconfirmed {
 }
 
 /// Channel and bytes of each message that is one frame and not acknowledged.
-fn whole<'a>(kept: &'a Kept, filling: &'a [u8]) -> impl Iterator<Item = (u32, usize)> {
+fn whole<'a>(kept: &'a RetransmitBuffer, filling: &'a [u8]) -> impl Iterator<Item = (u32, usize)> {
     let frames = kept.segments().chain([filling]).flat_map(frame::written);
     let counted = frames.filter(|frame| !matches!(frame, Frame::Control(Control::Open { .. } | Control::Forget { .. })));
     counted.skip(kept.acknowledged_to().saturating_sub(kept.first()) as usize).filter_map(|frame| match frame {
-        Frame::Data { channel, body, .. } | Frame::Laden { channel, rest: body, .. } => Some((channel, body.len())),
+        Frame::Data { channel, body, .. } | Frame::WithContext { channel, rest: body, .. } => Some((channel, body.len())),
         _ => None,
     })
 }

@@ -9,7 +9,7 @@ use std::{
 use super::{
     super::{
         carrier::{Broken, Lane, Link},
-        retransmit::Kept,
+        retransmit::RetransmitBuffer,
     },
     Outbox,
     enqueue::Out,
@@ -22,8 +22,8 @@ pub(super) const KEPT_MAX: usize = 8 << 20;
 pub(super) struct Writing {
     /// The link that is written to.
     pub(super) link: u64,
-    pub(super) control: Kept,
-    pub(super) bulk: Kept,
+    pub(super) control: RetransmitBuffer,
+    pub(super) bulk: RetransmitBuffer,
 }
 
 impl Writing {

@@ -74,11 +74,11 @@ pub(super) async fn keep(peer: Arc<Peer>) {
             Step::Rest => {
                 // Nobody may keep a node alive that only waits.
                 drop((core, network));
-                peer.bell.wait().await;
+                peer.notify.wait().await;
             }
             Step::Beat(at) => {
                 drop(network);
-                peer.bell.wait_until(&core, at).await;
+                peer.notify.wait_until(&core, at).await;
             }
             Step::Lost(why) => peer.lost(&core, why),
             Step::Dial(left) => match session::dial(&peer, &core, &network, left).await {
@@ -97,7 +97,7 @@ pub(super) async fn keep(peer: Arc<Peer>) {
                     let at = (begun + left).min(core.clock.now() + pause / 2 + spread);
                     pause = (pause * 2).min(PAUSES.1);
                     drop(network);
-                    peer.bell.wait_until(&core, at).await;
+                    peer.notify.wait_until(&core, at).await;
                 }
             },
         }

@@ -78,7 +78,7 @@ impl Peer {
         let scope = core.scope();
         libprocess_wire::with_scope(&scope, || core.pending.lost(self.address, cause));
         if known.is_some() {
-            core.askers.lose(self.address);
+            core.cancellations.lose(self.address);
         }
         for connecting in std::mem::take(&mut relations.connecting).into_values() {
             connecting.reply.refuse(cause);
@@ -135,10 +135,10 @@ impl Peer {
         self.outbox.close();
     }
 
-    /// True while the good-bye is on its way: over a link, or waiting for one that has been missing for less than `patience`.
-    pub(crate) fn may_hear_bye(&self, now: Duration, patience: Duration) -> bool {
+    /// True while the good-bye is on its way: over a link, or waiting for one that has been missing for less than `timeout`.
+    pub(crate) fn may_hear_bye(&self, now: Duration, timeout: Duration) -> bool {
         let state = self.state.lock();
-        state.session.is_some() || state.since.is_none_or(|since| now < since + patience) && !self.outbox.is_empty()
+        state.session.is_some() || state.since.is_none_or(|since| now < since + timeout) && !self.outbox.is_empty()
     }
 
     pub(crate) fn end(self: &Arc<Self>, core: &Arc<NodeCore>) {
@@ -156,7 +156,7 @@ impl Peer {
         let relations = std::mem::take(&mut *self.relations.lock());
         self.outbox.vanish();
         self.inbox.vanish();
-        self.bell.forget();
+        self.notify.forget();
         libprocess_wire::dropping_because(libprocess_wire::Dropped::TakenBack, || drop((session, relations)));
     }
 }

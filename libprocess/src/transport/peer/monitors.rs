@@ -8,7 +8,7 @@ use parking_lot::MutexGuard;
 use super::{
     super::{
         frame::{self, Control},
-        inbox::find_door,
+        inbox::find_port,
         relations::{Connecting, Relations, Watching},
     },
     Loss, Peer,
@@ -149,7 +149,7 @@ impl Peer {
             }
         };
         // Others may watch whom they like: that harms nobody.
-        if self.role() == Role::Executor && !core.doors.admit(name, Role::Executor) {
+        if self.role() == Role::Executor && !core.ports.admit(name, Role::Executor) {
             return refuse(Exit::NoSuchActor);
         }
         if !room {
@@ -183,7 +183,7 @@ impl Peer {
         let Some(network) = self.network() else { return };
         let (head, role) = (slot.head(), self.role());
         // In this order: who has started has opened its doors.
-        if !head.is_starting() && !core.doors.admit(&head.name, role) {
+        if !head.is_starting() && !core.ports.admit(&head.name, role) {
             return;
         }
         let mut relations = self.relations.lock();
@@ -266,7 +266,7 @@ impl Peer {
             if life.is_some_and(|life| life != held) {
                 return Err(AskError::NoSuchActor);
             }
-            find_door(core, name, protocol, self.role()).map(|_| held)
+            find_port(core, name, protocol, self.role()).map(|_| held)
         })();
         self.tell(&Control::Connected { id, result });
     }

@@ -15,12 +15,12 @@ use parking_lot::Mutex;
 use super::{
     super::{
         Boxed,
-        carrier::{Broken, Lane, Link, Proof},
+        carrier::{Broken, Lane, Link, PeerIdentity},
         connections::LinkStats,
     },
     SimNet, pair,
 };
-use crate::engine::{Fire, Home};
+use crate::engine::{Fire, Worker};
 
 /// Bytes that may be on their way in one direction of a lane.
 pub(super) const WINDOW: usize = 256 << 10;
@@ -51,7 +51,7 @@ pub(super) struct Wires {
     /// Who waits until all has arrived.
     pub(super) finishing: Vec<Waker>,
     /// Bytes that each end sent.
-    pub(super) carried: [u64; 2],
+    pub(super) msg_context: [u64; 2],
 }
 
 /// A link between two nodes, held by both ends.
@@ -61,7 +61,7 @@ pub(super) struct Cable {
     pub(super) net: Arc<SimNet>,
     pub(super) a: SocketAddr,
     pub(super) b: SocketAddr,
-    pub(super) homes: [Arc<Home>; 2],
+    pub(super) workers: [Arc<Worker>; 2],
     pub(super) state: Mutex<Wires>,
 }
 
@@ -133,7 +133,7 @@ impl Cable {
 pub(super) struct End {
     pub(super) cable: Arc<Cable>,
     pub(super) first: bool,
-    pub(super) proof: Proof,
+    pub(super) proof: PeerIdentity,
 }
 
 pub(super) fn lane_index(lane: Lane) -> usize {
@@ -153,13 +153,13 @@ impl End {
         usize::from(!self.first)
     }
 
-    fn home(&self) -> &Arc<Home> {
-        &self.cable.homes[self.number()]
+    fn worker(&self) -> &Arc<Worker> {
+        &self.cable.workers[self.number()]
     }
 }
 
 impl Link for End {
-    fn proof(&self) -> &Proof {
+    fn proof(&self) -> &PeerIdentity {
         &self.proof
     }
 
@@ -174,7 +174,7 @@ impl Link for End {
         let passes = !wires.pipes[at].pieces.is_empty() && cable.passes(&wires);
         let pipe = &mut wires.pipes[at];
         if let Some(key) = pipe.armed.take() {
-            self.home().disarm(key);
+            self.worker().disarm(key);
         }
         match pipe.pieces.front_mut() {
             Some((due, piece)) if passes && *due <= now => {
@@ -192,7 +192,7 @@ impl Link for End {
                 writer.into_iter().chain(finishing).for_each(Waker::wake);
                 return Poll::Ready(Ok(()));
             }
-            Some((due, _)) if passes => pipe.armed = Some(self.home().arm(*due, Fire::Wake(cx.waker().clone()))),
+            Some((due, _)) if passes => pipe.armed = Some(self.worker().arm(*due, Fire::Wake(cx.waker().clone()))),
             None if pipe.finished => return Poll::Ready(Err(Broken::new("the other side ended it"))),
             // Cut off or empty: woken by the healing, or when the next piece arrives.
             Some(_) | None => {}
@@ -222,9 +222,9 @@ impl Link for End {
         pipe.under_way += taken;
         // Whoever waits has nothing to do until it arrives; behind other pieces it is found in its turn.
         if let (1, Some(reader)) = (pipe.pieces.len(), &pipe.reader) {
-            pipe.armed = Some(cable.homes[1 - self.number()].arm(due, Fire::Wake(reader.clone())));
+            pipe.armed = Some(cable.workers[1 - self.number()].arm(due, Fire::Wake(reader.clone())));
         }
-        wires.carried[self.number()] += taken as u64;
+        wires.msg_context[self.number()] += taken as u64;
         drop(wires);
         let (from, to) = if self.first { (cable.a, cable.b) } else { (cable.b, cable.a) };
         let said = || format!("{from} sends to {to}, {lane:?}");
@@ -258,11 +258,11 @@ impl Link for End {
     }
 
     fn stats(&self) -> LinkStats {
-        let carried = self.cable.state.lock().carried;
+        let msg_context = self.cable.state.lock().msg_context;
         let (here, there) = (self.number(), 1 - self.number());
         let latency = self.cable.net.state.lock().latency.clone();
         let rtt = *latency.start() + *latency.end();
-        LinkStats { rtt, bytes_out: carried[here], bytes_in: carried[there], lost_packets: 0 }
+        LinkStats { rtt, bytes_out: msg_context[here], bytes_in: msg_context[there], lost_packets: 0 }
     }
 
     fn close(&self, why: &str) {

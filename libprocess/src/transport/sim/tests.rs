@@ -17,7 +17,7 @@ fn at(n: u8) -> SocketAddr {
 /// Two nodes without peers above them: what the first dialled, what the second accepted.
 async fn linked(sim: &Sim) -> (Arc<dyn Link>, Arc<dyn Link>) {
     let net = &sim.network().net;
-    let (a, b) = (net.station(at(1), Role::Agent, sim.home()), net.station(at(2), Role::Master, sim.home()));
+    let (a, b) = (net.station(at(1), Role::Agent, sim.worker()), net.station(at(2), Role::Master, sim.worker()));
     let (here, there) = (a.dial(at(2)).await.ok().unwrap(), b.accept().await.unwrap());
     assert_eq!((here.proof().role, there.proof().role), (Role::Master, Role::Agent));
     (here, there)
@@ -129,7 +129,7 @@ fn a_killed_process_is_told_at_once_and_a_power_cut_is_not() {
         assert_eq!(a.dial(at(2)).await.err(), Some(DialError::Refused));
         assert_eq!(a.watch(at(2)).await, Watched::Refused);
 
-        let b = net.station(at(2), Role::Master, sim.home());
+        let b = net.station(at(2), Role::Master, sim.worker());
         let (here, there) = (a.dial(at(2)).await.ok().unwrap(), b.accept().await.unwrap());
         net.power_cut(at(2));
         drop(there);

@@ -27,7 +27,7 @@ async fn greeted(node: &Node, called: SocketAddr, there: &Node) -> Control {
     let (versions, purpose) = (VERSIONS, Purpose::Carry);
     let hello = Hello { versions, node: called, life, to, link: 1, last: 0, association: 1, known: 0, purpose };
     let (reply, answer) = Reply::pair();
-    Job::start(&carrier.home().clone(), async move {
+    Job::start(&carrier.worker().clone(), async move {
         let link = carrier.dial(to).await.unwrap();
         say(&link, &Control::Hello(hello)).await.unwrap();
         reply.send(hear(&link, &mut Decoder::default()).await.unwrap());

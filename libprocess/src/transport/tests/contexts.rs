@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    actor::message_context::{Carried, TraceContext, carrying, current},
+    actor::message_context::{MessageContext, TraceContext, current, with_context},
     testing::{seeds, simulate},
 };
 
@@ -21,7 +21,8 @@ impl Actor for Teller {
     async fn handle(&mut self, word: Word, ctx: &mut Context<Self>) -> Result<(), Exit> {
         if let Word::Echo { reply, .. } = word {
             let left = ctx.deadline().map(|at| at.saturating_sub(ctx.clock().now()).as_millis().to_string());
-            let trace = current().and_then(|carried| carried.trace).map(|TraceContext { trace, .. }| trace.to_string());
+            let trace =
+                current().and_then(|msg_context| msg_context.trace).map(|TraceContext { trace, .. }| trace.to_string());
             reply.send(format!("{} {}", left.as_deref().unwrap_or("-"), trace.as_deref().unwrap_or("-")));
         }
         Ok(())
@@ -32,7 +33,7 @@ impl Actor for Teller {
 async fn told(teller: &Pid<Word>, bytes: usize) -> String {
     let trace = Some(TraceContext { trace: 77, span: 5, flags: 1 });
     let ask = || teller.ask(|reply| Word::Echo { text: "x".repeat(bytes), reply }, secs(1));
-    carrying(Carried { trace, ..Carried::default() }, ask).await.unwrap()
+    with_context(MessageContext { trace, ..MessageContext::default() }, ask).await.unwrap()
 }
 
 #[test]

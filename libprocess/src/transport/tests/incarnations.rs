@@ -4,7 +4,7 @@ use libprocess_wire::{codec, with_scope};
 
 use super::*;
 use crate::{
-    mailbox::{Patience, Slot},
+    mailbox::{Slot, WhenFull},
     testing::{seeds, simulate},
 };
 
@@ -140,7 +140,7 @@ fn a_place_put_aside_in_one_life_is_no_way_into_the_next() {
         let (slot, _) = crate::actor::context::local(&first.erase()).unwrap();
         let Ok(slot) = slot.as_any().downcast::<Slot<Word>>() else { panic!("it takes words") };
         for life in [first.life(), None] {
-            slot.reserve(life, Patience::Waits).unwrap();
+            slot.reserve(life, WhenFull::Waits).unwrap();
         }
         node.stop(&first, secs(1)).await;
         let next = node.spawn::<Notebook>("notebook", ()).await.unwrap();

@@ -178,9 +178,9 @@ fn oversized_messages_come_one_at_a_time_per_receiver() {
             pid.tell(Word::Note(1)).unwrap();
         }
         sim.clock().advance(secs(1)).await;
-        let carried = [&a, &c].map(|node| node.connections()[0].bytes_out as usize);
-        let begun = carried.iter().filter(|bytes| **bytes > OVERSIZED).count();
-        assert_eq!(begun, 1, "the other waits until this one is handled: {carried:?}");
+        let msg_context = [&a, &c].map(|node| node.connections()[0].bytes_out as usize);
+        let begun = msg_context.iter().filter(|bytes| **bytes > OVERSIZED).count();
+        assert_eq!(begun, 1, "the other waits until this one is handled: {msg_context:?}");
         assert!(b.suspend(&here, false));
         sim.clock().advance(secs(1)).await;
         let mut noted = notes(&from[0]).await;
@@ -197,8 +197,8 @@ async fn beside_an_idle_wish(sim: &Sim, role: Role, channel: u32, seconds: u64) 
     // Its first channel is open, whether its words are taken in or not.
     a.pid::<Word>(&at("notebook", &b).parse().unwrap()).tell(Word::Note(1)).unwrap();
     sim.clock().advance(millis(100)).await;
-    let wish = Control::Wish { channel, to: "notebook".into(), bytes: 2 * MB as u64 };
-    a.core.transport().unwrap().say(b.address(), wish);
+    let announcement = Control::Announce { channel, to: "notebook".into(), bytes: 2 * MB as u64 };
+    a.core.transport().unwrap().say(b.address(), announcement);
     sim.clock().advance(millis(100)).await;
     there.tell(Word::Bytes(vec![1; 2 * MB])).unwrap();
     sim.clock().advance(secs(seconds)).await;

@@ -197,8 +197,8 @@ fn a_goodbye_in_the_name_of_another_node_leads_nobody_astray() {
         let (a, b) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
         b.spawn::<Notebook>("notebook", ()).await.unwrap();
         let (liar, node) = (SocketAddr::from(([10, 0, 0, 9], 1)), b.address());
-        let station = sim.network().net.station(liar, Role::Agent, sim.home());
-        Job::start(sim.home(), async move {
+        let station = sim.network().net.station(liar, Role::Agent, sim.worker());
+        Job::start(sim.worker(), async move {
             while let Some(link) = station.accept().await {
                 let mut decoder = Decoder::default();
                 let _ = hear(&link, &mut decoder).await;

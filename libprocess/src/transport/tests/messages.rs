@@ -21,8 +21,8 @@ async fn a_forwarded_reply_answers_the_original_asker() {
     let there = notebook(&b, &a).await;
     a.spawn::<Notebook>("home", ()).await.unwrap();
     // From a to b, which passes the question on to an actor of a: the answer does not cross at all.
-    let home = a.connect::<Word>(at("home", &a)).await.unwrap();
-    let answer = there.ask(|reply| Word::Forward { to: home, reply }, SOON).await;
+    let worker = a.connect::<Word>(at("home", &a)).await.unwrap();
+    let answer = there.ask(|reply| Word::Forward { to: worker, reply }, SOON).await;
     assert_eq!(answer.as_deref(), Ok("forwarded"));
     end(&[&a, &b]).await;
 }

@@ -84,7 +84,7 @@ fn an_actor_keeps_nothing_of_the_many_links_that_others_took_back() {
             b.kill(&client);
         }
         let (slot, _) = crate::actor::context::local(&pool.erase()).unwrap();
-        let kept = slot.head().bonds.lock().relations.as_ref().map_or(0, |relations| relations.watchers.len());
+        let kept = slot.head().family.lock().relations.as_ref().map_or(0, |relations| relations.watchers.len());
         assert!(kept <= 16, "{kept} are kept");
     });
 }
@@ -188,7 +188,7 @@ fn a_monitor_that_comes_too_late_learns_so_after_the_last_words() {
 fn whoever_was_about_to_watch_a_peer_that_is_renamed_just_then_watches_the_node_that_it_is() {
     simulate(seeds(1), async |sim| {
         let node = sim.node("10.0.0.1:1").start().await;
-        let station = sim.network().net.station(SocketAddr::from(([10, 0, 0, 9], 1)), Role::Agent, sim.home());
+        let station = sim.network().net.station(SocketAddr::from(([10, 0, 0, 9], 1)), Role::Agent, sim.worker());
         let network = Network::start(&node.core, station, Settings::default());
         let peer = |host: u8| network.peer(&node.core, SocketAddr::from(([10, 0, 0, host], 1))).unwrap();
         let (found, own) = (peer(2), peer(3));

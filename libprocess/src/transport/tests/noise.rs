@@ -6,15 +6,15 @@ use super::*;
 async fn random_bytes_at_both_ports_do_no_harm() {
     let (a, b) = pair().await;
     let there = notebook(&b, &a).await;
-    let mut chance = crate::engine::Chance::new(11, "noise");
+    let mut rng = crate::engine::Rng::new(11, "noise");
     let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     for _ in 0..500 {
-        let length = chance.below(1400) as usize;
-        let bytes: Vec<u8> = (0..length).map(|_| chance.bits() as u8).collect();
+        let length = rng.below(1400) as usize;
+        let bytes: Vec<u8> = (0..length).map(|_| rng.bits() as u8).collect();
         udp.send_to(&bytes, b.address()).unwrap();
     }
     for _ in 0..20 {
-        let bytes: Vec<u8> = (0..2000).map(|_| chance.bits() as u8).collect();
+        let bytes: Vec<u8> = (0..2000).map(|_| rng.bits() as u8).collect();
         let mut tcp = TcpStream::connect(b.address()).unwrap();
         let _ = tcp.write_all(&bytes);
     }

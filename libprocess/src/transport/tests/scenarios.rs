@@ -227,7 +227,7 @@ async fn without_a_free_descriptor() {
     let watching = a.clone();
     a.run_beside(async move { reply.send(watching.ended(&there).await) });
     let (slot, _) = crate::actor::context::local(&here.erase()).unwrap();
-    let is_watched = || slot.head().bonds.lock().relations.as_ref().is_some_and(|relations| !relations.watchers.is_empty());
+    let is_watched = || slot.head().family.lock().relations.as_ref().is_some_and(|relations| !relations.watchers.is_empty());
     assert!(until(&a, Duration::from_secs(20), is_watched).await, "no link came about");
     b.kill(&here);
     let why = crate::transport::session::within(&a.core, Duration::from_secs(20), told).await;
