@@ -109,9 +109,10 @@ pub struct Member {
 }
 
 /// Why the cluster does not know an actor.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClusterError {
     /// Another actor holds the name.
+    #[error("the name {name} is held by {by}")]
     Held {
         /// The name.
         name: Name,
@@ -119,28 +120,18 @@ pub enum ClusterError {
         by: Address,
     },
     /// A name or group must have 1 to 255 bytes.
+    #[error("{0:?} is no name for the cluster: it must have 1 to 255 bytes")]
     BadName(Name),
     /// The actor is not of this node, or has ended.
+    #[error("only living actors of this node can be entered from here")]
     NoSuchActor,
     /// This node has entered as many actors as one may: 65,536.
+    #[error("this node has entered as many names and members of groups as one node may")]
     Full,
     /// The node ends, or another actor took the name `members`.
+    #[error("this node takes part in no cluster: {0}")]
     NotStarted(SpawnError),
 }
-
-impl fmt::Display for ClusterError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ClusterError::Held { name, by } => write!(f, "the name {name} is held by {by}"),
-            ClusterError::BadName(name) => write!(f, "{name:?} is no name for the cluster: it must have 1 to 255 bytes"),
-            ClusterError::NoSuchActor => f.write_str("only living actors of this node can be entered from here"),
-            ClusterError::Full => f.write_str("this node has entered as many names and members of groups as one node may"),
-            ClusterError::NotStarted(why) => write!(f, "this node takes part in no cluster: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for ClusterError {}
 
 pub(crate) fn checked(name: Name) -> Result<Name, ClusterError> {
     if name.is_empty() || name.len() > 255 { Err(ClusterError::BadName(name)) } else { Ok(name) }

@@ -263,11 +263,13 @@ pub(crate) async fn within<T>(
 }
 
 /// Why no actor was reached.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConnectError {
     /// The text is no address.
+    #[error("{0}")]
     Address(libprocess_wire::AddressError),
     /// The actor of that address was not reached, for this cause.
+    #[error("{address} was not reached: {cause}")]
     Failed {
         /// Where it should be.
         address: Address,
@@ -281,14 +283,3 @@ impl ConnectError {
         ConnectError::Failed { address: address.clone(), cause }
     }
 }
-
-impl std::fmt::Display for ConnectError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            ConnectError::Address(error) => write!(f, "{error}"),
-            ConnectError::Failed { address, cause } => write!(f, "{address} was not reached: {cause}"),
-        }
-    }
-}
-
-impl std::error::Error for ConnectError {}

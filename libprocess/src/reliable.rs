@@ -109,7 +109,6 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    fmt,
     time::Duration,
 };
 
@@ -163,16 +162,9 @@ pub struct Outgoing<M> {
 }
 
 /// There are as many unconfirmed messages as the bound allows: the message comes back.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("as many messages as are kept wait for their confirmation; send when some have been confirmed")]
 pub struct Full<M>(pub M);
-
-impl<M: fmt::Debug> fmt::Display for Full<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("as many messages as are kept wait for their confirmation; send when some have been confirmed")
-    }
-}
-
-impl<M: fmt::Debug> std::error::Error for Full<M> {}
 
 impl<M: Clone> Outgoing<M> {
     /// Nothing yet. `stream` must be drawn anew for each pair of sender and receiver.

@@ -28,7 +28,7 @@ pub enum AttributeValue {
 }
 
 /// An attribute that cannot be, and why.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub struct InvalidAttribute {
     /// The attribute as it was written, cut to 80 characters.
     pub text: String,
@@ -259,8 +259,6 @@ impl fmt::Display for InvalidAttribute {
         }
     }
 }
-
-impl std::error::Error for InvalidAttribute {}
 
 #[cfg(test)]
 mod tests {

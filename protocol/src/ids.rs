@@ -16,7 +16,7 @@ pub const ID_LENGTH_MAX: usize = 255;
 pub const CONTAINER_NAME_LENGTH_MAX: usize = 242;
 
 /// A text that cannot be an id, and why.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct InvalidId {
     /// What it should have named: `agent id`.
     pub what: &'static str,
@@ -67,8 +67,6 @@ impl fmt::Display for InvalidId {
         }
     }
 }
-
-impl std::error::Error for InvalidId {}
 
 /// The rules that all ids share.
 ///

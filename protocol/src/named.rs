@@ -53,18 +53,11 @@ macro_rules! named_enum {
 pub(crate) use named_enum;
 
 /// A name that the public API does not have.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text:?} is not the name of a {what}")]
 pub struct UnknownName {
     /// What was looked for, in words.
     pub what: &'static str,
     /// What was found, cut to 80 characters.
     pub text: String,
 }
-
-impl std::fmt::Display for UnknownName {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:?} is not the name of a {}", self.text, self.what)
-    }
-}
-
-impl std::error::Error for UnknownName {}

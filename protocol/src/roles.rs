@@ -16,7 +16,7 @@ static ANY: LazyLock<Role> = LazyLock::new(|| Role(Arc::from("*")));
 pub struct Role(Arc<str>);
 
 /// A text that cannot be a role, and why.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct InvalidRole {
     /// The text, cut to 80 characters.
     pub text: String,
@@ -200,8 +200,6 @@ impl fmt::Display for InvalidRole {
         }
     }
 }
-
-impl std::error::Error for InvalidRole {}
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,7 @@
 //! Starting actors: where, with which mailbox, and what happens when a name is taken.
 
 use std::{
-    fmt::{self, Debug},
+    fmt::Debug,
     future::{Future, IntoFuture},
     pin::Pin,
     sync::{Arc, Weak},
@@ -23,35 +23,24 @@ use crate::{
 };
 
 /// Why an actor was not started.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SpawnError {
     /// Another actor of this node holds the name.
+    #[error("the name {0} is held by another actor of this node")]
     NameTaken(Name),
     /// The supervisor has a child of that name, which waits for its restart.
+    #[error("the supervisor has a child {0} already, which failed and waits for its restart")]
     WaitsForRestart(Name),
     /// A name must have 1 to 255 bytes.
+    #[error("{0:?} is no name for an actor: it must have 1 to 255 bytes")]
     BadName(Name),
     /// Its `start` returned this.
+    #[error("the actor did not start: {0}")]
     Failed(Exit),
     /// The node is shutting down.
+    #[error("the node is shutting down")]
     ShuttingDown,
 }
-
-impl fmt::Display for SpawnError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            SpawnError::NameTaken(name) => write!(f, "the name {name} is held by another actor of this node"),
-            SpawnError::WaitsForRestart(name) => {
-                write!(f, "the supervisor has a child {name} already, which failed and waits for its restart")
-            }
-            SpawnError::BadName(name) => write!(f, "{name:?} is no name for an actor: it must have 1 to 255 bytes"),
-            SpawnError::Failed(exit) => write!(f, "the actor did not start: {exit}"),
-            SpawnError::ShuttingDown => f.write_str("the node is shutting down"),
-        }
-    }
-}
-
-impl std::error::Error for SpawnError {}
 
 /// An actor about to start: await it to have it started.
 #[must_use = "an actor starts when this is awaited"]

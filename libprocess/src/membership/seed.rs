@@ -33,17 +33,9 @@ impl fmt::Display for Seed {
 }
 
 /// A text that names no node.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0:?} names no node: give HOST:PORT, such as master.example.org:5050, 10.0.0.1:5050 or [fd00::1]:5050")]
 pub struct BadSeed(String);
-
-impl fmt::Display for BadSeed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let BadSeed(text) = self;
-        write!(f, "{text:?} names no node: give HOST:PORT, such as master.example.org:5050, 10.0.0.1:5050 or [fd00::1]:5050")
-    }
-}
-
-impl std::error::Error for BadSeed {}
 
 /// Longest name of a host.
 const NAME_MAX: usize = 253;

@@ -109,7 +109,8 @@ impl fmt::Debug for Address {
 }
 
 /// Why a text is not the address of an actor.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("`{text}` is not an actor's address, {why}; write it as name@ip:port")]
 pub struct AddressError {
     text: String,
     why: &'static str,
@@ -120,14 +121,6 @@ impl AddressError {
         AddressError { text: text.to_owned(), why }
     }
 }
-
-impl fmt::Display for AddressError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "`{}` is not an actor's address, {}; write it as name@ip:port", self.text, self.why)
-    }
-}
-
-impl std::error::Error for AddressError {}
 
 impl FromStr for Address {
     type Err = AddressError;

@@ -3,7 +3,7 @@
 //! Chosen by measurement: an offer-like message is written in 72 ns and read in 547 ns. Its bytes equal those of other
 //! implementations of the format, so the crate can be replaced here, in one place, without a new protocol.
 
-use std::{fmt, io, panic::catch_unwind};
+use std::{io, panic::catch_unwind};
 
 use bincode::Options;
 use serde::{Serialize, de::DeserializeOwned};
@@ -12,24 +12,15 @@ use serde::{Serialize, de::DeserializeOwned};
 pub const LIMIT: u64 = 64 << 20;
 
 /// Why bytes could not be written or read.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CodecError {
     /// The value needs more bytes than the limit.
+    #[error("the value is larger than {LIMIT} bytes")]
     TooLarge,
     /// The bytes are not such a value: cut short, followed by others, or with an unknown variant.
+    #[error("the bytes are not understood: {0}")]
     Malformed(String),
 }
-
-impl fmt::Display for CodecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            CodecError::TooLarge => write!(f, "the value is larger than {LIMIT} bytes"),
-            CodecError::Malformed(why) => write!(f, "the bytes are not understood: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for CodecError {}
 
 fn options() -> impl Options {
     bincode::options().with_fixint_encoding().with_limit(LIMIT)

@@ -5,7 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// Why a message was not taken; it comes back to its sender.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.cause())]
 pub enum TellError<M> {
     /// The mailbox, or the way to it, has no room.
     Full(M),
@@ -66,51 +67,34 @@ impl<M> fmt::Debug for TellError<M> {
     }
 }
 
-impl<M> fmt::Display for TellError<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.cause(), f)
-    }
-}
-
-impl<M> std::error::Error for TellError<M> {}
-
 /// Why a question has no answer.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum AskError {
     /// No answer came in time.
+    #[error("no answer came in time")]
     TimedOut,
     /// Nobody holds this name, or this life is over.
+    #[error("there is no such actor")]
     NoSuchActor,
     /// The node of the receiver cannot be reached, or was given up.
+    #[error("the connection to its node is lost")]
     ConnectionLost,
     /// The actor failed or was killed while it held the question.
+    #[error("the actor failed while it handled the message")]
     HandlerFailed,
     /// The actor dropped the question without an answer.
+    #[error("the actor dropped the question without an answer")]
     Unanswered,
     /// The mailbox, or the table of pending asks, has no room.
+    #[error("the mailbox is full")]
     Full,
     /// The receiver does not admit the asker's role.
+    #[error("the actor does not admit this sender")]
     Refused,
     /// The receiver does not understand the message, or its answer was not understood here.
+    #[error("the message is not understood")]
     NotUnderstood,
     /// Question or answer is larger than a message may be.
+    #[error("the message is too large")]
     TooLarge,
 }
-
-impl fmt::Display for AskError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            AskError::TimedOut => "no answer came in time",
-            AskError::NoSuchActor => "there is no such actor",
-            AskError::ConnectionLost => "the connection to its node is lost",
-            AskError::HandlerFailed => "the actor failed while it handled the message",
-            AskError::Unanswered => "the actor dropped the question without an answer",
-            AskError::Full => "the mailbox is full",
-            AskError::Refused => "the actor does not admit this sender",
-            AskError::NotUnderstood => "the message is not understood",
-            AskError::TooLarge => "the message is too large",
-        })
-    }
-}
-
-impl std::error::Error for AskError {}

@@ -7,8 +7,6 @@
 
 mod pattern;
 
-use std::fmt;
-
 use mesos_protocol::attributes::Attributes;
 pub use mesos_protocol::constraints::{Predicate, Selector};
 
@@ -24,13 +22,16 @@ pub struct Constraints {
 }
 
 /// Why constraints cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidConstraints {
     /// There is no group.
+    #[error("the offer constraints of a role have no group, so no agent could pass; leave them out or add one")]
     NoGroups,
     /// The group with this index has no constraint.
+    #[error("group {0} of the offer constraints is empty; add a constraint or leave the group out")]
     EmptyGroup(usize),
     /// A regular expression cannot be read.
+    #[error("the regular expression {text:?} cannot be read: {why}")]
     Pattern {
         /// The expression.
         text: String,
@@ -38,6 +39,9 @@ pub enum InvalidConstraints {
         why: String,
     },
     /// A regular expression is too large for the limits.
+    #[error(
+        "the regular expression {text:?} needs more than {bytes_max} bytes; shorten it, or raise --offer_constraints_re2_max_mem and --offer_constraints_re2_max_program_size"
+    )]
     PatternTooLarge {
         /// The expression.
         text: String,
@@ -133,28 +137,6 @@ fn attribute<'a>(attributes: &'a Attributes, name: &str) -> Found<'a> {
         Some(value) => value.text().map_or(Found::NoText, Found::Text),
     }
 }
-
-impl fmt::Display for InvalidConstraints {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            InvalidConstraints::NoGroups => {
-                write!(f, "the offer constraints of a role have no group, so no agent could pass; leave them out or add one")
-            }
-            InvalidConstraints::EmptyGroup(index) => {
-                write!(f, "group {index} of the offer constraints is empty; add a constraint or leave the group out")
-            }
-            InvalidConstraints::Pattern { text, why } => {
-                write!(f, "the regular expression {text:?} cannot be read: {why}")
-            }
-            InvalidConstraints::PatternTooLarge { text, bytes_max } => write!(
-                f,
-                "the regular expression {text:?} needs more than {bytes_max} bytes; shorten it, or raise --offer_constraints_re2_max_mem and --offer_constraints_re2_max_program_size"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for InvalidConstraints {}
 
 #[cfg(test)]
 mod tests;

@@ -1,28 +1,34 @@
 //! Why an input was refused. A refused input changes nothing.
 
-use std::fmt;
-
 use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::resources::Resources;
 use mesos_protocol::values::Scalar;
 
 /// Why an input was refused. Nothing was changed then.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
     /// The framework is already there.
+    #[error("framework {0} was added before; remove it first, or update it instead")]
     FrameworkExists(FrameworkId),
     /// No such framework was added.
+    #[error("framework {0} is not known to the allocator; add it first")]
     FrameworkUnknown(FrameworkId),
     /// The agent is already there.
+    #[error("agent {0} was added before; remove it first, or update it instead")]
     AgentExists(AgentId),
     /// No such agent was added.
+    #[error("agent {0} is not known to the allocator; add it first")]
     AgentUnknown(AgentId),
     /// Resources that should be held lack the role they were offered to.
+    #[error(
+        "{resources} cannot be told to be anyone's, because part of it is not allocated to a role; allocate it to the role of its offer"
+    )]
     RoleMissing {
         /// The resources in question.
         resources: Box<Resources>,
     },
     /// The framework does not hold what it should give back, convert or use.
+    #[error("framework {framework} has {held} on agent {agent}, which does not include {wanted}")]
     NotHeld {
         /// Who should hold it.
         framework: FrameworkId,
@@ -34,6 +40,9 @@ pub enum Error {
         held: Box<Resources>,
     },
     /// What an operator's operation needs is offered, allocated or not there at all.
+    #[error(
+        "agent {agent} has {free} free, which does not include {wanted}; rescind its offers or wait for its tasks, then try again"
+    )]
     NotAvailable {
         /// On which agent.
         agent: AgentId,
@@ -43,6 +52,7 @@ pub enum Error {
         free: Box<Resources>,
     },
     /// A weight is not a positive number.
+    #[error("the weight {weight} of role {role} is not a number above 0; give one such as 2.5")]
     InvalidWeight {
         /// The role's path.
         role: String,
@@ -50,8 +60,10 @@ pub enum Error {
         weight: f64,
     },
     /// Quota can only be set for top-level roles.
+    #[error("role {0} lies below another one, and quota counts for top-level roles only; set it there")]
     QuotaForNestedRole(String),
     /// A guarantee or limit is greater than any can be.
+    #[error("role {role} would have a quota of {resource}:{amount}, but {resource}:{most} is the most there can be")]
     QuotaTooLarge {
         /// The role.
         role: String,
@@ -63,6 +75,9 @@ pub enum Error {
         most: Scalar,
     },
     /// A guarantee is greater than the limit of the same resource.
+    #[error(
+        "role {role} would be guaranteed {resource}:{guarantee} and limited to {resource}:{limit}; raise the limit or lower the guarantee"
+    )]
     GuaranteeAboveLimit {
         /// The role.
         role: String,
@@ -74,6 +89,9 @@ pub enum Error {
         limit: Scalar,
     },
     /// A role already uses more than a limit would allow.
+    #[error(
+        "role {role} would be limited to {resource}:{limit}, but {resource}:{used} is reserved or allocated to it; free some first, or force the update"
+    )]
     LimitBelowUse {
         /// The role.
         role: String,
@@ -85,6 +103,9 @@ pub enum Error {
         used: Scalar,
     },
     /// More would be guaranteed than the agents have.
+    #[error(
+        "with the guarantee of role {role}, {resource}:{guaranteed} would be guaranteed, but all agents together have {resource}:{capacity}; lower it, or force the update"
+    )]
     GuaranteesAboveCapacity {
         /// The role whose guarantee is too much.
         role: String,
@@ -96,6 +117,9 @@ pub enum Error {
         capacity: Scalar,
     },
     /// A conversion would change how much the agent has of something instead of what it is.
+    #[error(
+        "turning {consumed} into {converted} on agent {agent} would change how much there is; a conversion may only change what it is, or remove it"
+    )]
     QuantityChanged {
         /// On which agent.
         agent: AgentId,
@@ -105,6 +129,9 @@ pub enum Error {
         converted: Box<Resources>,
     },
     /// A shared volume cannot be destroyed while another copy of it is offered or in use.
+    #[error(
+        "{volume} on agent {agent} cannot be destroyed, because another copy of it is offered or in use; rescind such offers and end the tasks that use it first"
+    )]
     StillShared {
         /// On which agent.
         agent: AgentId,
@@ -112,68 +139,6 @@ pub enum Error {
         volume: Box<mesos_protocol::resources::Resource>,
     },
     /// There is no inverse offer of that framework on the agent to be answered.
+    #[error("agent {0} has no maintenance scheduled, so there is no inverse offer to answer")]
     NoUnavailability(AgentId),
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Error::FrameworkExists(id) => {
-                write!(f, "framework {id} was added before; remove it first, or update it instead")
-            }
-            Error::FrameworkUnknown(id) => write!(f, "framework {id} is not known to the allocator; add it first"),
-            Error::AgentExists(id) => {
-                write!(f, "agent {id} was added before; remove it first, or update it instead")
-            }
-            Error::AgentUnknown(id) => write!(f, "agent {id} is not known to the allocator; add it first"),
-            Error::RoleMissing { resources } => write!(
-                f,
-                "{resources} cannot be told to be anyone's, because part of it is not allocated to a role; allocate it to the role of its offer"
-            ),
-            Error::NotHeld { framework, agent, wanted, held } => {
-                write!(f, "framework {framework} has {held} on agent {agent}, which does not include {wanted}")
-            }
-            Error::NotAvailable { agent, wanted, free } => write!(
-                f,
-                "agent {agent} has {free} free, which does not include {wanted}; rescind its offers or wait for its tasks, then try again"
-            ),
-            Error::InvalidWeight { role, weight } => {
-                write!(f, "the weight {weight} of role {role} is not a number above 0; give one such as 2.5")
-            }
-            Error::QuotaForNestedRole(role) => {
-                write!(f, "role {role} lies below another one, and quota counts for top-level roles only; set it there")
-            }
-            Error::QuotaTooLarge { role, resource, amount, most } => {
-                write!(
-                    f,
-                    "role {role} would have a quota of {resource}:{amount}, but {resource}:{most} is the most there can be"
-                )
-            }
-            Error::GuaranteeAboveLimit { role, resource, guarantee, limit } => write!(
-                f,
-                "role {role} would be guaranteed {resource}:{guarantee} and limited to {resource}:{limit}; raise the limit or lower the guarantee"
-            ),
-            Error::LimitBelowUse { role, resource, limit, used } => write!(
-                f,
-                "role {role} would be limited to {resource}:{limit}, but {resource}:{used} is reserved or allocated to it; free some first, or force the update"
-            ),
-            Error::GuaranteesAboveCapacity { role, resource, guaranteed, capacity } => write!(
-                f,
-                "with the guarantee of role {role}, {resource}:{guaranteed} would be guaranteed, but all agents together have {resource}:{capacity}; lower it, or force the update"
-            ),
-            Error::QuantityChanged { agent, consumed, converted } => write!(
-                f,
-                "turning {consumed} into {converted} on agent {agent} would change how much there is; a conversion may only change what it is, or remove it"
-            ),
-            Error::StillShared { agent, volume } => write!(
-                f,
-                "{volume} on agent {agent} cannot be destroyed, because another copy of it is offered or in use; rescind such offers and end the tasks that use it first"
-            ),
-            Error::NoUnavailability(agent) => {
-                write!(f, "agent {agent} has no maintenance scheduled, so there is no inverse offer to answer")
-            }
-        }
-    }
-}
-
-impl std::error::Error for Error {}

@@ -1,7 +1,6 @@
 //! What an operator sets once: flags of the master that concern allocation.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,19 +114,12 @@ fn parse_set(text: &str) -> Result<ResourceQuantities, InvalidMinimum> {
 }
 
 /// A part of a minimum that cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{part:?} is not a least amount of a resource; write name and number, such as \"cpus:0.01|mem:32\"")]
 pub struct InvalidMinimum {
     /// The part.
     pub part: String,
 }
-
-impl fmt::Display for InvalidMinimum {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is not a least amount of a resource; write name and number, such as \"cpus:0.01|mem:32\"", self.part)
-    }
-}
-
-impl std::error::Error for InvalidMinimum {}
 
 #[cfg(test)]
 mod tests {

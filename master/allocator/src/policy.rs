@@ -74,26 +74,15 @@ pub struct PolicySettings {
 }
 
 /// Why there is no such policy.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// No policy has this name.
+    #[error("there is no allocator {0:?}; choose hierarchical or strict_priority")]
     Unknown(String),
     /// The policy of this name knows no priorities.
+    #[error("the allocator {0:?} knows no priorities; leave them out, or choose strict_priority")]
     Priorities(String),
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refused::Unknown(name) => write!(f, "there is no allocator {name:?}; choose hierarchical or strict_priority"),
-            Refused::Priorities(name) => {
-                write!(f, "the allocator {name:?} knows no priorities; leave them out, or choose strict_priority")
-            }
-        }
-    }
-}
-
-impl std::error::Error for Refused {}
 
 /// The two levels at which an order is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

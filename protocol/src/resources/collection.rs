@@ -32,7 +32,7 @@ pub(super) struct Entry {
 }
 
 /// What was wanted of a collection that does not have it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Shortage {
     /// The first resource that does not suffice, as it was wanted.
     pub wanted: Box<Resource>,
@@ -417,5 +417,3 @@ impl fmt::Display for Shortage {
         }
     }
 }
-
-impl std::error::Error for Shortage {}

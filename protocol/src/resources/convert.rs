@@ -1,7 +1,5 @@
 //! What operations do to resources: something goes in, something else comes out.
 
-use std::fmt;
-
 use super::{Amount, DiskInfo, InvalidResource, Resource, Resources, Shortage};
 use crate::operation::Operation;
 use crate::values::Scalar;
@@ -18,11 +16,13 @@ pub struct Conversion {
 }
 
 /// Why an operation cannot change resources.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Unconvertible {
     /// What it does is known only when the agent or a provider has done it, or it changes no resources.
+    #[error("what {0} does to resources is not known before it is done")]
     NotKnownBefore(&'static str),
     /// One of its resources is not what the operation needs.
+    #[error("{operation} cannot work on {resource}: {why}")]
     Unsuited {
         /// The operation.
         operation: &'static str,
@@ -32,10 +32,13 @@ pub enum Unconvertible {
         why: &'static str,
     },
     /// One of its resources would become one that cannot be.
-    Invalid(InvalidResource),
+    #[error("{0}")]
+    Invalid(#[source] InvalidResource),
     /// What it takes is not there.
-    Missing(Shortage),
+    #[error("{0}")]
+    Missing(#[source] Shortage),
     /// A shared volume cannot be destroyed while another copy of it is in use.
+    #[error("{0} cannot be destroyed while another copy of it is in use")]
     StillShared(String),
 }
 
@@ -165,33 +168,5 @@ fn without_persistence(volume: &Resource) -> Result<Resource, InvalidResource> {
     match source {
         Some(source) => bare.with_disk(DiskInfo::from_source(source)),
         None => Ok(bare),
-    }
-}
-
-impl fmt::Display for Unconvertible {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Unconvertible::NotKnownBefore(operation) => {
-                write!(f, "what {operation} does to resources is not known before it is done")
-            }
-            Unconvertible::Unsuited { operation, resource, why } => {
-                write!(f, "{operation} cannot work on {resource}: {why}")
-            }
-            Unconvertible::Invalid(error) => fmt::Display::fmt(error, f),
-            Unconvertible::Missing(shortage) => fmt::Display::fmt(shortage, f),
-            Unconvertible::StillShared(volume) => {
-                write!(f, "{volume} cannot be destroyed while another copy of it is in use")
-            }
-        }
-    }
-}
-
-impl std::error::Error for Unconvertible {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Unconvertible::Invalid(error) => Some(error),
-            Unconvertible::Missing(shortage) => Some(shortage),
-            _ => None,
-        }
     }
 }

@@ -7,7 +7,7 @@ use crate::roles::{InvalidRole, Role};
 use crate::values::{InvalidRange, InvalidScalar, ValueRule};
 
 /// A resource that cannot be, the rule it breaks, and where it stands.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub struct InvalidResource {
     /// The resource as it was written, or its name; cut to 80 characters.
     pub resource: String,
@@ -132,8 +132,6 @@ impl fmt::Display for InvalidResource {
         fmt::Display::fmt(&self.rule, f)
     }
 }
-
-impl std::error::Error for InvalidResource {}
 
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

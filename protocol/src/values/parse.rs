@@ -21,7 +21,8 @@ pub enum Value {
 }
 
 /// A text that is not a value.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("{text:?} is not a value: {rule}")]
 pub struct InvalidValue {
     /// The text, cut to 80 characters.
     pub text: String,
@@ -153,14 +154,6 @@ impl fmt::Display for ValueRule {
         }
     }
 }
-
-impl fmt::Display for InvalidValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is not a value: {}", self.text, self.rule)
-    }
-}
-
-impl std::error::Error for InvalidValue {}
 
 #[cfg(test)]
 mod tests {

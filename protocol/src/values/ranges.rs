@@ -17,7 +17,8 @@ pub struct Range {
 }
 
 /// A range that ends before it begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the range {begin}-{end} ends before it begins; write the smaller number first")]
 pub struct InvalidRange {
     /// Where it was to begin.
     pub begin: u64,
@@ -279,11 +280,3 @@ impl fmt::Debug for Ranges {
         fmt::Display::fmt(self, f)
     }
 }
-
-impl fmt::Display for InvalidRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the range {}-{} ends before it begins; write the smaller number first", self.begin, self.end)
-    }
-}
-
-impl std::error::Error for InvalidRange {}

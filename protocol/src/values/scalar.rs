@@ -18,7 +18,7 @@ const ONE: i64 = 1000;
 pub struct Scalar(i64);
 
 /// A number that a scalar cannot hold.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum InvalidScalar {
     /// It is NaN, infinite or greater than a scalar can be.
     OutOfRange(f64),
@@ -204,8 +204,6 @@ impl fmt::Display for InvalidScalar {
         }
     }
 }
-
-impl std::error::Error for InvalidScalar {}
 
 /// A size in mebibytes, the unit of memory and disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ const NAME_LENGTH_MAX: usize = 80;
 ///
 /// Prints as a sentence whose subject is the path:
 /// `accept.operations[2].launch.task_infos[0].resources[1].scalar is missing although the type is SCALAR`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Error(Box<Inner>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,8 +141,6 @@ impl fmt::Display for Error {
         }
     }
 }
-
-impl std::error::Error for Error {}
 
 #[cfg(test)]
 mod tests {

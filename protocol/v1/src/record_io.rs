@@ -22,7 +22,7 @@ pub fn encode(record: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Why a stream is not RecordIO. No record can be found after that.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
     /// A byte stands where a digit or the line feed after the length belongs.
     NotALength(u8),
@@ -53,8 +53,6 @@ impl fmt::Display for Broken {
         }
     }
 }
-
-impl std::error::Error for Broken {}
 
 /// Finds the records in a stream that arrives in pieces.
 ///

@@ -1,7 +1,6 @@
 //! The default policy: hierarchical dominant resource fairness, or a weighted lottery at either level.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::str::FromStr;
 
 use super::{Level, Policy, Standing};
@@ -17,16 +16,9 @@ pub enum Order {
 }
 
 /// A name that no order has.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("there is no sorter {0:?}; choose drf or random")]
 pub struct UnknownOrder(pub String);
-
-impl fmt::Display for UnknownOrder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "there is no sorter {:?}; choose drf or random", self.0)
-    }
-}
-
-impl std::error::Error for UnknownOrder {}
 
 impl FromStr for Order {
     type Err = UnknownOrder;
