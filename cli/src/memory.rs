@@ -37,7 +37,7 @@ pub(crate) fn settle() {
 /// Gives back what this thread holds and does not use: by itself the allocator does so only while memory is asked for.
 ///
 /// What is free in the whole process goes back as well. The allocator can cease to do that for good, and this makes it go on:
-/// see "Why the soak stays flat" in `libprocess/docs/figures.md`.
+/// see the note on `soak` in `docs/benchmarks.md`.
 pub(crate) fn give_back() {
     // SAFETY: may be called by any thread at any time.
     unsafe { mi_collect(true) }

@@ -11,7 +11,7 @@
 //! come from the [`Context`] only, so that the same actors run on threads and, under a seed, in the simulator. This
 //! package knows nothing of clusters of machines, tasks or resources; the clusters in [`membership`] are of its own nodes.
 //!
-//! The [`guide`] (`docs/guide.md`) teaches it step by step; `docs/coverage.md` names the test behind each promise.
+//! The [`guide`] teaches it step by step.
 
 mod actor;
 mod durable;

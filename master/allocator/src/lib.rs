@@ -12,7 +12,7 @@
 //! | `allocator.rs`, `allocator/` | what goes in: one method per fact, with its cost |
 //! | `run.rs`, `run/` | who gets the next offer; what one framework may have of one agent, or why nothing |
 //! | `sorter.rs`, `sorter/` | the order of roles and frameworks |
-//! | `policy.rs`, `policy/` | what differs between allocators; `docs/own-allocator.md` shows how to write one |
+//! | `policy.rs`, `policy/` | what differs between allocators; `docs/allocation.md` shows how to write one |
 //! | `ledger.rs` | the sums of everything held |
 //! | `filters.rs`, `constraints.rs`, `options.rs` | who does not want what |
 //! | `maintenance.rs`, `metrics.rs` | inverse offers; values of the metrics |

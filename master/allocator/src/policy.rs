@@ -1,7 +1,7 @@
 //! What may differ between allocators: who comes first, and how much one grant may hold.
 //!
 //! Everything else (book-keeping, filters, quota, maintenance, `check`, `explain`) is shared by all of them. A guide with
-//! an example of about 60 lines is in `docs/own-allocator.md`.
+//! an example of about 60 lines is in `examples/max_min.rs`.
 
 mod hierarchical;
 mod strict_priority;

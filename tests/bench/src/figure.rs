@@ -30,8 +30,9 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
+    /// `None` for a published figure, which was measured on other hardware.
     fn ratio(&self) -> Option<f64> {
-        self.peer.as_ref().map(|(_, theirs)| self.ours / theirs)
+        self.peer.as_ref().filter(|_| self.setting.is_none()).map(|(_, theirs)| self.ours / theirs)
     }
 
     /// What is missed, if anything is.
@@ -75,8 +76,11 @@ fn small(ratio: f64) -> String {
 impl fmt::Display for Figure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:<28} {:>14} {:<5}", self.name, short(self.ours), self.unit)?;
-        if let (Some((peer, theirs)), Some(ratio)) = (&self.peer, self.ratio()) {
-            write!(f, "  {peer} {} {}  ratio {}", short(*theirs), self.unit, small(ratio))?;
+        if let Some((peer, theirs)) = &self.peer {
+            write!(f, "  {peer} {} {}", short(*theirs), self.unit)?;
+        }
+        if let Some(ratio) = self.ratio() {
+            write!(f, "  ratio {}", small(ratio))?;
         }
         let mut before = None;
         for (size, value) in &self.growth {

@@ -4,7 +4,6 @@
 mod architecture;
 mod cluster;
 mod commands;
-mod coverage;
 mod faults;
 mod five;
 mod flags;
