@@ -1,4 +1,4 @@
-//! The trait [`Actor`], and why actors end: [`Exit`], [`ExitNotice`].
+//! The [`Actor`] trait and exit reasons. Submodules implement an actor's context, life cycle and ports.
 
 pub(crate) mod context;
 pub(crate) mod lifecycle;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Context;
 
-/// Whatever holds state: one message at a time, addressed by a [`Pid`], ended by a reason.
+/// State that handles one message at a time and is addressed by a [`Pid`].
 ///
 /// ```
 /// use libprocess::prelude::*;
@@ -56,9 +56,9 @@ use crate::Context;
 /// # Ok(()) }
 /// ```
 pub trait Actor: Sized + Send + 'static {
-    /// Enough to start again after a crash; holds name-bound pids only.
+    /// Arguments for starting and restarting the actor. PIDs in them should be name-bound.
     type Args: Clone + Send + 'static;
-    /// What it can be told: one enum. Its pid takes that,
+    /// The actor's message type, usually an enum. Its PID accepts this type:
     ///
     /// ```
     /// # use libprocess::prelude::*;
@@ -67,7 +67,7 @@ pub trait Actor: Sized + Send + 'static {
     /// }
     /// ```
     ///
-    /// and what is of another type does not compile:
+    /// Sending any other type does not compile:
     ///
     /// ```compile_fail,E0308
     /// # use libprocess::prelude::*;
@@ -77,15 +77,15 @@ pub trait Actor: Sized + Send + 'static {
     /// ```
     type Message: fmt::Debug + Send + 'static;
 
-    /// Makes the actor, before its first message. `Err` is an exit like any other; the caller of `spawn` learns it.
+    /// Creates the actor, before its first message. An `Err` is its exit reason, and is returned to the caller of `spawn`.
     fn start(args: Self::Args, ctx: &mut Context<Self>) -> impl Future<Output = Result<Self, Exit>> + Send;
 
     /// Handles one message. The next one waits until this returns: hand slow work to a child, or use
     /// [`Context::request`] and [`Context::pipe`]. `Err` ends the actor.
     fn handle(&mut self, message: Self::Message, ctx: &mut Context<Self>) -> impl Future<Output = Result<(), Exit>> + Send;
 
-    /// A linked or monitored actor, or a child, ended. By default a link shares the fate (unless the other ended with
-    /// [`Exit::Normal`], or this one traps exits), a monitor or child is logged.
+    /// Called when a child, or a linked or monitored actor, exits. By default a linked actor's exit ends this actor too,
+    /// unless the reason is [`Exit::Normal`] or this actor traps exits. Other notices are logged.
     fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> impl Future<Output = Result<(), Exit>> + Send {
         let outcome = match notice.relation {
             Relation::Link if notice.reason != Exit::Normal && !ctx.traps_exits() => Err(notice.reason),
@@ -97,38 +97,38 @@ pub trait Actor: Sized + Send + 'static {
         std::future::ready(outcome)
     }
 
-    /// Called once before the actor goes, unless it panicked or was killed.
+    /// Called once before the actor exits, unless it panicked or was killed.
     fn stop(&mut self, _why: &Exit, _ctx: &mut Context<Self>) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 
-    /// The actor's own view of itself, for `mesos state` and `/inspect`.
+    /// Returns the state that `mesos state` and `/inspect/state` show.
     fn inspect(&self) -> Inspection {
         Inspection::opaque()
     }
 }
 
-/// Why an actor ended.
+/// An actor's exit reason.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Exit {
-    /// It had nothing more to do.
+    /// The actor finished its work.
     Normal,
-    /// Its supervisor, parent or node asked it to end.
+    /// Its supervisor, parent or node stopped it.
     Shutdown,
     /// It was killed, without its `stop` being called.
     Killed,
     /// Its code panicked with this text.
     Panic(Arc<str>),
-    /// It gave up for this reason.
+    /// The actor failed with this error.
     Failed(Arc<str>),
-    /// There is no such actor: the reason in the notice of a monitor set too late.
+    /// The monitored or linked actor did not exist.
     NoSuchActor,
-    /// Its node was given up.
+    /// The actor's node was lost.
     NodeLost,
 }
 
 impl Exit {
-    /// It gave up for this reason.
+    /// Creates an [`Exit::Failed`].
     pub fn failed(why: impl fmt::Display) -> Exit {
         Exit::Failed(why.to_string().into())
     }
@@ -165,39 +165,39 @@ impl<E: std::error::Error> From<E> for Exit {
     }
 }
 
-/// How the receiver of a notice stands to the one that ended.
+/// The receiver's relation to the actor that exited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Relation {
-    /// Two-way shared fate.
+    /// A two-way link, which propagates failure.
     Link,
-    /// One-way; the number is what [`Context::monitor`] returned.
+    /// A one-way monitor, with the id that [`Context::monitor`] returned.
     Monitor(u64),
     /// The receiver spawned it.
     Child,
 }
 
-/// Tells that an actor ended. Comes after everything that actor sent to the receiver.
+/// Reports an actor's exit. It arrives after all messages from that actor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExitNotice {
-    /// The life that ended.
+    /// The incarnation that ended.
     pub pid: Pid,
-    /// Why.
+    /// The exit reason.
     pub reason: Exit,
-    /// How the receiver stands to it.
+    /// The receiver's relation to the actor that exited.
     pub relation: Relation,
 }
 
-/// What an actor tells of itself when asked: JSON.
+/// An actor's state as JSON, returned by [`Actor::inspect`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Inspection(pub serde_json::Value);
 
 impl Inspection {
-    /// It tells nothing.
+    /// Exposes no state.
     pub fn opaque() -> Self {
         Inspection(serde_json::Value::Null)
     }
 
-    /// What serde makes of a value.
+    /// Serialises a value.
     pub fn of(value: &impl Serialize) -> Self {
         Inspection(serde_json::to_value(value).unwrap_or_else(|error| serde_json::json!({ "error": error.to_string() })))
     }

@@ -1,13 +1,13 @@
-//! What runs actors: homes (queues of ready actors with their timers), on threads or in the simulator.
+//! The scheduler: workers with run queues and timers, on threads or in the simulator.
 //!
 //! ```text
-//!   tell ──▶ Slot (mailbox) ──▶ Home.ready ──▶ host: swaps the list out whole, runs each, then the due timers
+//!   tell ──▶ Slot (mailbox) ──▶ run queue ───▶ host: swaps the list out whole, runs each, then the due timers
 //!                                              threads.rs: one host per actix arbiter
-//!                                              sim.rs:     one loop for all homes, order drawn from a seed
-//!   ask  ──▶ lending.rs: who is asked on the same thread may work within the asker's turn
+//!                                              sim.rs:     one loop for all workers, order drawn from a seed
+//!   ask  ──▶ handoff.rs: a callee on the same thread may run within the caller's turn
 //! ```
 //!
-//! Only this folder names actix, and only it and the edges to the real world read clocks or draw unseeded chance.
+//! Only this module and the I/O modules use actix, real clocks or unseeded randomness.
 
 mod clock;
 pub(crate) mod handles;
@@ -51,13 +51,13 @@ pub(crate) enum Placement {
     Blocking,
 }
 
-/// The homes of a node: threads, or the simulator.
+/// The workers of a node: threads, or the simulator.
 pub(crate) trait Engine: Send + Sync + 'static {
-    /// The home for a new actor whose parent lives on `parent`.
+    /// The worker for a new actor whose parent lives on `parent`.
     fn worker(&self, placement: Placement, parent: &Arc<Worker>) -> Arc<Worker>;
-    /// The home that timers and futures from outside of actors use.
+    /// The worker that timers and futures from outside of actors use.
     fn main_worker(&self) -> &Arc<Worker>;
-    /// The home with that index, if it still exists.
+    /// The worker with that index, if it still exists.
     fn by_index(&self, index: u32) -> Option<Arc<Worker>>;
     /// 64 random bits: from the operating system, or from the seed.
     fn random(&self) -> u64;
@@ -65,7 +65,7 @@ pub(crate) trait Engine: Send + Sync + 'static {
     fn adopt(&self, node: Weak<NodeCore>);
     /// Ends threads that serve nobody; the node is gone.
     fn shut_down(&self);
-    /// Shows each home on which no actor may block its thread; none where there are no threads.
+    /// Shows each worker on which no actor may block its thread; `None` where there are no threads.
     fn scan_workers(&self, _look: &mut dyn FnMut(&Worker)) {}
     /// Runs long work off the threads of actors and sockets.
     fn offload(&self, work: Box<dyn FnOnce() + Send>) {
@@ -79,6 +79,6 @@ pub(crate) trait Engine: Send + Sync + 'static {
     fn run_apart(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
         Job::start(self.main_worker(), work);
     }
-    /// How busy each home is: index and share of the time since the node started, 0 to 1.
+    /// How busy each worker is: index and share of the time since the node started, 0 to 1.
     fn loads(&self) -> Vec<(u32, f64)>;
 }

@@ -1,7 +1,6 @@
-//! Groups: any number of actors under one key, found from every node of the cluster. They are the registry of services
-//! too: who offers something joins the group of that name, who needs it looks there or watches it.
+//! Cluster-wide groups of actors, which also serve for service discovery.
 //!
-//! A member is one life of an actor: it leaves with its end, or with its node; a restarted actor joins again in its
+//! A member is one incarnation. It leaves when it exits or its node is lost, so a restarted actor must join again in
 //! `start`.
 //!
 //! ```
@@ -51,49 +50,49 @@ use crate::{
     node::NodeCore,
 };
 
-/// Who came to a group and who left it.
+/// A change in a group's members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupChanged {
     /// The group.
     pub group: Name,
-    /// Lives that joined; at first all that are in it.
+    /// New members. The first notification lists all current members.
     pub joined: Vec<Pid>,
-    /// Lives that left, ended, or whose node is gone.
+    /// Members that left, exited or lost their node.
     pub left: Vec<Pid>,
 }
 
 impl Node {
-    /// Enters an actor of this node into a group, for its present life.
+    /// Adds a local actor's current incarnation to a group.
     ///
     /// # Errors
-    /// The actor has ended, or the node is ending.
+    /// The actor has exited, or the node is shutting down.
     pub async fn join_group<M: 'static>(&self, group: impl Into<Name>, actor: &Pid<M>) -> Result<(), ClusterError> {
         self.core.enter(Kind::Group, group.into(), actor.erase(), None).await
     }
 
-    /// Takes an actor of this node out of a group.
+    /// Removes a local actor from a group.
     ///
     /// # Errors
-    /// The node is ending.
+    /// The node is shutting down.
     pub async fn leave_group<M: 'static>(&self, group: impl Into<Name>, actor: &Pid<M>) -> Result<(), ClusterError> {
         self.core.withdraw(Kind::Group, group.into(), actor.erase()).await
     }
 
-    /// The members of a group as far as this node knows, in the order of their addresses, as actors that understand `M`.
+    /// The known members of a group as `Pid<M>`, sorted by address.
     pub fn group<M: Wire + Debug>(&self, group: &str) -> Vec<Pid<M>> {
         self.core.directory.group(group).iter().map(|member| self.core.typed(member)).collect()
     }
 
-    /// The members of a group, without type.
+    /// The known members of a group as untyped PIDs.
     pub fn group_pids(&self, group: &str) -> Vec<Pid> {
         self.core.directory.group(group).iter().map(|member| self.core.untyped(member)).collect()
     }
 
-    /// Tells an actor of this node who is in a group, and from then on who comes and goes. While the actor has no room the
-    /// changes are kept for it as one. The number is for [`Node::unwatch`].
+    /// Sends a local actor the group's members, then each change. Changes are merged while its mailbox is full. Returns an
+    /// id for [`Node::unwatch`].
     ///
     /// # Errors
-    /// The actor has ended, the node is ending, or that is no name for a group.
+    /// The actor has exited, the node is shutting down, or the name is invalid.
     pub async fn watch_group<W: Debug + Send + 'static>(
         &self,
         group: impl Into<Name>,
@@ -114,26 +113,26 @@ impl Node {
 }
 
 impl<A: Actor> Context<A> {
-    /// Enters this actor into a group: see [`Node::join_group`].
+    /// Adds this actor to a group.
     ///
     /// # Errors
-    /// As [`Node::join_group`].
+    /// See [`Node::join_group`].
     pub async fn join(&mut self, group: impl Into<Name>) -> Result<(), ClusterError> {
         self.node().join_group(group, &self.me()).await
     }
 
-    /// Takes this actor out of a group.
+    /// Removes this actor from a group.
     ///
     /// # Errors
-    /// As [`Node::leave_group`].
+    /// See [`Node::leave_group`].
     pub async fn leave(&mut self, group: impl Into<Name>) -> Result<(), ClusterError> {
         self.node().leave_group(group, &self.me()).await
     }
 
-    /// Tells this actor who comes to a group and leaves it: see [`Node::watch_group`].
+    /// Notifies this actor of changes to a group.
     ///
     /// # Errors
-    /// As [`Node::watch_group`].
+    /// See [`Node::watch_group`].
     pub async fn watch_group(
         &mut self,
         group: impl Into<Name>,

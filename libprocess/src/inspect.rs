@@ -1,4 +1,4 @@
-//! Looking inside a running node, without the help of the actors looked at: the tree, mailboxes, dead letters, exits.
+//! Inspection of a running node without its actors' cooperation: tree, mailboxes, dead letters and exits.
 
 pub(crate) mod control;
 pub(crate) mod handler_times;
@@ -37,7 +37,7 @@ const SHOWN_MAX: usize = 20;
 /// Exits are shown that were in the last so much time.
 const EXITS_SHOWN: Duration = Duration::from_secs(3600);
 
-/// What is known of an actor from outside.
+/// A snapshot of an actor's runtime statistics.
 #[derive(Clone, Debug, Serialize)]
 pub struct ActorInfo {
     /// Name on its node.
@@ -48,43 +48,43 @@ pub struct ActorInfo {
     pub kind: String,
     /// Name of the spawner.
     pub parent: Option<String>,
-    /// If it is a supervisor: which of its children are restarted when one ends.
+    /// The restart strategy, if the actor is a supervisor.
     pub strategy: Option<Strategy>,
-    /// Variant of the message in work, or what else it does: `(starting)`, `(exit notice)`, `(inspected)`, `(stopping)`, or
-    /// `(ready)` while it waits for its next turn; none when idle.
+    /// Variant of the current message, or one of `(starting)`, `(exit notice)`, `(inspected)`, `(stopping)` and `(ready)`,
+    /// which means waiting to be scheduled. `None` when idle.
     pub current: Option<String>,
-    /// Milliseconds that this has gone on.
+    /// Milliseconds spent on `current`.
     pub current_ms: Option<f64>,
-    /// Messages that wait.
+    /// Number of queued messages.
     pub queue: usize,
-    /// Most messages that may wait.
+    /// Mailbox capacity.
     pub capacity: usize,
-    /// Messages dropped for want of room, by a mailbox that drops.
+    /// Messages dropped by the overflow policy.
     pub displaced: u64,
-    /// Milliseconds since the oldest one was sent, where sampled.
+    /// Age of the oldest queued message in milliseconds, if sampled.
     pub oldest_ms: Option<u64>,
-    /// Messages handled in this and earlier lives.
+    /// Messages handled in this and earlier incarnations.
     pub handled: u64,
-    /// Milliseconds of work, up to now.
+    /// Total busy time in milliseconds.
     pub busy_ms: u64,
-    /// Bytes that it takes by itself: its mailbox with the room for messages, and its life with the actor's own fields. What
-    /// these point to is not known.
+    /// Shallow size of the actor and its mailbox in bytes, excluding heap data that they point to.
     pub memory: usize,
-    /// Seconds since this life began.
+    /// Seconds since this incarnation began.
     pub age_secs: u64,
-    /// Times its supervisor started it again.
+    /// Number of restarts by its supervisor.
     pub restarts: u32,
-    /// Why an earlier life of it ended, if that was not in order.
+    /// The last abnormal exit reason.
     pub last_error: Option<String>,
-    /// It stands still.
+    /// Whether the actor is suspended.
     pub suspended: bool,
     /// Index of the thread that runs it.
     pub thread: u32,
-    /// Protocols it understands from other nodes.
+    /// Protocols of its open ports.
+    #[doc(alias = "ports")]
     pub doors: Vec<String>,
 }
 
-/// What the life of an actor takes, by the actor's type: it cannot be measured while that one is at work.
+/// What the incarnation of an actor takes, by the actor's type: it cannot be measured while that one is at work.
 #[derive(Default)]
 pub(crate) struct LifeSizes(Mutex<BTreeMap<&'static str, usize>>);
 
@@ -99,7 +99,7 @@ impl LifeSizes {
     }
 }
 
-/// Who started it, if that life lasts.
+/// Who started it, if that incarnation lasts.
 fn parent(slot: &Arc<dyn AnySlot>) -> Option<Arc<dyn AnySlot>> {
     let parent = slot.head().family.lock().parent.clone()?;
     parent.slot.upgrade().filter(|slot| slot.counter() == parent.counter)
@@ -156,7 +156,7 @@ pub struct Branch {
     pub actor: ActorInfo,
     /// Its children, by name.
     pub children: Vec<Branch>,
-    /// How many are below it that are too deep for a tree of 50 levels: [`Node::top`] and `/inspect/top` have them.
+    /// Number of descendants omitted below the depth limit of 50. [`Node::top`] and `/inspect/top` list them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only_in_top: Option<usize>,
 }
@@ -214,12 +214,12 @@ impl Node {
         grow(self.top())
     }
 
-    /// How long the handlers of an actor take, by type of message, from samples; empty until it has handled some.
+    /// Sampled handler times of an actor, by message variant.
     pub fn handler_times(&self, name: &str) -> Vec<HandlerTime> {
         self.core.registry.get(name).map(|slot| times(&slot, &self.core)).unwrap_or_default()
     }
 
-    /// What waits in the mailbox of a name, without the actor's help; none if nobody holds it.
+    /// The queued messages of the named actor, or `None` if it does not exist. Works even if the actor is stuck.
     pub fn mailbox(&self, name: &str) -> Option<Vec<crate::Waiting>> {
         self.core.registry.get(name).map(|slot| slot.peek(SHOWN_MAX))
     }
@@ -369,7 +369,7 @@ const SNAPSHOT_WITHIN: Duration = Duration::from_secs(10);
 /// Prometheus itself waits for 10 s, unless it is told otherwise.
 const SCRAPE_WITHIN: Duration = Duration::from_secs(5);
 
-/// All metrics, once it is the asker's turn and those who are asked have had their time.
+/// All metrics, once it is the caller's turn and those who are asked have had their time.
 async fn values(core: &Arc<NodeCore>, request: &Request, within: Duration) -> Result<BTreeMap<String, f64>, Response> {
     let within = match request.query.get("timeout").map(|text| crate::http::limit::duration(text)) {
         None => within,
@@ -512,7 +512,7 @@ impl Feed for DeadLetterFeed {
     }
 }
 
-/// An answer of lines, one for each record. Empty ones show that the feed is open.
+/// A reply of lines, one for each record. Empty ones show that the feed is open.
 fn stream(core: &Arc<NodeCore>, feed: impl Feed, limit: u64) -> Response {
     let (writer, reader) = pipe();
     // The job holds the node for a beat at most, so that a forgotten reader keeps none alive.

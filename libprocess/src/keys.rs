@@ -1,9 +1,8 @@
-//! The cluster key, and the credentials that a node issues to processes which must not see it.
+//! The cluster key, and credentials for executors, which must not see it.
 //!
-//! Whoever holds the key is of the cluster: each node derives from it the authority that signs its own short-lived
-//! certificate with its role, so nothing has to be handed out but the one file. An executor runs foreign tasks: it gets,
-//! by an inherited descriptor, a [`ExecutorCredential`] that opens nothing but the doors for executors of the one node
-//! that issued it.
+//! Each node derives the cluster's certificate authority from the key and signs its own short-lived certificate, so the key
+//! is the only file to distribute. An executor runs untrusted tasks. It inherits an [`ExecutorCredential`] through a file
+//! descriptor, which is valid only for the issuing node's executor ports.
 
 use std::{
     fmt, fs,
@@ -18,10 +17,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Node, Role, transport::tls};
 
-/// Names the file of the cluster key.
+/// The environment variable that holds the path of the cluster key.
 pub const KEY_VARIABLE: &str = "MESOS_CLUSTER_KEY";
 
-/// Where the cluster key is looked for when nothing else names it.
+/// The default path of the cluster key.
 pub const KEY_FILE: &str = "/etc/mesos/cluster-key";
 
 /// A key file is one line; anything longer is something else.
@@ -42,10 +41,10 @@ fn trouble(path: &Path, what: &str, error: &io::Error) -> io::Error {
 }
 
 impl ClusterKey {
-    /// A new random key.
+    /// Generates a random key.
     ///
     /// # Panics
-    /// If the operating system gives no random numbers, without which no key would be a secret.
+    /// If the operating system's random number generator fails.
     pub fn generate() -> ClusterKey {
         let mut key = [0; 32];
         let filled = crate::transport::tls::provider().secure_random.fill(&mut key);
@@ -53,10 +52,10 @@ impl ClusterKey {
         ClusterKey(key)
     }
 
-    /// The key that a file holds.
+    /// Loads a key file.
     ///
     /// # Errors
-    /// No such file, one that others than its owner may read, or one that is no key: a sentence that says what to do.
+    /// The file is missing, malformed, or readable by other users.
     pub fn load(path: impl AsRef<Path>) -> io::Result<ClusterKey> {
         let path = path.as_ref();
         let file = fs::File::open(path).map_err(|error| trouble(path, "cannot be read", &error))?;
@@ -89,10 +88,10 @@ impl ClusterKey {
         Some(ClusterKey(key))
     }
 
-    /// Writes the key to a new file that only its owner may read.
+    /// Writes the key to a new file that only its owner can read.
     ///
     /// # Errors
-    /// A file that exists is never overwritten: with its key all nodes would be cut off that use it.
+    /// The file already exists or cannot be written.
     pub fn write(&self, path: impl AsRef<Path>) -> io::Result<()> {
         let path = path.as_ref();
         let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
@@ -102,11 +101,11 @@ impl ClusterKey {
         written.map_err(|error| trouble(path, "cannot be written", &error))
     }
 
-    /// The key to use: of `file` (the flag `--cluster-key`), else of the file that `MESOS_CLUSTER_KEY` names, else of
-    /// `/etc/mesos/cluster-key`; else, for a node that is bound to loopback, one of this user that is generated once.
+    /// Loads the key from `file` (`--cluster-key`), `MESOS_CLUSTER_KEY` or `/etc/mesos/cluster-key`, in that order. A
+    /// loopback node falls back to a generated per-user key.
     ///
     /// # Errors
-    /// A key file that is named but cannot be used.
+    /// The selected file cannot be used.
     pub fn resolve(file: Option<&Path>, loopback: bool) -> io::Result<Option<ClusterKey>> {
         let variable = std::env::var_os(KEY_VARIABLE).map(PathBuf::from);
         ClusterKey::first(file, variable.as_deref(), Path::new(KEY_FILE), loopback.then(user_file))
@@ -169,9 +168,9 @@ fn user_file() -> io::Result<PathBuf> {
     Ok(folder.join("mesos/cluster-key"))
 }
 
-/// What the process of an executor needs to reach the node that issued it, and no other.
+/// Lets an executor connect to the issuing node, and no other.
 ///
-/// It is handed over by an inherited descriptor: it stands in no environment, no file and no argument.
+/// Pass it through an inherited file descriptor, never in the environment, a file or an argument.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ExecutorCredential {
     pub(crate) node: SocketAddr,
@@ -192,17 +191,17 @@ impl ExecutorCredential {
         self.node
     }
 
-    /// For which executor run it was issued.
+    /// The executor run that it identifies.
     pub fn executor(&self) -> &str {
         &self.executor
     }
 
-    /// What whoever holds it is certified to be.
+    /// The role that it grants.
     pub fn role(&self) -> Role {
         if self.proof.is_some() { Role::Executor } else { Role::Anyone }
     }
 
-    /// Until when it is accepted, as time since the epoch of Unix; none where nobody proves anything.
+    /// Until when it is accepted, as time since the epoch of Unix; `None` where nobody proves anything.
     pub(crate) fn ends(&self) -> Option<std::time::Duration> {
         self.proof.as_ref()?.ends()
     }
@@ -212,18 +211,18 @@ impl ExecutorCredential {
         ExecutorCredential { proof: Some(proof), ..self }
     }
 
-    /// To be handed over.
+    /// Encodes the credential.
     ///
     /// # Errors
-    /// If it is too large to be written, which no issued one is.
+    /// It exceeds the codec's size limit, which an issued credential never does.
     pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
         codec::encode(self).map_err(io::Error::other)
     }
 
-    /// As handed over.
+    /// Decodes a credential.
     ///
     /// # Errors
-    /// Bytes that are no credential.
+    /// The bytes are malformed.
     pub fn from_bytes(bytes: &[u8]) -> io::Result<ExecutorCredential> {
         codec::decode(bytes).map_err(|error| {
             io::Error::new(io::ErrorKind::InvalidData, format!("the credential of the executor is damaged: {error}"))
@@ -231,10 +230,10 @@ impl ExecutorCredential {
     }
 }
 
-/// A credential for one executor run, accepted by this node only. `executor` names the run (executor and container id).
+/// Issues a credential that only this node accepts. `executor` identifies the run by executor and container id.
 ///
 /// # Errors
-/// A node that is not bound issues none.
+/// The node is not bound to an address.
 pub fn executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
     let issuer = node.core.issuer.get().ok_or_else(|| {
         io::Error::other("this node is not bound to an address, so no executor can reach it; start it with bind")

@@ -1,17 +1,17 @@
 //! Actors: spawn, send, supervise and inspect, in one process and across machines.
 //!
 //! ```text
-//!   Node ── Home (thread) ── Slot: mailbox of a name ── life: start, handle…, stop
-//!                                 ▲                        │ Context: the only way out
+//!   Node ── worker thread ── mailbox, one per name ──── actor: start, handle…, stop
+//!                                 ▲                        │ Context
 //!      Pid<M> ── tell/send/ask ───┘                        ▼
-//!   other nodes ◀── frames over QUIC ── Transport      timers, children, links, doors
+//!   other nodes ◀── frames over QUIC ── Transport      timers, children, links, ports
 //! ```
 //!
-//! Invariants: one message at a time per actor; every queue is bounded; no lock is held across an await; time and chance
-//! come from the [`Context`] only, so that the same actors run on threads and, under a seed, in the simulator. This
-//! package knows nothing of clusters of machines, tasks or resources; the clusters in [`membership`] are of its own nodes.
+//! An actor handles one message at a time, and every queue is bounded. Time and randomness come only from the [`Context`],
+//! so the same actors run on threads and in the deterministic simulator ([`testing`]). This crate does not depend on Mesos.
 //!
-//! The [`guide`] teaches it step by step.
+//! Start with the [`guide`]. A few API names differ from the usual terms: [`Life`] is an incarnation, a *door* is a port,
+//! and *room* is capacity.
 
 mod actor;
 mod durable;
@@ -71,32 +71,32 @@ pub use transport::connections::{ConnectionInfo, ReceiverRoom, ReceiverWindow};
 #[doc = include_str!("../docs/guide.md")]
 pub mod guide {}
 
-/// Durations as they are said.
+/// Shorthand constructors for durations.
 pub mod time {
     use std::time::Duration;
 
-    /// That many milliseconds.
+    /// `n` milliseconds.
     pub const fn millis(n: u64) -> Duration {
         Duration::from_millis(n)
     }
 
-    /// That many seconds.
+    /// `n` seconds.
     pub const fn secs(n: u64) -> Duration {
         Duration::from_secs(n)
     }
 
-    /// That many minutes.
+    /// `n` minutes.
     pub const fn mins(n: u64) -> Duration {
         Duration::from_secs(60 * n)
     }
 
-    /// That many hours.
+    /// `n` hours.
     pub const fn hours(n: u64) -> Duration {
         Duration::from_secs(3600 * n)
     }
 }
 
-/// What a program that uses actors needs.
+/// Common imports.
 pub mod prelude {
     pub use crate::{
         Actor, Address, AskError, Context, Exit, ExitNotice, Inspection, Key, Node, Pid, Relation, Reply, Restart, Role,

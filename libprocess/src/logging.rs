@@ -1,7 +1,7 @@
-//! Levels of the log that are raised while a program runs: for all of it for a time, or for one actor.
+//! Runtime overrides of the log level, for the process or for one actor.
 //!
-//! The program's subscriber decides what is logged; one that wants to follow these levels asks [`wants`] as well, and is
-//! asked again about every place that logs whenever they change. While none is raised that costs nothing.
+//! To honour them, a `tracing` subscriber calls [`wants`] in its filter. Each change rebuilds the callsite cache, so there
+//! is no cost while no override is set.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use tracing::{Level, level_filters::LevelFilter};
 /// The highest level that anything was raised to, as a number: 0 for none.
 static HIGHEST: AtomicU8 = AtomicU8::new(0);
 
-/// One change of a level, among all of this process.
+/// Identifies one override, for [`take_back`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Change(u64);
 
@@ -59,12 +59,12 @@ fn change(change: impl FnOnce(&mut Raised, Change)) -> Change {
     this
 }
 
-/// Raises the level of the whole program, or gives it back to its subscriber.
+/// Sets or clears the process-wide override.
 pub fn raise(level: Option<Level>) -> Change {
     change(|raised, this| raised.all = level.map(|level| (level, this)))
 }
 
-/// Gives back the level that this change raised; what was changed anew since then stays.
+/// Reverts an override, unless a later one has replaced it.
 pub fn take_back(old: Change) {
     change(|raised, _| {
         raised.all.take_if(|(_, change)| *change == old);
@@ -72,12 +72,12 @@ pub fn take_back(old: Change) {
     });
 }
 
-/// What the whole program was raised to.
+/// The process-wide override.
 pub fn level() -> Option<Level> {
     raised().all.map(|(level, _)| level)
 }
 
-/// Raises the level for what the actors of this name log while they have their turn, or gives it back.
+/// Sets or clears the override for actors with this name.
 pub fn raise_actor(name: &str, level: Option<Level>) -> Change {
     change(|raised, this| match level {
         Some(level) => drop(raised.actors.insert(name.to_owned(), (level, this))),
@@ -85,12 +85,12 @@ pub fn raise_actor(name: &str, level: Option<Level>) -> Change {
     })
 }
 
-/// What the actors of this name were raised to.
+/// The override for actors with this name.
 pub fn actor_level(name: &str) -> Option<Level> {
     raised().actors.get(name).map(|(level, _)| *level)
 }
 
-/// The most verbose level that anything was raised to: a hint for subscribers.
+/// The most verbose override, as a hint for subscribers.
 pub fn highest() -> LevelFilter {
     match HIGHEST.load(Ordering::Acquire) {
         0 => LevelFilter::OFF,
@@ -102,7 +102,7 @@ pub fn highest() -> LevelFilter {
     }
 }
 
-/// Is an event of that level wanted at this moment on this thread, beyond what the program's subscriber wants?
+/// Whether an override enables this level for the code running on this thread.
 pub fn wants(level: &Level) -> bool {
     if number(*level) > HIGHEST.load(Ordering::Relaxed) {
         return false;
@@ -117,10 +117,10 @@ pub fn wants(level: &Level) -> bool {
     actor.is_some_and(|actor| raised.actors.get(&*actor).is_some_and(enough))
 }
 
-/// The level of that name.
+/// Parses a level name.
 ///
 /// # Errors
-/// A sentence that names the five.
+/// The name is not one of the five levels.
 pub fn parse(text: &str) -> Result<Level, String> {
     text.parse().map_err(|_| format!("{text:?} is no level: it is one of error, warn, info, debug, trace"))
 }

@@ -1,14 +1,13 @@
-//! The mailbox of a name: bounded, many producers, drained in batches, readable from outside without the actor's help.
+//! A bounded multi-producer mailbox, drained in batches and readable from outside.
 //!
-//! Senders push under a short lock; the reader swaps the whole queue out and then pops from its own batch, so the two
-//! meet once per batch. A mailbox belongs to a *name*, not to a life: a restarted actor finds the same (emptied) mailbox,
-//! hence a name-bound pid is one pointer. Control messages (stop, kill, suspend, inspect) have a lane of their own that
-//! overtakes bulk; exit notices and timers keep their place among the messages but are never refused.
+//! Senders push under a short lock. The reader swaps out the whole queue, so they contend once per batch. A mailbox belongs
+//! to a name and is reused after a restart, so a name-bound PID is one pointer. Control messages (stop, kill, suspend,
+//! inspect) use a priority lane. Exit notices and timers keep their order but are never refused.
 //!
-//! Invariant: messages that wait = queue + batch ≤ capacity, notices, timers and piped values not counted. A place that
-//! is put aside while a door makes its message may be given out again: so each thread in a door can add one more.
+//! Invariant: queue + batch ≤ capacity, excluding notices, timers and piped values. A slot reserved while a port converts
+//! its message may be given out again, so each thread inside a port can add one more.
 //!
-//! `tests/models` runs these files under loom: what they use of the rest of the crate has a stand-in there.
+//! `tests/models` runs these files under loom, with stubs for the rest of the crate.
 
 mod envelope;
 mod handles;
@@ -48,7 +47,7 @@ use crate::{
     sync::run_state::RunState,
 };
 
-/// Messages an actor's mailbox holds unless its spawner says otherwise: full of messages of 64 KB it takes 32 MB.
+/// The default mailbox capacity, in messages. With 64 KB messages, a full mailbox takes 32 MB.
 pub const CAPACITY: usize = 512;
 
 /// Whoever took so many messages at once and finds no more expects the next ones at once.
@@ -73,7 +72,7 @@ const SAMPLE: u64 = 64;
 /// In `Head::held_up`: something waits on the control lane.
 const CONTROL: u8 = 1;
 
-/// The actor stands still.
+/// The actor is stalled.
 const SUSPENDED: u8 = 2;
 
 /// What overtakes everything that waits.
@@ -91,11 +90,11 @@ struct Senders<M> {
     /// Pushes allowed before the bound must be computed again.
     room: u32,
     capacity: u32,
-    /// When the present life began, in seconds of the node's clock.
+    /// When the current incarnation began, in seconds of the node's clock.
     started_secs: u32,
     /// The reader found nothing and must be scheduled by the next push.
     parked: bool,
-    /// Somebody waited for room: for so many batches more those who do not wait only get a share of it.
+    /// Somebody waited for capacity: for so many batches more those who do not wait only get a share of it.
     shared: u8,
     overflow: Overflow,
     rare: Option<Box<Rare>>,
@@ -103,17 +102,17 @@ struct Senders<M> {
 
 #[derive(Default)]
 struct Rare {
-    /// Who waits for room.
+    /// Who waits for capacity.
     for_room: Vec<Waker>,
     /// Messages of those who do not wait that may come before others are woken.
     share: u32,
     /// Who waits for messages to be handled, and with how many left in hand the first of them are.
     for_progress: Vec<Waker>,
     progress_at: u32,
-    /// When those who wait for room were woken to find out who still does, in ms of the node's clock.
+    /// When those who wait for capacity were woken to find out who still does, in ms of the node's clock.
     asked_ms: u32,
     control: VecDeque<Control>,
-    /// Messages dropped for want of room, in all lives.
+    /// Messages dropped for want of capacity, in all incarnations.
     displaced: u64,
 }
 
@@ -139,7 +138,7 @@ impl Rare {
 /// lie apart, so that the two sides do not take each other's cache lines away.
 #[repr(C)]
 pub(crate) struct Head {
-    /// Counter of the life that reads; 0 between lives. Written under the senders' lock.
+    /// Counter of the incarnation that reads; 0 between incarnations. Written under the senders' lock.
     life: AtomicU64,
     pub(crate) name: Name,
     pub(crate) family: Lock<Family>,
@@ -156,7 +155,7 @@ pub(crate) struct Head {
     pub(crate) worker: Arc<Worker>,
     /// With fewer messages left in hand the reader wakes some of those who wait; 0 if nobody does.
     wake_below: AtomicU16,
-    /// What is to be done after the handler in work, or before its next turn; see [`crate::actor::lifecycle`].
+    /// What is to be done after the current handler, or before its next turn; see [`crate::actor::lifecycle`].
     pub(crate) after: AtomicU8,
     /// The reader took many at once the last time.
     streams: AtomicBool,
@@ -171,7 +170,7 @@ pub(crate) struct Head {
     pub(crate) since_ms: AtomicU32,
 }
 
-/// A spawner, by its mailbox and life; shared by all its children.
+/// A spawner, by its mailbox and incarnation; shared by all its children.
 pub(crate) struct Parent {
     pub(crate) slot: Weak<dyn AnySlot>,
     pub(crate) counter: u64,
@@ -200,30 +199,30 @@ pub(crate) struct Slot<M> {
 /// A mailbox of any message type.
 pub(crate) trait AnySlot: Send + Sync + 'static {
     fn head(&self) -> &Head;
-    /// Counter of the present life; 0 between lives. It may be over as soon as this is known, unless the senders' lock is
-    /// held or the actor has its turn on this thread.
+    /// Counter of the current incarnation; 0 between incarnations. It may be over as soon as this is known, unless the
+    /// senders' lock is held or the actor has its turn on this thread.
     fn counter(&self) -> u64;
-    /// Puts a message on the control lane of that life; the message comes back if it is over.
+    /// Puts a message on the control lane of that incarnation; the message comes back if it is over.
     fn control(&self, counter: u64, control: Control) -> Result<(), Control>;
-    /// Ends that life without its help.
+    /// Ends that incarnation without its help.
     fn kill(&self, counter: u64);
-    /// Delivers an exit notice; never refused while that life lasts.
+    /// Delivers an exit notice; never refused while that incarnation lasts.
     fn notice(&self, counter: u64, notice: ExitNotice);
-    /// Messages dropped for want of room.
+    /// Messages dropped for want of capacity.
     fn displaced(&self) -> u64;
-    /// Puts a mark behind all that waits in that life; it comes back if that is over.
+    /// Puts a mark behind all that waits in that incarnation; it comes back if that is over.
     fn mark(&self, counter: u64, mark: Mark) -> Result<(), Mark>;
-    /// When its present life began, in seconds of the node's clock.
+    /// When its current incarnation began, in seconds of the node's clock.
     fn started_secs(&self) -> u32;
-    /// How many wait, and how many were handled in all lives.
+    /// How many wait, and how many were handled in all incarnations.
     fn progress(&self) -> (usize, u64);
     /// How many wait, the bound, and the age of the oldest where known.
     fn depth(&self) -> (usize, usize, Option<Duration>);
-    /// Bytes of the mailbox with its room for messages, and of its life's future unless that is at work.
+    /// Bytes of the mailbox with its capacity for messages, and of its incarnation's future unless that is at work.
     fn memory(&self) -> (usize, Option<usize>);
     /// The first messages that wait, formatted from outside.
     fn peek(&self, most: usize) -> Vec<Waiting>;
-    /// A pid of this name without type.
+    /// A PID of this name without type.
     fn pid(&self) -> Pid;
     /// The route (`Arc<dyn Route<D>>`) of the actor's own messages if they have this type.
     fn own_route(&self, message: TypeId) -> Option<Box<dyn Any>>;
@@ -308,7 +307,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         self.me.upgrade().unwrap_or_else(|| unreachable!("a slot outlives its own methods"))
     }
 
-    /// Begins a life: from now on messages are taken.
+    /// Begins an incarnation: from now on messages are taken.
     pub(crate) fn begin(&self, counter: u64, capacity: usize, overflow: Overflow) {
         let mut senders = self.senders.lock();
         senders.capacity = u32::try_from(capacity.max(1)).unwrap_or(u32::MAX);
@@ -319,7 +318,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         self.head.held_up.store(0, Ordering::Relaxed);
         let now = self.head.worker.now();
         senders.started_secs = now.as_secs() as u32;
-        // In this order: whoever sees this life knows that it is starting.
+        // In this order: whoever sees this incarnation knows that it is starting.
         self.head.begin(now);
         self.head.life.store(counter, Ordering::Release);
     }
@@ -329,7 +328,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         self.senders.lock().capacity as usize
     }
 
-    /// Ends the present life and hands out all that waited.
+    /// Ends the current incarnation and hands out all that waited.
     pub(crate) fn end(&self) -> (VecDeque<Envelope<M>>, Vec<Control>) {
         let mut batch = self.batch.lock();
         let mut senders = self.senders.lock();
@@ -356,7 +355,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         dropping_because(Dropped::NoSuchActor, || drop(message));
     }
 
-    /// A question that nobody handles, since its asker has given up.
+    /// A request that nobody handles, since its caller has given up.
     #[cold]
     pub(crate) fn let_go(&self, message: M, from: u64) {
         let node = &self.head.node;
@@ -365,7 +364,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         dropping_because(Dropped::TooLate, || drop(message));
     }
 
-    /// Makes the home run this actor soon.
+    /// Makes the worker run this actor soon.
     pub(crate) fn schedule(&self) {
         if self.head.run_state.schedule() {
             self.head.worker.enqueue(self.shared());

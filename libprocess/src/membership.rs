@@ -1,4 +1,4 @@
-//! Which nodes make up a cluster, and what they know of each other: members, names and groups.
+//! Gossip-based cluster membership, which also replicates names and groups.
 //!
 //! ```text
 //!   Node::join_cluster(seeds) ─▶ actor `members` ◀══ pings, news, comparisons ══▶ `members` of a few other nodes
@@ -7,14 +7,12 @@
 //!   members(), whereis(), group() ◀─ directory        watchers ◀─ changes, one by one
 //! ```
 //!
-//! A node takes part from the moment it knows a seed, or is known as one. Each node owns the entries of its actors (their
-//! names in the cluster and the groups they joined); they vanish with the actor, and with the node. Everybody holds a copy,
-//! so looking something up asks nobody.
+//! A node joins by contacting a seed, or by being contacted as one. It owns its actors' names and group entries, which
+//! disappear with the actor or the node. Every node holds a replica, so lookups are local.
 //!
-//! Promises, in a cluster of up to some hundred nodes: a change is known everywhere within a second, or within 30 s where
-//! one message in five is lost; a node that is gone without a word counts as down 15 s later at most; two halves that were
-//! cut off from each other know each other again within 30 s after the cut is healed, and then each name has one holder:
-//! whoever held it first, by the clocks of the machines. Uniqueness in a cut cluster takes a lease, which this is not.
+//! With up to a few hundred nodes, a change spreads within 1 s, or within 30 s at 20 % message loss. A silent node is
+//! marked down within 15 s. A healed partition converges within 30 s, and the older registration of a name, by wall clock,
+//! wins. Names are not unique during a partition.
 //!
 //! ```
 //! use libprocess::{testing::{seeds, simulate}, time::secs};
@@ -64,21 +62,21 @@ const SUPERVISOR: &str = "membership";
 /// How long a node that leaves waits to say so.
 const GOODBYE: Duration = Duration::from_secs(1);
 
-/// What is known of a member.
+/// A member's liveness.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum MemberState {
-    /// It is there.
+    /// The node is responding.
     Alive,
-    /// It does not answer; what it owns is still counted on.
+    /// The node is not responding, but its entries are still valid.
     Suspect,
-    /// It did not answer for too long: what it owned is forgotten until it is back.
+    /// The node timed out. Its entries are removed until it returns.
     Down,
-    /// It said goodbye.
+    /// The node left gracefully.
     Left,
 }
 
 impl MemberState {
-    /// True if what the node owns counts.
+    /// Whether the node's entries are valid.
     pub fn is_present(self) -> bool {
         matches!(self, MemberState::Alive | MemberState::Suspect)
     }
@@ -100,15 +98,15 @@ impl fmt::Display for MemberState {
 pub struct Member {
     /// Its advertised address.
     pub node: SocketAddr,
-    /// Its present life.
+    /// Its current incarnation.
     pub life: NodeLife,
-    /// What it says it is certified to be; the connection to it proves it.
+    /// The role that it claims. Only a connection to it authenticates that role.
     pub role: Role,
-    /// Whether it is there.
+    /// A member's liveness.
     pub state: MemberState,
 }
 
-/// Why the cluster does not know an actor.
+/// An error from a membership, name or group operation.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClusterError {
     /// Another actor holds the name.
@@ -116,19 +114,19 @@ pub enum ClusterError {
     Held {
         /// The name.
         name: Name,
-        /// Who holds it.
+        /// The current holder.
         by: Address,
     },
     /// A name or group must have 1 to 255 bytes.
     #[error("{0:?} is no name for the cluster: it must have 1 to 255 bytes")]
     BadName(Name),
-    /// The actor is not of this node, or has ended.
+    /// The actor is remote or has exited.
     #[error("only living actors of this node can be entered from here")]
     NoSuchActor,
-    /// This node has entered as many actors as one may: 65,536.
+    /// This node has reached its limit of 65,536 entries.
     #[error("this node has entered as many names and members of groups as one node may")]
     Full,
-    /// The node ends, or another actor took the name `members`.
+    /// The node is shutting down, or another actor has the name `members`.
     #[error("this node takes part in no cluster: {0}")]
     NotStarted(SpawnError),
 }
@@ -199,7 +197,7 @@ impl NodeCore {
         answer.await.map_err(|_| ended)?.ok_or(ClusterError::NoSuchActor)
     }
 
-    /// Tells the present life of an actor what `map` makes of the news.
+    /// Tells the current incarnation of an actor what `map` makes of the news.
     pub(crate) fn teller<W: Debug + Send + 'static>(
         self: &Arc<Self>,
         to: &Pid<W>,
@@ -217,20 +215,20 @@ impl NodeCore {
 }
 
 impl Node {
-    /// Takes part in a cluster, by way of any of these nodes; with none it waits to be found. More seeds may be named later.
-    /// See [`membership`](crate::membership).
+    /// Joins a cluster through any of these seeds. With no seeds, waits to be contacted. Later calls add seeds. See
+    /// [`membership`](crate::membership).
     ///
     /// # Errors
-    /// The node is ending.
+    /// The node is shutting down.
     pub fn join_cluster(&self, seeds: impl IntoIterator<Item = SocketAddr>) -> Result<(), ClusterError> {
         self.join_cluster_through(seeds.into_iter().map(Seed::At))
     }
 
-    /// As [`Node::join_cluster`], by way of nodes that may be known by name: each time one is tried, its name is looked up
-    /// and all that stand behind it are tried. A name that nobody knows is logged, and looked up again.
+    /// Like [`Node::join_cluster`], but accepts host names. Each attempt resolves the name and tries all its addresses.
+    /// Failed lookups are logged and retried.
     ///
     /// # Errors
-    /// The node is ending.
+    /// The node is shutting down.
     pub fn join_cluster_through(&self, seeds: impl IntoIterator<Item = Seed>) -> Result<(), ClusterError> {
         if self.core.is_down() {
             return Err(ClusterError::NotStarted(SpawnError::ShuttingDown));
@@ -249,7 +247,7 @@ impl Node {
         joined.map_err(|_| ClusterError::NotStarted(SpawnError::ShuttingDown))
     }
 
-    /// Says goodbye to the cluster: what this node owns vanishes from the others at once. A node that shuts down does so.
+    /// Leaves the cluster, which removes this node's entries from its peers. Shutdown does this automatically.
     pub async fn leave_cluster(&self) {
         let Some(speaker) = self.find::<Message>(NAME) else { return };
         let (reply, answer) = Reply::pair();
@@ -258,16 +256,16 @@ impl Node {
         }
     }
 
-    /// The nodes of the cluster that are there, this one included if it takes part, by address.
+    /// The live members, including this node if it has joined, sorted by address.
     pub fn members(&self) -> Vec<Member> {
         self.core.directory.members()
     }
 
-    /// Tells an actor of this node which members there are, and from then on each change: one message per member. While the
-    /// actor has no room only the newest of each member is kept for it. The number is for [`Node::unwatch`].
+    /// Sends a local actor one message per member, then one per change. While its mailbox is full, only each member's
+    /// latest state is kept. Returns an id for [`Node::unwatch`].
     ///
     /// # Errors
-    /// The actor has ended, or the node is ending.
+    /// The actor has exited, or the node is shutting down.
     pub async fn watch_members<W: Debug + Send + 'static>(
         &self,
         to: &Pid<W>,
@@ -280,11 +278,10 @@ impl Node {
         self.core.watch_topic(Topic::Members, to, map).await
     }
 
-    /// Takes back what an actor of this node watches under that number: members, a name or a group. When this returns it is told
-    /// nothing more by that watch, but for what waits in its mailbox already. Its others go on, also those of the same.
+    /// Cancels one watch of members, a name or a group. Notifications that are already queued still arrive.
     ///
     /// # Errors
-    /// The node is ending.
+    /// The node is shutting down.
     pub async fn unwatch<W: 'static>(&self, to: &Pid<W>, number: u64) -> Result<(), ClusterError> {
         let (reply, answer) = Reply::pair();
         let unwatch = Message::Unwatch { actor: to.pin().erase(), number, reply };
@@ -295,18 +292,18 @@ impl Node {
 }
 
 impl<A: Actor> Context<A> {
-    /// Tells this actor of the members of the cluster: see [`Node::watch_members`].
+    /// Notifies this actor of membership changes.
     ///
     /// # Errors
-    /// As [`Node::watch_members`].
+    /// See [`Node::watch_members`].
     pub async fn watch_members(&mut self, map: impl Fn(Member) -> A::Message + Send + 'static) -> Result<u64, ClusterError> {
         self.node().watch_members(&self.me(), map).await
     }
 
-    /// Takes back what this actor watches under that number: see [`Node::unwatch`].
+    /// Cancels one of this actor's watches.
     ///
     /// # Errors
-    /// As [`Node::unwatch`].
+    /// See [`Node::unwatch`].
     pub async fn unwatch(&mut self, number: u64) -> Result<(), ClusterError> {
         self.node().unwatch(&self.me(), number).await
     }

@@ -20,17 +20,17 @@ use parking_lot::RwLock;
 pub use self::timer::{Timer, Timing};
 use crate::Clock;
 
-/// Counts up; cheap to clone and to raise.
+/// A monotonic counter. Clones share the value.
 #[derive(Clone, Debug, Default)]
 pub struct Counter(Arc<AtomicU64>);
 
 impl Counter {
-    /// One more.
+    /// Adds one.
     pub fn increment(&self) {
         self.add(1);
     }
 
-    /// So many more.
+    /// Adds to the count.
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
@@ -46,12 +46,12 @@ impl Counter {
 pub struct Gauge(Arc<AtomicI64>);
 
 impl Gauge {
-    /// Sets it, in thousandths of its unit.
+    /// Sets the value, which is stored with three decimal places.
     pub fn set(&self, value: f64) {
         self.0.store((value * 1000.0).round() as i64, Ordering::Relaxed);
     }
 
-    /// Raises it, or lowers it by a negative number: for owners who see each change and never the whole.
+    /// Adds a positive or negative amount.
     pub fn change(&self, by: f64) {
         self.0.fetch_add((by * 1000.0).round() as i64, Ordering::Relaxed);
     }
@@ -76,7 +76,7 @@ enum Metric {
     Timer(Timer),
 }
 
-/// The metrics of a node. A name asked for twice is the same metric.
+/// A node's metric registry. The same name always returns the same metric.
 #[derive(Default)]
 pub struct Metrics(RwLock<BTreeMap<String, Metric>>);
 
@@ -101,12 +101,12 @@ impl Metrics {
         gauge
     }
 
-    /// A number that is computed when somebody looks.
+    /// Registers a value that is computed for each snapshot.
     pub fn pull(&self, name: &str, value: impl Fn() -> f64 + Send + Sync + 'static) {
         self.0.write().insert(name.to_owned(), Metric::Pulled(Arc::new(value)));
     }
 
-    /// A number that somebody else is asked for when somebody looks. One that fails, or does not come in time, is left out.
+    /// Registers a value that is computed asynchronously for each snapshot. It is omitted if it fails or times out.
     pub fn ask<F>(&self, name: &str, value: impl Fn() -> F + Send + Sync + 'static)
     where
         F: Future<Output = Result<f64, String>> + Send + 'static,
@@ -118,8 +118,8 @@ impl Metrics {
         });
     }
 
-    /// Numbers that somebody else is asked for together when somebody looks, by their names, which may differ from time to
-    /// time. If they fail, or do not come in time, they are left out. `prefix` names this question to [`Metrics::remove`].
+    /// Like [`Metrics::ask`], for a set of named values that may vary between snapshots. `prefix` identifies the set for
+    /// [`Metrics::remove`].
     pub fn ask_all<F>(&self, prefix: &str, values: impl Fn() -> F + Send + Sync + 'static)
     where
         F: Future<Output = Result<BTreeMap<String, f64>, String>> + Send + 'static,
@@ -128,7 +128,7 @@ impl Metrics {
         self.0.write().insert(prefix.to_owned(), Metric::Asked(asked));
     }
 
-    /// The timer of that name, which by custom ends in `_ms`; one that is new shows statistics of what ended within `window`.
+    /// Returns the named timer, creating it with this `window` if needed. By convention the name ends in `_ms`.
     pub fn timer(&self, name: &str, window: Duration, clock: Clock) -> Timer {
         if let Some(Metric::Timer(timer)) = self.0.read().get(name) {
             return timer.clone();
@@ -138,12 +138,12 @@ impl Metrics {
         timer
     }
 
-    /// Forgets all metrics whose names begin so.
+    /// Removes all metrics with this prefix.
     pub fn remove(&self, prefix: &str) {
         self.0.write().retain(|name, _| !name.starts_with(prefix));
     }
 
-    /// All values that are here at once, by name; those that are no finite number are left out.
+    /// All synchronous, finite values, by name.
     pub fn snapshot(&self) -> BTreeMap<String, f64> {
         let pulled: Vec<(String, Pulled)>;
         let mut values = BTreeMap::new();
@@ -169,7 +169,7 @@ impl Metrics {
         values
     }
 
-    /// All values, by name, as they are when `until` is ready or all have come; those that failed or were late are left out.
+    /// All values by name. Waits for asynchronous ones until `until` resolves, and omits those that failed or are late.
     pub async fn snapshot_until(&self, until: impl Future<Output = ()>) -> BTreeMap<String, f64> {
         let asked: Vec<Asked> = {
             let metrics = self.0.read();
@@ -198,8 +198,7 @@ impl Metrics {
         values
     }
 
-    /// Values of a snapshot in Prometheus' text format: characters that it does not allow in names become `_`, and of names
-    /// that are the same then the first counts.
+    /// Formats a snapshot for Prometheus. Invalid characters in names become `_`; if names then collide, the first wins.
     pub fn prometheus(&self, values: &BTreeMap<String, f64>) -> String {
         let counters: Vec<String> = {
             let metrics = self.0.read();

@@ -1,8 +1,7 @@
-//! Names that hold in the whole cluster: at most one actor each, found from every node.
+//! Cluster-wide actor names.
 //!
-//! A name belongs to one life of an actor: it vanishes with it, and a restarted actor registers again in its `start`. Of
-//! two that took the same name in two halves of a cut cluster the older one keeps it when they meet; the other one is told
-//! by a message of its own.
+//! A name belongs to one incarnation, so a restarted actor must register again in `start`. If both sides of a partition
+//! register a name, the older registration wins afterwards and the other holder gets [`NameLost`].
 //!
 //! ```
 //! use libprocess::{prelude::*, names::NameLost, testing::{seeds, simulate}};
@@ -55,30 +54,30 @@ use crate::{
     node::NodeCore,
 };
 
-/// Somebody has held the name for longer, in a part of the cluster that was cut off: the name is theirs.
+/// The name was lost to an older registration after a partition healed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NameLost {
     /// The name.
     pub name: Name,
-    /// The life that holds it.
+    /// The incarnation that holds it.
     pub to: Pid,
 }
 
-/// Who holds a name has changed.
+/// The holder of a name has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NameHeld {
     /// The name.
     pub name: Name,
-    /// The life that holds it now, if any does.
+    /// The incarnation that holds it now, if any does.
     pub by: Option<Pid>,
 }
 
 impl Node {
-    /// Gives an actor of this node a name in the cluster, for its present life. `lost` makes the message that tells it
-    /// that another one, who has held it for longer, was met.
+    /// Registers a cluster-wide name for a local actor's current incarnation. `lost` builds the message that it gets if an
+    /// older registration takes the name.
     ///
     /// # Errors
-    /// [`ClusterError::Held`] if another actor is known to hold it.
+    /// [`ClusterError::Held`] if another actor is known to hold the name.
     pub async fn register<M: Debug + Send + 'static>(
         &self,
         name: impl Into<Name>,
@@ -93,29 +92,29 @@ impl Node {
         self.core.enter(Kind::Name, name.into(), actor.erase(), Some(lost)).await
     }
 
-    /// Takes a name of an actor of this node back.
+    /// Releases a local actor's cluster-wide name.
     ///
     /// # Errors
-    /// The node is ending.
+    /// The node is shutting down.
     pub async fn unregister<M: 'static>(&self, name: impl Into<Name>, actor: &Pid<M>) -> Result<(), ClusterError> {
         self.core.withdraw(Kind::Name, name.into(), actor.erase()).await
     }
 
-    /// The life that holds that name in the cluster, as far as this node knows.
+    /// The incarnation that holds that name in the cluster, as far as this node knows.
     pub fn whereis<M: Wire + Debug>(&self, name: &str) -> Option<Pid<M>> {
         self.core.directory.holder(name).map(|holder| self.core.typed(&holder))
     }
 
-    /// The life that holds that name in the cluster, without type.
+    /// Like [`Node::whereis`], but returns an untyped PID.
     pub fn holder(&self, name: &str) -> Option<Pid> {
         self.core.directory.holder(name).map(|holder| self.core.untyped(&holder))
     }
 
-    /// Tells an actor of this node who holds a name, and from then on each change. While the actor has no room only the
-    /// newest is kept for it. The number is for [`Node::unwatch`].
+    /// Sends a local actor the name's holder, then each change. While its mailbox is full, only the latest is kept. Returns
+    /// an id for [`Node::unwatch`].
     ///
     /// # Errors
-    /// The actor has ended, the node is ending, or that is no name.
+    /// The actor has exited, the node is shutting down, or the name is invalid.
     pub async fn watch_name<W: Debug + Send + 'static>(
         &self,
         name: impl Into<Name>,
@@ -145,10 +144,10 @@ impl<A: Actor> Context<A> {
         self.node().register(name, &self.me(), lost).await
     }
 
-    /// Takes a name of this actor back.
+    /// Releases a cluster-wide name of this actor.
     ///
     /// # Errors
-    /// As [`Node::unregister`].
+    /// See [`Node::unregister`].
     pub async fn unregister(&mut self, name: impl Into<Name>) -> Result<(), ClusterError> {
         self.node().unregister(name, &self.me()).await
     }

@@ -1,7 +1,7 @@
-//! A node: the actors of one process, their names, their threads, and the way to other nodes.
+//! A node: one runtime instance, with its actors, threads and transport.
 //!
 //! ```text
-//!   Node ── NodeCore ── Registry (names), Doors (protocols), Exits, DeadLetters, Pending (questions), Transport
+//!   Node ── NodeCore ── Registry (names), Ports (protocols), Exits, DeadLetters, Pending (requests), Transport
 //! ```
 
 pub(crate) mod builder;
@@ -52,7 +52,7 @@ use crate::{
     supervisor::{Shutdown, Supervising, end_and_wait},
 };
 
-/// A node: the actors of one process. Cheap to clone; ends with [`Node::shut_down`].
+/// A runtime instance that hosts actors. Cheap to clone. Stop it with [`Node::shut_down`].
 #[derive(Clone)]
 pub struct Node {
     pub(crate) core: Arc<NodeCore>,
@@ -65,7 +65,7 @@ impl Debug for Node {
 }
 
 impl Node {
-    /// How to start one.
+    /// Returns a builder for a node.
     pub fn builder() -> Builder {
         Builder::new()
     }
@@ -79,12 +79,12 @@ impl Node {
         self.core.address()
     }
 
-    /// This life of it.
+    /// The node's incarnation.
     pub fn life(&self) -> NodeLife {
         self.core.life
     }
 
-    /// What it is certified to be.
+    /// The role in a node's certificate.
     pub fn role(&self) -> Role {
         self.core.role
     }
@@ -99,12 +99,12 @@ impl Node {
         self.core.disk.clone()
     }
 
-    /// Its source of chance.
+    /// Its random number generator.
     pub fn random(&self) -> Random {
         Random::new(self.core.clone())
     }
 
-    /// Starts an actor that is restarted by nobody.
+    /// Starts an unsupervised actor.
     pub fn spawn<A: Actor>(&self, name: impl Into<Name>, args: A::Args) -> Spawn<A> {
         Spawn::new(self.core.clone(), name.into(), args, None)
     }
@@ -114,10 +114,10 @@ impl Node {
         Supervising::new(self.core.clone(), name.into(), None)
     }
 
-    /// The actor at that address, once it is known to be there and to understand `M`.
+    /// Returns a PID after checking that the actor exists and accepts `M`.
     ///
     /// # Errors
-    /// An address that cannot be read, a node that cannot be reached, no such actor, or one that does not understand `M`.
+    /// The address is invalid, the node is unreachable, or no such actor accepts `M`.
     pub async fn connect<M: Wire + Debug>(&self, address: impl AsRef<str>) -> Result<Pid<M>, ConnectError> {
         let address: Address = address.as_ref().parse().map_err(ConnectError::Address)?;
         if address.node != self.core.address() {
@@ -137,23 +137,23 @@ impl Node {
         Ok(self.core.typed(&address))
     }
 
-    /// The actor at that address as one that understands `M`, without asking it.
+    /// Returns a PID for an address without contacting it.
     pub fn pid<M: Wire + Debug>(&self, address: &Address) -> Pid<M> {
         self.core.typed(address)
     }
 
-    /// The actor of this node that holds `name`, if it is told messages of type `M`.
+    /// Looks up a local actor with message type `M`.
     pub fn find<M: 'static>(&self, name: &str) -> Option<Pid<M>> {
         let route = self.core.registry.get(name)?.own_route(TypeId::of::<M>())?;
         route.downcast::<Arc<dyn Route<M>>>().ok().map(|route| Pid::from_route(*route))
     }
 
-    /// The actor at that address, without type.
+    /// Returns an untyped PID for a local or remote address.
     pub fn untyped(&self, address: &Address) -> Pid {
         self.core.untyped(address)
     }
 
-    /// Ends when the present life of `pid` has ended, with the reason.
+    /// Waits for the current incarnation of `pid` to exit, and returns the reason.
     pub async fn ended<M: 'static>(&self, pid: &Pid<M>) -> Exit {
         let pid = pid.erase();
         let (watcher, ended) = Watcher::outside();
@@ -168,40 +168,40 @@ impl Node {
         ended.await.unwrap_or(Exit::NoSuchActor)
     }
 
-    /// Asks an actor of this node to end, kills it after `timeout`, and waits until it is gone.
+    /// Stops a local actor and waits for its exit. Kills it after `timeout`.
     pub async fn stop<M: 'static>(&self, pid: &Pid<M>, timeout: Duration) {
         if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
             let _ = end_and_wait(&self.core, &slot, counter, Shutdown::Within(timeout)).await;
         }
     }
 
-    /// Asks an actor of this node to end once it has handled all that waits for it now, and the answers to the
-    /// [requests](crate::Context::request) that are open then. One that has made requests goes on to handle other messages
-    /// until then. What it has piped or stashed is not waited for.
+    /// Stops a local actor after it has handled its queued messages and the replies to its outstanding
+    /// [requests](crate::Context::request). It keeps handling messages while it waits for those replies. Piped futures and
+    /// stashed messages are not awaited.
     pub fn finish<M: 'static>(&self, pid: &Pid<M>) {
         if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
-            // One whose life is over has ended already.
+            // One whose incarnation is over has ended already.
             let _over = slot.mark(counter, Mark::Stop(Exit::Shutdown));
         }
     }
 
-    /// Ends an actor of this node without its help.
+    /// Kills a local actor without calling its `stop`.
     pub fn kill<M: 'static>(&self, pid: &Pid<M>) {
         if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
             slot.kill(counter);
         }
     }
 
-    /// Lets an actor of this node stand still, or go on.
+    /// Suspends or resumes a local actor.
     pub fn suspend<M: 'static>(&self, pid: &Pid<M>, suspended: bool) -> bool {
         let control = if suspended { Control::Suspend } else { Control::Resume };
         crate::actor::context::local(&pid.erase()).is_some_and(|(slot, counter)| slot.control(counter, control).is_ok())
     }
 
-    /// An actor's own view of itself.
+    /// Calls an actor's [`Actor::inspect`].
     ///
     /// # Errors
-    /// When it is gone, or does not answer in time.
+    /// The actor has exited or does not reply in time.
     pub async fn inspect<M: 'static>(&self, pid: &Pid<M>, timeout: Duration) -> Result<Inspection, AskError> {
         let (slot, counter) = crate::actor::context::local(&pid.erase()).ok_or(AskError::NoSuchActor)?;
         let (reply, answer) = Reply::pair();
@@ -214,22 +214,22 @@ impl Node {
         &self.core.metrics
     }
 
-    /// Its connections to other nodes, those included that are broken at the moment.
+    /// Its connections to other nodes, including broken ones.
     pub fn connections(&self) -> Vec<crate::ConnectionInfo> {
         crate::transport::connections::connections(&self.core)
     }
 
-    /// What could not be delivered.
+    /// Undeliverable messages.
     pub fn dead_letters(&self) -> &DeadLetters {
         &self.core.dead_letters
     }
 
-    /// The newest ends of actors.
+    /// Recent actor exits.
     pub fn exits(&self) -> &Exits {
         &self.core.exits
     }
 
-    /// How many actors live here.
+    /// Number of running actors.
     pub fn actors(&self) -> usize {
         self.core.registry.len()
     }
@@ -239,7 +239,7 @@ impl Node {
         self.core.sleep(time).await;
     }
 
-    /// Runs a future on the node, for edges that are no actors (a command line, an HTTP server).
+    /// Spawns a background future that belongs to no actor.
     pub fn run_beside(&self, future: impl Future<Output = ()> + Send + 'static) {
         Job::start(self.core.engine.main_worker(), future);
     }
@@ -262,16 +262,16 @@ pub(crate) async fn within<T>(
     .await
 }
 
-/// Why no actor was reached.
+/// An error from [`Node::connect`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The text is no address.
+    /// The address is invalid.
     #[error("{0}")]
     Address(libprocess_wire::AddressError),
-    /// The actor of that address was not reached, for this cause.
+    /// The actor could not be reached.
     #[error("{address} was not reached: {cause}")]
     Failed {
-        /// Where it should be.
+        /// The actor's address.
         address: Address,
         /// Why it was not reached.
         cause: AskError,

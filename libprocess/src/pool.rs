@@ -1,9 +1,7 @@
-//! Pools: workers of one kind under a supervisor, behind one pid, as many as are wanted at the moment.
+//! Resizable pools of supervised workers behind one PID.
 //!
-//! Each message goes straight to the mailbox of a worker. A worker that fails is restarted and costs the message in work and
-//! those behind it, as for any actor; one that is taken out when the pool shrinks handles all it was given before it ends,
-//! as for [`Node::finish`].
-//! Workers are not to end by themselves in good order: that would not be a failure, so nobody would take their place.
+//! Messages go directly to a worker's mailbox. A failed worker is restarted and loses its current and queued messages. A
+//! worker removed by shrinking drains first, as with [`Node::finish`]. A worker that exits normally is not replaced.
 //!
 //! ```
 //! use libprocess::prelude::*;
@@ -50,7 +48,7 @@ use crate::{
     supervisor::Supervising,
 };
 
-/// A pool about to start.
+/// A builder for a pool.
 #[must_use = "call start"]
 pub struct Pooling<A: Actor> {
     core: Arc<NodeCore>,
@@ -68,13 +66,13 @@ impl<A: Actor> Pooling<A> {
         Pooling { core: core.clone(), name, args, workers, supervising, routing: Routing::LeastBusy, capacity: None }
     }
 
-    /// Who gets a message: [`Routing::LeastBusy`] by default.
+    /// Sets the routing strategy. Default: [`Routing::LeastBusy`].
     pub fn routing(mut self, routing: Routing<A::Message>) -> Self {
         self.routing = routing;
         self
     }
 
-    /// Restarts of workers allowed within a time; one more, and the pool fails. 3 within a minute by default.
+    /// Sets how many restarts are allowed within a period before the supervisor fails. Default: 3 per minute.
     pub fn intensity(mut self, restarts: u32, within: Duration) -> Self {
         self.supervising = self.supervising.intensity(restarts, within);
         self
@@ -86,7 +84,7 @@ impl<A: Actor> Pooling<A> {
         self
     }
 
-    /// Messages that each worker's mailbox holds.
+    /// Sets each worker's mailbox capacity.
     pub fn capacity(mut self, messages: usize) -> Self {
         self.capacity = Some(messages);
         self
@@ -95,7 +93,7 @@ impl<A: Actor> Pooling<A> {
     /// Starts the supervisor and the workers `NAME-1`, `NAME-2` and so on, spread over the node's threads.
     ///
     /// # Errors
-    /// A name that is taken, or the worker that did not start; those that did are ended again.
+    /// A name is taken or a worker fails to start. Workers that had started are stopped.
     pub async fn start(self) -> Result<Pool<A>, SpawnError> {
         let Pooling { core, name, args, workers, supervising, routing, capacity } = self;
         let supervisor = supervising.start().await?;
@@ -109,7 +107,7 @@ impl<A: Actor> Pooling<A> {
     }
 }
 
-/// A running pool. Dropping this ends nothing: the pool ends with its parent, or by [`Pool::end`].
+/// A handle to a pool. Dropping it has no effect: the pool stops with its parent or on [`Pool::end`].
 pub struct Pool<A: Actor> {
     name: Name,
     args: A::Args,
@@ -128,12 +126,12 @@ impl<A: Actor> fmt::Debug for Pool<A> {
 }
 
 impl<A: Actor> Pool<A> {
-    /// Its pid: each message reaches one worker. Watched or linked it stands for the supervisor.
+    /// A PID that routes messages to workers. Monitors and links on it refer to the supervisor.
     pub fn pid(&self) -> Pid<A::Message> {
         self.router.pid()
     }
 
-    /// The way to the workers, which knows who is least busy.
+    /// The pool's router.
     pub fn router(&self) -> &Router<A::Message> {
         &self.router
     }
@@ -143,12 +141,11 @@ impl<A: Actor> Pool<A> {
         self.names.len()
     }
 
-    /// Starts or ends workers until there are so many. Those that end are told nothing more from now on and first handle
-    /// all that they were told before: this returns when they have. An actor whom the workers ask does not await this in a
-    /// handler, since their open requests would have to time out.
+    /// Changes the number of workers. Removed workers get no new messages, and this returns when they have drained. Do not
+    /// await it in an actor that the workers send requests to, or those requests will time out.
     ///
     /// # Errors
-    /// A worker that did not start; those before it did.
+    /// A worker failed to start. Earlier ones keep running.
     pub async fn resize(&mut self, workers: usize) -> Result<(), SpawnError> {
         while self.names.len() < workers {
             self.started += 1;
@@ -166,7 +163,7 @@ impl<A: Actor> Pool<A> {
         let lives: Vec<Pid<A::Message>> = retiring.iter().map(Pid::pin).collect();
         for life in &lives {
             if let Some((slot, counter)) = crate::actor::context::local(&life.erase()) {
-                // One whose life is over has handled what it could.
+                // One whose incarnation is over has handled what it could.
                 let _over = slot.mark(counter, Mark::Stop(Exit::Normal));
             }
         }
@@ -180,7 +177,7 @@ impl<A: Actor> Pool<A> {
         Ok(())
     }
 
-    /// Ends the pool: all workers handle what they were told, and those that have not after `timeout` are killed.
+    /// Drains and stops all workers, and kills those that exceed `timeout`.
     pub async fn end(mut self, timeout: Duration) {
         let node = Node::from_core(self.router.core().clone());
         let supervisor = self.supervisor.pid();

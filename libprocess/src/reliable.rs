@@ -1,5 +1,4 @@
-//! Messages that arrive once, in order, whatever is lost between: numbered by the sender, sent again until confirmed, and
-//! let through once by the receiver.
+//! Ordered, exactly-once delivery, using sequence numbers, retransmission and deduplication.
 //!
 //! ```text
 //!   sender                                  receiver
@@ -7,18 +6,17 @@
 //!             confirmed ◀── Confirmed{n} ───          └──────▶ else: confirm what is known
 //! ```
 //!
-//! Both halves are plain data that an actor keeps in its state. In memory they cover what the network loses; kept by durable
-//! actors on both sides they cover restarts of either: `put` and `confirmed` are events of the sender, and the receiver
-//! persists what a message did *together with* [`Incoming::took`], so that it is done once.
+//! [`Outgoing`] and [`Incoming`] are plain data for an actor's state. In memory they cover network loss. In durable actors
+//! they also cover restarts: the sender persists `put` and `confirmed`, and the receiver persists a message's effect in the
+//! same event as [`Incoming::took`].
 //!
-//! A receiver that was started anew without what it knew takes nothing more of a stream that was under way: its sender learns it
-//! ([`Outgoing::is_forgotten`]) and may begin another one with the same messages ([`Outgoing::begin_anew`]).
+//! A receiver that has lost its state rejects the rest of a stream. The sender detects this with [`Outgoing::is_forgotten`]
+//! and can resend with [`Outgoing::begin_anew`].
 //!
-//! A receiver never forgets a stream by itself: it could not tell an old message of it from a new one. It has room for a
-//! number of streams, and takes no further one until a sender that is done says so, in a message of the actors' own; see
-//! [`Incoming::forget`].
+//! A receiver tracks a bounded number of streams. It never evicts one, because it could then not recognise duplicates. Call
+//! [`Incoming::forget`] when a sender reports that it is done.
 //!
-//! Two actors that use it, on a network that loses a third of all messages:
+//! This example runs on a network that loses a third of all messages:
 //!
 //! ```
 //! use libprocess::{prelude::*, reliable::{Confirmed, Incoming, Numbered, Outgoing, Taken}, testing::{seeds, simulate}};
@@ -123,27 +121,27 @@ const RESEND_MAX: Duration = Duration::from_secs(60);
 /// So many messages are on their way at once; the others wait until these are confirmed.
 const WINDOW: usize = 64;
 
-/// A message with its number in the stream of its sender.
+/// A message with a stream id and a sequence number.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Numbered<M> {
-    /// The sender's stream: a number drawn once, from [`Context::random`](crate::Context::random).
+    /// The stream id, chosen once with [`Context::random`](crate::Context::random).
     pub stream: u64,
-    /// From 1 on, without gaps.
+    /// The sequence number, consecutive from 1.
     pub number: u64,
-    /// What is said.
+    /// The payload.
     pub message: M,
 }
 
-/// Everything up to this number has arrived.
+/// A cumulative acknowledgement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Confirmed {
-    /// Whose messages.
+    /// The stream id.
     pub stream: u64,
-    /// The last one that was taken.
+    /// The last sequence number handled.
     pub number: u64,
 }
 
-/// What a sender keeps: messages until they are confirmed, at most `bound` of them.
+/// The sender's state: a bounded buffer of unacknowledged messages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outgoing<M> {
     stream: u64,
@@ -152,7 +150,7 @@ pub struct Outgoing<M> {
     waiting: VecDeque<M>,
     bound: usize,
     /// When the first of the window is to be sent again, how often that was done, and how many of the window were sent. Not
-    /// kept: a new life of the sender sends all again.
+    /// kept: a new incarnation of the sender sends all again.
     #[serde(skip)]
     again: Option<Duration>,
     #[serde(skip)]
@@ -161,23 +159,23 @@ pub struct Outgoing<M> {
     sent: usize,
 }
 
-/// There are as many unconfirmed messages as the bound allows: the message comes back.
+/// The buffer of unacknowledged messages is full. Contains the rejected message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("as many messages as are kept wait for their confirmation; send when some have been confirmed")]
 pub struct Full<M>(pub M);
 
 impl<M: Clone> Outgoing<M> {
-    /// Nothing yet. `stream` must be drawn anew for each pair of sender and receiver.
+    /// Creates an empty buffer. Use a new random `stream` for each pair of sender and receiver.
     pub fn new(stream: u64, bound: usize) -> Self {
         Outgoing { stream, first: 1, waiting: VecDeque::new(), bound, again: None, times: 0, sent: 0 }
     }
 
-    /// The stream that its messages belong to.
+    /// The stream id.
     pub fn stream(&self) -> u64 {
         self.stream
     }
 
-    /// Takes in a message; it is on its way with the next [`Outgoing::due`]. Gives its number.
+    /// Queues a message for the next [`Outgoing::due`], and returns its sequence number.
     ///
     /// # Errors
     /// [`Full`], with the message.
@@ -189,12 +187,12 @@ impl<M: Clone> Outgoing<M> {
         Ok(self.first + self.waiting.len() as u64 - 1)
     }
 
-    /// Messages that are not confirmed.
+    /// Number of unacknowledged messages.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// The receiver has everything up to that number. False if that was known, or is of another stream.
+    /// Applies an acknowledgement. Returns false if it is stale or belongs to another stream.
     pub fn confirmed(&mut self, confirmed: Confirmed) -> bool {
         let last = self.first + self.waiting.len() as u64;
         if confirmed.stream != self.stream || confirmed.number < self.first || confirmed.number >= last {
@@ -208,21 +206,20 @@ impl<M: Clone> Outgoing<M> {
         true
     }
 
-    /// True if the receiver knows nothing of this stream, of which it has confirmed messages: it has lost what it knew, and takes
-    /// no further one. A confirmation that was overtaken by a later one says the same only if the way between the two changes
-    /// the order of messages, which that between pids does not.
+    /// Whether the receiver has lost its state for a stream that it had acknowledged. This assumes that acknowledgements
+    /// arrive in order, as they do between PIDs.
     pub fn is_forgotten(&self, confirmed: Confirmed) -> bool {
         confirmed.stream == self.stream && confirmed.number == 0 && self.first > 1
     }
 
-    /// Sends all that is not confirmed under the number of a new stream, drawn as in [`Outgoing::new`]. What the receiver had
-    /// taken without being able to say so is taken twice.
+    /// Moves the unacknowledged messages to a new stream id. Any that were handled but not acknowledged will be handled
+    /// twice.
     pub fn begin_anew(&mut self, stream: u64) {
         (self.stream, self.first) = (stream, 1);
         self.restart();
     }
 
-    /// What is to be sent now: what was never sent, and if nothing was confirmed for too long, everything on its way again.
+    /// Returns the messages to send now: new ones, and all in flight if the retransmission timeout has passed.
     pub fn due(&mut self, now: Duration) -> Vec<Numbered<M>> {
         #[cfg(test)]
         if planted::SENDS_ONCE.get() {
@@ -244,32 +241,31 @@ impl<M: Clone> Outgoing<M> {
         new.map(|at| Numbered { stream: self.stream, number: number(at), message: self.waiting[at].clone() }).collect()
     }
 
-    /// When [`Outgoing::due`] has to be asked again if nothing is confirmed; none if nothing waits.
+    /// When to call [`Outgoing::due`] next, or `None` if nothing is outstanding.
     pub fn next_due(&self) -> Option<Duration> {
         self.again.filter(|_| !self.waiting.is_empty())
     }
 
-    /// Everything is to be sent again with the next [`Outgoing::due`]: the receiver has a new life, or the way to it.
+    /// Makes the next [`Outgoing::due`] resend everything, for example after the receiver restarted.
     pub fn restart(&mut self) {
         (self.sent, self.again, self.times) = (0, None, 0);
     }
 }
 
-/// What a receiver knows of a message that came.
+/// The classification of an incoming message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Taken {
-    /// It is the next one: handle it, note it with [`Incoming::took`], confirm.
+    /// The next in sequence. Handle it, call [`Incoming::took`], and acknowledge.
     New,
-    /// It was handled before: confirm.
+    /// A duplicate. Only acknowledge.
     Again,
-    /// One before it is missing: confirm what is known; the sender sends both again.
+    /// An earlier message is missing. Only acknowledge; the sender will resend both.
     Early,
-    /// It is of a new stream, and there is room for no further one: confirm what is known, which is nothing; the sender sends
-    /// it again until some stream was forgotten.
+    /// A new stream beyond the limit. Only acknowledge; the sender will retry until a slot is free.
     Refused,
 }
 
-/// What a receiver keeps: the last number it took of each stream, of at most so many streams.
+/// The receiver's state: the last sequence number of each stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Incoming {
     /// Last number by stream.
@@ -278,7 +274,7 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// Knows nothing, and has room for `bound` streams: as many as there may be senders that are not done.
+    /// Creates a receiver for up to `bound` concurrent streams.
     pub fn new(bound: usize) -> Self {
         Incoming { taken: BTreeMap::new(), bound }
     }
@@ -287,7 +283,7 @@ impl Incoming {
         self.taken.get(&stream).copied().unwrap_or(0)
     }
 
-    /// Is this message new? Changes nothing.
+    /// Classifies a message without changing any state.
     pub fn look<M>(&self, message: &Numbered<M>) -> Taken {
         let Numbered { stream, number, .. } = *message;
         if self.taken.len() >= self.bound && !self.taken.contains_key(&stream) {
@@ -312,20 +308,19 @@ impl Incoming {
         }
     }
 
-    /// The message with that number was handled. A durable receiver does this where it applies the event of the handling.
+    /// Records a message as handled. A durable receiver calls this in `apply`.
     pub fn took(&mut self, stream: u64, number: u64) {
         let last = self.taken.entry(stream).or_default();
         *last = number.max(*last);
     }
 
-    /// The sender of a stream says that it is done, and its place is free for another one. To be said when everything is
-    /// confirmed and nothing more will be sent under this number, and again until it is answered: to forget twice does no
-    /// harm. A durable receiver does this, too, where it applies an event.
+    /// Frees a finished stream's slot. The sender should request this once everything is acknowledged, and may retry, since
+    /// it is idempotent. A durable receiver calls this in `apply`.
     pub fn forget(&mut self, stream: u64) {
         self.taken.remove(&stream);
     }
 
-    /// What to tell the sender of a stream.
+    /// Returns the acknowledgement for a stream.
     pub fn confirm(&self, stream: u64) -> Confirmed {
         Confirmed { stream, number: self.last(stream) }
     }

@@ -1,8 +1,7 @@
-//! Routers: one pid for many actors, of which each message reaches one, or all.
+//! Routers: one PID that distributes messages over many actors.
 //!
-//! A router is no actor: whoever tells it something picks the receiver itself, so there is no queue on the way and no hop.
-//! Over a group it follows who joins and leaves, on all nodes of the cluster, and costs a message one comparison while
-//! nobody does.
+//! A router is not an actor. The sender picks the receiver, so there is no extra queue or hop. A group router follows
+//! membership changes across the cluster.
 //!
 //! ```
 //! use libprocess::{prelude::*, router::Routing, testing::{Probe, seeds, simulate}};
@@ -64,18 +63,17 @@ const POINTS: u64 = 64;
 /// Up to so many members are all looked at to find the least busy one; beyond it, so many drawn ones.
 const LOOKED_AT: usize = 8;
 
-/// Who gets a message.
+/// A routing strategy.
 pub enum Routing<M> {
-    /// One after the other.
+    /// Each member in turn.
     RoundRobin,
-    /// Whoever has least to do: messages that wait in its mailbox, and questions of this router ([`Router::ask`]) that it has
-    /// not answered. Mailboxes of other nodes are not seen: there as many messages are taken to wait as in those of this node
-    /// on average. One of another node that was not there for such a question is passed over for 5 s. Of more than 8 members 8
-    /// drawn ones are compared.
+    /// The member with the fewest queued messages and outstanding [`Router::ask`] requests. Remote queues are estimated as
+    /// the local average, and an unreachable member is skipped for 5 s. With more than 8 members, 8 random ones are
+    /// compared.
     LeastBusy,
-    /// Always the same member for a key, which is made of the message; when a member goes only its keys move.
+    /// The member chosen by a key derived from the message. When a member leaves, only its keys move.
     ConsistentHash(fn(&M) -> u64),
-    /// All of them, each a copy made by this. A full or lost member does not stop the others.
+    /// Every member gets a copy made by this function. A full or lost member does not affect the others.
     Broadcast(fn(&M) -> M),
 }
 
@@ -108,9 +106,9 @@ struct Target<M: 'static> {
     pid: Pid<M>,
     /// Its mailbox, where it is of this node.
     slot: Option<Arc<dyn AnySlot>>,
-    /// What this router's questions tell of it.
+    /// What this router's requests tell of it.
     record: Arc<Record>,
-    /// The last message that it did not take failed for something else than room: its room is not worth waiting for.
+    /// The last message that it did not take failed for something else than capacity: its capacity is not worth waiting for.
     refuses: AtomicBool,
 }
 
@@ -146,9 +144,9 @@ impl<M: 'static> Target<M> {
 /// What a member has to do.
 #[derive(Clone, Copy, Default)]
 struct Load {
-    /// Questions of this router.
+    /// Requests of this router.
     asked: usize,
-    /// Everything else that waits in its mailbox; none where that is not seen.
+    /// Everything else that waits in its mailbox; `None` where that is not seen.
     told: Option<usize>,
 }
 
@@ -395,7 +393,7 @@ impl<M: Debug + Send + 'static> Route<M> for Shared<M> {
         let targets = self.targets.read_recursive();
         let has_room = |target: &Target<M>| target.pid.route().poll_room(target.pid.life(), message, cx).is_ready();
         let ready = match (self.routing, message) {
-            // Nobody else's room is of use to a key.
+            // Nobody else's capacity is of use to a key.
             (Routing::ConsistentHash(_), Some(message)) => {
                 targets.all.get(self.first(&targets, message)).is_none_or(has_room)
             }
@@ -413,7 +411,7 @@ impl<M: Debug + Send + 'static> Route<M> for Shared<M> {
     }
 }
 
-/// One pid for many actors. Cheap to clone.
+/// One PID for many actors. Cheap to clone.
 pub struct Router<M: 'static>(Arc<Shared<M>>);
 
 impl<M> Clone for Router<M> {
@@ -435,7 +433,7 @@ impl<M> Routing<M> {
 }
 
 impl<M: Debug + Send + 'static> Router<M> {
-    /// A router over pids that are set.
+    /// A router over PIDs that are set.
     pub(crate) fn of_set(core: Arc<NodeCore>, name: Name, routing: Routing<M>, anchor: Option<Pid>) -> Self {
         let targets = RwLock::new(Targets { all: Vec::new(), ring: Vec::new(), seen: 0 });
         let (next, lost, waiting) = Default::default();
@@ -454,7 +452,7 @@ impl<M: Debug + Send + 'static> Router<M> {
         self.0.redraw(&mut targets);
     }
 
-    /// Takes the newest pids out until there are so many. When this returns, none of them is told anything more.
+    /// Takes the newest PIDs out until there are so many. When this returns, none of them is told anything more.
     pub(crate) fn cut_to(&self, left: usize) -> Vec<Pid<M>> {
         let mut targets = self.0.targets.write();
         let from = left.min(targets.all.len());
@@ -463,29 +461,29 @@ impl<M: Debug + Send + 'static> Router<M> {
         cut.into_iter().map(|target| target.pid).collect()
     }
 
-    /// A pid whose messages each reach one member, or all: to be told, asked, and handed on within this node.
+    /// A PID that routes its messages. It is valid only on this node.
     ///
-    /// Errors are those of the members: *full* if none that may get the message has room, *no such actor* if there is none.
+    /// Sending fails with `Full` if all eligible members are full, and with `NoSuchActor` if there are none.
     pub fn pid(&self) -> Pid<M> {
         Pid::from_route(self.0.clone() as Arc<dyn Route<M>>)
     }
 
-    /// Tells one member, or all.
+    /// Routes a message without waiting.
     ///
     /// # Errors
-    /// As for [`Router::pid`]; the message comes back.
+    /// See [`Router::pid`]. The error contains the message.
     pub fn tell(&self, message: M) -> Result<(), TellError<M>> {
         self.pid().tell(message)
     }
 
-    /// Asks one member. Unlike a question over [`Router::pid`] it counts as something that this member has to do, until it
-    /// is answered or given up.
+    /// Sends a request to one member. Unlike a request through [`Router::pid`], it counts towards that member's load until
+    /// it completes.
     pub fn ask<T: Send + 'static>(&self, question: impl FnOnce(Reply<T>) -> M, timeout: Duration) -> Asked<M, T> {
         let Routing::LeastBusy = self.0.routing else { return Asked::new(self.pid().ask(question, timeout), None) };
         self.0.refresh();
         let mut taker = None;
         let ask = self.pid().ask_by(question, timeout, |message, term| {
-            // Held while the question is delivered, as for messages.
+            // Held while the request is delivered, as for messages.
             let targets = self.0.targets.read_recursive();
             let first = self.0.least_busy(&targets);
             let target = self.0.give_one(&targets, first, message, |route, life, message| route.ask(life, message, term))?;
@@ -501,12 +499,12 @@ impl<M: Debug + Send + 'static> Router<M> {
         self.0.targets.read_recursive().all.len()
     }
 
-    /// True if a message would reach nobody.
+    /// Whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Copies of broadcast messages that a member did not take. A message that none took is not lost: it comes back.
+    /// Number of broadcast copies that members rejected. A message that all reject is returned instead.
     pub fn lost(&self) -> u64 {
         self.0.lost.load(Ordering::Relaxed)
     }

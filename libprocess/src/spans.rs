@@ -1,4 +1,4 @@
-//! Spans: which message caused which, across actors and nodes, for OpenTelemetry.
+//! Distributed tracing with OpenTelemetry, across actors and nodes.
 //!
 //! ```text
 //!   one in so many messages, or Node::traced ──▶ trace ──▶ messages carry it ──▶ handler = span ──▶ its messages carry it
@@ -6,9 +6,8 @@
 //!                                          bounded list, lost ones counted ◀────────┘──▶ SpanSink, once a second
 //! ```
 //!
-//! Every message that is sent while a message of a trace is handled belongs to that trace too, wherever its receiver lives.
-//! Each handler of such a message is a span, shown as one of the crate `tracing` while it runs, so that what it logs names
-//! the trace. A node without a sink records nothing, and passes the trace on.
+//! A message sent by a traced handler joins the same trace. Each handler is one span, and runs inside a `tracing` span so
+//! that its logs carry the trace id. A node without a sink records nothing but still propagates the trace.
 
 mod otlp;
 
@@ -44,25 +43,25 @@ const BATCH_MAX: usize = 1024;
 /// At the end of its node the sink has so long to take what is left.
 pub(crate) const LAST_WITHIN: Duration = Duration::from_secs(2);
 
-/// What a span is of.
+/// The kind of work that a span covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SpanKind {
     /// The handler of a message.
     Message,
-    /// Work that a program gave a name to, by [`Node::traced`].
+    /// Work wrapped in [`Node::traced`].
     Work,
 }
 
-/// A piece of work of a trace.
+/// A completed span.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Span {
-    /// Names the trace; never 0.
+    /// The trace id, never 0.
     pub trace: u128,
-    /// Names the span; never 0.
+    /// The span id, never 0.
     pub id: u64,
-    /// The span whose handler sent the message; none for the first of a trace.
+    /// The span whose handler sent the message; `None` for the first of a trace.
     pub parent: Option<u64>,
-    /// What it is of.
+    /// The kind of work that a span covers.
     pub kind: SpanKind,
     /// Name of the actor.
     pub actor: String,
@@ -70,19 +69,19 @@ pub struct Span {
     pub node: String,
     /// Variant of the message, or name of the work.
     pub message: String,
-    /// Who sent it.
+    /// The sender.
     pub from: String,
     /// When it began: time since the Unix epoch.
     pub begun: Duration,
     /// How long it took.
     pub took: Duration,
-    /// `handled`, or how it ended otherwise.
+    /// `handled`, or the failure.
     pub outcome: String,
 }
 
-/// Takes spans away.
+/// An exporter of spans.
 pub trait SpanSink: Send + Sync + 'static {
-    /// Takes a batch. On an error the batch is lost: logged and counted in `libprocess/spans_lost`.
+    /// Exports a batch. On error the batch is dropped, logged and counted in `libprocess/spans_lost`.
     fn take(&self, spans: Vec<Span>) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 }
 
@@ -117,8 +116,7 @@ fn present() -> Present {
     }
 }
 
-/// The place in the trace of what is sent now on this thread, as the header `traceparent` of W3C names it: for requests to
-/// what is no actor. None if it belongs to no trace.
+/// The current trace context as a W3C `traceparent` header, or `None` outside a trace.
 pub fn traceparent() -> Option<String> {
     let TraceContext { trace, span, flags } = message_context::current()?.trace?;
     Some(format!("00-{trace:032x}-{span:016x}-{flags:02x}"))
@@ -132,7 +130,7 @@ fn next(core: &NodeCore, parent: Option<TraceContext>) -> TraceContext {
 }
 
 impl Spans {
-    /// The span of a message whose handler begins, and what the messages carry from now on that it sends; none if the
+    /// The span of a message whose handler begins, and what the messages carry from now on that it sends; `None` if the
     /// message belongs to no trace and begins none.
     pub(crate) fn begin(
         self: &Arc<Self>,
@@ -238,10 +236,10 @@ impl Drop for Working {
 }
 
 impl Node {
-    /// Gives spans to `sink` from now on, at most once a second, and what is left at the end of the node. One in `every`
-    /// messages that belong to no trace begins one; with 0 none does, and what [`Node::traced`] and other nodes began is
-    /// recorded only. At most 4,096 spans wait; those that were lost are counted in `libprocess/spans_lost`. A sink that was
-    /// there before gets no more.
+    /// Exports spans to `sink` once a second and at shutdown, replacing any earlier sink.
+    ///
+    /// One in `every` untraced messages starts a trace. With 0, only traces from [`Node::traced`] and other nodes are
+    /// recorded. Up to 4,096 spans are buffered, and `libprocess/spans_lost` counts the overflow.
     pub fn export_spans(&self, every: u64, sink: impl SpanSink) {
         let lost = Arc::new(AtomicU64::new(0));
         let counted = lost.clone();
@@ -252,13 +250,13 @@ impl Node {
         Job::start(self.core.engine.main_worker(), export(Arc::downgrade(&self.core), Arc::downgrade(&spans)));
     }
 
-    /// No spans any more.
+    /// Stops exporting spans.
     pub fn stop_spans(&self) {
         self.core.observers.set_spans(None);
     }
 
-    /// Runs `work` under a name as a span: of the trace of the message in work, else as the first of a trace of its own,
-    /// whatever the sampling says. What is sent in it belongs to that trace, on this node and on others.
+    /// Runs `work` in a named span, regardless of sampling. The span joins the current trace or starts one, and messages
+    /// sent from it propagate that trace.
     ///
     /// ```
     /// # use libprocess::prelude::*;

@@ -1,5 +1,5 @@
-//! Supervisors: start children in order, restart them by a strategy, end them in reverse order, and fail upward when
-//! restarts come too often.
+//! Supervisors start children in order, restart them by a strategy, stop them in reverse order, and escalate frequent
+//! failures.
 //!
 //! ```text
 //! node.supervisor("top")
@@ -11,8 +11,7 @@
 //!     .start().await?;
 //! ```
 //!
-//! Children that are named before the start belong to the supervisor: it starts them, and starts them again when it is
-//! restarted itself. Those that are added later are gone with its life, like children of any actor.
+//! Static children, declared before the start, are restarted with the supervisor. Dynamic children, added later, are not.
 
 mod children;
 mod policy;
@@ -51,7 +50,7 @@ enum Parentage {
     Supervisor(Pid<Request>),
 }
 
-/// A supervisor about to start.
+/// A builder for a supervisor.
 #[must_use = "call start"]
 pub struct Supervising {
     core: Arc<NodeCore>,
@@ -73,22 +72,21 @@ impl Supervising {
         self
     }
 
-    /// Restarts allowed within a time; one more, and the supervisor fails. 3 within a minute by default.
+    /// Sets how many restarts are allowed within a period before the supervisor fails. Default: 3 per minute.
     pub fn intensity(mut self, restarts: u32, within: Duration) -> Self {
         self.settings.restarts_max = restarts;
         self.settings.within = within;
         self
     }
 
-    /// Waits before each restart, doubling from the least to the most with each failure of a child, with jitter (up to half
-    /// less); at once by default.
+    /// Sets the range of the restart delay, which doubles with each failure of a child. Jitter shortens it by up to half.
+    /// Default: no delay.
     pub fn backoff(mut self, times: std::ops::RangeInclusive<Duration>) -> Self {
         self.settings.backoff = Some((*times.start(), *times.end()));
         self
     }
 
-    /// A child that ran this long since its restart is well again: its next failure waits the least time. By default the
-    /// longest wait.
+    /// Resets a child's backoff once it has run this long. Default: the maximum delay.
     pub fn stable_after(mut self, time: Duration) -> Self {
         self.settings.stable = Some(time);
         self
@@ -100,7 +98,7 @@ impl Supervising {
         self
     }
 
-    /// A child that belongs to it: started with it, in the order of these calls, and again after its own restart.
+    /// Adds a static child. Static children start in order, each time the supervisor starts.
     pub fn with<A: Actor>(
         mut self,
         name: impl Into<Name>,
@@ -112,7 +110,7 @@ impl Supervising {
         self
     }
 
-    /// A supervisor that belongs to it, as [`Supervising::with`]; it has all the time it needs to end its own children.
+    /// Adds a nested supervisor as a static child, with no shutdown timeout.
     pub fn group(mut self, name: impl Into<Name>, group: impl FnOnce(Supervising) -> Supervising) -> Self {
         let name = name.into();
         let inner = group(Supervising::new(self.core.clone(), name.clone(), None));
@@ -120,10 +118,10 @@ impl Supervising {
         self
     }
 
-    /// Starts the supervisor, with the children that belong to it.
+    /// Starts the supervisor and its static children.
     ///
     /// # Errors
-    /// As for any actor; the first of its children that did not start.
+    /// The supervisor or a child failed to start.
     pub async fn start(self) -> Result<Supervisor, SpawnError> {
         let Supervising { core, name, above, settings, placement } = self;
         let parent = match above {
@@ -164,17 +162,17 @@ impl Supervisor {
         Some(Supervisor { pid: node.find(name)?, core: node.core.clone() })
     }
 
-    /// Its pid: to link, monitor or inspect.
+    /// Its PID: to link, monitor or inspect.
     pub fn pid(&self) -> Pid {
         self.pid.erase()
     }
 
-    /// A child to be started and kept running.
+    /// Returns a builder for a dynamic child.
     pub fn child<A: Actor>(&self, name: impl Into<Name>, args: A::Args) -> NewChild<A> {
         NewChild { supervisor: self.pid.clone(), name: name.into(), args, policy: ChildPolicy::DEFAULT }
     }
 
-    /// A supervisor as its child: when that fails, this one restarts it or fails upward in turn.
+    /// Returns a builder for a nested supervisor.
     pub fn supervisor(&self, name: impl Into<Name>) -> Supervising {
         let mut inner = Supervising::new(self.core.clone(), name.into(), None);
         inner.above = Parentage::Supervisor(self.pid.clone());
@@ -191,10 +189,10 @@ impl Supervisor {
         answer.await
     }
 
-    /// Starts many children of one type: in order, but without waiting for one before the next begins. All or none.
+    /// Starts many children of one type concurrently.
     ///
     /// # Errors
-    /// The first one's that did not start; those that did are ended again.
+    /// Returns the first failure, after stopping the children that had started.
     pub async fn children<A: Actor>(
         &self,
         each: impl IntoIterator<Item = (Name, A::Args), IntoIter: Send + 'static>,
@@ -207,10 +205,10 @@ impl Supervisor {
         answer.await.map_err(|_| SpawnError::ShuttingDown)?
     }
 
-    /// Ends a child for good; false if there is none of that name.
+    /// Stops and removes a child. Returns false if it does not exist.
     ///
     /// # Errors
-    /// When the supervisor is gone.
+    /// The supervisor has exited.
     pub async fn stop_child(&self, name: impl Into<Name>) -> Result<bool, AskError> {
         let name = name.into();
         let (reply, answer) = Reply::pair();
@@ -234,7 +232,7 @@ async fn start_child<A: Actor>(
     Ok(Pid::from_route(*route.ok_or(SpawnError::ShuttingDown)?))
 }
 
-/// A child about to start.
+/// A builder for a dynamic child.
 #[must_use = "call start"]
 pub struct NewChild<A: Actor> {
     supervisor: Pid<Request>,
@@ -286,10 +284,10 @@ impl<A: Actor> NewChild<A> {
         self
     }
 
-    /// Starts it; its pid is bound to the name, so it follows restarts.
+    /// Starts the child and returns a PID that follows its restarts.
     ///
     /// # Errors
-    /// What its `start` returned, a name that is taken, or a supervisor that is gone.
+    /// Its `start` failed, the name is taken, or the supervisor has exited.
     pub async fn start(self) -> Result<Pid<A::Message>, SpawnError> {
         start_child::<A>(&self.supervisor, self.name, For::<A>::new(self.args, self.policy)).await
     }

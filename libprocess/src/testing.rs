@@ -1,5 +1,4 @@
-//! Tests without waiting: the same actors as in production, on one thread, under virtual time, in an order and with faults
-//! that a seed draws.
+//! Deterministic simulation: production actors on one thread, in virtual time, with scheduling and faults chosen by a seed.
 //!
 //! ```
 //! use libprocess::{prelude::*, testing::{seeds, simulate}};
@@ -26,10 +25,8 @@
 //! });
 //! ```
 //!
-//! A failing seed prints the line that repeats it, and then one with no more of the drawn faults than its failure needs. Of
-//! several seeds the first and every tenth after it run twice, and both runs must have done the same, step by step: a test of
-//! the simulator's promise that comes with those tests. The faults that were injected are printed, and a test fails if a kind
-//! of fault that it asked for never happened.
+//! A failing seed prints the command that replays it, then one with a reduced set of faults. The first seed and every tenth
+//! after it run twice to check determinism. A test also fails if a kind of fault that it requested never occurred.
 
 mod disk;
 mod faults;

@@ -1,14 +1,13 @@
-//! Topics: whoever publishes knows no subscriber, on whatever node of the cluster either is.
+//! Cluster-wide publish-subscribe.
 //!
 //! ```text
 //!   publisher ──one message per node──▶ hub of that node ──▶ subscribers' mailboxes
 //!                                        └ per subscriber a bounded queue, for when its mailbox is full
 //! ```
 //!
-//! A node has a hub for a topic while anybody there subscribes; it stands in the group `topic:NAME`, and a message goes once
-//! to each hub. What a subscriber has no room for waits in the hub up to a bound, and beyond it the subscriber's own
-//! [`Slow`] decides, so a slow one costs the others nothing. What was published reaches whoever subscribes at that moment, at
-//! most once, and from one publisher in order.
+//! A node with subscribers runs one hub per topic, in the group `topic:NAME`, and each message is sent once per hub. The
+//! hub buffers for slow subscribers according to their [`Slow`] policy, so they do not delay others. Current subscribers
+//! get each message at most once, in order per publisher.
 //!
 //! ```
 //! use libprocess::{prelude::*, testing::{Probe, seeds, simulate}, topics::Slow};
@@ -52,14 +51,14 @@ use crate::{
     router::{Router, Routing},
 };
 
-/// What becomes of messages for a subscriber whose mailbox is full, once so many of them wait.
+/// The buffer size and overflow policy for a subscriber whose mailbox is full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Slow {
-    /// The oldest of them is dropped for the new one: who reads late reads what is new.
+    /// Drops the oldest buffered message.
     DropOldest(usize),
-    /// The new one is dropped: who reads late reads on where it was.
+    /// Drops the new message.
     DropNewest(usize),
-    /// It is subscribed no more; what waits still comes. [`Subscription::is_active`] tells.
+    /// Ends the subscription (see [`Subscription::is_active`]). Buffered messages still arrive.
     Refuse(usize),
 }
 
@@ -78,7 +77,7 @@ struct Counts {
     ended: AtomicBool,
 }
 
-/// A subscription, to be looked at. Dropping it ends nothing: it ends with the subscriber, or by [`Subscription::cancel`].
+/// A handle to a subscription. Dropping it has no effect: use [`Subscription::cancel`] or stop the subscriber.
 #[derive(Clone)]
 pub struct Subscription(Arc<Counts>);
 
@@ -89,23 +88,23 @@ impl Debug for Subscription {
 }
 
 impl Subscription {
-    /// Messages that the subscriber's mailbox took, or that wait for it.
+    /// Number of messages delivered or buffered.
     pub fn delivered(&self) -> u64 {
         self.0.delivered.load(Ordering::Relaxed)
     }
 
-    /// Messages that it did not get because it was slow.
+    /// Number of messages dropped because the subscriber was slow.
     pub fn dropped(&self) -> u64 {
         self.0.dropped.load(Ordering::Relaxed)
     }
 
-    /// False once it has ended: cancelled, refused for being slow, because what makes the subscriber's message panicked, or
-    /// with its subscriber.
+    /// False after cancellation, overflow under [`Slow::Refuse`], a panic in the mapping function, or the subscriber's
+    /// exit.
     pub fn is_active(&self) -> bool {
         !self.0.ended.load(Ordering::Relaxed)
     }
 
-    /// Ends it: nothing that is published from now on comes.
+    /// Unsubscribes from future messages.
     pub fn cancel(&self) {
         // The hub sees it when it would hand something on.
         self.0.ended.store(true, Ordering::Relaxed);
@@ -133,8 +132,8 @@ impl<M> Debug for Topic<M> {
 }
 
 impl<M: Wire + Clone + Debug> Topic<M> {
-    /// Publishes a message; gives the number of nodes that it is on its way to. Never waits: a node whose hub has no room
-    /// does not get it, see [`Topic::lost`].
+    /// Publishes without waiting, and returns the number of nodes sent to. A node whose hub is full is skipped; see
+    /// [`Topic::lost`].
     pub fn publish(&self, message: M) -> usize {
         let (nodes, before) = (self.hubs.len(), self.hubs.lost());
         match self.hubs.tell(message) {
@@ -143,16 +142,16 @@ impl<M: Wire + Clone + Debug> Topic<M> {
         }
     }
 
-    /// Messages of this handle that a node had no room for, counted per node.
+    /// Number of times that this handle skipped a full node.
     pub fn lost(&self) -> u64 {
         self.hubs.lost()
     }
 
-    /// Subscribes an actor of this node, for its present life: `map` makes its own message of what is published. If it panics,
-    /// that subscription ends and no other.
+    /// Subscribes a local actor's current incarnation. `map` converts to its message type; a panic there ends only this
+    /// subscription.
     ///
     /// # Errors
-    /// The node is ending, or that is no name for a topic.
+    /// The node is shutting down, or the topic name is invalid.
     pub async fn subscribe<W: Debug + Send + 'static>(
         &self,
         to: &Pid<W>,
@@ -177,8 +176,7 @@ impl<M: Wire + Clone + Debug> Topic<M> {
 }
 
 impl Node {
-    /// A topic of the cluster: to publish, and to subscribe actors of this node. Topics of the same name carry the same type
-    /// of message everywhere.
+    /// Returns a handle to a cluster-wide topic. All users of a topic must use the same message type.
     pub fn topic<M: Wire + Clone + Debug>(&self, name: impl Into<Name>) -> Topic<M> {
         let name = name.into();
         let hubs = self.router(format!("topic:{name}"), Routing::Broadcast(M::clone));
@@ -211,7 +209,7 @@ enum Asked<M: 'static> {
         subscriber: Box<dyn Subscriber<M>>,
         reply: Reply<()>,
     },
-    /// The subscriber of that number has room.
+    /// The subscriber of that number has capacity.
     Room(u64, Room),
 }
 

@@ -1,9 +1,9 @@
-//! The way to other nodes, and what a node asks of it.
+//! Messaging between nodes. In this module a *link* is a connection, and a *lane* is one of its two streams.
 //!
 //! ```text
-//!   Pid<M> of another node ─ path ─▶ peer: outbox ─▶ session ─▶ link ══ carrier ══▶ session ─▶ inbox ─▶ doors, mailboxes
+//!   Pid<M> of another node ─ path ─▶ peer: outbox ─▶ session ─▶ link ══ carrier ══▶ session ─▶ inbox ─▶ ports, mailboxes
 //!                                     relations (watches, links, connects)
-//!   outbox:  credit (room at each receiver), large (messages in turns), ahead (how many of these), kept (what is not acknowledged)
+//!   outbox:  credit (flow control), large (fragmentation), in_flight (its limit), retransmit (unacknowledged frames)
 //!   inbox:   credit (what was handled), assembly (parts that become whole), oversized (one at a time per receiver)
 //!   carrier: quic (bind, socket, tls, renewal) in production, simulated links under the same code in tests
 //! ```
@@ -50,14 +50,14 @@ pub(crate) type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub(crate) trait Transport: Send + Sync + 'static {
     /// The way to the node with that address; dials on first use.
     fn path(&self, node: SocketAddr) -> Arc<dyn Path>;
-    /// Sends the answer of a question that came from another node, over any live connection to it.
+    /// Sends the reply of a request that came from another node, over any live connection to it.
     fn answer(&self, token: Token, result: Result<Vec<u8>, AskError>);
-    /// The asker of that question to that node gave up.
+    /// The caller of that request to that node gave up.
     fn give_up(&self, node: SocketAddr, question: u64);
     /// Checks that the actor is there and understands the protocol; its address as its node advertises it.
     fn connect(self: Arc<Self>, to: Address, protocol: &'static str, version: u16) -> Boxed<Result<Address, AskError>>;
-    /// Watches an actor of another node: its life, or (name-bound) the present holder, once. If an actor does that to link itself,
-    /// the other one is told its end.
+    /// Watches an actor of another node: its incarnation, or (name-bound) the present holder, once. If an actor does that to
+    /// link itself, the other one is told its end.
     fn watch(&self, target: Address, watcher: Watcher);
     /// Takes a watcher back; false if it was told already.
     fn unwatch(&self, target: &Address, watcher: &Arc<dyn AnySlot>, counter: u64, relation: Relation) -> bool;
@@ -65,7 +65,7 @@ pub(crate) trait Transport: Send + Sync + 'static {
     fn shut_down(&self) -> Boxed<()>;
     /// Forgets all connections and what waits, without a word to anybody.
     fn vanish(&self);
-    /// Most bytes of a message or an answer.
+    /// Most bytes of a message or a reply.
     fn message_max(&self) -> usize;
     /// All connections that there are or were.
     fn connections(&self) -> Vec<connections::ConnectionInfo>;

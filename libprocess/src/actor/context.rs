@@ -1,5 +1,4 @@
-//! [`Context`]: an actor's only way out. Its own pid, timers, children, links, the clock, chance, and futures that come
-//! back as messages.
+//! [`Context`]: an actor's access to timers, children, links, time, randomness and background futures.
 
 mod marks;
 mod relations;
@@ -33,7 +32,7 @@ use crate::{
     sync::waiter_list,
 };
 
-/// An actor's only way out; lives as long as one life of it.
+/// An actor's handle to the runtime, valid for one incarnation.
 pub struct Context<A: Actor> {
     pub(crate) slot: Arc<Slot<A::Message>>,
     pub(crate) pace: SliceUsage,
@@ -44,7 +43,7 @@ pub struct Context<A: Actor> {
 }
 
 pub(crate) struct Rare<M> {
-    /// What it wants to end with after the present message.
+    /// What it wants to end with after the current message.
     exit: Option<Exit>,
     timers: Armed<M>,
     monitors: u64,
@@ -54,14 +53,14 @@ pub(crate) struct Rare<M> {
     /// The next message panics with this text.
     planted: Option<Arc<str>>,
     jobs: Vec<Arc<Job>>,
-    /// Those of them that wait for an answer, and some that have it.
+    /// Those of them that wait for a reply, and some that have it.
     requests: Vec<Arc<Job>>,
     /// How many marks it has reached.
     marks: u64,
     as_parent: Option<Arc<Parent>>,
     /// Number of its history in the node's journal.
     history: Option<u32>,
-    /// The message in work, where it is looked at.
+    /// The current message, where it is looked at.
     observation: Option<Box<Observation>>,
 }
 
@@ -97,12 +96,12 @@ impl<A: Actor> Context<A> {
         self.slot.clone()
     }
 
-    /// This actor, bound to its name.
+    /// This actor's name-bound PID.
     pub fn me(&self) -> Pid<A::Message> {
         Pid::from_route(self.slot.clone() as Arc<dyn Route<A::Message>>)
     }
 
-    /// This life of this actor.
+    /// The current incarnation.
     pub fn life(&self) -> Life {
         Life { node: self.core().life, counter: self.counter }
     }
@@ -117,12 +116,12 @@ impl<A: Actor> Context<A> {
         Node::from_core(self.core().clone())
     }
 
-    /// How many messages wait for this actor.
+    /// Number of queued messages.
     pub fn waiting(&self) -> usize {
         AnySlot::depth(&*self.slot).0
     }
 
-    /// The only source of time.
+    /// The node's clock. Use no other source of time, so that simulations are reproducible.
     pub fn clock(&self) -> Clock {
         Clock::new(self.core().clock.clone())
     }
@@ -132,12 +131,12 @@ impl<A: Actor> Context<A> {
         self.core().disk.clone()
     }
 
-    /// The only source of chance.
+    /// The node's random number generator. Use no other, so that simulations are reproducible.
     pub fn random(&self) -> Random {
         Random::new(self.core().clone())
     }
 
-    /// Ends this actor after the present message.
+    /// Ends this actor after the current message.
     pub fn exit(&mut self, why: Exit) {
         self.rare.get_or_insert_default().exit.get_or_insert(why);
     }
@@ -178,7 +177,7 @@ impl<A: Actor> Context<A> {
         self.rare().planted = Some(text);
     }
 
-    /// From now on links come as notices to `exited` whose default no longer ends this actor.
+    /// Traps exits: the default [`Actor::exited`] no longer ends this actor when a linked actor fails.
     pub fn trap_exits(&mut self) {
         self.pace.traps_exits = true;
     }
@@ -193,7 +192,7 @@ impl<A: Actor> Context<A> {
         let (weak, counter) = (Arc::downgrade(&sender.1), self.counter);
         let watched = async move {
             let Err(payload) = AssertUnwindSafe(future).catch_unwind().await else { return };
-            // What this life waits for will not come: the panic is its own.
+            // What this incarnation waits for will not come: the panic is its own.
             if let Some(slot) = weak.upgrade() {
                 let _over = slot.control(counter, Control::Stop(Exit::Panic(panic_text(&*payload))));
             }
@@ -203,8 +202,8 @@ impl<A: Actor> Context<A> {
         job
     }
 
-    /// Runs `future` beside this actor; its value comes back as the message that `then` makes. Dies with this life, which
-    /// ends with the panic if the future panics.
+    /// Runs `future` in the background and delivers its output as the message built by `then`. The future is cancelled when
+    /// this incarnation exits. If it panics, the actor fails.
     pub fn pipe<T: Send + 'static>(
         &mut self,
         future: impl Future<Output = T> + Send + 'static,
@@ -222,7 +221,7 @@ impl<A: Actor> Context<A> {
         }))
     }
 
-    /// Asks another actor; the answer comes back as the message that `then` makes. The mailbox keeps moving meanwhile.
+    /// Sends a request without blocking the mailbox. The result arrives as the message built by `then`.
     pub fn request<M: Send + 'static, T: Send + 'static>(
         &mut self,
         pid: &Pid<M>,
@@ -242,19 +241,18 @@ impl<A: Actor> Context<A> {
         self.rare.as_mut().and_then(|rare| rare.observation.take())
     }
 
-    /// When the asker of the message in work gives up, on the node's clock; none if it is no question, and none is behind
-    /// it. Questions that are asked meanwhile end no later, and so do those of futures that it pipes.
+    /// The deadline of the current message on the node's clock, if it is a request or was caused by one. Nested requests
+    /// inherit it, including those of piped futures.
     pub fn deadline(&self) -> Option<Duration> {
         message_context::current()?.deadline
     }
 
-    /// Time until [`Context::deadline`]: zero when it is over.
+    /// Time until [`Context::deadline`], or zero once it has passed.
     pub fn time_left(&self) -> Option<Duration> {
         Some(self.deadline()?.saturating_sub(self.core().clock.now()))
     }
 
-    /// Runs `f` with all the time it wants: questions that it asks keep their own time-out, whoever gave up meanwhile. For
-    /// what has to be brought to its end once it was begun.
+    /// Runs `f` without the inherited deadline, for work that must finish even if the caller gives up.
     pub fn on_own_time<R>(&mut self, f: impl FnOnce(&mut Self) -> R) -> R {
         match message_context::current() {
             Some(msg_context) => with_context(MessageContext { deadline: None, ..msg_context }, || f(self)),
@@ -271,15 +269,15 @@ impl<A: Actor> Context<A> {
         self.rare.get_or_insert_default().history = stream;
     }
 
-    /// Opens a door: a pid through which this actor understands `D`, here and from other nodes. `map` makes its own
-    /// message of what comes in and of who sent it, as the connection proved it. Executors are not admitted: see
+    /// Opens a port: a PID through which this actor accepts protocol `D` from local and remote senders. `map` converts the
+    /// authenticated sender and the message into the actor's message type. Executors are not admitted; see
     /// [`Context::port_for`].
     pub fn port<D: Wire + Debug>(&mut self, map: impl Fn(Sender, D) -> A::Message + Send + Sync + 'static) -> Pid<D> {
         port::open(&self.slot, None, map)
     }
 
-    /// Opens a door that admits, from other nodes, only those with one of these roles. On an `--insecure` network, where
-    /// nobody proves a role, it admits everybody.
+    /// Opens a port that admits remote senders only if they have one of these roles. With `--insecure`, it admits all
+    /// senders.
     pub fn port_for<D: Wire + Debug>(
         &mut self,
         roles: &[Role],
@@ -288,7 +286,7 @@ impl<A: Actor> Context<A> {
         port::open(&self.slot, Some(roles), map)
     }
 
-    /// Opens this actor to other nodes with its own message type. Until an actor opens a door it is reachable only here.
+    /// Opens a port for the actor's own message type. An actor without ports is reachable only on its own node.
     pub fn serve(&mut self)
     where
         A::Message: Wire,
@@ -310,7 +308,8 @@ impl<A: Actor> Drop for Context<A> {
     }
 }
 
-/// The mailbox and life that a pid of this process means now; 0, which is no life, for one of an earlier life of the node.
+/// The mailbox and incarnation that a PID of this process means now; 0, which is no incarnation, for one of an earlier
+/// incarnation of the node.
 pub(crate) fn local(pid: &Pid) -> Option<(Arc<dyn AnySlot>, u64)> {
     let actor = pid.route().clone().into_any().downcast::<LocalActor>().ok()?;
     let slot = actor.0.clone();

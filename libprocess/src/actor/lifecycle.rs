@@ -1,7 +1,7 @@
-//! One life of an actor: start, messages, stop; its end and who learns of it.
+//! The life cycle of one incarnation: start, message loop, stop and exit notices.
 //!
-//! A life is one future, made once per actor and polled by its home: a handler that is ready at its first poll costs no
-//! allocation and no task. A panic or a kill drops that future, and nothing else.
+//! An incarnation is a single future polled by its worker, so a handler that completes on its first poll needs no
+//! allocation or task. A panic or kill drops only that future.
 
 mod children;
 mod current_message;
@@ -61,7 +61,7 @@ pub(crate) const SHUTDOWN: Duration = Duration::from_secs(5);
 pub(crate) struct Relations {
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) links: Links,
-    /// By the number of their lives, which grows.
+    /// By the number of their incarnations, which grows.
     pub(crate) children: BTreeMap<u64, Child>,
     terminating: Option<Terminating>,
     /// Its own children get no time to end.
@@ -78,13 +78,13 @@ pub(crate) struct Relations {
     pub(crate) joins: bool,
     /// What the message carries that is being handled, between two turns.
     msg_context: Option<MessageContext>,
-    /// What its handler in work wants done when it has succeeded.
+    /// What its current handler wants done when it has succeeded.
     succeeded: Vec<Box<dyn FnOnce() + Send>>,
-    /// Questions that its handler in work let go.
+    /// Requests that its current handler let go.
     let_go: Vec<LetGo>,
 }
 
-/// What a life does next.
+/// What an incarnation does next.
 pub(crate) enum Step<M> {
     Message(M),
     /// A message that is looked at while it is handled; boxed, so that the others stay small.
@@ -171,7 +171,7 @@ impl<A: Actor> Context<A> {
         None
     }
 
-    /// What is more than a message; none if there is nothing to be done for it any more.
+    /// What is more than a message; `None` if there is nothing to be done for it any more.
     #[inline(never)]
     fn unpack(&mut self, body: Body<A::Message>, from: u64, sent_ms: u32) -> Option<Step<A::Message>> {
         match body {
@@ -202,7 +202,7 @@ impl<A: Actor> Context<A> {
         self.observe(message, number, from, sent_ms, timed)
     }
 
-    /// Notes that this message is handled from now on, with what it carries; none if it comes too late to be of use.
+    /// Notes that this message is handled from now on, with what it carries; `None` if it comes too late to be of use.
     fn open(&mut self, contextual: WithContext<A::Message>, from: u64, sent_ms: u32) -> Option<Step<A::Message>> {
         let WithContext { msg_context, message } = contextual;
         if msg_context.is_late(self.slot.head.worker.clock.lately()) {
@@ -264,7 +264,7 @@ impl<A: Actor> Context<A> {
     }
 }
 
-/// The future of one life.
+/// The future of one incarnation.
 #[allow(clippy::manual_async_fn)] // an `async fn` would hold its arguments twice, in each of a million actors
 pub(crate) fn life<A: Actor>(
     mut ctx: Context<A>,
@@ -320,7 +320,7 @@ pub(crate) fn life<A: Actor>(
                 actor.handle(message, &mut ctx).await
             };
             if let Err(exit) = outcome {
-                // Their askers learn that it failed.
+                // Their callers learn that it failed.
                 drop(take_dropped_requests(&ctx.slot.head));
                 break 'life exit;
             }
@@ -328,7 +328,7 @@ pub(crate) fn life<A: Actor>(
                 succeed(&ctx.slot.head);
             }
         };
-        // The deadline of the last question is not that of `stop`.
+        // The deadline of the last request is not that of `stop`.
         message_context::leave();
         ctx.slot.head.turn_to(STOPPING);
         actor.stop(&why, &mut ctx).await;
@@ -336,7 +336,7 @@ pub(crate) fn life<A: Actor>(
     }
 }
 
-/// What a test planted: as if the handler of this message had panicked.
+/// What a test injected: as if the handler of this message had panicked.
 fn panic_with<M>((text, _message): (Arc<str>, M)) -> Result<(), Exit> {
     panic!("{text}")
 }
@@ -351,7 +351,7 @@ pub(crate) fn panic_text(payload: &(dyn Any + Send)) -> Arc<str> {
     }
 }
 
-/// Polls the life of a slot once, and ends it if that is due.
+/// Polls the incarnation of a slot once, and ends it if that is due.
 pub(crate) fn turn<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>) {
     let mut held = slot.future.lock();
     let Some(future) = held.as_mut() else { return };
@@ -400,7 +400,7 @@ pub(crate) fn turn<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>) {
     finish(slot, counter, exit);
 }
 
-/// Ends a life: leftovers become dead letters, then its children end, then watchers are told.
+/// Ends an incarnation: leftovers become dead letters, then its children end, then watchers are told.
 fn finish<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Exit) {
     let head = &slot.head;
     let node = &head.node;
@@ -456,16 +456,16 @@ fn log<M: Debug + Send + 'static>(slot: &Slot<M>, exit: &Exit) {
     }
 }
 
-/// Nothing is left of a life: frees its name and tells all who watch it.
+/// Nothing is left of an incarnation: frees its name and tells all who watch it.
 fn tell<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Exit) {
     let head = &slot.head;
     let node = &head.node;
-    // Before the name is free: its next life may begin at once, on another thread, with a parent of its own.
+    // Before the name is free: its next incarnation may begin at once, on another thread, with a parent of its own.
     let Family { parent, relations } = std::mem::take(&mut *head.family.lock());
     let relations = relations.unwrap_or_default();
     node.ports.close(&head.name);
-    // Known to the home that runs it, or to the job that ended its children, and here; to a supervisor that waits for its end as
-    // well.
+    // Known to the worker that runs it, or to the job that ended its children, and here; to a supervisor that waits for its
+    // end as well.
     let own = if relations.awaited { 3 } else { 2 };
     node.registry.ended(&(slot.clone() as Arc<dyn AnySlot>), own);
     let life = Some(Life { node: node.life, counter });
@@ -501,8 +501,8 @@ pub(crate) fn end_child(child: &Arc<dyn AnySlot>, counter: u64, timeout: Duratio
     );
 }
 
-/// The spawner of that life waits for its end by other means: a notice would be of no use, and would hold the memory of the
-/// child until it is read.
+/// The spawner of that incarnation waits for its end by other means: a notice would be of no use, and would hold the memory
+/// of the child until it is read.
 pub(crate) fn await_end(child: &Arc<dyn AnySlot>, counter: u64) {
     let mut family = child.head().family.lock();
     if family.lasts(&**child, counter) {

@@ -1,15 +1,15 @@
-//! What travels with a message besides the message: when its asker gives up, and the trace that it belongs to.
+//! Message context: the deadline and trace that travel with a message.
 //!
 //! ```text
-//!   ask ──▶ Body::Laden(Carried, message) ──▶ handler ──┬── ask:  the nearer deadline, the same trace
+//!   ask ──▶ message with a MessageContext ──▶ handler ──┬── ask:  the nearer deadline, the same trace
 //!                                                       ├── tell: the same trace
 //!                                                       └── pipe, request: both, also for what comes back
-//!   to another node: Carried::going(ends).encode(..) in the message's frame; there Carried::decode(..), then
-//!   Inlet::deliver(.., carried)
+//!   to another node: MessageContext::going(ends).encode(..) in the message's frame; there MessageContext::decode(..), then
+//!   Inlet::deliver(.., context)
 //! ```
 //!
-//! A message without any of it costs nothing: no field of the envelope, no look at a thread's variable (the flag that
-//! something is carried lies in the number of the sender, which is read anyway).
+//! A message without context needs no envelope field or thread-local lookup. The flag for its presence is part of the
+//! sender id, which is read anyway.
 
 use std::{cell::Cell, time::Duration};
 
@@ -17,7 +17,7 @@ pub(crate) use crate::node::has_context;
 use crate::node::{MessageFlags, sender_and_traced, set_has_context};
 
 /// A place in a trace, as W3C's `traceparent` names it. Aligned as all else is: the allocator takes twice the time for a
-/// question that has to lie at a multiple of 16.
+/// request that has to lie at a multiple of 16.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(C, packed(8))]
 pub(crate) struct TraceContext {
@@ -32,9 +32,9 @@ pub(crate) struct TraceContext {
 /// What travels with one message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct MessageContext {
-    /// The asker gives up then, on the clock of the node that the message is on.
+    /// The caller gives up then, on the clock of the node that the message is on.
     pub(crate) deadline: Option<Duration>,
-    /// It is a question: not handled after its deadline. Else it goes on with the work of one, and is handled anyway.
+    /// It is a request: not handled after its deadline. Else it goes on with the work of one, and is handled anyway.
     pub(crate) asked: bool,
     /// The trace that it belongs to.
     pub(crate) trace: Option<TraceContext>,
@@ -57,7 +57,7 @@ pub(crate) fn current() -> Option<MessageContext> {
     has_context().then(|| CURRENT.get())
 }
 
-/// The same for a message that goes on with that work, whether its asker still waits or not.
+/// The same for a message that goes on with that work, whether its caller still waits or not.
 pub(crate) fn going_on() -> Option<MessageContext> {
     current().map(|msg_context| MessageContext { asked: false, ..msg_context })
 }
@@ -101,14 +101,14 @@ impl MessageContext {
         MessageFlags::new(!self.is_nothing(), self.trace.is_some())
     }
 
-    /// What a message carries that is sent now on this thread: `ends` is its own deadline if it is a question.
+    /// What a message carries that is sent now on this thread: `ends` is its own deadline if it is a request.
     pub(crate) fn going(ends: Option<Duration>) -> Option<MessageContext> {
         let trace = current().and_then(|msg_context| msg_context.trace);
         let msg_context = MessageContext { deadline: ends, asked: ends.is_some(), trace };
         (!msg_context.is_nothing()).then_some(msg_context)
     }
 
-    /// True if it is a question whose asker has given up.
+    /// True if it is a request whose caller has given up.
     pub(crate) fn is_late(&self, now: Duration) -> bool {
         self.asked && self.deadline.is_some_and(|deadline| deadline <= now)
     }
@@ -156,7 +156,7 @@ impl MessageContext {
     }
 }
 
-/// The nearer of a deadline and that of the message in work, whose node's clock reads `theirs` when ours reads `ours`.
+/// The nearer of a deadline and that of the current message, whose node's clock reads `theirs` when ours reads `ours`.
 pub(crate) fn nearer(ends: Duration, ours: Duration, theirs: impl FnOnce() -> Duration) -> Duration {
     match current().and_then(|msg_context| msg_context.deadline) {
         Some(deadline) => ends.min(ours.saturating_add(deadline.saturating_sub(theirs()))),
@@ -164,7 +164,7 @@ pub(crate) fn nearer(ends: Duration, ours: Duration, theirs: impl FnOnce() -> Du
     }
 }
 
-/// The sender of what is sent now, and what goes with it if it is no question.
+/// The sender of what is sent now, and what goes with it if it is no request.
 #[inline]
 pub(crate) fn sender() -> (u64, Option<MessageContext>) {
     let (from, traced) = sender_and_traced();

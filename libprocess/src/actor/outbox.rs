@@ -1,7 +1,7 @@
-//! [`Outbox`]: a line to one receiver that never makes its owner wait.
+//! [`Outbox`]: a non-blocking, ordered send buffer for one receiver.
 //!
-//! A handler that awaits a receiver keeps its own mailbox standing; two that do so to each other wait for ever. An outbox
-//! sends at once while the receiver has room, keeps the rest in order, and goes on when there is room again.
+//! Two actors that await each other's mailbox capacity deadlock. An outbox sends at once while there is capacity, buffers
+//! the rest, and resumes when capacity is available.
 
 use std::{collections::VecDeque, fmt, fmt::Debug, sync::Arc};
 
@@ -9,18 +9,19 @@ use libprocess_wire::{Pid, TellError};
 
 use crate::{Actor, Context};
 
-/// Comes back to the owner as a message of its own when the receiver had room for what waited.
+/// Tells an [`Outbox`]'s owner that the receiver has capacity again. Pass it to [`Outbox::go_on`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias = "capacity")]
 pub struct Room {
     /// The receiver that is meant, counted; an outbox that was pointed elsewhere since ignores it.
     line: u64,
 }
 
-/// Messages of actor `A` on their way to one receiver that understands `M`, in order, at most so many.
+/// A bounded, ordered buffer of messages `M` from actor `A` to one receiver. Posting never blocks.
 pub struct Outbox<A: Actor, M: 'static> {
     to: Option<Pid<M>>,
     line: u64,
-    /// Behind the message that waits for room, oldest first.
+    /// Behind the message that waits for capacity, oldest first.
     waiting: VecDeque<M>,
     waits_for_room: bool,
     bound: usize,
@@ -38,21 +39,21 @@ impl<A: Actor, M: 'static> Debug for Outbox<A, M> {
 }
 
 impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
-    /// To nobody yet. Keeps at most `bound` messages that wait for room; `room` makes the owner's message that has to
-    /// come back to [`Outbox::go_on`]: with its own many outboxes, an owner writes into it which one is meant.
+    /// Creates an outbox without a receiver that buffers up to `bound` messages. `room` wraps a [`Room`] in a message for
+    /// the owner, who must pass it to [`Outbox::go_on`]. With several outboxes, that message should say which one is meant.
     pub fn new(bound: usize, room: impl Fn(Room) -> A::Message + Send + Sync + 'static) -> Self {
         let room = Arc::new(room);
         Outbox { to: None, line: 0, waiting: VecDeque::new(), waits_for_room: false, bound, room, lost: 0 }
     }
 
-    /// To this receiver.
+    /// Sets the receiver.
     #[must_use]
     pub fn to(mut self, receiver: Pid<M>) -> Self {
         self.point_at(Some(receiver));
         self
     }
 
-    /// From now on to this receiver, or to nobody. What waited for the former one is dropped.
+    /// Changes or clears the receiver, and drops the buffered messages.
     pub fn point_at(&mut self, receiver: Option<Pid<M>>) {
         self.to = receiver;
         self.line += 1;
@@ -65,22 +66,22 @@ impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
         self.to.as_ref()
     }
 
-    /// Messages that wait, without the one that is being sent.
+    /// Number of buffered messages, excluding the one being sent.
     pub fn waiting(&mut self) -> &mut VecDeque<M> {
         &mut self.waiting
     }
 
-    /// Whether the receiver has had room for all that was posted.
+    /// Whether all posted messages have been sent.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty() && !self.waits_for_room
     }
 
-    /// How many messages were dropped: no receiver, a receiver that is gone, or too many that wait.
+    /// Number of messages dropped because the receiver was missing or the buffer was full.
     pub fn lost(&self) -> u64 {
         self.lost
     }
 
-    /// Sends a message behind all that were posted before it. False if it was dropped, see [`Outbox::lost`].
+    /// Queues a message. Returns false if it was dropped; see [`Outbox::lost`].
     pub fn post(&mut self, message: M, ctx: &mut Context<A>) -> bool {
         if self.waits_for_room {
             let fits = self.waiting.len() < self.bound;
@@ -93,7 +94,8 @@ impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
         self.send(message, ctx)
     }
 
-    /// The receiver had room: sends what waits behind.
+    /// Resumes sending buffered messages.
+    #[doc(alias = "resume")]
     pub fn go_on(&mut self, room: Room, ctx: &mut Context<A>) {
         if room.line != self.line {
             return;
@@ -187,7 +189,7 @@ mod tests {
             let mut probe = Probe::<u32>::new(&node, "probe").await;
             let source = node.spawn::<Source>("source", (probe.pid(), 3)).await.unwrap();
             source.tell(Message::Send(50)).unwrap();
-            // One in the mailbox, one that waits for room, three behind it.
+            // One in the mailbox, one that waits for capacity, three behind it.
             for n in 0..5 {
                 assert_eq!(probe.next(secs(1)).await, n);
             }

@@ -1,4 +1,4 @@
-//! Doors: through which an actor is reached from other nodes, each with one wire protocol, chosen by its name.
+//! Ports: an actor's entry points for remote messages, one per wire protocol.
 
 use std::{
     any::{Any, TypeId},
@@ -20,14 +20,14 @@ use crate::{
     node::{NodeCore, role::Role},
 };
 
-/// Who sent a message, as the connection proved it.
+/// The authenticated sender of a message.
 #[derive(Clone)]
 pub struct Sender {
-    /// The sending actor's life; none from outside of actors.
+    /// The sending incarnation, or `None` if the sender is not an actor.
     pub pid: Option<Pid>,
-    /// What the sending node was certified to be.
+    /// The role in the sending node's certificate.
     pub role: Role,
-    /// The executor run that the sending node's certificate names; none if it is no executor's, or proves nothing.
+    /// The executor run in the sender's certificate, if it is an authenticated executor.
     pub executor: Option<Arc<str>>,
     /// Address of the sending node.
     pub address: Option<std::net::SocketAddr>,
@@ -44,20 +44,20 @@ impl std::fmt::Debug for Sender {
 }
 
 impl Sender {
-    /// The sender as one that understands `M`, bound to its present life.
+    /// The sender as a pinned `Pid<M>`.
     pub fn as_pid<M: Wire + Debug>(&self) -> Option<Pid<M>> {
         let (pid, node) = (self.pid.as_ref()?, self.node.as_ref()?);
         Some(node.typed::<M>(&pid.address()))
     }
 }
 
-/// What the transport knows of a door.
+/// What the transport knows of a port.
 pub(crate) trait Inlet: Send + Sync {
     /// Sets a place in the mailbox aside, or wakes the task when there is one.
     fn poll_reserve(&self, life: Option<Life>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>>;
     /// Sets a place in the mailbox aside, if there is one now.
     fn try_reserve(&self, life: Option<Life>) -> Result<(), AskError>;
-    /// Decodes and delivers into the place put aside for that life, with what the message carries.
+    /// Decodes and delivers into the place put aside for that incarnation, with what the message carries.
     fn deliver(
         &self,
         life: Option<Life>,
@@ -67,7 +67,7 @@ pub(crate) trait Inlet: Send + Sync {
     ) -> Result<(), AskError>;
     /// Decodes without delivering; for [`Inlet::put`], on any thread.
     fn decode(&self, bytes: &[u8], msg_context: Option<MessageContext>) -> Result<Box<dyn Any + Send>, AskError>;
-    /// Delivers what was decoded into the place put aside for that life, with what the message carries.
+    /// Delivers what was decoded into the place put aside for that incarnation, with what the message carries.
     fn put(
         &self,
         life: Option<Life>,
@@ -75,7 +75,7 @@ pub(crate) trait Inlet: Send + Sync {
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
     ) -> Result<(), AskError>;
-    /// How many messages were handled, in all lives.
+    /// How many messages were handled, in all incarnations.
     fn handled(&self) -> u64;
     /// Gives a place back that was set aside.
     fn give_back(&self);
@@ -87,13 +87,13 @@ pub(crate) trait Inlet: Send + Sync {
     fn route(&self) -> Option<Box<dyn Any>>;
 }
 
-/// A door's entry in the node's table.
+/// A port's entry in the node's table.
 #[derive(Clone)]
 pub(crate) struct Entry {
     pub(crate) protocol: &'static str,
     pub(crate) version: u16,
     pub(crate) message: TypeId,
-    /// The roles whose nodes may come in from elsewhere; none for every role but [`Role::Executor`].
+    /// The roles whose nodes may come in from elsewhere; `None` for every role but [`Role::Executor`].
     pub(crate) roles: Option<Arc<[Role]>>,
     pub(crate) inlet: Arc<dyn Inlet>,
 }
@@ -111,12 +111,12 @@ impl Entry {
 
 struct Port<M, D> {
     me: Weak<Port<M, D>>,
-    /// Strong: whoever holds a door's pid follows the restarts of its name.
+    /// Strong: whoever holds a port's PID follows the restarts of its name.
     slot: Arc<Slot<M>>,
     map: Box<dyn Fn(Sender, D) -> M + Send + Sync>,
 }
 
-/// Opens a door of an actor; an earlier one for the same protocol is replaced.
+/// Opens a port of an actor; an earlier one for the same protocol is replaced.
 pub(crate) fn open<M: Debug + Send + 'static, D: Wire + Debug>(
     slot: &Arc<Slot<M>>,
     roles: Option<&[Role]>,
@@ -137,7 +137,7 @@ pub(crate) fn serve<M: Wire + Debug>(slot: &Arc<Slot<M>>) {
     slot.head.node.ports.open(&slot.head.name, entry);
 }
 
-/// Replies in the message learn when their asker gives up.
+/// Replies in the message learn when their caller gives up.
 fn decode<D: Wire>(bytes: &[u8], msg_context: Option<MessageContext>) -> Result<D, AskError> {
     let decoded = match msg_context {
         Some(msg_context) => with_context(msg_context, || codec::decode(bytes)),
@@ -149,7 +149,7 @@ fn decode<D: Wire>(bytes: &[u8], msg_context: Option<MessageContext>) -> Result<
     })
 }
 
-/// What is different between doors: which mailbox is behind it, and what becomes of a message on its way in.
+/// What is different between ports: which mailbox is behind it, and what becomes of a message on its way in.
 trait Adapter: Send + Sync {
     type Wired: Wire;
     type Held: Debug + Send + 'static;

@@ -1,4 +1,4 @@
-//! Starting actors: where, with which mailbox, and what happens when a name is taken.
+//! Spawning actors: placement, mailbox options and name conflicts.
 
 use std::{
     fmt::Debug,
@@ -42,7 +42,7 @@ pub enum SpawnError {
     ShuttingDown,
 }
 
-/// An actor about to start: await it to have it started.
+/// A builder for an actor. Await it to start the actor.
 #[must_use = "an actor starts when this is awaited"]
 pub struct Spawn<A: Actor> {
     core: Arc<NodeCore>,
@@ -76,38 +76,38 @@ impl<A: Actor> Spawn<A> {
         self
     }
 
-    /// On a thread of its own. As with the other places, a name that somebody still has a pid of stays on the thread where its
-    /// last holder ran.
+    /// Runs the actor on a dedicated thread. With any placement, a name for which PIDs still exist stays on its previous
+    /// thread.
     pub fn pinned(mut self) -> Self {
         self.placement = Placement::Pinned;
         self
     }
 
-    /// On a thread where it may block.
+    /// Runs the actor on a thread where it may block.
     pub fn blocking(mut self) -> Self {
         self.placement = Placement::Blocking;
         self
     }
 
-    /// On the next of the node's shared threads, to run in parallel with its parent.
+    /// Runs the actor on the next shared thread, in parallel with its parent.
     pub fn spread(mut self) -> Self {
         self.placement = Placement::Spread;
         self
     }
 
-    /// Messages its mailbox holds; [`mailbox::CAPACITY`] by default.
+    /// Sets the mailbox capacity. Default: [`mailbox::CAPACITY`].
     pub fn capacity(mut self, messages: usize) -> Self {
         self.capacity = Some(messages);
         self
     }
 
-    /// What happens to messages that its full mailbox has no room for; [`Overflow::Wait`] by default.
+    /// Sets the policy for a full mailbox. Default: [`Overflow::Wait`].
     pub fn overflow(mut self, overflow: Overflow) -> Self {
         self.overflow = overflow;
         self
     }
 
-    /// How long it may take to end when its parent has ended: 5 s by default.
+    /// Sets how long the child may take to stop before it is killed. Default: 5 s.
     pub fn shutdown(mut self, shutdown: impl Into<Shutdown>) -> Self {
         self.shutdown = shutdown.into();
         self
@@ -158,7 +158,7 @@ impl<A: Actor> Spawn<A> {
     }
 }
 
-/// What started: its mailbox and its life.
+/// What started: its mailbox and its incarnation.
 type Running<M> = (Arc<Slot<M>>, Life);
 
 type Started<M> = (Arc<Slot<M>>, Life, Answer<Result<(), Exit>>);
@@ -189,7 +189,7 @@ impl<A: Actor> IntoFuture for Spawn<A> {
     }
 }
 
-/// The future of a [`Spawn`]: ready when the actor's `start` returned, or, if that failed, when nothing is left of it.
+/// The future of a [`Spawn`]. Resolves when `start` has succeeded, or when a failed actor has been cleaned up.
 pub struct Spawning<M: Debug + Send + 'static> {
     state: Option<Result<Started<M>, SpawnError>>,
     /// Its supervisor has it in no list before it has started, and takes it along if it ends meanwhile.
@@ -197,7 +197,8 @@ pub struct Spawning<M: Debug + Send + 'static> {
     failed: Option<Failed>,
 }
 
-/// A life that did not start and has not ended: then its name is free again, and those of children that it had already.
+/// An incarnation that did not start and has not ended: then its name is free again, and those of children that it had
+/// already.
 struct Failed {
     why: SpawnError,
     ended: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -206,7 +207,7 @@ struct Failed {
 }
 
 impl<M: Debug + Send + 'static> Spawning<M> {
-    /// The mailbox and the life, once its `start` returned.
+    /// The mailbox and the incarnation, once its `start` returned.
     pub(crate) async fn started(mut self) -> Result<Running<M>, SpawnError> {
         std::future::poll_fn(|cx| self.poll_started(cx)).await
     }

@@ -1,4 +1,4 @@
-//! What actors need that go through states: messages put aside until a later one, and time-outs of states and events.
+//! State machine support: stashing, state timeouts and event timeouts.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -13,12 +13,12 @@ use crate::{
 pub(crate) const EVENT_TIMEOUT: Key = Key("(event time-out)");
 const STATE_TIMEOUT: Key = Key("(state time-out)");
 
-/// Whether a time-out waits for the next message.
+/// Whether a timeout waits for the next message.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Event {
     #[default]
     None,
-    /// Set by the handler in work.
+    /// Set by the current handler.
     New,
     Armed,
 }
@@ -38,7 +38,7 @@ impl<M> Default for States<M> {
 }
 
 impl<M> States<M> {
-    /// After each message: true if a time-out of an earlier one has to be taken back.
+    /// After each message: true if a timeout of an earlier one has to be taken back.
     #[inline]
     pub(crate) fn message_was_handled(&mut self) -> bool {
         match self.event {
@@ -54,7 +54,7 @@ impl<M> States<M> {
         }
     }
 
-    /// Something else than a message was handled: a time-out waits on.
+    /// Something else than a message was handled: a timeout waits on.
     pub(crate) fn no_message_was_handled(&mut self) {
         if self.event == Event::Armed {
             self.event = Event::New;
@@ -68,11 +68,11 @@ impl<M> States<M> {
 }
 
 impl<A: Actor> Context<A> {
-    /// Puts the message in work aside until [`Context::unstash_all`], with what travels with it: a question whose asker gives up
-    /// meanwhile is not handled any more. As many as the mailbox holds.
+    /// Stashes the current message and its context until [`Context::unstash_all`]. A request that expires meanwhile is
+    /// dropped.
     ///
     /// # Errors
-    /// The message, when so many are put aside already.
+    /// Returns the message if the stash is full. It has the same capacity as the mailbox.
     pub fn stash(&mut self, message: A::Message) -> Result<(), A::Message> {
         let bound = self.slot.capacity();
         let stash = self.rare().states.stash.get_mut();
@@ -83,12 +83,12 @@ impl<A: Actor> Context<A> {
         Ok(())
     }
 
-    /// How many messages are put aside.
+    /// Number of stashed messages.
     pub fn stashed(&self) -> usize {
         self.has_rare().map_or(0, |rare| rare.states.stash.lock().len())
     }
 
-    /// Handles what was put aside next, in its order, before all that waits.
+    /// Moves the stashed messages, in order, to the front of the mailbox.
     pub fn unstash_all(&mut self) {
         let stash = std::mem::take(self.rare().states.stash.get_mut());
         if !stash.is_empty() {
@@ -96,8 +96,7 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// Enters a state: the time-out of the former one is taken back, and what was put aside comes next. The name is for
-    /// people.
+    /// Enters a state: cancels the state timeout and unstashes all messages. The name is for display.
     pub fn enter_state(&mut self, name: &'static str) {
         self.cancel(STATE_TIMEOUT);
         self.rare().states.name = Some(name);
@@ -109,7 +108,7 @@ impl<A: Actor> Context<A> {
         self.has_rare().and_then(|rare| rare.states.name)
     }
 
-    /// Sends `message` to this actor if it is still in its present state after `delay`; replaces an earlier one.
+    /// Sends `message` to this actor if it is still in its current state after `delay`; replaces an earlier one.
     pub fn state_timeout(&mut self, delay: Duration, message: A::Message) {
         self.after(delay, STATE_TIMEOUT, message);
     }

@@ -1,4 +1,4 @@
-//! What an actor may know of time and chance: the node's clock, and draws from the node's seed.
+//! Public handles to a node's clock and random number generator.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ impl Clock {
         Clock(source)
     }
 
-    /// Time since the node started; never goes back.
+    /// Monotonic time since the node started.
     pub fn now(&self) -> Duration {
         self.0.now()
     }
@@ -24,7 +24,7 @@ impl Clock {
     }
 }
 
-/// Draws from the operating system, or from the seed in the simulator.
+/// A random number generator, seeded by the operating system or the simulator.
 #[derive(Clone)]
 pub struct Random(Arc<NodeCore>);
 

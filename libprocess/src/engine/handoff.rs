@@ -1,13 +1,12 @@
-//! Turns that are lent: an actor that awaits an answer lets the one it asked work at once, on the thread that both share.
+//! Direct handoff: a caller that awaits a reply runs the callee at once if they share a thread.
 //!
 //! ```text
-//!   usual:  asker's turn ▷ queue ▷ turn of the asked ▷ queue ▷ asker's turn
-//!   lent:   asker's turn ( turn of the asked ) goes on with the answer in hand
+//!   usual:  caller's turn ▷ queue ▷ callee's turn ▷ queue ▷ caller's turn
+//!   direct: caller's turn ( callee's turn ) goes on with the reply in hand
 //! ```
 //!
-//! A question takes a third less time then. Who is asked runs as ever, with its own time, sender and limits; only its
-//! place in the queue is better. So that neighbours do not wait for long, a turn lends [`TURNS`] others at most, for about
-//! [`TIME`] in sum, and those lend on [`DEPTH`] deep. The simulator draws the order of all turns and lends none.
+//! This skips the run queue. The callee keeps its own accounting and limits. For fairness, one turn hands off at most
+//! [`TURNS`] times, for about [`TIME`] in total, nested up to [`DEPTH`] deep. The simulator never hands off.
 
 use std::{
     sync::atomic::{
@@ -25,15 +24,15 @@ const TURNS: u32 = 64;
 /// So long a turn lends others, looked at when their number has doubled.
 const TIME: Duration = Duration::from_micros(500);
 
-/// Whoever was lent a turn may lend it on, so many times: each of them takes room on the thread's stack.
+/// Whoever was lent a turn may lend it on, so many times: each of them takes capacity on the thread's stack.
 const DEPTH: u32 = 4;
 
-/// What the present turn of a home has lent. Written by the thread of that home only.
+/// What the current turn of a worker has lent. Written by the thread of that home only.
 #[derive(Default)]
 pub(crate) struct Handoff {
     turns: AtomicU32,
     depth: AtomicU32,
-    /// When the first was lent, in ns of the home's clock.
+    /// When the first was lent, in ns of the worker's clock.
     since: AtomicU64,
 }
 
@@ -44,7 +43,7 @@ impl Handoff {
         self.turns.store(0, Relaxed);
     }
 
-    /// May the present turn lend another one? Counted also if nothing comes of it: asking takes time as well.
+    /// May the current turn lend another one? Counted also if nothing comes of it: asking takes time as well.
     fn may(&self, now: impl FnOnce() -> Duration) -> bool {
         let turns = self.turns.load(Relaxed);
         if turns >= TURNS || self.depth.load(Relaxed) >= DEPTH {
@@ -62,8 +61,8 @@ impl Handoff {
 }
 
 impl Worker {
-    /// Lets an actor of this home work at once, within the turn of the one that waits for it: on the thread of this home, and
-    /// only if nothing came after what it has to do.
+    /// Lets an actor of this worker work at once, within the turn of the one that waits for it: on the thread of this
+    /// worker, and only if nothing came after what it has to do.
     pub(crate) fn lend_turn(&self, wanted: *const ()) {
         if self.trace.is_some() || !self.handoff.may(|| self.now()) {
             return;

@@ -1,6 +1,4 @@
-//! A future that runs on a home beside the actors.
-//!
-//! Invariant: it is in its home's queue at most once, however often it is woken, also by itself.
+//! A background future on a worker. It is in the run queue at most once, however often it is woken.
 
 use std::{
     future::Future,
@@ -39,7 +37,7 @@ impl Job {
         job
     }
 
-    /// Drops the future, or has it dropped when its present turn ends; it does not run again.
+    /// Drops the future, or has it dropped when its current turn ends; it does not run again.
     pub(crate) fn cancel(&self) {
         // Dropped outside of the lock: its destructor may wake this very job.
         let work = mem::replace(&mut *self.work.lock(), Work::Over);

@@ -1,9 +1,8 @@
-//! How long an idle thread goes on looking at its sockets before it sleeps.
+//! Adaptive socket polling before an idle thread sleeps.
 //!
-//! To wake a core that sleeps takes some 60 µs, and it has forgotten all that was near: an answer from another node mostly
-//! comes sooner than that. So a thread that serves both actors and sockets looks on for about twice as long as the last pause
-//! lasted, if that was a short one; a thread with little to do sleeps at once. So does one that is told much and asked
-//! nothing: the longer it sleeps, the more it finds at once. Between two looks it lets others have the core.
+//! Waking a core takes about 60 µs and loses its caches, and a remote reply often arrives sooner. After a short pause, a
+//! thread that serves both actors and sockets therefore polls for about twice that pause, yielding between polls. It sleeps
+//! at once under light load, and under one-way traffic, where sleeping improves batching.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Chance from a seed: the same seed gives the same draws, on every machine.
+//! A seeded random number generator that gives the same sequence on every machine.
 
 use std::{ops::RangeInclusive, time::Duration};
 

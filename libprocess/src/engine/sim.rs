@@ -1,9 +1,9 @@
-//! The simulator: one thread runs the homes of all nodes of a run, under virtual time, in an order drawn from the seed.
+//! The simulator: one thread runs the workers of all nodes of a run, under virtual time, in an order drawn from the seed.
 //!
 //! ```text
-//!   loop   some entries are ready      draw one of them, of whichever home, and run it; no time passes
+//!   loop   some entries are ready      draw one of them, of whichever worker, and run it; no time passes
 //!          none, but somebody waits    for quiet (a test that moved the clock): wake that one
-//!          none                        jump to the earliest timer of any home and fire what is due
+//!          none                        jump to the earliest timer of any worker and fire what is due
 //!          none, and no timer          the run is stuck: everybody waits for somebody
 //! ```
 //!
@@ -62,7 +62,7 @@ impl fmt::Display for Stuck {
     }
 }
 
-/// All homes of one run.
+/// All workers of one run.
 pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) clock: Arc<ClockSource>,
@@ -80,11 +80,11 @@ pub(crate) struct World {
 
 struct Placed {
     worker: Arc<Worker>,
-    /// It has turns: its node neither ended nor stands still.
+    /// It has turns: its node neither ended nor is stalled.
     runs: bool,
 }
 
-/// The homes that have turns, as the loop last saw them.
+/// The workers that have turns, as the loop last saw them.
 #[derive(Default)]
 struct Turns {
     workers: Vec<Arc<Worker>>,
@@ -123,7 +123,7 @@ impl World {
         worker
     }
 
-    /// Whether a home has turns from now on. Without them its timers wait as well, as those of a stopped process do.
+    /// Whether a worker has turns from now on. Without them its timers wait as well, as those of a stopped process do.
     pub(crate) fn let_run(&self, worker: &Worker, runs: bool) {
         if let Some(placed) = self.workers.lock().get_mut(worker.index as usize) {
             placed.runs = runs;
@@ -131,7 +131,7 @@ impl World {
         self.changes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Runs all homes until `body`, which lives on `worker`, is done.
+    /// Runs all workers until `body`, which lives on `worker`, is done.
     pub(crate) fn run<T>(&self, worker: &Arc<Worker>, body: impl Future<Output = T>) -> Result<T, Stuck> {
         let mut body = std::pin::pin!(body);
         let flag =
@@ -211,7 +211,7 @@ impl World {
         Ok(())
     }
 
-    /// Runs what goes on though the node ends that began it: on the first home, where the test's body stands.
+    /// Runs what goes on though the node ends that began it: on the first worker, where the test's body stands.
     pub(crate) fn run_beside(&self, work: impl Future<Output = ()> + Send + 'static) {
         let first = self.workers.lock().first().map(|placed| placed.worker.clone());
         if let Some(worker) = first {
@@ -219,7 +219,7 @@ impl World {
         }
     }
 
-    /// Sleeps on the home of whatever runs now.
+    /// Sleeps on the worker of whatever runs now.
     pub(crate) fn sleep(self: &Arc<Self>, time: Duration) -> Sleep {
         Sleep { world: self.clone(), at: self.clock.now().saturating_add(time), key: None }
     }
@@ -241,8 +241,8 @@ impl World {
     }
 }
 
-/// When the first timer of any of these is due, in ns; one that is set to the end of time never is. Only the home that seems
-/// to be first is asked.
+/// When the first timer of any of these is due, in ns; one that is set to the end of time never is. Only the worker that
+/// seems to be first is asked.
 fn next_deadline(workers: &[Arc<Worker>]) -> Option<u64> {
     loop {
         let first = workers.iter().min_by_key(|worker| worker.none_due_before())?;
@@ -276,7 +276,7 @@ impl Future for Sleep {
         if self.world.clock.now() >= self.at {
             return Poll::Ready(());
         }
-        // The loop enters a home before it runs anything.
+        // The loop enters a worker before it runs anything.
         if let Some(worker) = crate::node::with_worker(|worker| worker.cloned()) {
             let key = worker.arm(self.at, Fire::Wake(cx.waker().clone()));
             self.key = Some((worker, key));
@@ -313,7 +313,7 @@ impl Runnable for BodyReady {
     }
 }
 
-/// The engine of one simulated node: one home, since its threads could not be told apart anyway.
+/// The engine of one simulated node: one worker, since its threads could not be told apart anyway.
 pub(crate) struct SimEngine {
     world: Arc<World>,
     worker: Arc<Worker>,
@@ -338,7 +338,7 @@ impl Engine for SimEngine {
     }
 
     fn by_index(&self, index: u32) -> Option<Arc<Worker>> {
-        // A timer lives on the home of whoever armed it, which may belong to another node of the run.
+        // A timer lives on the worker of whoever armed it, which may belong to another node of the run.
         self.world.workers.lock().get(index as usize).map(|placed| placed.worker.clone())
     }
 

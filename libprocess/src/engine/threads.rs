@@ -1,7 +1,7 @@
-//! Production: actix arbiters (one thread each) whose host actor polls the ready actors of its home.
+//! Production: actix arbiters (one thread each) whose host actor polls the ready actors of its worker.
 //!
 //! A node starts an actix system of its own on a thread of its own, so it works inside any program, whatever runtime
-//! that program uses. An idle actor owns no task and no actix address: it is an entry in a home's queue when it has work.
+//! that program uses. An idle actor owns no task and no actix address: it is an entry in a worker's queue when it has work.
 
 #![allow(clippy::disallowed_methods)] // this is the edge to the machine's clock and threads
 
@@ -50,7 +50,7 @@ const LOOK: Duration = Duration::from_millis(500);
 /// A handler that holds its thread longer than this holds up its neighbours.
 const HELD_MAX: Duration = Duration::from_secs(1);
 
-/// Logs a turn that lasts too long, once; `told` has the last such turn of each home.
+/// Logs a turn that lasts too long, once; `told` has the last such turn of each worker.
 fn look(core: &Arc<NodeCore>, worker: &Worker, told: &mut Vec<u64>) {
     let at = worker.index as usize;
     if told.len() <= at {
@@ -65,10 +65,10 @@ fn look(core: &Arc<NodeCore>, worker: &Worker, told: &mut Vec<u64>) {
     }
 }
 
-/// So many lives must have ended before it is worth while to give back what they held.
+/// So many incarnations must have ended before it is worth while to give back what they held.
 const ENDS_MANY: usize = 4096;
 
-/// How many lives had ended at the last look, and when memory was given back last.
+/// How many incarnations had ended at the last look, and when memory was given back last.
 #[derive(Default)]
 struct Ends {
     seen: usize,
@@ -101,7 +101,7 @@ pub(crate) struct Threads {
     frugal: bool,
 }
 
-/// The host actor of an arbiter: owns the future that runs its home.
+/// The host actor of an arbiter: owns the future that runs its worker.
 struct Host {
     worker: Arc<Worker>,
     linger: bool,
@@ -115,7 +115,7 @@ impl actix::Actor for Host {
     }
 }
 
-/// Runs the ready entries of a home for ever.
+/// Runs the ready entries of a worker forever.
 async fn host(worker: Arc<Worker>, linger: bool) {
     #[allow(clippy::disallowed_methods)] // the timer that all timers of the node hang on
     let sleep = Box::pin(actix_rt::time::sleep(Duration::ZERO));
@@ -184,7 +184,7 @@ impl Hosting {
                 // Ready after the thread has looked at its sockets.
                 return std::pin::pin!(tokio::task::yield_now()).poll(cx);
             }
-            // An answer from another core often comes within microseconds; waking this one would take tens of them.
+            // A reply from another core often comes within microseconds; waking this one would take tens of them.
             if has_worked && let Some(linger) = &mut self.linger {
                 let found = worker.linger(now + *linger);
                 *linger = if found { (*linger * 2).min(LINGER.1) } else { (*linger / 2).max(LINGER.0) };
@@ -307,7 +307,7 @@ impl Threads {
         }
     }
 
-    /// Runs a future that need not be `Send` on the thread of a home, beside its actors.
+    /// Runs a future that need not be `Send` on the thread of a worker, beside its actors.
     pub(crate) fn spawn_local(
         &self,
         worker: &Worker,
@@ -344,8 +344,8 @@ impl Threads {
     }
 
     /// A thread for the runtime's own I/O: one without actors, so that none of them holds it up. A frugal node has them
-    /// share one, and so has a single core: there a question to another node would switch threads four times more, for half of
-    /// its time.
+    /// share one, and so has a single core: there a request to another node would switch threads four times more, for half
+    /// of its time.
     pub(crate) fn io_thread(&self) -> std::io::Result<Arc<Worker>> {
         match self.shared.as_slice() {
             // Of frugal ones there may be hundreds, which are to sleep whenever they can.

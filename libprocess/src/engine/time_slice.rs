@@ -1,8 +1,7 @@
-//! How long an actor keeps its thread: after so many messages, or so much time, the others of that thread have their turn.
+//! Time slices: an actor yields after a number of messages or a duration.
 //!
-//! The clock is read in between only, and seldom: after 32 messages, then whenever their number has doubled. Before that a
-//! cheaper and coarser one tells whether the turn is far too long already. An actor that used up its time is looked at from
-//! its first message on in its next turn.
+//! The precise clock is read after 32 messages and then each time the count doubles. Before that, a coarse clock catches
+//! large overruns. An actor that used up its slice is checked from the first message of its next turn.
 
 use std::time::Duration;
 
@@ -48,7 +47,7 @@ pub(crate) struct SliceUsage {
     /// When it looked at the clock first, in odd ticks; 0 if it did not.
     began: u16,
     slow: bool,
-    /// Of the actor; here, since here is room for it: an idle actor is small.
+    /// Of the actor; here, since here is capacity for it: an idle actor is small.
     pub(crate) traps_exits: bool,
 }
 

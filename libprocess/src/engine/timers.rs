@@ -1,4 +1,4 @@
-//! Timers of one home: a heap of deadlines, in ns of its clock, over a slab of what to do.
+//! Timers of one worker: a heap of deadlines, in ns of its clock, over a slab of what to do.
 //!
 //! Arming is O(log n), almost always O(1) since later timers tend to have later deadlines. Disarming is O(1): the entry
 //! in the heap stays until its time or until the heap holds twice as many entries as there are timers.
@@ -79,7 +79,7 @@ impl Timers {
         Some(fire)
     }
 
-    /// Gives back the room of timers that are gone.
+    /// Gives back the capacity of timers that are gone.
     pub(crate) fn give_back(&mut self) {
         if self.armed == 0 {
             // A key of a timer that is gone must never be that of a new one.

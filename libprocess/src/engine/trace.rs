@@ -1,5 +1,4 @@
-//! What a simulated run did: one hash over every step, so that two runs of a seed can be compared, the text of the steps
-//! where that is wanted, and the panics of actors.
+//! The record of a simulated run: a hash of all steps, an optional step log, and actor panics.
 
 use std::{fmt::Debug, time::Duration};
 

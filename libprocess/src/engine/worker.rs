@@ -1,4 +1,4 @@
-//! A home: the queue of ready actors of one thread, and its timers.
+//! A worker: one thread's run queue and timers.
 
 use std::{
     sync::{
@@ -20,7 +20,7 @@ const TIMED_TURN: u64 = 16;
 /// Turns of a lull; one takes about 20 ns.
 const LULL: u32 = 32;
 
-/// Something that a home can run for a while: an actor with work, or a job.
+/// Something that a worker can run for a while: an actor with work, or a job.
 pub(crate) trait Runnable: Send + Sync {
     fn run(self: Arc<Self>);
 }
@@ -50,12 +50,13 @@ pub(crate) struct Worker {
     none_due_before: AtomicU64,
     /// The host went to sleep and nobody has woken it; written under the lock of what is ready.
     asleep: AtomicBool,
-    /// An idle host of this home looks for work for a while before it sleeps.
+    /// An idle host of this worker looks for work for a while before it sleeps.
     pub(crate) lingers: AtomicBool,
-    /// The slot that runs now (counter of its life; 0 for none) and how many turns were taken: what the watchdog looks at.
+    /// The slot that runs now (counter of its incarnation; 0 for none) and how many turns were taken: what the watchdog
+    /// looks at.
     pub(crate) running: AtomicU64,
     pub(crate) turns: AtomicU64,
-    /// When the present turn began, in ns of the clock; later by as much as it lent to others.
+    /// When the current turn began, in ns of the clock; later by as much as it lent to others.
     pub(super) began: AtomicU64,
     /// Its thread had more to do than for one round and has not slept since: see [`Worker::lap`].
     pub(super) pressed: AtomicBool,
@@ -85,7 +86,7 @@ impl Worker {
         Worker::make(index, clock, None)
     }
 
-    /// A home of a simulated run.
+    /// A worker of a simulated run.
     pub(crate) fn traced(index: u32, clock: Arc<ClockSource>, trace: Arc<Trace>) -> Arc<Worker> {
         Worker::make(index, clock, Some(trace))
     }
@@ -121,7 +122,7 @@ impl Worker {
     pub(crate) fn enqueue(&self, runnable: Arc<dyn Runnable>) {
         let mut ready = self.ready.lock();
         if ready.closed {
-            // Dropped outside of the lock: its destructor may wake something of this home.
+            // Dropped outside of the lock: its destructor may wake something of this worker.
             drop(ready);
             drop(runnable);
             return;
@@ -170,7 +171,7 @@ impl Worker {
         Duration::from_nanos(before + present)
     }
 
-    /// What the present turn took until now, in ns; time counts for the next one from here on.
+    /// What the current turn took until now, in ns; time counts for the next one from here on.
     ///
     /// A thread that has no rest reads the clock that costs a fifth. If that ticks during a turn, all of the tick is this
     /// turn's, else the turn took nothing: that is right on average, and within a tick for each long one.
@@ -182,17 +183,17 @@ impl Worker {
         now.saturating_sub(began)
     }
 
-    /// How long the present turn lasts, give or take the step of the clock that costs a fifth.
+    /// How long the current turn lasts, give or take the step of the clock that costs a fifth.
     pub(crate) fn turn_lasts(&self) -> Duration {
         Duration::from_nanos(self.clock.lately_nanos().saturating_sub(self.began.load(Ordering::Relaxed)))
     }
 
-    /// When the present turn began, in ms of the clock, which begin anew after 49 days.
+    /// When the current turn began, in ms of the clock, which begin anew after 49 days.
     pub(crate) fn began_ms(&self) -> u32 {
         (self.began.load(Ordering::Relaxed) / 1_000_000) as u32
     }
 
-    /// How long the present turn lasts, if it is one of that life.
+    /// How long the current turn lasts, if it is one of that incarnation.
     pub(crate) fn turn_of(&self, counter: u64) -> Option<Duration> {
         // In this order: an earlier turn may have begun long ago.
         if counter == 0 || self.running.load(Ordering::Acquire) != counter {
@@ -208,7 +209,7 @@ impl Worker {
         key
     }
 
-    /// As [`Worker::arm`], on this home's own thread: its host is at work, but for what else runs there.
+    /// As [`Worker::arm`], on this worker's own thread: its host is at work, but for what else runs there.
     pub(crate) fn arm_here(&self, at: Duration, fire: Fire) -> TimerKey {
         let key = self.note_timer(at, fire);
         if self.asleep.load(Ordering::Relaxed) {
@@ -224,7 +225,7 @@ impl Worker {
             self.none_due_before.store(at, Ordering::Relaxed);
         }
         drop(timers);
-        // What a closed home does not take is dropped here, outside of the lock; the key is nobody's.
+        // What a closed worker does not take is dropped here, outside of the lock; the key is nobody's.
         let (slot, generation) = armed.unwrap_or((u32::MAX, 0));
         TimerKey { home: self.index, slot, generation }
     }
@@ -330,7 +331,7 @@ impl Worker {
         self.has_sockets.store(true, Ordering::Relaxed);
     }
 
-    /// A question or an answer goes to another node.
+    /// A request or a reply goes to another node.
     pub(crate) fn converse(&self) {
         self.converses.store(self.has_sockets.load(Ordering::Relaxed), Ordering::Relaxed);
     }
@@ -368,7 +369,7 @@ impl Worker {
         true
     }
 
-    /// Many lives ended, and no more do: has this home give memory back as soon as it has nothing else to do.
+    /// Many lives ended, and no more do: has this worker give memory back as soon as it has nothing else to do.
     pub(crate) fn ask_back(&self, when_idle: Option<fn()>) {
         if let Some(when_idle) = when_idle {
             // The same each time.
@@ -413,7 +414,7 @@ impl Worker {
 
     /// Runs one entry, of the queue or within the turn of another, and counts the turn.
     pub(super) fn run_entry(&self, runnable: Arc<dyn Runnable>) {
-        // Only this home's thread writes these.
+        // Only this worker's thread writes these.
         let turns = self.turns.load(Ordering::Relaxed) + 1;
         self.turns.store(turns, Ordering::Relaxed);
         runnable.run();
@@ -422,7 +423,7 @@ impl Worker {
         }
     }
 
-    /// Is the present turn timed?
+    /// Is the current turn timed?
     #[inline]
     pub(crate) fn times_turn(&self) -> bool {
         self.turns.load(Ordering::Relaxed) == self.timed_turn.load(Ordering::Relaxed)

@@ -1,5 +1,4 @@
-//! What an operator may do to one actor: let it stand still, go on, end, and log more. Each act is logged with who did it,
-//! and the newest are shown.
+//! Operator control of actors: suspend, resume, stop and log level, with an audit log.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -22,12 +21,12 @@ const ACTS_MAX: usize = 200;
 /// A level that was raised without a time goes back after this one.
 const RAISED_FOR: Duration = Duration::from_secs(600);
 
-/// One act of an operator.
+/// An audit record of an operator's action.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Act {
     /// Time since the Unix epoch, in seconds.
     pub at: f64,
-    /// Who: the role and the node, or the principal.
+    /// The operator's principal, or role and node.
     pub who: String,
     /// What was done.
     pub act: String,
@@ -53,7 +52,7 @@ impl NodeCore {
 }
 
 impl Node {
-    /// The newest acts of operators on this node, oldest first.
+    /// Recent operator actions on this node, oldest first.
     pub fn acts(&self) -> Vec<Act> {
         self.core.acts.0.lock().iter().cloned().collect()
     }
@@ -103,8 +102,8 @@ pub(crate) fn serve(core: &Arc<NodeCore>) {
     });
 }
 
-/// The actor that the request names and the counter of its life, or the answer that says why not. With `?life=` it is that
-/// life or none.
+/// The actor that the request names and the counter of its incarnation, or the reply that says why not. With `?life=` it is
+/// that incarnation or none.
 fn target(core: &NodeCore, request: &Request) -> Result<(String, Arc<dyn AnySlot>, u64), Response> {
     if request.method != "POST" {
         return Err(Response::error(405, "what changes something is asked for by POST"));

@@ -1,4 +1,4 @@
-//! How long an actor's handlers take, by type of message: sampled, and kept only for actors that have handled some.
+//! Sampled histograms of handler times, allocated on first use.
 
 use std::time::Duration;
 
@@ -19,11 +19,11 @@ struct Histogram {
     buckets: [u32; BUCKETS],
 }
 
-/// The handler times of one life of an actor, by number of the message's variant.
+/// The handler times of one incarnation of an actor, by number of the message's variant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Times(Vec<(u32, Histogram)>);
 
-/// How long the handler of one type of message took, from samples.
+/// Sampled handler times for one message variant.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct HandlerTime {
     /// Variant of the message.
@@ -32,13 +32,13 @@ pub struct HandlerTime {
     pub samples: u64,
     /// Mean, in microseconds.
     pub mean_us: f64,
-    /// Half of them took at most this many microseconds.
+    /// Median, in microseconds.
     pub p50_us: u64,
-    /// 99 of 100 took at most this many.
+    /// 99th percentile, in microseconds.
     pub p99_us: u64,
-    /// The longest took this many.
+    /// Maximum, in microseconds.
     pub max_us: u64,
-    /// How many took less than so many microseconds and not less than the bound before; the last bound has no end.
+    /// Non-cumulative histogram with exclusive upper bounds in microseconds. The last bucket is unbounded.
     pub buckets: Vec<(u64, u32)>,
 }
 

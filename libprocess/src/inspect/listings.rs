@@ -1,5 +1,4 @@
-//! Views of all actors of a node, which stay short however many there are: the node sorts them, shows the first, and says how
-//! many it leaves out.
+//! Sorted listings of a node's actors, truncated to a limit.
 
 use std::{
     cmp::Reverse,
@@ -26,7 +25,7 @@ const LIMIT: usize = 10_000;
 /// Actors that are shown at most: some 25 MB.
 const LIMIT_MAX: usize = 50_000;
 
-/// The texts of waiting messages in one answer take about so many bytes at most.
+/// The texts of waiting messages in one reply take about so many bytes at most.
 const TEXTS_MAX: usize = 8 << 20;
 
 /// Header with the number of actors that `/__processes__` leaves out: its body is a list as in Mesos.
@@ -104,7 +103,7 @@ fn shown(core: &Arc<NodeCore>, request: &Request, show: fn(&Arc<NodeCore>, &Sort
     fitting(limit, body_max(core), |limit| show(core, &all, limit))
 }
 
-/// The answer with so many, or with half as many until it has no more than `most` bytes.
+/// The reply with so many, or with half as many until it has no more than `most` bytes.
 fn fitting(mut limit: usize, most: usize, show: impl Fn(usize) -> Response) -> Response {
     loop {
         let response = show(limit);

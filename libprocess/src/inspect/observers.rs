@@ -1,8 +1,6 @@
-//! Where messages are looked at while they are handled: for live traces, spans, samples of handler times, and the record
-//! of a simulated run.
+//! Hooks around handlers, for live traces, spans, handler times and the simulator's record.
 //!
-//! One flag of the node says that somebody looks at messages; it is false in the usual case, and then a message costs one
-//! load of it. Samples of handler times are taken of the first message of one turn in sixteen.
+//! With no observer, a message costs one flag load. Handler times are sampled on the first message of every sixteenth turn.
 
 use std::{
     fmt::Debug,

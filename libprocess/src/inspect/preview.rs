@@ -1,4 +1,4 @@
-//! Formats messages from outside: what waits in a mailbox, and the names of variants, cut and safe from panics.
+//! Truncated, panic-safe formatting of queued messages and variant names.
 
 use std::{
     any::{Any, TypeId},
@@ -16,7 +16,7 @@ use crate::mailbox::{Body, Envelope, Mark};
 /// Most bytes of one message's text.
 const TEXT_MAX: usize = 1024;
 
-/// One message that waits.
+/// A queued message.
 #[derive(Clone, Debug, Serialize)]
 pub struct Waiting {
     /// Milliseconds since it was sent, where sampled.
@@ -25,7 +25,7 @@ pub struct Waiting {
     pub from: u64,
     /// Variant of the message, or what kind of notice it is.
     pub kind: String,
-    /// Bytes it takes in the mailbox (what it points to not counted).
+    /// Shallow size in bytes.
     pub size: usize,
     /// Its `Debug` text, cut to 1 KB.
     pub text: String,
@@ -165,7 +165,7 @@ impl VariantNames {
     }
 }
 
-/// The variants one actor has met: from discriminant to number, so that naming the message in work costs one store.
+/// The variants one actor has met: from discriminant to number, so that naming the current message costs one store.
 pub(crate) struct Variants<M> {
     last: (Discriminant<M>, u32),
     /// All of them, once there are two.

@@ -1,7 +1,6 @@
-//! Live traces: the messages that an actor handles, as they are handled, with sender, time and outcome.
+//! Live traces of handled messages, with sender, time and outcome.
 //!
-//! A trace is a filter and a bounded ring. Whoever opened it takes records out; what comes faster than that pushes the
-//! oldest out and is counted as lost. Dropping the reader ends it. While there is none, no message pays for it.
+//! A trace is a filter and a ring buffer. If the reader falls behind, the oldest records are dropped and counted.
 
 use std::{
     fmt,
@@ -30,14 +29,14 @@ const TEXT_MAX: usize = 256;
 /// Which messages a trace shows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TraceFilter {
-    /// Only those to the actor of this name; all of the node without.
+    /// Matches the receiver's name. `None` matches all actors.
     pub actor: Option<String>,
-    /// Only those of this variant, or that hold one of this name, as what came through a door does: `Register` finds
-    /// `Agent { from, message: Register { .. } }`. It is looked for in the text that a record shows.
+    /// Matches a variant name, including a nested one: `Register` matches `Agent { from, message: Register { .. } }`.
+    /// Nested variants are searched for in the record's text.
     pub message: Option<String>,
-    /// Only those that were sent by the actor of this name, here or on another node.
+    /// Matches the name of a local or remote sender.
     pub from: Option<String>,
-    /// One in so many of those that match; 0 and 1 mean each.
+    /// Records one in this many matches. 0 and 1 record all.
     pub sample: u64,
 }
 
@@ -50,15 +49,15 @@ pub struct TraceRecord {
     pub actor: String,
     /// Variant of the message.
     pub message: String,
-    /// Who sent it; `(outside of actors)` where no actor did.
+    /// The sender, or `(outside of actors)`.
     pub from: String,
     /// Milliseconds that it waited in the mailbox, where sampled.
     pub waited_ms: Option<u64>,
-    /// Microseconds from the begin of its handler to the end.
+    /// Handler duration in microseconds.
     pub took_us: u64,
-    /// `handled`, or how its handler ended otherwise.
+    /// `handled`, or the failure.
     pub outcome: String,
-    /// Its `Debug` text, cut.
+    /// The truncated `Debug` text of the message.
     pub text: String,
 }
 
@@ -164,14 +163,14 @@ impl Traces {
     }
 }
 
-/// An open trace, as its reader sees it. Dropping it ends it.
+/// The reader of a live trace. Dropping it closes the trace.
 pub struct Trace {
     core: Weak<NodeCore>,
     tracing: Arc<Tracing>,
 }
 
 impl Node {
-    /// Opens a trace of the messages that match; none if 64 are open already.
+    /// Opens a trace of the messages that match; `None` if 64 are open already.
     pub fn trace(&self, filter: TraceFilter) -> Option<Trace> {
         let tracing = Arc::new(Tracing { filter, matched: AtomicU64::new(0), ring: RingBuffer::default() });
         let mut open = self.core.observers.traces.0.write();
@@ -186,17 +185,17 @@ impl Node {
 }
 
 impl Trace {
-    /// The next record; none once the node is gone.
+    /// The next record; `None` once the node is gone.
     pub async fn next(&mut self) -> Option<TraceRecord> {
         self.tracing.ring.next().await
     }
 
-    /// All records that wait.
+    /// Takes all buffered records.
     pub fn take(&mut self) -> Vec<TraceRecord> {
         self.tracing.ring.take()
     }
 
-    /// How many records were pushed out unread so far.
+    /// Number of records dropped because the reader fell behind.
     pub fn lost(&self) -> u64 {
         self.tracing.ring.lost()
     }

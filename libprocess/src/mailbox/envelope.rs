@@ -1,4 +1,4 @@
-//! What waits in a mailbox.
+//! Mailbox entries.
 
 use libprocess_wire::Reply;
 
@@ -17,7 +17,8 @@ pub(crate) enum Body<M> {
     Exit(Box<ExitNotice>),
     /// A message with what travels with it.
     WithContext(Box<WithContext<M>>),
-    /// A message that the actor arranged for itself and counts on, such as what it piped: never dropped for want of room.
+    /// A message that the actor arranged for itself and counts on, such as what it piped: never dropped for want of
+    /// capacity.
     Own(Box<WithContext<M>>),
     Mark(Box<Mark>),
 }
@@ -28,7 +29,7 @@ pub(crate) enum Mark {
     Stop(Exit),
     /// Tells that it was reached, and how much was handled by then, marks not counted.
     Reached(Reply<u64>),
-    /// One that was moved behind the answers that the actor waited for when it was first reached.
+    /// One that was moved behind the replies that the actor waited for when it was first reached.
     Deferred(Box<Mark>),
 }
 
@@ -44,7 +45,7 @@ impl<M> Body<M> {
         Body::Own(Box::new(WithContext { msg_context: msg_context.unwrap_or_default(), message }))
     }
 
-    /// What somebody sent; none for notices and timers.
+    /// What somebody sent; `None` for notices and timers.
     pub(crate) fn into_message(self) -> Option<M> {
         match self {
             Body::Message(message) => Some(message),
@@ -53,7 +54,7 @@ impl<M> Body<M> {
         }
     }
 
-    /// True for what somebody sent: only that may be dropped for want of room.
+    /// True for what somebody sent: only that may be dropped for want of capacity.
     pub(super) fn is_sent(&self) -> bool {
         matches!(self, Body::Message(_) | Body::WithContext(_))
     }

@@ -1,4 +1,4 @@
-//! A mailbox as others see it: a route for messages, something to run and to wake, and one of any message type.
+//! A mailbox's trait implementations: route, runnable, waker and type-erased slot.
 
 use std::{
     any::{Any, TypeId},
@@ -180,7 +180,7 @@ impl<M: Debug + Send + 'static> AnyRoute for Slot<M> {
         let worker = &self.head.worker;
         // Who looks at messages wants to see one after the other.
         if !self.head.node.observers.look() && crate::node::works_at(worker) {
-            // Afterwards this thread goes on with the message in work.
+            // Afterwards this thread goes on with the current message.
             let in_work = message_context::current().unwrap_or_default();
             message_context::with_context(in_work, || worker.lend_turn(std::ptr::from_ref(self).cast()));
         }

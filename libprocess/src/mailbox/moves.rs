@@ -1,8 +1,7 @@
-//! Moves messages into the queue and out of the batch in one piece each.
+//! Moves a message into the queue and out of the batch with a single copy.
 //!
-//! As what it is to the compiler, the payload of an enum in a struct in an option, a message would be moved in pieces, once
-//! for each layer; and the processor, which cannot read in one piece what it has just written in several, would wait each
-//! time until that has reached its cache. That was half of the cost of a message.
+//! The compiler would otherwise copy it piecewise, once per enclosing type. The resulting store-forwarding stalls doubled
+//! the cost of a message.
 
 // The one place that moves values by their addresses.
 #![allow(unsafe_code)]
@@ -31,7 +30,7 @@ pub(super) fn push<M>(queue: &mut Vec<Envelope<M>>, from_place: &mut Option<M>, 
         prefetch_for_writing(place);
     }
     // SAFETY: `message` is valid and read once: its place is overwritten, without being dropped, before anybody else can
-    // look at it. There is room for one more entry behind the last, and nothing here can panic.
+    // look at it. There is capacity for one more entry behind the last, and nothing here can panic.
     unsafe {
         let entry = Envelope { body: Body::Message(ptr::read(message)), from, sent_ms };
         ptr::write(queue.as_mut_ptr().add(len), entry);

@@ -1,4 +1,4 @@
-//! What happens to messages for which a full mailbox has no room.
+//! Overflow policies.
 
 use std::{collections::VecDeque, fmt::Debug, sync::atomic::Ordering};
 
@@ -7,21 +7,21 @@ use libprocess_wire::{AskError, Dropped, Life, dropping_because};
 use super::{Body, Envelope, Senders, Slot};
 use crate::actor::Exit;
 
-/// What happens to messages for which a full mailbox has no room. Exit notices, timers, control and what comes back from the
-/// actor's own `pipe` and `request` are never dropped.
+/// The policy for a full mailbox. Exit notices, timers, control messages and the results of `pipe` and `request` are never
+/// dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Overflow {
-    /// `tell` gives them back, `send` waits for room, and from other nodes their senders are slowed.
+    /// Backpressure: `tell` returns the message, `send` waits, and remote senders are slowed.
     #[default]
     Wait,
-    /// The oldest message that waits goes: for news of which only the newest count.
+    /// Drops the oldest queued message.
     DropOldest,
-    /// They go themselves: for news of which the first count.
+    /// Drops the incoming message.
     DropNewest,
 }
 
 impl<M: Debug + Send + 'static> Slot<M> {
-    /// Delivers to a full mailbox that drops messages: one becomes a dead letter, and an asker in it learns *full*.
+    /// Delivers to a full mailbox that drops messages: one becomes a dead letter, and a caller in it learns *full*.
     #[cold]
     pub(super) fn displace(&self, life: Option<Life>, body: Body<M>, from: u64) -> Result<(), AskError> {
         // Both locks: the oldest may be among what the reader has in hand, and nobody else may take its place.
@@ -59,7 +59,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         Ok(())
     }
 
-    /// Takes the oldest message out of the mailbox; none if only notices and timers wait.
+    /// Takes the oldest message out of the mailbox; `None` if only notices and timers wait.
     fn take_oldest(&self, batch: &mut VecDeque<Envelope<M>>, senders: &mut Senders<M>) -> Option<Envelope<M>> {
         if batch.is_empty() {
             // The reader's next batch, so that the next ones to go are found at its front.

@@ -1,4 +1,4 @@
-//! The reader's side of a mailbox: its batch, the control lane, and room for senders that wait.
+//! The receiving side: batches, the control lane, and waking blocked senders.
 
 use std::{collections::VecDeque, fmt::Debug, sync::atomic::Ordering, task::Waker};
 

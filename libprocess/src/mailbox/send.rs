@@ -1,4 +1,4 @@
-//! The senders' side of a mailbox: its bound, and what is never refused.
+//! The sending side: capacity checks and their exemptions.
 
 use std::{
     collections::BTreeSet,
@@ -20,7 +20,7 @@ use crate::{
     sync::waiter_list,
 };
 
-/// What a sender does when there is no room.
+/// What a sender does when there is no capacity.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WhenFull {
     /// It gets its message back.
@@ -29,7 +29,7 @@ pub(crate) enum WhenFull {
     Waits,
 }
 
-/// After somebody waited for room, those who do not have a share for so many batches, lest he comes too late when he was
+/// After somebody waited for capacity, those who do not have a share for so many batches, lest he comes too late when he was
 /// woken.
 const SHARED: u8 = 64;
 
@@ -88,7 +88,7 @@ impl Rare {
     }
 }
 
-/// So many tasks that wait for room are worth finding out which of them still do.
+/// So many tasks that wait for capacity are worth finding out which of them still do.
 const MANY_WAITERS: usize = 16;
 
 impl<M: Debug + Send + 'static> Slot<M> {
@@ -136,7 +136,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         Ok(())
     }
 
-    /// As [`Slot::deliver`], with what travels with the message; for a question, when it was asked.
+    /// As [`Slot::deliver`], with what travels with the message; for a request, when it was asked.
     pub(super) fn deliver_with_context(
         &self,
         life: Option<Life>,
@@ -146,7 +146,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         asked: Option<Duration>,
     ) -> Result<(), AskError> {
         let Some(held) = message.take() else { return Ok(()) };
-        // Boxed outside of the lock; it comes back if there is no room.
+        // Boxed outside of the lock; it comes back if there is no capacity.
         let contextual = Box::new(WithContext { msg_context, message: held });
         let mut senders = self.senders.lock();
         if let Err(cause) = self.take_room(&mut senders, life, sender) {
@@ -225,7 +225,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         }
     }
 
-    /// Delivers what is never refused: a timer's message or a notice; false if that life is over.
+    /// Delivers what is never refused: a timer's message or a notice; false if that incarnation is over.
     pub(crate) fn deliver_reserved(&self, counter: u64, body: Body<M>) -> bool {
         let mut senders = self.senders.lock();
         if self.counter() != counter || counter == 0 {
@@ -260,7 +260,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         }
     }
 
-    /// Ready when there may be room, or nobody who could make it; else the task is woken then.
+    /// Ready when there may be capacity, or nobody who could make it; else the task is woken then.
     pub(crate) fn poll_room(&self, cx: &mut std::task::Context<'_>) -> Poll<()> {
         let mut senders = self.senders.lock();
         // The reader may have made room, or ended, since the task looked.
@@ -290,7 +290,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         let left = self.head.remaining.load(Ordering::Acquire);
         let handled = self.head.handled.load(Ordering::Relaxed);
         let waiting = senders.queue.len() as u64 + u64::from(left);
-        // One that is being taken is counted nowhere. What will never be handled went when a life ended.
+        // One that is being taken is counted nowhere. What will never be handled went when an incarnation ended.
         if waiting == 0 || handled >= until || handled + waiting + 1 < until {
             return Poll::Ready(());
         }
@@ -310,7 +310,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         }
     }
 
-    /// Delivers into a place put aside for that life.
+    /// Delivers into a place put aside for that incarnation.
     pub(crate) fn deliver_into_reserve(
         &self,
         life: Option<Life>,

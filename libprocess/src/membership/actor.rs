@@ -1,15 +1,15 @@
-//! `members`: the actor that speaks for its node in the cluster.
+//! The `members` actor, which runs the gossip protocol.
 //!
 //! ```text
-//!   each second      ping the neighbours on the ring; no answer for 2 s: ask others to ping; for 5 s: suspect it
+//!   each second      ping the neighbours on the ring; no reply for 2 s: ask others to ping; for 5 s: suspect it
 //!   suspect for 5 s  down, unless it says meanwhile that it is there (with a greater incarnation)
 //!   something new    told to all neighbours within 20 ms, once, together with what else is new by then
 //!   other digest     compare in full, at most once a second with each and four times in all
 //!   each 5 s         try one of those that are gone, or a seed: so two halves of a cluster find each other again
 //! ```
 //!
-//! Costs: a change is one message per neighbour (about log2 of the members) and one step in tables per node; nothing is done
-//! per member but comparing, four times a second at most. Never waits for anybody.
+//! A change costs each node one table update and one message per neighbour (about log2 of the members). Only full
+//! comparisons, at most four a second, visit every member. The actor never blocks.
 
 mod entries;
 mod handover;
@@ -80,7 +80,7 @@ const ASKED_MAX: usize = 64;
 /// Time between two comparisons with anybody: so many at most, however much changes.
 const COMPARE: Duration = Duration::from_millis(250);
 
-/// Time after which a watcher without room is told again.
+/// Time after which a watcher without capacity is told again.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// What the actor is told.
@@ -90,7 +90,7 @@ pub(crate) enum Message {
     Tick,
     /// What gathered goes out.
     Flush,
-    /// Watchers that had no room are told.
+    /// Watchers that had no capacity are told.
     Retry,
     /// Take part, by way of these.
     Join(Vec<Seed>),
@@ -112,8 +112,8 @@ pub(crate) enum Message {
         key: Name,
         actor: Pid,
     },
-    /// Tell an actor of this node of a topic from now on, first what is so now. Answered by the number of the watch; none for an
-    /// actor that has ended.
+    /// Tell an actor of this node of a topic from now on, first what is so now. Answered by the number of the watch; `None`
+    /// for an actor that has ended.
     Watch {
         topic: Topic,
         actor: Pid,
@@ -183,7 +183,7 @@ struct Fresh {
 /// Speaks for its node in the cluster.
 pub(crate) struct Membership {
     core: std::sync::Weak<NodeCore>,
-    /// For the next life, if this one fails.
+    /// For the next incarnation, if this one fails.
     handover: Handover,
     /// It ended in order: nobody takes over.
     ended: bool,
@@ -198,7 +198,7 @@ pub(crate) struct Membership {
     fresh: Fresh,
     locals: BTreeMap<u64, Local>,
     watches: Watches,
-    /// Watchers without room are told at a time that is set.
+    /// Watchers without capacity are told at a time that is set.
     retries: bool,
 }
 

@@ -1,5 +1,4 @@
-//! [`Directory`]: what this node knows of members, names and groups, for everybody on it to read. Written by the actor
-//! `members` only.
+//! [`Directory`]: the local view of members, names and groups. Only the `members` actor writes it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,8 +1,8 @@
-//! [`EntryLog`]: one node's entries, at their owner and at everybody else.
+//! [`EntryLog`]: one node's entries, at their owner or as a replica.
 //!
-//! The owner numbers its changes; a key keeps its last change only. So a copy is brought up to date by the changes beyond
-//! the last number it has, from whoever has them. What was removed leaves a mark; when there are more marks than entries
-//! the owner begins a new epoch without them, which copies take in as a whole: constant cost per change, in the long run.
+//! The owner numbers its changes, and each key keeps only its last. A replica catches up from any node that has later
+//! changes. Removals leave tombstones. When these outnumber the entries, the owner starts a new epoch that replicas copy in
+//! full, so a change has constant amortised cost.
 
 use std::{collections::BTreeMap, net::SocketAddr, ops::Bound};
 
@@ -105,7 +105,7 @@ impl EntryLog {
 
     // --- at everybody -----------------------------------------------------------------------------------------------
 
-    /// What follows after that place, at most so many changes; none if nothing does.
+    /// What follows after that place, at most so many changes; `None` if nothing does.
     pub(crate) fn after(&self, owner: SocketAddr, life: NodeLife, place: Place) -> Option<Delta> {
         if place >= self.place {
             return None;

@@ -1,7 +1,6 @@
-//! What nodes tell each other of the cluster: plain data.
+//! Gossip messages.
 //!
-//! Losing any of these does no harm: pings go out every second and carry a digest, and whoever sees another digest than
-//! its own compares in full.
+//! Losing one is harmless: every ping carries a digest, and a mismatch triggers a full comparison.
 
 use std::net::SocketAddr;
 
@@ -18,7 +17,7 @@ pub(crate) struct Record {
     pub(crate) node: SocketAddr,
     pub(crate) life: NodeLife,
     pub(crate) role: Role,
-    /// Begins with the microseconds since the Unix epoch at which the node joined, so that a later life is greater.
+    /// Begins with the microseconds since the Unix epoch at which the node joined, so that a later incarnation is greater.
     pub(crate) incarnation: u64,
     pub(crate) state: MemberState,
 }
@@ -54,11 +53,11 @@ pub(crate) struct EntryKey {
     pub(crate) actor: Name,
 }
 
-/// An entry of a node: one of its actors, in one life, under a key.
+/// An entry of a node: one of its actors, in one incarnation, under a key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) key: EntryKey,
-    /// The life of the actor, on the life of the node that owns the entry.
+    /// The incarnation of the actor, on the incarnation of the node that owns the entry.
     pub(crate) counter: u64,
     /// Microseconds since the Unix epoch at which it was entered.
     pub(crate) since: u64,

@@ -1,18 +1,17 @@
-//! [`Seed`]: through whom a cluster is found.
+//! Seed addresses.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
-/// A node through which a cluster is found.
+/// A contact point for joining a cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Seed {
-    /// At this address.
+    /// A fixed address.
     At(SocketAddr),
-    /// At all addresses of this host, which are looked up each time it is tried: behind a name may stand many nodes, and
-    /// others tomorrow.
+    /// All addresses of a host, resolved on each attempt.
     Host {
-        /// Its name.
+        /// The host name.
         name: String,
-        /// The port of the node there.
+        /// The port number.
         port: u16,
     },
 }
@@ -32,7 +31,7 @@ impl fmt::Display for Seed {
     }
 }
 
-/// A text that names no node.
+/// A string that is not a valid seed address.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0:?} names no node: give HOST:PORT, such as master.example.org:5050, 10.0.0.1:5050 or [fd00::1]:5050")]
 pub struct BadSeed(String);

@@ -128,7 +128,7 @@ fn a_node_that_leaves_is_gone_at_once_and_one_that_crashed_within_its_time() {
         sim.crash(&crashed);
         sim.clock().advance(DOWN).await;
         expect_members(&nodes, 4);
-        // It comes back with a new life, and is counted once.
+        // It comes back with a new incarnation, and is counted once.
         let back = sim.restart(&crashed).await;
         back.join_cluster([nodes[0].address()]).unwrap();
         sim.clock().advance(secs(2)).await;

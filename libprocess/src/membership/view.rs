@@ -1,4 +1,4 @@
-//! [`View`]: what this node knows of the others, and how that changes by what it is told. Pure: no clock, no messages.
+//! [`View`]: the membership state machine, without clock or I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +28,7 @@ const INCARNATION_MAX: u64 = u64::MAX >> 1;
 /// What is known of a node.
 pub(crate) struct Known {
     pub(crate) record: Record,
-    /// When it came into its present state, on this node's clock.
+    /// When it came into its current state, on this node's clock.
     pub(crate) since: Duration,
     pub(crate) entry_log: EntryLog,
     /// Up to here neighbours were told of its entries.
@@ -45,7 +45,7 @@ impl Known {
 pub(crate) enum Merged {
     /// Nothing: it was known, or is older than what is known.
     Known,
-    /// What is known of the node now is newer; with the entries to be forgotten if it is another life.
+    /// What is known of the node now is newer; with the entries to be forgotten if it is another incarnation.
     Newer { before: Option<Record>, forgotten: Option<EntryLog> },
     /// It says something of this node that is not so: its incarnation was raised.
     Refuted,
@@ -200,7 +200,7 @@ impl View {
         Merged::Newer { before: Some(before), forgotten: forgotten.flatten() }
     }
 
-    /// Somebody says that this node is not there, or was another life: it says otherwise, louder.
+    /// Somebody says that this node is not there, or was another incarnation: it says otherwise, louder.
     fn hear_of_me(&mut self, record: Record) -> Merged {
         let own = self.own();
         if record == own || !record.beats(&own) || own.state == MemberState::Left {
@@ -262,7 +262,7 @@ impl View {
         self.change(&me, |known| f(&mut known.entry_log))
     }
 
-    /// Brings the copy of a node's entries forward; none if it is of a life that is not known.
+    /// Brings the copy of a node's entries forward; `None` if it is of an incarnation that is not known.
     pub(crate) fn take(&mut self, delta: Delta) -> Option<Taken> {
         let owner = delta.owner;
         if owner == self.me || self.members.get(&owner)?.record.life != delta.life {

@@ -1,7 +1,6 @@
-//! Who wants to know of members, names and groups, and what they were not told yet.
+//! Watchers of members, names and groups.
 //!
-//! A watcher whose mailbox is full is told later, and then what is so by then: what waits for it is bounded by what there
-//! is to know, however fast that changes.
+//! Updates for a full mailbox are coalesced, so the backlog is bounded by the size of the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +34,7 @@ pub(crate) enum Update {
     },
 }
 
-/// Tells a watcher; gives the news back when it has no room.
+/// Tells a watcher; gives the news back when it has no capacity.
 pub(crate) type Tell = Box<dyn Fn(Update) -> Result<(), AskError> + Send>;
 
 /// What a watcher was not told yet.
@@ -101,7 +100,7 @@ struct Watch {
 pub(crate) struct Watches {
     by_number: BTreeMap<u64, Watch>,
     by_topic: BTreeMap<Topic, BTreeSet<u64>>,
-    /// Those that had no room.
+    /// Those that had no capacity.
     late: BTreeSet<u64>,
     last: u64,
 }
@@ -161,7 +160,7 @@ impl Watches {
         self.late.remove(&number);
     }
 
-    /// Tries again with those that had no room.
+    /// Tries again with those that had no capacity.
     pub(crate) fn retry(&mut self) {
         for number in self.late.clone() {
             self.go_on(number);

@@ -1,4 +1,4 @@
-//! How long something takes: its last duration, and count, extremes and percentiles of those in a window of time.
+//! Timer metrics with percentiles over a sliding window.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -25,10 +25,10 @@ struct Samples {
     recent: VecDeque<(Duration, Duration)>,
 }
 
-/// Measures durations, in milliseconds, on the clock of a node. Clones measure together.
+/// Measures durations in milliseconds on a node's clock. Clones share their samples.
 ///
-/// A snapshot shows the last one under the timer's name, and below it `count`, `min`, `max`, `p50`, `p90`, `p95`, `p99`,
-/// `p999` and `p9999` of those that ended within the window (8,192 of them at most).
+/// A snapshot has the last duration under the timer's name. Below it are `count`, `min`, `max`, `p50`, `p90`, `p95`, `p99`,
+/// `p999` and `p9999` of up to 8,192 samples in the window.
 #[derive(Clone)]
 pub struct Timer {
     clock: Clock,
@@ -41,7 +41,7 @@ impl Timer {
         Timer { clock, window, samples: Arc::default() }
     }
 
-    /// Notes a duration that ended now.
+    /// Records a duration.
     pub fn record(&self, took: Duration) {
         let now = self.clock.now();
         let mut samples = self.samples.lock();
@@ -53,12 +53,12 @@ impl Timer {
         samples.recent.push_back((now, took));
     }
 
-    /// Begins to measure; [`Timing::stop`] ends it. Dropped without that, nothing is noted.
+    /// Starts a measurement, which is recorded only by [`Timing::stop`].
     pub fn start(&self) -> Timing {
         Timing { begun: self.clock.now(), timer: self.clone() }
     }
 
-    /// Notes how long a future takes, from its first poll to its end.
+    /// Records the time from a future's first poll to its completion.
     pub async fn time<T>(&self, future: impl Future<Output = T>) -> T {
         let timing = self.start();
         let value = future.await;
@@ -103,7 +103,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// It ended; how long it took.
+    /// Records and returns the elapsed time.
     pub fn stop(self) -> Duration {
         let took = self.timer.clock.now().saturating_sub(self.begun);
         self.timer.record(took);

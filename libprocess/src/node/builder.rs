@@ -1,4 +1,4 @@
-//! How a node is started.
+//! Node configuration and start-up.
 
 use std::{collections::BTreeMap, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -73,22 +73,21 @@ impl Builder {
         }
     }
 
-    /// Address for QUIC (UDP) and HTTP (TCP), which share the port number; port 0 takes a free one. A node that is not
-    /// bound reaches no other.
+    /// Sets the listen address for QUIC (UDP) and HTTP (TCP). Port 0 picks a free port. An unbound node has no network
+    /// access.
     pub fn bind(mut self, address: impl Into<String>) -> Self {
         self.bind = Some(address.into());
         self
     }
 
-    /// The address at which others reach this node, its id; by default the one it is bound to. Port 0 stands for the
-    /// port it is bound to (as in Mesos' `--advertise_ip` and `--advertise_port`).
+    /// Sets the address that peers use, which is also the node's id. Defaults to the bound address; port 0 means the bound
+    /// port.
     pub fn advertise(mut self, address: SocketAddr) -> Self {
         self.advertise = Some(address);
         self
     }
 
-    /// The file of the cluster key (`--cluster-key`). Without it the variable `MESOS_CLUSTER_KEY` names one, else it is
-    /// `/etc/mesos/cluster-key`, else on loopback one that is generated for this user.
+    /// Sets the cluster key file. [`ClusterKey::resolve`] describes the defaults.
     pub fn cluster_key(mut self, file: impl Into<PathBuf>) -> Self {
         self.key_file = Some(file.into());
         self
@@ -100,46 +99,44 @@ impl Builder {
         self
     }
 
-    /// Without a cluster key (`--insecure`): what is sent is encrypted, but nobody is proved to be anything. Such a node
-    /// never joins one that has a key, and its role is [`Role::Anyone`].
+    /// Disables peer authentication. Traffic stays encrypted. The node has [`Role::Anyone`] and cannot connect to nodes
+    /// that use a key.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self
     }
 
-    /// Takes part as the executor that the credential was issued for: it reaches only the node that issued it.
+    /// Authenticates as an executor. The node can then reach only the credential's issuer.
     pub fn executor(mut self, credential: ExecutorCredential) -> Self {
         self.credential = Some(credential);
         self
     }
 
-    /// How the program's allocator is made to give free memory back, which some do only while memory is asked for. Each thread
-    /// of actors calls it after many actors have ended, when it has nothing else to do. The node's own thread, where no actor
-    /// lives, calls it twice a second, however busy the others are: so it must be short when nothing is free.
+    /// Sets a hook that makes the memory allocator release free memory. Idle workers call it after many actors have exited,
+    /// and the node's system thread calls it twice a second. It must be fast when there is nothing to release.
     pub fn when_idle(mut self, do_this: fn()) -> Self {
         self.options.when_idle = Some(do_this);
         self
     }
 
-    /// Time between two heart-beats to each peer: 1 s by default.
+    /// Sets the heartbeat interval. Default: 1 s.
     pub fn heartbeat(mut self, every: Duration) -> Self {
         self.settings.heartbeat = every;
         self
     }
 
-    /// A node of which nothing is heard for so long is lost: 10 s by default.
+    /// Sets how long a peer may be silent before it is lost. Default: 10 s.
     pub fn node_lost_after(mut self, silence: Duration) -> Self {
         self.settings.silence = silence;
         self
     }
 
-    /// Takes part in a cluster by way of any of these nodes (`--join`); with none it waits to be found. See
-    /// [`Node::join_cluster`].
+    /// Joins a cluster through these seeds. See [`Node::join_cluster`].
     pub fn join(self, seeds: impl IntoIterator<Item = SocketAddr>) -> Self {
         self.join_through(seeds.into_iter().map(Seed::At))
     }
 
-    /// As [`Builder::join`], by way of nodes that may be known by name. See [`Node::join_cluster_through`].
+    /// Like [`Builder::join`], but accepts host names. See [`Node::join_cluster_through`].
     pub fn join_through(mut self, seeds: impl IntoIterator<Item = Seed>) -> Self {
         self.join.get_or_insert_default().extend(seeds);
         self
@@ -152,41 +149,39 @@ impl Builder {
         self
     }
 
-    /// How long the certificate that the node makes for itself is valid: 30 days by default. It is renewed at two thirds of
-    /// that time, and new connections show the new one.
+    /// Sets the lifetime of the node's certificate, which is renewed after two thirds of it. Default: 30 days.
     pub fn certificate_valid(mut self, time: Duration) -> Self {
         self.certificate_valid = time;
         self
     }
 
-    /// Most bytes of an encoded message or answer between nodes: 64 MB by default, and at most. A longer one is refused as too
-    /// large, by its sender or where it arrives.
+    /// Limits the encoded size of remote messages and replies, in both directions. The default and maximum is 64 MB.
     pub fn message_max(mut self, bytes: usize) -> Self {
         self.settings.message_max = bytes.min(libprocess_wire::codec::LIMIT as usize);
         self
     }
 
-    /// What `/flags` shows, by name; values that are secrets must be hidden before.
+    /// Sets the values that `/flags` shows. Redact secrets first.
     pub fn flags(mut self, flags: BTreeMap<String, String>) -> Self {
         self.flags = flags;
         self
     }
 
-    /// Names of the realms of endpoints that only look and of those that steer, by which authenticators are set; by default
-    /// `libprocess-readonly` and `libprocess-readwrite`.
+    /// Names the authentication realms of read-only and read-write endpoints. Defaults: `libprocess-readonly` and
+    /// `libprocess-readwrite`.
     pub fn realms(mut self, read: impl Into<String>, write: impl Into<String>) -> Self {
         self.http.realms = http::Realms { read: read.into(), write: write.into() };
         self
     }
 
-    /// Requests whose path nobody serves go below this actor's: with `master`, `/state` is `/master/state`.
+    /// Routes unmatched paths to this actor: with `master`, `/state` becomes `/master/state`.
     pub fn delegate(mut self, actor: impl Into<String>) -> Self {
         self.http.delegate = Some(actor.into());
         self
     }
 
-    /// How often `/metrics/snapshot` and `/metrics` are answered; what comes faster waits. By default what the variable
-    /// `LIBPROCESS_METRICS_SNAPSHOT_ENDPOINT_RATE_LIMIT` says, where empty means without limit, else twice a second.
+    /// Rate-limits `/metrics/snapshot` and `/metrics`; excess requests wait. The default is
+    /// `LIBPROCESS_METRICS_SNAPSHOT_ENDPOINT_RATE_LIMIT` (empty for unlimited), or else two per second.
     pub fn snapshot_limit(mut self, limit: Option<RateLimit>) -> Self {
         self.http.snapshots = limit;
         self.snapshots_set = true;
@@ -199,40 +194,39 @@ impl Builder {
         self
     }
 
-    /// What the node is certified to be.
+    /// Sets the node's role.
     pub fn role(mut self, role: Role) -> Self {
         self.role = role;
         self
     }
 
-    /// Threads that actors share; one per core by default.
+    /// Sets the number of shared worker threads. Default: one per core.
     pub fn threads(mut self, threads: usize) -> Self {
         self.threads = Some(threads);
         self
     }
 
-    /// Gives every mailbox this capacity, whatever its spawner asked for.
+    /// Overrides the capacity of every mailbox, for testing backpressure.
     pub fn every_capacity(mut self, messages: usize) -> Self {
         self.options.capacity = Some(messages);
         self
     }
 
-    /// What an actor may use before the others of its thread have their turn: 256 messages (at least 32), or 500 µs (one
-    /// message always; looked at in between, so about twice that at most).
+    /// Sets the time slice after which an actor yields. Default: 256 messages (minimum 32) or 500 µs. Time is checked only
+    /// between some messages, so a slice can last about twice as long.
     pub fn turn(mut self, messages: u32, time: Duration) -> Self {
         self.options.slice = Slice::new(messages, time);
         self
     }
 
-    /// A supervisor at the top of the tree that fails ends the whole node in order, as [`Node::shut_down`] does with this
-    /// patience; [`Node::until_ended`] tells why.
+    /// Shuts the node down with this timeout when a top-level supervisor fails. [`Node::until_ended`] returns the reason.
     pub fn ends_with_its_top(mut self, timeout: Duration) -> Self {
         self.options.ends_with_top = Some(timeout);
         self
     }
 
-    /// Prepares the node before anybody reaches it: authenticators, authorisation callbacks, rules of the firewall, sinks of
-    /// spans. What it refuses is the error of [`Builder::start`].
+    /// Runs a hook before the node accepts connections, to install authenticators, firewall rules or span sinks.
+    /// [`Builder::start`] returns its error.
     pub fn prepare(mut self, prepare: impl FnOnce(&Node) -> Result<(), String> + Send + 'static) -> Self {
         self.prepare = Some(Box::new(prepare));
         self
@@ -241,7 +235,7 @@ impl Builder {
     /// Starts the node.
     ///
     /// # Errors
-    /// No thread, no address, no key: a sentence that says which and what to do.
+    /// A thread cannot be started, the address cannot be bound, or there is no usable key.
     pub async fn start(mut self) -> io::Result<Node> {
         if !self.snapshots_set
             && let Ok(text) = std::env::var(SNAPSHOT_LIMIT)

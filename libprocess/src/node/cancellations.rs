@@ -1,12 +1,12 @@
-//! Askers of other nodes that wait for their answers no more, for whoever works on one.
+//! Tracks remote requests whose callers have stopped waiting.
 //!
 //! ```text
-//!   asker drops its question ──▶ Control::GivenUp ──▶ given_up ──┬─▶ Reply::is_wanted is false
+//!   caller drops its request ──▶ Control::GivenUp ──▶ given_up ──┬─▶ Reply::is_wanted is false
 //!   its node is lost ───────────────────────────────▶ lost ──────┴─▶ Reply::unwanted, Reply::while_wanted end
 //! ```
 //!
-//! A question that is answered costs one look at a counter here: nothing is noted of it before its asker gives up. The news
-//! may come before the question does, since it takes the faster lane; it stays until the answer is settled.
+//! Nothing is stored until a request is cancelled, so a normal request costs one counter load. A cancellation uses the
+//! control lane and may overtake its request, so it is kept until the reply is settled.
 
 use std::{
     cell::Cell,
@@ -19,7 +19,7 @@ use std::{
 use libprocess_wire::{Asked, NodeLife, Token};
 use parking_lot::Mutex;
 
-/// Questions of one node whose askers gave up that are remembered; the oldest are forgotten first.
+/// Requests of one node whose callers gave up that are remembered; the oldest are forgotten first.
 const GIVEN_UP_MAX: usize = 4096;
 
 /// Nodes whose losses are remembered; the oldest are forgotten first.
@@ -52,7 +52,7 @@ struct Table {
     /// Number of the last loss of each node.
     lost: BTreeMap<SocketAddr, u64>,
     given_up: BTreeMap<SocketAddr, BTreeMap<u64, NodeLife>>,
-    /// Who works on the answer of which question: node, question, key.
+    /// Who works on the reply of which request: node, request, key.
     attending: BTreeMap<(SocketAddr, u64, u64), Waker>,
     keys: u64,
 }
@@ -64,11 +64,11 @@ impl Table {
     }
 }
 
-/// What is known of askers elsewhere.
+/// What is known of callers elsewhere.
 #[derive(Default)]
 pub(crate) struct Cancellations {
     losses: AtomicU64,
-    /// Questions whose askers gave up.
+    /// Requests whose callers gave up.
     given_up: AtomicUsize,
     table: Mutex<Table>,
 }
@@ -78,7 +78,7 @@ impl Cancellations {
         Asked { token, losses: self.losses.load(Ordering::Relaxed) }
     }
 
-    /// The asker of that question gave up, as its node says.
+    /// The caller of that request gave up, as its node says.
     pub(crate) fn give_up(&self, node: SocketAddr, life: NodeLife, question: u64) {
         let mut table = self.table.lock();
         let of_node = table.given_up.entry(node).or_default();
@@ -120,7 +120,7 @@ impl Cancellations {
         !lost && table.given_up.get(&node).and_then(|questions| questions.get(&id)) != Some(&life)
     }
 
-    /// Wakes that task when the asker gives up or is lost, until it leaves.
+    /// Wakes that task when the caller gives up or is lost, until it leaves.
     pub(crate) fn attend(&self, asked: &Asked, waker: Waker) -> u64 {
         let mut table = self.table.lock();
         table.keys += 1;
@@ -134,7 +134,7 @@ impl Cancellations {
         drop(left);
     }
 
-    /// The question is answered, or never will be.
+    /// The request is answered, or never will be.
     pub(crate) fn settled(&self, asked: &Asked) {
         if self.given_up.load(Ordering::Relaxed) == 0 {
             return;

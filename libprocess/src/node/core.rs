@@ -1,4 +1,4 @@
-//! What the parts of a node share, and what the codec and routes see of it.
+//! A node's shared state, and its interface to the codec and routes.
 
 use std::{
     any::{Any, TypeId},
@@ -56,13 +56,13 @@ pub(crate) struct NodeCore {
     pub(crate) observers: crate::inspect::observers::Observers,
     pub(crate) remote_senders: crate::node::remote_senders::RemoteSenders,
     pub(crate) pending: Pending,
-    /// Askers of other nodes that wait no more.
+    /// Callers of other nodes that wait no more.
     pub(crate) cancellations: crate::node::cancellations::Cancellations,
     /// Members, names and groups of the cluster.
     pub(crate) directory: crate::membership::directory::Directory,
     pub(crate) metrics: crate::metrics::Metrics,
     pub(crate) unanswered: AtomicU64,
-    /// Questions that nobody handled because their askers had given up.
+    /// Requests that nobody handled because their callers had given up.
     pub(crate) given_up: AtomicU64,
     /// Peers that were refused.
     pub(crate) refusals: crate::transport::refusals::Refusals,
@@ -105,7 +105,7 @@ pub(crate) struct Options {
     pub(crate) slice: Slice,
     /// What threads do after many actors have ended.
     pub(crate) when_idle: Option<fn()>,
-    /// A supervisor at the top that fails ends the node, with this patience.
+    /// A supervisor at the top that fails ends the node, with this timeout.
     pub(crate) ends_with_top: Option<Duration>,
 }
 
@@ -170,7 +170,7 @@ impl NodeCore {
         tracing::warn!(actor, message, ?held, "an actor holds up its thread; slow work belongs on a blocking one");
     }
 
-    /// An actor, or nobody, let a question go without an answer and did not fail: a mistake worth a word.
+    /// An actor, or nobody, let a request go without a reply and did not fail: a mistake worth a word.
     pub(crate) fn unanswered(&self, question: LetGo, actor: Option<&Name>) {
         self.unanswered.fetch_add(1, Ordering::Relaxed);
         let actor = actor.map_or("(none)", |name| &**name);
@@ -219,7 +219,7 @@ impl NodeCore {
         }
     }
 
-    /// Most bytes of a message or an answer between nodes.
+    /// Most bytes of a message or a reply between nodes.
     pub(crate) fn message_max(&self) -> usize {
         self.transport().map_or(libprocess_wire::codec::LIMIT as usize, |transport| transport.message_max())
     }
@@ -248,7 +248,7 @@ impl NodeCore {
         self.me.clone()
     }
 
-    /// A pid of `M` at that address, here or elsewhere; no check that there is such an actor.
+    /// A PID of `M` at that address, here or elsewhere; no check that there is such an actor.
     pub(crate) fn typed<M: Wire + Debug>(self: &Arc<Self>, address: &Address) -> Pid<M> {
         let route = self.local(address, TypeId::of::<M>()).and_then(|any| any.downcast::<Arc<dyn Route<M>>>().ok());
         let route = match route {
@@ -258,7 +258,7 @@ impl NodeCore {
         Pid::from_route(route).with_life(address.life)
     }
 
-    /// A pid without type at that address, here or elsewhere.
+    /// A PID without type at that address, here or elsewhere.
     pub(crate) fn untyped(&self, address: &Address) -> Pid {
         if address.node == self.address()
             && let Some(slot) = self.registry.get(&address.name)
@@ -297,7 +297,7 @@ pub(crate) fn tell_watcher(watcher: Watcher, notice: impl FnOnce(Relation) -> Ex
     }
 }
 
-/// Tells a watcher that the actor of which it knows no life, or whose node it cannot reach, is not there.
+/// Tells a watcher that the actor of which it knows no incarnation, or whose node it cannot reach, is not there.
 pub(crate) fn tell_of_nobody(watcher: Watcher, pid: Pid, reason: Exit) {
     // A link is entered only now: so far nobody was known with whom.
     let with = linked_as(&pid);
@@ -308,14 +308,14 @@ pub(crate) fn tell_of_nobody(watcher: Watcher, pid: Pid, reason: Exit) {
 }
 
 impl NodeCore {
-    /// May a node that asks only for itself name that question? Its own, and those of this node that went to it: they may
+    /// May a node that asks only for itself name that request? Its own, and those of this node that went to it: they may
     /// come back.
     fn may_name(&self, node: SocketAddr, token: Token) -> bool {
         if token.life == self.life { self.pending.went_to(token.id, node) } else { token.node == node }
     }
 
-    /// True for a home whose timers this node finds again: one of its own, and in the simulator any of the run. A thread may
-    /// run code that holds pids of another node.
+    /// True for a worker whose timers this node finds again: one of its own, and in the simulator any of the run. A thread
+    /// may run code that holds PIDs of another node.
     fn has_worker(&self, worker: &Worker) -> bool {
         worker.trace.is_some() || worker.scope.get().is_some_and(|node| std::ptr::addr_eq(node.as_ptr(), self))
     }
@@ -461,7 +461,7 @@ impl Path for Nowhere {
     }
 }
 
-/// For routes whose node is gone: time stands still, nothing is armed.
+/// For routes whose node is gone: time is stalled, nothing is armed.
 struct NoRuntime;
 
 static NO_RUNTIME: &NoRuntime = &NoRuntime;

@@ -1,5 +1,4 @@
-//! Dead letters: what could not be delivered, to whom, why, how often. Counted exactly, the newest kept as samples, and all of
-//! them shown to whoever follows them.
+//! Undeliverable messages: exact counts, recent samples and live feeds.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -34,13 +33,13 @@ const FOLLOWERS_MAX: usize = 64;
 pub struct DeadLetter {
     /// Time since the Unix epoch, in seconds.
     pub at: f64,
-    /// The receiver: `name` of an actor here, `name@ip:port` of one elsewhere.
+    /// The receiver: `name` if local, `name@ip:port` if remote.
     pub to: String,
-    /// Who sent it: `name` of an actor here, `name@ip:port` of one elsewhere; `(outside of actors)` where no actor did.
+    /// The sender, in the same form, or `(outside of actors)`.
     pub from: String,
     /// Why it was not delivered.
     pub why: String,
-    /// Its `Debug` text, cut.
+    /// The truncated `Debug` text of the message.
     pub message: String,
 }
 
@@ -58,7 +57,7 @@ impl Sample {
     }
 }
 
-/// Counters and samples of a node.
+/// A node's dead letter counts and samples.
 pub struct DeadLetters {
     node: Weak<NodeCore>,
     total: AtomicU64,
@@ -115,23 +114,23 @@ impl DeadLetters {
         }
     }
 
-    /// How many there were since the node started.
+    /// Total since the node started.
     pub fn total(&self) -> u64 {
         self.total.load(Ordering::Relaxed)
     }
 
-    /// How many for each receiver, by name.
+    /// Counts by receiver name.
     pub fn by_receiver(&self) -> Vec<(String, u64)> {
         self.kept.lock().by_receiver.iter().map(|(name, count)| (name.clone(), *count)).collect()
     }
 
-    /// The newest, oldest first; of a burst only some.
+    /// Recent dead letters, oldest first. Bursts are sampled.
     pub fn samples(&self) -> Vec<DeadLetter> {
         let (samples, core) = (self.kept.lock().samples.clone(), self.node.upgrade());
         samples.into_iter().map(|noted| noted.shown(core.as_deref())).collect()
     }
 
-    /// Every one from now on, as it comes; none if 64 follow them already.
+    /// Opens a live feed. Returns `None` if 64 are already open.
     pub fn follow(&self) -> Option<DeadLetterFeed> {
         let mut followers = self.followers.write();
         if followers.len() >= FOLLOWERS_MAX {
@@ -149,20 +148,20 @@ impl DeadLetters {
     }
 }
 
-/// Dead letters as they come, see [`DeadLetters::follow`]. At most 1024 wait for their reader. Dropping it ends it.
+/// A live feed from [`DeadLetters::follow`] that buffers up to 1,024 dead letters. Dropping it closes it.
 pub struct DeadLetterFeed {
     node: Weak<NodeCore>,
     ring: Arc<RingBuffer<Sample>>,
 }
 
 impl DeadLetterFeed {
-    /// The next one; none once the node is gone.
+    /// The next one; `None` once the node is gone.
     pub async fn next(&mut self) -> Option<DeadLetter> {
         let noted = self.ring.next().await?;
         Some(noted.shown(self.node.upgrade().as_deref()))
     }
 
-    /// How many were pushed out unread so far.
+    /// Number of records dropped because the reader fell behind.
     pub fn lost(&self) -> u64 {
         self.ring.lost()
     }

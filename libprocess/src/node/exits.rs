@@ -1,4 +1,4 @@
-//! The newest ends of a node's actors, for people who look.
+//! Recent actor exits.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,20 +15,20 @@ use crate::{actor::Exit, engine::ClockSource};
 /// Ends of actors that are remembered: so many that were in order, and so many that were not.
 const EXITS_MAX: usize = 1000;
 
-/// One end of an actor.
+/// A record of an actor's exit.
 #[derive(Clone, Debug, Serialize)]
 pub struct ExitRecord {
     /// Time since the Unix epoch, in seconds.
     pub at: f64,
     /// Name of the actor.
     pub id: String,
-    /// Name and life.
+    /// Name and incarnation.
     pub actor: String,
     /// Type of the actor.
     pub kind: String,
-    /// Why.
+    /// The exit reason.
     pub reason: String,
-    /// It ended in order: it was done, or was told to end.
+    /// Whether the actor finished normally or was shut down.
     pub orderly: bool,
 }
 
@@ -49,7 +49,7 @@ struct Recent {
     orderly: VecDeque<Ended>,
 }
 
-/// The newest ends of actors.
+/// Recent actor exits.
 pub struct Exits {
     clock: Arc<ClockSource>,
     node: NodeLife,
@@ -83,13 +83,13 @@ impl Exits {
         }
     }
 
-    /// Those of the last so much time that were not in order, oldest first.
+    /// Abnormal exits within this period, oldest first.
     pub fn within(&self, time: Duration) -> Vec<ExitRecord> {
         let since = self.clock.since_epoch().saturating_sub(time);
         self.kept.lock().failed.iter().filter(|ended| ended.at >= since).map(|ended| self.record(ended)).collect()
     }
 
-    /// As [`Exits::within`], with those that were in order.
+    /// Like [`Exits::within`], including normal exits.
     pub fn all_within(&self, time: Duration) -> Vec<ExitRecord> {
         let since = self.clock.since_epoch().saturating_sub(time);
         let kept = self.kept.lock();
@@ -98,7 +98,7 @@ impl Exits {
         ends.into_iter().map(|ended| self.record(ended)).collect()
     }
 
-    /// Why that life ended, if not in order.
+    /// Why that incarnation ended, if not in order.
     pub(crate) fn reason(&self, counter: u64) -> Option<Exit> {
         self.kept.lock().failed.iter().rev().find(|ended| ended.counter == counter).map(|ended| ended.why.clone())
     }
@@ -108,7 +108,7 @@ impl Exits {
         self.kept.lock().failed.iter().map(|ended| (ended.name.to_string(), ended.why.to_string())).collect()
     }
 
-    /// Those that were not in order, oldest first.
+    /// All retained abnormal exits, oldest first.
     pub fn all(&self) -> Vec<ExitRecord> {
         self.kept.lock().failed.iter().map(|ended| self.record(ended)).collect()
     }

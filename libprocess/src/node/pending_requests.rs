@@ -1,11 +1,11 @@
-//! Questions that left this node and wait for their answers: a bounded table.
+//! A bounded table of outgoing requests that await replies.
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess_wire::{AskError, Exported};
 use parking_lot::Mutex;
 
-/// Most questions that may be on their way at once.
+/// Most requests that may be on their way at once.
 const PENDING_MAX: usize = 1 << 16;
 
 #[derive(Default)]
@@ -15,7 +15,7 @@ struct Table {
     swept: Duration,
 }
 
-/// The table of pending questions.
+/// The table of pending requests.
 #[derive(Default)]
 pub(crate) struct Pending(Mutex<Table>);
 
@@ -25,10 +25,10 @@ thread_local! {
 }
 
 impl Pending {
-    /// Enters a question; [`Pending::towards`] says to which node it goes.
+    /// Enters a request; [`Pending::towards`] says to which node it goes.
     pub(crate) fn insert(&self, question: Box<dyn Exported>, now: Duration) -> Result<u64, AskError> {
         let mut table = self.0.lock();
-        // Questions whose askers gave up are swept at most once a second, when more than 64 wait.
+        // Requests whose callers gave up are swept at most once a second, when more than 64 wait.
         let mut swept = Vec::new();
         if now.saturating_sub(table.swept) >= Duration::from_secs(1) && table.questions.len() > 64 {
             table.swept = now;
@@ -49,7 +49,7 @@ impl Pending {
         Ok(id)
     }
 
-    /// Runs the encoding of one message to a node; the id of the question it held, 0 if none, or that there was no room
+    /// Runs the encoding of one message to a node; the id of the request it held, 0 if none, or that there was no capacity
     /// for it.
     pub(crate) fn towards<R>(&self, node: SocketAddr, encode: impl FnOnce() -> R) -> (R, Result<u64, AskError>) {
         let before = ASKED.replace(Some(node));
@@ -59,12 +59,12 @@ impl Pending {
         (result, LAST.replace(Ok(0)))
     }
 
-    /// True if that question waits for its answer.
+    /// True if that request waits for its reply.
     pub(crate) fn is_asked(&self, id: u64) -> bool {
         self.0.lock().questions.get(&id).is_some_and(|(_, question)| question.is_wanted())
     }
 
-    /// The answer came, or will not come.
+    /// The reply came, or will not come.
     pub(crate) fn complete(&self, id: u64, result: Result<&[u8], AskError>) {
         let question = self.0.lock().questions.remove(&id);
         if let Some((_, question)) = question {
@@ -72,19 +72,19 @@ impl Pending {
         }
     }
 
-    /// True if that question waits for its answer and was asked of that node.
+    /// True if that request waits for its reply and was asked of that node.
     pub(crate) fn went_to(&self, id: u64, node: SocketAddr) -> bool {
         self.0.lock().questions.get(&id).is_some_and(|(to, _)| *to == Some(node))
     }
 
-    /// An answer came from a node that may answer only what was asked of it.
+    /// A reply came from a node that may answer only what was asked of it.
     pub(crate) fn complete_from(&self, node: SocketAddr, id: u64, result: Result<&[u8], AskError>) {
         if self.went_to(id, node) {
             self.complete(id, result);
         }
     }
 
-    /// The asker gave up: the node that was asked, if it is known.
+    /// The caller gave up: the node that was asked, if it is known.
     pub(crate) fn give_up(&self, id: u64) -> Option<SocketAddr> {
         let (to, _question) = self.0.lock().questions.remove(&id)?;
         to
@@ -95,7 +95,7 @@ impl Pending {
         self.0.lock().questions.values().any(|(to, question)| *to == Some(node) && question.is_wanted())
     }
 
-    /// A node is lost: no answer will come from it.
+    /// A node is lost: no reply will come from it.
     pub(crate) fn lost(&self, node: SocketAddr, cause: AskError) {
         let mut table = self.0.lock();
         let gone: Vec<u64> = table.questions.iter().filter(|(_, (to, _))| *to == Some(node)).map(|(id, _)| *id).collect();

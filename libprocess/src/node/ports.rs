@@ -1,4 +1,4 @@
-//! The doors of a node's actors: which protocols are understood where.
+//! The table of open ports, by actor and protocol.
 
 use std::{
     any::TypeId,
@@ -10,7 +10,7 @@ use libprocess_wire::Name;
 
 use crate::{actor::port::Entry, node::role::Role};
 
-/// The doors of a node's actors, by name of the actor.
+/// The ports of a node's actors, by name of the actor.
 #[derive(Default)]
 pub(crate) struct Ports {
     by_name: DashMap<Name, Vec<Entry>>,
@@ -19,12 +19,12 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// Another number means that doors were opened or closed.
+    /// Another number means that ports were opened or closed.
     pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Does any door of the actor admit that role from another node?
+    /// Does any port of the actor admit that role from another node?
     pub(crate) fn admit(&self, name: &str, role: Role) -> bool {
         self.by_name.get(name).is_some_and(|ports| ports.iter().any(|port| port.admits(role)))
     }

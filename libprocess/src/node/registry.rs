@@ -1,4 +1,4 @@
-//! The names of a node: who holds which, and the mailboxes of names whose holder ended while somebody still knows them.
+//! Maps local names to mailboxes, including those of exited actors that PIDs still refer to.
 
 use std::{
     any::TypeId,
@@ -26,7 +26,7 @@ pub(crate) struct Registry {
     live: [Mutex<HashTable<Arc<dyn AnySlot>>>; SHARDS],
     len: AtomicUsize,
     hasher: DefaultHashBuilder,
-    /// Mailboxes between two lives that somebody still holds a pid of; a name has one for each type of messages.
+    /// Mailboxes between two incarnations that somebody still holds a PID of; a name has one for each type of messages.
     ended: DashMap<(Name, TypeId), Weak<dyn AnySlot>, DefaultHashBuilder>,
     /// Entries that were ever made there, so that whoever starts a million actors does not look there a million times.
     kept: AtomicUsize,
@@ -66,7 +66,7 @@ impl Registry {
         (hash, &self.live[(hash >> 40) as usize % SHARDS])
     }
 
-    /// Makes room for so many more names, so that the table does not grow step by step.
+    /// Makes capacity for so many more names, so that the table does not grow step by step.
     pub(crate) fn reserve(&self, names: usize) {
         // Chance spreads names unevenly: a little more for each part.
         let each = names / SHARDS;
@@ -96,7 +96,7 @@ impl Registry {
     }
 
     /// Gives a name its holder, if it has none: that mailbox, or the former one if it was kept since somebody looked for it, since
-    /// pids of the name lead there.
+    /// PIDs of the name lead there.
     pub(crate) fn hold<M: Debug + Send + 'static>(&self, slot: Arc<Slot<M>>) -> Option<Arc<Slot<M>>> {
         let name = &slot.head.name;
         let (hash, shard) = self.hash(name);
@@ -150,7 +150,7 @@ impl Registry {
         self.kept.load(Ordering::Relaxed)
     }
 
-    /// How many lives ended, ever.
+    /// How many incarnations ended, ever.
     pub(crate) fn ends(&self) -> usize {
         self.lives_ended.load(Ordering::Relaxed)
     }
@@ -199,7 +199,7 @@ impl Registry {
         self.len.load(Ordering::Relaxed)
     }
 
-    /// The live mailbox in that life, for people who look.
+    /// The live mailbox in that incarnation, for people who look.
     pub(crate) fn by_counter(&self, counter: u64) -> Option<Arc<dyn AnySlot>> {
         self.live.iter().find_map(|shard| shard.lock().iter().find(|slot| slot.counter() == counter).cloned())
     }

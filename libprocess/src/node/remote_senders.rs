@@ -1,7 +1,7 @@
-//! Senders on other nodes by number, so that an envelope can name them in eight bytes.
+//! Interns remote senders, so that an envelope identifies its sender in eight bytes.
 //!
-//! Actors of this node are named by the counter of their life; senders elsewhere get numbers from the upper half. An
-//! entry lives as long as the connection that named the sender.
+//! Local actors use their incarnation counter, and remote senders use the upper half of the range. An entry lasts as long
+//! as its connection.
 
 use std::{
     collections::BTreeMap,

@@ -1,13 +1,13 @@
-//! What a node is certified to be; doors and endpoints decide by it.
+//! Node roles, which ports and endpoints use for authorisation.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a node is certified to be.
+/// The role in a node's certificate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Role {
-    /// Nobody was proved: a node of an `--insecure` network.
+    /// An unauthenticated node on an `--insecure` network.
     Anyone,
     /// A cluster's master.
     Master,
@@ -17,7 +17,7 @@ pub enum Role {
     Framework,
     /// An executor, which reaches only its agent.
     Executor,
-    /// A person or tool that looks and steers.
+    /// A person or tool that inspects and controls the cluster.
     Operator,
 }
 
@@ -25,7 +25,7 @@ impl Role {
     /// Every role.
     pub const ALL: [Role; 6] = [Role::Anyone, Role::Master, Role::Agent, Role::Framework, Role::Executor, Role::Operator];
 
-    /// The role of that name, as it is printed.
+    /// Parses a role's display name.
     pub fn from_word(word: &str) -> Option<Role> {
         Role::ALL.into_iter().find(|role| role.to_string() == word)
     }

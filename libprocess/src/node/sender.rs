@@ -1,4 +1,4 @@
-//! Who sends: the actor whose code runs on this thread, and the home that this thread serves.
+//! Thread-local state: the running actor and the current worker.
 
 use std::{
     cell::{Cell, RefCell},
@@ -30,10 +30,10 @@ thread_local! {
     static WORKER: RefCell<Option<Arc<Worker>>> = const { RefCell::new(None) };
 }
 
-/// In the number of the sender: the message in work carries something. No counter grows so large.
+/// In the number of the sender: the current message carries something. No counter grows so large.
 const HAS_CONTEXT: u64 = 1 << 63;
 
-/// In the number of the sender: what it carries goes on with what is sent now, a question or not.
+/// In the number of the sender: what it carries goes on with what is sent now, a request or not.
 const TRACED: u64 = 1 << 62;
 
 /// Counter of the actor whose code runs on this thread; 0 outside of actors.
@@ -42,20 +42,20 @@ pub(crate) fn current_sender() -> u64 {
     SENDER.get() & !(HAS_CONTEXT | TRACED)
 }
 
-/// True if the message in work carries something, see [`crate::actor::message_context`].
+/// True if the current message carries something, see [`crate::actor::message_context`].
 #[inline]
 pub(crate) fn has_context() -> bool {
     SENDER.get() & HAS_CONTEXT != 0
 }
 
-/// The sender of what is sent now, and whether what the message in work carries goes with it.
+/// The sender of what is sent now, and whether what the current message carries goes with it.
 #[inline]
 pub(crate) fn sender_and_traced() -> (u64, bool) {
     let sender = SENDER.get();
     (sender & !(HAS_CONTEXT | TRACED), sender & TRACED != 0)
 }
 
-/// What is said of the message in work; see [`set_has_context`].
+/// What is said of the current message; see [`set_has_context`].
 #[derive(Clone, Copy)]
 pub(crate) struct MessageFlags(u64);
 
@@ -65,7 +65,7 @@ impl MessageFlags {
     }
 }
 
-/// Says whether the message in work carries something, and whether that is a trace; what was said before.
+/// Says whether the current message carries something, and whether that is a trace; what was said before.
 pub(crate) fn set_has_context(said: MessageFlags) -> MessageFlags {
     let before = SENDER.get();
     SENDER.set(before & !(HAS_CONTEXT | TRACED) | said.0);
@@ -129,7 +129,7 @@ pub(crate) fn with_sender<R>(counter: u64, slot: &dyn AnySlot, f: impl FnOnce() 
     CURRENT.with(|current| current.lend(slot, f))
 }
 
-/// Names the home that this thread serves.
+/// Names the worker that this thread serves.
 pub(crate) fn enter_worker(worker: &Arc<Worker>) {
     let changes = WORKER.with_borrow(|held| !held.as_ref().is_some_and(|held| Arc::ptr_eq(held, worker)));
     if changes {
@@ -140,17 +140,17 @@ pub(crate) fn enter_worker(worker: &Arc<Worker>) {
     }
 }
 
-/// This thread serves no home any more.
+/// This thread serves no worker any more.
 pub(crate) fn leave_worker() {
     WORKER.set(None);
 }
 
-/// Asks the home that this thread serves, if it serves one.
+/// Asks the worker that this thread serves, if it serves one.
 pub(crate) fn with_worker<R>(ask: impl FnOnce(Option<&Arc<Worker>>) -> R) -> R {
     WORKER.with_borrow(|worker| ask(worker.as_ref()))
 }
 
-/// A question or an answer goes from this thread to another node.
+/// A request or a reply goes from this thread to another node.
 pub(crate) fn converse() {
     with_worker(|worker| {
         if let Some(worker) = worker {
@@ -187,7 +187,7 @@ impl<F: Future> Future for AsSender<F> {
     }
 }
 
-/// Who sends on this thread, for a door of this node.
+/// Who sends on this thread, for a port of this node.
 pub(crate) fn local_sender(node: &Arc<NodeCore>) -> (u64, Sender) {
     let (role, address, node) = (node.role, Some(node.address()), Some(node.clone()));
     match current_slot() {

@@ -1,4 +1,4 @@
-//! How a node ends: in phases that actors join, in order, bounded in time, and why.
+//! Coordinated, time-limited shutdown of a node.
 //!
 //! ```text
 //!   StopAccepting ──▶ Drain ──▶ Leave ──▶ actors end, newest first ──▶ journal ──▶ connections, threads
@@ -34,14 +34,14 @@ use crate::{
     supervisor::{Shutdown, end_and_wait},
 };
 
-/// A phase of the end of a node. Those who joined one are told together; the next begins when all of them are done.
+/// A shutdown phase. Its participants are notified together, and the next phase starts when all are done.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Phase {
-    /// No new work is taken from outside.
+    /// Stop accepting new work.
     StopAccepting,
-    /// Accepted work is brought to its end.
+    /// Finish accepted work.
     Drain,
-    /// The others learn that this node goes.
+    /// Tell peers that this node is leaving.
     Leave,
 }
 
@@ -83,9 +83,9 @@ impl State {
 /// The end of a node.
 #[derive(Default)]
 pub(crate) struct ShutdownState {
-    /// By phase and life of the actor that joined it.
+    /// By phase and incarnation of the actor that joined it.
     joined: Mutex<BTreeMap<(Phase, u64), Tell>>,
-    /// The mailboxes to be drained, by the life that asked for it.
+    /// The mailboxes to be drained, by the incarnation that asked for it.
     drained: Mutex<BTreeMap<u64, Weak<dyn AnySlot>>>,
     state: Mutex<State>,
     /// Nobody is waited for any more.
@@ -99,7 +99,7 @@ impl ShutdownState {
         drop(before);
     }
 
-    /// A life that joined is over.
+    /// An incarnation that joined is over.
     pub(crate) fn leave(&self, counter: u64) {
         let mut joined = self.joined.lock();
         let left = PHASES.map(|phase| joined.remove(&(phase, counter)));
@@ -270,13 +270,13 @@ impl Drop for DetachedShutdown {
 }
 
 impl Node {
-    /// Ends the node: the phases that actors joined ([`Context::join_shutdown`]), together within `timeout`; then all
-    /// actors, from the newest to the oldest at the top of the tree, again together within `timeout` (those that have not
-    /// ended by then are killed); then the journal, connections and threads. An actor that blocks its thread for ever is left
-    /// behind with it soon after that time.
+    /// Shuts the node down and waits for it to stop.
     ///
-    /// Asked a second time while it is under way, it hurries: after the (shorter) patience of that call nobody is waited
-    /// for any more. Each call returns when the node has ended.
+    /// The phases ([`Context::join_shutdown`]) run first, within `timeout` in total. Top-level actors then stop, newest
+    /// first, and are killed after another `timeout`. The journal, connections and threads close last. A thread that an
+    /// actor blocks is abandoned.
+    ///
+    /// A second call with a shorter timeout speeds up a shutdown in progress.
     pub async fn shut_down(&self, timeout: Duration) {
         let core = &self.core;
         if core.ending.begin() {
@@ -314,7 +314,7 @@ impl Node {
         }
     }
 
-    /// Says the last words to others, and good-bye.
+    /// Says the last words to others, and goodbye.
     async fn part(&self) {
         let core = &self.core;
         if let Some(last) = self.last_spans() {
@@ -363,8 +363,9 @@ impl Node {
         }
     }
 
-    /// Ends all actors, at the top from the newest to the oldest. When four fifths of the time are over, somebody stands still:
-    /// then all that are left are asked at once, so that the others come to their end in order, and killed when it is over.
+    /// Ends all actors, at the top from the newest to the oldest. When four fifths of the time are over, somebody is
+    /// stalled: then all that are left are asked at once, so that the others come to their end in order, and killed when it
+    /// is over.
     async fn end_actors(&self, timeout: Duration) {
         let core = &self.core;
         let for_each = core.clock.now().saturating_add(timeout / 5 * 4);
@@ -414,19 +415,19 @@ impl Node {
         self.core.ending.state.lock().begun
     }
 
-    /// Ends when the node has ended.
+    /// Waits for the node to stop.
     ///
     /// # Errors
-    /// Why its journal ended before it, or why its supervisor at the top failed, where the node was built to end with that
-    /// ([`Builder::ends_with_its_top`](crate::Builder::ends_with_its_top)).
+    /// The journal failed, or a top-level supervisor failed under
+    /// [`Builder::ends_with_its_top`](crate::Builder::ends_with_its_top).
     pub async fn until_ended(&self) -> Result<(), Exit> {
         self.core.ending.over().await.map_or(Ok(()), Err)
     }
 }
 
 impl<A: Actor> Context<A> {
-    /// Takes part in a phase of the node's end: `message` comes behind all that waits for this actor then, and the phase
-    /// goes on until its reply is used or dropped, or the time of the node's end is over.
+    /// Joins a shutdown phase. When the phase starts, `message` is queued for this actor. The phase waits until the reply
+    /// is sent or dropped, or the shutdown times out.
     pub fn join_shutdown(&mut self, phase: Phase, message: impl FnOnce(Reply<()>) -> A::Message + Send + 'static) {
         let (slot, counter) = (self.slot.me.clone(), self.counter);
         let tell = Box::new(move |reply| {
@@ -438,10 +439,9 @@ impl<A: Actor> Context<A> {
         self.slot.head.node.ending.join(phase, self.counter, tell);
     }
 
-    /// When the node ends, all that waits for this actor then is handled before it does: [`Phase::Drain`] without a message
-    /// of its own. So are the answers to its open [requests](Context::request), and what others that drain pass on to it: over
-    /// 16 steps at most, within half of the time that is left. Who has more to bring to an end, such as what it piped, uses
-    /// [`Context::join_shutdown`].
+    /// Makes this actor handle its queued messages during [`Phase::Drain`]. That includes replies to outstanding
+    /// [requests](Context::request) and messages forwarded by other draining actors, for up to 16 hops and half of the
+    /// remaining time. To wait for other work, such as piped futures, use [`Context::join_shutdown`].
     pub fn drain_at_shutdown(&mut self) {
         self.slot.head.family.lock().relations.get_or_insert_default().joins = true;
         self.slot.head.node.ending.drained.lock().insert(self.counter, self.slot.me.clone());

@@ -1,4 +1,4 @@
-//! Programs that are told to end by a signal, and then end in order.
+//! Graceful shutdown on signals.
 
 use std::{future::Future, slice, time::Duration};
 
@@ -11,9 +11,9 @@ use crate::{
 };
 
 impl Node {
-    /// Runs `work` until it is over, or until this program is told to end by SIGTERM, SIGINT or SIGHUP; then ends the node as
-    /// [`Node::shut_down`] does with this patience. Whoever tells it once more hurries: nobody is waited for any more. SIGINT and
-    /// SIGHUP tell it nothing if the program was started to ignore them, as by `nohup`.
+    /// Runs `work` until it completes or the process gets SIGTERM, SIGINT or SIGHUP, then calls [`Node::shut_down`]. A
+    /// second signal skips the remaining waits. SIGINT and SIGHUP stay ignored if they were ignored at start, as under
+    /// `nohup`.
     ///
     /// ```no_run
     /// # use libprocess::prelude::*;
@@ -23,7 +23,8 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// What `work` ended with, if nobody told it to end before; and when signals cannot be watched.
+    /// `work` failed before any signal arrived, or signal handlers cannot be installed.
+    #[doc(alias = "signal")]
     pub async fn run_until_told<E: From<Exit>>(
         &self,
         timeout: Duration,
@@ -33,10 +34,10 @@ impl Node {
     }
 }
 
-/// As [`Node::run_until_told`], for a program of several nodes: they end one after the other, each with this patience.
+/// Like [`Node::run_until_told`] for several nodes, which shut down in turn, each with this timeout.
 ///
 /// # Errors
-/// As there.
+/// See [`Node::run_until_told`].
 pub async fn run_all_until_told<E: From<Exit>>(
     nodes: &[Node],
     timeout: Duration,

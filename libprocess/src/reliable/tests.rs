@@ -130,8 +130,8 @@ fn restarted<T: Serialize + serde::de::DeserializeOwned>(half: &T) -> T {
 }
 
 proptest! {
-    /// More senders than the receiver has room for, half of the confirmations lost, restarts of both sides: all messages of
-    /// all senders are taken once and in order, since each sender that is done makes room for another one.
+    /// More senders than the receiver has capacity for, half of the confirmations lost, restarts of both sides: all messages
+    /// of all senders are taken once and in order, since each sender that is done makes room for another one.
     #[test]
     fn more_senders_than_there_is_room_for_are_all_heard_once_and_in_order(seed: u64) {
         const ROOM: usize = 4;

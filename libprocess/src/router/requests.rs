@@ -1,4 +1,4 @@
-//! Questions of a router to the member that has least to do, and what it learns of members by them.
+//! Tracks outstanding requests per member, for least-busy routing.
 
 use std::{
     future::Future,
@@ -15,11 +15,11 @@ use libprocess_wire::{Ask, AskError};
 
 use crate::node::NodeCore;
 
-/// So long a member of another node is passed over after a question found nobody there: it has nothing to answer, and would be
-/// asked first.
+/// So long a member of another node is passed over after a request found nobody there: it has nothing to answer, and would
+/// be asked first.
 const GONE: Duration = Duration::from_secs(5);
 
-/// What a router knows of a member by its own questions.
+/// What a router knows of a member by its own requests.
 #[derive(Default)]
 pub(super) struct Record {
     /// Those that it has not answered.

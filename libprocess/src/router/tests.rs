@@ -212,7 +212,7 @@ fn a_full_member_is_passed_over_and_full_is_told_when_all_are() {
             router.tell(Job(n)).unwrap();
         }
         assert!(matches!(router.tell(Job(8)), Err(TellError::Full(Job(8)))));
-        // Whoever waits for room goes on when any member has some.
+        // Whoever waits for capacity goes on when any member has some.
         node.suspend(&two.pid(), false);
         router.pid().send(Job(9)).await.unwrap();
         let mut heard = Vec::new();
@@ -288,7 +288,7 @@ fn whoever_waits_for_a_key_waits_for_its_member_and_for_nobody_else() {
     });
 }
 
-/// Takes a while for each question, and answers with the time that its asker had left then.
+/// Takes a while for each request, and answers with the time that its caller had left then.
 struct Clerk;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -381,7 +381,7 @@ fn a_member_whose_node_died_has_nothing_to_answer_and_is_asked_no_more_all_the_s
     report.faults.expect_some();
 }
 
-/// A router whose one member stands still and is full.
+/// A router whose one member is stalled and is full.
 async fn stuck(node: &Node) -> (Router<Job>, Probe<Job>) {
     let member = Probe::small(node, "stuck", 1).await;
     node.join_group("workers", &member.pid()).await.unwrap();

@@ -1,5 +1,4 @@
-//! Who waits for room at a router. The members wake them when they have some; for members that are new, they look again from
-//! time to time, all by one timer.
+//! Senders blocked on a router. Members wake them when they have capacity, and one shared timer rechecks for new members.
 
 use std::{
     sync::Arc,

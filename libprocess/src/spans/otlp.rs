@@ -1,4 +1,4 @@
-//! Spans for collectors of OpenTelemetry: OTLP as JSON, posted over plain HTTP.
+//! The OTLP exporter: JSON over plain HTTP.
 
 use std::{future::Future, pin::Pin, time::Duration};
 
@@ -60,10 +60,10 @@ pub struct OtlpHttp {
 }
 
 impl OtlpHttp {
-    /// To the collector at this address, for instance `http://127.0.0.1:4318`; `/v1/traces` is put behind it.
+    /// Creates an exporter for a base URL such as `http://127.0.0.1:4318`, to which `/v1/traces` is appended.
     ///
     /// # Errors
-    /// An address that is none, or of https: let a collector on this machine pass spans on then.
+    /// The URL is invalid or uses HTTPS. Reach an HTTPS collector through a local one.
     pub fn new(service: &str, collector: &str) -> Result<OtlpHttp, String> {
         let client = Client::start().map_err(|error| format!("no thread for the spans can be started: {error}"))?;
         let collector = collector.trim_end_matches('/').to_owned();

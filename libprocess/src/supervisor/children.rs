@@ -1,5 +1,4 @@
-//! The children of a supervisor in the order of their start, found by their present life: very many of them may end, each at
-//! the cost of one.
+//! A supervisor's children in start order, indexed by incarnation.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -27,7 +26,7 @@ impl Child {
 }
 
 struct Place {
-    /// The first life of whoever has this place: a node numbers lives upwards, so places are in ascending order.
+    /// The first incarnation of whoever has this place: a node numbers lives upwards, so places are in ascending order.
     first_life: u64,
     /// None once it left.
     child: Option<Child>,
@@ -38,13 +37,13 @@ struct Place {
 pub(super) struct Children {
     places: Vec<Place>,
     left: usize,
-    /// Of those that were started again: the present life by the first one, and back. The others' is their first.
+    /// Of those that were started again: the current incarnation by the first one, and back. The others' is their first.
     present: BTreeMap<u64, u64>,
     first: BTreeMap<u64, u64>,
 }
 
 impl Children {
-    /// Adds one that just started its first life.
+    /// Adds one that just started its first incarnation.
     pub(super) fn push(&mut self, mut child: Child, (slot, life): (Arc<dyn AnySlot>, u64)) {
         child.running = Some(slot);
         self.places.push(Place { first_life: life, child: Some(child) });
@@ -68,14 +67,14 @@ impl Children {
         self.places.iter().enumerate().filter_map(|(at, place)| Some((at, place.child.as_ref()?)))
     }
 
-    /// The present life of the child at an index; none while it waits for its restart.
+    /// The current incarnation of the child at an index; `None` while it waits for its restart.
     pub(super) fn life(&self, at: usize) -> Option<u64> {
         let place = self.places.get(at)?;
         place.child.as_ref()?.running.as_ref()?;
         Some(self.present.get(&place.first_life).copied().unwrap_or(place.first_life))
     }
 
-    /// Whose present life this is.
+    /// Whose current incarnation this is.
     pub(super) fn of_life(&self, life: u64) -> Option<usize> {
         let first_life = self.first.get(&life).copied().unwrap_or(life);
         let at = self.at_place(first_life)?;
@@ -102,7 +101,7 @@ impl Children {
         }
     }
 
-    /// Its present life is over, or about to be; it keeps its place.
+    /// Its current incarnation is over, or about to be; it keeps its place.
     pub(super) fn take_life(&mut self, at: usize) -> Option<(Arc<dyn AnySlot>, u64)> {
         let life = self.life(at)?;
         let place = self.places.get_mut(at)?;

@@ -1,4 +1,4 @@
-//! How a supervisor runs its children: strategy, when each is restarted, how long it may take to end, where it lives.
+//! Restart strategies and child policies.
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
@@ -20,12 +20,12 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Strategy {
-    /// That one.
+    /// Only the child that exited.
     #[default]
     OneForOne,
-    /// All of them.
+    /// All children.
     OneForAll,
-    /// That one and those started after it.
+    /// The child that exited and those started after it.
     RestForOne,
 }
 
@@ -37,18 +37,18 @@ pub enum Restart {
     Permanent,
     /// When it failed: not after [`Exit::Normal`](crate::Exit::Normal) or [`Exit::Shutdown`](crate::Exit::Shutdown).
     Transient,
-    /// Never, also when it ends only because a sibling failed.
+    /// Never, even if it was stopped because a sibling failed.
     Temporary,
 }
 
-/// How long a child may take to end.
+/// How long a child may take to stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Shutdown {
-    /// It is killed at once.
+    /// Kill it at once.
     Brutal,
-    /// It is killed when it has not ended after this time.
+    /// Kill it after this timeout.
     Within(Duration),
-    /// It is waited for.
+    /// Wait indefinitely.
     Unlimited,
 }
 
@@ -58,7 +58,7 @@ impl From<Duration> for Shutdown {
     }
 }
 
-/// What a supervisor knows of a child besides how to start it.
+/// A child's restart, shutdown, placement and mailbox options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChildPolicy {
     pub(super) restart: Restart,
@@ -90,42 +90,42 @@ impl ChildPolicy {
         self
     }
 
-    /// How long it may take to end: 5 s by default.
+    /// Sets how long the child may take to stop before it is killed. Default: 5 s.
     #[must_use]
     pub fn shutdown(mut self, shutdown: impl Into<Shutdown>) -> Self {
         self.shutdown = shutdown.into();
         self
     }
 
-    /// On a thread of its own.
+    /// Runs the actor on a dedicated thread.
     #[must_use]
     pub fn pinned(mut self) -> Self {
         self.placement = Placement::Pinned;
         self
     }
 
-    /// On a thread where it may block.
+    /// Runs the actor on a thread where it may block.
     #[must_use]
     pub fn blocking(mut self) -> Self {
         self.placement = Placement::Blocking;
         self
     }
 
-    /// On the next of the node's shared threads.
+    /// Runs the actor on the next shared thread, in parallel with its parent.
     #[must_use]
     pub fn spread(mut self) -> Self {
         self.placement = Placement::Spread;
         self
     }
 
-    /// Messages its mailbox holds; [`CAPACITY`](crate::CAPACITY) by default.
+    /// Sets the mailbox capacity. Default: [`CAPACITY`](crate::CAPACITY).
     #[must_use]
     pub fn capacity(mut self, messages: usize) -> Self {
         self.capacity = std::num::NonZeroU32::new(u32::try_from(messages).unwrap_or(u32::MAX));
         self
     }
 
-    /// What happens to messages that its full mailbox has no room for: [`Overflow::Wait`] by default.
+    /// Sets the policy for a full mailbox. Default: [`Overflow::Wait`].
     #[must_use]
     pub fn overflow(mut self, overflow: Overflow) -> Self {
         self.overflow = overflow;

@@ -1,9 +1,7 @@
-//! The supervising actor.
+//! The actor behind a [`Supervisor`](super::Supervisor). It fails when restarts exceed its intensity or a child cannot be
+//! restarted.
 //!
-//! Receives  what [`Supervisor`](super::Supervisor) asks: start, stop, list children; its own timers for restarts that wait.
-//! Fails     when children fail more often than its intensity allows, or cannot be started again.
-//!
-//! Invariant: children stand in the order in which they were started, and end in the reverse of it.
+//! Invariant: children are kept in start order and stopped in reverse.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -75,7 +73,7 @@ impl fmt::Debug for Request {
 pub struct ChildInfo {
     /// Its name.
     pub name: Name,
-    /// Its present life; none while it waits for its restart.
+    /// Its current incarnation; `None` while it waits for its restart.
     pub life: Option<Life>,
     /// When it is restarted.
     pub restart: Restart,
@@ -134,7 +132,7 @@ impl Actor for Supervision {
 
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let Some(life) = notice.pid.life().filter(|_| notice.relation == Relation::Child) else { return Ok(()) };
-        // A child that this supervisor ended itself is no longer entered with that life.
+        // A child that this supervisor ended itself is no longer entered with that incarnation.
         let Some(at) = self.children.of_life(life.counter) else { return Ok(()) };
         drop(self.children.take_life(at));
         let Some(child) = self.children.get(at) else { return Ok(()) };
@@ -261,7 +259,7 @@ impl Supervision {
         }
     }
 
-    /// The child of that name: found by the life that holds the name, or among all if it waits for its restart.
+    /// The child of that name: found by the incarnation that holds the name, or among all if it waits for its restart.
     fn named(&self, name: &Name, ctx: &Context<Self>) -> Option<usize> {
         let holder = ctx.slot.head.node.registry.get(name).and_then(|slot| self.children.of_life(slot.counter()));
         holder.or_else(|| self.children.iter().find(|(_, child)| child.name == *name).map(|(at, _)| at))

@@ -1,4 +1,4 @@
-//! Ends one life and waits for its end.
+//! Stops one incarnation and waits for its exit.
 
 use std::{
     future::{Future, poll_fn},
@@ -21,7 +21,7 @@ use crate::{
     node::NodeCore,
 };
 
-/// Asks a life to end, kills it when it takes too long, and waits until it is over.
+/// Asks an incarnation to end, kills it when it takes too long, and waits until it is over.
 pub(crate) async fn end_and_wait(
     core: &Arc<NodeCore>,
     slot: &Arc<dyn AnySlot>,
@@ -43,7 +43,7 @@ pub(crate) async fn end_and_wait(
     timeout.wait(ended).await.map(drop)
 }
 
-/// Kills a life that does not end in time, also when nobody waits for it any more.
+/// Kills an incarnation that does not end in time, also when nobody waits for it any more.
 struct KillTimer<'a> {
     core: &'a Arc<NodeCore>,
     slot: &'a Arc<dyn AnySlot>,

@@ -1,5 +1,4 @@
-//! A bounded ring between those who note something and the one who reads it: what comes faster than it is read pushes the
-//! oldest out, and is counted.
+//! A ring buffer with one reader. Overflow drops and counts the oldest entries.
 
 use std::{
     collections::VecDeque,
@@ -57,7 +56,7 @@ impl<T> RingBuffer<T> {
         }
     }
 
-    /// The oldest record; none once it has ended.
+    /// The oldest record; `None` once it has ended.
     pub(crate) async fn next(&self) -> Option<T> {
         poll_fn(|cx| {
             let mut kept = self.kept.lock();

@@ -1,7 +1,7 @@
-//! Whether an actor is idle or has a turn to take: it is in its home's queue at most once, and no wake-up is lost.
+//! An actor's scheduling state. The actor is in the run queue at most once, and no wake-up is lost.
 //!
-//! Invariant: what was written before a wake is seen by a turn that begins after it. The wake that ends idleness hands that
-//! over through the home's queue; every other one leaves `WOKEN`, which only the beginning of a turn takes away.
+//! Invariant: writes before a wake are visible to the next turn. Waking an idle actor synchronises through the run queue.
+//! Any other wake sets `WOKEN`, which only the start of a turn clears.
 
 use crate::primitives::{AtomicU8, Ordering};
 
@@ -11,7 +11,7 @@ const ACTIVE: u8 = 1;
 /// Active, and woken once more.
 const WOKEN: u8 = 2;
 
-/// Where an actor is between its home's queue and its thread.
+/// Where an actor is between its worker's queue and its thread.
 pub(crate) struct RunState(AtomicU8);
 
 impl RunState {

@@ -1,4 +1,4 @@
-//! A reference that a call leaves for all that it calls, in a variable of its thread.
+//! A scoped thread-local reference.
 
 // The one place that keeps a reference for as long as a call lasts.
 #![allow(unsafe_code)]

@@ -1,6 +1,6 @@
-//! Lists of those who wait, where nobody says that one waits no more.
+//! Waiter lists without explicit removal.
 
-/// Adds one. When the list is full, those that `keep` does not want go first, and there is room for as many as are left
+/// Adds one. When the list is full, those that `keep` does not want go first, and there is capacity for as many as are left
 /// then: each entry costs a constant share of these looks.
 pub(crate) fn push<T>(list: &mut Vec<T>, one: T, keep: impl FnMut(&T) -> bool) {
     if list.len() == list.capacity() {

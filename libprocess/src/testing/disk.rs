@@ -1,16 +1,16 @@
-//! The disk of one node: its faults, and how often it is read and synced.
+//! Fault injection and counters for a simulated disk.
 
 use super::Faults;
 use crate::os::files::simulated::SimDisk;
 
-/// What can be done to the disk of a simulated node, and seen of it.
+/// Fault injection and counters for a simulated disk.
 pub struct DiskFaults {
     pub(super) disk: SimDisk,
     pub(super) faults: Faults,
 }
 
 impl DiskFaults {
-    /// From now on that share of the syncs fails, from 0 to 1.
+    /// Makes syncs fail with this probability, from 0 to 1.
     pub fn fail_syncs(&self, share: f64) {
         self.faults.ask("failed syncs", share > 0.0);
         self.disk.fail_syncs(share);
@@ -27,12 +27,12 @@ impl DiskFaults {
         self.fail_next("read", "failed reads");
     }
 
-    /// How often a file was read whole so far.
+    /// Number of whole-file reads so far.
     pub fn reads(&self) -> u64 {
         self.disk.reads()
     }
 
-    /// How often a file was synced so far.
+    /// Number of file syncs so far.
     pub fn syncs(&self) -> u64 {
         self.disk.syncs()
     }
@@ -47,7 +47,7 @@ impl DiskFaults {
         self.disk.fail_next(verb, kind);
     }
 
-    /// The disk holds at most so many bytes; none for no bound.
+    /// Limits the disk's size in bytes. `None` removes the limit.
     pub fn limit(&self, bytes: Option<u64>) {
         self.faults.ask("writes to a full disk", bytes.is_some());
         self.disk.limit(bytes);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, str::FromStr, sync::Arc};
 
 use parking_lot::Mutex;
 
-/// The faults injected so far. Clones count together.
+/// Counts of injected faults. Clones share the counts.
 #[derive(Clone, Default)]
 pub struct Faults(Arc<Mutex<Kinds>>);
 
@@ -108,12 +108,12 @@ impl Faults {
         }
     }
 
-    /// How many, of all kinds.
+    /// Total number of faults.
     pub fn count(&self) -> u64 {
         self.0.lock().injected.values().sum()
     }
 
-    /// How many of one kind, by the name under which they are printed.
+    /// Number of faults of one kind, by its printed name.
     pub fn of(&self, kind: &str) -> u64 {
         self.0.lock().injected.get(kind).copied().unwrap_or(0)
     }
@@ -128,10 +128,10 @@ impl Faults {
         self.0.lock().injected.is_empty()
     }
 
-    /// Makes sure that there were some.
+    /// Asserts that faults were injected.
     ///
     /// # Panics
-    /// If there were none: a test that needs faults has shown nothing then.
+    /// If there were none.
     #[track_caller]
     pub fn expect_some(&self) {
         assert!(self.count() > 0, "the test asked for faults, but none was injected");

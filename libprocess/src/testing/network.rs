@@ -1,4 +1,4 @@
-//! [`Network`]: what a test does to the network of its run.
+//! Fault injection for the simulated network.
 
 use std::{net::SocketAddr, ops::RangeInclusive, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
 pub struct Passing<'a> {
     /// Address of the sending node.
     pub from_node: SocketAddr,
-    /// Name of the sending actor; none from outside of actors.
+    /// Name of the sending actor; `None` from outside of actors.
     pub from: Option<&'a str>,
     /// The receiver.
     pub to: &'a Address,
@@ -30,16 +30,16 @@ pub struct Passing<'a> {
     pub bytes: &'a [u8],
 }
 
-/// What becomes of a message.
+/// A filter's decision about a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// It goes on.
+    /// Deliver it.
     Pass,
-    /// It is lost.
+    /// Drop it.
     Drop,
-    /// It goes on twice.
+    /// Deliver it twice.
     Double,
-    /// It goes on after that time; later ones overtake it.
+    /// Deliver it after this delay. Later messages may overtake it.
     Delay(Duration),
 }
 
@@ -118,7 +118,7 @@ impl Filter for FilterOf {
     }
 }
 
-/// The network of a run.
+/// Fault injection for the simulated network.
 #[derive(Clone)]
 pub struct Network {
     pub(crate) net: Arc<SimNet>,
@@ -126,16 +126,15 @@ pub struct Network {
 }
 
 impl Network {
-    /// Time that each piece of a stream takes unless a test says otherwise: 50 to 500 µs.
+    /// The default latency: 50 to 500 µs.
     pub const DELAY: RangeInclusive<Duration> = Duration::from_micros(50)..=Duration::from_micros(500);
 
-    /// Time that each piece of a stream takes, drawn anew for each; [`Network::DELAY`] by default.
+    /// Sets the latency range, sampled for each chunk of a stream. Default: [`Network::DELAY`].
     pub fn delay(&self, range: RangeInclusive<Duration>) {
         self.net.set_latency(range);
     }
 
-    /// Nothing passes between two nodes any more. Links do not break at once: what is sent waits, as when packets are lost,
-    /// and arrives when the cut heals in time.
+    /// Partitions two nodes. Connections stall, and pending data arrives if the partition heals before they time out.
     pub fn cut_between(&self, a: &Node, b: &Node) {
         self.net.cut(a.address(), b.address());
     }
@@ -145,7 +144,7 @@ impl Network {
         self.partition(&[node]);
     }
 
-    /// Cuts these nodes off from all others; among themselves everything passes.
+    /// Partitions these nodes from all others. They can still reach each other.
     pub fn partition(&self, nodes: &[&Node]) {
         let inside: Vec<SocketAddr> = nodes.iter().map(|node| node.address()).collect();
         for other in self.net.addresses().into_iter().filter(|other| !inside.contains(other)) {
@@ -153,52 +152,52 @@ impl Network {
         }
     }
 
-    /// Everything passes between the two again.
+    /// Heals the partition between two nodes.
     pub fn heal_between(&self, a: &Node, b: &Node) {
         self.net.heal(a.address(), b.address());
     }
 
-    /// Everything passes again.
+    /// Heals all partitions.
     pub fn heal(&self) {
         self.net.heal_all();
     }
 
-    /// Breaks all links of a node now, once; what was on its way is lost. How many there were.
+    /// Breaks a node's connections, dropping bytes in flight. Returns their number.
     pub fn break_links(&self, node: &Node) -> usize {
         self.filters.faults.ask("broken links", true);
         self.net.break_of(node.address(), "the link was broken (injected)")
     }
 
-    /// Breaks all links between two nodes now, once. How many there were.
+    /// Breaks the connections between two nodes. Returns their number.
     pub fn break_between(&self, a: &Node, b: &Node) -> usize {
         self.filters.faults.ask("broken links", true);
         self.net.break_between(a.address(), b.address(), "the link was broken (injected)")
     }
 
-    /// That share of all messages between nodes is lost.
+    /// Drops remote messages with this probability.
     pub fn lose(&self, share: f64) {
         self.filters.faults.ask(kind(Verdict::Drop), share > 0.0);
         self.filters.shares.lock().dropped = share;
     }
 
-    /// That share of all messages between nodes arrives twice.
+    /// Duplicates remote messages with this probability.
     pub fn double(&self, share: f64) {
         self.filters.faults.ask(kind(Verdict::Double), share > 0.0);
         self.filters.shares.lock().doubled = share;
     }
 
-    /// That share of all messages between nodes is late by a drawn time, and overtaken.
+    /// Delays and reorders remote messages with this probability.
     pub fn late(&self, share: f64, by: RangeInclusive<Duration>) {
         self.filters.faults.ask(kind(Verdict::Delay(*by.end())), share > 0.0);
         self.filters.shares.lock().late = Some((share, by));
     }
 
-    /// Judges each message between nodes by itself; the first filter that does not pass one decides, then the shares do.
+    /// Adds a filter for remote messages. The first verdict other than `Pass` wins; otherwise the random faults apply.
     pub fn filter(&self, judge: impl Fn(&Passing<'_>) -> Verdict + Send + Sync + 'static) {
         self.filters.judges.lock().push(Arc::new(Box::new(judge)));
     }
 
-    /// Takes all filters and shares back.
+    /// Removes all filters and random message faults.
     pub fn no_filters(&self) {
         self.filters.judges.lock().clear();
         *self.filters.shares.lock() = Shares::default();

@@ -1,4 +1,4 @@
-//! What panics on this thread say: where the last one was, and a word about it only if it is news.
+//! A panic hook that records locations and silences repeated panics.
 
 use std::{
     cell::{Cell, RefCell},

@@ -1,4 +1,4 @@
-//! [`Probe`]: stands in for a neighbour of the actor under test, and hears what it is told.
+//! Test probes.
 
 use std::{
     collections::VecDeque,
@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 
 use crate::{Actor, Context, Exit, Node, Sender, node::within};
 
-/// Something that a probe was told.
+/// A message that a probe received.
 #[derive(Debug)]
 pub struct Heard<M> {
-    /// Who sent it, where the probe stands at a door.
+    /// The sender, if the message came through a port.
     pub from: Option<Sender>,
     /// The message.
     pub message: M,
@@ -69,7 +69,7 @@ impl<M: Debug + Send + 'static> Actor for Stand<M> {
     }
 }
 
-/// Hears what comes through its door, from this node and from others.
+/// Hears what comes through its port, from this node and from others.
 struct Porter<M>(Ear<M>);
 
 impl<M: Wire + Debug> Actor for Porter<M> {
@@ -87,7 +87,7 @@ impl<M: Wire + Debug> Actor for Porter<M> {
     }
 }
 
-/// An actor that stands in for a neighbour. Works in the simulator and on threads.
+/// A test actor that records its messages. Works in the simulator and on threads.
 pub struct Probe<M: 'static> {
     node: Node,
     pid: Pid<M>,
@@ -95,7 +95,7 @@ pub struct Probe<M: 'static> {
 }
 
 impl<M: Debug + Send + 'static> Probe<M> {
-    /// Takes a name on a node, for actors of that node.
+    /// Starts a probe for local senders.
     ///
     /// # Panics
     /// If the name is taken.
@@ -103,7 +103,7 @@ impl<M: Debug + Send + 'static> Probe<M> {
         Probe::small(node, name, crate::CAPACITY).await
     }
 
-    /// As [`Probe::new`], with a mailbox of that size: to stand in for one that is slow, once it is suspended.
+    /// Like [`Probe::new`] with this mailbox capacity. Suspend the probe to simulate a slow receiver.
     ///
     /// # Panics
     /// If the name is taken.
@@ -114,7 +114,7 @@ impl<M: Debug + Send + 'static> Probe<M> {
         Probe { node: node.clone(), pid, ear }
     }
 
-    /// The name it holds.
+    /// The probe's PID.
     pub fn pid(&self) -> Pid<M> {
         self.pid.clone()
     }
@@ -124,7 +124,7 @@ impl<M: Debug + Send + 'static> Probe<M> {
         &self.node
     }
 
-    /// What it was told next, within that time of the node's clock.
+    /// Waits for the next message. Returns `None` on timeout.
     pub async fn try_next(&mut self, timeout: Duration) -> Option<Heard<M>> {
         let ear = self.ear.clone();
         let next = poll_fn(|cx| {
@@ -140,44 +140,45 @@ impl<M: Debug + Send + 'static> Probe<M> {
         within(&self.node.core, timeout, next).await.ok()
     }
 
-    /// What it was told next and by whom.
+    /// Waits for the next message and its sender.
     ///
     /// # Panics
-    /// If it was told nothing within that time.
+    /// On timeout.
     pub async fn next_heard(&mut self, timeout: Duration) -> Heard<M> {
         let heard = self.try_next(timeout).await;
         heard.unwrap_or_else(|| panic!("{} was told nothing within {timeout:?}", self.pid))
     }
 
-    /// The next message.
+    /// Waits for the next message.
     ///
     /// # Panics
-    /// If it was told nothing within that time.
+    /// On timeout.
     pub async fn next(&mut self, timeout: Duration) -> M {
         self.next_heard(timeout).await.message
     }
 
-    /// Waits that long.
+    /// Asserts that no message arrives for this long.
     ///
     /// # Panics
-    /// If it was told something meanwhile, or before and not yet taken.
+    /// If a message arrives or is already buffered.
     pub async fn expect_silence(&mut self, time: Duration) {
         if let Some(heard) = self.try_next(time).await {
             panic!("{} was told {:?} where silence was expected", self.pid, heard.message);
         }
     }
 
-    /// All that was told and not yet taken.
+    /// Takes all buffered messages.
     pub fn drain(&mut self) -> Vec<M> {
         self.ear.0.lock().heard.drain(..).map(|heard| heard.message).collect()
     }
 }
 
 impl<M: Wire + Debug> Probe<M> {
-    /// Takes a name on a node and opens a door there, for actors of all nodes; each message comes with its sender.
+    /// Starts a probe with a port, which accepts remote messages and records their senders.
     ///
     /// # Panics
     /// If the name is taken.
+    #[doc(alias = "port")]
     pub async fn at_door(node: &Node, name: impl Into<Name>) -> Probe<M> {
         let ear = Ear::new();
         let porter = node.spawn::<Porter<M>>(name, ear.clone()).await;

@@ -1,4 +1,4 @@
-//! Running a body once per seed, and saying how to repeat the seed that failed.
+//! Runs a test once per seed and reports how to replay a failure.
 
 use std::{
     any::Any,
@@ -23,7 +23,7 @@ const STEPS_MAX: u64 = 20_000_000;
 /// Of several seeds the first and every tenth after it run twice; a single one only if MESOS_SEED chose it.
 const TWICE_EVERY: usize = 10;
 
-/// The seeds of a test, and how far each run may go.
+/// A test's seeds and run limits.
 #[derive(Clone, Debug)]
 pub struct Seeds {
     seeds: Vec<u64>,
@@ -35,9 +35,8 @@ pub struct Seeds {
     must_fail: bool,
 }
 
-/// `n` seeds, derived from the environment variable MESOS_SEED_BASE, else from a fixed number. MESOS_SEED gives exactly
-/// one seed instead, and MESOS_FAULTS which of the faults that it draws are injected. Seeds are decimal, or hexadecimal after
-/// `0x`; any other text is hashed, so a commit's id will do.
+/// Derives `n` seeds from `MESOS_SEED_BASE`, or from a fixed default. `MESOS_SEED` selects a single seed instead, and
+/// `MESOS_FAULTS` limits its faults. Values are decimal or `0x` hexadecimal; other text, such as a commit id, is hashed.
 pub fn seeds(n: u64) -> Seeds {
     let read = |name| std::env::var(name).ok().map(|text: String| parse(&text));
     let chosen = read("MESOS_SEED");
@@ -61,50 +60,50 @@ fn parse(text: &str) -> u64 {
 }
 
 impl Seeds {
-    /// Exactly these; if MESOS_SEED is one of them, only that one.
+    /// Uses these seeds, or only `MESOS_SEED` if it is among them.
     pub fn of(seeds: impl IntoIterator<Item = u64>) -> Seeds {
         let (seeds, chosen): (Vec<u64>, Seeds) = (seeds.into_iter().collect(), self::seeds(0));
         let repeats = chosen.seeds.first().is_some_and(|seed| seeds.contains(seed));
         if repeats { chosen } else { Seeds { seeds, repeats, ..chosen } }
     }
 
-    /// Each of them alone: for tests that run many times with one.
+    /// Splits into single seeds, for tests that run each several times.
     pub fn each(&self) -> impl Iterator<Item = Seeds> {
         self.seeds.iter().map(move |seed| Seeds { seeds: vec![*seed], ..self.clone() })
     }
 
-    /// Virtual time after which a run counts as one that never ends; 30 days by default.
+    /// Fails a run after this much virtual time. Default: 30 days.
     pub fn time_max(mut self, time: Duration) -> Seeds {
         self.limits.time = time;
         self
     }
 
-    /// Steps after which a run counts as one that never ends; 20 million by default.
+    /// Fails a run after this many steps. Default: 20 million.
     pub fn steps_max(mut self, steps: u64) -> Seeds {
         self.limits.steps = steps;
         self
     }
 
-    /// Runs no seed a second time: for bodies that keep something from run to run.
+    /// Skips the determinism check, for tests that keep state between runs.
     pub fn once(mut self) -> Seeds {
         self.twice = false;
         self
     }
 
-    /// One of them is to fail, for instance because a bug was planted: nobody is told how to repeat that, and no faults are
-    /// left out. Whoever calls [`simulate`] catches its panic.
+    /// Expects a failure, such as an injected bug, and skips replay hints and shrinking. The caller of [`simulate`] must
+    /// catch the panic.
     pub fn must_fail(mut self) -> Seeds {
         self.must_fail = true;
         self
     }
 }
 
-/// What one run did.
+/// The result of one run.
 #[derive(Debug)]
 pub struct Run {
     /// Its seed.
     pub seed: u64,
-    /// Over every step: who ran, when, what it handled, what was sent.
+    /// A hash of every step.
     pub hash: u64,
     /// Each step as a line, if asked for.
     pub log: Vec<String>,
@@ -119,7 +118,7 @@ pub struct Run {
 
 struct Failure {
     panic: Box<dyn Any + Send>,
-    /// The line of the last panic of the run; none if nothing panicked.
+    /// The line of the last panic of the run; `None` if nothing panicked.
     at: Option<String>,
 }
 
@@ -144,7 +143,7 @@ impl Failure {
 }
 
 impl Run {
-    /// Why it failed; none if it did not.
+    /// Why it failed; `None` if it did not.
     pub fn failure(&self) -> Option<String> {
         self.outcome.as_ref().err().map(|failure| failure.text().to_string())
     }
@@ -156,7 +155,7 @@ impl Run {
     }
 }
 
-/// What all runs of a test did together.
+/// Totals over all runs of a test.
 #[derive(Debug)]
 pub struct Report {
     /// How many runs there were.
@@ -169,12 +168,12 @@ pub struct Report {
     pub faults: Faults,
 }
 
-/// Runs `body` once with a seed and keeps each step as a line: to compare two runs.
+/// Runs `body` with one seed and logs every step, so that runs can be compared.
 pub fn record<B: AsyncFn(Sim)>(seed: u64, body: B) -> Run {
     run(seed, seeds(0).limits, true, &Allowed::default(), &body)
 }
 
-/// The first of 200 seeds in which a planted bug shows; its switch is on meanwhile.
+/// The first of 200 seeds in which a injected bug shows; its switch is on meanwhile.
 #[cfg(test)]
 pub(crate) fn found<B: AsyncFn(Sim)>(bug: &'static std::thread::LocalKey<std::cell::Cell<bool>>, body: B) -> Option<u64> {
     let fails = |seed: &u64| run(*seed, seeds(0).limits, false, &Allowed::default(), &body).outcome.is_err();
@@ -184,15 +183,12 @@ pub(crate) fn found<B: AsyncFn(Sim)>(bug: &'static std::thread::LocalKey<std::ce
     found
 }
 
-/// Runs `body` once per seed, each in a world of its own, and prints the faults that were injected if there were any. How to
-/// repeat a run that fails is said at once, on the standard error and in the file that MESOS_FAILURES names, and again when it
-/// is known how few faults its failure needs.
+/// Runs `body` once per seed in a fresh simulation, and prints the injected faults. On failure, writes the replay command
+/// to stderr and to the file named by `MESOS_FAILURES`, and again after shrinking.
 ///
 /// # Panics
-/// With the panic of the first run that fails: if the body panics, if an actor panics that was not expected to
-/// ([`Sim::expect_panics`]), if everybody waits for somebody, or if a limit is passed; and if a seed does something else when
-/// it runs again, as the first of several and every tenth after it do. Also if the test asked for faults of a kind of which
-/// none happened with any seed.
+/// If the body panics, an actor panics unexpectedly ([`Sim::expect_panics`]), or the run deadlocks or exceeds a limit. Also
+/// if a repeated seed behaves differently, or a requested kind of fault occurs with no seed.
 pub fn simulate<B: AsyncFn(Sim)>(seeds: Seeds, body: B) -> Report {
     let mut report = Report { runs: seeds.seeds.len(), time: Duration::ZERO, steps: 0, faults: Faults::default() };
     let texts = std::env::var_os("MESOS_TRACE").is_some();
@@ -254,7 +250,7 @@ fn tell_failure<B: AsyncFn(Sim)>(place: &str, failed: &Run, limits: Limits, allo
     let fails = |fewer: &Allowed| run(failed.seed, limits, false, fewer, body).fails_like(failed);
     let fewest = if allowed.is_any() { shrink::fewest(&failed.faults, fails) } else { allowed.clone() };
     eprintln!("{place} failed after {:?} of virtual time, injected faults: {}", failed.time, failed.faults);
-    // Whoever waits for ever did not panic, so that nobody was told why.
+    // Whoever waits forever did not panic, so that nobody was told why.
     eprintln!("{}", failed.failure().unwrap_or_default());
     eprintln!("{}", how_to_repeat(failed.seed, &fewest));
 }
@@ -267,7 +263,7 @@ fn difference<B: AsyncFn(Sim)>(seed: u64, limits: Limits, allowed: &Allowed, bod
     format!("at step line {at} one did `{}`, the other `{}`", line(&one).trim(), line(&two).trim())
 }
 
-/// Says that a test proves nothing here, and why: on the standard error, and in the file that MESOS_SKIP_LOG names.
+/// Reports a skipped test and the reason, to stderr and to the file named by `MESOS_SKIP_LOG`.
 pub fn skip(test: &str, why: &str) {
     tell_at_once("MESOS_SKIP_LOG", &format!("SKIPPED: {test}: {why}"));
 }

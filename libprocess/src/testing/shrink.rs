@@ -1,4 +1,4 @@
-//! Fewer faults: which of those that a failing run drew does its failure need?
+//! Shrinks a failing run to the faults that it needs.
 
 use super::{Faults, faults::Allowed, panics::quietly};
 

@@ -1,4 +1,4 @@
-//! [`Sim`]: what the body of a simulated test holds: nodes, the clock, chance, faults.
+//! [`Sim`]: a test's handle to the simulation.
 
 use std::{collections::BTreeMap, future::poll_fn, net::SocketAddr, sync::Arc, task::Poll, time::Duration};
 
@@ -52,7 +52,7 @@ struct Inner {
     expected: Mutex<Vec<String>>,
 }
 
-/// One simulated run: its nodes, clock, network, disks, chance and faults. Cheap to clone.
+/// A handle to one simulated run: its nodes, clock, network, disks and faults. Cheap to clone.
 #[derive(Clone)]
 pub struct Sim(Arc<Inner>);
 
@@ -85,17 +85,17 @@ impl Sim {
         self.0.world.seed
     }
 
-    /// A node at this address, about to start.
+    /// Returns a builder for a node at this address.
     ///
     /// # Panics
-    /// If the text is not `ip:port`.
+    /// If the address is not `ip:port`.
     pub fn node(&self, address: &str) -> NodeSpec {
         let parsed = address.parse();
         let address = parsed.unwrap_or_else(|_| panic!("{address} is no address for a node; write it as ip:port"));
         NodeSpec { sim: self.clone(), address, shape: Shape { role: Role::Anyone, options: Options::default() } }
     }
 
-    /// The node on which the body of the test stands: for probes that are neighbours from elsewhere.
+    /// The node that runs the test body. Useful for remote probes.
     pub fn test_node(&self) -> &Node {
         &self.0.test
     }
@@ -105,7 +105,7 @@ impl Sim {
         Clock(self.clone())
     }
 
-    /// Draws from the seed, for the body of the test.
+    /// A seeded random number generator for the test body.
     pub fn random(&self) -> Random {
         self.0.test.random()
     }
@@ -115,8 +115,7 @@ impl Sim {
         self.0.faults.clone()
     }
 
-    /// Whether a fault that the test drew is to happen: to be asked before each that its body can do without. Says no only
-    /// when a run that failed tries to do with fewer of that kind.
+    /// Call this before injecting an optional fault of your own. It returns false only when shrinking omits the fault.
     ///
     /// ```
     /// # use libprocess::testing::{seeds, simulate};
@@ -141,8 +140,7 @@ impl Sim {
         self.0.expected.lock().push(text.into());
     }
 
-    /// Makes the handler of the next message of an actor panic with this text, as a bug would: the same way out of the
-    /// handler, the same notices. Such panics do not fail the run. False if the actor is gone.
+    /// Makes an actor's next handler panic with this text, without failing the run. Returns false if the actor has exited.
     pub fn panic<M: 'static>(&self, pid: &Pid<M>, text: &str) -> bool {
         let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) else { return false };
         let planted = slot.control(counter, Control::Panic(text.into())).is_ok();
@@ -157,8 +155,7 @@ impl Sim {
         planted
     }
 
-    /// Crashes a node as a power cut does: its actors are gone without a word, its connections stall without one, its
-    /// address answers nothing until it is back, and disk writes that were not synced are lost or torn.
+    /// Simulates a power cut. Actors vanish, connections stall, and unsynced writes are lost or torn.
     pub fn crash(&self, node: &Node) {
         let address = node.address();
         self.0.world.trace.event(&format!("crash of {address}"));
@@ -174,24 +171,24 @@ impl Sim {
         }
     }
 
-    /// Crashes a node just before the `n`-th step of its disk from now on, counted from 1: each write, sync, rename, removal
-    /// and reading is one. Those before it are done, and whoever waited for them knows. To be awaited beside what the node
-    /// does; a test that repeats this with the same seed for one `n` after the other cuts the power everywhere. Dropped before
-    /// that step, it crashes nobody.
+    /// Crashes a node just before its `n`-th disk operation from now, counted from 1. Writes, syncs, renames, removals and
+    /// reads count, and earlier ones complete normally.
+    ///
+    /// Await this concurrently with the workload; dropping it cancels the crash. Repeat one seed with increasing `n` to
+    /// cover every crash point.
     pub async fn crash_at_step(&self, node: &Node, n: u64) {
         let notify = self.disk(node).disk.halt_before(n);
         notify.wait().await;
         self.crash(node);
     }
 
-    /// Kills the process of a node, as SIGKILL does: its actors are gone without a word, but its machine closes its
-    /// connections, refuses new ones, and keeps what was written to its disk.
+    /// Simulates SIGKILL. Actors vanish, connections are closed and new ones refused, and written data is kept.
     pub fn kill(&self, node: &Node) {
         self.0.faults.note("killed nodes");
         self.end(node);
     }
 
-    /// Ends the process of a node in the ordinary course of a run: the same as a kill, but no fault.
+    /// Like [`Sim::kill`], but not counted as a fault.
     pub fn end(&self, node: &Node) {
         let address = node.address();
         self.0.world.trace.event(&format!("end of {address}"));
@@ -202,48 +199,47 @@ impl Sim {
         node.core.vanish();
     }
 
-    /// Starts a node again at the address of one that crashed, with the same role, disk and bounds, and a new life.
+    /// Restarts a node with the same address, role, disk and limits.
     ///
     /// # Panics
-    /// If there never was one, or it still runs.
+    /// If the node is unknown or still running.
     pub async fn restart(&self, node: &Node) -> Node {
         let shape = self.0.nodes.lock().get(&node.address()).map(|placed| placed.shape);
         let shape = shape.unwrap_or_else(|| panic!("{} is no node of this run", node.address()));
         NodeSpec { sim: self.clone(), address: node.address(), shape }.start().await
     }
 
-    /// Stops the process of a node, as SIGSTOP does: nothing of it runs and no timer of it fires until [`Sim::go_on`], while
-    /// its machine keeps its connections open.
+    /// Simulates SIGSTOP until [`Sim::go_on`]. Connections stay open.
     pub fn pause(&self, node: &Node) {
         self.0.world.trace.event(&format!("{} stands still", node.address()));
         self.0.faults.note("stopped nodes");
         self.0.world.let_run(node.core.engine.main_worker(), false);
     }
 
-    /// Lets a stopped node go on, as SIGCONT does.
+    /// Resumes a paused node, like SIGCONT.
+    #[doc(alias = "resume")]
     pub fn go_on(&self, node: &Node) {
         self.0.world.trace.event(&format!("{} goes on", node.address()));
         self.0.world.let_run(node.core.engine.main_worker(), true);
     }
 
-    /// Sets the date of a node's machine, as time since the Unix epoch: the clocks of machines differ, and jump. Time-outs
-    /// and timers do not depend on it.
+    /// Sets a node's wall clock, as time since the Unix epoch. Timers and timeouts are unaffected.
     pub fn set_date(&self, node: &Node, since_epoch: Duration) {
         self.0.faults.note("clocks set");
         node.core.clock.set_date(since_epoch);
     }
 
-    /// The faults of a node's disk.
+    /// Controls a node's disk faults.
     ///
     /// # Panics
-    /// If it is no node of this run.
+    /// If the node is not part of this run.
     pub fn disk(&self, node: &Node) -> DiskFaults {
         let disk = self.0.nodes.lock().get(&node.address()).map(|placed| placed.disk.clone());
         let disk = disk.unwrap_or_else(|| panic!("{} is no node of this run", node.address()));
         DiskFaults { disk, faults: self.faults() }
     }
 
-    /// Waits until nobody has anything to do at this instant.
+    /// Waits until all actors are idle, without advancing time.
     pub async fn settle(&self) {
         let mut asked = false;
         poll_fn(|cx| {
@@ -294,15 +290,14 @@ impl Clock {
         self.0.0.world.clock.now()
     }
 
-    /// Lets that much virtual time pass: everything due meanwhile has happened when this returns, also what is due at
-    /// the last instant.
+    /// Advances virtual time, running everything due up to and including the new instant.
     pub async fn advance(&self, time: Duration) {
         self.0.0.test.sleep(time).await;
         self.0.settle().await;
     }
 }
 
-/// A simulated node about to start.
+/// A builder for a simulated node.
 #[must_use = "call start"]
 pub struct NodeSpec {
     sim: Sim,
@@ -311,13 +306,13 @@ pub struct NodeSpec {
 }
 
 impl NodeSpec {
-    /// What the node is certified to be.
+    /// Sets the node's role.
     pub fn role(mut self, role: Role) -> Self {
         self.shape.role = role;
         self
     }
 
-    /// Gives every mailbox this capacity, whatever its spawner asked for.
+    /// Overrides the capacity of every mailbox, for testing backpressure.
     pub fn every_capacity(mut self, messages: usize) -> Self {
         self.shape.options.capacity = Some(messages);
         self

@@ -54,7 +54,7 @@ fn subscribers_on_all_nodes_hear_each_message_once_and_in_order() {
     });
 }
 
-/// Publishes 100 messages to a subscriber that stands still, with room for 10, and lets it go on.
+/// Publishes 100 messages to a subscriber that is stalled, with capacity for 10, and lets it go on.
 async fn slow(sim: &crate::testing::Sim, policy: Slow) -> (Vec<u64>, Subscription) {
     let node = sim.node("10.0.0.1:5050").start().await;
     let mut fast = Probe::<News>::new(&node, "fast").await;
@@ -78,7 +78,7 @@ async fn slow(sim: &crate::testing::Sim, policy: Slow) -> (Vec<u64>, Subscriptio
 fn a_slow_subscriber_that_drops_the_oldest_hears_the_newest() {
     simulate(seeds(5), async |sim| {
         let (heard, reads) = slow(&sim, Slow::DropOldest(5)).await;
-        // 10 in the mailbox, one that waits for room, 5 behind it.
+        // 10 in the mailbox, one that waits for capacity, 5 behind it.
         let expected: Vec<u64> = (0..11).chain(95..100).collect();
         assert_eq!(heard, expected);
         assert_eq!((reads.dropped(), reads.is_active()), (84, true));

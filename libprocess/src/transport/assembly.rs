@@ -1,4 +1,4 @@
-//! Large messages and answers that come in parts, until they are whole.
+//! Reassembles fragmented messages and replies.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::actor::message_context::MessageContext;
 /// Most bytes of what comes in parts without an admission. A peer begins no more than half of it at once, and one more.
 const PARTIAL_MAX: usize = 256 << 20;
 
-/// Most messages and answers that come in parts at once, dropped ones included.
+/// Most messages and replies that come in parts at once, dropped ones included.
 const PARTIALS_MAX: usize = 16 << 10;
 
 /// Memory that is taken before the first part came.

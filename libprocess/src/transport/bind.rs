@@ -1,4 +1,4 @@
-//! The two sockets of a node: QUIC (UDP) and HTTP (TCP) at one port number, and the address that others reach it at.
+//! Binds UDP and TCP on one port number, and determines the advertised address.
 
 use std::{
     io,

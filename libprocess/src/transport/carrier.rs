@@ -1,10 +1,9 @@
-//! What carries frames between two nodes: connections with two ordered streams of bytes, which can break.
+//! The interface to QUIC or the simulated network: connections with two ordered byte streams.
 //!
-//! Everything that a message needs on its way (encoding, channels, sequence, reconnect, loss of a node) stands above this
-//! seam and is the same code over QUIC and in the simulator. A carrier knows no frames and no actors; it delivers bytes
-//! of a lane in order and without gaps until the link breaks, and says what the other side proved.
+//! A carrier authenticates the peer and delivers bytes in order until the link breaks. Encoding, sequencing, reconnects and
+//! failure detection are above it, so the simulator runs the production code.
 //!
-//! The futures are polled by jobs on the carrier's home, so what needs a certain thread finds itself on it.
+//! Its futures are polled on the carrier's worker.
 
 use std::{
     fmt,
@@ -22,9 +21,9 @@ use crate::{engine::Worker, node::role::Role};
 /// The two streams of a link. What waits on one does not hold up the other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lane {
-    /// Heart-beats, exits, replies, watches: always read.
+    /// Heartbeats, exits, replies, watches: always read.
     Control,
-    /// Messages: not read on while receivers have no room.
+    /// Messages: not read on while receivers have no capacity.
     Bulk,
 }
 
@@ -78,7 +77,7 @@ impl fmt::Display for Broken {
 pub(crate) enum DialError {
     /// The machine is there and says that nobody listens at this port: the node is gone.
     Refused,
-    /// No answer, or none in time; it may be there all the same.
+    /// No reply, or none in time; it may be there all the same.
     Unreachable(String),
     /// It is there and does not admit this node, or this node does not admit it.
     Denied(String),
@@ -119,7 +118,7 @@ pub(crate) trait Carrier: Send + Sync + 'static {
     fn worker(&self) -> &Arc<Worker>;
     /// A new link to the node at that address.
     fn dial(&self, node: SocketAddr) -> Boxed<Result<Arc<dyn Link>, DialError>>;
-    /// The next link that another node dialled; none once the carrier is shut down.
+    /// The next link that another node dialled; `None` once the carrier is shut down.
     fn accept(&self) -> Boxed<Option<Arc<dyn Link>>>;
     /// Stays open while the process at that address lives: ends when its machine closes it.
     fn watch(&self, node: SocketAddr) -> Boxed<Watched>;

@@ -1,4 +1,4 @@
-//! What can be seen of the connections of a node.
+//! Connection statistics.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -18,60 +18,61 @@ pub(crate) struct LinkStats {
     pub(crate) lost_packets: u64,
 }
 
-/// Room at one receiver of the other node.
+/// Flow-control credit for one remote actor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[doc(alias = "credit")]
 pub struct ReceiverRoom {
     /// Name of the receiver there.
     pub to: String,
-    /// Bytes that may be sent to it now; below 1 the next `tell` is refused as full.
+    /// Bytes that may be sent now. Below 1, `tell` returns `Full`.
     pub left: i64,
 }
 
-/// What one receiver of this node has of the other node's messages.
+/// A local actor's receive window for one peer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct ReceiverWindow {
     /// Name of the receiver here.
     pub to: String,
-    /// Bytes that came and were not handled, as far as is known.
+    /// Estimated bytes received but not yet handled.
     pub held: usize,
-    /// Bytes that the other node may have on the way to it.
+    /// Window size in bytes.
     pub window: usize,
 }
 
 /// The connection to one other node.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct ConnectionInfo {
-    /// Its address: its id.
+    /// The peer's address, which is its id.
     pub peer: SocketAddr,
-    /// What it proved to be.
+    /// The peer's authenticated role.
     pub role: Role,
-    /// There is a link now.
+    /// Whether the connection is up.
     pub linked: bool,
-    /// This node dialled it.
+    /// Whether this node initiated it.
     pub dialled: bool,
-    /// Since when there is this link, in seconds of this node's clock.
+    /// When it was established, in seconds on this node's clock.
     pub since: Option<f64>,
-    /// Time there and back, in seconds.
+    /// Round-trip time in seconds.
     pub rtt: Option<f64>,
-    /// Bytes of this link as they went over the wire, with all that encryption and repetition add.
+    /// Bytes sent on this connection, including encryption overhead and retransmissions.
     pub bytes_out: u64,
-    /// Likewise, that came.
+    /// Bytes received, counted the same way.
     pub bytes_in: u64,
     /// Packets of this link that were lost and sent again.
     pub lost_packets: u64,
-    /// Frames that the peer does not have yet.
+    /// Frames not yet acknowledged.
     pub frames_queued: u64,
-    /// Their bytes.
+    /// Size of those frames in bytes.
     pub bytes_queued: usize,
-    /// Messages that came from it.
+    /// Messages received.
     pub messages_received: u64,
-    /// Messages that came again after a broken link, and were dropped.
+    /// Duplicates dropped after reconnects.
     pub messages_doubled: u64,
-    /// Messages that it had not confirmed when it was given up; each is a dead letter.
+    /// Messages unacknowledged when the peer was lost. Each is a dead letter.
     pub messages_lost: u64,
-    /// What may be sent to its actors.
+    /// Send credit per remote actor.
     pub credit: Vec<ReceiverRoom>,
-    /// What its messages take at actors of this node.
+    /// Receive windows per local actor.
     pub windows: Vec<ReceiverWindow>,
 }
 

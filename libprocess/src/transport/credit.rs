@@ -1,4 +1,4 @@
-//! Credit: how many bytes a node may send to one receiver of another node before that one has handled some.
+//! Credit-based flow control, in bytes per sending node and receiving actor.
 //!
 //! ```text
 //!   sender: left ──tell──▶ outbox ─▶ link ─▶ inbox: line ─▶ mailbox ─▶ handled
@@ -6,29 +6,23 @@
 //!             └────────────── Credit: what was handled, and more ◀───────┘
 //! ```
 //!
-//! All that is between the two ends counts: what waits to be sent, what is under way, what waits for room, what waits in
-//! the mailbox. So a sender knows at once that a receiver is full, the link is always read on, and a receiver that stands
-//! still costs a bounded number of bytes. A window begins small and doubles while its receiver keeps up with its sender; it
-//! grows out of one budget per node. When that is used up, large windows make way for small ones; and what a sender does
-//! not use for a while it gives back.
+//! A message uses credit until it is handled. So the sender knows at once when a receiver is full, the link is always
+//! readable, and a stuck receiver holds bounded memory. A window starts small and doubles while the receiver keeps up,
+//! drawing on one budget per node. When the budget runs out, large windows shrink in favour of small ones. Senders return
+//! unused credit.
 //!
-//! It belongs to the receiver and the sending node, not to their channels: these are closed and opened again, and a new
-//! association may begin, while messages still wait. So the first channel that is opened to a receiver after that says how
-//! much its sender takes for granted, and what that lacks is given again. What was given meanwhile by the name of a closed
-//! channel counts until then, and not after it. Whoever has handled everything and has no open channel is forgotten by both
-//! sides, which begin with a first window again.
+//! Credit outlives channels and associations, because messages may still be queued. The first channel reopened to a
+//! receiver states the credit that its sender assumes, and the difference is granted again. Grants for a closed channel
+//! count only until then. Both sides forget a receiver that has no queued messages and no open channel.
 //!
-//! What a message costs beside its bytes is the same on both sides. Whether a message was handled is not noted message by
-//! message: a mailbox keeps the order, so all but the last n of those that came were handled when n wait. Others who send to
-//! the same mailbox make that estimate too low, never too high; so a place in the mailbox behind all that came is remembered
-//! as well, and what lies before it was handled when that is reached.
+//! Both sides charge the same overhead per message. Progress is estimated: if n messages are queued, all but the last n
+//! received were handled. Other senders can only make that estimate too low, so a mailbox position is tracked as well.
 //!
-//! One large message can take all the credit that the actors of a node share. So it leaves a reserve to those who have sent
-//! none: their small messages pass it, and the credit is overdrawn by that much more. Only the sending node knows of this.
+//! One large message can use all of a node's credit for a receiver. The sending node therefore lets its other actors
+//! overdraw by a reserve, for small messages.
 //!
-//! The budget is for what windows grow by. The first window of a receiver is granted in any case, so that a sender need not
-//! ask for it: a node whose actors all stand still holds up to 128 KiB more for each of them and each node that sends to it,
-//! beside what their mailboxes hold.
+//! The initial window is granted outside the budget, so that senders need not ask for it. In the worst case a node holds
+//! 128 KiB per actor and sending node, in addition to its mailboxes.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -62,7 +56,7 @@ pub(crate) const WINDOW_MAX: usize = 4 << 20;
 /// What all windows together may have grown by.
 pub(crate) const BUDGET: usize = 32 << 20;
 
-/// Credit that was not used for so many heart-beats is given back, but for a first window.
+/// Credit that was not used for so many heartbeats is given back, but for a first window.
 const IDLE_BEATS: u32 = 5;
 
 /// What a large message leaves to other senders when there is no credit, in bytes.
@@ -133,7 +127,7 @@ impl Credit {
         }
     }
 
-    /// What was sent goes far beyond the credit: several large messages found the same room, or the reserve.
+    /// What was sent goes far beyond the credit: several large messages found the same capacity, or the reserve.
     #[inline]
     fn is_overdrawn(&self) -> bool {
         self.left() <= -(OVERSIZED as i64)
@@ -148,7 +142,7 @@ impl Credit {
         self.left.store(self.left() - cost as i64, Ordering::Relaxed);
     }
 
-    /// The receiver gave so much; true if there is room now and was none before.
+    /// The receiver gave so much; true if there is capacity now and was none before.
     pub(crate) fn give(&self, bytes: u64) -> bool {
         let before = self.left();
         self.left.store(before.saturating_add_unsigned(bytes), Ordering::Relaxed);
@@ -189,7 +183,7 @@ pub(crate) struct Known {
     pub(crate) credit: Arc<Credit>,
     /// The channel that names it, the first one since all were closed; what was taken for granted when it was opened.
     pub(crate) named: Option<(u32, i64)>,
-    /// What was left at the last heart-beat, and for how many it is the same.
+    /// What was left at the last heartbeat, and for how many it is the same.
     idle: (i64, u32),
 }
 
@@ -198,7 +192,7 @@ impl Known {
         Known { credit: Credit::new(to), named: None, idle: (0, 0) }
     }
 
-    /// At each heart-beat: takes out what was not used for a while, with the channel that names the receiver.
+    /// At each heartbeat: takes out what was not used for a while, with the channel that names the receiver.
     pub(crate) fn unused(&mut self) -> Option<(u32, u64)> {
         let left = self.credit.left();
         let beats = if self.idle.0 == left { self.idle.1 + 1 } else { 0 };
@@ -289,7 +283,7 @@ impl Budget {
 /// What lies between a sending node and the handler of its receiver.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Waits {
-    /// Messages that wait for room in the mailbox.
+    /// Messages that wait for capacity in the mailbox.
     pub(crate) line: usize,
     /// Messages that wait in the mailbox, whoever sent them.
     pub(crate) mailbox: usize,
@@ -300,7 +294,7 @@ pub(crate) struct Waits {
 /// The receiver's view of one sending node.
 pub(crate) struct Account {
     budget: Arc<Budget>,
-    /// The channel that names it to the sender: the first one that was opened to the receiver; none if that association is
+    /// The channel that names it to the sender: the first one that was opened to the receiver; `None` if that association is
     /// over.
     channel: Option<u32>,
     /// The sender has closed that channel and opened no other to the receiver.
@@ -382,7 +376,7 @@ impl Account {
                 self.placed = None;
                 came
             }
-            // A life ended with what waited.
+            // An incarnation ended with what waited.
             Some((at, _)) if end + 2 < at => {
                 self.placed = None;
                 0
@@ -529,7 +523,7 @@ mod tests {
         assert_eq!(account.settle(at(0)), None);
         assert_eq!(account.settle(at(500)), None, "the last one that came has not had its turn");
         assert!(matches!(account.settle(at(501)), Some((1, bytes)) if bytes >= WINDOW_FIRST as u64));
-        // What waits in the line has no place yet, and a life that ended has handled nothing more.
+        // What waits in the line has no place yet, and an incarnation that ended has handled nothing more.
         account.came(10, WINDOW_FIRST);
         assert_eq!(account.settle(Waits { line: 3, ..at(2000) }), None);
         account.came(10, WINDOW_FIRST);

@@ -1,23 +1,23 @@
-//! Frames: what two nodes say to each other on the two lanes of a link, as bytes. No socket, no clock.
+//! Frame encoding and decoding, without I/O.
 //!
 //! ```text
 //!   frame    length u32 | kind u8 | rest                      little-endian; length counts kind and rest
 //!   data     kind 0 | channel u32 | number u64 | ask u64 | message
-//!   answer   kind 1 | question u64 | life of the asking node u64 | outcome u8 | answer, if the outcome is 0
+//!   answer   kind 1 | request u64 | incarnation of the asking node u64 | outcome u8 | answer, if the outcome is 0
 //!   control  kind 2 | a `Control` in the codec of messages
-//!   part     kind 3 | number u32 | bytes                      of a message or answer that is cut
-//!   laden    kind 4 | as data, with what the message carries before it; from version 2 on
+//!   part     kind 3 | number u32 | bytes                      of a message or reply that is cut
+//!   context  kind 4 | as data, with the message context before the message; from version 2 on
 //! ```
 //!
-//! Both sides speak ALPN `libprocess/1` and begin with a [`Hello`] whose range of versions decides the rest. A channel is
-//! one sending actor, one receiver and one protocol; it is opened once and then named by its number, so that a message
-//! costs 25 bytes of header. Each message carries its number within its channel.
+//! Both sides use ALPN `libprocess/1` and negotiate a version with [`Hello`]. A channel stands for one sender, receiver and
+//! protocol. It is opened once and then referred to by number, so a message header takes 25 bytes, including its sequence
+//! number.
 //!
-//! Both sides count the frames of each lane: messages, parts and what begins them on the bulk lane; on the control lane all but those that belong to a
-//! link or only say how far the other side came. What was not acknowledged is sent again over the next link, which says
-//! with which number it begins, so that a receiver knows what it has.
+//! Both sides count frames per lane: messages, parts and their headers on the bulk lane, and all but link-local frames and
+//! acknowledgements on the control lane. A new link resends unacknowledged frames and states the first one's number, so the
+//! receiver can drop duplicates.
 //!
-//! Invariants: every length has a bound that is checked before memory is taken for it; no bytes make the decoder panic.
+//! Invariants: every length is checked before allocation, and no input makes the decoder panic.
 
 use std::{fmt, net::SocketAddr};
 
@@ -28,7 +28,7 @@ use crate::actor::{Exit, message_context::CONTEXT_MAX};
 
 /// The oldest and newest version of frames that this node speaks.
 ///
-/// 2: messages may carry a deadline and the trace they belong to. 3: askers that give up say so, and executors renew
+/// 2: messages may carry a deadline and the trace they belong to. 3: callers that give up say so, and executors renew
 /// their certificates. 4: senders give back credit that they do not use.
 pub(crate) const VERSIONS: (u16, u16) = (1, 4);
 
@@ -41,7 +41,7 @@ pub(crate) const GIVES_UP: u16 = 3;
 /// From this version on [`Control::Returned`] is understood.
 pub(crate) const RETURNS: u16 = 4;
 
-/// Most bytes of a message or an answer in one piece: 128 KiB. Longer ones are cut.
+/// Most bytes of a message or a reply in one piece: 128 KiB. Longer ones are cut.
 pub(crate) const WHOLE_MAX: usize = 128 << 10;
 
 /// Most bytes of a part.
@@ -79,9 +79,9 @@ pub(crate) enum Frame<'a> {
     Data { channel: u32, number: u64, ask: u64, body: &'a [u8] },
     /// A message behind what it carries.
     WithContext { channel: u32, number: u64, ask: u64, rest: &'a [u8] },
-    /// What became of a question of the receiving node.
+    /// What became of a request of the receiving node.
     Answer { question: u64, life: NodeLife, result: Result<&'a [u8], AskError> },
-    /// A piece of a message or answer that was cut.
+    /// A piece of a message or reply that was cut.
     Part { part: u32, body: &'a [u8] },
     /// Anything else.
     Control(Control),
@@ -92,7 +92,7 @@ pub(crate) enum Frame<'a> {
 pub(crate) enum Purpose {
     /// To carry messages.
     Carry,
-    /// To learn whether the node still lives its known life; the link ends after the answer.
+    /// To learn whether the node still lives its known incarnation; the link ends after the reply.
     Check,
 }
 
@@ -103,7 +103,7 @@ pub(crate) struct Hello {
     pub(crate) versions: (u16, u16),
     /// Advertised address of the node: its id.
     pub(crate) node: SocketAddr,
-    /// Its life.
+    /// Its incarnation.
     pub(crate) life: NodeLife,
     /// The id of the node that this side takes the other for.
     pub(crate) to: SocketAddr,
@@ -137,7 +137,7 @@ pub(crate) enum Goodbye {
     Renamed,
 }
 
-/// What is neither a message nor an answer.
+/// What is neither a message nor a reply.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Control {
     Hello(Hello),
@@ -169,18 +169,18 @@ pub(crate) enum Control {
     Forget {
         below: u32,
     },
-    /// A message with this question did not reach its receiver.
+    /// A message with this request did not reach its receiver.
     Undeliverable {
         ask: u64,
         cause: AskError,
     },
-    /// Tell me when that actor, or that life of it, ends.
+    /// Tell me when that actor, or that incarnation of it, ends.
     Watch {
         key: u64,
         name: String,
         life: Option<Life>,
     },
-    /// The watch holds this life.
+    /// The watch holds this incarnation.
     Watching {
         key: u64,
         life: Life,
@@ -188,14 +188,14 @@ pub(crate) enum Control {
     Unwatch {
         key: u64,
     },
-    /// The watched life ended, after it had sent all messages below `after`.
+    /// The watched incarnation ended, after it had sent all messages below `after`.
     Exited {
         key: u64,
         life: Option<Life>,
         reason: Exit,
         after: u64,
     },
-    /// `from`, of the sender's node, is linked to `to`, in the life that the next watch finds.
+    /// `from`, of the sender's node, is linked to `to`, in the incarnation that the next watch finds.
     Link {
         to: String,
         to_life: Option<Life>,
@@ -251,7 +251,7 @@ pub(crate) enum Control {
         /// What it carries, if anything.
         msg_context: Vec<u8>,
     },
-    /// On the bulk lane: likewise, an answer.
+    /// On the bulk lane: likewise, a reply.
     LargeAnswer {
         part: u32,
         question: u64,
@@ -274,11 +274,11 @@ pub(crate) enum Control {
         channel: u32,
         bytes: u64,
     },
-    /// This life of the node ends, after it had sent all messages below `after`.
+    /// This incarnation of the node ends, after it had sent all messages below `after`.
     Bye {
         after: u64,
     },
-    /// The asker of that question waits for its answer no more. From version 3 on.
+    /// The caller of that request waits for its reply no more. From version 3 on.
     GivenUp {
         question: u64,
     },
@@ -436,7 +436,7 @@ pub(crate) fn put_part(out: &mut Vec<u8>, part: u32, body: &[u8]) {
     out.extend_from_slice(body);
 }
 
-/// Appends an answer; its body must not be longer than [`WHOLE_MAX`].
+/// Appends a reply; its body must not be longer than [`WHOLE_MAX`].
 pub(crate) fn put_answer(out: &mut Vec<u8>, question: u64, life: NodeLife, result: Result<&[u8], AskError>) {
     let body = result.unwrap_or_default();
     out.extend_from_slice(&((ANSWER_HEADER + body.len()) as u32).to_le_bytes());
@@ -513,7 +513,7 @@ impl Decoder {
         let Some((head, rest)) = waiting.split_first_chunk::<LENGTH>() else { return Ok(None) };
         let length = u32::from_le_bytes(*head) as usize;
         let Some(&kind) = rest.first() else {
-            // Without its kind a frame of no length would wait for ever.
+            // Without its kind a frame of no length would wait forever.
             return if length == 0 { Err(FrameError::TooShort { kind: u8::MAX, length }) } else { Ok(None) };
         };
         let (least, most) = match kind {

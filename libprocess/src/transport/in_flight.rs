@@ -1,8 +1,7 @@
-//! How many bytes of large messages may be on their way at once: a small message waits behind no more than these.
+//! Limits the bytes of large messages in flight, which bounds head-of-line blocking.
 //!
-//! What QUIC took is out of reach, and so is what the peer received and did not read yet: whatever lies there comes before
-//! a message that is sent now. So large messages follow only as the peer says that it has read those before them. That is
-//! enough for a fast link if somewhat more is on its way than is read in a round trip; it is measured how much that is.
+//! Data handed to QUIC cannot be overtaken, so large messages are sent only as the peer reports reading earlier ones. The
+//! limit is kept somewhat above the measured bandwidth-delay product.
 
 use std::{collections::VecDeque, time::Duration};
 

@@ -1,13 +1,12 @@
-//! What comes from one peer: its channels, the messages whose receivers have no room, and ends that must not overtake
-//! what was sent before them.
+//! Incoming state for one peer: channels, backlogs for full mailboxes, and exit notices that must wait for earlier
+//! messages.
 //!
 //! ```text
-//!   bulk lane ──▶ Data ──┬── room: into the mailbox, straight from the bytes of the lane
-//!                        └── no room: a copy waits in the receiver's line, a job delivers it when there is
+//!   bulk lane ──▶ Data ──┬── capacity: into the mailbox, straight from the bytes of the lane
+//!                        └── no capacity: a copy waits in the receiver's line, a job delivers it when there is
 //! ```
 //!
-//! The lane is always read on: the peer sends no more than its credit with each receiver allows, see [`super::credit`].
-//! Messages to one receiver keep their order, since those that come later wait behind the earlier.
+//! Reading never blocks, because [`super::credit`] bounds what the peer sends. Messages to one receiver stay in order.
 
 mod announcements;
 mod channel;
@@ -95,7 +94,7 @@ impl Inbox {
         }
     }
 
-    /// From now on that link is read, on which the peer proved this in that life.
+    /// From now on that link is read, on which the peer proved this in that incarnation.
     pub(crate) fn link_up(&self, link: u64, proof: &PeerIdentity, life: NodeLife) {
         let mut reading = self.reading.lock();
         reading.link = link;
@@ -109,7 +108,7 @@ impl Inbox {
         controls.counting.begun = false;
     }
 
-    /// For the reader of that link; none if another took its place.
+    /// For the reader of that link; `None` if another took its place.
     pub(crate) fn read(&self, link: u64) -> Option<MutexGuard<'_, Reading>> {
         Some(self.reading.lock()).filter(|reading| reading.link == link)
     }

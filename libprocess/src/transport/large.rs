@@ -1,4 +1,4 @@
-//! Large messages and answers on their way out: taken in turns, and cut, so that small ones go between.
+//! Fragments large messages and replies, and interleaves them with small ones.
 //!
 //! ```text
 //!   message over 32 KiB ──▶ stream of its channel ──whole, or over 128 KiB a part of 64 KiB at each turn──▶ bulk lane
@@ -6,10 +6,10 @@
 //!   answer over 32 KiB ───▶ stream of its own ──a part of 64 KiB at each turn──▶ bulk lane
 //! ```
 //!
-//! A turn comes when all small messages went, and as long as not too much is on its way: see [`super::ahead`].
+//! A fragment is sent when no small messages are waiting and [`super::in_flight`] allows it.
 //!
-//! A message over 1 MiB begins only when the receiver's node admits it: one at a time per receiver, whoever sends. And one
-//! that its receiver's credit does not cover, since several senders found the same room, begins when that does.
+//! A message over 1 MiB starts only when the receiving node admits it. One that exceeds its receiver's credit, because
+//! senders raced for it, waits for more credit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,10 +20,10 @@ use super::frame::{self, Control, OVERSIZED, PART_MAX, WHOLE_MAX};
 /// Makes a frame that tells of an end, from the number of the next message.
 pub(crate) type After = Box<dyn FnOnce(u64) -> Control + Send>;
 
-/// Longer messages and answers let the small ones of others pass: 32 KiB.
+/// Longer messages and replies let the small ones of others pass: 32 KiB.
 pub(crate) const PASSED_MAX: usize = 32 << 10;
 
-/// With so many bytes of what is cut begun, no other begins: the peer has room for twice as much.
+/// With so many bytes of what is cut begun, no other begins: the peer has capacity for twice as much.
 const BEGUN_MAX: usize = 128 << 20;
 
 /// What a stream carries.
@@ -215,7 +215,7 @@ impl Streams {
         (self.go_on(key), false)
     }
 
-    /// Puts a large answer into a stream of its own.
+    /// Puts a large reply into a stream of its own.
     pub(crate) fn answer(&mut self, question: u64, life: NodeLife, body: Vec<u8>) {
         let entry = self.entry((0, 0), Vec::new(), body);
         let key = self.open(0, Name::from(""), What::Answer { question, life }, entry);

@@ -1,4 +1,4 @@
-//! The table of peers, and what a node asks of the way to others.
+//! The peer table and the transport's implementation.
 
 use std::{
     collections::BTreeMap,
@@ -57,11 +57,11 @@ const DRAIN: Duration = Duration::from_millis(100);
 /// When a node is given up.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
-    /// Time between two heart-beats: 1 s.
+    /// Time between two heartbeats: 1 s.
     pub(crate) heartbeat: Duration,
     /// A node that is silent for so long is lost: 10 s.
     pub(crate) silence: Duration,
-    /// Most bytes of a message or an answer: 64 MB.
+    /// Most bytes of a message or a reply: 64 MB.
     pub(crate) message_max: usize,
     /// The oldest and newest version of frames that the node speaks.
     pub(crate) versions: (u16, u16),
@@ -170,7 +170,7 @@ impl Network {
         self.peers.lock().values().cloned().collect()
     }
 
-    /// The peer with that id, known from now on; none if there are too many.
+    /// The peer with that id, known from now on; `None` if there are too many.
     pub(crate) fn peer(self: &Arc<Self>, core: &Arc<NodeCore>, node: SocketAddr) -> Option<Arc<Peer>> {
         let mut peers = self.peers.lock();
         if let Some(peer) = peers.get(&node) {
@@ -253,13 +253,13 @@ impl Network {
     }
 }
 
-/// True if nothing binds this node to it and nobody has a pid of it: the table and the keeper's job hold one each.
+/// True if nothing binds this node to it and nobody has a PID of it: the table and the keeper's job hold one each.
 fn is_unused(peer: &Arc<Peer>) -> bool {
     Arc::strong_count(peer) <= 2 && peer.is_idle()
 }
 
-/// Waits, for [`FLUSH`] at most, until each peer has read the good-bye, is out of reach, or is `far_enough`. Whoever hurries the
-/// node's end waits for none.
+/// Waits, for [`FLUSH`] at most, until each peer has read the goodbye, is out of reach, or is `far_enough`. Whoever hurries
+/// the node's end waits for none.
 async fn part(core: &Arc<NodeCore>, peers: &[Arc<Peer>], far_enough: fn(&Peer) -> bool) {
     let all = async {
         for peer in peers {

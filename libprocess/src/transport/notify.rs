@@ -1,4 +1,4 @@
-//! A bell that one task waits for: rung before or while it waits, it goes on.
+//! A wake-up signal for one task. A notification before the wait is not lost.
 
 use std::{
     future::poll_fn,

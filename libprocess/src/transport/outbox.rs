@@ -1,12 +1,11 @@
-//! What waits to be sent to one peer: two lanes, and the channels of the messages in them.
+//! Outgoing state for one peer: two lanes and their channels.
 //!
 //! ```text
 //!   tell ──encode──▶ filling ──swapped whole──▶ kept ──▶ link        per lane; kept until the peer acknowledges
 //! ```
 //!
-//! Senders append under a short lock and wake the writer only if it found nothing the last time it looked. What the
-//! writer took is kept until the peer has it, and is sent again over the next link when this one breaks; receivers drop
-//! by its number what they had already. All of it belongs to one association of two lives: see [`super::peer`].
+//! Senders append under a short lock and wake the writer only if it is idle. Frames are kept until acknowledged and resent
+//! after a reconnect. All state belongs to one association; see [`super::peer`].
 
 mod enqueue;
 mod unconfirmed;
@@ -42,13 +41,13 @@ pub(crate) const FILLING_MAX: usize = 128 << 10;
 /// Beyond this much on the control lane answers become errors: the peer does not read them.
 const ANSWERS_MAX: usize = 8 << 20;
 
-/// Beyond this much of large messages and answers large answers become errors.
+/// Beyond this much of large messages and replies large replies become errors.
 const LARGE_MAX: usize = 128 << 20;
 
 /// Beyond this much on the control lane a frame is lost, and with it the association.
 const CONTROL_MAX: usize = 64 << 20;
 
-/// Questions whose askers gave up before the first link that are remembered.
+/// Requests whose callers gave up before the first link that are remembered.
 const GIVEN_UP_MAX: usize = 4096;
 
 /// An empty filling buffer that is larger than this is given back when the peer has everything.
@@ -77,7 +76,8 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Is there room in the buffer? One more may come than there is room for, so that what is encoded is not refused.
+    /// Is there capacity in the buffer? One more may come than there is capacity for, so that what is encoded is not
+    /// refused.
     pub(crate) fn has_room(&self) -> bool {
         self.level.load(Ordering::Relaxed) < FILLING_MAX
     }
@@ -93,7 +93,7 @@ impl Outbox {
         self.out.lock().shuts_out(from, to, protocol)
     }
 
-    /// Enters a task to be woken when there is room for such messages to that receiver.
+    /// Enters a task to be woken when there is capacity for such messages to that receiver.
     pub(crate) fn poll_room(&self, from: u64, to: &Address, protocol: Protocol, cx: &mut Context<'_>) -> Poll<()> {
         let mut out = self.out.lock();
         if out.closed {
@@ -191,7 +191,7 @@ impl Outbox {
         })
     }
 
-    /// The asker of a question to the peer gave up. Before the first link nobody knows whether the peer understands that.
+    /// The caller of a request to the peer gave up. Before the first link nobody knows whether the peer understands that.
     pub(crate) fn give_up(&self, question: u64) -> Result<Put, AskError> {
         let mut out = self.out.lock();
         if out.version == 0 && out.given_up.len() < GIVEN_UP_MAX {
@@ -220,7 +220,7 @@ impl Outbox {
         self.control(&make(after))
     }
 
-    /// Appends an answer: a large one goes beside the messages, so that small ones and notices do not wait for it.
+    /// Appends a reply: a large one goes beside the messages, so that small ones and notices do not wait for it.
     pub(crate) fn answer(&self, question: u64, life: NodeLife, result: Result<&[u8], AskError>) -> Result<Put, AskError> {
         self.put(|out| {
             let waiting = out.control.len() + self.control_kept.load(Ordering::Relaxed);
@@ -333,7 +333,7 @@ impl Outbox {
         writing.has_all(&out)
     }
 
-    /// What is known of a receiver's room.
+    /// What is known of a receiver's capacity.
     pub(crate) fn credit_of(&self, to: &Name) -> Arc<Credit> {
         self.out.lock().credit(to).credit.clone()
     }
@@ -349,7 +349,7 @@ impl Outbox {
         }
     }
 
-    /// The receiver to which that channel was the first gave more room.
+    /// The receiver to which that channel was the first gave more capacity.
     pub(crate) fn credit(&self, channel: u32, bytes: u64) {
         let mut out = self.out.lock();
         // By another name it is given again.
@@ -362,7 +362,8 @@ impl Outbox {
         writer.into_iter().chain(woken).for_each(Waker::wake);
     }
 
-    /// At each heart-beat: nobody says that one waits no more. When many do all are woken, and whoever still waits enters again.
+    /// At each heartbeat: nobody says that one waits no more. When many do all are woken, and whoever still waits enters
+    /// again.
     pub(crate) fn ask_waiting(&self) {
         let mut out = self.out.lock();
         let waiting = if out.many_wait() { out.all_waiting() } else { Vec::new() };
@@ -370,7 +371,7 @@ impl Outbox {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// At each heart-beat: gives back what was not used for a while.
+    /// At each heartbeat: gives back what was not used for a while.
     pub(crate) fn return_credit(&self) {
         let mut out = self.out.lock();
         if out.version < RETURNS {

@@ -1,13 +1,12 @@
-//! Oversized messages to the actors of a node: one at a time per receiver, whoever sends.
+//! Admission of oversized messages: one at a time per receiver, across all peers.
 //!
 //! ```text
-//!   wish ──▶ waits, peers in turns ──▶ admitted ──▶ whole ──▶ handled: the next one
+//!   announced ──▶ queued, per peer ──▶ admitted ──▶ whole ──▶ handled: the next one
 //!                                          └── not whole in time: the next one beside it
 //! ```
 //!
-//! Whoever comes late is still welcome, but is not admitted to the same receiver again before that, and has few messages to
-//! come in all. So a peer that asks and does not send delays others by a bounded time, and what it may send some day takes
-//! bounded memory.
+//! A late message is still accepted, but its peer gets no further admission to that receiver meanwhile, and only a few in
+//! total. A peer that announces without sending therefore costs bounded time and memory.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -36,7 +35,7 @@ type Admission<P> = (P, u32, u64);
 struct Admitted {
     id: u64,
     peer: SocketAddr,
-    /// When it gives up its place unless it is whole; none once it is.
+    /// When it gives up its place unless it is whole; `None` once it is.
     until: Option<Duration>,
 }
 

@@ -1,4 +1,4 @@
-//! The ways that pids of other nodes hold: to a peer, and to this node itself by its address.
+//! Routes for remote PIDs, including those that point back to this node.
 
 use std::{
     cell::Cell,
@@ -21,7 +21,7 @@ use crate::{
 /// Scratch buffers larger than this are not kept.
 const SCRATCH_MAX: usize = 64 << 10;
 
-/// How long a sender to this node's own address waits before it looks for room again.
+/// How long a sender to this node's own address waits before it looks for capacity again.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 thread_local! {
@@ -29,7 +29,7 @@ thread_local! {
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Encodes one message and passes its bytes on, with the number of the question in it (0 if none).
+/// Encodes one message and passes its bytes on, with the number of the request in it (0 if none).
 fn encoded<R>(
     core: &NodeCore,
     scope: &Weak<dyn Scope>,
@@ -56,7 +56,7 @@ fn encoded<R>(
     result
 }
 
-/// The question of a message that is not sent ends with the cause.
+/// The request of a message that is not sent ends with the cause.
 fn fail<R>(core: &NodeCore, (ask, cause): (u64, AskError)) -> Result<R, AskError> {
     if ask != 0 {
         core.pending.complete(ask, Err(cause));
@@ -69,7 +69,7 @@ pub(crate) struct PeerPath {
     core: Arc<NodeCore>,
     scope: Weak<dyn Scope>,
     peer: Arc<Peer>,
-    /// The room of the receiver that this way was first used for, as nearly always it is for good.
+    /// The capacity of the receiver that this way was first used for, as nearly always it is for good.
     credit: OnceLock<Arc<Credit>>,
 }
 
@@ -78,7 +78,7 @@ impl PeerPath {
         PeerPath { scope: core.scope(), core, peer, credit: OnceLock::new() }
     }
 
-    /// Is there room on the way to that receiver, up to its handler?
+    /// Is there capacity on the way to that receiver, up to its handler?
     #[inline]
     fn has_room(&self, peer: &Arc<Peer>, to: &Name) -> bool {
         if !peer.outbox.has_room() {
@@ -187,7 +187,7 @@ impl Path for PeerPath {
     }
 }
 
-/// The way to this node itself, for pids of names that had no holder when they came in.
+/// The way to this node itself, for PIDs of names that had no holder when they came in.
 pub(crate) struct LocalPath {
     core: Arc<NodeCore>,
     scope: Weak<dyn Scope>,
@@ -203,7 +203,7 @@ impl Path for LocalPath {
     fn tell(&self, to: &Address, protocol: Protocol, ends: Option<Duration>, encode: Encode<'_>) -> Result<(), AskError> {
         let port = find_port(&self.core, &to.name, protocol, self.core.role);
         let port = port.or_else(|cause| match cause {
-            // Its own actors are admitted by every door.
+            // Its own actors are admitted by every port.
             AskError::Refused => self.core.ports.by_protocol(&to.name, protocol.0).ok_or(AskError::NoSuchActor),
             cause => Err(cause),
         })?;

@@ -1,19 +1,18 @@
-//! One peer: another node, by its id, and everything this node has with it.
+//! The state of one peer node.
 //!
 //! ```text
 //!   idle ──tell, watch, connect──▶ dialling ──hello──▶ linked ──link broke──▶ dialling, while anything wants a link
 //!     ▲                               │                  │
-//!     └────────── lost: silent for too long, nobody listens at its port, it denies us, it said bye, it has a new life
+//!     └────────── lost: silent for too long, nobody listens at its port, it denies us, it said bye, it has a new incarnation
 //! ```
 //!
-//! A keeper job per peer dials with growing pauses, sends heart-beats and decides when the peer is lost. A link that merely
-//! broke loses nothing: the next one goes on with what was not acknowledged. Losing the peer fails the questions that went
-//! there, tells all watchers and links, and forgets what waits: that association of the two lives is over. Each side names
-//! its half of the association by a number, drawn anew after each loss; the hellos compare them, so that whoever was given
-//! up learns it and gives up too before the two begin anew. So both sides tell their watchers, or neither does.
+//! A keepalive job dials with backoff, sends heartbeats and detects loss. A broken link loses nothing, since the next one
+//! resends. Losing the peer ends the *association*: pending requests fail, monitors and links fire, and queued messages are
+//! dropped. Each side picks a new association id after a loss, and the hellos compare them, so either both sides notify
+//! their watchers or neither does.
 //!
-//! Invariants: one link at a time; one life at a time. Locks are taken in the order inbox, state, relations, outbox; only
-//! the inbox's is held while foreign code runs, which decodes messages.
+//! Invariants: one link and one peer incarnation at a time. The lock order is inbox, state, relations, outbox. Only the
+//! inbox lock is held while user code decodes messages.
 
 mod keepalive;
 mod links;
@@ -84,9 +83,9 @@ pub(crate) enum Loss {
     Silent,
     /// Its machine says that nobody listens at its port, or it takes no link since it ends.
     Refused,
-    /// It said good-bye, and all that it said before has come.
+    /// It said goodbye, and all that it said before has come.
     Ended,
-    /// It came back with a new life.
+    /// It came back with a new incarnation.
     NewLife,
     /// It does not admit this node, or this node does not admit it.
     Denied,
@@ -153,7 +152,7 @@ impl Peer {
         self.network.upgrade()
     }
 
-    /// The life it was heard of in last.
+    /// The incarnation it was heard of in last.
     pub(crate) fn life(&self) -> Option<NodeLife> {
         self.state.lock().life
     }
@@ -201,7 +200,7 @@ impl Peer {
         self.renamed.get().map_or(self, |other| other.target())
     }
 
-    /// The way to it, for pids.
+    /// The way to it, for PIDs.
     pub(crate) fn path(self: &Arc<Self>, core: &Arc<NodeCore>) -> Arc<dyn Path> {
         Arc::new(PeerPath::new(core.clone(), self.clone()))
     }
@@ -292,7 +291,7 @@ impl Peer {
         self.tell(&Control::Admit { channel });
     }
 
-    /// Gives it room for so many bytes more, to the receiver that this channel names.
+    /// Gives it capacity for so many bytes more, to the receiver that this channel names.
     pub(crate) fn give_credit(&self, channel: u32, bytes: u64) {
         self.tell(&Control::Credit { channel, bytes });
     }
@@ -303,14 +302,14 @@ impl Peer {
         self.tell(&Control::Ack { bulk, control });
     }
 
-    /// A question did not reach its receiver.
+    /// A request did not reach its receiver.
     pub(crate) fn undeliverable(&self, ask: u64, cause: AskError) {
         if ask != 0 {
             self.tell(&Control::Undeliverable { ask, cause });
         }
     }
 
-    /// Asks it for a certificate; false if it understands no such question.
+    /// Asks it for a certificate; false if it understands no such request.
     pub(crate) fn ask_to_renew(&self) -> bool {
         let speaks = self.outbox.speaks(GIVES_UP);
         if speaks {
@@ -336,24 +335,24 @@ impl Peer {
         }));
     }
 
-    /// The asker of a question to the peer gave up.
+    /// The caller of a request to the peer gave up.
     pub(crate) fn give_up(&self, question: u64) {
         self.after_put(self.outbox.give_up(question));
     }
 
-    /// The asker of a question of the peer gave up.
+    /// The caller of a request of the peer gave up.
     pub(crate) fn on_given_up(&self, core: &NodeCore, question: u64) {
         if let Some(life) = self.life() {
             core.cancellations.give_up(self.address, life, question);
         }
     }
 
-    /// Sends the answer of a question of the peer.
+    /// Sends the reply of a request of the peer.
     ///
-    /// Whoever gets an answer may ask again at once: credit for the question, which has been handled, goes before it. (Not
-    /// before a large answer, which goes over the other lane.)
+    /// Whoever gets a reply may ask again at once: credit for the request, which has been handled, goes before it. (Not
+    /// before a large reply, which goes over the other lane.)
     pub(crate) fn answer(self: &Arc<Self>, question: u64, life: NodeLife, result: Result<&[u8], AskError>) {
-        // Who answers outside of its handler has handled the question long ago, and the peer has its credit.
+        // Who answers outside of its handler has handled the request long ago, and the peer has its credit.
         let Some(slow) = self.inbox.slow_one_here() else { return self.answer_now(question, life, result) };
         // Elsewhere: whoever answers may hold a lock of its mailbox, since a reply that is dropped answers too.
         let (Some(core), Some(worker)) = (self.core(), self.worker()) else { return };

@@ -1,9 +1,8 @@
-//! The carrier of production: QUIC over one UDP socket, on a thread of its own where there are several cores.
+//! The production carrier: QUIC on one UDP socket, with its own thread on multi-core machines.
 //!
-//! Each link is one connection with two streams in both directions, one per lane; the first byte of a stream says which.
-//! The jobs that read and write them run on the same thread as the endpoint, so a burst of messages crosses to that
-//! thread once. quinn's defaults are kept but for the size of datagrams: 1,452 bytes, and 6,500 on loopback, where ten
-//! of them (what is handed to the kernel at once) still fit a datagram of the largest size.
+//! A link is a connection with two bidirectional streams, whose first byte names the lane. Readers and writers run on the
+//! endpoint's thread, so a burst crosses threads once. Datagrams have 1,452 bytes, or 6,500 on loopback, where a batch of
+//! ten still fits the UDP size limit. Other settings are quinn's defaults.
 
 #![allow(
     clippy::disallowed_methods,
@@ -411,7 +410,7 @@ impl QuicLink {
         control: (SendStream, RecvStream),
         bulk: (SendStream, RecvStream),
     ) -> Arc<dyn Link> {
-        // Heart-beats and answers go before messages. It fails only if the stream is closed, which is seen soon enough.
+        // Heartbeats and answers go before messages. It fails only if the stream is closed, which is seen soon enough.
         let _ = control.0.set_priority(1);
         let (send, receive) = ([control.0, bulk.0].map(Mutex::new), [control.1, bulk.1].map(Mutex::new));
         Arc::new(QuicLink { connection, proof, send, receive })

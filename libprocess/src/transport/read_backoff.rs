@@ -1,7 +1,7 @@
-//! When a lane is read on although a receiver has no room: after a few turns of the others on this thread.
+//! Yields a few turns before reading on when a receiver is full.
 //!
-//! That receiver may be among them and make room, and to take a message from the lane costs less than to have it wait in
-//! a line of its own. One that stands still is not waited for again until its line is gone.
+//! The receiver may share this thread and free capacity, and direct delivery is cheaper than a backlog. A stuck receiver is
+//! not waited for again until its backlog clears.
 
 /// So many turns the others have.
 const TURNS: u32 = 4;

@@ -1,4 +1,4 @@
-//! Peers that are refused are counted, and said in the log at most once a minute per cause.
+//! Counts rejected peers, and logs each cause at most once a minute.
 
 use std::{
     collections::BTreeMap,

@@ -1,10 +1,9 @@
-//! Who watches whom across two nodes, and who waits to be connected.
+//! Monitors, links and pending connects between two nodes.
 //!
-//! What binds two actors is told once, by frames that come again after a broken link until the other side has them: so no
-//! end is missed. All of it belongs to the association, and ends with it.
+//! Their frames are resent until acknowledged, so no exit is missed. They end with the association.
 //!
-//! Whoever links itself to an actor of the other node watches it, and tells its own end unasked. So the other side has nothing to
-//! ask, which might come too late or be refused.
+//! An actor that links to a remote one monitors it and reports its own exit unprompted. The other side thus needs no
+//! request, which could arrive too late or be refused.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -33,12 +32,12 @@ const ENTERED_MIN: usize = 256;
 
 /// An actor of the peer that is watched from here, or that linked itself to one of this node.
 pub(crate) struct Watching {
-    /// With its life from the moment the peer has said it.
+    /// With its incarnation from the moment the peer has said it.
     pub(crate) target: Address,
     pub(crate) watcher: Watcher,
     /// The watching actor, where it is one.
     pub(crate) by: Option<Name>,
-    /// The life of that one if it linked itself: the peer is told its end as long as this is here.
+    /// The incarnation of that one if it linked itself: the peer is told its end as long as this is here.
     linker: Option<Arc<Life>>,
     /// Lives of the target that it unlinked before the peer said which one this is.
     unlinked: BTreeSet<Life>,
@@ -49,7 +48,7 @@ impl Watching {
     fn frames(&self, key: u64) -> Vec<Control> {
         let watch = || Control::Watch { key, name: self.target.name.as_ref().to_owned(), life: self.target.life };
         match self.link() {
-            // The link comes first: it is one with the life that the watch finds.
+            // The link comes first: it is one with the incarnation that the watch finds.
             Some(link) => vec![link, watch()],
             None if self.watcher.is_link() => Vec::new(),
             None => vec![watch()],
@@ -76,7 +75,8 @@ impl Watching {
         }
     }
 
-    /// The watching actor takes this back if it is a watch on that life, or on any; for one that is not known yet it is noted.
+    /// The watching actor takes this back if it is a watch on that incarnation, or on any; for one that is not known yet it
+    /// is noted.
     fn is_taken_back(&mut self, life: Option<Life>) -> bool {
         if let (Some(life), None) = (life, self.target.life) {
             self.unlinked.insert(life);
@@ -84,7 +84,8 @@ impl Watching {
         life.is_none() || life == self.target.life
     }
 
-    /// The peer says which life this is. False if the watching actor linked itself to that one already, or unlinked it.
+    /// The peer says which incarnation this is. False if the watching actor linked itself to that one already, or unlinked
+    /// it.
     fn holds(&mut self, life: Life) -> bool {
         if self.target.life.is_some() {
             return true;
@@ -95,7 +96,7 @@ impl Watching {
     }
 }
 
-/// A question whether an actor is there.
+/// A request whether an actor is there.
 pub(crate) struct Connecting {
     pub(crate) to: Address,
     pub(crate) protocol: &'static str,
@@ -132,7 +133,7 @@ impl Relations {
         !self.watching.is_empty() || !self.connecting.is_empty()
     }
 
-    /// Enters a watch, and the life of the watching actor if that linked itself; what tells the peer.
+    /// Enters a watch, and the incarnation of the watching actor if that linked itself; what tells the peer.
     pub(crate) fn watch(&mut self, key: u64, target: Address, watcher: Watcher, linker: Option<Arc<Life>>) -> Vec<Control> {
         let by = match &watcher {
             Watcher::Local { slot, .. } => slot.upgrade().map(|slot| slot.head().name.clone()),
@@ -165,7 +166,7 @@ impl Relations {
     pub(crate) fn lose(&mut self) -> Vec<Watching> {
         let watching = std::mem::take(&mut self.watching).into_values();
         let (known, unknown): (Vec<_>, Vec<_>) = watching.partition(|watching| watching.target.life.is_some());
-        // In this order: who was linked with a life, and linked itself again by its name, is told which one it was.
+        // In this order: who was linked with an incarnation, and linked itself again by its name, is told which one it was.
         known.into_iter().chain(unknown).filter(|watching| watching.watcher.learns_of(&watching.target)).collect()
     }
 
@@ -194,7 +195,7 @@ impl Relations {
         self.pairs.get(&(theirs.clone(), here.clone())).cloned().unwrap_or_default()
     }
 
-    /// True if an actor linked itself to a target by its name, and the peer has not said yet which life that is.
+    /// True if an actor linked itself to a target by its name, and the peer has not said yet which incarnation that is.
     pub(crate) fn is_linking(&self, target: &Address, slot: &Arc<dyn AnySlot>, counter: u64) -> bool {
         let is_asked = |watching: &Watching| {
             let is_open = watching.target.life.is_none() && watching.unlinked.is_empty();
@@ -221,8 +222,8 @@ impl Relations {
         keys
     }
 
-    /// Keys of the watches that stand for a link from `from` (of the peer) to an actor here, in that life if one is meant: two if
-    /// both linked themselves at the same time.
+    /// Keys of the watches that stand for a link from `from` (of the peer) to an actor here, in that incarnation if one is
+    /// meant: two if both linked themselves at the same time.
     pub(crate) fn link_watches(&self, from: &str, from_life: Life, to: &str, to_life: Option<Life>) -> Vec<u64> {
         let is_of = |watcher: &Watcher| match watcher {
             Watcher::Local { counter, relation: Relation::Link, .. } => to_life.is_none_or(|life| life.counter == *counter),
@@ -239,7 +240,7 @@ impl Relations {
         self.watching.contains_key(&key)
     }
 
-    /// The peer says which life a watch holds; false if that is not to be watched.
+    /// The peer says which incarnation a watch holds; false if that is not to be watched.
     pub(crate) fn holds(&mut self, key: u64, life: Life) -> bool {
         let Some(watching) = self.watching.get_mut(&key) else { return true };
         let (holds, name) = (watching.holds(life), watching.target.name.clone());
@@ -247,19 +248,19 @@ impl Relations {
         holds
     }
 
-    /// Remembers the life of an actor of the peer.
+    /// Remembers the incarnation of an actor of the peer.
     pub(crate) fn lives_of(&mut self, name: Name, life: Life) {
         if self.lives.len() < LIVES_MAX || self.lives.contains_key(&name) {
             self.lives.insert(name, life);
         }
     }
 
-    /// The life last heard of.
+    /// The incarnation last heard of.
     pub(crate) fn life(&self, name: &str) -> Option<Life> {
         self.lives.get(name).copied()
     }
 
-    /// A life of the peer's actors ended.
+    /// An incarnation of the peer's actors ended.
     pub(crate) fn life_ended(&mut self, name: &str, life: Option<Life>) {
         if life.is_some() && self.life(name) == life {
             self.lives.remove(name);
@@ -276,7 +277,7 @@ impl Relations {
         self.watched.len() < WATCHED_MAX
     }
 
-    /// The peer watches an actor of this node from now on; false if that life is over.
+    /// The peer watches an actor of this node from now on; false if that incarnation is over.
     pub(crate) fn watched_by_peer(
         &mut self,
         key: u64,

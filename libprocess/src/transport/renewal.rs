@@ -1,11 +1,9 @@
-//! A node's certificate, made anew at two thirds of its time: new connections show the new one.
+//! Renews a node's certificate after two thirds of its lifetime.
 //!
-//! Its time is that of dates, which jump when a machine's clock is set or the machine slept, so the date is looked at again
-//! and again. One that lies before the certificate was made has it made anew, too: it might not be valid yet.
+//! The wall clock is polled, because it can jump. A jump to before the issue date also triggers renewal.
 //!
-//! A node with the cluster's key makes it for itself. An executor has no key: it asks its agent's node over the link that
-//! its present certificate opened, and gets what that one proved, for another time. Whoever holds no valid certificate of a
-//! run any more gets none.
+//! A node with the cluster key signs its own certificate. An executor asks its agent, which renews the same identity only
+//! while the current certificate is valid.
 
 use std::{
     future::poll_fn,

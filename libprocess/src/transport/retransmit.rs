@@ -1,13 +1,12 @@
-//! One lane on its way out: what the writer took and the peer has not acknowledged, kept to be sent again.
+//! One lane's retransmit buffer.
 //!
 //! ```text
 //!   acknowledged ─┬─ segment ─ segment ─ segment ─┬─ filling
 //!                 └ sent again from here          └ written from here on
 //! ```
 //!
-//! Frames are numbered by counting, on both sides alike; a segment holds whole frames. Acknowledged segments are let go of
-//! and their storage is used again, so that a frame costs no allocation. Over a new link everything that is left is sent
-//! from the start, behind a prelude; the receiver drops what it has.
+//! Both sides number frames by counting them. A segment holds whole frames and is reused once acknowledged, so frames need
+//! no allocation. A new link sends a prelude and then all remaining segments.
 
 use std::collections::VecDeque;
 
@@ -33,7 +32,7 @@ struct Segment {
 /// The frames of one lane between the writer and the peer's acknowledgement.
 #[derive(Default)]
 pub(crate) struct RetransmitBuffer {
-    /// What the present link begins with; not numbered.
+    /// What the current link begins with; not numbered.
     prelude: Vec<u8>,
     prelude_sent: usize,
     segments: VecDeque<Segment>,

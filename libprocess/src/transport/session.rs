@@ -1,4 +1,4 @@
-//! One link at work: the hellos, the writer, the readers of both lanes, and the watch over the peer's process.
+//! The jobs of one link: handshake, writer, lane readers and the process watch.
 
 use std::{
     future::{Future, poll_fn},
@@ -130,7 +130,7 @@ enum Taken {
     Some,
 }
 
-/// Reads a lane for ever; `take` handles what came and says why the link must end. No receiver holds the reading up for
+/// Reads a lane forever; `take` handles what came and says why the link must end. No receiver holds the reading up for
 /// longer than others need for a few turns.
 async fn read(
     at: &At,
@@ -430,7 +430,7 @@ pub(crate) async fn dial(
     let greeted = greeted.unwrap_or_else(|| Err(DialError::Unreachable("no answer in time".to_owned())));
     peer.dialling(None);
     let (link, decoder, greeted) = match greeted {
-        // Dialling began without a link: the one that is there now is newer than this answer.
+        // Dialling began without a link: the one that is there now is newer than this reply.
         Err(_) if peer.is_linked() => return Ok(()),
         Err(DialError::Refused | DialError::Denied(_)) if peer.lose_reach() => return Err(moved()),
         greeted => greeted?,
@@ -534,7 +534,7 @@ pub(crate) async fn accept(network: Arc<Network>, link: Arc<dyn Link>) {
     link.close("goodbye");
 }
 
-/// The peer whose link it becomes; none if it only wants to know whether this node lives.
+/// The peer whose link it becomes; `None` if it only wants to know whether this node lives.
 fn answer(
     network: &Arc<Network>,
     core: &Arc<NodeCore>,
@@ -569,7 +569,7 @@ fn answer(
 // --- the watch over the process -----------------------------------------------------------------------------------------
 
 /// Asks a peer whether it lives. A process that is being killed loses its sockets one after the other: whoever still took
-/// the question may answer no more, so the first sign counts that nobody listens any more.
+/// the request may answer no more, so the first sign counts that nobody listens any more.
 async fn check(
     network: &Arc<Network>,
     peer: &Arc<Peer>,

@@ -7,8 +7,8 @@
 //!   power cut: as a cut, until the node is back;  killed process: its machine closes everything at once
 //! ```
 //!
-//! Invariants: bytes of a lane arrive in order and without gaps; what a broken link still carried is lost; all times are
-//! drawn from the seed; nothing iterates over anything without an order.
+//! Invariants: a lane delivers bytes in order, a broken link loses its bytes in flight, and all timing and iteration order
+//! is deterministic.
 
 mod cable;
 
@@ -38,7 +38,7 @@ use crate::{
 /// A link on which nothing arrives for so long is broken.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// A dial that gets no answer gives up after this time.
+/// A dial that gets no reply gives up after this time.
 const DIAL_MAX: Duration = Duration::from_secs(3);
 
 /// What became of the node at an address.

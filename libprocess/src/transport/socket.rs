@@ -1,4 +1,4 @@
-//! The UDP socket under QUIC, which counts the datagrams that are none of QUIC's.
+//! A UDP socket wrapper that counts non-QUIC datagrams.
 
 use std::{
     io::{self, IoSliceMut},

@@ -213,7 +213,7 @@ fn cause<M: 'static>(connected: Result<Pid<M>, ConnectError>) -> AskError {
 }
 
 async fn notes(pid: &Pid<Word>) -> Vec<u64> {
-    // A question does not wait for room on the way to the receiver; a message that is sent does.
+    // A request does not wait for capacity on the way to the receiver; a message that is sent does.
     pid.send(Word::Nothing).await.unwrap();
     pid.ask(|reply| Word::Notes { reply }, SOON).await.unwrap()
 }
@@ -234,7 +234,7 @@ fn metric(node: &Node, name: &str) -> f64 {
     node.metrics().snapshot().get(name).copied().unwrap_or(0.0)
 }
 
-/// What ends with the life of `pid`, at most after `time`.
+/// What ends with the incarnation of `pid`, at most after `time`.
 async fn ended(node: &Node, pid: &Pid<Word>, time: Duration) -> Option<Exit> {
     let (reply, answer) = Reply::<Exit>::pair();
     let (watching, watched) = (node.clone(), pid.clone());

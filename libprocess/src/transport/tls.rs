@@ -1,4 +1,4 @@
-//! Who may join: certificates made from the cluster key, and what a connection proves.
+//! Peer authentication with certificates derived from the cluster key.
 //!
 //! ```text
 //!   cluster key ──hkdf──▶ authority of the cluster ──signs──▶ this node's certificate: role, address, 30 days, renewed
@@ -6,9 +6,9 @@
 //!                                                                                 renewed for whoever shows the last one
 //! ```
 //!
-//! All nodes trust the authority of the cluster; only the node itself trusts its authority for executors. What a
-//! certificate says stands in its subject. Without a key both sides show a certificate that nobody checks: the bytes are
-//! encrypted and nothing is proved. Such a node speaks another ALPN, so that it never joins one that has a key.
+//! All nodes trust the cluster CA, but only a node itself trusts its executor CA. A certificate's subject holds the
+//! identity. Without a key, certificates are not verified, and a different ALPN keeps such nodes from joining authenticated
+//! ones.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -90,7 +90,7 @@ struct Executors {
 }
 
 impl Issuer {
-    /// What an executor run shows; none where nobody proves anything.
+    /// What an executor run shows; `None` where nobody proves anything.
     pub(crate) fn executor(&self, executor: &str, now: Duration) -> io::Result<Option<ExecutorCredentials>> {
         let Some(executors) = &self.0 else { return Ok(None) };
         if executor.len() > EXECUTOR_MAX || executor.chars().any(char::is_control) {
@@ -103,7 +103,7 @@ impl Issuer {
 }
 
 impl ExecutorCredentials {
-    /// Until when it is valid, as time since the epoch of Unix; none if nobody can read that in it.
+    /// Until when it is valid, as time since the epoch of Unix; `None` if nobody can read that in it.
     pub(crate) fn ends(&self) -> Option<Duration> {
         let (_, parsed) = x509_parser::parse_x509_certificate(&self.certificate).ok()?;
         u64::try_from(parsed.validity().not_after.timestamp()).ok().map(Duration::from_secs)

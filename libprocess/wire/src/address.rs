@@ -1,4 +1,4 @@
-//! Addresses of actors: `counter@10.0.0.7:5050`, and of one life of them: `counter@10.0.0.7:5050#8f3c2a0000000001-3`.
+//! Addresses of actors: `counter@10.0.0.7:5050`, and of one incarnation of them: `counter@10.0.0.7:5050#8f3c2a0000000001-3`.
 //!
 //! Names are percent-escaped, so that every printed address parses back.
 
@@ -9,13 +9,15 @@ use serde::{Deserialize, Serialize};
 /// Name of an actor, unique on its node.
 pub type Name = Arc<str>;
 
-/// One life of a node: random, drawn when the node starts. A peer that comes back with another one has lost all state.
+/// A node's incarnation: a random id chosen at start. A peer that returns with a new one has restarted.
+#[doc(alias = "incarnation")]
 pub type NodeLife = u64;
 
-/// One life of an actor: the life of its node, and a counter of that node.
+/// An actor's incarnation: one run from start to exit. Each restart gets a new one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[doc(alias = "incarnation")]
 pub struct Life {
-    /// Life of the node on which the actor lives.
+    /// The incarnation of the actor's node.
     pub node: NodeLife,
     /// Counts the actors of that node, from 1.
     pub counter: u64,
@@ -27,31 +29,31 @@ impl fmt::Display for Life {
     }
 }
 
-/// Where an actor is: its name and node, and one life of it where that is meant.
+/// An actor's name and node, optionally pinned to an incarnation.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Address {
     /// Name on its node.
     pub name: Name,
     /// Advertised address of the node; QUIC and HTTP share its port number.
     pub node: SocketAddr,
-    /// One life, or whoever holds the name when a message arrives.
+    /// The incarnation, or `None` to address the name's current holder.
     pub life: Option<Life>,
 }
 
 impl Address {
-    /// The address of whoever holds `name` on `node`.
+    /// Creates a name-bound address.
     pub fn new(name: impl Into<Name>, node: SocketAddr) -> Self {
         Address { name: name.into(), node, life: None }
     }
 
-    /// The same actor in one life.
+    /// Pins it to the given incarnation.
     pub fn with_life(mut self, life: Option<Life>) -> Self {
         self.life = life;
         self
     }
 }
 
-/// Writes a name so that it holds no character with a meaning in an address or a URL.
+/// Percent-escapes a name for use in an address or URL.
 pub fn escape(name: &str) -> impl fmt::Display + '_ {
     struct Escaped<'a>(&'a str);
     impl fmt::Display for Escaped<'_> {
@@ -70,10 +72,10 @@ pub fn escape(name: &str) -> impl fmt::Display + '_ {
     Escaped(name)
 }
 
-/// Reads what [`escape`] wrote.
+/// Reverses [`escape`].
 ///
 /// # Errors
-/// A `%` without two hexadecimal digits, or bytes that are no UTF-8.
+/// An escape sequence is malformed, or the result is not UTF-8.
 pub fn unescape(text: &str) -> Result<String, AddressError> {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
@@ -108,7 +110,7 @@ impl fmt::Debug for Address {
     }
 }
 
-/// Why a text is not the address of an actor.
+/// An error from parsing an [`Address`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("`{text}` is not an actor's address, {why}; write it as name@ip:port")]
 pub struct AddressError {

@@ -1,23 +1,22 @@
-//! The one codec between nodes and to disk: bincode 1 with fixed-width integers and a limit.
+//! The codec for network and disk: bincode 1 with fixed-width integers and a size limit.
 //!
-//! Chosen by measurement: an offer-like message is written in 72 ns and read in 547 ns. Its bytes equal those of other
-//! implementations of the format, so the crate can be replaced here, in one place, without a new protocol.
+//! Other crates write the same bytes, so the implementation can be replaced here without a protocol change.
 
 use std::{io, panic::catch_unwind};
 
 use bincode::Options;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Most bytes of one encoded value: 64 MiB.
+/// Maximum size of an encoded value: 64 MiB.
 pub const LIMIT: u64 = 64 << 20;
 
-/// Why bytes could not be written or read.
+/// An encoding or decoding error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CodecError {
     /// The value needs more bytes than the limit.
     #[error("the value is larger than {LIMIT} bytes")]
     TooLarge,
-    /// The bytes are not such a value: cut short, followed by others, or with an unknown variant.
+    /// The input is truncated, has trailing bytes, or has an unknown variant.
     #[error("the bytes are not understood: {0}")]
     Malformed(String),
 }
@@ -33,10 +32,10 @@ fn reason(error: bincode::ErrorKind) -> CodecError {
     }
 }
 
-/// Appends the bytes of `value` to `out`; on an error `out` is as it was.
+/// Appends the encoding of `value` to `out`, which is unchanged on error.
 ///
 /// # Errors
-/// [`CodecError::TooLarge`], or what the value's own serialiser refuses.
+/// The value is too large, or its serialiser fails.
 pub fn encode_into<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Result<(), CodecError> {
     let start = out.len();
     let mut bounded = Bounded { out, most: start.saturating_add(LIMIT as usize), full: false };
@@ -78,20 +77,20 @@ impl io::Write for Bounded<'_> {
     }
 }
 
-/// The bytes of `value`.
+/// Encodes `value`.
 ///
 /// # Errors
-/// As [`encode_into`].
+/// See [`encode_into`].
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, CodecError> {
     let mut out = Vec::new();
     encode_into(value, &mut out)?;
     Ok(out)
 }
 
-/// Reads one value that takes all of `bytes`.
+/// Decodes one value from all of `bytes`. Never panics, and bounds its allocations.
 ///
 /// # Errors
-/// [`CodecError::Malformed`] for anything else; never a panic, and never more memory than the bytes warrant.
+/// [`CodecError::Malformed`] if the input is invalid.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     // A type may read itself by code of its own, and whoever reads serves others too.
     let read = catch_unwind(|| options().deserialize(bytes).map_err(|error| reason(*error)));

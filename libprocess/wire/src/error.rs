@@ -1,20 +1,20 @@
-//! What can go wrong when an actor is told or asked something.
+//! Errors of `tell`, `send` and `ask`.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Why a message was not taken; it comes back to its sender.
+/// A failed send. Contains the undelivered message.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.cause())]
 pub enum TellError<M> {
-    /// The mailbox, or the way to it, has no room.
+    /// The mailbox or the flow-control window is full.
     Full(M),
-    /// Nobody holds this name, or this life is over.
+    /// No actor has this name, or the pinned incarnation has exited.
     NoSuchActor(M),
-    /// The node of the receiver cannot be reached, or was given up.
+    /// The receiver's node is unreachable or lost.
     ConnectionLost(M),
-    /// The message is larger than one may be.
+    /// The message exceeds the size limit.
     TooLarge(M),
     /// The receiver does not understand messages of this type.
     NotUnderstood(M),
@@ -23,7 +23,7 @@ pub enum TellError<M> {
 }
 
 impl<M> TellError<M> {
-    /// A message that was not taken for that cause; causes that only an asker sees count as a lost connection.
+    /// Combines a cause and a message. Causes that apply only to requests become `ConnectionLost`.
     #[cold]
     pub fn new(cause: AskError, message: M) -> TellError<M> {
         match cause {
@@ -36,7 +36,7 @@ impl<M> TellError<M> {
         }
     }
 
-    /// The message that was not taken.
+    /// Returns the undelivered message.
     pub fn into_inner(self) -> M {
         match self {
             TellError::Full(m)
@@ -48,7 +48,7 @@ impl<M> TellError<M> {
         }
     }
 
-    /// The cause alone, as an asker sees it.
+    /// The cause as an [`AskError`].
     pub fn cause(&self) -> AskError {
         match self {
             TellError::Full(_) => AskError::Full,
@@ -67,34 +67,34 @@ impl<M> fmt::Debug for TellError<M> {
     }
 }
 
-/// Why a question has no answer.
+/// Why a request failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum AskError {
-    /// No answer came in time.
+    /// No reply came in time.
     #[error("no answer came in time")]
     TimedOut,
-    /// Nobody holds this name, or this life is over.
+    /// No actor has this name, or the pinned incarnation has exited.
     #[error("there is no such actor")]
     NoSuchActor,
-    /// The node of the receiver cannot be reached, or was given up.
+    /// The receiver's node is unreachable or lost.
     #[error("the connection to its node is lost")]
     ConnectionLost,
-    /// The actor failed or was killed while it held the question.
+    /// The actor failed or was killed while it held the request.
     #[error("the actor failed while it handled the message")]
     HandlerFailed,
-    /// The actor dropped the question without an answer.
+    /// The actor dropped the request without a reply.
     #[error("the actor dropped the question without an answer")]
     Unanswered,
-    /// The mailbox, or the table of pending asks, has no room.
+    /// The mailbox or the table of pending requests is full.
     #[error("the mailbox is full")]
     Full,
-    /// The receiver does not admit the asker's role.
+    /// The receiver does not admit the caller's role.
     #[error("the actor does not admit this sender")]
     Refused,
-    /// The receiver does not understand the message, or its answer was not understood here.
+    /// The receiver does not accept this message type, or decoding failed.
     #[error("the message is not understood")]
     NotUnderstood,
-    /// Question or answer is larger than a message may be.
+    /// The request or reply exceeds the size limit.
     #[error("the message is too large")]
     TooLarge,
 }

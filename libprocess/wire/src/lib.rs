@@ -1,17 +1,15 @@
-//! What crosses the network: the trait [`Wire`], [`Pid`], [`Reply`], their errors, and the one codec.
+//! Types that cross the network: [`Wire`], [`Pid`], [`Reply`], their errors and the codec.
 //!
-//! Packages of plain messages implement [`Wire`] for their types and may hold a `Pid<M>` or a `Reply<T>` in them,
-//! without knowing the actor runtime: what a [`Pid`] *does* is behind the trait [`Route`], which the runtime implements.
+//! Message crates can use these without depending on the actor runtime, which plugs in by implementing [`Route`].
 //!
 //! ```text
 //!   Pid<M> ── Route<M> ──┬── a local mailbox            (libprocess)
-//!                        ├── a door of a local actor    (libprocess)
+//!                        ├── a port of a local actor    (libprocess)
 //!                        └── Far<M>: encode, then a Path to the other node
 //! ```
 //!
-//! Invariants: no clock, no thread, no socket. bincode is named in [`codec`] only.
-//!
-//! [`lock`] and [`primitives`] are for runtimes: what hands an answer over is what hands messages over.
+//! This crate uses no clocks, threads or sockets, and only [`codec`] uses bincode. [`lock`] and [`primitives`] are shared
+//! with the runtime's mailboxes.
 
 pub mod address;
 pub mod codec;
@@ -34,13 +32,13 @@ pub use scope::{Asked, Exported, Scope, enter_scope, with_scope};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-/// A message type that may cross the network.
+/// A message type that can cross the network.
 ///
-/// Its name and version travel in the header of each frame. An enum grows by a new variant at its end, since variants
-/// are written by position; an older peer counts a variant that it does not know as a dead letter and goes on.
+/// A protocol is identified by its name and version. Variants are encoded by position, so add new ones at the end. An older
+/// peer treats an unknown variant as a dead letter.
 pub trait Wire: Serialize + DeserializeOwned + std::marker::Send + 'static {
     /// Name of the protocol, unique in a cluster: `mesos.agent-to-master`.
     const NAME: &'static str;
-    /// Raised when old and new peers can no longer understand each other.
+    /// Protocol version. Increase it on incompatible changes.
     const VERSION: u16;
 }

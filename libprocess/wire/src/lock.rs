@@ -1,7 +1,7 @@
-//! A lock for the few instructions of a mailbox: one atomic exchange to take it, a plain store to give it back.
+//! A spin lock for mailboxes: one atomic exchange to lock, and a plain store to unlock.
 //!
-//! A general mutex needs two exchanges, which is a third of the cost of a message. What is done under this lock must be
-//! short and may not call foreign code, except where a comment says so; a holder that is descheduled makes others yield.
+//! A general mutex needs two exchanges. Critical sections must be short and must not call user code, except where noted.
+//! Waiters yield if the holder is descheduled.
 
 // The one place where exclusive access is built from an atomic.
 #![allow(unsafe_code)]
@@ -13,7 +13,7 @@ use std::{
 
 use crate::primitives::{AtomicBool, Ordering, Place, pause};
 
-/// A value behind a short lock.
+/// A value protected by a spin lock.
 pub struct Lock<T> {
     held: AtomicBool,
     value: Place<T>,
@@ -25,16 +25,16 @@ unsafe impl<T: Send> Sync for Lock<T> {}
 // SAFETY: the lock owns its value.
 unsafe impl<T: Send> Send for Lock<T> {}
 
-/// A held lock; given back when it is dropped.
+/// Releases the lock when dropped.
 ///
-/// Threads that share a guard share its value:
+/// A guard is `Sync` if its value is:
 ///
 /// ```
 /// fn share(_: &impl Sync) {}
 /// share(&libprocess_wire::lock::Lock::new(0).lock());
 /// ```
 ///
-/// So they cannot where the value may only be sent:
+/// It is not `Sync` if the value is only `Send`:
 ///
 /// ```compile_fail,E0277
 /// fn share(_: &impl Sync) {}
@@ -47,12 +47,12 @@ pub struct Guard<'a, T> {
 }
 
 impl<T> Lock<T> {
-    /// Held by nobody.
+    /// Creates an unlocked lock.
     pub fn new(value: T) -> Self {
         Lock { held: AtomicBool::new(false), value: Place::new(value) }
     }
 
-    /// Waits for whoever holds it.
+    /// Acquires the lock.
     #[inline]
     pub fn lock(&self) -> Guard<'_, T> {
         match self.try_lock() {
@@ -61,7 +61,7 @@ impl<T> Lock<T> {
         }
     }
 
-    /// None if another thread holds it.
+    /// Acquires the lock if it is free.
     #[inline]
     pub fn try_lock(&self) -> Option<Guard<'_, T>> {
         (!self.held.swap(true, Ordering::Acquire)).then(|| Guard { lock: self, value: PhantomData })

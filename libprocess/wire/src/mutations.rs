@@ -1,7 +1,6 @@
-//! Mutations of valid inputs, for the tests of whatever reads the bytes of peers, users and disks: each reads or refuses
-//! them, without a panic and without more memory than they warrant.
+//! Mutation fuzzing for decoders, which must not panic or allocate excessively.
 //!
-//! Other packages take this file in as well. `MESOS_SEED_BASE` draws other mutations, `MESOS_SEED` repeats one.
+//! Other crates include this file too. `MESOS_SEED_BASE` selects other mutations, and `MESOS_SEED` replays one.
 #![allow(unsafe_code)] // an allocator that counts, which hands every call on to the system's
 
 use std::{

@@ -1,4 +1,4 @@
-//! One value from one side to the other: what is between a [`crate::Reply`] and the asker who waits.
+//! The one-shot channel behind a [`crate::Reply`].
 
 use std::{
     cell::Cell,
@@ -15,15 +15,15 @@ enum State<T> {
     Waiting(Waker),
     Done(Result<T, AskError>),
     Taken,
-    /// The asker gave up.
+    /// The caller gave up.
     Unwanted,
 }
 
 struct Inner<T> {
     state: State<T>,
-    /// Whoever works on the answer, to be told when the asker gives up.
+    /// Whoever works on the reply, to be told when the caller gives up.
     worker: Option<Waker>,
-    /// The node that sent the question away and its number there, to be told likewise.
+    /// The node that sent the request away and its number there, to be told likewise.
     away: Option<(Weak<dyn Scope>, u64)>,
 }
 
@@ -86,12 +86,12 @@ impl<T> OneShot<T> {
         Poll::Pending
     }
 
-    /// The question leaves its node, which gave it that number.
+    /// The request leaves its node, which gave it that number.
     pub(crate) fn goes_away(&self, node: Weak<dyn Scope>, question: u64) {
         self.0.lock().away = Some((node, question));
     }
 
-    /// The asker waits no more.
+    /// The caller waits no more.
     fn give_up(&self) {
         let mut inner = self.0.lock();
         let before = match inner.state {
@@ -114,7 +114,7 @@ impl<T> OneShot<T> {
     }
 }
 
-/// The waiting side: a future of the one value. Dropped before its end it gives up.
+/// The future of a reply. Dropping it cancels the request.
 pub struct Answer<T>(Arc<OneShot<T>>);
 
 impl<T> Answer<T> {
@@ -122,7 +122,7 @@ impl<T> Answer<T> {
         Answer(shot)
     }
 
-    /// Waits no more: whoever works on the answer is told.
+    /// Waits no more: whoever works on the reply is told.
     pub(crate) fn give_up(&self) {
         self.0.give_up();
     }
@@ -145,20 +145,20 @@ impl<T> Drop for Answer<T> {
     }
 }
 
-/// Why replies are dropped unanswered at this moment on this thread.
+/// The reason reported for replies that this thread drops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Dropped {
-    /// Their holder let them go.
+    /// The actor dropped the reply.
     Unanswered,
-    /// Their holder failed or was killed.
+    /// The actor failed or was killed.
     HandlerFailed,
-    /// They lay in a mailbox whose owner ended.
+    /// The request was queued when the actor exited.
     NoSuchActor,
-    /// Their message was taken back, the caller learns why by another way.
+    /// The message was returned to the caller, who gets the error separately.
     TakenBack,
-    /// Their time was over before anybody looked at them.
+    /// The deadline passed before the request was handled.
     TooLate,
-    /// Their mailbox had no room and let them go for others.
+    /// The mailbox's overflow policy dropped the request.
     Displaced,
 }
 
@@ -166,7 +166,7 @@ thread_local! {
     static DROPPED: Cell<Dropped> = const { Cell::new(Dropped::Unanswered) };
 }
 
-/// Runs `f`; askers whose replies it drops learn this reason.
+/// Runs `f`, reporting this reason for any reply that it drops.
 pub fn dropping_because<R>(reason: Dropped, f: impl FnOnce() -> R) -> R {
     struct Restore(Dropped);
     impl Drop for Restore {

@@ -1,4 +1,4 @@
-//! [`Pid`]: the address of an actor together with the way to it.
+//! [`Pid`]: an actor's address and the route to it.
 
 use std::{
     any::{Any, TypeId},
@@ -19,18 +19,19 @@ use crate::{
     scope,
 };
 
-/// The message type of a [`Pid`] that can be printed, compared, linked, monitored and inspected, but told nothing.
+/// The message type of an untyped [`Pid`], which supports everything except sending.
 #[derive(Debug, Clone, Copy)]
 pub enum Untyped {}
 
 /// A timer that can be disarmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimerKey {
-    /// The queue of timers that holds it.
+    /// Index of the worker that owns the timer.
+    #[doc(alias = "worker")]
     pub home: u32,
-    /// Its place there.
+    /// Its slot in that worker's table.
     pub slot: u32,
-    /// Tells it from earlier ones of the same place.
+    /// Distinguishes reuses of the slot.
     pub generation: u32,
 }
 
@@ -40,82 +41,81 @@ pub trait Runtime: std::marker::Send + Sync {
     fn now(&self) -> Duration;
     /// Wakes `waker` at that time.
     fn arm(&self, at: Duration, waker: Waker) -> TimerKey;
-    /// Forgets a timer; one that has fired is no error.
+    /// Cancels a timer. Does nothing if it has fired.
     fn disarm(&self, key: TimerKey);
-    /// The time of a question asked now: it ends after `timeout`, or earlier with the question that is being handled.
+    /// The term of a new request: until `timeout` or the inherited deadline, whichever is earlier.
     fn term(&self, timeout: Duration) -> Term {
         let asked = self.now();
         Term { asked, ends: asked.saturating_add(timeout) }
     }
 }
 
-/// From when to when an asker waits, on the clock of the node that holds the route.
+/// A request's start and deadline, on the local node's clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Term {
-    /// Now.
+    /// When the request was made.
     pub asked: Duration,
-    /// The asker gives up.
+    /// The deadline.
     pub ends: Duration,
 }
 
-/// What every way to an actor can do, whatever the actor understands.
+/// The part of a route that is independent of the message type.
 pub trait AnyRoute: std::marker::Send + Sync + 'static {
     /// The name-bound address.
     fn address(&self) -> Address;
-    /// The present life, where it is known.
+    /// The current incarnation, where it is known.
     fn life(&self) -> Option<Life>;
     /// Clock and timers of the node that holds this route.
     fn runtime(&self) -> &dyn Runtime;
-    /// True while the code that runs is a handler of that very actor: it would wait for its own answer for ever.
+    /// Whether the caller is the target's own handler, so that awaiting a reply would deadlock.
     fn runs_now(&self) -> bool {
         false
     }
-    /// An actor awaits the answer of this one: if both share a thread, this one may work at once, within the turn of the asker.
+    /// Runs the target within the caller's turn, if they share a thread.
     fn lend_turn(&self) {}
-    /// The runtime's own view of this route.
+    /// Lets the runtime downcast the route.
     fn into_any(self: Arc<Self>) -> Arc<dyn Any + std::marker::Send + Sync>;
 }
 
-/// A way to an actor that understands `M`.
+/// A route to an actor that accepts `M`.
 pub trait Route<M>: AnyRoute {
-    /// Delivers without waiting, and takes the message only then; `life` restricts it to one life.
-    ///
-    /// The message stays where its sender made it until its place in the mailbox is known: a message that is moved
-    /// through results on its way costs twice the time.
+    /// Delivers without waiting. `life` restricts delivery to one incarnation. The message is taken only on success, which
+    /// avoids copying it through results.
     ///
     /// # Errors
-    /// The cause; the message stays where it is.
+    /// Why delivery failed.
     fn offer(&self, life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError>;
-    /// As [`Route::offer`], by a sender that waits if there is no room. Those get the larger part of it, lest they wait for ever.
+    /// Like [`Route::offer`], for a sender that will wait. Such senders get most of the freed capacity, so they do not
+    /// starve.
     ///
     /// # Errors
-    /// As [`Route::offer`].
+    /// See [`Route::offer`].
     #[inline]
     fn offer_or_wait(&self, life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
         self.offer(life, message)
     }
-    /// As [`Route::offer`], for a message that is of use only within that time: later it is not handled any more.
+    /// Like [`Route::offer`], for a message with a deadline.
     ///
     /// # Errors
-    /// As [`Route::offer`].
+    /// See [`Route::offer`].
     fn ask(&self, life: Option<Life>, message: &mut Option<M>, _term: Term) -> Result<(), AskError> {
         self.offer(life, message)
     }
-    /// After an offer of that message found no room: ready when another may find some, or nobody who could make it.
+    /// After a `Full` error, becomes ready when a retry may succeed or the receiver is gone.
     fn poll_room(&self, life: Option<Life>, message: Option<&M>, cx: &mut Context<'_>) -> Poll<()>;
 }
 
-/// Address of an actor together with the way to it. Cheap to clone.
+/// A handle for sending messages to a local or remote actor. Cheap to clone.
 ///
-/// A `Pid<M>` is bound to the *name*: it follows restarts. [`Pid::pin`] binds it to the present *life*. A `Pid` without
-/// type can be printed, compared, linked, monitored and inspected.
+/// A PID is normally bound to the actor's name and follows restarts. [`Pid::pin`] binds it to the current incarnation. An
+/// untyped `Pid` can be printed, compared, linked, monitored and inspected.
 pub struct Pid<M = Untyped> {
     route: Arc<dyn Route<M>>,
     life: Option<Life>,
 }
 
 impl<M: 'static> Pid<M> {
-    /// A name-bound pid over a route; for runtimes.
+    /// A name-bound PID over a route; for runtimes.
     pub fn from_route(route: Arc<dyn Route<M>>) -> Self {
         Pid { route, life: None }
     }
@@ -125,27 +125,27 @@ impl<M: 'static> Pid<M> {
         &self.route
     }
 
-    /// Name, node, and life if bound to one.
+    /// Name, node, and incarnation if bound to one.
     pub fn address(&self) -> Address {
         self.route.address().with_life(self.life)
     }
 
-    /// The life it is bound to; none when bound to the name.
+    /// The incarnation it is bound to; `None` when bound to the name.
     pub fn life(&self) -> Option<Life> {
         self.life
     }
 
-    /// Bound to the present life; unchanged where the present life is not known (on another node, before its first notice).
+    /// Pins the PID to the current incarnation. Has no effect if that is unknown, as for a remote actor not yet heard from.
     pub fn pin(&self) -> Self {
         Pid { route: self.route.clone(), life: self.life.or_else(|| self.route.life()) }
     }
 
-    /// Bound to that life.
+    /// Pins it to the given incarnation.
     pub fn with_life(&self, life: Option<Life>) -> Self {
         Pid { route: self.route.clone(), life }
     }
 
-    /// Bound to the name: whoever holds it.
+    /// Returns a name-bound PID.
     pub fn unpin(&self) -> Self {
         self.with_life(None)
     }
@@ -158,11 +158,11 @@ impl<M: 'static> Pid<M> {
         Pid { route: Arc::new(Erased(self.route.clone())), life: self.life }
     }
 
-    /// Delivers without waiting.
+    /// Sends a message without waiting.
     ///
     /// # Errors
-    /// The message comes back when the mailbox is full, or the actor gone. While others wait for room in it ([`Pid::send`]), those
-    /// who do not get a quarter of what becomes free.
+    /// Returns the message if the mailbox is full or the actor is gone. While senders wait in [`Pid::send`], `tell` gets
+    /// only a quarter of the freed capacity.
     #[inline]
     pub fn tell(&self, message: M) -> Result<(), TellError<M>> {
         let mut message = Some(message);
@@ -172,24 +172,23 @@ impl<M: 'static> Pid<M> {
         }
     }
 
-    /// Delivers, and waits for room in the mailbox if there is none.
+    /// Sends a message, waiting for mailbox capacity if necessary.
     #[inline]
     pub fn send(&self, message: M) -> Send<'_, M> {
         Send { pid: self, message: Some(message) }
     }
 
-    /// Asks: `question` makes the message from the way back. Dropping the future gives up. A handler that awaits an answer
-    /// of its own actor is refused at once, since that answer could come only after the handler's end.
+    /// Sends the request that `question` builds from a [`Reply`], and waits up to `timeout`. Dropping the future cancels
+    /// the request. An actor that awaits its own reply gets an [`AskError`] at once.
     ///
-    /// The answer, or the [`AskError`] that tells what happened, comes within `timeout`. The deadline travels with the
-    /// question: one whose time is over is not handled any more, and questions asked while it is handled end no later.
+    /// The deadline travels with the request. An expired request is not handled, and nested requests inherit the deadline.
     #[inline]
     pub fn ask<T: std::marker::Send + 'static>(&self, question: impl FnOnce(Reply<T>) -> M, timeout: Duration) -> Ask<M, T> {
         let put = |message: &mut Option<M>, term| self.route.ask(self.life, message, term).map(|()| self.route.clone());
         self.ask_by(question, timeout, put)
     }
 
-    /// As [`Pid::ask`], where `put` delivers the message and tells over which route; for runtimes.
+    /// Like [`Pid::ask`], but `put` delivers the message and returns the route used. For runtimes.
     #[inline]
     pub fn ask_by<T: std::marker::Send + 'static>(
         &self,
@@ -379,29 +378,28 @@ impl<M: 'static, T> Drop for Ask<M, T> {
     }
 }
 
-/// Writes one message; asked for once.
+/// Encodes one message. Called at most once.
 pub type Encode<'a> = &'a mut dyn FnMut(&mut Vec<u8>) -> Result<(), codec::CodecError>;
 
 /// Name and version of a wire protocol.
 pub type Protocol = (&'static str, u16);
 
-/// The way to one other node, as the runtime offers it to [`Far`].
+/// The runtime's transport to one node, used by [`Far`].
 pub trait Path: std::marker::Send + Sync + 'static {
-    /// Puts one message on its way; `encode` appends its bytes. A message that `ends` is of use to its asker only until
-    /// then, on the clock of this node.
+    /// Queues one message, whose bytes `encode` appends. `ends` is its deadline on this node's clock.
     ///
     /// # Errors
-    /// The cause, as the asker sees it; nothing was sent.
+    /// Why nothing was sent.
     fn tell(&self, to: &Address, protocol: Protocol, ends: Option<Duration>, encode: Encode<'_>) -> Result<(), AskError>;
-    /// Wakes the task when there may be room again for such messages to that receiver.
+    /// Wakes the task when there may be capacity again for such messages to that receiver.
     fn poll_room(&self, to: &Address, protocol: Protocol, cx: &mut Context<'_>) -> Poll<()>;
-    /// The life last heard of, of the actor of that name.
+    /// The last known incarnation of the named actor.
     fn life(&self, to: &Address) -> Option<Life>;
     /// Clock and timers of this node.
     fn runtime(&self) -> &dyn Runtime;
 }
 
-/// A way to an actor of another node.
+/// A route to a remote actor.
 pub struct Far<M> {
     address: Address,
     path: Arc<dyn Path>,
@@ -409,7 +407,7 @@ pub struct Far<M> {
 }
 
 impl<M: Wire> Far<M> {
-    /// A way to whoever holds the name of `address`.
+    /// Creates a name-bound route.
     pub fn new(address: Address, path: Arc<dyn Path>) -> Self {
         Far { address: address.with_life(None), path, message: PhantomData }
     }
@@ -511,7 +509,7 @@ impl Route<Untyped> for Foreign {
 }
 
 impl Pid {
-    /// The pid of an address over a path; for runtimes.
+    /// The PID of an address over a path; for runtimes.
     pub fn foreign(address: Address, path: Arc<dyn Path>) -> Pid {
         let life = address.life;
         Pid { route: Arc::new(Foreign(address.with_life(None), path)), life }

@@ -1,5 +1,4 @@
-//! What the lock, the queues and the run state of mailboxes build upon. `tests/models` puts loom's in their place, and tries every order
-//! of their steps.
+//! Concurrency primitives for mailboxes. `tests/models` replaces them with loom's.
 
 use std::cell::UnsafeCell;
 pub use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering};
@@ -7,7 +6,7 @@ pub use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU6
 /// Turns of waiting before the thread gives its core away.
 const SPINS: u32 = 100;
 
-/// A value that is reached by raw pointers only.
+/// An `UnsafeCell` with loom's interface.
 pub struct Place<T>(UnsafeCell<T>);
 
 impl<T> Place<T> {
@@ -16,20 +15,20 @@ impl<T> Place<T> {
         Place(UnsafeCell::new(value))
     }
 
-    /// For looking at it.
+    /// Gives read access.
     #[inline]
     pub fn with<R>(&self, f: impl FnOnce(*const T) -> R) -> R {
         f(self.0.get())
     }
 
-    /// For changing it.
+    /// Gives write access.
     #[inline]
     pub fn with_mut<R>(&self, f: impl FnOnce(*mut T) -> R) -> R {
         f(self.0.get())
     }
 }
 
-/// Lets time pass for somebody who has waited so many turns already.
+/// Backs off in a spin loop, depending on the number of attempts.
 #[inline]
 pub fn pause(turns: u32) {
     if turns < SPINS { std::hint::spin_loop() } else { std::thread::yield_now() }

@@ -1,4 +1,4 @@
-//! [`Reply`]: the way back of a question, on this node or across the network.
+//! [`Reply`]: the return channel of a local or remote request.
 
 use std::{
     cell::Cell,
@@ -19,14 +19,14 @@ use crate::{
     scope::{self, Asked, Exported, Scope},
 };
 
-/// Names a pending question of a node, so that its answer finds the way.
+/// Identifies a pending request, for routing its reply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Token {
     /// Advertised address of the asking node.
     pub node: SocketAddr,
-    /// Its life: a successor must not get the answer.
+    /// Its incarnation: a successor must not get the reply.
     pub life: NodeLife,
-    /// The question, in the table of that node.
+    /// The request's id on that node.
     pub id: u64,
 }
 
@@ -38,16 +38,16 @@ enum Port<T> {
 
 struct FarPort<T> {
     asked: Asked,
-    /// When its asker gives up, on the clock of this node.
+    /// When its caller gives up, on the clock of this node.
     deadline: Option<Duration>,
     scope: Arc<dyn Scope>,
     send: Box<dyn FnOnce(Result<T, AskError>) + Send>,
 }
 
-/// Answers one question, once. Whoever drops it unanswered is named in the log, and the asker learns it as soon as the handler
-/// awaits something or returns.
+/// Sends the reply to one request. Dropping it unused logs a warning, and the caller gets an error when the handler next
+/// awaits or returns.
 ///
-/// Inside a message that crosses the network it becomes the way back; one that is passed on answers the original asker.
+/// It can be sent to other actors and nodes, and still reaches the original caller.
 pub struct Reply<T: Send + 'static> {
     port: Cell<Option<Port<T>>>,
 }
@@ -78,20 +78,19 @@ impl<T: Send + 'static> Reply<T> {
         (Reply { port: Cell::new(Some(Port::Local(shot.clone()))) }, Answer::of(shot))
     }
 
-    /// Sends the answer. An asker who gave up is no error: nobody waits any more.
+    /// Sends the reply. Does nothing if the caller has stopped waiting.
     pub fn send(self, answer: T) {
         self.finish(Ok(answer));
     }
 
-    /// Ends the question without an answer, for a reason that the asker sees.
+    /// Fails the request with this error.
     pub fn refuse(self, why: AskError) {
         self.finish(Err(why));
     }
 
-    /// False once nobody waits for the answer any more: the asker's time is over, the asker gave up or ended, or its node is
-    /// lost. Work for it may stop then.
+    /// Whether the caller is still waiting. False after a timeout, cancellation, the caller's exit or the loss of its node.
     ///
-    /// A question that was passed on from node to node learns of its asker's end only by the end of its time.
+    /// A request forwarded across several nodes detects only the timeout.
     pub fn is_wanted(&self) -> bool {
         let port = self.port.take();
         let wanted = port.as_ref().is_some_and(Port::is_wanted);
@@ -99,7 +98,7 @@ impl<T: Send + 'static> Reply<T> {
         wanted
     }
 
-    /// Ends once nobody waits for the answer any more, as [`Reply::is_wanted`] says.
+    /// Resolves when [`Reply::is_wanted`] becomes false.
     pub fn unwanted(&self) -> Unwanted<T> {
         let port = self.port.take();
         let unwanted = match &port {
@@ -117,7 +116,7 @@ impl<T: Send + 'static> Reply<T> {
         Unwanted(unwanted)
     }
 
-    /// Runs `work` as long as somebody waits for its answer; none if the asker gave up before.
+    /// Runs `work`, or cancels it and returns `None` if the caller stops waiting.
     pub fn while_wanted<F: Future>(&self, work: F) -> impl Future<Output = Option<F::Output>> + use<T, F> {
         let mut unwanted = self.unwanted();
         async move {
@@ -157,16 +156,15 @@ impl<T: Send + 'static> Drop for Reply<T> {
     }
 }
 
-/// A question whose reply was dropped without an answer. Its asker learns why: that it was let go, or, if this is dropped as
-/// well, that the handler failed.
+/// A request whose reply was dropped. Settling it reports `Unanswered`; dropping it reports `HandlerFailed`.
 pub struct LetGo {
-    /// Type of the answer, for people.
+    /// The reply's type name.
     pub answer: &'static str,
     tell: Option<Box<dyn FnOnce(AskError) + Send>>,
 }
 
 impl LetGo {
-    /// Tells the asker that nobody will answer.
+    /// Reports [`AskError::Unanswered`] to the caller.
     pub fn settle(mut self) {
         self.tell(AskError::Unanswered);
     }
@@ -240,7 +238,7 @@ impl<T> Drop for Unwanted<T> {
     }
 }
 
-/// True while the asker of another node waits, as far as is known here.
+/// True while the caller of another node waits, as far as is known here.
 fn is_wanted(scope: &Arc<dyn Scope>, asked: &Asked, deadline: Option<Duration>) -> bool {
     deadline.is_none_or(|at| scope.runtime().now() < at) && scope.is_wanted(asked)
 }

@@ -1,5 +1,4 @@
-//! What a message needs to know of its node while it is encoded or decoded: the table of pending questions, the way of
-//! answers, and the routes to actors. The runtime enters a scope around every use of the codec.
+//! The node context needed to encode and decode PIDs and replies. The runtime enters a scope around each use of the codec.
 
 use std::{
     any::{Any, TypeId},
@@ -14,58 +13,58 @@ use crate::{
     pid::{Path, Pid, Runtime},
 };
 
-/// A question of another node whose answer is still owed.
+/// An incoming remote request that has no reply yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Asked {
-    /// Names the question.
+    /// Names the request.
     pub token: Token,
-    /// How many nodes had been lost when it came: only a later loss of its asker's node ends it.
+    /// The count of lost nodes on arrival. Only a later loss cancels the request.
     pub losses: u64,
 }
 
-/// A question that left this node and waits for its answer.
+/// A request that left this node and waits for its reply.
 pub trait Exported: Send {
-    /// The answer came, or will not come.
+    /// Completes the request with a reply or an error.
     fn complete(self: Box<Self>, result: Result<&[u8], AskError>);
-    /// True while its asker waits.
+    /// True while its caller waits.
     fn is_wanted(&self) -> bool;
 }
 
 /// A node, as seen by the codec.
 pub trait Scope: Send + Sync + 'static {
-    /// Enters a question into the bounded table of pending ones.
+    /// Enters a request into the bounded table of pending ones.
     ///
     /// # Errors
     /// [`AskError::Full`] when the table is full.
     fn export(&self, question: Box<dyn Exported>) -> Result<Token, AskError>;
-    /// The asker of a question that left this node waits for its answer no more.
+    /// Cancels an outgoing request.
     fn give_up(&self, question: u64);
-    /// A question of another node came.
+    /// Registers an incoming request.
     ///
     /// # Errors
-    /// Why it is not taken: whoever sent the message may not ask in the name of that node.
+    /// The sender may not make requests on behalf of the token's node.
     fn asked(&self, token: Token) -> Result<Asked, &'static str>;
-    /// False once its asker, or the node of its asker, is known to wait for the answer no more.
+    /// False once the caller has cancelled or its node is lost.
     fn is_wanted(&self, asked: &Asked) -> bool;
-    /// Wakes the task when that may have become false; the key is for [`Scope::leave`].
+    /// Registers a waker for cancellation. Returns a key for [`Scope::leave`].
     fn attend(&self, asked: &Asked, waker: Waker) -> u64;
-    /// The task need not be woken any more.
+    /// Removes the waker.
     fn leave(&self, asked: &Asked, key: u64);
-    /// No answer is owed any more.
+    /// Marks the request as finished.
     fn settled(&self, asked: &Asked);
-    /// Sends the encoded answer of a question of another node.
+    /// Sends the encoded reply of a request of another node.
     fn answer(&self, token: Token, result: Result<Vec<u8>, AskError>);
     /// An `Arc<dyn Route<M>>` (as `Any`) to an actor of this node that understands the type with this id.
     fn local(&self, address: &Address, message: TypeId) -> Option<Box<dyn Any>>;
-    /// The pid of whoever is at this address, here or elsewhere.
+    /// Returns an untyped PID for a local or remote address.
     fn untyped(&self, address: &Address) -> Pid;
-    /// The way to the node of this address.
+    /// The transport to this address's node.
     fn path(&self, address: &Address) -> Arc<dyn Path>;
     /// Clock and timers of the node.
     fn runtime(&self) -> &dyn Runtime;
-    /// When the asker of the message gives up that this thread reads or handles, on the node's clock.
+    /// The deadline of the message being decoded or handled on this thread.
     fn deadline(&self) -> Option<Duration>;
-    /// Somebody on this thread let a question go. Whether its handler fails at this very moment is not known yet.
+    /// Reports a dropped reply, before it is known whether the handler failed.
     fn let_go(&self, question: LetGo);
 }
 
@@ -105,7 +104,7 @@ pub(crate) fn current() -> Result<Arc<dyn Scope>, &'static str> {
         .ok_or("a pid or a reply can be read and written only by a running node")
 }
 
-/// The node that sends a question away, and what names the question.
+/// The node that sends a request away, and what names the request.
 pub(crate) fn export(question: Box<dyn Exported>) -> Result<(Weak<dyn Scope>, Token), String> {
     let node = current().map_err(str::to_owned)?;
     let token = node.export(question).map_err(|error| error.to_string())?;
@@ -113,7 +112,7 @@ pub(crate) fn export(question: Box<dyn Exported>) -> Result<(Weak<dyn Scope>, To
 }
 
 pub(crate) fn let_go(question: LetGo) {
-    // The thread may be ending: then there is nobody to tell but the asker.
+    // The thread may be ending: then there is nobody to tell but the caller.
     let scope = SCOPE.try_with(|cell| cell.try_borrow().ok().and_then(|held| held.as_ref()?.upgrade()));
     match scope {
         Ok(Some(scope)) => scope.let_go(question),

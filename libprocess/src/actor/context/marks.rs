@@ -1,7 +1,7 @@
-//! What an actor does at a mark in its mailbox, which means "when all before is done".
+//! Mailbox marks: barriers that fire when all earlier messages are done.
 //!
-//! A message whose handler made a request is done when the answer was handled. So a mark is moved behind the answers that are
-//! outstanding. It is moved once, and not for what is piped: an actor that polls or listens for ever would never get there.
+//! A message that made a request is done when its reply is handled, so a mark moves behind outstanding replies. It moves
+//! only once and ignores piped futures; otherwise an actor that polls forever would never reach it.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::{
     mailbox::{AnySlot, Mark},
 };
 
-/// How long a mark waits before it looks again whether an answer has come.
+/// How long a mark waits before it looks again whether a reply has come.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 impl<A: Actor> Context<A> {
@@ -19,7 +19,7 @@ impl<A: Actor> Context<A> {
     #[cold]
     pub(crate) fn reach(&mut self, mark: Mark) -> Option<Exit> {
         self.rare().marks += 1;
-        // Also for requests that are over: their answers may wait behind the mark.
+        // Also for requests that are over: their replies may wait behind the mark.
         let has_asked = !self.rare().requests.is_empty();
         if has_asked && !matches!(mark, Mark::Deferred(_)) {
             self.defer(mark);

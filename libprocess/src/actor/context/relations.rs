@@ -1,4 +1,4 @@
-//! Children, monitors and links of an actor: whose end it brings about, and whose end it learns of.
+//! An actor's children, monitors and links.
 
 use std::{fmt::Debug, sync::Arc};
 
@@ -16,13 +16,12 @@ use crate::{
 };
 
 impl<A: Actor> Context<A> {
-    /// Starts a child: it ends with this actor, and its end comes to `exited`.
+    /// Starts a child that stops with this actor. Its exit is reported to [`Actor::exited`].
     pub fn spawn<C: Actor>(&mut self, name: impl Into<Name>, args: C::Args) -> Spawn<C> {
         Spawn::new(self.core().clone(), name.into(), args, Some(self.as_parent()))
     }
 
-    /// Asks a child to end once it has handled all that waits for it now: nothing accepted is lost. Its end comes to
-    /// `exited`.
+    /// Stops a child after it has handled its queued messages. Its exit is reported to [`Actor::exited`].
     pub fn finish_child<M: Debug + Send + 'static>(&mut self, child: &Pid<M>) {
         self.node().finish(child);
     }
@@ -32,7 +31,7 @@ impl<A: Actor> Context<A> {
         Supervising::new(self.core().clone(), name.into(), Some(self.as_parent()))
     }
 
-    /// This life as the parent of its children.
+    /// This incarnation as the parent of its children.
     pub(crate) fn as_parent(&mut self) -> Arc<Parent> {
         let (slot, counter) = (self.any_slot(), self.counter);
         let rare = self.rare.get_or_insert_default();
@@ -59,14 +58,14 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// Asks a child to end, and kills it when it has not after 5 s. Its end comes to `exited`.
+    /// Stops a child, and kills it after 5 s. Its exit is reported to [`Actor::exited`].
     pub fn stop_child<M: Debug + Send + 'static>(&mut self, child: &Pid<M>) {
         if let Some((slot, counter)) = local(&child.erase()) {
             crate::actor::lifecycle::end_child(&slot, counter, crate::actor::lifecycle::SHUTDOWN);
         }
     }
 
-    /// Watches the present life of an actor: its end comes once to `exited` with the returned number.
+    /// Monitors an actor's current incarnation. Its exit is reported once to [`Actor::exited`], with the returned id.
     pub fn monitor<M: 'static>(&mut self, pid: &Pid<M>) -> u64 {
         let rare = self.rare.get_or_insert_default();
         rare.monitors += 1;
@@ -76,7 +75,7 @@ impl<A: Actor> Context<A> {
         reference
     }
 
-    /// Takes a monitor back. A notice that already waits still comes, unless [`Context::flush`] takes it away.
+    /// Removes a monitor. A notice that is already queued still arrives, unless you call [`Context::flush`].
     pub fn demonitor<M: 'static>(&mut self, pid: &Pid<M>, reference: u64) {
         let (me, pid, relation) = (self.any_slot(), self.at_hand(pid), Relation::Monitor(reference));
         let in_time = match local(&pid) {
@@ -88,17 +87,17 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// Takes away the notice of a monitor that waits already, or will come: from now on there is none of that number.
+    /// Discards the monitor's notice, whether it is already queued or arrives later.
     pub fn flush(&mut self, reference: u64) {
         if let Some(rare) = self.rare.as_mut() {
             rare.monitored.remove(&reference);
         }
     }
 
-    /// Shares the fate of another actor, both ways. Whoever links itself again is linked once.
+    /// Links this actor to another, so that failure propagates both ways. Linking twice has no further effect.
     ///
-    /// An actor of another node shares the fate of this one only if it has a door that admits this node. Whoever links itself to
-    /// it again by its name asks that node each time which life has the name now; a pid of one life ([`Pid::pin`]) costs nothing.
+    /// Failure propagates to a remote actor only if it has a port that admits this node. Each call with a name-bound remote
+    /// PID queries that node for the current incarnation; a pinned PID ([`Pid::pin`]) avoids that.
     pub fn link<M: 'static>(&mut self, pid: &Pid<M>) {
         let other = self.at_hand(pid);
         match local(&other) {
@@ -130,7 +129,7 @@ impl<A: Actor> Context<A> {
         with_links(&self.any_slot(), self.counter, |links| links.enter(other, slot));
     }
 
-    /// Ends a link, both ways. From now on no notice of it comes, also if one waits already.
+    /// Removes a link in both directions, and discards its notice if one is queued.
     pub fn unlink<M: 'static>(&mut self, pid: &Pid<M>) {
         let (me, other) = (self.any_slot(), self.at_hand(pid));
         untie(&me, &linked_as(&self.this_life()), &linked_as(&other));
@@ -145,7 +144,7 @@ impl<A: Actor> Context<A> {
         self.me().erase().with_life(Some(self.life()))
     }
 
-    /// The way to an actor as it is now: a pid of this node that came in while nobody held its name leads to nobody.
+    /// The way to an actor as it is now: a PID of this node that came in while nobody held its name leads to nobody.
     fn at_hand<M: 'static>(&self, pid: &Pid<M>) -> Pid {
         let (pid, core) = (pid.erase(), self.core());
         if local(&pid).is_none() && pid.address().node == core.address() { core.untyped(&pid.address()) } else { pid }
@@ -168,7 +167,7 @@ impl<A: Actor> Context<A> {
 fn remove_watcher(of: &Arc<dyn AnySlot>, watcher: &Arc<dyn AnySlot>, counter: u64, relation: Relation) -> bool {
     let mut family = of.head().family.lock();
     let Some(relations) = family.relations.as_mut() else { return false };
-    // From the end: mostly somebody watches whom it asks until the answer comes, and many others have watched for longer.
+    // From the end: mostly somebody watches whom it asks until the reply comes, and many others have watched for longer.
     let at = relations.watchers.iter().rposition(|held| match held {
         Watcher::Local { slot, counter: held_counter, relation: held_relation } => {
             *held_counter == counter && *held_relation == relation && std::ptr::addr_eq(slot.as_ptr(), Arc::as_ptr(watcher))

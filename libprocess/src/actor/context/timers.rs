@@ -1,4 +1,4 @@
-//! Timers of an actor, by name: armed, replaced, taken back; dead with the life that armed them.
+//! Named timers, which are cancelled when their incarnation exits.
 
 use std::{collections::BTreeMap, fmt::Debug, sync::Arc, time::Duration};
 
@@ -35,7 +35,7 @@ impl<T: std::fmt::Display> From<(&'static str, T)> for TimerName {
     }
 }
 
-/// The armed timers of a life, found by name and by the number of their arming: an actor may have one per agent.
+/// The armed timers of an incarnation, found by name and by the number of their arming: an actor may have one per agent.
 pub(super) struct Armed<M> {
     by_name: BTreeMap<TimerName, u64>,
     by_arming: BTreeMap<u64, Timer<M>>,
@@ -55,7 +55,7 @@ impl<M> Default for Armed<M> {
 }
 
 impl<M> Armed<M> {
-    /// By which their home knows them.
+    /// By which their worker knows them.
     pub(super) fn keys(&self) -> impl Iterator<Item = TimerKey> {
         self.by_arming.values().map(|timer| timer.key)
     }
@@ -71,7 +71,7 @@ impl<M> Armed<M> {
     }
 }
 
-/// Has `body` come to that life of the mailbox at that time.
+/// Has `body` come to that incarnation of the mailbox at that time.
 fn deliver_at<M: Debug + Send + 'static>(
     slot: &Slot<M>,
     counter: u64,
@@ -97,7 +97,7 @@ struct Periodic<M> {
 }
 
 impl<A: Actor> Context<A> {
-    /// Sends `message` to this actor after `delay`; replaces an earlier timer of that key, dies with this life.
+    /// Sends `message` to this actor after `delay`. Replaces any timer with the same key, and is cancelled on exit.
     pub fn after(&mut self, delay: Duration, key: impl Into<TimerName>, message: A::Message) {
         self.arm(delay, key.into(), message);
     }
@@ -123,8 +123,8 @@ impl<A: Actor> Context<A> {
         timers.by_arming.insert(arming, Timer { name, key, periodic });
     }
 
-    /// Sends what `make` makes every `period`, first after one period; replaces an earlier timer of that key. An actor that
-    /// is late finds one message, not all that it missed.
+    /// Sends the result of `make` every `period`, starting after one period. Replaces any timer with the same key. Missed
+    /// ticks are coalesced into one.
     pub fn every(&mut self, period: Duration, key: impl Into<TimerName>, make: impl Fn() -> A::Message + Send + 'static) {
         let at = self.slot.head.worker.now().saturating_add(period);
         let periodic = Periodic { period, at, make: Mutex::new(Box::new(make)) };
@@ -143,7 +143,7 @@ impl<A: Actor> Context<A> {
         Some((periodic.make.get_mut())())
     }
 
-    /// Takes a timer back; one that has fired but was not handled yet is taken back too.
+    /// Cancels a timer, even if its message is already queued.
     pub fn cancel(&mut self, key: impl Into<TimerName>) {
         let name = key.into();
         let Some(rare) = self.rare.as_mut() else { return };

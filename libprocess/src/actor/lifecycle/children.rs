@@ -1,5 +1,5 @@
-//! The last part of a life that has children: it takes no messages any more, and its name is free and its end told when they
-//! have ended too. Whoever learns of it may start the actor, and with it the same children, again at once.
+//! Termination of an actor with children. Its name is released and its exit reported only after the children have exited,
+//! so a restart can reuse their names at once.
 
 use std::{
     future::{Future, poll_fn},
@@ -17,26 +17,26 @@ use crate::{
     supervisor::{Shutdown, end_and_wait},
 };
 
-/// An actor that ends with the life it belongs to.
+/// An actor that ends with the incarnation it belongs to.
 pub(crate) struct Child {
     pub(crate) slot: Weak<dyn AnySlot>,
     /// How long it may take to end.
     pub(crate) shutdown: Shutdown,
 }
 
-/// A life that is about to be over.
+/// An incarnation that is about to be over.
 pub(super) struct Terminating {
     counter: u64,
     /// Told when it is killed once more.
     hurry: Option<Reply<()>>,
 }
 
-/// A child that still lives, the number of its life, and how long it may take to end.
+/// A child that still lives, the number of its incarnation, and how long it may take to end.
 pub(super) type Left = (Arc<dyn AnySlot>, u64, Shutdown);
 
 impl Family {
-    /// From now on that life takes no messages, and is over when its name is free: after its children, if it has any. Tells when
-    /// it is killed while they end.
+    /// From now on that incarnation takes no messages, and is over when its name is free: after its children, if it has any.
+    /// Tells when it is killed while they end.
     pub(super) fn part(&mut self, counter: u64) -> Option<Answer<()>> {
         let relations = self.relations.get_or_insert_default();
         let (mut hurry, mut hurried) = (None, None);
@@ -55,7 +55,7 @@ impl Family {
         children.into_iter().filter_map(|(life, child)| Some((child.slot.upgrade()?, life, child.shutdown))).collect()
     }
 
-    /// The life that is about to be over; 0 if none is.
+    /// The incarnation that is about to be over; 0 if none is.
     fn terminating(&self) -> u64 {
         self.relations
             .as_ref()
@@ -63,13 +63,13 @@ impl Family {
             .map_or(0, |terminating| terminating.counter)
     }
 
-    /// True for the present life of that mailbox, also while its children end.
+    /// True for the current incarnation of that mailbox, also while its children end.
     pub(super) fn lasts(&self, slot: &dyn AnySlot, counter: u64) -> bool {
         counter != 0 && (slot.counter() == counter || self.terminating() == counter)
     }
 }
 
-/// The number of the present life, also while its children end; 0 between lives.
+/// The number of the current incarnation, also while its children end; 0 between incarnations.
 pub(crate) fn present(slot: &dyn AnySlot) -> u64 {
     match slot.counter() {
         0 => slot.head().family.lock().terminating(),
@@ -77,7 +77,7 @@ pub(crate) fn present(slot: &dyn AnySlot) -> u64 {
     }
 }
 
-/// Kills the children of a life that waits only for them.
+/// Kills the children of an incarnation that waits only for them.
 pub(crate) fn hurry(head: &Head, counter: u64) {
     let mut family = head.family.lock();
     let terminating = family.relations.as_mut().and_then(|relations| relations.terminating.as_mut());

@@ -1,4 +1,4 @@
-//! What an actor has in work: since when, with what its message carries, and what is to be done afterwards.
+//! State of the current message: start time, message context and deferred actions.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -14,22 +14,22 @@ use crate::{
     node::{current_slot, has_turn},
 };
 
-/// In `Head::after`, which only the thread of the actor writes: something is to be done when the handler in work succeeds.
+/// In `Head::after`, which only the thread of the actor writes: something is to be done when the current handler succeeds.
 const SUCCEEDS: u8 = 1;
 
-/// The message in work carries something, and its handler awaits.
+/// The current message carries something, and its handler awaits.
 const HAS_CONTEXT: u8 = 2;
 
 /// What is in work goes on over several turns: `Head::since_ms` says since when.
 const LASTS: u8 = 4;
 
-/// The handler in work let questions go.
+/// The current handler let requests go.
 const LETS_GO: u8 = 8;
 
-/// Runs `then` when the handler in work of this life has returned `Ok`; if the handler fails, `then` is dropped.
+/// Runs `then` after the given incarnation's current handler returns `Ok`.
 ///
-/// For what may happen only after a message was handled with success, however it was handled: a part of the message
-/// calls this when it is dropped. Dropped without being run as well: what other code than that life's asks for.
+/// A message can call this from its `Drop`, for example to acknowledge itself. `then` is dropped without running if the
+/// handler fails, or if the caller is not that incarnation.
 pub fn after_success(of: Life, then: impl FnOnce() + Send + 'static) {
     let Some((counter, slot)) = current_slot() else { return };
     let head = slot.head();
@@ -39,7 +39,7 @@ pub fn after_success(of: Life, then: impl FnOnce() + Send + 'static) {
     }
 }
 
-/// The handler in work has succeeded.
+/// The current handler has succeeded.
 #[cold]
 pub(super) fn succeed(head: &Head) {
     settle(head);
@@ -53,7 +53,7 @@ pub(super) fn succeed(head: &Head) {
 }
 
 /// A reply was dropped unanswered by code of this thread. If that is a handler, it may fail at this very moment, as by `?`: what
-/// the asker is told waits until that is known. Comes back if it is not.
+/// the caller is told waits until that is known. Comes back if it is not.
 pub(crate) fn let_go(question: LetGo) -> Option<LetGo> {
     let slot = current_slot().map(|(_, slot)| slot);
     let Some(slot) = slot.filter(|slot| has_turn(Arc::as_ptr(slot).cast())) else { return Some(question) };
@@ -72,13 +72,13 @@ pub(super) fn take_dropped_requests(head: &Head) -> Vec<LetGo> {
     head.family.lock().relations.as_mut().map(|relations| std::mem::take(&mut relations.let_go)).unwrap_or_default()
 }
 
-/// The handler in work goes on, or has succeeded: questions that it let go are its mistake.
+/// The current handler goes on, or has succeeded: requests that it let go are its mistake.
 pub(super) fn settle(head: &Head) {
     take_dropped_requests(head).into_iter().for_each(|question| head.node.unanswered(question, Some(&head.name)));
 }
 
 impl Head {
-    /// A life begins, and with it its `start`.
+    /// An incarnation begins, and with it its `start`.
     pub(crate) fn begin(&self, now: Duration) {
         self.current.store(STARTING, Ordering::Relaxed);
         self.since_ms.store(now.as_millis() as u32, Ordering::Relaxed);
@@ -106,7 +106,7 @@ impl Head {
     }
 
     /// What is in work, by its number in the node's table of variants, and how long it has been; `turn` is how long the
-    /// present turn lasts, if there is one. To be asked by anybody.
+    /// current turn lasts, if there is one. To be asked by anybody.
     pub(crate) fn in_work(&self, turn: Option<Duration>) -> (u32, Option<Duration>) {
         let lasts = self.after.load(Ordering::Acquire) & LASTS != 0;
         let since = self.since_ms.load(Ordering::Relaxed);

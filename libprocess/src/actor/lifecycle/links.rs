@@ -1,12 +1,11 @@
-//! With whom an actor is linked.
+//! An actor's links.
 //!
-//! Both ends know of a link, each until it has taken note of the other's end. A notice counts only as long as the link is
-//! entered here: so whoever links itself twice is told once, and whoever takes a link back is told nothing, also if the notice
-//! waits already.
+//! Each side records a link until it has processed the other's exit. A notice counts only while the link is recorded, so
+//! linking twice yields one notice, and unlinking suppresses a queued one.
 //!
-//! An actor of another node that is linked by its name is entered when that node has said which life it is, or when that can no
-//! longer be learned: until then the transport alone knows of the link. When a node is lost its actors live on, and may be linked
-//! again before the notice is read: so links that are over are kept apart.
+//! A remote link by name is recorded once the peer reports the incarnation, or can no longer do so. Until then only the
+//! transport knows of it. Ended links are kept separately, because an actor on a lost node may be linked again before the
+//! notice is read.
 
 use std::{
     collections::BTreeMap,
@@ -42,7 +41,7 @@ pub(crate) enum End {
 
 impl End {
     /// Does its notice concern the actor with that mailbox? It shares the fate of nobody who may not even speak to it: its own
-    /// node may need it. This is known when the notice is read, since an actor opens its doors while it starts.
+    /// node may need it. This is known when the notice is read, since an actor opens its ports while it starts.
     pub(crate) fn concerns(&self, head: &Head) -> bool {
         match self {
             End::Here(_) | End::There => true,
@@ -61,7 +60,7 @@ pub(crate) struct Links {
     came: usize,
 }
 
-/// Those with an actor: with one life of it, or with all if `with` names none.
+/// Those with an actor: with one incarnation of it, or with all if `with` names none.
 fn meant<'a>(held: &'a BTreeMap<Address, End>, with: &'a Address) -> impl Iterator<Item = &'a Address> {
     let is_meant = move |held: &&Address| {
         held.name == with.name && held.node == with.node && (with.life.is_none() || held.life == with.life)
@@ -95,13 +94,13 @@ impl Links {
         has_room
     }
 
-    /// Takes a link out; none if there is no such link.
+    /// Takes a link out; `None` if there is no such link.
     pub(crate) fn end(&mut self, with: &Address) -> Option<End> {
         let end = self.ends.remove(with);
         self.taken(end)
     }
 
-    /// A notice is read: takes out the link that it ends; none if there is no such link.
+    /// A notice is read: takes out the link that it ends; `None` if there is no such link.
     pub(crate) fn read(&mut self, with: &Address) -> Option<End> {
         let end = self.over.remove(with).or_else(|| self.ends.remove(with));
         self.taken(end)
@@ -115,7 +114,7 @@ impl Links {
     /// An actor of another node is gone. True if this one is to be told: not if it has taken the link back, or has yet to read
     /// that this one is gone.
     pub(crate) fn close(&mut self, with: &Address) -> bool {
-        // One that was linked by its name, and never said its life, is entered only now.
+        // One that was linked by its name, and never said its incarnation, is entered only now.
         let end = self.ends.remove(with).or_else(|| with.life.is_none().then_some(End::There));
         if meant(&self.over, with).next().is_some() {
             self.taken(end);
@@ -124,13 +123,13 @@ impl Links {
         end.map(|end| self.over.insert(with.clone(), end)).is_some()
     }
 
-    /// Takes out the links with an actor: with one life of it, or with all if `with` names none.
+    /// Takes out the links with an actor: with one incarnation of it, or with all if `with` names none.
     pub(crate) fn cut(&mut self, with: &Address) -> Vec<(Address, End)> {
         let meant: Vec<Address> = meant(&self.ends, with).chain(meant(&self.over, with)).cloned().collect();
         meant.into_iter().filter_map(|held| self.read(&held).map(|end| (held, end))).collect()
     }
 
-    /// Those of this process, with their lives.
+    /// Those of this process, with their incarnations.
     pub(super) fn here(self) -> impl Iterator<Item = (Arc<dyn AnySlot>, u64)> {
         self.ends.into_iter().filter_map(|(with, end)| match end {
             End::Here(slot) => Some((slot.upgrade()?, with.life?.counter)),
@@ -144,7 +143,7 @@ impl Links {
     }
 }
 
-/// Changes the links of that life; none if it is over.
+/// Changes the links of that incarnation; `None` if it is over.
 pub(crate) fn with_links<R>(slot: &Arc<dyn AnySlot>, counter: u64, change: impl FnOnce(&mut Links) -> R) -> Option<R> {
     let mut family = slot.head().family.lock();
     let lasts = family.lasts(&**slot, counter);
@@ -158,7 +157,7 @@ pub(crate) fn untie(slot: &Arc<dyn AnySlot>, me: &Address, with: &Address) {
         if let (End::Here(theirs), Some(life)) = (end, held.life)
             && let Some(theirs) = theirs.upgrade()
         {
-            // The next life of that name has links of its own.
+            // The next incarnation of that name has links of its own.
             with_links(&theirs, life.counter, |links| links.end(me));
         }
     }
@@ -175,7 +174,7 @@ impl Watcher {
         !self.is_link() || self.with_links(|links| links.close(gone)) == Some(true)
     }
 
-    /// Changes the links of such an actor; none if it has ended.
+    /// Changes the links of such an actor; `None` if it has ended.
     pub(crate) fn with_links<R>(&self, change: impl FnOnce(&mut Links) -> R) -> Option<R> {
         let Watcher::Local { slot, counter, relation: Relation::Link } = self else { return None };
         with_links(&slot.upgrade()?, *counter, change)

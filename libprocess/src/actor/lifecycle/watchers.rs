@@ -1,4 +1,4 @@
-//! Who is told when a life ends, for as long as there is somebody to be told.
+//! Recipients of an incarnation's exit notice.
 
 use std::{
     any::Any,
@@ -14,7 +14,7 @@ use crate::{
     sync::waiter_list,
 };
 
-/// Somebody who is told when a life ends.
+/// Somebody who is told when an incarnation ends.
 pub(crate) enum Watcher {
     Local {
         slot: Weak<dyn AnySlot>,
@@ -52,10 +52,11 @@ impl Watcher {
     }
 }
 
-/// Adds a watcher to a life, or calls it back if that life is over.
+/// Adds a watcher to an incarnation, or calls it back if that incarnation is over.
 pub(crate) fn watch(slot: &Arc<dyn AnySlot>, counter: u64, watcher: Watcher) -> Result<(), Watcher> {
     let mut family = slot.head().family.lock();
-    // `finish` ends the life first and takes the relations then: whoever enters here in between is told late, not never.
+    // `finish` ends the incarnation first and takes the relations then: whoever enters here in between is told late, not
+    // never.
     if !family.lasts(&**slot, counter) {
         return Err(watcher);
     }
@@ -63,7 +64,7 @@ pub(crate) fn watch(slot: &Arc<dyn AnySlot>, counter: u64, watcher: Watcher) -> 
     Ok(())
 }
 
-/// Calls when that life ends, for as long as what this returns is held; none if it is over.
+/// Calls when that incarnation ends, for as long as what this returns is held; `None` if it is over.
 pub(crate) fn when_ended(
     slot: &Arc<dyn AnySlot>,
     life: Life,

@@ -82,7 +82,7 @@ impl Actor for Link {
     }
 }
 
-/// Lets so many messages wait for an actor that stands still.
+/// Lets so many messages wait for an actor that is stalled.
 fn fill(node: &Node, name: &str, messages: usize) {
     let leaf = node.find::<Word>(name).unwrap();
     assert!(node.suspend(&leaf, true));

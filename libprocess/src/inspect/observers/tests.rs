@@ -52,7 +52,7 @@ impl Actor for Worker {
     }
 }
 
-/// Lets time pass within the present turn.
+/// Lets time pass within the current turn.
 fn block(ctx: &Context<Worker>, time: Duration) {
     let clock = &ctx.slot.head.worker.clock;
     clock.advance_to(clock.now() + time);

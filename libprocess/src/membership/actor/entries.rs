@@ -1,4 +1,4 @@
-//! What this node makes of members and entries that come and go, its own actors' included.
+//! Applies changes of members and of local and remote entries.
 
 use super::*;
 
@@ -18,7 +18,7 @@ impl Membership {
             let entries = self.entries(&after.node);
             self.entries_of(&was, entries, Vec::new(), ctx);
         } else if was.is_none() && after.state.is_present() {
-            // Back from being down, in the same life: what it owns was kept.
+            // Back from being down, in the same incarnation: what it owns was kept.
             let entries = self.entries(&after.node);
             self.entries_of(&after, Vec::new(), entries, ctx);
         }
@@ -218,7 +218,7 @@ impl Membership {
             self.watches.remove(number);
         }
         for key in local.entries {
-            // A later life of that name may stand there by now.
+            // A later incarnation of that name may stand there by now.
             let own = self.view.get(&self.view.me).and_then(|known| known.entry_log.get(&key));
             if own.is_some_and(|entry| entry.counter == counter) {
                 self.take_out(&key, ctx);
@@ -254,7 +254,7 @@ impl Membership {
         }
     }
 
-    /// Sees to it that watchers without room are told later.
+    /// Sees to it that watchers without capacity are told later.
     pub(super) fn late(&mut self, ctx: &mut Context<Self>) {
         if self.watches.any_late() && !std::mem::replace(&mut self.retries, true) {
             ctx.after(RETRY, Key("retry"), Message::Retry);

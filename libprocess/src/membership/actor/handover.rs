@@ -1,8 +1,7 @@
-//! What a life of `members` that failed leaves to its successor: what this node owns and who watches, so that a name held
-//! here stays held and nobody who watches is forgotten.
+//! Hands this node's entries and watchers from a failed `members` actor to its successor.
 //!
-//! The failed life may have been in the middle of something. So what everybody reads is made anew from what was known of
-//! each node, and watchers hear of the difference.
+//! The failure may have interrupted an update, so the successor rebuilds the directory and notifies watchers of the
+//! difference.
 
 use std::sync::Arc;
 
@@ -10,11 +9,11 @@ use parking_lot::Mutex;
 
 use super::*;
 
-/// Handed from life to life.
+/// Handed from incarnation to incarnation.
 #[derive(Clone, Default)]
 pub(crate) struct Handover(Arc<Mutex<Option<Left>>>);
 
-/// What was known at the end of a life.
+/// What was known at the end of an incarnation.
 struct Left {
     view: View,
     seeds: Seeds,
@@ -39,7 +38,7 @@ impl Drop for Membership {
 }
 
 impl Membership {
-    /// Takes over from a life that failed, if there was one.
+    /// Takes over from an incarnation that failed, if there was one.
     pub(super) fn inherit(&mut self, ctx: &mut Context<Self>) {
         let left = self.handover.0.lock().take();
         let Some(Left { view, seeds, locals, watches }) = left else {

@@ -1,4 +1,4 @@
-//! What is done each second: neighbours are looked after, suspects given up, those that are gone tried again.
+//! The tick, once a second: pings neighbours, expires suspects and retries lost nodes.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What other nodes say.
+//! Handles incoming gossip.
 
 use super::*;
 use crate::membership::gossip::Summary;

@@ -1,4 +1,4 @@
-//! The nodes through which this one finds its cluster, and how they are tried.
+//! Resolves and contacts seeds.
 
 use std::io;
 
@@ -35,7 +35,7 @@ impl Seeds {
         self.0.keys().cloned().collect()
     }
 
-    /// Of a life that is over: what was being looked up is never heard of.
+    /// Of an incarnation that is over: what was being looked up is never heard of.
     pub(super) fn of_former_life(mut self) -> Seeds {
         self.0.values_mut().for_each(|looked| looked.looking = false);
         self

@@ -115,7 +115,7 @@ impl Town {
         }
     }
 
-    /// A node stands still for a while, in which its names may go to others.
+    /// A node is stalled for a while, in which its names may go to others.
     async fn pause_some_node(&mut self) {
         let n = self.drawn();
         if let Some(node) = self.nodes[n].clone()

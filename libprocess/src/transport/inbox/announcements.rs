@@ -1,7 +1,7 @@
-//! Oversized messages that the peer wants to send: on each channel one at a time, announced and admitted before it comes.
+//! Announcements of oversized messages, one at a time per channel.
 //!
-//! A wish comes on the control lane, which may overtake the other one. So it may wait until its channel is open and what was
-//! admitted there before has begun.
+//! They use the control lane, which can overtake the bulk lane. So one may have to wait until its channel is open and the
+//! previously admitted message has started.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Who is meant by a channel of the peer: the receiver, the door, and the sender as it was proved.
+//! An incoming channel: its receiver, port and authenticated sender.
 
 use std::{
     collections::VecDeque,
@@ -39,12 +39,12 @@ pub(super) struct Channel {
     pub(super) sender: Sender,
     /// Number of the sender in the node's table of senders elsewhere.
     pub(super) origin: Origin,
-    /// The door, as of that many changes of doors.
+    /// The port, as of that many changes of ports.
     pub(super) port: Mutex<(u64, Result<Entry, AskError>)>,
 }
 
 impl Channel {
-    /// Runs `f` with the door, looked up again if any door changed meanwhile.
+    /// Runs `f` with the port, looked up again if any port changed meanwhile.
     pub(super) fn at_door<R>(&self, core: &NodeCore, f: impl FnOnce(Result<&Entry, AskError>) -> R) -> R {
         let mut port = self.port.lock();
         let changes = core.ports.changes();
@@ -75,7 +75,7 @@ impl Channel {
     }
 }
 
-/// The door of an actor for a protocol, if the role may use it.
+/// The port of an actor for a protocol, if the role may use it.
 pub(crate) fn find_port(core: &NodeCore, name: &str, protocol: (&str, u16), role: Role) -> Result<Entry, AskError> {
     let Some(port) = core.ports.by_protocol(name, protocol.0) else {
         let there = core.registry.get(name).is_some();

@@ -1,4 +1,4 @@
-//! Credit that goes back to the peer as its receivers handle what came.
+//! Returns credit to the peer as messages are handled.
 
 use std::{
     future::poll_fn,
@@ -22,7 +22,7 @@ pub(super) fn give_credit(peer: &Arc<Peer>, core: &NodeCore, channel: &Arc<Chann
     let mut account = receiver.account.lock();
     let line = receiver.behind.load(Ordering::Acquire) + receiver.backlog.load(Ordering::Acquire);
     let at_door = channel.at_door(core, |port| port.ok().map(|port| (port.inlet.waiting(), port.inlet.handled())));
-    // What others sent waits there, too, if this channel has no door.
+    // What others sent waits there, too, if this channel has no port.
     let (mailbox, handled) = at_door.or_else(|| Some(core.registry.get(&receiver.name)?.progress())).unwrap_or_default();
     let credit = account.settle(Waits { line, mailbox, handled });
     let wants_watch = account.wants_watch();

@@ -1,8 +1,8 @@
-//! Which frames of a lane are new: those that come again over a new link count only once.
+//! Drops frames that are received again after a reconnect.
 
 use super::Unexpected;
 
-/// The peer is told how far its messages came after so many bytes of them, else with the heart-beats.
+/// The peer is told how far its messages came after so many bytes of them, else with the heartbeats.
 pub(crate) const ACKNOWLEDGED_EVERY: usize = 128 << 10;
 
 /// Counts the frames of a lane, those that come again over a new link only once.

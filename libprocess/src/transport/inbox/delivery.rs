@@ -1,4 +1,4 @@
-//! From a channel into the mailbox of its receiver: at once where there is room, else in the receiver's line.
+//! Delivers to a mailbox, or to the receiver's backlog if it is full.
 
 use std::{
     any::Any,
@@ -103,7 +103,7 @@ pub(super) fn enqueue(peer: &Arc<Peer>, receiver: &Arc<Receiver>, item: Item) {
 /// A place in the mailbox of the channel's receiver, as soon as there is one.
 pub(super) async fn reserve(core: &Arc<NodeCore>, channel: &Channel) -> Result<Arc<dyn Inlet>, AskError> {
     poll_fn(|cx| {
-        // The inlet outlives its lock, since waiting for room may take long.
+        // The inlet outlives its lock, since waiting for capacity may take long.
         let inlet = channel.at_door(core, |port| port.map(|port| port.inlet.clone()));
         match inlet {
             Ok(inlet) => inlet.poll_reserve(channel.life, cx).map(|reserved| reserved.map(|()| inlet)),

@@ -1,5 +1,4 @@
-//! Messages and answers that come in parts: put together, admitted one at a time if they are oversized, and decoded away
-//! from the thread that reads.
+//! Receives fragmented messages and replies. Oversized ones are admitted one at a time and decoded off the I/O thread.
 
 use std::{
     any::Any,
@@ -44,7 +43,7 @@ fn refusal(core: &NodeCore, channel: &Channel, bytes: u64) -> Option<AskError> {
     channel.at_door(core, |port| port.err())
 }
 
-/// All parts of an answer came.
+/// All parts of a reply came.
 fn on_whole_answer(peer: &Arc<Peer>, core: &Arc<NodeCore>, question: u64, (bytes, body): (usize, Option<Vec<u8>>)) {
     let (peer, core_too, scope) = (peer.clone(), core.clone(), core.scope());
     let answer = move || {
@@ -90,7 +89,7 @@ impl Reading {
         next.map_or(Ok(()), |bytes| self.on_announcement(peer, core, channel, bytes))
     }
 
-    /// A message or an answer begins that comes in parts.
+    /// A message or a reply begins that comes in parts.
     pub(super) fn on_large(
         &mut self,
         peer: &Arc<Peer>,
@@ -136,7 +135,7 @@ impl Reading {
                 self.on_whole(peer, core, (channel, number), (ask, msg_context), (bytes, body), admitted)
             }
             Some(Whole { what: What::Answer { question, life }, bytes, body }) => {
-                // Another life of this node may have asked under the same number.
+                // Another incarnation of this node may have asked under the same number.
                 if life == core.life {
                     on_whole_answer(peer, core, question, (bytes, body));
                 }

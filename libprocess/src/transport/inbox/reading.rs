@@ -1,7 +1,6 @@
-//! The reading side of the bulk lane: channels that are opened and closed, messages in turn, ends that wait for them.
+//! Reads the bulk lane: channel changes, messages and exit notices.
 //!
-//! Invariant: a message is counted on its lane and on its channel before anything is done with it, so that what comes again
-//! over a new link is dropped by its number.
+//! Invariant: a message is counted on its lane and channel before it is processed, so that a resent copy is dropped.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -183,7 +182,7 @@ impl Reading {
         let origin = core.remote_senders.enter(core, pid.as_ref(), peer.address);
         let sender =
             Sender { pid, role, executor: self.executor.clone(), address: Some(peer.address), node: Some(core.clone()) };
-        // Never the present number, so that the door is looked up when the first message comes.
+        // Never the present number, so that the port is looked up when the first message comes.
         let port = Mutex::new((core.ports.changes().wrapping_sub(1), Err(AskError::NoSuchActor)));
         let channel = Arc::new(Channel { receiver, life, protocol, version, sender, origin, port });
         let open = Open { channel, granted, next: 0, touched: 0 };

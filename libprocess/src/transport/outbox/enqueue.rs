@@ -1,7 +1,7 @@
-//! What senders fill in: the two lanes' next frames, the channels that messages go on, and who waits for room.
+//! Enqueues frames, opens channels and tracks blocked senders.
 //!
-//! Invariant: a channel is named to the peer before its first message on each link, and known there until all its messages
-//! came.
+//! Invariant: on each link, a channel is declared before its first message and stays known until all its messages have
+//! arrived.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -21,7 +21,7 @@ use super::super::{
 use crate::actor::message_context::MessageContext;
 
 /// From here on all channels are closed, and opened again as they are used, when that costs little beside what was sent since:
-/// each new life of an actor opens a channel, and nobody says which of the old ones are used no more.
+/// each new incarnation of an actor opens a channel, and nobody says which of the old ones are used no more.
 const CHANNELS_MANY: usize = 256;
 
 /// Messages for each channel that were sent before it costs little to open all of them again, and to begin with first windows.
@@ -75,7 +75,7 @@ pub(super) struct Out {
     pub(super) messages: u64,
     /// How many they were when all channels were closed last.
     pub(super) closed_at: u64,
-    /// Large messages and answers, and what waits behind them.
+    /// Large messages and replies, and what waits behind them.
     pub(super) streams: Streams,
     /// Of these, what is on its way.
     pub(super) ahead: InFlight,
@@ -88,18 +88,18 @@ pub(super) struct Out {
     pub(super) credits: BTreeMap<Name, Known>,
     /// Those of them that have a channel's name, which may be closed by now.
     pub(super) named: BTreeMap<u32, Arc<Credit>>,
-    /// Who waits for credit, and who waits for room in the buffer.
+    /// Who waits for credit, and who waits for capacity in the buffer.
     pub(super) starved: Waiting,
     pub(super) waiting: Vec<Waker>,
     /// Who waited for a large message to be gone, to be woken outside of the lock.
     pub(super) unblocked: Vec<Waker>,
     /// The channel used last: senders mostly come in bursts.
     pub(super) last: usize,
-    /// The writer of the present link found nothing to do.
+    /// The writer of the current link found nothing to do.
     pub(super) parked: Option<Waker>,
     /// The version that both sides speak in this association; 0 until its first link.
     pub(super) version: u16,
-    /// Questions whose askers gave up before that.
+    /// Requests whose callers gave up before that.
     pub(super) given_up: Vec<u64>,
     /// There is a link.
     pub(super) linked: bool,

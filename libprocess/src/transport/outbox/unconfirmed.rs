@@ -1,6 +1,6 @@
-//! The messages that the peer had not acknowledged when the association ended. They may or may not have arrived.
+//! Messages that were unacknowledged when the association ended, and may or may not have arrived.
 //!
-//! Nothing is noted of a small message while all goes well: it is found afterwards, in the frames that were kept.
+//! They are recovered from the retransmit buffer, so sending needs no extra bookkeeping.
 
 use std::{fmt, net::SocketAddr};
 

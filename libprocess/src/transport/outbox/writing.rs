@@ -1,4 +1,4 @@
-//! What the writer took: written to the present link as it takes it, and kept until the peer has it.
+//! Writes frames to the current link and keeps them until acknowledged.
 
 use std::{
     sync::atomic::Ordering,

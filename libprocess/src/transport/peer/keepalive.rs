@@ -1,4 +1,4 @@
-//! The keeper of a peer: dials with growing pauses, sends heart-beats, and decides when it is silent for too long.
+//! Dials a peer with backoff, sends heartbeats and detects silence.
 
 use std::{sync::Arc, time::Duration};
 

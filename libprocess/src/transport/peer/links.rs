@@ -1,5 +1,4 @@
-//! Which link is the one: whose dialling stays when both dial, which association a hello means, when a link takes over and
-//! when it is broken.
+//! Selects the active link: simultaneous dials, association matching and replacement.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +13,7 @@ use super::{
 };
 use crate::node::NodeCore;
 
-/// A link that said something within so many heart-beats is alive when the peer dials without knowing it.
+/// A link that said something within so many heartbeats is alive when the peer dials without knowing it.
 const ALIVE_BEATS: u32 = 3;
 
 /// Own dialling that began so recently is worth waiting for when the peer dials too.
@@ -117,7 +116,7 @@ impl Peer {
         self.state.lock().session.as_ref().is_some_and(|session| session.number == number)
     }
 
-    /// The present link.
+    /// The current link.
     #[cfg(test)]
     pub(crate) fn link(&self) -> Option<Arc<dyn Link>> {
         self.state.lock().session.as_ref().map(|session| session.link.clone())

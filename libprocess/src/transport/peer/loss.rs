@@ -1,4 +1,4 @@
-//! How a peer is given up: because it is lost, because it is known by another name, because this node ends.
+//! Ends an association when the peer is lost or renamed, or this node shuts down.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -20,7 +20,7 @@ use crate::{
 };
 
 impl Loss {
-    /// Why the messages that were not acknowledged are dead letters; none if they are known to have arrived.
+    /// Why the messages that were not acknowledged are dead letters; `None` if they are known to have arrived.
     fn of_messages(self) -> Option<Exit> {
         let which = match self {
             Loss::Silent => "was silent for too long",
@@ -37,7 +37,7 @@ impl Loss {
 }
 
 impl Peer {
-    /// The peer, or this life of it, is given up.
+    /// The peer, or this incarnation of it, is given up.
     pub(crate) fn lost(self: &Arc<Self>, core: &Arc<NodeCore>, why: Loss) {
         let mut state = self.state.lock();
         let session = state.session.take();
@@ -88,7 +88,7 @@ impl Peer {
         }
     }
 
-    /// Tells a watcher of an end, behind the messages of the peer that wait for room in its mailbox.
+    /// Tells a watcher of an end, behind the messages of the peer that wait for capacity in its mailbox.
     pub(super) fn notify(self: &Arc<Self>, core: &Arc<NodeCore>, watching: Watching, reason: Exit) {
         let Watching { target, watcher, by, .. } = watching;
         let pid = Pid::foreign(target, self.path(core));
@@ -99,7 +99,7 @@ impl Peer {
         }
     }
 
-    /// The node at this address calls itself otherwise: what waits for an answer goes there.
+    /// The node at this address calls itself otherwise: what waits for a reply goes there.
     pub(crate) fn rename(self: &Arc<Self>, core: &Arc<NodeCore>, other: Arc<Peer>) {
         if !other.is_linked() {
             *other.reach.lock() = Some((self.address, true));
@@ -113,7 +113,7 @@ impl Peer {
             other.connect(id, to, protocol, version, reply);
         }
         for (key, Watching { target, watcher, .. }) in relations.into_watching() {
-            // Linked with one life, it is entered by what this node was called.
+            // Linked with one incarnation, it is entered by what this node was called.
             watcher.with_links(|links| links.end(&target));
             other.watch(key, target, watcher);
         }
@@ -128,14 +128,14 @@ impl Peer {
     /// Sends a last word; nothing more is taken.
     pub(crate) fn say_bye(&self) {
         if self.is_linked() || !self.outbox.is_empty() {
-            // No heart-beat follows that would say what came.
+            // No heartbeat follows that would say what came.
             self.acknowledge();
             self.after_put(self.outbox.control_after(None, |after| Control::Bye { after }));
         }
         self.outbox.close();
     }
 
-    /// True while the good-bye is on its way: over a link, or waiting for one that has been missing for less than `timeout`.
+    /// True while the goodbye is on its way: over a link, or waiting for one that has been missing for less than `timeout`.
     pub(crate) fn may_hear_bye(&self, now: Duration, timeout: Duration) -> bool {
         let state = self.state.lock();
         state.session.is_some() || state.since.is_none_or(|since| now < since + timeout) && !self.outbox.is_empty()

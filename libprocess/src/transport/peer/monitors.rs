@@ -1,4 +1,4 @@
-//! What binds actors of the two nodes: watches, links and connects, as this side tells them and as the peer does.
+//! Sends and handles remote monitor, link and connect requests.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use crate::{
 impl Peer {
     // --- what is told to the peer -----------------------------------------------------------------------------------
 
-    /// What binds actors of the two nodes; none if the peer was renamed: then it is with its target.
+    /// What binds actors of the two nodes; `None` if the peer was renamed: then it is with its target.
     fn own_relations(&self) -> Option<MutexGuard<'_, Relations>> {
         let relations = self.relations.lock();
         self.renamed.get().is_none().then_some(relations)
@@ -47,7 +47,8 @@ impl Peer {
         Address { node: self.address, ..target.clone() }
     }
 
-    /// The life that links itself to a target, whose end the peer is told from now on; none if it is linked already, or over.
+    /// The incarnation that links itself to a target, whose end the peer is told from now on; `None` if it is linked
+    /// already, or over.
     fn linker(self: &Arc<Self>, relations: &Relations, key: u64, target: &Address, watcher: &Watcher) -> Option<Arc<Life>> {
         let Watcher::Local { slot, counter, relation: Relation::Link } = watcher else { return None };
         let (slot, core) = (slot.upgrade()?, self.core()?);
@@ -156,7 +157,7 @@ impl Peer {
             return refuse(Exit::failed("its node watches too many actors of this one"));
         }
         let slot = core.registry.get(name);
-        // A life whose children still end is not over: its reason is told then.
+        // An incarnation whose children still end is not over: its reason is told then.
         let held = slot.as_ref().map(|slot| Life { node: core.life, counter: present(&**slot) });
         let (Some(slot), Some(held)) = (slot, held) else { return refuse(Exit::NoSuchActor) };
         if held.counter == 0 || life.is_some_and(|life| life != held) {
@@ -171,18 +172,19 @@ impl Peer {
                 peer.watched_ended(key, held, &notice.reason);
             }
         };
-        // The peer learns its life before it can learn its end.
+        // The peer learns its incarnation before it can learn its end.
         self.tell(&Control::Watching { key, life: held });
         if !self.relations.lock().watched_by_peer(key, &slot, held, tell) {
             refuse(Exit::NoSuchActor);
         }
     }
 
-    /// An actor of the peer is linked to that life. Whoever has started and opened no door for the peer is not linked with it.
+    /// An actor of the peer is linked to that incarnation. Whoever has started and opened no port for the peer is not linked
+    /// with it.
     fn linked(&self, core: &NodeCore, slot: &Arc<dyn AnySlot>, life: Life, from: Address) {
         let Some(network) = self.network() else { return };
         let (head, role) = (slot.head(), self.role());
-        // In this order: who has started has opened its doors.
+        // In this order: who has started has opened its ports.
         if !head.is_starting() && !core.ports.admit(&head.name, role) {
             return;
         }

@@ -1,4 +1,4 @@
-//! One simulated link: four pipes of bytes with their times of arrival, as both of its ends see them.
+//! A simulated link: four byte pipes with arrival times.
 
 use std::{
     collections::VecDeque,

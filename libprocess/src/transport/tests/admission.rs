@@ -1,4 +1,4 @@
-//! Who may join, and which doors admit whom.
+//! Who may join, and which ports admit whom.
 
 use libprocess_wire::Token;
 
@@ -296,7 +296,7 @@ fn an_executor_may_come_from_a_port_that_others_used_before() {
     });
 }
 
-/// As bytes a [`Word`] whose reply names whatever question its sender likes.
+/// As bytes a [`Word`] whose reply names whatever request its sender likes.
 #[derive(Debug, Serialize, Deserialize)]
 enum Forged {
     Note(u64),

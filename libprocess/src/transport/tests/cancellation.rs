@@ -1,4 +1,4 @@
-//! Askers that die, give up or are lost with their node: whoever works on the answer learns of it.
+//! Callers that die, give up or are lost with their node: whoever works on the reply learns of it.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::testing::{Sim, seeds, simulate};
 /// When work ended before its time, and whether its reply said so too.
 type Stopped = Arc<Mutex<Vec<(Duration, bool)>>>;
 
-/// Works for ten minutes on each answer, as long as somebody waits for it.
+/// Works for ten minutes on each reply, as long as somebody waits for it.
 struct Worker(Stopped);
 
 impl Actor for Worker {
@@ -41,7 +41,7 @@ impl Actor for Worker {
     }
 }
 
-/// Asks whom it is told to work, with half an hour for the answer.
+/// Asks whom it is told to work, with half an hour for the reply.
 struct Asker;
 
 impl Actor for Asker {
@@ -67,7 +67,7 @@ async fn worker(node: &Node, from: &Node) -> (Pid<Word>, Stopped) {
     (from.connect::<Word>(at("worker", node)).await.unwrap(), stopped)
 }
 
-/// Starts an asker whose question has reached the worker.
+/// Starts a caller whose request has reached the worker.
 async fn asker(node: &Node, worker: &Pid<Word>) -> Pid<Word> {
     let asker = node.spawn::<Asker>("asker", ()).await.unwrap();
     asker.tell(Word::Tell { whom: worker.clone(), note: 0 }).unwrap();
@@ -93,7 +93,7 @@ async fn work_stops_at_once_when_its_asker_on_another_node_dies() {
     end(&[&a, &b]).await;
 }
 
-/// Two nodes, a worker on the second, and an asker on the first whose question has arrived.
+/// Two nodes, a worker on the second, and a caller on the first whose request has arrived.
 async fn at_work(sim: &Sim) -> (Node, Node, Pid<Word>, Stopped) {
     let (a, b) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
     let (there, stopped) = worker(&b, &a).await;

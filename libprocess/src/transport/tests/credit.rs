@@ -1,4 +1,4 @@
-//! Room at the receivers of another node: who stands still costs little and stops nobody else.
+//! Room at the receivers of another node: who is stalled costs little and stops nobody else.
 
 use std::{
     future::Future,
@@ -413,7 +413,7 @@ async fn crowd(sim: &Sim, from: &Node, to: &Node) -> usize {
     for n in 0..140_000 {
         let nobody = from.pid::<Word>(&at(&format!("nobody-{n}"), to).parse().unwrap());
         if nobody.tell(Word::Nothing).is_err() {
-            // On the way there is room again soon.
+            // On the way there is capacity again soon.
             sim.clock().advance(millis(50)).await;
             if nobody.tell(Word::Nothing).is_err() {
                 return n;

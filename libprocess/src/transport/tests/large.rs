@@ -1,4 +1,4 @@
-//! Large messages and answers: cut, interleaved, admitted one at a time.
+//! Large messages and replies: cut, interleaved, admitted one at a time.
 
 use super::*;
 use crate::{

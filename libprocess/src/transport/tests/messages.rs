@@ -20,7 +20,7 @@ async fn a_forwarded_reply_answers_the_original_asker() {
     let (a, b) = pair().await;
     let there = notebook(&b, &a).await;
     a.spawn::<Notebook>("home", ()).await.unwrap();
-    // From a to b, which passes the question on to an actor of a: the answer does not cross at all.
+    // From a to b, which passes the request on to an actor of a: the reply does not cross at all.
     let worker = a.connect::<Word>(at("home", &a)).await.unwrap();
     let answer = there.ask(|reply| Word::Forward { to: worker, reply }, SOON).await;
     assert_eq!(answer.as_deref(), Ok("forwarded"));
@@ -111,7 +111,7 @@ async fn a_full_mailbox_slows_its_sender_and_loses_nothing() {
     probe.expect_silence(Duration::from_millis(500)).await;
     let full = there.tell(Word::Note(COUNT));
     assert!(matches!(full, Err(TellError::Full(_))), "{full:?}");
-    // Whoever else sends over this connection or another goes on, and so do its answers and heart-beats.
+    // Whoever else sends over this connection or another goes on, and so do its replies and heartbeats.
     let beside = a.connect::<Word>(at("other", &b)).await.unwrap();
     assert_eq!(beside.ask(|reply| Word::Echo { text: "a".into(), reply }, SOON).await.as_deref(), Ok("a"));
     assert_eq!(from_c.ask(|reply| Word::Echo { text: "c".into(), reply }, SOON).await.as_deref(), Ok("c"));

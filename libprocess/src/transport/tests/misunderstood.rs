@@ -90,7 +90,7 @@ impl Wire for Count {
     const VERSION: u16 = 1;
 }
 
-/// Adds one to each number; its door fails with some, and what reads the numbers with others.
+/// Adds one to each number; its port fails with some, and what reads the numbers with others.
 struct Adder;
 
 #[derive(Debug)]
@@ -134,13 +134,13 @@ fn a_message_whose_reading_panics_is_a_dead_letter_and_all_others_arrive() {
         let (answers, ()) = futures_util::future::join(answers, resumed).await;
         let expected = |n: u64| match n % 10 {
             3 => Err(AskError::HandlerFailed),
-            // Of 6 the answer cannot be read.
+            // Of 6 the reply cannot be read.
             6 | 7 => Err(AskError::NotUnderstood),
             _ => Ok(n + 1),
         };
         assert_eq!(answers, (0..40).map(expected).collect::<Vec<_>>());
         assert_eq!(b.dead_letters().total(), 8);
-        // Who sends through the same door on its own node does nothing wrong either.
+        // Who sends through the same port on its own node does nothing wrong either.
         let near = b.connect::<Count>(at("adder", &b)).await.unwrap();
         assert_eq!(near.ask(|reply| Count(Odd(3), reply), SOON).await.map(|odd| odd.0), Err(AskError::HandlerFailed));
         assert_eq!(near.ask(|reply| Count(Odd(4), reply), SOON).await.map(|odd| odd.0), Ok(5));

@@ -111,7 +111,7 @@ fn a_node_that_is_given_up_gives_up_too_and_the_two_begin_anew() {
         let (at_a, at_b) = (count_end(&a, &to_b), count_end(&b, &to_a));
         sim.clock().advance(secs(1) + sim.random().duration(secs(1))).await;
         sim.network().cut_between(&a, &b);
-        // The heart-beats come at different times, so that one of them loses patience first.
+        // The heartbeats come at different times, so that one of them loses timeout first.
         sim.clock().advance(millis(9_000) + sim.random().duration(millis(1_500))).await;
         to_b.tell(Word::Note(1)).unwrap();
         sim.network().heal_between(&a, &b);
