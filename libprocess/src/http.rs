@@ -11,12 +11,14 @@
 
 mod bodies;
 mod client;
+mod connection;
 pub(crate) mod fetch;
 mod files;
 mod guards;
 mod help;
 mod jwt;
 pub(crate) mod limit;
+mod local_users;
 mod page;
 mod pipe;
 pub(crate) mod routes;
@@ -35,6 +37,7 @@ pub use self::{
     },
     jwt::Jwt,
     limit::RateLimit,
+    local_users::{LocalUser, LocalUsers},
     pipe::{Reader, ReaderGone, Writer, pipe},
 };
 pub(crate) use self::{
@@ -75,12 +78,14 @@ pub(crate) struct Settings {
     pub(crate) snapshots: Option<RateLimit>,
     /// The level at which the program logs; `/logging/toggle` only raises it.
     pub(crate) log_level: tracing::Level,
+    /// Without a policy, every caller on loopback has full access.
+    pub(crate) local_users: Option<LocalUsers>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         let (realms, snapshots) = (Realms::default(), Some(RateLimit::default()));
-        Settings { realms, delegate: None, snapshots, log_level: tracing::Level::INFO }
+        Settings { realms, delegate: None, snapshots, log_level: tracing::Level::INFO, local_users: None }
     }
 }
 

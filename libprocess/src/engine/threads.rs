@@ -257,9 +257,9 @@ impl Threads {
         // held meanwhile, since that thread looks at the arbiters too.
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         self.system.arbiter().spawn_fn(move || {
-            let _ = sender.send(actix::Arbiter::with_tokio_rt(runtime));
+            let _ = sender.send(actix::Arbiter::try_with_tokio_rt(runtime));
         });
-        let arbiter = receiver.recv().map_err(|_| std::io::Error::other("the node has no threads any more"))?;
+        let arbiter = receiver.recv().map_err(|_| std::io::Error::other("the node has no threads any more"))??;
         let mut arbiters = self.arbiters.write();
         let worker = Worker::new(arbiters.len() as u32, self.clock.clone());
         if let Some(node) = self.node.get() {
@@ -369,13 +369,8 @@ fn cores_run_in_parallel() -> bool {
     cores() > 1
 }
 
-fn runtime() -> tokio::runtime::Runtime {
-    // Building fails only when the process has no descriptors left; without it a node can do nothing.
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .event_interval(61)
-        .build()
-        .unwrap_or_else(|error| panic!("no runtime for a thread of actors: {error}"))
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().event_interval(61).build()
 }
 
 impl Engine for Threads {

@@ -26,7 +26,9 @@ fn authentication(core: &NodeCore, access: Access) -> String {
 }
 
 fn authorization(core: &NodeCore, endpoint: &Endpoint) -> String {
+    let closed = core.settings().local_users.as_ref().is_some_and(|policy| !policy.allows(&endpoint.path));
     let who = match endpoint.access {
+        Access::Read | Access::Write if closed => "Operators, masters, and local users with full access.",
         Access::Open => "Everybody may use it.",
         Access::Read => "Operators and masters may; others only from the node's own machine.",
         Access::Write => "Operators and masters may steer; others only from the node's own machine.",

@@ -15,7 +15,7 @@ use parking_lot::RwLock;
 use serde::Serialize;
 
 use super::{
-    Access, Reader, Request, Response,
+    Access, LocalUser, Reader, Request, Response,
     fetch::{FETCHER, Fetcher},
     guards::{Authentication, Principal},
     trimmed,
@@ -348,6 +348,12 @@ impl NodeCore {
             }
         }
         self.admit(&mut request, target.access, unproved).await?;
+        if let Some(user) = request.restricted_user()
+            && target.access != Access::Open
+            && self.settings().local_users.as_ref().is_some_and(|policy| !policy.allows(&path))
+        {
+            return Err(user.refuse(&format!("use {path}")));
+        }
         for may in self.guards.callbacks(&path) {
             if !may(&request).await {
                 return Err(Response::error(403, "whoever asks may not see or do this here"));
@@ -404,8 +410,12 @@ impl NodeCore {
             return Err(Response::error(403, "pages of other sites may not have anything changed here"));
         }
         let realm = self.settings().realms.of(access);
+        // Credentials for writing also give a restricted local user full read access.
+        let elevates =
+            access == Access::Read && request.headers.contains_key("authorization") && request.restricted_user().is_some();
+        let fallback = || self.guards.authenticator(self.settings().realms.of(Access::Write)).filter(|_| elevates);
         // A certificate is a proof already.
-        let authenticator = if request.role.is_none() { self.guards.authenticator(realm) } else { None };
+        let authenticator = if request.role.is_none() { self.guards.authenticator(realm).or_else(fallback) } else { None };
         let Some(authenticator) = authenticator else {
             return admits(access, request.role, unproved).then_some(()).ok_or_else(|| {
                 let why = match access {
@@ -424,6 +434,7 @@ impl NodeCore {
             }
             Authentication::Principal(principal) => {
                 request.principal = Some(principal);
+                LocalUser::detach(request);
                 Ok(())
             }
             Authentication::Unauthorized(challenge) => {

@@ -11,32 +11,41 @@
 
 use std::{
     collections::BTreeMap,
-    io,
+    io::{self, Write},
     net::TcpListener,
+    pin::pin,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use actix_web::{
-    App, HttpRequest, HttpResponse, HttpServer,
-    dev::{ServerHandle, Service as _},
+    App, HttpMessage, HttpRequest, HttpResponse, HttpServer,
+    dev::ServerHandle,
     http::{
         StatusCode,
-        header::{ACCEPT, CONTENT_ENCODING, ContentEncoding},
+        header::{ACCEPT, AcceptEncoding, ContentEncoding, Encoding, VARY},
     },
-    middleware::Compress,
     web,
 };
-use futures_util::{StreamExt, stream};
+use flate2::{Compression, write::GzEncoder};
+use futures_util::{
+    StreamExt,
+    future::{Either, select},
+    stream,
+};
 use parking_lot::Mutex;
 
 use super::{
     Reader, Request, Response, Writer,
     bodies::Bodies,
+    connection::{Connection, Socket},
     page, pipe,
     routes::{Admitted, Takes, Unproved},
 };
-use crate::node::NodeCore;
+use crate::{
+    node::NodeCore,
+    os::{blocking, limits},
+};
 
 /// Bodies of this length or more are compressed for clients that accept it, as in Mesos.
 const COMPRESSED_FROM: usize = 1024;
@@ -71,38 +80,31 @@ impl Handle {
 /// Serves a node's endpoints on a listener, from a thread of its own; plain HTTP proves nobody.
 pub(crate) fn start(core: &Arc<NodeCore>, listener: TcpListener, unproved: Unproved) -> io::Result<Handle> {
     listener.set_nonblocking(true)?;
+    blocking::reserve_thread()?;
+    let identify = unproved == Unproved::All && core.settings().local_users.is_some();
+    let connections = CONNECTIONS_MAX.min(limits::HTTP.capacity() + limits::HTTP_REFUSALS.capacity());
     let (weak, bodies) = (Arc::downgrade(core), Arc::new(Bodies::default()));
     let (sender, receiver) = std::sync::mpsc::sync_channel(1);
     std::thread::Builder::new().name("libprocess-http".into()).spawn(move || {
         let served = actix_rt::System::new().block_on(async move {
             let server = HttpServer::new(move || {
                 let (weak, bodies) = (weak.clone(), bodies.clone());
-                App::new()
-                    .wrap(Compress::default())
-                    .wrap_fn(|request, service| {
-                        let answered = service.call(request);
-                        async move {
-                            let mut response = answered.await?;
-                            // Said for the layer that compresses; to clients it goes without saying.
-                            let headers = response.headers_mut();
-                            if headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding == "identity") {
-                                headers.remove(CONTENT_ENCODING);
-                            }
-                            Ok(response)
-                        }
-                    })
-                    .default_service(web::to(move |request: HttpRequest, body: web::Payload| {
-                        answer(weak.clone(), request, body, unproved, bodies.clone())
-                    }))
+                App::new().default_service(web::to(move |request: HttpRequest, body: web::Payload| {
+                    answer(weak.clone(), request, body, unproved, bodies.clone())
+                }))
+            })
+            .on_connect(move |stream, data| {
+                if let Some(connection) = stream.downcast_ref().and_then(|stream| Connection::accept(stream, identify)) {
+                    data.insert(connection);
+                }
             })
             .workers(1)
-            .max_connections(CONNECTIONS_MAX)
+            .max_connections(connections)
             .backlog(1024)
             .keep_alive(Duration::from_secs(75))
             .client_request_timeout(Duration::from_secs(10))
             .client_disconnect_timeout(Duration::from_secs(5))
-            // Else a client that has left a silent stream is noticed only when something is written to it.
-            .h1_allow_half_closed(false)
+            .h1_allow_half_closed(true)
             .shutdown_timeout(1)
             .disable_signals()
             .listen(listener)
@@ -133,8 +135,14 @@ async fn answer(
     unproved: Unproved,
     bodies: Arc<Bodies>,
 ) -> HttpResponse {
+    let Some(connection) = request.conn_data::<Connection>() else {
+        let limit = limits::HTTP.capacity();
+        let why =
+            format!("too many HTTP connections (limit {limit}); retry later, or raise the server's open files limit\n");
+        return HttpResponse::ServiceUnavailable().force_close().content_type("text/plain; charset=utf-8").body(why);
+    };
     let Some(core) = core.upgrade() else {
-        return write(Response::error(503, "the node is shutting down"));
+        return write(Response::error(503, "the node is shutting down"), &request, connection.socket).await;
     };
     let admitted = match read(&request) {
         // Whoever is on this machine may do much, and so could a page that had its own name pointed here.
@@ -143,7 +151,14 @@ async fn answer(
         {
             core.let_in(request, Unproved::Nothing).await
         }
-        Ok(request) => core.let_in(request, unproved).await,
+        Ok(mut request) => {
+            if let Some(policy) = core.settings().local_users.as_ref().filter(|_| unproved == Unproved::All)
+                && let Some(user) = policy.restrict(connection.uid).await
+            {
+                user.attach(&mut request);
+            }
+            core.let_in(request, unproved).await
+        }
         Err(refused) => Err(refused),
     };
     let response = match admitted {
@@ -151,7 +166,7 @@ async fn answer(
         Err(refused) => refused,
     };
     let accepted = request.headers().get(ACCEPT).and_then(|kinds| kinds.to_str().ok()).unwrap_or_default();
-    write(page::shown(request.path(), accepted, response))
+    write(page::shown(request.path(), accepted, response), &request, connection.socket).await
 }
 
 /// Takes of the body what the endpoint takes, and has the request answered.
@@ -222,7 +237,11 @@ fn names_this_machine(host: &str) -> bool {
     name.eq_ignore_ascii_case("localhost") || is_address()
 }
 
-fn write(response: Response) -> HttpResponse {
+async fn write(response: Response, request: &HttpRequest, socket: Socket) -> HttpResponse {
+    let compress = response.body.len() >= COMPRESSED_FROM
+        && response.status != 206
+        && !response.headers.keys().any(|name| name.eq_ignore_ascii_case("content-encoding"))
+        && accepts_gzip(request);
     let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut builder = HttpResponse::build(status);
     builder.content_type(response.content_type);
@@ -230,22 +249,45 @@ fn write(response: Response) -> HttpResponse {
     for (name, value) in response.headers.into_iter().filter(|(name, _)| name != "content-length") {
         builder.insert_header((name, value));
     }
-    // A short body is not worth it, and pieces are to arrive as they are made.
-    if response.stream.is_some() || response.body.len() < COMPRESSED_FROM {
-        builder.insert_header(ContentEncoding::Identity);
-    }
     match (response.stream, length) {
+        (None, _) if compress => {
+            let body = web::Bytes::from(response.body);
+            builder.append_header((VARY, "accept-encoding"));
+            match gzip(body.clone()).await {
+                Ok(compressed) => builder.insert_header(ContentEncoding::Gzip).body(compressed),
+                Err(_) => builder.body(body),
+            }
+        }
         (None, _) => builder.body(response.body),
-        (Some(reader), Some(length)) => builder.no_chunking(length).streaming(pieces(reader)),
-        (Some(reader), None) => builder.streaming(pieces(reader)),
+        (Some(reader), Some(length)) => builder.no_chunking(length).streaming(pieces(reader, socket)),
+        (Some(reader), None) => builder.streaming(pieces(reader, socket)),
     }
 }
 
+fn accepts_gzip(request: &HttpRequest) -> bool {
+    let offered = [Encoding::identity(), Encoding::gzip()];
+    request.get_header::<AcceptEncoding>().and_then(|accepted| accepted.negotiate(offered.iter())) == Some(Encoding::gzip())
+}
+
+/// Fails if no thread can be started. actix's compression middleware would panic in that case.
+async fn gzip(body: web::Bytes) -> io::Result<Vec<u8>> {
+    blocking::compute(move || {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&body)?;
+        encoder.finish()
+    })
+    .await
+}
+
 /// A body that is made piece by piece; one that cannot be completed breaks the connection off, so that the client knows.
-fn pieces(reader: Reader) -> impl stream::Stream<Item = Result<web::Bytes, io::Error>> + 'static {
-    stream::unfold(Some(reader), |reader| async move {
+fn pieces(reader: Reader, socket: Socket) -> impl stream::Stream<Item = Result<web::Bytes, io::Error>> + 'static {
+    stream::unfold(Some(reader), move |reader| async move {
         let reader = reader?;
-        match reader.read().await {
+        let next = match select(pin!(reader.read()), pin!(socket.closed())).await {
+            Either::Left((next, _)) => next,
+            Either::Right(_) => Err("the client closed the connection".into()),
+        };
+        match next {
             Ok(Some(piece)) => Some((Ok(piece.into()), Some(reader))),
             Ok(None) => None,
             Err(why) => Some((Err(io::Error::other(why.to_string())), None)),

@@ -174,6 +174,12 @@ impl Builder {
         self
     }
 
+    /// Limits what other users of this host may do over HTTP on loopback. By default they have full access.
+    pub fn local_users(mut self, policy: http::LocalUsers) -> Self {
+        self.http.local_users = Some(policy);
+        self
+    }
+
     /// Routes unmatched paths to this actor: with `master`, `/state` becomes `/master/state`.
     pub fn delegate(mut self, actor: impl Into<String>) -> Self {
         self.http.delegate = Some(actor.into());

@@ -29,12 +29,28 @@ struct State {
     calls: VecDeque<Call>,
     threads: usize,
     idle: usize,
+    /// The last thread stays when it is idle.
+    reserved: bool,
 }
 
 static POOL: Pool = Pool::new(THREADS_MAX);
 
 /// For whoever looks at what this process holds: not behind a disk that hangs, and one at a time.
 static LOOKS: Pool = Pool::new(1);
+
+/// For CPU-bound work, which must not queue behind a hung disk.
+static COMPUTE: Pool = Pool::new(4);
+
+/// Keeps one thread for [`run`] from now on, so that disk I/O continues when the system has run out of threads.
+pub(crate) fn reserve_thread() -> io::Result<()> {
+    POOL.state.lock().reserved = true;
+    POOL.enter(Box::new(|| {}))
+}
+
+/// Like [`run`], for CPU-bound work.
+pub(crate) async fn compute<T: Send + 'static>(call: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    run_in(&COMPUTE, call).await
+}
 
 /// Runs a look beside all other calls.
 pub(crate) fn look(call: Box<dyn FnOnce() + Send>) {
@@ -49,8 +65,15 @@ pub(crate) fn look(call: Box<dyn FnOnce() + Send>) {
 pub fn run<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> + Send + 'static {
+    run_in(&POOL, call)
+}
+
+fn run_in<T: Send + 'static>(
+    pool: &'static Pool,
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> impl Future<Output = io::Result<T>> + Send + 'static {
     let (reply, answer) = Reply::pair();
-    let begun = POOL.enter(Box::new(move || {
+    let begun = pool.enter(Box::new(move || {
         let result = catch_unwind(AssertUnwindSafe(call));
         let panicked = |payload: Box<dyn std::any::Any + Send>| {
             io::Error::other(format!("the call panicked: {}", crate::actor::lifecycle::panic_text(&*payload)))
@@ -65,7 +88,7 @@ pub fn run<T: Send + 'static>(
 
 impl Pool {
     const fn new(threads_max: usize) -> Pool {
-        let state = State { calls: VecDeque::new(), threads: 0, idle: 0 };
+        let state = State { calls: VecDeque::new(), threads: 0, idle: 0, reserved: false };
         Pool { state: Mutex::new(state), work: Condvar::new(), threads_max }
     }
 
@@ -76,17 +99,15 @@ impl Pool {
             self.work.notify_one();
             return Ok(());
         }
-        state.threads += 1;
-        drop(state);
-        let started = std::thread::Builder::new().name("libprocess-os".into()).spawn(|| self.serve());
-        if let Err(error) = started {
-            let mut state = self.state.lock();
-            state.threads -= 1;
-            if state.threads == 0 {
-                let calls = std::mem::take(&mut state.calls);
+        // Under the lock, so that the last thread cannot exit in favour of one that fails to start.
+        match std::thread::Builder::new().name("libprocess-os".into()).spawn(|| self.serve()) {
+            Ok(_) => state.threads += 1,
+            Err(_) if state.threads > 0 => _ = self.work.notify_one(),
+            Err(error) => {
+                let call = state.calls.pop_back();
                 drop(state);
-                drop(calls);
-                return Err(error);
+                drop(call);
+                return Err(io::Error::new(error.kind(), format!("cannot start a thread: {error}")));
             }
         }
         Ok(())
@@ -104,7 +125,7 @@ impl Pool {
             state.idle += 1;
             let waited = self.work.wait_for(&mut state, IDLE_MAX);
             state.idle -= 1;
-            if waited.timed_out() && state.calls.is_empty() {
+            if waited.timed_out() && state.calls.is_empty() && state.threads > usize::from(state.reserved) {
                 state.threads -= 1;
                 return;
             }

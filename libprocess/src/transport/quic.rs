@@ -312,6 +312,7 @@ impl Carrier for Quic {
             let connecting = endpoint.connect_with(client, node, SERVER_NAME);
             let connecting = connecting.map_err(|error| DialError::Unreachable(error.to_string()))?;
             let refused = async {
+                let Some(_permit) = crate::os::limits::PROBES.acquire() else { return std::future::pending().await };
                 loop {
                     let asked = Instant::now();
                     match TcpStream::connect(node).await {
@@ -343,6 +344,7 @@ impl Carrier for Quic {
 
     fn watch(&self, node: SocketAddr) -> Boxed<Watched> {
         Box::pin(async move {
+            let Some(_permit) = crate::os::limits::PROBES.acquire() else { return Watched::Unknown };
             match TcpStream::connect(node).await {
                 Ok(stream) => watch(stream, node).await,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Watched::Refused,

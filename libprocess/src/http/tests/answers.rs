@@ -89,25 +89,10 @@ async fn longer_answers_are_compressed_for_clients_that_accept_it() {
         for accept in ["gzip", "deflate;q=0.5, gzip", "br, gzip;q=0.8, *;q=0.1"] {
             let (head, body) = get(1_000_000, &format!("Accept-Encoding: {accept}\r\n"));
             assert!(head.contains("content-encoding: gzip") && head.contains("vary: accept-encoding"), "{accept}: {head}");
-            // In chunks: their lengths are lines of their own.
-            let body = unchunked(&body);
             let mut text = String::new();
             flate2::read::GzDecoder::new(body.as_slice()).read_to_string(&mut text).unwrap();
             assert!(text.len() == 1_000_000 && text.starts_with("abc abc ") && body.len() < 20_000, "{}", body.len());
         }
     });
     asked.await.unwrap();
-}
-
-fn unchunked(mut body: &[u8]) -> Vec<u8> {
-    let mut whole = Vec::new();
-    loop {
-        let end = body.windows(2).position(|window| window == b"\r\n").unwrap();
-        let length = usize::from_str_radix(std::str::from_utf8(&body[..end]).unwrap(), 16).unwrap();
-        if length == 0 {
-            return whole;
-        }
-        whole.extend(&body[end + 2..end + 2 + length]);
-        body = &body[end + 4 + length..];
-    }
 }

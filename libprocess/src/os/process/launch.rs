@@ -213,7 +213,7 @@ impl Launch {
             for fd in &inherited {
                 sys::set_inherited(*fd, true);
             }
-            Ok(())
+            crate::os::limits::restore_open_files()
         });
         let starting = wait::starting();
         let child = command.spawn().map_err(told)?;

@@ -38,20 +38,18 @@ struct Waiter {
     bell: OwnedFd,
 }
 
-static WAITER: OnceLock<Result<Waiter, String>> = OnceLock::new();
+static WAITER: OnceLock<Waiter> = OnceLock::new();
 
+/// Starts the thread on first use. After a failure, the next call tries again.
 fn waiter() -> io::Result<&'static Waiter> {
-    let mut ears = None;
-    let waiter = WAITER.get_or_init(|| {
-        let (ear, bell) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC | nix::fcntl::OFlag::O_NONBLOCK)
-            .map_err(|error| error.to_string())?;
-        ears = Some(ear);
-        Ok(Waiter { new: Mutex::default(), known: Mutex::default(), bell })
-    });
-    if let (Some(ear), Ok(waiter)) = (ears, waiter) {
-        std::thread::Builder::new().name("libprocess-wait".into()).spawn(move || serve(waiter, &ear))?;
+    static INITIALIZING: Mutex<()> = Mutex::new(());
+    let _initializing = INITIALIZING.lock();
+    if let Some(waiter) = WAITER.get() {
+        return Ok(waiter);
     }
-    waiter.as_ref().map_err(|error| io::Error::other(format!("children cannot be waited for: {error}")))
+    let (ear, bell) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC | nix::fcntl::OFlag::O_NONBLOCK)?;
+    std::thread::Builder::new().name("libprocess-wait".into()).spawn(move || serve(WAITER.wait(), &ear))?;
+    Ok(WAITER.get_or_init(|| Waiter { new: Mutex::default(), known: Mutex::default(), bell }))
 }
 
 /// Held from the start of a child until it is entered: in between, nobody could tell it from an orphan.
@@ -62,10 +60,7 @@ pub(super) fn starting() -> MutexGuard<'static, ()> {
 
 /// True while somebody waits for that child.
 pub(super) fn is_awaited(pid: i32) -> bool {
-    match WAITER.get() {
-        Some(Ok(waiter)) => waiter.known.lock().contains_key(&pid),
-        _ => false,
-    }
+    WAITER.get().is_some_and(|waiter| waiter.known.lock().contains_key(&pid))
 }
 
 /// Makes sure that the thread exists, before a child is started that would be lost without it.

@@ -1,0 +1,62 @@
+//! What the HTTP server records about each TCP connection.
+
+use std::{
+    os::fd::{AsRawFd, RawFd},
+    time::Duration,
+};
+
+use actix_rt::net::TcpStream;
+use nix::{
+    errno::Errno,
+    sys::socket::{MsgFlags, recv},
+};
+
+use crate::os::{
+    limits::{self, Permit},
+    socket_owner,
+};
+
+/// Interval at which an idle response stream checks for its client.
+const IDLE_CHECK: Duration = Duration::from_secs(2);
+
+/// A connection within the limit.
+pub(super) struct Connection {
+    /// The client's user, if it was looked up and found.
+    pub(super) uid: Option<u32>,
+    pub(super) socket: Socket,
+    _permit: Permit,
+}
+
+impl Connection {
+    /// Returns `None` if there are too many connections.
+    pub(super) fn accept(stream: &TcpStream, identify: bool) -> Option<Connection> {
+        let permit = limits::HTTP.acquire()?;
+        let uid = if identify { client_uid(stream) } else { None };
+        Some(Connection { uid, socket: Socket(stream.as_raw_fd()), _permit: permit })
+    }
+}
+
+fn client_uid(stream: &TcpStream) -> Option<u32> {
+    let uid = socket_owner::uid(stream.peer_addr().ok()?, stream.local_addr().ok()?).ok()?;
+    // After a reset, the same pair of addresses may belong to another user's connection.
+    stream.peer_addr().is_ok().then_some(uid)
+}
+
+/// A connection's descriptor. The server keeps it open for as long as it polls a response body.
+#[derive(Clone, Copy)]
+pub(super) struct Socket(RawFd);
+
+impl Socket {
+    /// Completes once the client has closed its side, after [`IDLE_CHECK`] at the earliest. TCP tells a half-close from a full
+    /// close only on the next write, and an idle stream may never write again.
+    pub(super) async fn closed(self) {
+        loop {
+            #[allow(clippy::disallowed_methods, reason = "the HTTP server's thread has no node clock")]
+            actix_rt::time::sleep(IDLE_CHECK).await;
+            let peeked = recv(self.0, &mut [0], MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT);
+            if !matches!(peeked, Ok(1..) | Err(Errno::EAGAIN | Errno::EINTR)) {
+                return;
+            }
+        }
+    }
+}
