@@ -17,6 +17,18 @@ pub fn unsaid<F: Args>() -> F {
     read("").unwrap_or_else(|error| error.exit())
 }
 
+/// Checks a name that an operator gave in `flag`.
+///
+/// # Errors
+/// The name is blank, or contains a control or zero-width character.
+pub fn check_name(flag: &str, name: &str) -> Result<(), String> {
+    match name.chars().find(|c| c.is_control() || matches!(c, '\u{200b}' | '\u{feff}')) {
+        Some(c) => Err(format!("{flag}: {name:?} contains the control character U+{:04X}; remove it", u32::from(c))),
+        None if name.trim().is_empty() => Err(format!("{flag}: the name is empty; set a name or remove the flag")),
+        None => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

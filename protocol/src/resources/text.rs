@@ -20,6 +20,7 @@ impl Resource {
     /// [`InvalidResource`] names the resource, its place in the text, and the rule that it breaks. Volumes, revocable
     /// resources, dynamic reservations and allocations cannot be given in flags, nor one name with two kinds of values.
     pub fn parse_list(text: &str, default_role: &Role) -> Result<Vec<Resource>, InvalidResource> {
+        let text = text.trim_start_matches('\u{feff}');
         let listed =
             if text.trim_start().starts_with('[') { read_json(text, default_role)? } else { read_text(text, default_role)? };
         let mut kinds = BTreeMap::new();
@@ -102,7 +103,12 @@ type Listed = Vec<(Resource, Option<usize>)>;
 fn read_text(text: &str, default_role: &Role) -> Result<Listed, InvalidResource> {
     let mut listed = Listed::new();
     let mut from = 0;
-    for token in text.split(';') {
+    let mut bracketed = false;
+    let separates = |c: char| {
+        bracketed = matches!(c, '[' | '{') || (bracketed && !matches!(c, ']' | '}'));
+        c == ';' || (matches!(c, '\n' | '\r') && !bracketed)
+    };
+    for token in text.split(separates) {
         let begin = from + token.chars().take_while(|c| c.is_whitespace()).count();
         from += token.chars().count() + 1;
         let token = token.trim();
@@ -129,7 +135,7 @@ fn read_one(token: &str, default_role: &Role) -> Result<Resource, Rule> {
             (name.trim(), Role::new(role.trim()).map_err(Rule::Role)?)
         }
     };
-    let amount = match Value::parse(value).map_err(|error| Rule::Value(error.rule))? {
+    let amount = match Value::parse(value.trim()).map_err(|error| Rule::Value(error.rule))? {
         Value::Scalar(number) => {
             Amount::Scalar(Scalar::checked(number.as_f64()).map_err(|error| Rule::Value(ValueRule::Scalar(error)))?)
         }
@@ -162,7 +168,8 @@ fn read_json(text: &str, default_role: &Role) -> Result<Listed, InvalidResource>
         let rule = Rule::Form(format!("the text begins like a JSON array but is none: {error}"));
         InvalidResource::new(text, rule).at(0, Some(offset_of(text, &error)))
     })?;
-    let read = |(index, item): (usize, serde_json::Value)| {
+    let read = |(index, mut item): (usize, serde_json::Value)| {
+        unquote_numbers(&mut item);
         let shown = item.get("name").and_then(|name| name.as_str()).unwrap_or("?").to_owned();
         let form: ResourceForm = serde_json::from_value(item)
             .map_err(|error| InvalidResource::new(&shown, Rule::Form(error.to_string())).at(index, None))?;
@@ -175,6 +182,18 @@ fn read_json(text: &str, default_role: &Role) -> Result<Listed, InvalidResource>
         Ok((resource, None))
     };
     items.into_iter().enumerate().map(read).collect()
+}
+
+/// Protobuf's JSON mapping allows numbers in quotes, and templating tools write them that way.
+fn unquote_numbers(resource: &mut serde_json::Value) {
+    let unquote = |value: &mut serde_json::Value| {
+        if let Some(number) = value.as_str().and_then(|text| text.trim().parse().ok()) {
+            *value = serde_json::Value::Number(number);
+        }
+    };
+    resource.pointer_mut("/scalar/value").into_iter().for_each(unquote);
+    let ranges = resource.pointer_mut("/ranges/range").and_then(|ranges| ranges.as_array_mut()).into_iter().flatten();
+    ranges.filter_map(|range| range.as_object_mut()).flat_map(|range| range.values_mut()).for_each(unquote);
 }
 
 fn offset_of(text: &str, error: &serde_json::Error) -> usize {
