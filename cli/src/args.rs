@@ -1,12 +1,15 @@
-//! What is typed: the commands and their flags. Flags of daemons are defined in their own rooms; here they are put together.
+//! The commands and their flags. Each daemon's own flags are defined in its crate.
 
 use std::{collections::BTreeMap, ffi::OsString};
 
-use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use mesos_driver::logging::Level;
 
 use crate::{
+    config::{self, Loaded},
+    local_users::LoopbackFlags,
+    logging::LogFlags,
     node_flags::BindFlags,
     remote::RemoteFlags,
     run::{Inherited, RunArgs},
@@ -15,10 +18,10 @@ use crate::{
 
 const EXAMPLES: &str = "\
 Examples:
-  mesos run 'echo hello from $(hostname)'         a task on a cluster of its own, gone afterwards
-  mesos local --agents 3                          a cluster on this machine, until Ctrl-C
-  mesos run --master 127.0.0.1:5050 'sleep 10'    a task on a cluster that is there
-  mesos tasks                                     what runs, and what ran";
+  mesos run 'echo hello from $(hostname)'         run a task on a temporary cluster
+  mesos local --agents 3                          run a cluster on this machine until Ctrl-C
+  mesos run --master 127.0.0.1:5050 'sleep 10'    run a task on an existing cluster
+  mesos tasks                                     list tasks";
 
 /// Runs tasks on many machines as if they were one.
 #[derive(Parser, Debug)]
@@ -28,29 +31,26 @@ pub(crate) struct Cli {
     pub(crate) common: Common,
     #[command(subcommand)]
     pub(crate) command: Command,
-    /// The command's flags and their values, for `/flags`.
+    /// The value and source of each flag.
     #[arg(skip)]
-    pub(crate) shown: ShownFlags,
+    pub(crate) config: Loaded,
 }
 
 /// Flags and their values as they may be shown.
 pub(crate) type ShownFlags = BTreeMap<String, String>;
 
-/// Flags that may hold what others must not see.
-const HIDDEN: [&str; 1] = ["executor_environment_variables"];
-
 /// What every command takes.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Flags of every command")]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Common {
-    /// Print JSON instead of text for people.
+    /// Print JSON instead of text.
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// What is logged to stderr: error, warn, info, debug or trace, or a filter such as `libprocess=debug,warn`
-    /// [default: info for daemons, else error].
+    /// Log level: error, warn, info, debug, trace, or a filter such as `libprocess=debug,warn` [default: info for daemons,
+    /// otherwise error].
     #[arg(long = "log-level", env = "MESOS_LOG_LEVEL", value_name = "LEVEL", global = true)]
     pub(crate) log_level: Option<Level>,
-    /// Log JSON, a line each.
+    /// Write the log as one JSON object per line.
     #[arg(long = "log-json", env = "MESOS_LOG_JSON", global = true)]
     pub(crate) log_json: bool,
 }
@@ -65,17 +65,19 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  mesos local\n  mesos local --agents 3 --resources 'cpus:2;mem:1024'")]
     Local(LocalArgs),
     /// Run a master.
-    #[command(after_help = "Signals: SIGTERM ends it in order: it makes no more offers, tells agents what was accepted, \
-        and writes its registry (5 s at most); tasks go on, for the next master. A second one ends it at once.\n\n\
+    #[command(
+        after_help = "Signals: SIGTERM shuts the master down gracefully within 5 s: it stops making offers, forwards \
+        accepted tasks and saves the registry. Tasks keep running. A second SIGTERM exits immediately.\n\n\
         Examples:\n  mesos master --work_dir=/var/lib/mesos\n  \
-                            mesos master --ip=10.0.0.1 --cluster-key=/etc/mesos/cluster-key --work_dir=/var/lib/mesos")]
+                            mesos master --ip=10.0.0.1 --cluster-key=/etc/mesos/cluster-key --work_dir=/var/lib/mesos"
+    )]
     Master(MasterArgs),
-    /// Run an agent: it offers this machine's resources and runs tasks on it.
+    /// Run an agent, which offers this machine's resources and runs tasks.
     #[command(
         visible_alias = "slave",
-        after_help = "Signals: SIGTERM ends all that runs on it within two seconds, and then itself: it starts no more tasks, has \
-            frameworks see what is known of theirs, for a second at most, and those that run are lost (TASK_LOST). SIGUSR1 asks its \
-            tasks to end first, each within its grace (TASK_KILLED), and ends it then. SIGTERM after either ends it at once.\n\n\
+        after_help = "Signals: SIGTERM stops the agent and kills its tasks within 2 s (TASK_LOST); with --keep_tasks, \
+            checkpointing tasks keep running. SIGUSR1 gives every task its grace period (TASK_KILLED), then stops the agent. \
+            A further SIGTERM exits immediately.\n\n\
             Examples:\n  mesos agent --master=127.0.0.1:5050 --work_dir=/var/lib/mesos\n  \
                             mesos agent --master=10.0.0.1:5050 --ip=10.0.0.7 --work_dir=/var/lib/mesos --resources='cpus:4;mem:8192'"
     )]
@@ -83,60 +85,62 @@ pub(crate) enum Command {
     /// List tasks.
     #[command(after_help = "Examples:\n  mesos tasks\n  mesos tasks --all --json")]
     Tasks(TasksArgs),
-    /// List agents: what they have, and what is used.
+    /// List agents with their total and used resources.
     #[command(after_help = "Example:\n  mesos agents --master 10.0.0.1:5050")]
     Agents(RemoteFlags),
     /// List frameworks.
     #[command(after_help = "Example:\n  mesos frameworks --json")]
     Frameworks(RemoteFlags),
-    /// Kill a task: SIGTERM, its grace period, SIGKILL.
+    /// Kill a task: send SIGTERM, then SIGKILL after the grace period.
     #[command(after_help = "Example:\n  mesos kill web.1f2e3d4c.1")]
     Kill(KillArgs),
-    /// Print what a task wrote.
+    /// Print a task's output.
     #[command(after_help = "Examples:\n  mesos logs web.1f2e3d4c.1\n  mesos logs -f --stderr web.1f2e3d4c.1")]
     Logs(LogsArgs),
-    /// Show the tree of actors of each node.
+    /// Show each node's supervision tree.
     #[command(after_help = "Examples:\n  mesos tree\n  mesos tree --node 127.0.0.1:5051")]
     Tree(NodesArgs),
-    /// Show the busiest actors of each node: what they handle, and what waits for them. On a terminal a live view that sorts,
-    /// filters and looks into one actor (keys: h); elsewhere a table, measured over a second.
+    /// Show each node's busiest actors. Interactive on a terminal (press h for help), otherwise a one-second sample.
     #[command(after_help = "Examples:\n  mesos top\n  mesos top --sort busy --node 127.0.0.1:5051\n  mesos top --plain")]
     Top(TopArgs),
-    /// Show what waits in an actor's mailbox, without its help.
+    /// Show the messages in an actor's mailbox, even if the actor is stuck.
     #[command(after_help = "Examples:\n  mesos mailbox allocator\n  mesos mailbox agent@127.0.0.1:5051")]
     Mailbox(ActorArgs),
-    /// Show an actor's own view of itself, as JSON.
+    /// Print an actor's state as JSON.
     #[command(after_help = "Examples:\n  mesos state registrar\n  mesos state agent@127.0.0.1:5051")]
     State(ActorArgs),
-    /// Show the messages of an actor as it handles them: sender, time, outcome. Until Ctrl-C or the limit.
+    /// Trace the messages that an actor handles, with sender, duration and outcome.
     #[command(after_help = "Examples:\n  mesos trace master\n  mesos trace master --type Agent --limit 100\n  \
                       mesos trace allocator --from master --sample 64 --json")]
     Trace(TraceArgs),
-    /// Show actors that ended and should not have, and why; with --all also those that ended in order.
+    /// List actors that failed, with their exit reasons.
     #[command(after_help = "Examples:\n  mesos exits\n  mesos exits --within 10mins --all")]
     Exits(ExitsArgs),
-    /// Show what each node has with the others: round trips, bytes, what is lost and what waits.
+    /// Show each node's connections: round-trip time, traffic, packet loss and queues.
     #[command(after_help = "Example:\n  mesos connections")]
     Connections(NodesArgs),
-    /// Act on one actor, as operator; its node logs who did it.
+    /// Control an actor. Its node logs each action.
     #[command(subcommand)]
     Actor(ActorCommand),
-    /// Show messages that could not be delivered: to whom, how often, why.
+    /// List undeliverable messages by recipient and reason.
     #[command(name = "deadletters", after_help = "Examples:\n  mesos deadletters\n  mesos deadletters --follow")]
     DeadLetters(DeadLettersArgs),
-    /// Print the version of this program, and with --master that of the cluster.
+    /// Print this program's version, and with --master the master's version.
     #[command(after_help = "Example:\n  mesos version --master 127.0.0.1:5050")]
     Version(VersionArgs),
-    /// Print what a journal of durable actors holds: its files, its histories, and with --actor each event.
+    /// Inspect a journal of durable actors.
     #[command(after_help = "Examples:\n  mesos journal /var/lib/bank\n  mesos journal /var/lib/bank --actor bank")]
     Journal(JournalArgs),
-    /// Keys of clusters.
+    /// Print a daemon's configuration: each flag, its value and the value's source.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Manage cluster keys.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Print completions for a shell.
+    /// Print a shell completion script.
     #[command(after_help = "Example:\n  mesos completion bash > /etc/bash_completion.d/mesos")]
     Completion {
-        /// For which shell.
+        /// The shell to generate the script for.
         shell: Shell,
     },
     /// Starts containers; started by agents.
@@ -147,12 +151,16 @@ pub(crate) enum Command {
 /// A cluster on this machine.
 #[derive(Args, Debug)]
 pub(crate) struct LocalArgs {
-    /// How many agents.
+    /// Number of agents.
     #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) agents: u32,
-    /// Port of the master; 0 takes a free one.
+    /// The master's port; 0 picks a free port.
     #[arg(long, env = "MESOS_PORT", default_value_t = mesos_driver::MASTER_PORT)]
     pub(crate) port: u16,
+    #[command(flatten)]
+    pub(crate) log: LogFlags,
+    #[command(flatten)]
+    pub(crate) loopback: LoopbackFlags,
     #[command(flatten)]
     pub(crate) daemons: Inherited,
 }
@@ -175,15 +183,27 @@ pub(crate) struct AgentArgs {
     pub(crate) agent: mesos_slave::Flags,
 }
 
+#[derive(Subcommand, Debug)]
+pub(crate) enum ConfigCommand {
+    /// Print the configuration that `mesos master` would use with these flags.
+    #[command(after_help = "Example:\n  mesos config master --work_dir=/var/lib/mesos")]
+    Master(MasterArgs),
+    /// Print the configuration that `mesos agent` would use with these flags.
+    #[command(visible_alias = "slave", after_help = "Example:\n  mesos config agent --json")]
+    Agent(AgentArgs),
+    /// Print the reference of all daemon flags as Markdown.
+    Reference,
+}
+
 /// Which tasks.
 #[derive(Args, Debug)]
 pub(crate) struct TasksArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
-    /// Also those that are over.
+    /// Include completed tasks.
     #[arg(long, short)]
     pub(crate) all: bool,
-    /// Of this framework only.
+    /// List only this framework's tasks.
     #[arg(long, value_name = "ID")]
     pub(crate) framework: Option<String>,
 }
@@ -193,9 +213,9 @@ pub(crate) struct TasksArgs {
 pub(crate) struct KillArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
-    /// Its id, as `mesos tasks` shows it.
+    /// Task ID, as shown by `mesos tasks`.
     pub(crate) task: String,
-    /// Its framework's id, if several have a task of that id.
+    /// Framework ID, needed if several frameworks use the task ID.
     #[arg(long, value_name = "ID")]
     pub(crate) framework: Option<String>,
 }
@@ -205,15 +225,15 @@ pub(crate) struct KillArgs {
 pub(crate) struct LogsArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
-    /// The task's id, as `mesos tasks` shows it.
+    /// Task ID, as shown by `mesos tasks`.
     pub(crate) task: String,
-    /// Its framework's id, if several have a task of that id.
+    /// Framework ID, needed if several frameworks use the task ID.
     #[arg(long, value_name = "ID")]
     pub(crate) framework: Option<String>,
-    /// Go on with what it writes, until it ends.
+    /// Keep printing new output until the task ends.
     #[arg(long, short)]
     pub(crate) follow: bool,
-    /// What it wrote to its standard error, in place of its standard output.
+    /// Print stderr instead of stdout.
     #[arg(long)]
     pub(crate) stderr: bool,
 }
@@ -221,9 +241,9 @@ pub(crate) struct LogsArgs {
 /// Which journal.
 #[derive(Args, Debug)]
 pub(crate) struct JournalArgs {
-    /// The folder in which it lies; nothing in it is changed.
+    /// The journal's directory. It is not modified.
     pub(crate) folder: std::path::PathBuf,
-    /// Each event that the next life of this actor takes in.
+    /// Print the events that this actor replays on its next start.
     #[arg(long, value_name = "NAME")]
     pub(crate) actor: Option<String>,
 }
@@ -233,13 +253,13 @@ pub(crate) struct JournalArgs {
 pub(crate) struct NodesArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
-    /// This node and the members of its cluster, in place of the master, its agents and its frameworks.
+    /// Query this node and its cluster members instead of the master, agents and frameworks.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) node: Option<String>,
 }
 
 impl NodesArgs {
-    /// Whom to ask first: the node that was named, which needs no master, or else the master.
+    /// The node to query first: `--node`, or else the master.
     pub(crate) fn remote(&self) -> RemoteFlags {
         match &self.node {
             Some(node) => self.remote.clone().of_node(node),
@@ -253,10 +273,10 @@ impl NodesArgs {
 pub(crate) struct TopArgs {
     #[command(flatten)]
     pub(crate) nodes: NodesArgs,
-    /// A table once, also on a terminal.
+    /// Print one table, even on a terminal.
     #[arg(long)]
     pub(crate) plain: bool,
-    /// By what to sort: queue, busy, memory, messages, restarts, oldest or name.
+    /// Column to sort by.
     #[arg(long, value_enum, default_value_t, value_name = "COLUMN")]
     pub(crate) sort: crate::top::Sort,
 }
@@ -266,24 +286,24 @@ pub(crate) struct TopArgs {
 pub(crate) struct TraceArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
-    /// The actor: its name on the master's node, or name@host:port, which needs no master.
+    /// Name of an actor on the master, or name@host:port for any node.
     pub(crate) actor: String,
-    /// Only messages of this type, as `mesos mailbox` names it, or with this type inside: Register, Accept.
+    /// Show only messages that have or wrap this type, such as Register or Accept.
     #[arg(long = "type", value_name = "TYPE")]
     pub(crate) message: Option<String>,
-    /// Only messages from the actor of this name; name@host:port for one of another node.
+    /// Show only messages from this actor; use name@host:port for a remote actor.
     #[arg(long, value_name = "ACTOR")]
     pub(crate) from: Option<String>,
-    /// One in so many of those that match.
+    /// Show one in every NUMBER matching messages.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) sample: u64,
-    /// End after so many.
+    /// Stop after this many messages.
     #[arg(long, value_name = "NUMBER")]
     pub(crate) limit: Option<u64>,
 }
 
 impl TraceArgs {
-    /// Whom to ask: the node of the actor, if it was named, or else the master.
+    /// The node to query: the actor's, if its address was given, or else the master.
     pub(crate) fn remote(&self) -> RemoteFlags {
         self.remote.clone().of_actor(&self.actor)
     }
@@ -294,10 +314,10 @@ impl TraceArgs {
 pub(crate) struct ExitsArgs {
     #[command(flatten)]
     pub(crate) nodes: NodesArgs,
-    /// Of the last so much time.
+    /// How far to look back.
     #[arg(long, value_name = "DURATION", default_value = "1hrs", value_parser = mesos_protocol::units::parse_duration)]
     pub(crate) within: std::time::Duration,
-    /// Also those that ended in order: they were done, or were told to end.
+    /// Include normal exits and shutdowns.
     #[arg(long)]
     pub(crate) all: bool,
 }
@@ -307,7 +327,7 @@ pub(crate) struct ExitsArgs {
 pub(crate) struct DeadLettersArgs {
     #[command(flatten)]
     pub(crate) nodes: NodesArgs,
-    /// Show each from now on, as it happens, until Ctrl-C.
+    /// Print new dead letters until Ctrl-C.
     #[arg(long, short)]
     pub(crate) follow: bool,
 }
@@ -315,16 +335,16 @@ pub(crate) struct DeadLettersArgs {
 /// What to do to an actor.
 #[derive(Subcommand, Debug)]
 pub(crate) enum ActorCommand {
-    /// Let it stand still: its messages wait.
+    /// Suspend an actor. Its messages stay queued.
     #[command(after_help = "Example:\n  mesos actor suspend allocator")]
     Suspend(ActorArgs),
-    /// Let it go on.
+    /// Resume a suspended actor.
     #[command(after_help = "Example:\n  mesos actor resume allocator")]
     Resume(ActorArgs),
-    /// End it in order; its supervisor decides whether it is started again.
+    /// Stop an actor gracefully. Its supervisor may restart it.
     #[command(after_help = "Example:\n  mesos actor stop 'observer(5f3c-S2)'")]
     Stop(ActorArgs),
-    /// Let it log more, or less, for a time.
+    /// Change an actor's log level temporarily.
     #[command(
         after_help = "Examples:\n  mesos actor log-level allocator debug --for 5mins\n  mesos actor log-level allocator default"
     )]
@@ -336,10 +356,10 @@ pub(crate) enum ActorCommand {
 pub(crate) struct LogLevelArgs {
     #[command(flatten)]
     pub(crate) target: ActorArgs,
-    /// error, warn, info, debug or trace; default gives the level back to its program.
+    /// The new level; `default` restores the program's level.
     #[arg(value_parser = ["error", "warn", "info", "debug", "trace", "default"])]
     pub(crate) level: String,
-    /// For how long.
+    /// How long the level applies.
     #[arg(long = "for", value_name = "DURATION", default_value = "10mins", value_parser = mesos_protocol::units::parse_duration)]
     pub(crate) duration: std::time::Duration,
 }
@@ -349,12 +369,12 @@ pub(crate) struct LogLevelArgs {
 pub(crate) struct ActorArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
-    /// The actor: its name on the master's node, or name@host:port, which needs no master.
+    /// Name of an actor on the master, or name@host:port for any node.
     pub(crate) actor: String,
 }
 
 impl ActorArgs {
-    /// Whom to ask: the node of the actor, if it was named, or else the master.
+    /// The node to query: the actor's, if its address was given, or else the master.
     pub(crate) fn remote(&self) -> RemoteFlags {
         self.remote.clone().of_actor(&self.actor)
     }
@@ -363,7 +383,7 @@ impl ActorArgs {
 /// Whose version.
 #[derive(Args, Debug)]
 pub(crate) struct VersionArgs {
-    /// Also that of this master: host or host:port.
+    /// Also print this master's version.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) master: Option<String>,
     #[command(flatten)]
@@ -373,38 +393,21 @@ pub(crate) struct VersionArgs {
 /// What to do with a cluster's key.
 #[derive(Subcommand, Debug)]
 pub(crate) enum ClusterCommand {
-    /// Make a new key in a file that only you may read; copy it to all machines of the cluster.
+    /// Generate a cluster key in a file that only you can read. Copy it to every machine in the cluster.
     #[command(after_help = "Example:\n  mesos cluster new-key /etc/mesos/cluster-key")]
     NewKey {
-        /// The file; it must not exist.
+        /// The file to create. It must not exist.
         file: std::path::PathBuf,
     },
 }
 
 /// Reads a command line; the first word is the program's name.
 pub(crate) fn read(line: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let mut command = command();
-    let line = spelling::without_no(&command, line);
-    let read = command.try_get_matches_from_mut(&line);
-    let read = read.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
-    let (cli, matches) = read.map_err(|error| spelling::naming_variable(error, &command, &line))?;
-    let below = matches.subcommand().and_then(|(name, matches)| Some((command.find_subcommand(name)?, matches)));
-    Ok(Cli { shown: below.map(|(command, matches)| shown(command, matches)).unwrap_or_default(), ..cli })
+    let (matches, config) = config::load(command(), line)?;
+    Ok(Cli { config, ..Cli::from_arg_matches(&matches)? })
 }
 
-/// The flags of a command by their names, with the values that count: typed, of a variable, or by default.
-fn shown(command: &clap::Command, matches: &ArgMatches) -> ShownFlags {
-    let value = |flag: &Arg| {
-        let name = flag.get_long()?;
-        let values: Vec<_> =
-            matches.try_get_raw(flag.get_id().as_str()).ok()??.map(|value| value.to_string_lossy()).collect();
-        let value = if HIDDEN.contains(&name) { "(hidden)".to_owned() } else { values.join(",") };
-        Some((name.to_owned(), value))
-    };
-    command.get_arguments().filter_map(value).collect()
-}
-
-/// The whole command, with all that holds of every flag alike.
+/// The clap definition of the whole program.
 pub(crate) fn command() -> clap::Command {
     spelling::as_in_mesos(mesos_driver::same_dashes(Cli::command()))
 }
@@ -447,13 +450,16 @@ mod tests {
 
     #[test]
     fn flags_are_shown_with_their_defaults_and_without_secrets() {
-        let shown =
-            parse(r#"agent --master=h:1 --work_dir=/a --executor_environment_variables={"K":"s3cret"}"#).unwrap().shown;
+        let shown = parse(r#"agent --master=h:1 --work_dir=/a --executor_environment_variables={"K":"s3cret"}"#)
+            .unwrap()
+            .config
+            .values();
         assert_eq!(shown["master"], "h:1");
         assert_eq!(shown["registration_backoff_factor"], "1secs");
         assert_eq!(shown["executor_environment_variables"], "(hidden)");
         assert!(!shown.contains_key("Flags"), "{shown:?}");
-        let shown = parse("master --work-dir=/m --authenticate_http_readonly --http_credentials=/c").unwrap().shown;
+        let shown =
+            parse("master --work-dir=/m --authenticate_http_readonly --http_credentials=/c").unwrap().config.values();
         for (name, value) in [("work_dir", "/m"), ("authenticate_http_readonly", "true"), ("http_credentials", "/c")] {
             assert_eq!(shown.get(name).map(String::as_str), Some(value), "{name} in {shown:?}");
         }

@@ -3,6 +3,7 @@
 mod actor;
 mod agents;
 mod cluster;
+mod config;
 pub(crate) mod connections;
 mod dead_letters;
 mod exits;
@@ -25,7 +26,8 @@ use libprocess::os::blocking;
 use serde_json::{Value, json};
 
 use crate::{
-    args::{self, Cli, Command, ShownFlags},
+    args::{self, Cli, Command},
+    config::Loaded,
     daemons,
     failure::Failure,
     output,
@@ -37,18 +39,9 @@ use crate::{
 
 /// Does what was typed; the exit status says how it went.
 pub(crate) fn carry_out(cli: Cli) -> ExitCode {
-    let word = match cli.command {
-        // How the HTTP library starts is nobody's news.
-        Command::Master(_) | Command::Agent(_) => "info,actix_server=warn",
-        // A node that ends breaks connections that were just being made, which is told as a warning, and by the HTTP library
-        // as an error; to whoever typed a command it means nothing.
-        _ => "error,actix_server=off",
-    };
     let as_json = cli.common.json;
-    let level = cli.common.log_level.clone().map_or_else(|| word.parse(), Ok);
-    let carried = level.map_err(Failure::new).and_then(|level| {
-        mesos_driver::logging::to_stderr(&level, cli.common.log_json);
-        let carried = carry(cli.command, cli.shown, cli.common.json);
+    let carried = crate::logging::start(&cli).map_err(Failure::new).and_then(|()| {
+        let carried = carry(cli.command, &cli.config, as_json);
         mesos_driver::logging::flush();
         carried
     });
@@ -71,7 +64,8 @@ pub(crate) fn complain(why: &str, as_json: bool) {
     }
 }
 
-fn carry(command: Command, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
+fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure> {
+    let shown = loaded.values();
     match command {
         Command::Run(args) => run::run(args, as_json),
         Command::Local(args) => local::run(args, as_json),
@@ -95,6 +89,7 @@ fn carry(command: Command, shown: ShownFlags, as_json: bool) -> Result<(), Failu
         Command::DeadLetters(args) => {
             on(&args.nodes.remote(), async |cluster| dead_letters::show(cluster, &args, as_json).await)
         }
+        Command::Config(command) => config::print(&command, loaded, as_json),
         Command::Version(args) => version::print(args, as_json),
         Command::Journal(args) => journal::print(&args, as_json),
         Command::Cluster(command) => cluster::carry_out(&command, as_json),
@@ -104,7 +99,7 @@ fn carry(command: Command, shown: ShownFlags, as_json: bool) -> Result<(), Failu
             output::line(String::from_utf8_lossy(&script).trim_end())
         }
         // Taken before anything was read.
-        Command::Starter => Err(Failure::new("this is started by agents and by nobody else")),
+        Command::Starter => Err(Failure::new("this command is internal to the agent")),
     }
 }
 

@@ -7,6 +7,7 @@ use libprocess::{
     os::{blocking, folder_lock::FolderLock, signals},
 };
 use mesos_containerizer::ProcessLauncher;
+use mesos_protocol::resources::{DiskSourceKind, Resources};
 use serde_json::json;
 
 use crate::{
@@ -41,7 +42,7 @@ pub(crate) fn master(args: MasterArgs, shown: ShownFlags, as_json: bool) -> Resu
 
 /// Runs an agent until it is told to end. What runs on it ends with it: at once, or before it when it is told so.
 pub(crate) fn agent(args: AgentArgs, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
-    args.agent.check().map_err(Failure::new)?;
+    check_agent(&args, &shown)?;
     hold_back_all()?;
     let launcher = Arc::new(ProcessLauncher::new("/proc/self/exe").map_err(Failure::new)?);
     let machine = launcher.clone();
@@ -53,6 +54,21 @@ pub(crate) fn agent(args: AgentArgs, shown: ShownFlags, as_json: bool) -> Result
     });
     launcher.end();
     lived
+}
+
+/// Validates an agent's flags, and that its MOUNT disks exist on this host.
+pub(crate) fn check_agent(args: &AgentArgs, shown: &ShownFlags) -> Result<(), Failure> {
+    args.agent.check().map_err(Failure::new)?;
+    let resources: Resources = shown.get("resources").map_or("", String::as_str).parse().map_err(Failure::new)?;
+    let sources = resources.iter().filter_map(|resource| resource.disk()?.source.as_ref());
+    let mut roots = sources.filter(|source| source.kind == DiskSourceKind::Mount).filter_map(|source| source.root.as_ref());
+    let work_dir = Path::new(shown.get("work_dir").map_or("", String::as_str));
+    match roots.find(|root| !work_dir.join(root).is_dir()) {
+        Some(root) => {
+            Err(Failure::new(format!("--resources: the root {root:?} of a MOUNT disk is not a directory; mount the disk")))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Makes a work folder if it is not there, and tries whether files can be made in it.

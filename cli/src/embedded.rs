@@ -7,7 +7,7 @@ use libprocess::{Node, Role, keys::ClusterKey, time::secs};
 use mesos_containerizer::ProcessLauncher;
 use tempfile::TempDir;
 
-use crate::failure::Failure;
+use crate::{failure::Failure, local_users::LoopbackFlags};
 
 /// So long each node may take to end, with all that runs on it.
 pub(crate) const PATIENCE: Duration = secs(5);
@@ -21,6 +21,7 @@ pub(crate) struct Plan {
     pub(crate) master: mesos_master::Flags,
     pub(crate) agent: mesos_slave::Flags,
     pub(crate) agents: u32,
+    pub(crate) loopback: LoopbackFlags,
 }
 
 /// A running cluster.
@@ -45,7 +46,7 @@ impl Embedded {
         // Tasks of other users must get through to their sandboxes.
         let mode = fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o711));
         mode.map_err(|error| Failure::new(format!("{} cannot be opened: {error}", folder.path().display())))?;
-        let master = node(plan.bind, Role::Master, plan.key.as_ref()).await?;
+        let master = node(plan.bind, Role::Master, plan.key.as_ref(), plan.loopback).await?;
         let mut cluster = Embedded { master, agents: Vec::new(), launcher: None, folder };
         match cluster.fill(plan).await {
             Ok(()) => Ok(cluster),
@@ -63,7 +64,7 @@ impl Embedded {
         self.launcher = Some(launcher.clone());
         for number in 1..=plan.agents {
             let bind = SocketAddr::new(plan.bind.ip(), 0);
-            let node = node(bind, Role::Agent, plan.key.as_ref()).await?;
+            let node = node(bind, Role::Agent, plan.key.as_ref(), plan.loopback).await?;
             self.agents.push(node.clone());
             let flags = mesos_slave::Flags {
                 master: Some(self.master.address().to_string()),
@@ -92,11 +93,11 @@ impl Embedded {
     }
 }
 
-async fn node(bind: SocketAddr, role: Role, key: Option<&ClusterKey>) -> Result<Node, Failure> {
+async fn node(bind: SocketAddr, role: Role, key: Option<&ClusterKey>, loopback: LoopbackFlags) -> Result<Node, Failure> {
     let builder = Node::builder().bind(bind.to_string()).role(role).when_idle(crate::memory::give_back);
     let builder = match key {
         Some(key) => builder.key(key.clone()),
         None => builder,
     };
-    builder.start().await.map_err(Failure::new)
+    loopback.apply(builder).start().await.map_err(Failure::new)
 }

@@ -1,4 +1,4 @@
-//! Flags of who may use the endpoints of a daemon over plain HTTP: names and meaning as in Mesos.
+//! HTTP authentication flags, as in Mesos.
 
 use std::{
     collections::BTreeMap,
@@ -17,28 +17,28 @@ use serde::Deserialize;
 
 use crate::failure::Failure;
 
-/// How somebody proves who it is.
+/// An HTTP authentication scheme.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Scheme {
-    /// By a name and a secret of --http_credentials.
+    /// A principal and secret from --http_credentials.
     Basic,
-    /// By a token that was signed with --jwt_secret_key.
+    /// A bearer token signed with --jwt_secret_key.
     Jwt,
 }
 
-/// Who may use the endpoints over plain HTTP. Who comes over QUIC is proved by its certificate.
+/// Authentication for HTTP. Requests over QUIC are authenticated by their certificate.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct HttpFlags {
-    /// Whether endpoints that only look ask for credentials over HTTP; all but /health and /version.
+    /// Require HTTP authentication for read-only endpoints, except /health and /version.
     #[arg(long = "authenticate_http_readonly", env = "MESOS_AUTHENTICATE_HTTP_READONLY", value_name = "BOOL",
           default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     readonly: bool,
-    /// Whether endpoints that steer ask for credentials over HTTP.
+    /// Require HTTP authentication for endpoints that change state.
     #[arg(long = "authenticate_http_readwrite", alias = "authenticate_http", env = "MESOS_AUTHENTICATE_HTTP_READWRITE",
           value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true",
           action = ArgAction::Set)]
     readwrite: bool,
-    /// How: basic, jwt or both; tried in this order.
+    /// Comma-separated HTTP authentication schemes, tried in order.
     #[arg(
         long = "http_authenticators",
         env = "MESOS_HTTP_AUTHENTICATORS",
@@ -48,15 +48,16 @@ pub(crate) struct HttpFlags {
         default_value = "basic"
     )]
     authenticators: Vec<Scheme>,
-    /// With basic: file of those who are admitted, as {"credentials": [{"principal": NAME, "secret": SECRET}]}.
+    /// Credentials for basic authentication, in a file or inline: `{"credentials": [{"principal": NAME, "secret":
+    /// SECRET}]}`.
     #[arg(long = "http_credentials", alias = "credentials", env = "MESOS_HTTP_CREDENTIALS", value_name = "FILE")]
     credentials: Option<PathBuf>,
-    /// With jwt: file with the secret of tokens (HS256), of 32 bytes at least.
+    /// File with the HS256 key for JWT authentication, at least 32 bytes long.
     #[arg(long = "jwt_secret_key", env = "MESOS_JWT_SECRET_KEY", value_name = "FILE")]
     jwt_secret_key: Option<PathBuf>,
 }
 
-/// What is to be set on a node before anybody reaches it.
+/// Authenticators to install before a node accepts requests.
 pub(crate) struct Guard {
     realms: Vec<String>,
     schemes: Vec<Secret>,
@@ -68,7 +69,7 @@ enum Secret {
     Key(Vec<u8>),
 }
 
-/// The realms of a daemon: of endpoints that look, and of those that steer.
+/// A daemon's read-only and read-write realms.
 pub(crate) fn realms(role: Role) -> [String; 2] {
     ["readonly", "readwrite"].map(|realm| format!("mesos-{role}-{realm}"))
 }
@@ -97,7 +98,12 @@ impl HttpFlags {
                 let file = self
                     .credentials
                     .as_ref()
-                    .ok_or("--http_authenticators=basic needs to know who is admitted: name a file by --http_credentials")?;
+                    .ok_or("--http_authenticators=basic needs credentials; set --http_credentials")?;
+                if let Some(json) = file.to_str().filter(|text| text.starts_with('{')) {
+                    return credentials(json.as_bytes())
+                        .map(Secret::Credentials)
+                        .map_err(|why| format!("--http_credentials: {why}"));
+                }
                 credentials(&read(file, "--http_credentials")?)
                     .map(Secret::Credentials)
                     .map_err(|why| format!("--http_credentials: {} cannot be used: {why}", file.display()))
@@ -106,7 +112,7 @@ impl HttpFlags {
                 let file = self
                     .jwt_secret_key
                     .as_ref()
-                    .ok_or("--http_authenticators=jwt needs the secret of tokens: name a file by --jwt_secret_key")?;
+                    .ok_or("--http_authenticators=jwt needs a signing key; set --jwt_secret_key")?;
                 let mut key = read(file, "--jwt_secret_key")?;
                 key.truncate(key.trim_ascii_end().len());
                 Ok(Secret::Key(key))
@@ -116,10 +122,10 @@ impl HttpFlags {
 }
 
 impl Guard {
-    /// Whether it can be set: its secrets suffice.
+    /// Installs the authenticators.
     ///
     /// # Errors
-    /// Why not.
+    /// The JWT key is too short.
     pub(crate) fn set(&self, node: &Node) -> Result<(), String> {
         for realm in &self.realms {
             let one = |secret: &Secret| -> Result<Arc<dyn Authenticator>, String> {
@@ -144,7 +150,7 @@ fn read(file: &Path, flag: &str) -> Result<Vec<u8>, String> {
     let told = |error| format!("{flag}: {} cannot be read: {error}", file.display());
     let mode = fs::metadata(file).map_err(told)?.permissions().mode();
     if mode & 0o007 != 0 {
-        tracing::warn!(file = %file.display(), flag, "every user of this machine may use this file of secrets");
+        tracing::warn!(file = %file.display(), flag, "secret file is accessible to all users; run chmod o-rwx on it");
     }
     fs::read(file).map_err(told)
 }
@@ -159,7 +165,7 @@ fn credentials(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
         principal: String,
         secret: String,
     }
-    let all: All = serde_json::from_slice(bytes)
+    let all: All = serde_json::from_str(&crate::config::values::decode(bytes)?)
         .map_err(|error| format!("{error}; write {{\"credentials\": [{{\"principal\": \"ada\", \"secret\": \"...\"}}]}}"))?;
     let mut admitted = BTreeMap::new();
     for One { principal, secret } in all.credentials {
@@ -168,11 +174,11 @@ fn credentials(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
             return Err(format!("the principal {principal:?} needs a name without a colon, and a secret"));
         }
         if admitted.insert(principal.clone(), secret).is_some() {
-            return Err(format!("the principal {principal:?} is there twice"));
+            return Err(format!("the principal {principal:?} is listed twice"));
         }
     }
     match admitted.is_empty() {
-        true => Err("it admits nobody".to_owned()),
+        true => Err("it lists no credentials".to_owned()),
         false => Ok(admitted),
     }
 }

@@ -13,10 +13,13 @@
 
 mod args;
 mod commands;
+mod config;
 mod daemons;
 mod embedded;
 mod failure;
 mod http_flags;
+mod local_users;
+mod logging;
 mod memory;
 mod node_flags;
 mod output;
@@ -32,26 +35,33 @@ use std::{ffi::OsString, process::ExitCode};
 
 fn main() -> ExitCode {
     memory::settle();
-    let mut words = std::env::args_os();
-    let name = words.next().unwrap_or_default();
-    let name = name.to_str().and_then(|name| name.rsplit('/').next()).unwrap_or_default().to_owned();
+    let mut words = std::env::args_os().skip(1);
     let first = words.next();
-    // Before anything is opened or started: it must be the first to see its descriptors, and live before any thread.
+    // The starter forks, so it must run before any descriptor is opened or thread started.
     if first.as_ref().is_some_and(|word| word == "starter") {
         return mesos_containerizer::start_containers(mesos_executors::main);
     }
+    if let Err(error) = libprocess::os::limits::raise_open_files() {
+        eprintln!("warning: cannot raise the open files limit: {error}");
+    }
     let mut line: Vec<OsString> = vec!["mesos".into()];
-    line.extend(daemon(&name).map(OsString::from));
+    line.extend(daemon(&program_name()).map(OsString::from));
     line.extend(first);
     line.extend(words);
     match args::read(line) {
         Ok(cli) => commands::carry_out(cli),
-        // Help comes this way as well, with 0.
+        // Includes --help, whose exit status is 0.
         Err(error) => {
             let _ = error.print();
             ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
         }
     }
+}
+
+/// The file name under which this program was started.
+fn program_name() -> String {
+    let path = std::env::args_os().next().unwrap_or_default();
+    path.to_string_lossy().rsplit('/').next().unwrap_or_default().to_owned()
 }
 
 /// The subcommand that a link's name stands for.

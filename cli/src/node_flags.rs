@@ -1,8 +1,9 @@
-//! Flags of nodes: where they listen, and how they prove what they are.
+//! Flags of nodes: where they listen, and how they authenticate.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     path::PathBuf,
+    process::Command,
 };
 
 use clap::Args;
@@ -10,30 +11,33 @@ use libprocess::{Builder, Node, Role, membership::Seed, spans::OtlpHttp};
 
 use crate::{
     args::ShownFlags,
+    config::ConfigFlags,
     failure::Failure,
     http_flags::{self, HttpFlags},
+    local_users::LoopbackFlags,
+    logging::LogFlags,
 };
 
-/// How a node proves that it is of a cluster.
+/// How a node authenticates to its peers.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct KeyFlags {
-    /// File with the cluster's key, made by `mesos cluster new-key FILE` [default: /etc/mesos/cluster-key, or on loopback
-    /// one that is generated for this user].
+    /// Cluster key file, created by `mesos cluster new-key FILE` [default: /etc/mesos/cluster-key, or on loopback a key
+    /// generated for this user].
     #[arg(long = "cluster-key", env = "MESOS_CLUSTER_KEY", value_name = "FILE")]
     cluster_key: Option<PathBuf>,
-    /// Prove nobody and be proved nothing: anybody who reaches the cluster may do anything. Never joins a cluster with a key.
+    /// Disable peer authentication: anyone who can reach the cluster controls it. Traffic stays encrypted. Cannot join a
+    /// cluster that uses a key.
     #[arg(long)]
     insecure: bool,
 }
 
 impl KeyFlags {
-    /// What to do when a node does not admit somebody with these flags.
+    /// Advice for when a peer rejects these flags.
     pub(crate) fn advice(&self) -> &'static str {
         match self.insecure {
-            true => "its cluster has a key; leave --insecure away, and name the file with that key by --cluster-key",
+            true => "its cluster uses a key; remove --insecure and pass the key file with --cluster-key",
             false => {
-                "it is of a cluster with another key; name the file with its key by --cluster-key, or say --insecure if it was \
-                 started so"
+                "its cluster uses another key; pass that key file with --cluster-key, or use --insecure if the cluster does"
             }
         }
     }
@@ -48,10 +52,10 @@ impl KeyFlags {
         }
     }
 
-    /// A node of a person who looks and steers, which reaches the cluster at `there`.
+    /// Starts an operator node that can reach `there`.
     pub(crate) async fn operator(&self, there: SocketAddr) -> Result<Node, Failure> {
         let bind = SocketAddr::new(towards(there), 0);
-        self.builder(bind, Role::Operator).threads(1).start().await.map_err(Failure::new)
+        LoopbackFlags::default().apply(self.builder(bind, Role::Operator)).threads(1).start().await.map_err(Failure::new)
     }
 }
 
@@ -69,20 +73,23 @@ fn towards(there: SocketAddr) -> IpAddr {
 /// Where a daemon listens.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct BindFlags {
-    /// Address to listen at; one beyond loopback takes a cluster key.
+    /// IP address to listen on. Any address other than loopback requires a cluster key.
     #[arg(long, env = "MESOS_IP", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     ip: IpAddr,
-    /// Port for QUIC (UDP) and HTTP (TCP); 0 takes a free one [default: 5050 for a master, 5051 for an agent].
+    /// Shell command that prints the IP address to listen on, as an alternative to --ip.
+    #[arg(long = "ip_discovery_command", value_name = "COMMAND", conflicts_with = "ip")]
+    ip_discovery_command: Option<String>,
+    /// Port for QUIC (UDP) and HTTP (TCP); 0 picks a free port [default: 5050 for a master, 5051 for an agent].
     #[arg(long, env = "MESOS_PORT")]
     port: Option<u16>,
-    /// Address that others are told, where it is not the one to listen at.
+    /// IP address that other nodes connect to, if it differs from --ip.
     #[arg(long = "advertise_ip", env = "MESOS_ADVERTISE_IP", value_name = "IP")]
     advertise_ip: Option<IpAddr>,
-    /// Port that others are told, where it is not the one to listen at.
+    /// Port that other nodes connect to, if it differs from --port.
     #[arg(long = "advertise_port", env = "MESOS_ADVERTISE_PORT", value_name = "PORT")]
     advertise_port: Option<u16>,
-    /// Nodes of the cluster through which this one finds the others: names, groups and topics of actors are known on all of
-    /// them. The first node needs none. A host's name is looked up each time it is tried, and may have many addresses.
+    /// Comma-separated seed nodes of an actor cluster, whose members share actor names, groups and topics. Host names are
+    /// resolved on every attempt.
     #[arg(long, env = "MESOS_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
     join: Vec<Seed>,
     #[command(flatten)]
@@ -91,18 +98,22 @@ pub(crate) struct BindFlags {
     http: HttpFlags,
     #[command(flatten)]
     spans: SpanFlags,
+    #[command(flatten)]
+    loopback: LoopbackFlags,
+    #[command(flatten)]
+    pub(crate) log: LogFlags,
+    #[command(flatten)]
+    config: ConfigFlags,
 }
 
 /// Where the spans of messages go.
 #[derive(Args, Clone, Debug)]
 struct SpanFlags {
-    /// Collector of OpenTelemetry that is told which message caused which, on all nodes (OTLP as JSON, posted to
-    /// URL/v1/traces): http://HOST:PORT. For one that is reached by https only, run a collector on this machine that passes
-    /// them on.
+    /// OpenTelemetry collector for message spans, as `http://HOST:PORT` (OTLP JSON, posted to /v1/traces). For HTTPS,
+    /// forward through a local collector.
     #[arg(long = "trace_endpoint", env = "MESOS_TRACE_ENDPOINT", value_name = "URL")]
     endpoint: Option<String>,
-    /// With --trace_endpoint: one in so many messages that belong to no trace begins one. 0: none does, and what other nodes
-    /// began is told only.
+    /// Start a trace for one in every NUMBER untraced messages. With 0, only continue the traces of other nodes.
     #[arg(long = "trace_sample", env = "MESOS_TRACE_SAMPLE", value_name = "NUMBER", default_value_t = 1000)]
     sample: u64,
 }
@@ -119,10 +130,11 @@ impl SpanFlags {
 impl BindFlags {
     /// Starts the node of a daemon.
     pub(crate) async fn start(&self, role: Role, default_port: u16, flags: ShownFlags) -> Result<Node, Failure> {
-        let bind = SocketAddr::new(self.ip, self.port.unwrap_or(default_port));
+        let ip = self.ip_discovery_command.as_deref().map_or(Ok(self.ip), discover_ip)?;
+        let bind = SocketAddr::new(ip, self.port.unwrap_or(default_port));
         let mut builder = self.key.builder(bind, role).flags(flags).join_through(self.join.iter().cloned());
         if self.advertise_ip.is_some() || self.advertise_port.is_some() {
-            let ip = self.advertise_ip.unwrap_or(self.ip);
+            let ip = self.advertise_ip.unwrap_or(ip);
             builder = builder.advertise(SocketAddr::new(ip, self.advertise_port.unwrap_or(bind.port())));
         }
         let [readonly, readwrite] = http_flags::realms(role);
@@ -133,8 +145,19 @@ impl BindFlags {
             }
             guard.set(node)
         });
-        builder.start().await.map_err(Failure::new)
+        self.loopback.apply(builder).start().await.map_err(Failure::new)
     }
+}
+
+fn discover_ip(command: &str) -> Result<IpAddr, Failure> {
+    let failed = |why: String| Failure::new(format!("--ip_discovery_command {why}"));
+    let output =
+        Command::new("/bin/sh").args(["-c", command]).output().map_err(|error| failed(format!("failed: {error}")))?;
+    if !output.status.success() {
+        return Err(failed(format!("failed ({}): {}", output.status, String::from_utf8_lossy(&output.stderr).trim())));
+    }
+    let printed = String::from_utf8_lossy(&output.stdout);
+    printed.trim().parse().map_err(|_| failed(format!("printed {:?}; it must print one IP address", printed.trim())))
 }
 
 #[cfg(test)]

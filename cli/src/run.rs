@@ -187,6 +187,7 @@ async fn here(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
         master: args.daemons.master.clone(),
         agent: args.daemons.agent.clone(),
         agents: 1,
+        loopback: Default::default(),
     };
     let cluster = Embedded::start(plan).await?;
     let outcome = on(&cluster.master, cluster.master.address(), args, asked).await;

@@ -1,26 +1,21 @@
-//! What holds of every flag alike, as in Mesos: a variable `MESOS_<NAME>` for each, `--x` and `--no-x` for what is yes or no,
-//! and `0`, `1`, `true`, `false` as its values.
+//! Mesos conventions for all flag definitions: each has a variable `MESOS_<NAME>`, and booleans accept `0` and `1`.
 
-use std::{any::TypeId, ffi::OsString};
+use std::any::TypeId;
 
-use clap::{
-    Arg, ArgAction, Command, Error,
-    builder::BoolishValueParser,
-    error::{ContextKind, ContextValue},
-};
+use clap::{Arg, ArgAction, Command, builder::BoolishValueParser};
 
 /// Flags that are no settings.
 const NO_SETTINGS: [&str; 2] = ["help", "version"];
 
 /// A command, and those below it, with these spellings of its flags.
 pub(crate) fn as_in_mesos(command: Command) -> Command {
-    command.mut_args(|flag| with_variable(with_booleans(flag))).mut_subcommands(as_in_mesos)
+    command.mut_args(|flag| with_variable(with_booleans(flag)).hide_env_values(true)).mut_subcommands(as_in_mesos)
 }
 
 fn with_variable(flag: Arg) -> Arg {
     match flag.get_long() {
         Some(name) if flag.get_env().is_none() && !NO_SETTINGS.contains(&name) => {
-            let variable = format!("MESOS_{}", name.replace('-', "_").to_uppercase());
+            let variable = variable(name);
             flag.env(variable)
         }
         _ => flag,
@@ -39,52 +34,15 @@ fn with_booleans(flag: Arg) -> Arg {
     if takes_value { flag.require_equals(true) } else { flag }
 }
 
-/// The line with `--x=false` in place of `--no-x`, up to `--`, for all flags of `command` that are yes or no.
-pub(crate) fn without_no(command: &Command, line: Vec<OsString>) -> Vec<OsString> {
-    let mut names = Vec::new();
-    collect_yes_or_no(command, &mut names);
-    let mut flags = true;
-    let translate = |word: OsString| {
-        flags &= word != "--";
-        let name = word.to_str().filter(|_| flags).and_then(|word| word.strip_prefix("--no")?.strip_prefix(['-', '_']));
-        let name = name.map(|name| name.replace('-', "_")).filter(|name| names.contains(name));
-        name.map_or(word, |name| format!("--{name}=false").into())
-    };
-    line.into_iter().map(translate).collect()
-}
-
-/// The refusal of a value, with the variable that it came from: otherwise it blames a flag that nobody typed.
-pub(crate) fn naming_variable(mut error: Error, command: &Command, line: &[OsString]) -> Error {
-    let Some(ContextValue::String(shown)) = error.get(ContextKind::InvalidArg) else { return error };
-    let name = shown.split([' ', '=']).next().and_then(|name| name.strip_prefix("--")).unwrap_or_default().to_owned();
-    let Some(flag) = find(command, &name) else { return error };
-    let names: Vec<_> = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default()).collect();
-    let typed = line.iter().take_while(|word| *word != "--").filter_map(|word| word.to_str()?.strip_prefix("--"));
-    let typed = typed.map(|word| word.split('=').next().unwrap_or_default()).any(|word| names.contains(&word));
-    let variable = flag.get_env().filter(|variable| !typed && std::env::var_os(variable).is_some());
-    if let Some(variable) = variable {
-        let tip = format!("the value comes from the variable {}", variable.display());
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-    }
-    error
-}
-
-/// The flag of that name, of this command or of one below it.
-fn find<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
-    let own = command.get_arguments().find(|flag| flag.get_long() == Some(name));
-    own.or_else(|| command.get_subcommands().find_map(|below| find(below, name)))
-}
-
-fn collect_yes_or_no(command: &Command, names: &mut Vec<String>) {
-    let flags = command.get_arguments().filter(|flag| {
-        flag.get_value_parser().type_id() == TypeId::of::<bool>() && matches!(flag.get_action(), ArgAction::Set)
-    });
-    names.extend(flags.filter_map(|flag| flag.get_long()).map(|name| name.replace('-', "_")));
-    command.get_subcommands().for_each(|below| collect_yes_or_no(below, names));
+/// The environment variable of a flag.
+pub(crate) fn variable(flag: &str) -> String {
+    format!("MESOS_{}", flag.replace('-', "_").to_uppercase())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsString;
+
     use super::*;
     use crate::args;
 
@@ -94,10 +52,11 @@ mod tests {
 
     #[test]
     fn no_before_a_name_means_false_up_to_the_end_of_flags() {
-        let command = args::command();
-        let translated = without_no(&command, line("mesos agent --no-switch-user --no_hostname_lookup -- --no-switch_user"));
-        assert_eq!(translated, line("mesos agent --switch_user=false --hostname_lookup=false -- --no-switch_user"));
-        assert_eq!(without_no(&command, line("mesos run --no-wait x")), line("mesos run --no-wait x"));
+        let cli = args::read(line("mesos run --no-switch-user --no_insecure --no-wait -- --no-switch_user")).unwrap();
+        let shown = cli.config.values();
+        assert_eq!([&shown["switch_user"], &shown["insecure"], &shown["no-wait"]], ["false", "false", "true"]);
+        let args::Command::Run(run) = cli.command else { panic!("another command") };
+        assert_eq!(run.command, ["--no-switch_user"]);
     }
 
     #[test]

@@ -14,127 +14,125 @@ use mesos_protocol::units::{parse_bytes, parse_duration};
 #[derive(clap::Args, Clone, Debug)]
 #[command(rename_all = "snake_case")]
 pub struct Flags {
-    /// Folder for what the master keeps: the registry. Needed unless --registry=in_memory.
-    #[arg(long, env = "MESOS_WORK_DIR", value_name = "FOLDER")]
+    /// Directory for the registry. Required unless --registry=in_memory.
+    #[arg(long, env = "MESOS_WORK_DIR", value_name = "DIR")]
     pub work_dir: Option<PathBuf>,
 
-    /// Where the registry is kept: under --work_dir, or in memory only, so that agents and ids are forgotten at the end.
+    /// Where to store the registry of agents.
     #[arg(long, env = "MESOS_REGISTRY", value_enum, default_value_t = RegistryKind::ReplicatedLog)]
     pub registry: RegistryKind,
 
-    /// Longest time that saving the registry may take; then the master ends.
+    /// Timeout for a registry write.
     #[arg(long, env = "MESOS_REGISTRY_STORE_TIMEOUT", value_name = "DURATION",
           default_value = "20secs", value_parser = parse_duration)]
     pub registry_store_timeout: Duration,
 
-    /// Time between two looks for unreachable and gone agents that need not be remembered any longer.
+    /// Interval between removals of old unreachable and gone agents from the registry.
     #[arg(long, env = "MESOS_REGISTRY_GC_INTERVAL", value_name = "DURATION",
           default_value = "15mins", value_parser = parse_duration)]
     pub registry_gc_interval: Duration,
 
-    /// Longest time for which unreachable and gone agents are remembered.
+    /// How long unreachable and gone agents stay in the registry.
     #[arg(long, env = "MESOS_REGISTRY_MAX_AGENT_AGE", value_name = "DURATION",
           default_value = "2weeks", value_parser = parse_duration)]
     pub registry_max_agent_age: Duration,
 
-    /// Unreachable agents that are remembered, and gone ones; of more, the oldest are forgotten.
+    /// Maximum number of unreachable agents, and of gone agents, in the registry. The oldest are removed first.
     #[arg(long, env = "MESOS_REGISTRY_MAX_AGENT_COUNT", value_name = "NUMBER", default_value_t = 102_400)]
     pub registry_max_agent_count: usize,
 
-    /// Name of the cluster, for people.
+    /// Display name of the cluster.
     #[arg(long, env = "MESOS_CLUSTER", value_name = "NAME")]
     pub cluster: Option<String>,
 
-    /// Host name that the master shows; its address if nothing is said.
+    /// Host name that the master reports [default: its IP address].
     #[arg(long, env = "MESOS_HOSTNAME", value_name = "NAME")]
     pub hostname: Option<String>,
 
-    /// Who is offered what: hierarchical (also HierarchicalDRF), by dominant shares; or strict_priority, which serves named
-    /// roles and frameworks first.
+    /// Allocation policy: hierarchical (or HierarchicalDRF) for dominant resource fairness, or strict_priority.
     #[arg(long, env = "MESOS_ALLOCATOR", value_name = "NAME", default_value = "hierarchical", value_parser = known_policy)]
     pub allocator: String,
 
-    /// Order of roles: drf, or random with the weights.
+    /// Order in which roles get offers: drf, or random (weighted).
     #[arg(long, env = "MESOS_ROLE_SORTER", value_name = "ORDER", default_value = "drf")]
     pub role_sorter: Order,
 
-    /// Order of the frameworks of a role: drf, or random.
+    /// Order in which a role's frameworks get offers: drf or random.
     #[arg(long, env = "MESOS_FRAMEWORK_SORTER", value_name = "ORDER", default_value = "drf")]
     pub framework_sorter: Order,
 
-    /// Resources that do not count for shares, separated by commas, such as gpus.
+    /// Comma-separated resources to exclude from fair sharing, such as gpus.
     #[arg(long, env = "MESOS_FAIR_SHARING_EXCLUDED_RESOURCE_NAMES", value_name = "NAMES", value_delimiter = ',')]
     pub fair_sharing_excluded_resource_names: Vec<String>,
 
-    /// Priorities of roles with --allocator=strict_priority, such as prod=10,dev/tests=1: higher goes first; one that is not
-    /// named has that of the nearest named role above it, else 0.
+    /// Role priorities for --allocator=strict_priority, such as prod=10,dev/tests=1. Higher goes first. An unlisted role
+    /// inherits its parent's priority, or gets 0.
     #[arg(long, env = "MESOS_STRICT_PRIORITY_ROLES", value_name = "ROLE=NUMBER",
           value_delimiter = ',', value_parser = priority)]
     pub strict_priority_roles: Vec<(String, u32)>,
 
-    /// Priorities of frameworks with --allocator=strict_priority, by framework id, also before those of other roles; 0 if it is not
-    /// named.
+    /// Priorities by framework ID for --allocator=strict_priority. They apply across roles. An unlisted framework gets 0.
     #[arg(long, env = "MESOS_STRICT_PRIORITY_FRAMEWORKS", value_name = "ID=NUMBER",
           value_delimiter = ',', value_parser = priority)]
     pub strict_priority_frameworks: Vec<(String, u32)>,
 
-    /// Time between two looks at all agents; what changes in between is looked at sooner.
+    /// Interval between full allocation runs. Changes trigger an allocation sooner.
     #[arg(long, env = "MESOS_ALLOCATION_INTERVAL", value_name = "DURATION",
           default_value = "1secs", value_parser = parse_duration)]
     pub allocation_interval: Duration,
 
-    /// Time between two pings of an agent.
+    /// Interval between pings to each agent.
     #[arg(long, alias = "slave_ping_timeout", env = "MESOS_AGENT_PING_TIMEOUT",
           value_name = "DURATION", default_value = "15secs", value_parser = parse_duration)]
     pub agent_ping_timeout: Duration,
 
-    /// Pings in a row without an answer after which an agent is unreachable.
+    /// Number of consecutive missed pings after which an agent is unreachable.
     #[arg(long, alias = "max_slave_ping_timeouts", env = "MESOS_MAX_AGENT_PING_TIMEOUTS",
           value_name = "NUMBER", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub max_agent_ping_timeouts: u32,
 
-    /// Time that an agent has to come back after its connection broke, or after a fail-over; at least 10 minutes.
+    /// Time for an agent to reregister after a disconnection or a master failover. At least 10mins.
     #[arg(long, alias = "slave_reregister_timeout", env = "MESOS_AGENT_REREGISTER_TIMEOUT",
           value_name = "DURATION", default_value = "10mins", value_parser = parse_duration)]
     pub agent_reregister_timeout: Duration,
 
-    /// Time after which an offer that is not answered is taken back; never if nothing is said.
+    /// Time after which an unused offer is rescinded [default: never].
     #[arg(long, env = "MESOS_OFFER_TIMEOUT", value_name = "DURATION", value_parser = parse_duration)]
     pub offer_timeout: Option<Duration>,
 
-    /// Whether frameworks may run tasks as root.
+    /// Allow frameworks to run tasks as root.
     #[arg(long, env = "MESOS_ROOT_SUBMISSIONS", value_name = "BOOL", default_value_t = true,
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     pub root_submissions: bool,
 
-    /// Frameworks that ended and are remembered.
+    /// Maximum number of completed frameworks to keep in memory.
     #[arg(long, env = "MESOS_MAX_COMPLETED_FRAMEWORKS", value_name = "NUMBER", default_value_t = 50)]
     pub max_completed_frameworks: usize,
 
-    /// Tasks that ended and are remembered, for each framework.
+    /// Maximum number of completed tasks to keep per framework.
     #[arg(long, env = "MESOS_MAX_COMPLETED_TASKS_PER_FRAMEWORK", value_name = "NUMBER", default_value_t = 1000)]
     pub max_completed_tasks_per_framework: usize,
 
-    /// Tasks on unreachable agents that are remembered, for each framework.
+    /// Maximum number of unreachable tasks to keep per framework.
     #[arg(long, env = "MESOS_MAX_UNREACHABLE_TASKS_PER_FRAMEWORK", value_name = "NUMBER", default_value_t = 1000)]
     pub max_unreachable_tasks_per_framework: usize,
 
-    /// Memory that a regular expression of offer constraints may take in RE2.
+    /// Memory limit for a regular expression in offer constraints, as RE2 measures it.
     #[arg(long, env = "MESOS_OFFER_CONSTRAINTS_RE2_MAX_MEM", value_name = "SIZE",
           default_value = "4KB", value_parser = parse_bytes)]
     pub offer_constraints_re2_max_mem: u64,
 
-    /// Instructions that a regular expression of offer constraints may take in RE2.
+    /// Program size limit for a regular expression in offer constraints, as RE2 measures it.
     #[arg(long, env = "MESOS_OFFER_CONSTRAINTS_RE2_MAX_PROGRAM_SIZE", value_name = "NUMBER", default_value_t = 100)]
     pub offer_constraints_re2_max_program_size: usize,
 
-    /// Mistakes for tests to find.
+    /// Injected faults, for tests.
     #[arg(skip)]
     #[doc(hidden)]
     pub planted: Planted,
 }
 
-/// Mistakes that tests plant, to show that they would find them. No command line and no variable sets them.
+/// Faults that tests inject. No flag or variable sets them.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planted {
@@ -147,10 +145,10 @@ pub struct Planted {
 /// Where the registry is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RegistryKind {
-    /// Durably, under the work folder.
+    /// On disk, under --work_dir.
     #[value(name = "replicated_log")]
     ReplicatedLog,
-    /// Not beyond the life of the process.
+    /// In memory; a restart forgets all agents.
     #[value(name = "in_memory")]
     InMemory,
 }
@@ -165,20 +163,23 @@ impl Flags {
     /// A sentence that says which flag to change.
     pub fn check(&self) -> Result<(), String> {
         if self.registry == RegistryKind::ReplicatedLog && self.work_dir.is_none() {
-            return Err("a master needs a folder for its registry: set --work_dir, or --registry=in_memory".to_owned());
+            return Err("a master needs a directory for its registry: set --work_dir, or --registry=in_memory".to_owned());
         }
         if self.agent_reregister_timeout < AGENT_REREGISTER_TIMEOUT_MIN {
-            return Err("--agent_reregister_timeout must be at least 10mins, or a broken switch costs all tasks".to_owned());
+            return Err("--agent_reregister_timeout must be at least 10mins, so that tasks survive a short network outage"
+                .to_owned());
         }
         let periods = [self.agent_ping_timeout, self.allocation_interval, self.registry_gc_interval];
         if periods.iter().any(Duration::is_zero) {
             let flags = "--agent_ping_timeout, --allocation_interval and --registry_gc_interval";
-            return Err(format!("{flags} must be longer than nothing"));
+            return Err(format!("{flags} must be greater than zero"));
         }
+        self.hostname.iter().try_for_each(|name| flags::check_name("--hostname", name))?;
+        self.cluster.iter().filter(|name| !name.is_empty()).try_for_each(|name| flags::check_name("--cluster", name))?;
         self.policy().map(drop)
     }
 
-    /// Who is offered what, with all that is set for it.
+    /// The configured allocation policy.
     ///
     /// # Errors
     /// A name that no policy has, or priorities for a policy that knows none.
@@ -202,7 +203,7 @@ impl Flags {
         PatternLimits { memory_bytes_max, instructions_max: self.offer_constraints_re2_max_program_size }
     }
 
-    /// So long without an answer makes an agent unreachable: 75 s by default.
+    /// Time without a ping reply after which an agent is unreachable: 75 s by default.
     pub fn ping_timeout(&self) -> Duration {
         self.agent_ping_timeout.saturating_mul(self.max_agent_ping_timeouts)
     }
@@ -216,10 +217,10 @@ fn known_policy(name: &str) -> Result<String, Refused> {
 fn priority(text: &str) -> Result<(String, u32), String> {
     let read = text.rsplit_once('=').filter(|(name, _)| !name.is_empty());
     let read = read.and_then(|(name, number)| Some((name.to_owned(), number.parse().ok()?)));
-    read.ok_or_else(|| format!("{text:?} is no priority; write a name and a number, such as prod=10"))
+    read.ok_or_else(|| format!("{text:?} is not a priority; write a name and a number, such as prod=10"))
 }
 
-/// As if nothing had been said on the command line.
+/// The values of an empty command line.
 impl Default for Flags {
     fn default() -> Flags {
         flags::unsaid()

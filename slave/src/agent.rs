@@ -12,6 +12,7 @@ mod http;
 mod kill;
 mod register;
 mod run_task;
+mod sandbox_access;
 #[cfg(test)]
 mod tests;
 mod updates;

@@ -19,65 +19,65 @@ pub struct Flags {
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT")]
     pub master: Option<String>,
 
-    /// Folder for sandboxes and what the agent keeps, such as /var/lib/mesos.
-    #[arg(long = "work_dir", env = "MESOS_WORK_DIR", value_name = "FOLDER")]
+    /// Directory for sandboxes and agent state, such as /var/lib/mesos. Required.
+    #[arg(long = "work_dir", env = "MESOS_WORK_DIR", value_name = "DIR")]
     pub work_dir: Option<PathBuf>,
 
-    /// What the agent offers: `cpus:4;mem:1024;ports:[31000-32000]`, or a JSON array. Of cpus, mem, disk and ports what is
-    /// not mentioned is found out.
+    /// Resources to offer: `cpus:4;mem:1024;ports:[31000-32000]`, or a JSON array. Omitted cpus, mem, disk and ports are
+    /// detected.
     #[arg(long, env = "MESOS_RESOURCES", value_name = "LIST")]
     pub resources: Option<String>,
 
-    /// Role that resources are for unless they say otherwise.
+    /// Role for resources that do not name one.
     #[arg(long = "default_role", env = "MESOS_DEFAULT_ROLE", value_name = "ROLE", default_value = "*")]
     pub default_role: Role,
 
-    /// What the agent tells of itself: `rack:r2;os:linux`.
+    /// Attributes of the agent, such as `rack:r2;os:linux`.
     #[arg(long, env = "MESOS_ATTRIBUTES", value_name = "LIST")]
     pub attributes: Option<Attributes>,
 
-    /// Host name that the agent shows; the one that belongs to its address if nothing is said.
+    /// Host name that the agent reports [default: see --hostname_lookup].
     #[arg(long, env = "MESOS_HOSTNAME", value_name = "NAME")]
     pub hostname: Option<String>,
 
-    /// Whether to look up the name of its address if --hostname says nothing (the machine's own name if nobody knows it);
-    /// otherwise the address is shown.
+    /// Without --hostname, report the reverse DNS name of the agent's address, or else the machine's name. If false, report
+    /// the IP address.
     #[arg(long = "hostname_lookup", env = "MESOS_HOSTNAME_LOOKUP", value_name = "BOOL", default_value_t = true,
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     pub hostname_lookup: bool,
 
-    /// Bound of the first random wait before the agent registers; it doubles with each try up to 1mins. 0secs: no chance.
+    /// Maximum random delay before the first registration attempt. It doubles with each retry, up to 1mins.
     #[arg(long = "registration_backoff_factor", env = "MESOS_REGISTRATION_BACKOFF_FACTOR", value_name = "DURATION",
           default_value = "1secs", value_parser = parse_duration)]
     pub registration_backoff_factor: Duration,
 
-    /// Time that an executor has to register before its container is destroyed.
+    /// Time for an executor to register before its container is destroyed.
     #[arg(long = "executor_registration_timeout", env = "MESOS_EXECUTOR_REGISTRATION_TIMEOUT", value_name = "DURATION",
           default_value = "1mins", value_parser = parse_duration)]
     pub executor_registration_timeout: Duration,
 
-    /// Time that an executor has to end when told to, before its container is destroyed.
+    /// Time for an executor to shut down before its container is destroyed.
     #[arg(long = "executor_shutdown_grace_period", env = "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", value_name = "DURATION",
           default_value = "5secs", value_parser = parse_duration)]
     pub executor_shutdown_grace_period: Duration,
 
-    /// Variables of every executor's environment, as a JSON object of texts.
+    /// Environment variables for every executor, as a JSON object of strings.
     #[arg(long = "executor_environment_variables", env = "MESOS_EXECUTOR_ENVIRONMENT_VARIABLES", value_name = "JSON",
           value_parser = parse_variables)]
     pub executor_environment_variables: Option<BTreeMap<String, String>>,
 
-    /// Whether an agent that runs as root starts tasks as their framework's user.
+    /// Run each task as the user that it or its framework names. Requires root.
     #[arg(long = "switch_user", env = "MESOS_SWITCH_USER", value_name = "BOOL", default_value_t = true,
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     pub switch_user: bool,
 
-    /// Mistakes for tests to find.
+    /// Injected faults, for tests.
     #[arg(skip)]
     #[doc(hidden)]
     pub planted: Planted,
 }
 
-/// Mistakes that tests plant, to show that they would find them. No command line and no variable sets them.
+/// Faults that tests inject. No flag or variable sets them.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planted {
@@ -87,11 +87,11 @@ pub struct Planted {
 
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
     serde_json::from_str(text)
-        .map_err(|error| format!("{error}; write a JSON object of texts, for instance {{\"LANG\":\"C\"}}"))
+        .map_err(|error| format!("{error}; write a JSON object of strings, such as {{\"LANG\":\"C\"}}"))
 }
 
 impl Flags {
-    /// Whether the flags fit together: where the master is, and the folder for sandboxes.
+    /// Validates the flags, and returns the master's address and the absolute work directory.
     ///
     /// # Errors
     /// A sentence that says which flag to set.
@@ -103,10 +103,14 @@ impl Flags {
         })?;
         let work_dir = self.work_dir.clone().filter(|work_dir| !work_dir.as_os_str().is_empty());
         let work_dir =
-            work_dir.ok_or("an agent needs a folder for its sandboxes: set --work_dir, for instance /var/lib/mesos")?;
-        if !work_dir.is_absolute() {
-            return Err(format!("--work_dir={} must be absolute, such as /var/lib/mesos", work_dir.display()));
+            work_dir.ok_or("an agent needs a directory for its sandboxes: set --work_dir, for instance /var/lib/mesos")?;
+        let work_dir = std::path::absolute(&work_dir)
+            .map_err(|error| format!("cannot resolve --work_dir={}: {error}", work_dir.display()))?;
+        self.hostname.iter().try_for_each(|name| flags::check_name("--hostname", name))?;
+        for attribute in self.attributes.iter().flatten() {
+            flags::check_name("--attributes", &attribute.to_string())?;
         }
+        self.resources.iter().try_for_each(|text| crate::resources::check(text, &self.default_role))?;
         Ok((master, work_dir))
     }
 }
@@ -124,7 +128,7 @@ fn with_port(master: &str) -> Option<String> {
     }
 }
 
-/// As if nothing had been said on the command line.
+/// The values of an empty command line.
 impl Default for Flags {
     fn default() -> Flags {
         flags::unsaid()
@@ -156,7 +160,7 @@ mod tests {
         for wrong in ["here:", ":5050", "here:0", "here:70000", "zk://here:2181/mesos"] {
             assert!(check(&format!("--work_dir=/tmp/w --master={wrong}")).unwrap_err().contains("HOST:PORT"), "{wrong}");
         }
-        assert!(check("--master=here:5050 --work_dir=w").unwrap_err().contains("absolute"));
+        assert_eq!(check("--master=here:5050 --work_dir=w").unwrap().1, std::env::current_dir().unwrap().join("w"));
         for (said, meant) in [("h:1", "h:1"), ("h", "h:5050"), ("10.0.0.1", "10.0.0.1:5050"), ("::1", "[::1]:5050")] {
             let checked = check(&format!("--master={said} --work_dir=/w"));
             assert_eq!(checked.unwrap(), (meant.to_owned(), PathBuf::from("/w")));

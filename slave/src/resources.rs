@@ -1,8 +1,9 @@
-//! What the agent offers: what its flag says, and what the machine has of that which the flag does not mention.
+//! The agent's resources: those of `--resources`, and detected values for the standard resources that it omits.
 
 use mesos_containerizer::Machine;
 use mesos_protocol::{
-    resources::{InvalidResource, Name, Resource, Resources},
+    flags::check_name,
+    resources::{Amount, DiskSourceKind, InvalidResource, Name, Resource, Resources},
     roles::Role,
     values::{MiB, Range, Ranges, Scalar},
 };
@@ -22,7 +23,27 @@ const DISK_UNKNOWN: u64 = 10 * GB;
 /// Ports that tasks may be given.
 const PORTS: (u64, u64) = (31_000, 32_000);
 
-/// What the agent offers.
+/// Validates `--resources`.
+pub(crate) fn check(flag: &str, default_role: &Role) -> Result<(), String> {
+    for resource in Resource::parse_list(flag, default_role).map_err(|error| format!("--resources: {error}"))? {
+        check_name("--resources", resource.name().as_str())?;
+        if let Amount::Set(items) = resource.amount() {
+            items.iter().try_for_each(|item| check_name("--resources", item))?;
+        }
+        if let Some(source) = resource.disk().and_then(|disk| disk.source.as_ref())
+            && matches!(source.kind, DiskSourceKind::Mount | DiskSourceKind::Path)
+            && source.root.as_deref().is_none_or(str::is_empty)
+        {
+            let (kind, field) = (source.kind.name(), source.kind.name().to_lowercase());
+            return Err(format!(
+                r#"--resources: a {kind} disk has no root; add "{field}": {{"root": "/mnt/data"}} to its source"#
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The resources that the agent offers.
 ///
 /// # Errors
 /// What is wrong in the flag, with its place.

@@ -24,6 +24,7 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
         master: args.daemons.master,
         agent: args.daemons.agent,
         agents: args.agents,
+        loopback: args.loopback,
     };
     let cluster = blocking::wait(Embedded::start(plan))?;
     let nodes: Vec<Node> = cluster.agents.iter().chain([&cluster.master]).cloned().collect();

@@ -78,7 +78,7 @@ fn what_is_missing_or_wrong_is_named_with_its_flag() {
         ("--authenticate_http --http_authenticators=jwt", "", "--jwt_secret_key"),
         ("--authenticate_http --http_credentials=/nowhere/credentials", "", "/nowhere/credentials cannot be read"),
         (basic, "ada s3cret", "\"principal\""),
-        (basic, "{\"credentials\": []}", "admits nobody"),
+        (basic, "{\"credentials\": []}", "lists no credentials"),
         (basic, "{\"credentials\": [{\"principal\": \"a:b\", \"secret\": \"x\"}]}", "without a colon"),
     ] {
         let told = refused(line, text);

@@ -20,7 +20,7 @@ pub(crate) struct Inherited {
 fn picked<F: clap::Args>(names: &[&str]) -> Vec<Arg> {
     let all = F::augment_args(Command::new("all"));
     let wanted = all.get_arguments().filter(|flag| names.contains(&flag.get_id().as_str()));
-    wanted.map(|flag| flag.clone().help_heading("Flags of the embedded cluster")).collect()
+    wanted.map(|flag| flag.clone().help_heading("Embedded cluster options")).collect()
 }
 
 /// The flags of a daemon as if it had been started with what was picked.
@@ -34,7 +34,7 @@ fn read<F: clap::Args>(matches: &ArgMatches, names: &[&str]) -> Result<F, clap::
         }
     }
     let command = spelling::as_in_mesos(F::augment_args(Command::new("mesos")));
-    F::from_arg_matches(&command.try_get_matches_from(line)?)
+    F::from_arg_matches(&crate::config::load(command, line)?.0)
 }
 
 impl clap::Args for Inherited {

@@ -1,6 +1,7 @@
 //! Where a program's log goes: to stderr, as text or as JSON lines.
 
 mod stderr;
+mod tee;
 
 use std::{io::IsTerminal, str::FromStr, time::Duration};
 
@@ -8,10 +9,13 @@ use libprocess::logging::{highest, wants};
 use tracing::{Event, Metadata, Subscriber, level_filters::LevelFilter, span, subscriber::Interest};
 use tracing_subscriber::{
     EnvFilter, Layer,
+    fmt::MakeWriter,
     layer::{Context, Filter, SubscriberExt},
     registry::LookupSpan,
     util::SubscriberInitExt,
 };
+
+pub use tee::to_stderr_and;
 
 /// The words that stand for how much is logged.
 const WORDS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
@@ -45,11 +49,15 @@ impl FromStr for Level {
 ///
 /// A second call changes nothing: a program has one log.
 pub fn to_stderr(level: &Level, json: bool) {
+    install(level, json, std::io::stderr().is_terminal(), || stderr::Stderr);
+}
+
+fn install(level: &Level, json: bool, colours: bool, writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static) {
     let filter = EnvFilter::new(&level.0);
-    let log = tracing_subscriber::fmt::layer().with_writer(|| stderr::Stderr);
+    let log = tracing_subscriber::fmt::layer().with_writer(writer);
     let log = match json {
         true => log.json().with_filter(Raised(filter)).boxed(),
-        false => log.with_ansi(std::io::stderr().is_terminal()).with_target(false).with_filter(Raised(filter)).boxed(),
+        false => log.with_ansi(colours).with_target(false).with_filter(Raised(filter)).boxed(),
     };
     drop(tracing_subscriber::registry().with(log).try_init());
 }

@@ -1,4 +1,4 @@
-//! `POST /master/kill`: an operator kills a task.
+//! `POST /master/kill`: kills a task. A restricted local user may kill only their own tasks.
 
 use libprocess::http::{Request, Response};
 use mesos_protocol::ids::{FrameworkId, TaskId};
@@ -16,7 +16,7 @@ struct Kill {
 /// Kills a task, if it is clear which one is meant.
 pub(crate) fn answer(master: &mut Master, request: &Request) -> Response {
     if request.method != "POST" {
-        return Response::error(405, "only POST kills");
+        return Response::error(405, "use POST to kill a task");
     }
     let kill: Kill = match serde_json::from_slice(&request.body) {
         Ok(kill) => kill,
@@ -27,11 +27,21 @@ pub(crate) fn answer(master: &mut Master, request: &Request) -> Response {
     };
     match which(master, &kill) {
         Ok(framework) => {
+            if let Some(caller) = request.restricted_user()
+                && caller.name().is_none_or(|name| user_of(master, &framework, &kill.task_id) != Some(name))
+            {
+                return caller.refuse("kill another user's task");
+            }
             master.kill((framework.clone(), kill.task_id.clone()), None, None);
             Response::json(&serde_json::json!({ "framework_id": framework, "task_id": kill.task_id }))
         }
         Err(refused) => refused,
     }
+}
+
+fn user_of<'a>(master: &'a Master, framework: &FrameworkId, task: &TaskId) -> Option<&'a str> {
+    let framework = master.state.frameworks.get(framework)?;
+    Some(framework.tasks.get(task)?.task.user.as_deref().unwrap_or(&framework.info.user))
 }
 
 fn which(master: &Master, kill: &Kill) -> Result<FrameworkId, Response> {
@@ -43,7 +53,7 @@ fn which(master: &Master, kill: &Kill) -> Result<FrameworkId, Response> {
     match (found.next(), found.next()) {
         (Some(framework), None) => Ok(framework),
         (Some(_), Some(_)) => {
-            Err(Response::error(409, &format!("several frameworks have a task {task}; say which with framework_id")))
+            Err(Response::error(409, &format!("several frameworks have a task {task}; set framework_id to choose one")))
         }
         (None, _) => Err(Response::error(404, &format!("no task {task} runs; `mesos tasks` shows those that do"))),
     }

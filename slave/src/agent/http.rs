@@ -11,7 +11,7 @@ use mesos_protocol::{
 };
 use serde_json::{Value, json};
 
-use super::{Agent, Message, Phase};
+use super::{Agent, Message, Phase, sandbox_access};
 use crate::{
     state::{Entry, Executor, Framework},
     views,
@@ -127,8 +127,12 @@ impl Agent {
             Err(response) => return reply.send(response),
         };
         let raw = request.query.get("format").is_some_and(|format| format == "raw");
-        let reading = self.args.launcher.read(path, offset, length);
+        let (launcher, allowed) = (self.args.launcher.clone(), sandbox_access::authorize(request.restricted_user(), path));
         let answered = async move {
+            let reading = match allowed.await {
+                Ok(path) => launcher.read(path, offset, length),
+                Err(refused) => return reply.send(refused),
+            };
             reply.send(match reading.await {
                 Ok(Chunk { data, offset }) if raw => {
                     let mut response = Response::bytes("application/octet-stream", data);
@@ -145,11 +149,16 @@ impl Agent {
     }
 
     fn browse(&self, request: &Request, reply: Reply<Response>, ctx: &mut Context<Self>) {
-        let listing = match self.sandbox_path(request) {
-            Ok(path) => self.args.launcher.browse(path),
+        let launcher = self.args.launcher.clone();
+        let allowed = match self.sandbox_path(request) {
+            Ok(path) => sandbox_access::authorize(request.restricted_user(), path),
             Err(response) => return reply.send(response),
         };
         let answered = async move {
+            let listing = match allowed.await {
+                Ok(path) => launcher.browse(path),
+                Err(refused) => return reply.send(refused),
+            };
             reply.send(match listing.await {
                 Ok(entries) => Response::json(&entries),
                 Err(error) => Response::error(error.status(), &error.to_string()),

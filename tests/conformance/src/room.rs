@@ -35,7 +35,7 @@ impl Room {
         let number = ROOMS.fetch_add(1, Ordering::Relaxed);
         let tag = format!("conformance-{}-{number}-room", std::process::id());
         let folder = tempfile::Builder::new().prefix(&tag).tempdir().unwrap_or_else(|error| panic!("no folder: {error}"));
-        for name in ["home", "tmp"] {
+        for name in ["etc", "home", "tmp"] {
             fs::create_dir(folder.path().join(name)).unwrap_or_else(|error| panic!("no folder {name}: {error}"));
         }
         Room { folder, tag, mesos: mesos.path.clone() }
@@ -77,6 +77,7 @@ impl Room {
             .env_remove("XDG_RUNTIME_DIR")
             .env_remove("XDG_CONFIG_HOME")
             .env("CONFORMANCE_ROOM", &self.tag)
+            .env("MESOS_CONFIG_ROOT", self.path("etc"))
             .env("NO_COLOR", "1")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

@@ -4,11 +4,13 @@
 mod architecture;
 mod cluster;
 mod commands;
+mod configuration;
 mod faults;
 mod five;
 mod flags;
 mod harness;
 mod journal;
+mod limits;
 mod looking;
 mod nodes;
 mod refusals;

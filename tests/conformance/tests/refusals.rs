@@ -85,8 +85,8 @@ fn hints_fit_what_was_typed() {
     let room = Room::new(mesos);
     let (_master, address) = room.master();
     let stranger = room.run(&["run", "--insecure", "--master", &address, "true"], SOON);
-    refused(&stranger, &["leave --insecure away"]);
-    assert!(!stranger.stderr.contains("say --insecure"), "{}", stranger.stderr);
+    refused(&stranger, &["remove --insecure"]);
+    assert!(!stranger.stderr.contains("use --insecure"), "{}", stranger.stderr);
     let nobody = format!("localhost:{}", ports::free());
     let absent = room.run(&["tree", "--master", &address, "--node", &nobody], SOON);
     refused(&absent, &["is a node there?"]);

@@ -1,0 +1,222 @@
+//! The configuration loader. It merges the command line, the environment and the files under `/etc` into one canonical command
+//! line, which clap then parses. Everything is derived from the clap definitions, so a new flag needs no code here.
+
+mod command_line;
+mod etc;
+mod names;
+pub(crate) mod reference;
+mod unsupported;
+pub(crate) mod values;
+
+use std::{
+    collections::BTreeMap,
+    ffi::{OsStr, OsString},
+    fmt,
+    path::{Path, PathBuf},
+};
+
+use clap::{
+    Arg, ArgMatches, Command,
+    error::{ContextKind, ContextValue, ErrorKind},
+};
+
+use command_line::CommandLine;
+use names::{Daemon, Scope, Target};
+
+/// Where a value comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    CommandLine,
+    Variable(String),
+    File(PathBuf),
+    /// A variable that a shell script in `/etc/default` sets.
+    Script(String, PathBuf),
+    Default,
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Source::CommandLine => f.write_str("command line"),
+            Source::Variable(name) => write!(f, "variable {name}"),
+            Source::File(path) => write!(f, "file {}", path.display()),
+            Source::Script(name, path) => write!(f, "variable {name} in {}", path.display()),
+            Source::Default => f.write_str("default"),
+        }
+    }
+}
+
+/// A name and value as one source spells them. A switch has no value.
+struct Entry {
+    name: String,
+    value: Option<OsString>,
+    source: Source,
+}
+
+/// The effective value of a flag, with secrets hidden.
+#[derive(Debug)]
+pub(crate) struct Setting {
+    pub(crate) value: Option<String>,
+    pub(crate) source: Source,
+}
+
+/// What the loader found.
+#[derive(Debug, Default)]
+pub(crate) struct Loaded {
+    pub(crate) settings: BTreeMap<String, Setting>,
+    /// To be logged once logging is set up.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Loaded {
+    /// The flags that have a value, for `/flags`.
+    pub(crate) fn values(&self) -> BTreeMap<String, String> {
+        self.settings.iter().filter_map(|(name, setting)| Some((name.clone(), setting.value.clone()?))).collect()
+    }
+}
+
+/// Parses `line`, whose first word is the program's name, together with all other sources.
+pub(crate) fn load(command: Command, line: Vec<OsString>) -> Result<(ArgMatches, Loaded), clap::Error> {
+    let mut loader = Loader { scope: Scope::new(&command), chosen: BTreeMap::new(), warnings: Vec::new() };
+    let line = loader.merge(line).map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")))?;
+    let matches = loader.without_variables(command.clone()).try_get_matches_from(line);
+    let matches = matches.map_err(|error| loader.name_source(error))?;
+    let settings = loader.settings(&matches);
+    Ok((matches, Loaded { settings, warnings: loader.warnings }))
+}
+
+struct Loader<'a> {
+    scope: Scope<'a>,
+    /// The winning value of each flag that is set, by canonical name.
+    chosen: BTreeMap<String, (OsString, Source)>,
+    warnings: Vec<String>,
+}
+
+impl Loader<'_> {
+    /// Applies the sources in order of falling precedence.
+    fn merge(&mut self, line: Vec<OsString>) -> Result<Vec<OsString>, String> {
+        let CommandLine { mut words, flags_at, asks_for_help } = self.read_command_line(line)?;
+        if asks_for_help {
+            return Ok(words);
+        }
+        let variables = std::env::vars_os().filter_map(|(name, value)| {
+            let name = name.into_string().ok()?;
+            Some(Entry { name: self.scope.flag_of_variable(&name)?, value: Some(value), source: Source::Variable(name) })
+        });
+        let mut added = self.apply(variables.collect())?;
+        let root = self.chosen.get("config_root").map_or(Path::new(etc::ROOT), |(root, _)| Path::new(root));
+        for layer in etc::layers(root, &self.scope)? {
+            added.extend(self.apply(layer)?);
+        }
+        words.splice(flags_at..flags_at, added);
+        Ok(words)
+    }
+
+    /// Applies entries of equal precedence, and returns the words to add to the command line.
+    fn apply(&mut self, layer: Vec<Entry>) -> Result<Vec<OsString>, String> {
+        let overridden: Vec<String> = self.chosen.keys().cloned().collect();
+        let mut words = Vec::new();
+        for entry in layer {
+            let Some((target, negated)) = self.scope.find(&entry.name) else {
+                self.unknown(&entry)?;
+                continue;
+            };
+            let name = target.name();
+            if overridden.iter().any(|set| set == name) {
+                continue;
+            }
+            let earlier = self.chosen.get(name).cloned();
+            let word = self.set(target, negated, entry.value.as_deref(), &entry.source)?;
+            match earlier {
+                None => words.extend(word),
+                Some((value, _)) if value == self.chosen[name].0 => {}
+                Some((_, other)) => {
+                    return Err(format!("{other} and {} set --{name} to different values; remove one", entry.source));
+                }
+            }
+        }
+        Ok(words)
+    }
+
+    /// Records a value, and returns the word that passes it to clap.
+    fn set(
+        &mut self,
+        target: Target<'_>,
+        negated: bool,
+        raw: Option<&OsStr>,
+        source: &Source,
+    ) -> Result<Option<OsString>, String> {
+        let name = target.name();
+        let failed = |why: String| format!("--{name} ({source}): {why}");
+        let value = values::resolve(target, negated, raw, self.scope.daemon.is_some()).map_err(failed)?;
+        let is_first = self.chosen.insert(name.to_owned(), (value.clone(), source.clone())).is_none();
+        match target {
+            Target::Unsupported(_, group) => {
+                group.check(&value.to_string_lossy()).map_err(failed)?;
+                self.warnings.extend(is_first.then(|| format!("--{name} ({source}) has no effect: {}", group.reason)));
+                Ok(None)
+            }
+            Target::Flag(flag) if !flag.get_action().takes_values() => {
+                Ok((value == "true").then(|| format!("--{name}").into()))
+            }
+            Target::Flag(_) => Ok(Some([format!("--{name}=").into(), value].into_iter().collect())),
+        }
+    }
+
+    fn unknown(&mut self, Entry { name, source, .. }: &Entry) -> Result<(), String> {
+        // Programs share an environment, but each daemon has its own directory.
+        let is_shared = !matches!(source, Source::File(_));
+        if self.scope.daemon.is_none() || (is_shared && self.scope.is_used_elsewhere(name)) {
+            return Ok(());
+        }
+        if ["authenticat", "authoriz", "isolat"].iter().any(|prefix| name.starts_with(prefix)) {
+            return Err(format!(
+                "{source} looks like a security setting, but there is no flag --{name}; correct or remove it"
+            ));
+        }
+        self.warnings.push(format!("ignoring unknown {source}"));
+        Ok(())
+    }
+
+    /// Keeps clap from reading variables that the canonical command line cannot override.
+    fn without_variables(&self, command: Command) -> Command {
+        let strip = |flag: Arg| {
+            let is_chosen = flag.get_long().is_some_and(|name| self.chosen.contains_key(name));
+            if is_chosen && (flag.is_global_set() || !flag.get_action().takes_values()) { flag.env(None) } else { flag }
+        };
+        command.mut_args(strip).mut_subcommands(|below| self.without_variables(below))
+    }
+
+    /// Adds the source of a bad value, so that the error does not blame a flag that nobody typed.
+    fn name_source(&self, mut error: clap::Error) -> clap::Error {
+        let Some(ContextValue::String(usage)) = error.get(ContextKind::InvalidArg) else { return error };
+        let name = usage.trim_start_matches('-').split([' ', '=', '[']).next().unwrap_or_default();
+        if let Some((_, source)) = self.chosen.get(name).filter(|(_, source)| *source != Source::CommandLine) {
+            let tip = format!("the value comes from the {source}");
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        }
+        error
+    }
+
+    fn settings(&self, mut matches: &ArgMatches) -> BTreeMap<String, Setting> {
+        while let Some((_, below)) = matches.subcommand() {
+            matches = below;
+        }
+        let setting = |flag: &Arg| {
+            let name = flag.get_long()?;
+            let raw = matches.try_get_raw(flag.get_id().as_str()).ok()?;
+            let value = raw.map(|raw| values::redact(name, raw.map(OsStr::to_string_lossy).collect::<Vec<_>>().join(",")));
+            let source = self.chosen.get(name).map_or(Source::Default, |(_, source)| source.clone());
+            Some((name.to_owned(), Setting { value, source }))
+        };
+        self.scope.flags().filter_map(setting).collect()
+    }
+}
+
+/// The flag that locates the configuration files.
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct ConfigFlags {
+    /// Directory that holds the configuration files: mesos-master/, mesos-slave/, mesos/zk and default/mesos*.
+    #[arg(long = "config_root", value_name = "DIR", default_value = etc::ROOT)]
+    config_root: PathBuf,
+}

@@ -1,0 +1,130 @@
+//! Maps every spelling of a name to its flag.
+
+use std::any::TypeId;
+
+use clap::{Arg, Command};
+
+use super::unsupported::{self, Group};
+
+/// Names from older Mesos releases. In addition, `slave` stands for `agent` everywhere.
+pub(super) const RENAMED: [(&str, &str); 6] = [
+    ("authenticate", "authenticate_frameworks"),
+    ("authenticate_http", "authenticate_http_readwrite"),
+    ("credentials", "http_credentials"),
+    ("docker_sandbox_directory", "sandbox_directory"),
+    ("docker_sock", "docker_socket"),
+    ("user_sorter", "role_sorter"),
+];
+
+/// `MESOS_*` variables that an agent sets for its tasks, or that frameworks read.
+const OTHER_VARIABLES: &str = "agent_endpoint agent_id agent_pid allocation_role checkpoint container_id directory executor_id \
+    failover_timeout framework_id native_java_library native_library principal sandbox subscription_backoff_max";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Daemon {
+    Master,
+    Agent,
+    /// `mesos local`, which is both.
+    Local,
+}
+
+/// What a name refers to.
+#[derive(Clone, Copy)]
+pub(super) enum Target<'a> {
+    Flag(&'a Arg),
+    Unsupported(&'static str, &'static Group),
+}
+
+impl<'a> Target<'a> {
+    pub(super) fn name(self) -> &'a str {
+        match self {
+            Target::Flag(flag) => flag.get_long().unwrap_or_default(),
+            Target::Unsupported(name, _) => name,
+        }
+    }
+
+    pub(super) fn is_boolean(self) -> bool {
+        matches!(self, Target::Flag(flag) if flag.get_value_parser().type_id() == TypeId::of::<bool>())
+    }
+}
+
+/// The flags of the selected subcommand.
+pub(super) struct Scope<'a> {
+    root: &'a Command,
+    command: &'a Command,
+    globals: Vec<&'a Arg>,
+    pub(super) daemon: Option<Daemon>,
+}
+
+impl<'a> Scope<'a> {
+    pub(super) fn new(root: &'a Command) -> Scope<'a> {
+        Scope { root, command: root, globals: Vec::new(), daemon: None }
+    }
+
+    /// Descends into the subcommand `word`, if there is one.
+    pub(super) fn enter(&mut self, word: &str) -> bool {
+        let Some(below) = self.command.find_subcommand(word) else { return false };
+        self.globals.extend(self.command.get_arguments().filter(|flag| flag.is_global_set()));
+        self.command = below;
+        self.daemon = match below.get_name() {
+            "master" => Some(Daemon::Master),
+            "agent" => Some(Daemon::Agent),
+            "local" => Some(Daemon::Local),
+            _ => None,
+        };
+        true
+    }
+
+    pub(super) fn flags(&self) -> impl Iterator<Item = &'a Arg> {
+        self.command.get_arguments().chain(self.globals.iter().copied()).filter(|flag| flag.get_long().is_some())
+    }
+
+    /// The target of a name, and whether the name negates it with `no-`. Defined flags win over unsupported ones.
+    pub(super) fn find(&self, name: &str) -> Option<(Target<'a>, bool)> {
+        let exact = |name: &str| {
+            let name = canonical(name);
+            let defined = self.flags().find(|flag| is_named(flag, &name)).map(Target::Flag);
+            defined.or_else(|| unsupported::find(self.daemon?, &name).map(|(name, group)| Target::Unsupported(name, group)))
+        };
+        exact(name).map(|target| (target, false)).or_else(|| {
+            let target = exact(name.strip_prefix("no")?.strip_prefix(['-', '_'])?)?;
+            (target.is_boolean() || matches!(target, Target::Unsupported(..))).then_some((target, true))
+        })
+    }
+
+    /// The flag name that a variable spells, or `None` if the variable is not meant for this command.
+    pub(super) fn flag_of_variable(&self, variable: &str) -> Option<String> {
+        if let Some(flag) = self.flags().find(|flag| flag.get_env().is_some_and(|own| own == variable)) {
+            return flag.get_long().map(str::to_owned);
+        }
+        if variable == "LIBPROCESS_SSL_ENABLED" {
+            return Some(variable.to_lowercase());
+        }
+        let name = variable.strip_prefix("MESOS_")?.to_lowercase();
+        // A flag that declares an unusual variable does not read the usual one.
+        let opted_out = matches!(self.find(&name), Some((Target::Flag(flag), _))
+            if flag.get_env().is_none_or(|own| *own != *crate::spelling::variable(flag.get_long().unwrap_or_default())));
+        (!opted_out).then_some(name)
+    }
+
+    /// Whether another command or program reads the variable of this name.
+    pub(super) fn is_used_elsewhere(&self, name: &str) -> bool {
+        fn defines(command: &Command, name: &str) -> bool {
+            command.get_arguments().any(|flag| is_named(flag, name))
+                || command.get_subcommands().any(|below| defines(below, name))
+        }
+        let name = canonical(name);
+        defines(self.root, &name)
+            || unsupported::find(Daemon::Local, &name).is_some()
+            || OTHER_VARIABLES.split(' ').any(|other| other == name)
+    }
+}
+
+fn canonical(name: &str) -> String {
+    let name = name.replace('-', "_").replace("slave", "agent");
+    RENAMED.iter().find(|(old, _)| *old == name).map_or(name, |(_, new)| (*new).to_owned())
+}
+
+fn is_named(flag: &Arg, name: &str) -> bool {
+    flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default()).any(|own| canonical(own) == name)
+}

@@ -1,0 +1,202 @@
+//! Flags of Apache Mesos that are not implemented. A flag that a daemon defines takes precedence over this table.
+//!
+//! A flag that asks for security or isolation must be refused: ignoring it would leave the operator unprotected.
+
+use super::{Daemon, values};
+use Policy::{Ignored, Off, Only, Refused};
+
+/// Which values are accepted, with a warning that the flag has no effect.
+#[derive(Clone, Copy)]
+pub(super) enum Policy {
+    Ignored,
+    Refused,
+    /// Only false.
+    Off,
+    /// Only a comma-separated list of these values, which describe what the daemon does anyway.
+    Only(&'static [&'static str]),
+}
+
+/// Flags with the same policy and reason.
+pub(super) struct Group {
+    pub(super) policy: Policy,
+    pub(super) reason: &'static str,
+    /// Separated by spaces. A trailing `*` matches any suffix.
+    pub(super) names: &'static str,
+}
+
+impl Group {
+    pub(super) fn depends_on_value(&self) -> bool {
+        matches!(self.policy, Off | Only(_))
+    }
+
+    /// Returns the reason if `value` is refused. An empty value asks for nothing.
+    pub(super) fn check(&self, value: &str) -> Result<(), String> {
+        let reason = self.reason;
+        match self.policy {
+            Off if values::boolean(value.as_ref()) == Some(false) => Ok(()),
+            Off => Err(format!("only false is supported: {reason}")),
+            Refused if !value.is_empty() => Err(format!("not supported, remove it: {reason}")),
+            Refused | Ignored => Ok(()),
+            Only(accepted) => {
+                match value.split([',', '\n']).map(str::trim).find(|item| !item.is_empty() && !accepted.contains(item)) {
+                    Some(item) => Err(format!("{item:?} is not supported: {reason}; accepted: {}", accepted.join(", "))),
+                    None => Ok(()),
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn groups(daemon: Daemon) -> impl Iterator<Item = &'static Group> {
+    let master = MASTER.iter().filter(move |_| daemon != Daemon::Agent);
+    BOTH.iter().chain(master).chain(AGENT.iter().filter(move |_| daemon != Daemon::Master))
+}
+
+pub(super) fn find(daemon: Daemon, name: &str) -> Option<(&'static str, &'static Group)> {
+    let matches = |pattern: &&str| pattern.strip_suffix('*').map_or(*pattern == name, |prefix| name.starts_with(prefix));
+    groups(daemon).find_map(|group| Some((group.names.split(' ').find(matches)?, group)))
+}
+
+const fn group(policy: Policy, reason: &'static str, names: &'static str) -> Group {
+    Group { policy, reason, names }
+}
+
+const KEY: &str = "nodes authenticate with the cluster key, not with per-principal credentials";
+const ISOLATION: &str = "tasks run as plain processes, without cgroups, namespaces or enforced limits";
+const IMAGES: &str = "Docker and container images are not implemented";
+const ACLS: &str = "access control lists, allow lists and rate limits are not enforced";
+const MODULES: &str = "modules cannot be loaded";
+const NETWORK: &str = "tasks use the host network, without port or bandwidth isolation";
+
+const BOTH: &[Group] = &[
+    group(Refused, ACLS, "acls firewall_rules"),
+    group(Refused, MODULES, "hooks master_detector modules modules_dir"),
+    group(
+        Off,
+        "mesos local has no HTTP authentication; run mesos master and mesos agent",
+        "authenticate_http_readonly authenticate_http_readwrite",
+    ),
+    group(Off, "HTTP is served without TLS; traffic between nodes is always encrypted", "libprocess_ssl_enabled"),
+    group(
+        Ignored,
+        "logs are written unbuffered to stderr and --log_dir",
+        "external_log_file initialize_driver_logging logbufsecs",
+    ),
+    group(Ignored, "the daemon raises its own open files limit; set other limits in the service manager", "ulimit"),
+    group(Ignored, "fault domains are not implemented", "domain"),
+    group(Ignored, "there is no built-in memory profiler", "memory_profiling"),
+    group(Ignored, "ZooKeeper is not used", "zk_session_timeout"),
+];
+
+const MASTER: &[Group] = &[
+    group(Refused, "ZooKeeper is not used; list the masters in --masters", "zk"),
+    group(Refused, ACLS, "rate_limits roles"),
+    group(Only(&["*"]), ACLS, "whitelist"),
+    group(Only(&["local"]), ACLS, "authorizers"),
+    group(Refused, MODULES, "master_contender"),
+    group(Off, KEY, "authenticate_agents authenticate_frameworks authenticate_http_frameworks"),
+    group(Only(&["crammd5"]), KEY, "authenticators"),
+    group(Only(&["basic"]), KEY, "http_framework_authenticators"),
+    group(Ignored, KEY, "authentication_v0_timeout"),
+    group(Off, "the strict registry was removed from Mesos", "registry_strict"),
+    group(Off, "fault domains are not implemented", "require_agent_domain"),
+    group(Ignored, "the registry initializes and recovers by itself", "log_auto_initialize registry_fetch_timeout"),
+    group(
+        Ignored,
+        "the removal of unreachable agents is not limited",
+        "agent_removal_rate_limit recovery_agent_removal_limit",
+    ),
+    group(
+        Ignored,
+        "this allocator setting is not configurable",
+        "allocator_agent_recovery_factor allocator_recovery_timeout filter_gpu_resources max_executors_per_agent \
+         min_allocatable_resources weights",
+    ),
+    group(Ignored, "the master reports --hostname, or else its IP address", "hostname_lookup"),
+    group(
+        Ignored,
+        "the web UI, operator event stream and per-framework metrics are not implemented",
+        "max_operator_event_stream_subscribers publish_per_framework_metrics webui_dir",
+    ),
+];
+
+const AGENT: &[Group] = &[
+    group(Refused, KEY, "credential"),
+    group(Only(&["crammd5"]), KEY, "authenticatee"),
+    group(Ignored, KEY, "authentication_backoff_factor authentication_timeout_max authentication_timeout_min"),
+    group(Only(&["local"]), ACLS, "authorizer"),
+    group(Refused, MODULES, "secret_resolver"),
+    group(Ignored, MODULES, "container_logger disk_profile_adaptor qos_controller resource_estimator"),
+    group(Only(&["posix/cpu", "posix/mem", "filesystem/posix", "process"]), ISOLATION, "isolation"),
+    group(Only(&["posix"]), ISOLATION, "launcher"),
+    group(
+        Refused,
+        ISOLATION,
+        "agent_subsystems allowed_devices bounding_capabilities cgroups_net_cls_primary_handle \
+         cgroups_net_cls_secondary_handles default_container_info default_container_shm_size effective_capabilities \
+         nvidia_gpu_devices seccomp_config_dir seccomp_profile_name volume_gid_range",
+    ),
+    group(
+        Off,
+        ISOLATION,
+        "cgroups_enable_cfs cgroups_limit_swap disallow_sharing_agent_ipc_namespace \
+         disallow_sharing_agent_pid_namespace enforce_container_disk_quota xfs_kill_containers",
+    ),
+    group(
+        Ignored,
+        ISOLATION,
+        "cgroups_cpu_enable_pids_and_tids_count cgroups_destroy_timeout cgroups_hierarchy cgroups_root \
+         container_disk_watch_interval host_path_volume_force_creation perf_duration perf_events perf_interval \
+         revocable_cpu_low_priority systemd_enable_support systemd_runtime_directory xfs_project_range \
+         xfs_quota_headroom",
+    ),
+    group(Only(&["mesos"]), "the Docker and external containerizers are not implemented", "containerizers"),
+    group(Refused, "the external containerizer was removed from Mesos", "containerizer_path default_container_image"),
+    group(Refused, IMAGES, "image_providers"),
+    group(
+        Ignored,
+        IMAGES,
+        "appc_simple_discovery_uri_prefix appc_store_dir docker docker_config docker_ignore_runtime docker_kill_orphans \
+         docker_mesos_image docker_registry docker_remove_delay docker_socket docker_stop_timeout docker_store_dir \
+         docker_volume_checkpoint_dir docker_volume_chown image_gc_config image_provisioner_backend sandbox_directory",
+    ),
+    group(
+        Refused,
+        NETWORK,
+        "container_ports_isolated_range egress_rate_limit_per_container egress_* ingress_rate_limit_per_container \
+         ingress_* network_cni_config_dir network_cni_plugins_dir",
+    ),
+    group(Off, NETWORK, "enforce_container_ports"),
+    group(
+        Ignored,
+        NETWORK,
+        "check_agent_port_range_only container_ports_watch_interval default_container_dns ephemeral_ports_per_container \
+         eth0_name lo_name network_cni_metrics network_cni_root_dir_persist network_enable_snmp_statistics \
+         network_enable_socket_statistics network_enable_socket_statistics_details \
+         network_enable_socket_statistics_summary",
+    ),
+    group(Off, "executors authenticate with certificates, and do not use HTTP", "authenticate_http_executors"),
+    group(
+        Ignored,
+        "the executor is built in, and reconnects by itself over QUIC",
+        "domain_socket_location executor_reregistration_retry_interval executor_reregistration_timeout \
+         http_command_executor http_executor_domain_sockets http_heartbeat_interval launcher_dir",
+    ),
+    group(
+        Ignored,
+        "the fetcher is not implemented",
+        "fetcher_cache_dir fetcher_cache_size fetcher_stall_timeout frameworks_home hadoop_home",
+    ),
+    group(
+        Ignored,
+        "oversubscription and resource providers are not implemented",
+        "csi_plugin_config_dir oversubscribed_resources_interval qos_correction_interval_min \
+         resource_provider_config_dir",
+    ),
+    group(
+        Ignored,
+        "this agent setting is not configurable",
+        "agent_features disk_watch_interval gc_non_executor_container_sandboxes max_completed_executors_per_framework",
+    ),
+    group(Ignored, "it was removed from Mesos", "resource_monitoring_interval"),
+];

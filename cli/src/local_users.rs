@@ -1,0 +1,46 @@
+//! What the other users of a host may do over HTTP on loopback. Routes that are not listed here are closed to them.
+
+use clap::Args;
+use libprocess::{Builder, http::LocalUsers};
+
+/// Cluster views and metrics.
+const VIEWS: &[&str] = &[
+    "/containers",
+    "/help",
+    "/master/frameworks",
+    "/master/masters",
+    "/master/offers",
+    "/master/redirect",
+    "/master/slaves",
+    "/master/state",
+    "/master/tasks",
+    "/metrics",
+    "/metrics/snapshot",
+    "/redirect",
+    "/slave(1)/containers",
+    "/slave(1)/state",
+    "/state",
+    "/system/stats.json",
+];
+
+/// Routes whose handlers check that the task belongs to the caller.
+const OWN_TASKS: &[&str] = &["/files/browse", "/files/read", "/master/kill"];
+
+const ADVICE: &str = "for full access, join the group mesos, send credentials (see --authenticate_http_readwrite), or start the \
+                      daemon with --trust_loopback";
+
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub(crate) struct LoopbackFlags {
+    /// Give every local user full HTTP access on loopback. By default only root, the daemon's user and the group mesos have it.
+    #[arg(long = "trust_loopback")]
+    trust_loopback: bool,
+}
+
+impl LoopbackFlags {
+    pub(crate) fn apply(self, builder: Builder) -> Builder {
+        if self.trust_loopback {
+            return builder;
+        }
+        builder.local_users(LocalUsers::new("mesos", ADVICE).allow(VIEWS.iter().chain(OWN_TASKS).copied()))
+    }
+}

@@ -1,0 +1,119 @@
+//! What the other users of a host may do over HTTP on loopback.
+
+use std::{
+    fs,
+    os::unix::{fs::PermissionsExt, process::CommandExt},
+    time::Duration,
+};
+
+use mesos_conformance::{Program, Room, binary, http, ports, skip};
+use serde_json::{Value, json};
+
+const SOON: Duration = Duration::from_secs(60);
+const DAEMON: u32 = 1;
+const NOBODY: u32 = 65534;
+const NO_ACCOUNT: u32 = 54321;
+
+fn room() -> Option<Room> {
+    let room = binary::with_commands(&["master", "local", "run"]).filter(|_| skip::needs_root()).map(Room::new)?;
+    for directory in ["", "tmp"] {
+        fs::set_permissions(room.path(directory), fs::Permissions::from_mode(0o711)).unwrap();
+    }
+    Some(room)
+}
+
+/// Sends a request from a process of the user `uid`. Returns the status and the whole response.
+fn send(room: &Room, uid: u32, address: &str, head: &str, body: &str) -> (u16, String) {
+    let request = format!("{head}\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let script = "exec 3<>/dev/tcp/${0/://}; printf %s \"$1\" >&3; cat <&3";
+    let mut command = room.command_at("bash", &["-c", script, address, &request]);
+    command.uid(uid).gid(uid);
+    let ended = room.launch(command).wait(SOON);
+    (ended.stdout.split(' ').nth(1).expect(&ended.stderr).parse().unwrap(), ended.stdout)
+}
+
+fn get(room: &Room, uid: u32, address: &str, path: &str) -> (u16, String) {
+    send(room, uid, address, &format!("GET {path} HTTP/1.1"), "")
+}
+
+/// Starts a master through the program `wrapper`.
+fn master(room: &Room, wrapper: &[&str], flags: &[&str]) -> (Program, String) {
+    let (mesos, port) = (room.mesos(), ports::free().to_string());
+    let words = [wrapper, &[&mesos, "master", "--registry=in_memory", "--port", &port], flags].concat();
+    let mut master = room.launch(room.command_at(words[0], &words[1..]));
+    master.wait_for("master at", SOON);
+    (master, format!("127.0.0.1:{port}"))
+}
+
+#[test]
+fn users_read_and_kill_only_their_own_tasks() {
+    let Some(room) = room() else { return };
+    let (_local, master) = room.local(1, &[]);
+    let command = "umask 077; echo s3cret >private; echo ready; sleep 600";
+    let mut run = room.start(&["run", "--master", &master, "--user", "daemon", command]);
+    run.wait_for("ready\n", SOON);
+    let task = &room.json(&["tasks", "--master", &master]).unwrap()["tasks"][0];
+    let [id, framework, agent] = ["id", "framework_id", "agent_address"].map(|field| task[field].as_str().unwrap());
+    let sandbox = format!("/frameworks/{framework}/executors/{id}/runs/latest");
+    let (read, browse) = (format!("/files/read?offset=0&path={sandbox}/private"), format!("/files/browse?path={sandbox}"));
+    let kill = |uid| send(&room, uid, &master, "POST /master/kill HTTP/1.1", &json!({ "task_id": id }).to_string());
+    for uid in [NOBODY, NO_ACCOUNT] {
+        for (status, response) in [get(&room, uid, agent, &read), get(&room, uid, agent, &browse), kill(uid)] {
+            let names_ways_in = ["group mesos", "credentials", "--trust_loopback"].iter().all(|way| response.contains(way));
+            assert!(status == 403 && names_ways_in, "{response}");
+        }
+    }
+    for uid in [0, DAEMON] {
+        assert!(get(&room, uid, agent, &read).1.contains("s3cret"));
+        assert!(get(&room, uid, agent, &browse).1.contains("private"));
+    }
+    assert!(run.runs());
+    assert_eq!(kill(DAEMON).0, 200);
+    assert_ne!(run.wait(SOON).status, 0);
+    assert_eq!([DAEMON, NOBODY].map(|uid| get(&room, uid, agent, &read).0), [200, 403], "after the task has ended");
+}
+
+#[test]
+fn all_routes_but_views_and_metrics_are_closed() {
+    let Some(room) = room() else { return };
+    let (_master, master) = room.master();
+    let port = ports::free();
+    let _agent = room.agent_at(port, &master, "cpus:1;mem:64", 1);
+    let open = "/containers /files/browse /files/read /health /help /master/frameworks /master/kill /master/masters \
+                /master/offers /master/redirect /master/slaves /master/state /master/tasks /metrics /metrics/snapshot /redirect \
+                /slave(1)/containers /slave(1)/state /state /system/stats.json /version";
+    for address in [master, format!("127.0.0.1:{port}")] {
+        let help: Value = serde_json::from_str(&http::get(&address, "/help?format=json", SOON).unwrap().body).unwrap();
+        let routes = help.as_array().unwrap();
+        assert!(routes.len() > 25, "{help}");
+        for path in routes.iter().map(|route| route["path"].as_str().unwrap()) {
+            let (status, response) = get(&room, NOBODY, &address, path);
+            assert_eq!(status != 403, open.split(' ').any(|open| open == path), "{path}: {response}");
+        }
+    }
+}
+
+#[test]
+fn credentials_or_the_flag_give_full_access() {
+    let Some(room) = room() else { return };
+    let (_trusting, address) = master(&room, &[], &["--trust_loopback"]);
+    assert_eq!(get(&room, NOBODY, &address, "/inspect/tree").0, 200);
+    let credentials = r#"--http_credentials={"credentials":[{"principal":"ops","secret":"pw"}]}"#;
+    let (_master, address) = master(&room, &[], &["--authenticate_http_readwrite", credentials]);
+    let with = |encoded| {
+        send(&room, NOBODY, &address, &format!("GET /inspect/tree HTTP/1.1\r\nAuthorization: Basic {encoded}"), "").0
+    };
+    assert_eq!([with("b3BzOnB3"), with("b3BzOm5v"), get(&room, NOBODY, &address, "/inspect/tree").0], [200, 401, 403]);
+}
+
+#[test]
+fn group_members_have_full_access() {
+    let Some(room) = room() else { return };
+    if room.launch(room.command_at("unshare", &["--mount", "true"])).wait(SOON).status != 0 {
+        return skip::skip("needs a mount namespace, to give the master its own /etc/group");
+    }
+    fs::write(room.path("group"), "mesos:x:4242:daemon\n").unwrap();
+    let script = "mount --no-mtab --bind group /etc/group && exec \"$0\" \"$@\"";
+    let (_master, address) = master(&room, &["unshare", "--mount", "--propagation=private", "sh", "-c", script], &[]);
+    assert_eq!([DAEMON, NOBODY].map(|uid| get(&room, uid, &address, "/inspect/tree").0), [200, 403]);
+}
