@@ -239,6 +239,17 @@ impl Node {
         self.core.sleep(time).await;
     }
 
+    /// Runs blocking or CPU-heavy work off the actor threads, or as one step in the simulator. The work runs even if the
+    /// future is dropped.
+    ///
+    /// # Errors
+    /// When `work` panics, or no thread can be started.
+    pub fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> crate::os::files::Io<T> {
+        let (sender, result) = tokio::sync::oneshot::channel();
+        self.core.engine.offload(Box::new(move || drop(sender.send(work()))));
+        Box::pin(async { result.await.map_err(|_| std::io::Error::other("background work panicked or could not start")) })
+    }
+
     /// Spawns a background future that belongs to no actor.
     pub fn run_beside(&self, future: impl Future<Output = ()> + Send + 'static) {
         Job::start(self.core.engine.main_worker(), future);

@@ -1,9 +1,7 @@
-//! The disk of a node: durable writes as few verbs, so that the same actors run on the real one and, under a seed, on one
-//! that crashes, fills up and fails.
+//! A node's disk: durable file operations, on the real file system or on a simulated one that crashes, fills up and fails.
 //!
-//! `write_atomic` is write, fsync, rename, fsync the folder: after a crash a reader finds the old content or the new one,
-//! whole, and whoever was told that it is written finds the new one. An [`Appender`] counts as written what a returned
-//! [`Appender::sync`] covered; what came later may be there after a crash, in part or not at all.
+//! After a crash during [`Disk::write_atomic`], a file has either its old or its new content. Appended bytes are durable
+//! once [`Appender::sync`] has returned; later bytes may be lost in whole or in part.
 
 use std::{
     future::Future,
@@ -18,72 +16,88 @@ pub(crate) mod simulated;
 
 pub(crate) use real::RealDisk;
 
-/// A future of the disk.
+/// The future of a disk operation.
 pub type Io<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;
 
 /// One entry of a folder.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Entry {
-    /// Its name in the folder.
+    /// The file name.
     pub name: String,
-    /// True if it is a folder itself.
+    /// Whether it is a directory.
     pub is_dir: bool,
-    /// Bytes it holds; 0 for folders.
+    /// The size in bytes; 0 for directories.
     pub len: u64,
 }
 
-/// The disk of a node. Every error is a sentence that names the file, and keeps its [`io::ErrorKind`].
+/// A node's disk. Every error names the file and keeps its [`io::ErrorKind`].
 ///
-/// Dropping a future gives up waiting; what it began may still happen.
+/// Dropping a future does not cancel the operation.
 pub trait Disk: Send + Sync + 'static {
-    /// Makes a folder and those above it, durably.
+    /// Creates a directory and its parents, durably.
     fn create_dir_all(&self, path: &Path) -> Io<()>;
-    /// Replaces the content of a file, durably and all at once.
+    /// Replaces the content of a file, atomically and durably.
     fn write_atomic(&self, path: &Path, bytes: Vec<u8>) -> Io<()>;
-    /// Writes the first bytes of a file once more, which are to be those that it has, durably, and cuts off the rest: after a
-    /// failed sync they may be in memory only, and no later sync writes them.
+    /// Rewrites a prefix of the file with the same bytes, durably, and truncates the rest. After a failed sync those bytes
+    /// may exist only in the page cache, and no later sync writes them.
     fn write_again(&self, path: &Path, bytes: Vec<u8>) -> Io<()>;
-    /// Opens a file to append at its end, and makes it durably if it is missing. As long as it is shorter than `room_to` it may
-    /// have room behind what is appended, up to that length: zeros, also after a crash, which a reader has to know from content
-    /// and [`Disk::write_again`] takes away.
+    /// Opens a file for appending, and creates it durably if it is missing. Up to a length of `room_to`, the file may be
+    /// preallocated with zeros, which readers must tell from content and [`Disk::write_again`] removes.
     fn open_append(&self, path: &Path, room_to: u64) -> Io<Arc<dyn Appender>>;
     /// All bytes of a file.
     fn read(&self, path: &Path) -> Io<Vec<u8>>;
     /// Up to `most` bytes from `offset`; fewer at the end of the file.
     fn read_at(&self, path: &Path, offset: u64, most: usize) -> Io<Vec<u8>>;
-    /// Bytes of a file; none if there is no such file.
+    /// The size of a file, or `None` if it does not exist.
     fn len(&self, path: &Path) -> Io<Option<u64>>;
     /// The entries of a folder, by name.
     fn list(&self, path: &Path) -> Io<Vec<Entry>>;
-    /// Removes a file, or a folder with all it holds, durably; one that is not there is no error.
+    /// Removes a file or a directory tree, durably. A missing path is not an error.
     fn remove(&self, path: &Path) -> Io<()>;
-    /// Keeps the folder of that file, which is made if it is missing, for whoever works by the returned disk; none if somebody
-    /// else has it, in this process or another one. It is free again when that disk and the files opened by it are dropped, and
-    /// every call to them has returned, also those that nobody waits for.
+    /// Takes an exclusive lock on `file`, creating it if needed; `None` if it is already locked. The lock is released when
+    /// the returned disk and its open files are dropped and all their operations have finished.
     fn keep_alone(&self, file: &Path) -> Io<Option<Arc<dyn Disk>>>;
     /// True if there is such a file or folder.
     fn exists(&self, path: &Path) -> Io<bool>;
+    /// Opens a file for an embedded database, and creates it durably if it is missing.
+    fn open_random_access(&self, path: &Path) -> Io<Arc<dyn RandomAccess>> {
+        Box::pin(std::future::ready(Err(told(path, "opened", io::ErrorKind::Unsupported.into()))))
+    }
 }
 
-/// A file open to append, at its end. It has one writer, who waits for each call before the next one.
+/// A file that is read and written at any offset. Its methods block, so call them inside [`RandomAccess::run`].
+/// Their errors do not name the file.
+pub trait RandomAccess: Send + Sync + 'static {
+    /// Runs `work` where it may block. Rely on its syncs only after the returned future has completed.
+    fn run(&self, work: Box<dyn FnOnce() + Send>) -> Io<()>;
+    /// The size in bytes.
+    fn size(&self) -> io::Result<u64>;
+    /// Truncates the file, or extends it with zeros.
+    fn resize(&self, size: u64) -> io::Result<()>;
+    /// Fills `out` with the bytes at `offset`.
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
+    /// Overwrites the bytes at `offset`, within the size of the file.
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+    /// Makes all earlier writes durable. After an error they may be lost, even if a later sync succeeds.
+    fn sync(&self) -> io::Result<()>;
+}
+
+/// A file opened for appending. Its single writer must wait for each call before making the next.
 pub trait Appender: Send + Sync + 'static {
-    /// Adds bytes at the end; durable only after [`Appender::sync`]. Gives where the next ones will begin. After an error a
-    /// part of them may be there: to go on, open the file again.
+    /// Appends bytes without syncing, and returns the new end offset. An error may leave a partial write: reopen the file.
     fn append(&self, bytes: Vec<u8>) -> Io<u64>;
-    /// Adds bytes at the end and makes everything appended so far durable: [`Appender::append`] and [`Appender::sync`] in
-    /// one call. Gives where the next ones will begin.
+    /// Appends and syncs in one call, and returns the new end offset.
     fn commit(&self, bytes: Vec<u8>) -> Io<u64>;
-    /// Makes everything appended so far durable. After an error nothing is known of what is on the disk: whoever promised
-    /// durability must end.
+    /// Makes all appended bytes durable. After an error the content is unknown, and the writer must stop.
     fn sync(&self) -> Io<()>;
 }
 
-/// The same error, told about a file.
+/// Adds the file name to an error.
 pub(crate) fn told(path: &Path, verb: &str, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{} was not {verb}: {error}", path.display()))
 }
 
-/// Beside the file whose new content it holds until the rename.
+/// The temporary file that is renamed to `path`.
 pub(crate) fn temporary(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_os_string();
     name.push(".tmp");

@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{Appender, Disk, Entry, Io, temporary, told};
+use super::{Appender, Disk, Entry, Io, RandomAccess, temporary, told};
 use crate::os::{blocking, folder_lock::FolderLock};
 
 /// The machine's disk; every call runs where it may block.
@@ -207,6 +207,54 @@ impl Disk for RealDisk {
 
     fn exists(&self, path: &Path) -> Io<bool> {
         self.on(path, "looked at", |path| path.try_exists())
+    }
+
+    fn open_random_access(&self, path: &Path) -> Io<Arc<dyn RandomAccess>> {
+        let disk = self.clone();
+        self.on(path, "opened", move |path| {
+            let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
+            file.sync_all()?;
+            sync_folder_of(path)?;
+            // After a failed sync the page cache can hold data that never reached the disk.
+            #[cfg(target_os = "linux")]
+            let _ = nix::fcntl::posix_fadvise(&file, 0, 0, nix::fcntl::PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+            Ok(Arc::new(RealFile { disk, path: path.to_owned(), file }) as Arc<dyn RandomAccess>)
+        })
+    }
+}
+
+struct RealFile {
+    disk: RealDisk,
+    path: PathBuf,
+    file: File,
+}
+
+impl RandomAccess for RealFile {
+    fn run(&self, work: Box<dyn FnOnce() + Send>) -> Io<()> {
+        self.disk.on(&self.path, "accessed", |_| {
+            work();
+            Ok(())
+        })
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+
+    fn resize(&self, size: u64) -> io::Result<()> {
+        self.file.set_len(size)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.file.read_exact_at(out, offset)
+    }
+
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, offset)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
     }
 }
 

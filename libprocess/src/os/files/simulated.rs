@@ -6,6 +6,8 @@
 //!
 //! Once begun a call goes on though nobody waits for it any more, also when its node has ended; not so `write_atomic`.
 
+mod random_access;
+
 use std::{
     collections::BTreeMap,
     future::{Future, poll_fn},
@@ -21,7 +23,7 @@ use std::{
 use libprocess_wire::Reply;
 use parking_lot::Mutex;
 
-use super::{Appender, Disk, Entry, Io, temporary, told};
+use super::{Appender, Disk, Entry, Io, RandomAccess, temporary, told};
 use crate::{
     engine::{Rng, sim::World},
     testing::Faults,
@@ -40,6 +42,8 @@ struct Stored {
     /// What a sync failed to write. The machine takes it for written from then on: it reads as before, no later sync writes
     /// it, and a crash takes it away.
     gone: Vec<Range<usize>>,
+    /// Random-access writes that are not durable yet.
+    overwrites: random_access::Overwrites,
 }
 
 impl Stored {
@@ -79,12 +83,13 @@ impl Stored {
 
     /// What was not synced is lost in part: the file ends earlier, or sectors of it are zeros; always so where it had room
     /// that was synced.
-    fn tear(&mut self, chance: &mut Rng, faults: &Faults) {
+    fn tear(&mut self, rng: &mut Rng, faults: &Faults) {
+        self.overwrites.tear(&mut self.bytes, rng, faults);
         let at_risk = self.bytes.len() - self.synced;
         if at_risk > 0 {
-            let ends_earlier = self.length < self.bytes.len() && chance.below(2) == 0;
-            let kept = chance.below(at_risk as u64 + 1) as usize;
-            let lost: Vec<bool> = (0..at_risk.div_ceil(SECTOR)).map(|_| chance.below(2) == 0).collect();
+            let ends_earlier = self.length < self.bytes.len() && rng.below(2) == 0;
+            let kept = rng.below(at_risk as u64 + 1) as usize;
+            let lost: Vec<bool> = (0..at_risk.div_ceil(SECTOR)).map(|_| rng.below(2) == 0).collect();
             let torn = if ends_earlier { kept < at_risk } else { lost.contains(&true) };
             if torn && faults.draws("writes torn by a crash") {
                 match ends_earlier {
@@ -123,7 +128,7 @@ struct State {
     files: BTreeMap<PathBuf, Stored>,
     folders: Vec<PathBuf>,
     undo: Vec<Undo>,
-    chance: Rng,
+    rng: Rng,
     /// Share of syncs that fail.
     sync_failures: f64,
     fail_next_sync: bool,
@@ -171,7 +176,7 @@ impl SimDisk {
             files: BTreeMap::new(),
             folders: vec![PathBuf::from("/"), PathBuf::new()],
             undo: Vec::new(),
-            chance: world.rng(&format!("disk of {name}")),
+            rng: world.rng(&format!("disk of {name}")),
             sync_failures: 0.0,
             fail_next_sync: false,
             fail_next: None,
@@ -189,11 +194,11 @@ impl SimDisk {
     /// The node lost its power: what was not synced is lost, in part or whole.
     pub(crate) fn crash(&self) {
         let mut state = self.state.lock();
-        let State { files, undo, chance, life, .. } = &mut *state;
+        let State { files, undo, rng, life, .. } = &mut *state;
         *life += 1;
         // The newest first, so that a file renamed over twice comes back as it was.
         for Undo { path, before } in undo.drain(..).rev() {
-            if chance.below(2) == 0 && self.faults.draws("renames undone by a crash") {
+            if rng.below(2) == 0 && self.faults.draws("renames undone by a crash") {
                 match before {
                     Some(before) => files.insert(path, before),
                     None => files.remove(&path),
@@ -201,7 +206,7 @@ impl SimDisk {
             }
         }
         for stored in files.values_mut() {
-            stored.tear(chance, &self.faults);
+            stored.tear(rng, &self.faults);
         }
     }
 
@@ -240,7 +245,7 @@ impl SimDisk {
 
     /// A drawn time passes until the next step of a call, and more if the disk stands still before it.
     async fn take_time(&self) {
-        let time = self.state.lock().chance.time(&(Duration::ZERO..=SLOWEST));
+        let time = self.state.lock().rng.time(&(Duration::ZERO..=SLOWEST));
         self.world.sleep(time).await;
         while !self.goes_on() {
             self.world.sleep(SLOWEST).await;
@@ -279,7 +284,7 @@ impl SimDisk {
         state.syncs += 1;
         let share = state.sync_failures;
         let wanted = std::mem::take(&mut state.fail_next_sync);
-        let fails = (wanted || state.chance.happens(share)) && self.faults.draws("failed syncs");
+        let fails = (wanted || state.rng.happens(share)) && self.faults.draws("failed syncs");
         let stored = state.files.get_mut(path).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
         let unsynced = stored.synced..stored.bytes.len();
         (stored.synced, stored.length) = (unsynced.end, stored.len());
@@ -462,6 +467,10 @@ impl Disk for SimDisk {
             let lock = Lock { state: disk.state.clone(), file: file.to_owned(), life: state.life };
             Ok(Some(Arc::new(SimDisk { lock: Some(Arc::new(lock)), ..disk.clone() }) as Arc<dyn Disk>))
         })
+    }
+
+    fn open_random_access(&self, path: &Path) -> Io<Arc<dyn RandomAccess>> {
+        self.call(path, "opened", random_access::open)
     }
 
     fn exists(&self, path: &Path) -> Io<bool> {
