@@ -53,7 +53,8 @@ pub fn to_stderr(level: &Level, json: bool) {
 }
 
 fn install(level: &Level, json: bool, colours: bool, writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static) {
-    let filter = EnvFilter::new(&level.0);
+    // openraft logs routine events as errors. A filter that names it, such as `openraft=info`, replaces this default.
+    let filter = EnvFilter::new(format!("openraft=off,{}", level.0));
     let log = tracing_subscriber::fmt::layer().with_writer(writer);
     let log = match json {
         true => log.json().with_filter(Raised(filter)).boxed(),

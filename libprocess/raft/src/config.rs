@@ -1,0 +1,121 @@
+//! The settings of a replica.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use libprocess::{
+    Exit, Role,
+    membership::Seed,
+    time::{hours, millis, secs},
+};
+use openraft::{SnapshotPolicy, StepDownPolicy};
+
+/// The settings of a [`Replica`](crate::Replica).
+#[derive(Clone)]
+#[must_use]
+pub struct Config {
+    pub(crate) directory: Option<PathBuf>,
+    pub(crate) peers: Vec<String>,
+    pub(crate) seed: Option<Arc<Vec<u8>>>,
+    pub(crate) election_timeout: Duration,
+    pub(crate) snapshot_every: u64,
+    pub(crate) roles: Option<Vec<Role>>,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Config::new()
+    }
+}
+
+impl Config {
+    /// A group of one, kept in memory. Its state survives restarts of the actor, but not of the process.
+    pub fn new() -> Self {
+        Config {
+            directory: None,
+            peers: Vec::new(),
+            seed: None,
+            election_timeout: secs(3),
+            snapshot_every: 10_000,
+            roles: None,
+        }
+    }
+
+    /// Keeps the log, vote and snapshot in this directory, which is created if it is missing.
+    pub fn directory(mut self, directory: PathBuf) -> Self {
+        self.directory = Some(directory);
+        self
+    }
+
+    /// The first members as `host:port`. A new node that is not in its own list waits for [`add`](crate::Replica::add).
+    /// Once a group has had more than one member, its stored membership overrides this list.
+    pub fn peers(mut self, peers: Vec<String>) -> Self {
+        self.peers = peers;
+        self
+    }
+
+    /// A [snapshot](crate::StateMachine::snapshot) to start a new group from. Ignored if the directory holds a group.
+    pub fn seed(mut self, snapshot: Vec<u8>) -> Self {
+        self.seed = Some(Arc::new(snapshot));
+        self
+    }
+
+    /// How long a silent leader keeps its lease: 50 ms to 1 h, 3 s by default. A leader whose process has exited is replaced
+    /// without this wait. Use the same value on all members.
+    pub fn election_timeout(mut self, timeout: Duration) -> Self {
+        self.election_timeout = timeout;
+        self
+    }
+
+    /// Log entries between snapshots: 10,000 by default. Large entries shorten the interval, and a large state extends it.
+    pub fn snapshot_every(mut self, entries: u64) -> Self {
+        self.snapshot_every = entries.max(1);
+        self
+    }
+
+    /// Accepts Raft messages only from nodes with these roles. Insecure nodes have no roles and accept every peer.
+    pub fn roles(mut self, roles: &[Role]) -> Self {
+        self.roles = Some(roles.to_vec());
+        self
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), Exit> {
+        let timeout = self.election_timeout;
+        if !(millis(50)..=hours(1)).contains(&timeout) {
+            return Err(Exit::failed(format!("the election timeout of {timeout:?} is out of range; use 50 ms to 1 h")));
+        }
+        for (n, peer) in self.peers.iter().enumerate() {
+            peer.parse::<Seed>()?;
+            if self.peers[..n].contains(peer) {
+                return Err(Exit::failed(format!("{peer} is listed twice; list each member once")));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn heartbeat(&self) -> Duration {
+        self.election_timeout / 8
+    }
+
+    /// openraft's ticks are off: `group::driver` triggers heartbeats, elections and snapshots.
+    pub(crate) fn for_openraft(&self) -> openraft::Config {
+        let lease = self.election_timeout.as_millis() as u64;
+        openraft::Config {
+            enable_tick: false,
+            // Without ticks these are the lease, the timeout of a vote request, and the timeout of a heartbeat.
+            election_timeout_max: lease,
+            election_timeout_min: lease - 1,
+            heartbeat_interval: lease / 2,
+            quorum_loss_probe_interval: Some(2 * lease),
+            enable_leader_restore: Some(false),
+            removed_leader_step_down: StepDownPolicy::After(0),
+            // Otherwise a follower that was restored from an old disk image makes the leader panic.
+            allow_log_reversion: Some(true),
+            snapshot_policy: SnapshotPolicy::Never,
+            max_in_snapshot_log_to_keep: u64::MAX,
+            max_payload_entries: 4096,
+            api_channel_size: Some(1024),
+            backoff: format!("2ms 4ms ...{}ms", lease / 8),
+            ..openraft::Config::default()
+        }
+    }
+}

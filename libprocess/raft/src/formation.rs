@@ -1,0 +1,248 @@
+//! How a node comes to hold a group, before Raft starts.
+//!
+//! The founder writes the first snapshot, which names the ids of all members. Every other node is blank until a member sends
+//! a Raft request to its id; it then downloads that member's snapshot. Both are one atomic write. A blank node never votes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    net::SocketAddr,
+    sync::Arc,
+};
+
+use futures_util::{FutureExt, future::join_all};
+use libprocess::{Node, time::millis};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::{
+    Status,
+    actor::Shared,
+    machine::Applier,
+    network::Network,
+    protocol::Identity,
+    runtime::{race, sleep},
+    storage::{Header, Image, Store},
+    types::{Entry, LogId, Membership, NOBODY, Origin, Payload, Vote},
+};
+
+/// The checksum of a seed that decodes.
+#[derive(Clone, Copy)]
+pub(crate) struct Seed(u32);
+
+impl Seed {
+    pub(crate) async fn verify(node: &Node, shared: &Shared) -> io::Result<Option<Seed>> {
+        let Some(bytes) = shared.seed.lock().clone() else { return Ok(None) };
+        let machine = shared.machine.clone();
+        let seed = node.offload(move || machine.decode(&bytes).map(|_| Seed(crc32fast::hash(&bytes)))).await?;
+        seed.map(Some).map_err(|cause| io::Error::other(format!("cannot load the initial state: {cause}")))
+    }
+}
+
+pub(crate) struct Formation {
+    shared: Arc<Shared>,
+    store: Arc<Store>,
+    network: Arc<Network>,
+    seed: Option<u32>,
+    /// The member that invited this node, and its group.
+    invitation: Mutex<Option<(SocketAddr, u64)>>,
+    invited: Notify,
+}
+
+impl Formation {
+    pub(crate) fn new(shared: Arc<Shared>, store: Arc<Store>, network: Arc<Network>, seed: Option<Seed>) -> Self {
+        let (formed, peers) = (store.origin().is_some(), &shared.config.peers);
+        let waiting_for = (!formed && !peers.is_empty()).then(|| format!("waiting for {}", peers.join(", ")));
+        shared.status.set(Status { formed, waiting_for, ..shared.status.get() }, None);
+        let seed = seed.map(|Seed(checksum)| checksum);
+        Formation { shared, store, network, seed, invitation: Mutex::default(), invited: Notify::new() }
+    }
+
+    pub(crate) fn identity(&self) -> Identity {
+        let held = self.store.origin().map(|origin| origin.group);
+        Identity {
+            id: self.store.id(),
+            advertised: self.store.node.address(),
+            schema: self.store.schema.clone(),
+            group: held.or(self.invitation.lock().map(|(_, group)| group)),
+            seed: self.seed.filter(|_| held.is_none()),
+            available: false,
+        }
+    }
+
+    pub(crate) fn invite(&self, from: SocketAddr, group: u64) {
+        self.invitation.lock().get_or_insert((from, group));
+        self.invited.notify_one();
+    }
+
+    /// Returns when the store holds a group and is ready for Raft.
+    pub(crate) async fn run(&self, applier: &mut Applier) -> io::Result<()> {
+        let report_full_disk = async {
+            loop {
+                self.store.full_changed.notified().await;
+                self.shared.status.set(Status { disk_full: self.store.disk_full(), ..self.shared.status.get() }, None);
+            }
+        };
+        let form = async {
+            match self.store.origin() {
+                Some(_) => self.reconfigure().await,
+                None => applier.install(self.first_snapshot().await?).await?,
+            }
+            self.shared.seed.lock().take();
+            self.cover_snapshot_term();
+            self.store.flush().await
+        };
+        race(form, report_full_disk).await
+    }
+
+    async fn first_snapshot(&self) -> io::Result<Image> {
+        loop {
+            if let Some(members) = race(self.invited.notified().map(|()| None), self.await_founding().map(Some)).await {
+                return self.found(members).await;
+            }
+            let Some((from, group)) = *self.invitation.lock() else { continue };
+            match self.network.download(from, group).await {
+                Ok(image) if !self.identity().conflicts_with(image.header.origin) => {
+                    tracing::info!("joining the Raft group of {from}");
+                    return Ok(image);
+                }
+                Ok(_) => self.report(conflict(&["this node", &from.to_string()])),
+                Err(cause) => self.report(format!("cannot download the snapshot of {from}: {cause}")),
+            }
+            sleep(self.shared.config.heartbeat()).await;
+            self.invitation.lock().take();
+        }
+    }
+
+    async fn found(&self, members: Membership) -> io::Result<Image> {
+        let first = LogId { term: 0, index: 1 };
+        let origin = Origin { group: self.store.node.random().below(1 << 53), seed: self.seed };
+        let mut header = Header { schema: self.store.schema.clone(), origin, last: Some(first), ..Header::default() };
+        header.set_membership(first, members);
+        let (seed, machine) = (self.shared.seed.lock().clone(), self.shared.machine.clone());
+        let encode = move || match seed {
+            Some(seed) => Image::encode(header, &seed),
+            None => Image::encode(header, &machine.snapshot().map_err(io::Error::other)?),
+        };
+        self.store.node.offload(encode).await?
+    }
+
+    /// Gives a group of one its current address, or its first peers.
+    ///
+    /// A sole member is its own quorum, so it can begin a term and append a membership without an election. It then leads
+    /// only with a quorum of the new members.
+    async fn reconfigure(&self) {
+        let (mut head, uncommitted_peers) = self.head();
+        let (id, alone) = (self.store.id(), self.shared.config.peers.is_empty());
+        if uncommitted_peers || !head.membership.addresses.keys().eq([&id]) || (head.grown && !alone) {
+            return;
+        }
+        let members = self.await_founding().await;
+        if let Some(last) = head.last.take_if(|_| members.addresses != head.membership.addresses) {
+            let mut contents = self.store.contents.lock();
+            let term = contents.state.vote.map_or(last.term, |vote| vote.term) + 1;
+            contents.state.vote = Some(Vote { term, candidate: id, elected: false });
+            if contents.entries.is_empty() {
+                contents.state.purged = Some(last);
+            }
+            drop(contents);
+            self.store.push(Entry { id: LogId { term, index: last.index + 1 }, payload: Payload::Membership(members) });
+        }
+    }
+
+    /// The header at the end of the log, and whether the removal of other members may still be uncommitted.
+    fn head(&self) -> (Header, bool) {
+        let contents = self.store.contents.lock();
+        let mut head = contents.snapshot.clone().unwrap_or_default();
+        let committed = head.last.max(contents.state.committed);
+        for (_, entry) in contents.entries.range(head.last.map_or(0, |last| last.index + 1)..) {
+            head.last = Some(entry.id);
+            if let Payload::Membership(membership) = &entry.payload {
+                head.set_membership(entry.id, membership.clone());
+            }
+        }
+        let uncommitted_peers = head.grown && head.membership_at > committed;
+        (head, uncommitted_peers)
+    }
+
+    /// Raft requires a vote at least as new as the log, and a node that has just downloaded its snapshot has none.
+    fn cover_snapshot_term(&self) {
+        let term = self.store.snapshot_extent().0.map_or(0, |last| last.term);
+        self.store.contents.lock().state.vote.get_or_insert(Vote { term, candidate: NOBODY, elected: false });
+    }
+
+    /// Polls the peers until this node is the one to form the group, and returns the members.
+    async fn await_founding(&self) -> Membership {
+        let peers = &self.shared.config.peers;
+        if peers.is_empty() {
+            return Membership::of_voters([(self.store.id(), self.store.node.address().to_string())].into());
+        }
+        let mut pause = millis(20);
+        loop {
+            let (mut found, mut missing) = (Vec::new(), Vec::new());
+            for (peer, reply) in peers.iter().zip(join_all(peers.iter().map(|peer| self.network.identify(peer))).await) {
+                match reply {
+                    Ok(identity) => found.push((peer.as_str(), identity)),
+                    Err(cause) => missing.push(format!("{peer} ({cause})")),
+                }
+            }
+            match decide(&self.identity(), self.store.origin(), &found, &missing) {
+                Ok(members) => return members,
+                Err(reason) => self.report(reason),
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(self.shared.config.heartbeat());
+        }
+    }
+
+    fn report(&self, reason: String) {
+        if self.shared.status.get().waiting_for.as_ref() != Some(&reason) {
+            tracing::warn!("{reason}");
+            self.shared.status.set_waiting(Some(reason));
+        }
+    }
+}
+
+fn conflict(holders: &[&str]) -> String {
+    let holders = holders.join(" and ");
+    format!("refusing to form a group: {holders} each hold their own state; keep one, and move the data of the others away")
+}
+
+/// The members of the group that `me` is to form, or the reason to wait.
+fn decide(
+    me: &Identity,
+    held: Option<Origin>,
+    found: &[(&str, Identity)],
+    missing: &[String],
+) -> Result<Membership, String> {
+    let mut members = BTreeMap::new();
+    for (address, peer) in found {
+        if let Some(alias) = members.insert(peer.id, (*address).to_owned()) {
+            return Err(format!(
+                "{alias} and {address} are the same node, or have copies of one directory; list each node once"
+            ));
+        }
+    }
+    let listed = members.contains_key(&me.id);
+    let holders: Vec<_> = found.iter().filter(|(_, peer)| peer.group.is_some() || peer.seed.is_some()).collect();
+    let groups: BTreeSet<_> = found.iter().filter_map(|(_, peer)| peer.group).collect();
+    let seeds = found.iter().filter(|(_, peer)| peer.seed.is_some()).count();
+    if groups.len() + seeds > 1 || (held.is_some() && holders.len() > 1) {
+        return Err(conflict(&holders.iter().map(|(address, _)| *address).collect::<Vec<_>>()));
+    }
+    if !listed && (missing.is_empty() || !groups.is_empty()) {
+        let remedy =
+            if held.is_some() { "it holds its own group: list it, or move its data away" } else { "waiting to be added" };
+        return Err(format!("this node ({}) is not in its list of peers; {remedy}", me.advertised));
+    }
+    if !missing.is_empty() && (held.is_some() || groups.is_empty()) {
+        return Err(format!("waiting for {}; forming a group needs every listed member", missing.join(", ")));
+    }
+    match holders.first().copied().or(found.iter().min_by_key(|(_, peer)| peer.advertised)) {
+        Some((address, peer)) if peer.group.is_some() && held.is_none() => Err(format!(
+            "waiting to join the group of {address}; its leader readmits a former member, and a new or removed one must be added"
+        )),
+        Some((address, peer)) if peer.id != me.id => Err(format!("waiting for {address} to form the group")),
+        _ => Ok(Membership::of_voters(members)),
+    }
+}

@@ -1,0 +1,230 @@
+//! The application's state machine, and its adapter for openraft.
+
+use std::{
+    any::Any,
+    io, mem,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use futures_util::{Stream, TryStreamExt};
+use libprocess::{Wire, codec};
+use openraft::{
+    RaftSnapshotBuilder, Snapshot,
+    storage::{EntryResponder, RaftStateMachine},
+    type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf},
+};
+use parking_lot::{Mutex, RwLock};
+
+use crate::{
+    storage::{Header, Image, Store},
+    types::{Entry, Output, Payload, Schema, Types},
+};
+
+/// State that every member builds by applying the same commands in the same order.
+pub trait StateMachine: Default + Send + Sync + 'static {
+    /// A change to the state. Data of another `NAME` or a newer `VERSION` is refused. Older commands must still decode.
+    type Command: Wire;
+    /// What the proposer of a command gets back. It is never serialised.
+    type Output: Send + 'static;
+
+    /// Applies a committed command. Must be deterministic: no clock, random numbers or I/O.
+    fn apply(&mut self, command: Self::Command) -> Self::Output;
+
+    /// Encodes the whole state. Runs off the actor threads; reads continue meanwhile, and commands wait.
+    fn snapshot(&self) -> Result<Vec<u8>, String>;
+
+    /// Decodes a snapshot of this or an earlier release.
+    fn restore(bytes: &[u8]) -> Result<Self, String>;
+}
+
+/// Puts a decoded state in place, and returns the old one.
+type Swap = Box<dyn FnOnce() -> Box<dyn Send> + Send>;
+
+/// A [`StateMachine`] without its types, so that openraft is compiled only once.
+pub(crate) trait Machine: Send + Sync {
+    fn schema(&self) -> Schema;
+    fn apply(&self, command: &[u8]) -> Result<Box<dyn Any + Send>, codec::CodecError>;
+    fn snapshot(&self) -> Result<Vec<u8>, String>;
+    fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, String>;
+}
+
+impl<S: StateMachine> Machine for RwLock<S> {
+    fn schema(&self) -> Schema {
+        Schema { name: S::Command::NAME.to_owned(), version: S::Command::VERSION }
+    }
+
+    fn apply(&self, command: &[u8]) -> Result<Box<dyn Any + Send>, codec::CodecError> {
+        let command = codec::decode(command)?;
+        Ok(Box::new(self.write().apply(command)))
+    }
+
+    fn snapshot(&self) -> Result<Vec<u8>, String> {
+        self.read().snapshot()
+    }
+
+    fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, String> {
+        let state = S::restore(snapshot)?;
+        Ok(Box::new(move || Box::new(mem::replace(&mut *self.write(), state))))
+    }
+}
+
+pub(crate) enum SnapshotData {
+    /// The current snapshot of a store. It is not loaded for sending, because followers download it in chunks.
+    Stored(Arc<Store>),
+    Downloaded(Image),
+}
+
+/// How much was applied since the last snapshot.
+#[derive(Default)]
+pub(crate) struct Growth {
+    entries: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl Growth {
+    /// A large state waits for a log of a quarter of its size, which bounds write amplification.
+    pub(crate) fn needs_snapshot(&self, every: u64, snapshot_size: u64) -> bool {
+        let (entries, bytes) = (self.entries.load(Relaxed), self.bytes.load(Relaxed));
+        (entries >= every || bytes >= 64 << 20) && bytes >= snapshot_size.saturating_sub(4 << 20) / 4
+    }
+
+    fn reset(&self) {
+        self.entries.store(0, Relaxed);
+        self.bytes.store(0, Relaxed);
+    }
+}
+
+pub(crate) struct Applier {
+    machine: Arc<dyn Machine>,
+    store: Arc<Store>,
+    /// The header that a snapshot of the current state would have.
+    applied: Header,
+    pub(crate) growth: Arc<Growth>,
+}
+
+impl Applier {
+    pub(crate) fn new(machine: Arc<dyn Machine>, store: Arc<Store>) -> Self {
+        Applier { machine, store, applied: Header::default(), growth: Arc::default() }
+    }
+
+    /// Replaces the state with the stored snapshot.
+    pub(crate) async fn restore(&mut self, image: Image) -> io::Result<()> {
+        let swap = self.decode(image.clone()).await?.map_err(|cause| {
+            let path = self.store.snapshot_path();
+            io::Error::other(format!(
+                "cannot load {}: {cause}; run the release that wrote it, or restore a backup",
+                path.display()
+            ))
+        })?;
+        self.replace(image, swap);
+        Ok(())
+    }
+
+    /// Stores a new snapshot and replaces the state with it. One that does not decode is not stored.
+    pub(crate) async fn install(&mut self, image: Image) -> io::Result<()> {
+        let swap = self.decode(image.clone()).await?;
+        let swap = swap.map_err(|cause| io::Error::other(format!("cannot load the group's snapshot: {cause}")))?;
+        self.store.save_snapshot(&image).await?;
+        self.replace(image, swap);
+        Ok(())
+    }
+
+    async fn decode(&self, image: Image) -> io::Result<Result<Swap, String>> {
+        let machine = self.machine.clone();
+        self.store.node.offload(move || machine.decode(image.state())).await
+    }
+
+    fn replace(&mut self, image: Image, swap: Swap) {
+        self.applied = image.header.clone();
+        self.growth.reset();
+        let old = swap();
+        drop(self.store.node.offload(move || drop((old, image))));
+    }
+}
+
+impl RaftStateMachine<Types> for Applier {
+    type SnapshotData = SnapshotData;
+    type SnapshotBuilder = SnapshotWriter;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogIdOf<Types>>, StoredMembershipOf<Types>)> {
+        self.applied.to_openraft().map(|meta| (meta.last_log_id, meta.last_membership))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
+    {
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let entry = Entry::from(entry);
+            self.growth.entries.fetch_add(1, Relaxed);
+            self.growth.bytes.fetch_add(entry.size() as u64, Relaxed);
+            let mut output = Output::default();
+            match entry.payload {
+                Payload::Blank => {}
+                Payload::Membership(membership) => self.applied.set_membership(entry.id, membership),
+                Payload::Command(command) => {
+                    let result = self.machine.apply(&command.bytes).map_err(|error| {
+                        let index = entry.id.index;
+                        io::Error::other(format!("cannot decode log entry {index}: {error}; run the release that wrote it"))
+                    })?;
+                    output.value = Some(Mutex::new(result));
+                }
+            }
+            self.applied.last = Some(entry.id);
+            if let Some(responder) = responder {
+                responder.send(output);
+            }
+        }
+        Ok(())
+    }
+
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotWriter> {
+        let writer = self.get_snapshot_builder().await;
+        if !force && let Err(cause) = &writer.image {
+            tracing::error!("cannot take a snapshot, so the Raft log keeps growing: {cause}");
+            return None;
+        }
+        Some(writer)
+    }
+
+    /// Encodes the state now, while openraft holds back further commands.
+    async fn get_snapshot_builder(&mut self) -> SnapshotWriter {
+        self.growth.reset();
+        let (machine, header) = (self.machine.clone(), Header { schema: self.machine.schema(), ..self.applied.clone() });
+        let image = self.store.node.offload(move || Image::encode(header, &machine.snapshot().map_err(io::Error::other)?));
+        SnapshotWriter { store: self.store.clone(), image: image.await.flatten().map_err(|error| error.to_string()) }
+    }
+
+    async fn install_snapshot(&mut self, _: &SnapshotMetaOf<Types>, snapshot: SnapshotData) -> io::Result<()> {
+        let image = match snapshot {
+            SnapshotData::Downloaded(image) => image,
+            SnapshotData::Stored(store) => store.load_snapshot().await?.ok_or(io::ErrorKind::NotFound)?,
+        };
+        self.install(image).await
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types, SnapshotData>>> {
+        let meta = self.store.contents.lock().snapshot.as_ref().map(Header::to_openraft).transpose()?;
+        Ok(meta.map(|meta| Snapshot { meta, snapshot: SnapshotData::Stored(self.store.clone()) }))
+    }
+}
+
+pub(crate) struct SnapshotWriter {
+    store: Arc<Store>,
+    image: Result<Image, String>,
+}
+
+impl RaftSnapshotBuilder<Types> for SnapshotWriter {
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, SnapshotData>> {
+        let image = self.image.clone().map_err(io::Error::other)?;
+        // Entries can be applied before they are on this node's disk. The snapshot must not overtake them or their vote.
+        self.store.flush().await?;
+        self.store.save_snapshot(&image).await?;
+        Ok(Snapshot { meta: image.header.to_openraft()?, snapshot: SnapshotData::Stored(self.store.clone()) })
+    }
+}

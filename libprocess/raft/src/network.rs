@@ -1,0 +1,242 @@
+//! Requests to other replicas.
+
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared, select_ok},
+};
+use libprocess::{Address, ConnectError, Name, Node, Pid, Reply, membership::Seed, os::names, time::secs};
+use openraft::{
+    BasicNode, RaftNetworkFactory, RaftNetworkV2,
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::RPCOption,
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
+    },
+    type_config::alias::{SnapshotOf, VoteOf},
+};
+use parking_lot::Mutex;
+
+use crate::{
+    machine::SnapshotData,
+    protocol::{Identity, Rejection, Request, Response, Rpc},
+    runtime::{race, timeout},
+    storage::{Image, Store},
+    types::{Entry, Types},
+};
+
+const MAX_ROUTES: usize = 256;
+
+/// A connection attempt. Callers share it, so that a slow name server occupies only one thread per address.
+type Route = Shared<BoxFuture<'static, Result<Pid<Rpc>, Rejection>>>;
+
+pub(crate) struct Network {
+    store: Arc<Store>,
+    name: Name,
+    timeout: Duration,
+    routes: Mutex<BTreeMap<String, Route>>,
+    /// The members whose last request failed.
+    pub(crate) failures: Mutex<BTreeMap<u64, Rejection>>,
+}
+
+pub(crate) async fn resolve(node: &Node, address: &str) -> Result<Vec<SocketAddr>, Rejection> {
+    match address.parse().map_err(Rejection::unavailable)? {
+        Seed::At(address) => Ok(vec![address]),
+        Seed::Host { name, port } => {
+            node.offload(move || names::addresses_of(&name, port)).await.flatten().map_err(Rejection::unavailable)
+        }
+    }
+}
+
+async fn connect(node: Node, name: Name, address: String) -> Result<Pid<Rpc>, Rejection> {
+    let mut candidates = resolve(&node, &address).await?;
+    if candidates.contains(&node.address()) {
+        candidates = vec![node.address()];
+    }
+    let attempts = candidates.into_iter().map(|at| node.connect(Address::new(name.clone(), at).to_string()).boxed());
+    match select_ok(attempts).await {
+        Ok((pid, _)) => Ok(pid.unpin()),
+        Err(ConnectError::Failed { cause, .. }) => Err(Rejection::unavailable(cause)),
+        Err(error) => Err(Rejection::unavailable(error)),
+    }
+}
+
+impl Network {
+    pub(crate) fn new(store: Arc<Store>, name: Name, timeout: Duration) -> Arc<Self> {
+        Arc::new(Network { store, name, timeout, routes: Mutex::default(), failures: Mutex::default() })
+    }
+
+    fn route(&self, address: &str) -> Route {
+        let mut routes = self.routes.lock();
+        // An attempt whose callers gave up may have failed long ago.
+        if routes
+            .get(address)
+            .is_some_and(|route| route.strong_count() == Some(1) && matches!(route.clone().now_or_never(), Some(Err(_))))
+        {
+            routes.remove(address);
+        }
+        if routes.len() > MAX_ROUTES {
+            routes.clear();
+        }
+        let connect = || connect(self.store.node.clone(), self.name.clone(), address.to_owned()).boxed().shared();
+        routes.entry(address.to_owned()).or_insert_with(connect).clone()
+    }
+
+    async fn ask<T: Send + 'static>(
+        &self,
+        address: &str,
+        within: Duration,
+        rpc: impl FnOnce(Reply<T>) -> Rpc,
+    ) -> Result<T, Rejection> {
+        let pid = timeout(self.timeout, self.route(address)).await.ok_or_else(|| Rejection::unavailable("no reply"))?;
+        let result = async { pid?.ask(rpc, within).await.map_err(Rejection::unavailable) }.await;
+        result.inspect_err(|_| self.forget(address))
+    }
+
+    /// Makes the next request resolve the name again.
+    fn forget(&self, address: &str) {
+        self.routes.lock().retain(|to, route| to != address || route.peek().is_none());
+    }
+
+    pub(crate) async fn identify(&self, address: &str) -> Result<Identity, Rejection> {
+        let identity = self.ask(address, self.timeout, Rpc::Identify).await?;
+        if identity.schema.name != self.store.schema.name {
+            return Err(Rejection::Unavailable(format!(
+                "it replicates {}, not {}",
+                identity.schema.name, self.store.schema.name
+            )));
+        }
+        Ok(identity)
+    }
+
+    /// Downloads and verifies the snapshot of a member of `group`.
+    pub(crate) async fn download(&self, from: SocketAddr, group: u64) -> Result<Image, Rejection> {
+        let (address, mut bytes, mut extent) = (from.to_string(), Vec::new(), None);
+        while extent.is_none_or(|(_, size)| (bytes.len() as u64) < size) {
+            let offset = bytes.len() as u64;
+            let chunk = self.ask(&address, self.timeout + secs(1), |reply| Rpc::Download { offset, reply }).await??;
+            if *extent.get_or_insert(chunk.extent) != chunk.extent || chunk.bytes.is_empty() {
+                return Err(Rejection::unavailable("the snapshot changed during the download"));
+            }
+            bytes.try_reserve_exact(chunk.extent.1.saturating_sub(offset) as usize).map_err(Rejection::unavailable)?;
+            bytes.extend_from_slice(&chunk.bytes);
+        }
+        let schema = self.store.schema.clone();
+        let image = self.store.node.offload(move || Image::decode(bytes, &schema)).await.map_err(Rejection::unavailable)?;
+        let image = image.map_err(|invalid| Rejection::Unavailable(format!("the snapshot of {from} {invalid}")))?;
+        if image.header.origin.group != group {
+            return Err(Rejection::Unavailable(format!("{from} belongs to another group")));
+        }
+        Ok(image)
+    }
+}
+
+impl RaftNetworkFactory<Types> for Arc<Network> {
+    type Network = Peer;
+
+    async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
+        Peer { network: self.clone(), group: self.store.origin().unwrap_or_default().group, id, address: node.addr.clone() }
+    }
+}
+
+pub(crate) struct Peer {
+    network: Arc<Network>,
+    group: u64,
+    id: u64,
+    address: String,
+}
+
+fn unexpected(response: &Response) -> Unreachable<Types> {
+    Unreachable::new(&Rejection::Unavailable(format!("unexpected reply {response:?}")))
+}
+
+impl Peer {
+    /// Sends a request that moves `bytes`. The timeout allows for 1 MB/s.
+    async fn call(&self, request: Request, bytes: u64) -> Result<Response, Unreachable<Types>> {
+        let Peer { network, group, id, address } = self;
+        let within = network.timeout + Duration::from_micros(bytes);
+        let result =
+            network.ask(address, within, |reply| Rpc::Raft { group: *group, to: *id, request, reply }).await.flatten();
+        match &result {
+            Ok(_) => drop(network.failures.lock().remove(id)),
+            Err(rejection) => {
+                if *rejection == Rejection::WrongNode {
+                    network.forget(address);
+                }
+                let first = network.failures.lock().insert(*id, rejection.clone()).is_none();
+                if first && matches!(rejection, Rejection::Unavailable(_)) {
+                    tracing::warn!("Raft member {address} is unavailable: {rejection}");
+                }
+            }
+        }
+        result.map_err(|rejection| Unreachable::new(&rejection))
+    }
+
+    async fn request_vote(&self, rpc: VoteRequest<Types>, pre_vote: bool) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let (vote, last) = (rpc.vote.into(), rpc.last_log_id.map(Into::into));
+        match self.call(Request::Vote { vote, last, pre_vote, transfer: rpc.leadership_transfer }, 0).await? {
+            Response::Ballot { vote, last, granted } => {
+                Ok(VoteResponse { vote: vote.into(), vote_granted: granted, last_log_id: last.map(Into::into) })
+            }
+            other => Err(unexpected(&other).into()),
+        }
+    }
+}
+
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let entries: Vec<Entry> = rpc.entries.into_iter().map(Into::into).collect();
+        let bytes = entries.iter().map(Entry::size).sum::<usize>() as u64;
+        let (previous, committed) = (rpc.prev_log_id.map(Into::into), rpc.leader_commit.map(Into::into));
+        match self.call(Request::Append { vote: rpc.vote.into(), previous, committed, entries }, bytes).await? {
+            Response::Done => Ok(AppendEntriesResponse::Success),
+            Response::Partial(last) => Ok(AppendEntriesResponse::PartialSuccess(last.map(Into::into))),
+            Response::Conflict => Ok(AppendEntriesResponse::Conflict),
+            Response::CurrentVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
+            other => Err(unexpected(&other).into()),
+        }
+    }
+
+    async fn vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.request_vote(rpc, false).await
+    }
+
+    async fn pre_vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.request_vote(rpc, true).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: VoteOf<Types>,
+        snapshot: SnapshotOf<Types, SnapshotData>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let request = Request::Install { vote: vote.into(), last: snapshot.meta.last_log_id.map(Into::into) };
+        let install = async {
+            match self.call(request, self.network.store.snapshot_extent().1).await? {
+                Response::CurrentVote(vote) => Ok(SnapshotResponse::new(vote.into())),
+                other => Err(unexpected(&other).into()),
+            }
+        };
+        race(cancel.map(|closed| Err(closed.into())), install).await
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        rpc: TransferLeaderRequest<Types>,
+        _: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        let (vote, last) = ((*rpc.from_leader()).into(), rpc.last_log_id().copied().map(Into::into));
+        self.call(Request::Transfer { vote, to: *rpc.to_node_id(), last }, 0).await?;
+        Ok(Ok(()))
+    }
+}

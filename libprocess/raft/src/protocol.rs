@@ -1,0 +1,116 @@
+//! The messages between replicas. The encoding is positional: only add variants, at the end.
+
+use std::net::SocketAddr;
+
+use libprocess::{Reply, Wire};
+use serde::{Deserialize, Serialize};
+
+use crate::types::{Entry, LogId, Origin, Schema, Vote};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Rpc {
+    Identify(Reply<Identity>),
+    /// Reads part of the snapshot file.
+    Download {
+        offset: u64,
+        reply: Reply<Result<Chunk, Rejection>>,
+    },
+    /// A request for the member `to` of `group`. A blank node with that id takes it as an invitation.
+    Raft {
+        group: u64,
+        to: u64,
+        request: Request,
+        reply: Reply<Result<Response, Rejection>>,
+    },
+}
+
+impl Wire for Rpc {
+    const NAME: &'static str = "libprocess.raft";
+    const VERSION: u16 = 1;
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    pub(crate) id: u64,
+    pub(crate) advertised: SocketAddr,
+    pub(crate) schema: Schema,
+    /// The group that the node holds or is downloading.
+    pub(crate) group: Option<u64>,
+    /// The checksum of its seed, until it holds a group.
+    pub(crate) seed: Option<u32>,
+    /// False while it is joining, shutting down or out of disk space.
+    pub(crate) available: bool,
+}
+
+impl Identity {
+    /// Whether the node has data that joining this group would destroy.
+    pub(crate) fn conflicts_with(&self, origin: Origin) -> bool {
+        self.group.is_some_and(|group| group != origin.group) || self.seed.is_some_and(|seed| Some(seed) != origin.seed)
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Chunk {
+    /// The last entry and the size of the whole snapshot.
+    pub(crate) extent: (Option<LogId>, u64),
+    #[serde(with = "serde_bytes")]
+    pub(crate) bytes: Vec<u8>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    Append {
+        vote: Vote,
+        previous: Option<LogId>,
+        committed: Option<LogId>,
+        entries: Vec<Entry>,
+    },
+    Vote {
+        vote: Vote,
+        last: Option<LogId>,
+        pre_vote: bool,
+        transfer: bool,
+    },
+    /// Download the sender's snapshot, which ends at `last`, and install it.
+    Install {
+        vote: Vote,
+        last: Option<LogId>,
+    },
+    Transfer {
+        vote: Vote,
+        to: u64,
+        last: Option<LogId>,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Response {
+    Done,
+    Partial(Option<LogId>),
+    Conflict,
+    /// The receiver's vote: the reply to `Install`, and to `Append` from a deposed leader.
+    CurrentVote(Vote),
+    Ballot {
+        vote: Vote,
+        last: Option<LogId>,
+        granted: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum Rejection {
+    #[error("a different node answers at this address")]
+    WrongNode,
+    #[error("the sender is not a member of the group")]
+    NotMember,
+    #[error("it is joining the group")]
+    Joining,
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl Rejection {
+    pub(crate) fn unavailable(cause: impl ToString) -> Self {
+        Rejection::Unavailable(cause.to_string())
+    }
+}

@@ -1,0 +1,169 @@
+//! The durable state of a replica: the files `log` and `snapshot`, or memory.
+//!
+//! Reads of the log are served from memory. Writes are collected there, and [`Store::write_batches`] commits all that are
+//! pending with one sync. A node belongs to a group if and only if it has a snapshot.
+
+mod database;
+mod format;
+mod log;
+mod snapshot;
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use libprocess::{
+    Node,
+    os::files::Disk,
+    time::{millis, secs},
+};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use self::database::{Database, HardState};
+pub(crate) use self::{
+    format::Invalid,
+    snapshot::{Header, Image},
+};
+use crate::types::{Entry, Schema};
+
+const LOG: &str = "log";
+const SNAPSHOT: &str = "snapshot";
+
+#[derive(Default)]
+pub(crate) struct Contents {
+    pub(crate) state: HardState,
+    pub(crate) entries: BTreeMap<u64, Entry>,
+    pub(crate) snapshot: Option<Header>,
+    pub(crate) snapshot_size: u64,
+    /// The snapshot of a replica without a directory.
+    image: Option<Image>,
+}
+
+struct Directory {
+    path: PathBuf,
+    /// Holds the lock on the directory.
+    disk: Arc<dyn Disk>,
+    database: Database,
+}
+
+pub(crate) struct Store {
+    pub(crate) node: Node,
+    pub(crate) schema: Schema,
+    pub(crate) contents: Arc<Mutex<Contents>>,
+    directory: Option<Directory>,
+    pending: Mutex<log::Batch>,
+    flush_wanted: Notify,
+    snapshot_writer: tokio::sync::Mutex<()>,
+    /// The error of each file that is waiting for disk space.
+    full: Mutex<BTreeMap<&'static str, String>>,
+    pub(crate) full_changed: Notify,
+}
+
+impl Store {
+    /// Opens the directory, or continues with `memory` if there is none. Also returns the snapshot.
+    pub(crate) async fn open(
+        node: &Node,
+        schema: Schema,
+        path: Option<&Path>,
+        memory: &Arc<Mutex<Contents>>,
+    ) -> io::Result<(Arc<Store>, Option<Image>)> {
+        let (directory, contents) = match path {
+            None => (None, memory.clone()),
+            Some(path) => {
+                let disk = lock(node, path).await?;
+                let formed = disk.exists(&path.join(SNAPSHOT)).await?;
+                let (database, state, entries) = Database::open(&*disk, path.join(LOG), formed, schema.clone()).await?;
+                if !formed && state.vote.is_some() {
+                    return Err(Invalid::Missing.at(&path.join(SNAPSHOT)));
+                }
+                let contents = Contents { state, entries, ..Contents::default() };
+                (Some(Directory { path: path.to_owned(), disk, database }), Arc::new(Mutex::new(contents)))
+            }
+        };
+        let store = Store {
+            node: node.clone(),
+            schema,
+            contents,
+            directory,
+            pending: Mutex::default(),
+            flush_wanted: Notify::new(),
+            snapshot_writer: tokio::sync::Mutex::default(),
+            full: Mutex::default(),
+            full_changed: Notify::new(),
+        };
+        let image = store.load_snapshot().await?;
+        if let Some(image) = &image {
+            if image.header.last < store.contents.lock().state.purged {
+                return Err(Invalid::damaged("it is older than the log").at(&store.snapshot_path()));
+            }
+            store.set_snapshot(image);
+        }
+        if store.id() == crate::types::NOBODY {
+            // Below 2^53, so that JSON readers see it exactly.
+            let id = 1 + node.random().below((1 << 53) - 1);
+            let state = HardState { id, name: store.schema.name.clone(), ..HardState::default() };
+            if let Some(directory) = &store.directory {
+                directory.database.commit(state.clone(), Arc::default()).await?;
+            }
+            store.contents.lock().state = state;
+        }
+        Ok((Arc::new(store), image))
+    }
+
+    /// The member id. It is random, so a wiped node can never act under its old one.
+    pub(crate) fn id(&self) -> u64 {
+        self.contents.lock().state.id
+    }
+
+    /// The error of a write that is waiting for disk space.
+    pub(crate) fn disk_full(&self) -> Option<String> {
+        self.full.lock().values().next().cloned()
+    }
+
+    /// Repeats `write` for as long as the disk is full.
+    async fn until_space<F>(&self, file: &'static str, pause: Duration, write: impl Fn() -> F) -> io::Result<()>
+    where
+        F: Future<Output = io::Result<()>>,
+    {
+        loop {
+            match write().await {
+                Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+                    let cause = format!("{error}; writes resume when disk space is freed");
+                    if self.full.lock().insert(file, cause.clone()).is_none() {
+                        tracing::error!("{cause}");
+                        self.full_changed.notify_one();
+                    }
+                    self.node.sleep(pause).await;
+                }
+                result => {
+                    if result.is_ok() && self.full.lock().remove(file).is_some() {
+                        tracing::info!("the Raft {file} is writable again");
+                        self.full_changed.notify_one();
+                    }
+                    return result;
+                }
+            }
+        }
+    }
+}
+
+/// Locks the directory. Waits briefly, because a previous incarnation may still be finishing a write.
+async fn lock(node: &Node, path: &Path) -> io::Result<Arc<dyn Disk>> {
+    node.disk().create_dir_all(path).await?;
+    let deadline = node.clock().now() + secs(3);
+    loop {
+        if let Some(disk) = node.disk().keep_alone(&path.join("lock")).await? {
+            return Ok(disk);
+        }
+        if node.clock().now() >= deadline {
+            let path = path.display();
+            return Err(io::Error::other(format!("{path} is in use by another process; stop it or use another directory")));
+        }
+        node.sleep(millis(20)).await;
+    }
+}

@@ -1,0 +1,197 @@
+//! The file `log`: a redb database with the entries by index, and the hard state under the highest key.
+
+use std::{
+    collections::BTreeMap,
+    fmt, io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::{Path, PathBuf},
+    sync::{Arc, Weak},
+};
+
+use libprocess::os::files::{Disk, RandomAccess};
+use parking_lot::Mutex;
+use redb::{ReadableDatabase, ReadableTable, TableDefinition};
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+use super::format::{self, Invalid};
+use crate::types::{Entry, LogId, Schema, Vote};
+
+/// The only table: redb writes several in hash order, which no seed controls.
+const TABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
+const STATE_KEY: u64 = u64::MAX;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct HardState {
+    /// The name of the command type.
+    pub(crate) name: String,
+    pub(crate) id: u64,
+    pub(crate) vote: Option<Vote>,
+    pub(crate) committed: Option<LogId>,
+    pub(crate) purged: Option<LogId>,
+}
+
+/// Entries to write, or to delete if `None`.
+pub(super) type Changes = BTreeMap<u64, Option<Entry>>;
+
+struct Backend(Weak<dyn RandomAccess>);
+
+impl Backend {
+    fn file(&self) -> io::Result<Arc<dyn RandomAccess>> {
+        self.0.upgrade().ok_or_else(|| io::Error::other("the file is closed"))
+    }
+}
+
+impl fmt::Debug for Backend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Backend")
+    }
+}
+
+impl redb::StorageBackend for Backend {
+    fn len(&self) -> io::Result<u64> {
+        self.file()?.size()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.file()?.read(offset, out)
+    }
+
+    fn set_len(&self, size: u64) -> io::Result<()> {
+        let file = self.file()?;
+        file.resize(size)?;
+        // redb cannot open a file that a power cut left shorter than its header says.
+        self.sync_data()
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        // Drops the error kind: a failed sync is never retried, even if the cause is a full disk.
+        self.file()?.sync().map_err(|error| io::Error::other(format!("fsync failed: {error}; check the disk, then restart")))
+    }
+
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.file()?.write(offset, bytes)
+    }
+}
+
+struct File {
+    path: PathBuf,
+    /// Dropped before `redb`, whose destructor would otherwise write and sync on an actor thread.
+    file: Arc<dyn RandomAccess>,
+    /// `None` after an error, because redb then has to be reopened.
+    redb: Mutex<Option<redb::Database>>,
+}
+
+impl File {
+    fn connect(&self) -> Result<redb::Database, redb::Error> {
+        Ok(redb::Builder::new().set_cache_size(4 << 20).create_with_backend(Backend(Arc::downgrade(&self.file)))?)
+    }
+
+    fn read_all(&self, formed: bool) -> Result<BTreeMap<u64, Vec<u8>>, redb::Error> {
+        // redb writes its magic number last, so a crash during creation leaves zeros there.
+        let mut magic = [0; 8];
+        if !formed && self.file.read(0, &mut magic).is_ok() && magic == [0; 8] {
+            self.file.resize(0)?;
+        }
+        let existed = self.file.size()? > 0;
+        let mut slot = self.redb.lock();
+        let redb = slot.insert(self.connect()?);
+        if existed {
+            redb.check_integrity()?;
+        }
+        let table = match redb.begin_read()?.open_table(TABLE) {
+            Err(redb::TableError::TableDoesNotExist(_)) => return Ok(BTreeMap::new()),
+            table => table?,
+        };
+        table.iter()?.map(|row| Ok(row.map(|(key, value)| (key.value(), value.value().to_vec()))?)).collect()
+    }
+
+    fn commit(&self, state: &HardState, changes: &Changes) -> Result<(), redb::Error> {
+        let mut slot = self.redb.lock();
+        let redb = slot.take().map_or_else(|| self.connect(), Ok)?;
+        let transaction = redb.begin_write()?;
+        let mut table = transaction.open_table(TABLE)?;
+        for (index, entry) in changes {
+            match entry {
+                Some(entry) => table.insert(index, &*format::encode(entry)?)?,
+                None => table.remove(index)?,
+            };
+        }
+        table.insert(STATE_KEY, &*format::encode(state)?)?;
+        drop(table);
+        transaction.commit()?;
+        *slot = Some(redb);
+        Ok(())
+    }
+}
+
+fn explain(path: &Path, verb: &str, error: redb::Error) -> io::Error {
+    match error {
+        redb::Error::Io(error) if !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => {
+            io::Error::new(error.kind(), format!("cannot {verb} {}: {error}", path.display()))
+        }
+        error => Invalid::damaged(error).at(path),
+    }
+}
+
+fn decode(mut rows: BTreeMap<u64, Vec<u8>>, schema: &Schema) -> Result<(HardState, BTreeMap<u64, Entry>), Invalid> {
+    let state: HardState = format::decode(&rows.remove(&STATE_KEY).ok_or_else(|| Invalid::damaged("it has no member id"))?)?;
+    schema.check(&state.name, 0)?;
+    let mut entries = BTreeMap::new();
+    for (index, bytes) in rows {
+        let entry: Entry = format::decode(&bytes)?;
+        schema.check(&state.name, entry.command().map_or(0, |command| command.version))?;
+        entries.insert(index, entry);
+    }
+    Ok((state, entries))
+}
+
+pub(super) struct Database(Arc<File>);
+
+impl Database {
+    /// Opens and verifies the file. Creates it unless the directory has `formed` a group.
+    pub(super) async fn open(
+        disk: &dyn Disk,
+        path: PathBuf,
+        formed: bool,
+        schema: Schema,
+    ) -> io::Result<(Database, HardState, BTreeMap<u64, Entry>)> {
+        if formed && !disk.exists(&path).await? {
+            return Err(Invalid::Missing.at(&path));
+        }
+        let database =
+            Database(Arc::new(File { file: disk.open_random_access(&path).await?, path, redb: Mutex::default() }));
+        let load = move |file: &File| {
+            // redb asserts on some kinds of damage, such as a truncated file.
+            let rows = catch_unwind(AssertUnwindSafe(|| file.read_all(formed)))
+                .map_err(|_| Invalid::damaged("its structure is inconsistent").at(&file.path))?
+                .map_err(|error| explain(&file.path, "open", error))?;
+            if rows.is_empty() && !formed {
+                return Ok(Default::default());
+            }
+            decode(rows, &schema).map_err(|invalid| invalid.at(&file.path))
+        };
+        let (state, entries) = database.run(load).await?;
+        Ok((database, state, entries))
+    }
+
+    /// Writes one atomic, durable transaction.
+    pub(super) async fn commit(&self, state: HardState, changes: Arc<Changes>) -> io::Result<()> {
+        self.run(move |file| file.commit(&state, &changes).map_err(|error| explain(&file.path, "write", error))).await
+    }
+
+    /// Marks the file as cleanly closed, so that damage to its last transaction is not mistaken for a torn write.
+    pub(super) async fn close(&self) -> io::Result<()> {
+        self.run(|file| {
+            file.redb.lock().take();
+            Ok(())
+        })
+        .await
+    }
+
+    async fn run<T: Send + 'static>(&self, work: impl FnOnce(&File) -> io::Result<T> + Send + 'static) -> io::Result<T> {
+        let (file, (sender, result)) = (self.0.clone(), oneshot::channel());
+        self.0.file.run(Box::new(move || drop(sender.send(work(&file))))).await?;
+        result.await.map_err(io::Error::other)?
+    }
+}

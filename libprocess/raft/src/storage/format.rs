@@ -1,0 +1,63 @@
+//! The format version, and the reasons for refusing a file.
+
+use std::{io, path::Path};
+
+use libprocess::codec;
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::types::Schema;
+
+const FORMAT: u16 = 1;
+
+const REPLACE: &str =
+    "move its directory away, then restart to rejoin the other members, or restore a backup if there are none";
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Invalid {
+    #[error("is damaged ({0}); {REPLACE}")]
+    Damaged(String),
+    #[error("is missing; {REPLACE}")]
+    Missing,
+    #[error(
+        "was written by a newer release ({what} version {found}, this release reads up to {known}); run the newer release"
+    )]
+    Newer { what: String, found: u16, known: u16 },
+    #[error("holds {found} data, not {expected}; use another directory")]
+    Foreign { found: String, expected: String },
+}
+
+impl Invalid {
+    pub(crate) fn damaged(cause: impl ToString) -> Self {
+        Invalid::Damaged(cause.to_string())
+    }
+
+    pub(crate) fn at(self, path: &Path) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, format!("{} {self}", path.display()))
+    }
+}
+
+impl Schema {
+    /// Checks that this program can read data of that name and version.
+    pub(crate) fn check(&self, name: &str, version: u16) -> Result<(), Invalid> {
+        if name != self.name {
+            return Err(Invalid::Foreign { found: name.to_owned(), expected: self.name.clone() });
+        }
+        if version > self.version {
+            return Err(Invalid::Newer { what: name.to_owned(), found: version, known: self.version });
+        }
+        Ok(())
+    }
+}
+
+/// Encodes the format version, then `record`.
+pub(super) fn encode(record: &impl Serialize) -> io::Result<Vec<u8>> {
+    codec::encode(&(FORMAT, record)).map_err(io::Error::other)
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Invalid> {
+    let (version, record) = bytes.split_first_chunk().ok_or_else(|| Invalid::damaged("a record is empty"))?;
+    match u16::from_le_bytes(*version) {
+        found if found > FORMAT => Err(Invalid::Newer { what: "format".to_owned(), found, known: FORMAT }),
+        _ => codec::decode(record).map_err(Invalid::damaged),
+    }
+}
