@@ -1,6 +1,6 @@
 //! Names of things in a cluster. Each is its own type, cheap to clone, and valid because it exists.
 //!
-//! Ids become parts of paths and addresses, so they are not empty, at most 255 characters long, neither `.` nor `..`, and
+//! Ids become parts of paths and addresses, so they are not empty, at most 255 bytes long, neither `.` nor `..`, and
 //! hold no control characters, no `/` and no `\`.
 
 use std::fmt;
@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-/// Longest id, in characters.
+/// Longest id, in bytes of UTF-8.
 pub const ID_LENGTH_MAX: usize = 255;
 
-/// Longest name of a container, in characters, without the names of its parents.
+/// Longest name of a container, in bytes of UTF-8, without the names of its parents.
 pub const CONTAINER_NAME_LENGTH_MAX: usize = 242;
 
 /// A text that cannot be an id, and why.
@@ -31,7 +31,7 @@ pub struct InvalidId {
 pub enum IdRule {
     /// It names nothing.
     Empty,
-    /// It has more characters than this.
+    /// It has more bytes than this.
     TooLong(usize),
     /// It is `.` or `..`.
     DotName,
@@ -53,7 +53,7 @@ impl fmt::Display for InvalidId {
         match rule {
             IdRule::Empty => write!(f, "the {what} is empty; give it at least one character"),
             IdRule::TooLong(max) => {
-                write!(f, "the {what} that begins with {text:?} is too long: at most {max} characters are allowed")
+                write!(f, "the {what} that begins with {text:?} is too long: at most {max} bytes are allowed")
             }
             IdRule::DotName => {
                 write!(f, "{text:?} cannot be a {what}, because ids become parts of paths; choose another name")
@@ -77,7 +77,7 @@ pub fn check_id(what: &'static str, text: &str) -> Result<(), InvalidId> {
         IdRule::Empty
     } else if text == "." || text == ".." {
         IdRule::DotName
-    } else if text.len() > ID_LENGTH_MAX && text.chars().count() > ID_LENGTH_MAX {
+    } else if text.len() > ID_LENGTH_MAX {
         IdRule::TooLong(ID_LENGTH_MAX)
     } else if let Some(c) = text.chars().find(|&c| c.is_control() || c == '/' || c == '\\') {
         IdRule::Forbidden(c)
@@ -98,7 +98,7 @@ fn check_container_id(what: &'static str, text: &str) -> Result<(), InvalidId> {
         if name.contains(' ') {
             return Err(InvalidId::new(what, text, IdRule::Forbidden(' ')));
         }
-        if name.chars().count() > CONTAINER_NAME_LENGTH_MAX {
+        if name.len() > CONTAINER_NAME_LENGTH_MAX {
             return Err(InvalidId::new(what, text, IdRule::TooLong(CONTAINER_NAME_LENGTH_MAX)));
         }
         check_id(what, name).map_err(|error| InvalidId::new(what, text, error.rule))?;

@@ -6,7 +6,7 @@ fn ids_that_cannot_be_part_of_a_path_are_refused() {
         assert!(TaskId::new(bad).is_err(), "{bad:?}");
         assert!(bad.parse::<AgentId>().is_err(), "{bad:?}");
     }
-    for good in ["a", "web.3", "...", "a b", &"ä".repeat(255), "5f3c-S2"] {
+    for good in ["a", "web.3", "...", "a b", &("ä".repeat(127) + "a"), "5f3c-S2"] {
         assert_eq!(TaskId::new(good).unwrap().to_string(), good);
     }
 }
@@ -52,4 +52,10 @@ fn a_uuid_prints_hyphenated_and_parses_back() {
 fn later_terms_are_greater() {
     assert!(Term(3).next() > Term(3));
     assert_eq!(Term(u64::MAX).next(), Term(u64::MAX));
+}
+
+#[test]
+fn limits_count_bytes() {
+    assert_eq!(TaskId::new("ä".repeat(128)).unwrap_err().rule, IdRule::TooLong(255));
+    assert_eq!(ContainerId::new("ä".repeat(122)).unwrap_err().rule, IdRule::TooLong(242));
 }

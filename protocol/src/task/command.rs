@@ -1,5 +1,7 @@
 //! What is executed.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::container::Secret;
@@ -31,7 +33,7 @@ pub struct Variable {
 }
 
 /// The value of a variable.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VariableValue {
     /// In the open.
     Plain(String),
@@ -39,8 +41,18 @@ pub enum VariableValue {
     Secret(Secret),
 }
 
+/// Redacts the value, because mailbox views, traces and logs print messages with `Debug`.
+impl fmt::Debug for VariableValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            VariableValue::Plain(_) => f.write_str("Plain(hidden)"),
+            VariableValue::Secret(secret) => f.debug_tuple("Secret").field(secret).finish(),
+        }
+    }
+}
+
 /// Something to fetch into the sandbox.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Uri {
     /// Where it is.
     pub value: String,
@@ -52,6 +64,20 @@ pub struct Uri {
     pub cache: bool,
     /// What it is called in the sandbox; as at its origin if absent.
     pub output_file: Option<String>,
+}
+
+/// Omits the URI's user info and query, which can hold a password or a signature.
+impl fmt::Debug for Uri {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let without_query = self.value.split('?').next().unwrap_or_default();
+        f.debug_struct("Uri")
+            .field("value", &without_query.rsplit('@').next().unwrap_or_default())
+            .field("executable", &self.executable)
+            .field("extract", &self.extract)
+            .field("cache", &self.cache)
+            .field("output_file", &self.output_file)
+            .finish()
+    }
 }
 
 impl CommandInfo {
@@ -86,5 +112,19 @@ impl CommandInfo {
     pub fn user(mut self, user: impl Into<String>) -> CommandInfo {
         self.user = Some(user.into());
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn debug_redacts_secrets() {
+        let mut command = CommandInfo::shell("true").env("TOKEN", "s3cret");
+        let value = "https://ann:s3cret@example.org/app.tgz?signature=s3cret".to_owned();
+        command.uris.push(Uri { value, executable: false, extract: true, cache: false, output_file: None });
+        let text = format!("{command:?}");
+        assert!(text.contains("TOKEN") && text.contains("example.org/app.tgz") && !text.contains("s3cret"), "{text}");
     }
 }
