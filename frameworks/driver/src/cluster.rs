@@ -3,13 +3,14 @@
 //! Receives  `Join` from a driver's maker; `Subscribed` and `Left` from drivers.
 //! Answers   each `Join` with the masters, the operator's flags, and the id that the framework's earlier life had.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::{Actor, Context, Exit, Name, Node, Reply};
+use mesos_detector::Detector;
 use mesos_protocol::ids::{ClusterId, FrameworkId};
 use nix::unistd;
 
-use crate::flags::{Flags, masters};
+use crate::flags::Flags;
 
 /// The actor's name on its node.
 pub(crate) const NAME: &str = "cluster";
@@ -23,13 +24,15 @@ pub(crate) enum Message {
     Subscribed { framework: Name, as_who: Identity },
     /// It left for good.
     Left { framework: Name },
+    /// Asks for the detector that all clients on this node share.
+    Detector(Reply<Detector>),
 }
 
 /// What a driver needs to know before it begins.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
     pub(crate) flags: Arc<Flags>,
-    pub(crate) masters: Arc<[SocketAddr]>,
+    pub(crate) detector: Detector,
     /// Who the framework's earlier life was.
     pub(crate) known: Option<Identity>,
 }
@@ -41,14 +44,16 @@ pub(crate) struct Identity {
     pub(crate) cluster_id: ClusterId,
 }
 
-/// Tells a node of its cluster, so that frameworks on it can subscribe.
+/// Configures the node's cluster. Call it once, before a framework on the node subscribes.
 ///
 /// # Errors
-/// The flags name no master, or a host that is not known; or the node was told before.
+/// The master list is malformed, none of its hosts resolves, or the node has already joined.
 pub async fn join(node: &Node, mut flags: Flags) -> Result<(), Exit> {
-    let masters = masters(&flags.master).map_err(Exit::failed)?;
+    let detector = Detector::new(&flags.master)?;
+    // Reports a mistyped host name at start, instead of retrying it forever.
+    detector.addresses()?;
     flags.user = flags.user.or_else(user);
-    node.spawn::<Cluster>(NAME, (Arc::new(flags), masters.into())).await?;
+    node.spawn::<Cluster>(NAME, (Arc::new(flags), detector)).await?;
     Ok(())
 }
 
@@ -60,25 +65,26 @@ fn user() -> Option<String> {
 /// Remembers for the frameworks of its node.
 pub(crate) struct Cluster {
     flags: Arc<Flags>,
-    masters: Arc<[SocketAddr]>,
+    detector: Detector,
     known: BTreeMap<Name, Identity>,
 }
 
 impl Actor for Cluster {
-    type Args = (Arc<Flags>, Arc<[SocketAddr]>);
+    type Args = (Arc<Flags>, Detector);
     type Message = Message;
 
-    async fn start((flags, masters): Self::Args, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Cluster { flags, masters, known: BTreeMap::new() })
+    async fn start((flags, detector): Self::Args, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(Cluster { flags, detector, known: BTreeMap::new() })
     }
 
     async fn handle(&mut self, message: Message, _ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
             Message::Join { framework, reply } => {
                 let known = self.known.get(&framework).cloned();
-                reply.send(Membership { flags: self.flags.clone(), masters: self.masters.clone(), known });
+                reply.send(Membership { flags: self.flags.clone(), detector: self.detector.clone(), known });
             }
             Message::Subscribed { framework, as_who } => drop(self.known.insert(framework, as_who)),
+            Message::Detector(reply) => reply.send(self.detector.clone()),
             Message::Left { framework } => drop(self.known.remove(&framework)),
         }
         Ok(())

@@ -39,11 +39,19 @@ pub(crate) enum Call {
     ReconcileOperations { operations: Vec<AskedOperation> },
 }
 
+/// A status that the framework has handled.
+#[derive(Clone, Debug)]
+pub(crate) enum Handled {
+    Update(UpdateUuid),
+    /// A terminal status without a uuid.
+    End(TaskId),
+}
+
 /// What waits for the driver.
 #[derive(Default, Debug)]
 pub(crate) struct Work {
     pub(crate) calls: VecDeque<Call>,
-    pub(crate) handled: Vec<UpdateUuid>,
+    pub(crate) handled: Vec<Handled>,
 }
 
 /// A desk between one framework life and its driver.
@@ -64,13 +72,13 @@ impl Desk {
             if work.calls.len() < CALLS_MAX {
                 work.calls.push_back(call);
             } else {
-                tracing::error!(?call, "a call was dropped: {CALLS_MAX} wait for the driver");
+                tracing::error!(?call, "dropping a call: the driver already has {CALLS_MAX} queued");
             }
         });
     }
 
-    pub(crate) fn handled(&self, uuid: UpdateUuid) {
-        self.put(|work| work.handled.push(uuid));
+    pub(crate) fn handled(&self, handled: Handled) {
+        self.put(|work| work.handled.push(handled));
     }
 
     pub(crate) fn take(&self) -> Work {

@@ -24,7 +24,7 @@ use crate::{
     scheduler::{Args, Message, Scheduler},
 };
 
-/// The way of a framework to its cluster. Its methods return at once; what comes of them comes as [`Event`]s.
+/// A framework's handle to the cluster. Calls return immediately, and their results arrive as [`Event`]s.
 #[derive(Clone)]
 pub struct Driver {
     desk: Arc<Desk>,
@@ -38,15 +38,13 @@ struct TaskIds {
 }
 
 impl Driver {
-    /// Subscribes the calling actor as a framework: from now on it is told [`Event`]s.
+    /// Subscribes the calling actor as a framework, in the cluster given to [`crate::join`]. It then receives [`Event`]s.
     ///
-    /// The driver finds the master that the node was told of with [`crate::join`], subscribes, and does so again, with the
-    /// framework's id, after a restart of the master or of the framework. It is linked to the framework: when the cluster
-    /// refuses the framework for good, both end with the reason. A framework that ends with [`Exit::Normal`] leaves the
-    /// cluster for good; after any other end it may come back under its id.
+    /// The driver is linked to the actor: if the master rejects the framework, both exit with the reason. Exiting with
+    /// [`Exit::Normal`] tears the framework down. After any other exit it can resubscribe within its failover timeout.
     ///
     /// # Errors
-    /// The node was not told of a cluster, or is shutting down.
+    /// The node has not joined a cluster, or is shutting down.
     pub async fn subscribe<A>(info: FrameworkInfo, ctx: &mut Context<A>) -> Result<Driver, Exit>
     where
         A: Actor,
@@ -54,7 +52,7 @@ impl Driver {
     {
         let node = ctx.node();
         let cluster = node.find::<cluster::Message>(cluster::NAME).ok_or_else(|| {
-            Exit::failed("this node was not told of a cluster; call mesos_driver::join before the framework starts")
+            Exit::failed("this node has not joined a cluster; call mesos_driver::join before the framework starts")
         })?;
         let framework = ctx.name().clone();
         let membership = cluster.ask(|reply| cluster::Message::Join { framework, reply }, secs(5)).await?;
@@ -67,7 +65,7 @@ impl Driver {
             life: ctx.life(),
             info,
             known: membership.known.clone(),
-            masters: membership.masters.clone(),
+            detector: membership.detector.clone(),
             cluster,
             desk: desk.clone(),
             planted: membership.flags.planted,
@@ -77,15 +75,15 @@ impl Driver {
         Ok(Driver { desk, tasks: Arc::new(TaskIds { prefix, next: AtomicU64::new(1) }) })
     }
 
-    /// Launches tasks on the offer, and keeps what they do not need away for 5 s. Returns their ids.
+    /// Launches tasks and returns their ids. The rest of the offer is declined for 5 s.
     ///
-    /// A task that cannot reach the master is reported as dropped (TASK_LOST to a framework that does not tell losses
-    /// apart), like any other loss.
+    /// A launch that cannot reach the master is reported as TASK_DROPPED, or as TASK_LOST if the framework is not
+    /// partition-aware.
     pub fn launch(&self, offer: Offer, tasks: impl IntoIterator<Item = TaskDraft>) -> Vec<TaskId> {
         self.launch_filtered(offer, tasks, Filters::default())
     }
 
-    /// Launches tasks on the offer; what they do not need stays away for as long as the filters say.
+    /// Like [`launch`](Driver::launch), with filters for the rest of the offer.
     pub fn launch_filtered(
         &self,
         offer: Offer,
@@ -98,7 +96,7 @@ impl Driver {
         ids
     }
 
-    /// Takes offers of one agent and says what to do with them, in this order; the rest stays away as the filters say.
+    /// Accepts offers from one agent and applies the operations in order. The filters apply to the unused resources.
     pub fn accept(
         &self,
         offers: impl IntoIterator<Item = Offer>,
@@ -109,8 +107,7 @@ impl Driver {
         self.accept_tracked(offers, operations, filters);
     }
 
-    /// As [`accept`](Driver::accept), with operations of which the framework wants to hear: of each that has an id comes
-    /// [`Event::Operation`].
+    /// Like [`accept`](Driver::accept). Each operation with an id reports its status as [`Event::Operation`].
     pub fn accept_tracked(
         &self,
         offers: impl IntoIterator<Item = Offer>,
@@ -121,40 +118,39 @@ impl Driver {
         self.desk.call(Call::Accept { offer_ids, operations: operations.into_iter().collect(), filters });
     }
 
-    /// Does not use an offer; its resources stay away for as long as the filters say.
+    /// Declines an offer. The filters set how long its resources are withheld from this framework.
     pub fn decline(&self, offer: Offer, filters: Filters) {
         self.desk.call(Call::Decline { offer_id: offer.id, filters });
     }
 
-    /// Ends a task by its own kill policy. Repeated until the task is over.
+    /// Kills a task with its own kill policy. The driver retries until the task ends.
     pub fn kill(&self, task_id: &TaskId) {
         self.desk.call(Call::Kill { task_id: task_id.clone(), kill_policy: None });
     }
 
-    /// Ends a task by this kill policy, also if it is being killed already.
+    /// Kills a task with this policy, overriding a kill in progress.
     pub fn kill_with(&self, task_id: &TaskId, kill_policy: KillPolicy) {
         self.desk.call(Call::Kill { task_id: task_id.clone(), kill_policy: Some(kill_policy) });
     }
 
-    /// Asks where tasks stand; answers come as updates without uuid. Without tasks: all that the master knows of this
-    /// framework. The driver does this by itself after each subscription and every four minutes.
+    /// Requests the current state of tasks; the answers are updates without a uuid. Named tasks are retried until the
+    /// master answers. An empty list means all of the framework's tasks that the master knows.
     pub fn reconcile(&self, tasks: impl IntoIterator<Item = (TaskId, Option<AgentId>)>) {
         self.desk.call(Call::Reconcile { tasks: tasks.into_iter().collect() });
     }
 
-    /// Wants offers again in these roles, also those that it declined; in all its roles if there are none.
+    /// Clears filters and resumes offers for these roles, or for all roles if the list is empty.
     pub fn revive(&self, roles: impl IntoIterator<Item = Role>) {
         self.desk.call(Call::Revive { roles: roles.into_iter().collect() });
     }
 
-    /// Wants no offers in these roles until it revives them; in all its roles if there are none.
+    /// Stops offers for these roles until they are revived, or for all roles if the list is empty.
     pub fn suppress(&self, roles: impl IntoIterator<Item = Role>) {
         self.desk.call(Call::Suppress { roles: roles.into_iter().collect() });
     }
 
-    /// Says of the framework something new: its roles, what it wants, its name. Its id, user, principal and whether it
-    /// checkpoints stay; if they differ, [`Event::Refused`] comes and nothing has changed. It wants offers in all its roles
-    /// but the suppressed ones, and only of agents that fit the constraints.
+    /// Replaces the framework's info, suppressed roles and offer constraints. The id, user, principal and `checkpoint`
+    /// cannot change: an attempt yields [`Event::Refused`] and has no effect.
     pub fn update_framework(
         &self,
         info: FrameworkInfo,
@@ -165,33 +161,33 @@ impl Driver {
         self.desk.call(Call::UpdateFramework { info, suppressed, constraints: Box::new(constraints) });
     }
 
-    /// Tells an executor something that nobody else reads. It may be lost: whoever needs an answer asks for one.
+    /// Sends opaque data to an executor. Delivery is best-effort.
     pub fn send_message(&self, agent_id: &AgentId, executor_id: &ExecutorId, data: impl Into<Blob>) {
         let (agent_id, executor_id) = (agent_id.clone(), executor_id.clone());
         self.desk.call(Call::Message { agent_id, executor_id, data: data.into() });
     }
 
-    /// Ends an executor with all its tasks; [`Event::Failure`] says when it has ended.
+    /// Shuts down an executor and its tasks. [`Event::Failure`] reports its exit.
     pub fn shut_down_executor(&self, agent_id: &AgentId, executor_id: &ExecutorId) {
         self.desk.call(Call::Shutdown { agent_id: agent_id.clone(), executor_id: executor_id.clone() });
     }
 
-    /// Would like to be offered this. The allocators that come with Mesos do not act on it.
+    /// Sends a resource request to the allocator. The built-in allocators ignore it.
     pub fn request(&self, requests: impl IntoIterator<Item = ResourceRequest>) {
         self.desk.call(Call::Request { requests: requests.into_iter().collect() });
     }
 
-    /// Asks where operations stand; answers come as [`Event::Operation`].
+    /// Requests the current state of operations. The answers arrive as [`Event::Operation`].
     pub fn reconcile_operations(&self, operations: impl IntoIterator<Item = AskedOperation>) {
         self.desk.call(Call::ReconcileOperations { operations: operations.into_iter().collect() });
     }
 
-    /// Leaves the cluster for good and ends all tasks. So does a framework that ends with [`Exit::Normal`].
+    /// Removes the framework and kills all its tasks, as exiting with [`Exit::Normal`] does.
     pub fn teardown(&self) {
         self.desk.call(Call::Teardown);
     }
 
-    /// An id that no other task of this framework has.
+    /// Generates a task id that is unique within the framework.
     pub fn new_task_id(&self) -> TaskId {
         let number = self.tasks.next.fetch_add(1, Ordering::Relaxed);
         let text = format!("{}.{number}", self.tasks.prefix);
@@ -200,11 +196,14 @@ impl Driver {
     }
 }
 
-/// A name as part of an id: what an id may not hold becomes `-`, and it is cut to 80 characters.
+/// Turns a name into an id prefix of at most 80 ASCII characters. It never starts with `-`, which would look like a flag.
 fn id_part(name: &str) -> String {
     let allowed = |c: char| if c.is_ascii_alphanumeric() || matches!(c, '-' | '_') { c } else { '-' };
     let part: String = name.chars().take(80).map(allowed).collect();
-    if part.is_empty() { "task".into() } else { part }
+    match part.trim_start_matches('-') {
+        "" => "task".into(),
+        part => part.into(),
+    }
 }
 
 /// Starts the driver under the first free name: a node may have several frameworks.
@@ -229,7 +228,9 @@ mod tests {
 
     #[test]
     fn any_name_gives_valid_task_ids() {
-        for (name, part) in [("hello", "hello"), ("", "task"), ("a/b c\u{7}.", "a-b-c--"), ("äö", "--")] {
+        for (name, part) in
+            [("hello", "hello"), ("", "task"), ("a/b c\u{7}.", "a-b-c--"), ("äö", "task"), ("Übung", "bung"), ("--x", "x")]
+        {
             assert_eq!(id_part(name), part);
             assert!(TaskId::new(format!("{}.0000ffff.{}", id_part(name), u64::MAX)).is_ok());
         }

@@ -4,73 +4,72 @@ use std::{fmt, ops::Deref, sync::Arc};
 
 use libprocess::{Life, after_success};
 use mesos_protocol::{
-    ids::{AgentId, ClusterId, ExecutorId, FrameworkId, OfferId, UpdateUuid},
+    ids::{AgentId, ClusterId, ExecutorId, FrameworkId, OfferId},
     offer::{InverseOffer, Offer},
     operation::OperationStatus,
     status::TaskStatus,
     values::Blob,
 };
 
-use crate::desk::Desk;
+use crate::desk::{Desk, Handled};
 
-/// What a framework hears from its cluster.
+/// A message from the cluster to a framework.
 #[derive(Debug)]
 pub enum Event {
-    /// It takes part from now on. Comes first, and again after each [`Event::Disconnected`].
+    /// The framework is subscribed. This is the first event, and it recurs after each [`Event::Disconnected`].
     Subscribed {
-        /// Who it is, for as long as it exists.
+        /// The framework's permanent id.
         framework_id: FrameworkId,
-        /// The cluster that it takes part in.
+        /// The cluster's id.
         cluster_id: ClusterId,
     },
-    /// The master was lost; the driver looks for it and subscribes again. All offers are void, tasks go on.
+    /// The master was lost, and the driver is resubscribing. All offers are invalid; tasks keep running.
     Disconnected,
-    /// Resources to use: each is to be answered with launch, accept or decline.
+    /// Resource offers. Launch on, accept or decline each one.
     Offers(Vec<Offer>),
-    /// An offer was taken back.
+    /// An offer was rescinded.
     Rescinded(OfferId),
-    /// News of a task, acknowledged when the handler that drops it has returned `Ok`.
+    /// A task status update.
     Update(Update),
-    /// An executor ended, or, without one, an agent is gone. Its tasks have updates of their own.
+    /// An executor exited, or an agent was lost. The affected tasks get their own updates.
     Failure {
-        /// Where.
+        /// The agent.
         agent_id: Option<AgentId>,
-        /// Which executor ended; absent if the agent is gone.
+        /// The executor, or `None` if the agent was lost.
         executor_id: Option<ExecutorId>,
-        /// As `wait` gives it.
+        /// The executor's raw wait status.
         status: Option<i32>,
     },
-    /// An executor says something that nobody else reads.
+    /// Opaque data from an executor.
     Message {
-        /// Where it runs.
+        /// The executor's agent.
         agent_id: AgentId,
-        /// Which.
+        /// The sender.
         executor_id: ExecutorId,
-        /// What it says.
+        /// The payload.
         data: Blob,
     },
-    /// News of an operation that was given an id. Those with a uuid the driver acknowledges by itself.
+    /// The status of an operation that has an id. The driver acknowledges it.
     Operation(Box<OperationStatus>),
-    /// Asks to give back what the framework has on agents that will be away; without force.
+    /// Requests to vacate agents before maintenance. They are advisory.
     InverseOffers(Vec<InverseOffer>),
-    /// An inverse offer was taken back.
+    /// An inverse offer was rescinded.
     InverseRescinded(OfferId),
-    /// The master did not carry out a call; nothing else changed.
+    /// The master rejected a call, and nothing changed.
     Refused {
-        /// Which, by its name in the public API: `UPDATE_FRAMEWORK`.
+        /// The call's name in the scheduler API, such as `UPDATE_FRAMEWORK`.
         call: String,
-        /// Why, for people.
+        /// A human-readable reason.
         why: String,
     },
-    /// It cannot take part any more, for this reason. The driver ends after it, and so does a framework that does not
-    /// trap exits.
+    /// A fatal error. The driver exits, and so does the framework unless it traps exits.
     Error(String),
 }
 
-/// News of a task; reads like the [`TaskStatus`] that it is.
+/// A task status update. Dereferences to [`TaskStatus`].
 ///
-/// It is acknowledged once the framework's handler that drops it has returned `Ok`. If the handler fails, it is not, and
-/// comes again to the framework's next life. A framework that keeps it delays the next update of that task.
+/// It is acknowledged after the handler that drops it returns `Ok`. If that handler fails, the framework's next incarnation
+/// receives it again. Keeping the value delays the acknowledgement, and so the task's next update.
 pub struct Update {
     status: Box<TaskStatus>,
     _receipt: Option<Receipt>,
@@ -102,14 +101,14 @@ impl fmt::Debug for Update {
 
 /// Tells the driver that an update was handled, when the handler of the framework's life that drops it has succeeded.
 pub(crate) struct Receipt {
-    pub(crate) uuid: UpdateUuid,
+    pub(crate) status: Handled,
     pub(crate) framework: Life,
     pub(crate) desk: Arc<Desk>,
 }
 
 impl Drop for Receipt {
     fn drop(&mut self) {
-        let (uuid, desk) = (self.uuid, self.desk.clone());
-        after_success(self.framework, move || desk.handled(uuid));
+        let (status, desk) = (self.status.clone(), self.desk.clone());
+        after_success(self.framework, move || desk.handled(status));
     }
 }

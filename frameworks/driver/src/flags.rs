@@ -1,32 +1,30 @@
 //! What a framework's program is told on its command line, or by its environment.
 
-use std::{
-    net::{SocketAddr, ToSocketAddrs},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use clap::{Arg, Args, Command};
-use mesos_protocol::{framework::FrameworkInfo, messages::MASTER_PORT, roles::Role, units::parse_duration};
+use mesos_detector::Detector;
+use mesos_protocol::{framework::FrameworkInfo, roles::Role, units::parse_duration};
 
-/// What a framework is told of its cluster, and of itself.
+/// A framework's command-line flags. They override the [`FrameworkInfo`] in its code.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
-    /// Where the master is: host or host:port; several separated by commas [port: 5050].
+    /// The masters, separated by commas, or any one of them [default port: 5050].
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT")]
     pub master: String,
-    /// Name of the framework, for people [default: as its program says].
+    /// Display name of the framework [default: set by the program].
     #[arg(long, env = "MESOS_NAME")]
     pub name: Option<String>,
-    /// Role in which it wants offers; several separated by commas [default: as its program says, else *].
+    /// Roles to receive offers for, separated by commas [default: set by the program, or *].
     #[arg(long, env = "MESOS_ROLE", value_name = "ROLE", value_delimiter = ',')]
     pub role: Vec<Role>,
-    /// User as whom its tasks run [default: who runs this program].
+    /// User that tasks run as [default: the current user].
     #[arg(long, env = "MESOS_USER")]
     pub user: Option<String>,
-    /// Principal as whom it proves itself.
+    /// The framework's principal.
     #[arg(long, env = "MESOS_PRINCIPAL")]
     pub principal: Option<String>,
-    /// How long its tasks go on while it is away [default: as its program says, else 0secs].
+    /// How long tasks keep running while the framework is disconnected [default: set by the program, or 0secs].
     #[arg(long = "failover_timeout", env = "MESOS_FAILOVER_TIMEOUT", value_name = "DURATION", value_parser = parse_duration)]
     pub failover_timeout: Option<Duration>,
     /// Mistakes for tests to find.
@@ -44,7 +42,7 @@ pub struct Planted {
 }
 
 impl Flags {
-    /// For this master, and nothing else said.
+    /// Default flags with this master list.
     pub fn of_master(master: impl Into<String>) -> Flags {
         Flags { master: master.into(), ..Flags::default() }
     }
@@ -69,52 +67,15 @@ impl Flags {
     }
 }
 
-/// Finds the addresses of `host:port`, separated by commas; without a port 5050. Host names are looked up.
+/// Resolves a comma-separated list of `host` or `host:port`, skipping unknown hosts. The default port is 5050.
 ///
 /// # Errors
-/// A sentence: nothing is named, a port cannot be read, or a host is not known.
+/// The list is empty or malformed, or none of its hosts resolves.
 pub fn masters(text: &str) -> Result<Vec<SocketAddr>, String> {
-    let mut found = Vec::new();
-    for one in text.split(',').map(str::trim).filter(|one| !one.is_empty()) {
-        found.extend(addresses(one)?);
-    }
-    if found.is_empty() {
-        return Err("no master is named; say for instance --master=127.0.0.1:5050".into());
-    }
-    Ok(found)
+    Detector::new(text).and_then(|detector| detector.addresses()).map_err(|error| error.to_string())
 }
 
-fn addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
-    if let Ok(address) = text.parse() {
-        return Ok(vec![address]);
-    }
-    if let Ok(ip) = text.trim_matches(['[', ']']).parse() {
-        return Ok(vec![SocketAddr::new(ip, MASTER_PORT)]);
-    }
-    if let Some((scheme, _)) = text.split_once("://") {
-        return Err(format!(
-            "{text:?} finds masters by {scheme}, which is not understood yet; write host:port, such as 127.0.0.1:5050"
-        ));
-    }
-    let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) => {
-            let bad =
-                |_| format!("{text:?} is not an address: {port:?} is no port; write host:port, such as 127.0.0.1:5050");
-            (host, port.parse().map_err(bad)?)
-        }
-        None => (text, MASTER_PORT),
-    };
-    let known = (host, port)
-        .to_socket_addrs()
-        .map_err(|error| format!("the host {host:?} is not known ({error}); write host:port, such as 127.0.0.1:5050"))?;
-    let mut known: Vec<SocketAddr> = known.collect();
-    // A name such as localhost often has both; daemons listen on IPv4 unless they are told otherwise.
-    known.sort_by_key(SocketAddr::is_ipv6);
-    known.dedup();
-    Ok(known)
-}
-
-/// Lets every long flag of a command, and of those below it, be written with `-` or with `_` alike.
+/// Makes `-` and `_` interchangeable in the long flags of a command and its subcommands.
 pub fn same_dashes(command: Command) -> Command {
     command.mut_args(with_both_spellings).mut_subcommands(same_dashes)
 }
@@ -141,9 +102,9 @@ mod tests {
         assert_eq!(read("[::1]:7"), ["[::1]:7"]);
         assert_eq!(read("::1"), ["[::1]:5050"]);
         assert!(masters("").unwrap_err().contains("no master is named"));
-        assert!(masters("localhost:http").unwrap_err().contains("is no port"));
-        assert!(masters("zk://h:2181/mesos").unwrap_err().contains("by zk, which is not understood yet"));
-        assert!(masters("localhost:99999").unwrap_err().contains("is no port"));
+        assert!(masters("localhost:http").unwrap_err().contains("is not a port"));
+        assert!(masters("zk://h:2181/mesos").unwrap_err().contains("zk:// is not supported"));
+        assert!(masters("localhost:99999").unwrap_err().contains("is not a port"));
     }
 
     #[test]

@@ -1,19 +1,14 @@
-//! The driver: write a framework as an actor.
+//! Write a Mesos framework as an actor.
 //!
-//! ```text
-//!   framework (an actor) ── Driver: calls, receipts ──▶ desk ──▶ driver (scheduler.rs) ── ToMaster ──▶ master
-//!        ▲                                                        │  session.rs decides      │
-//!        └────────────────────── Event ───────────────────────────┘ ◀────── ToScheduler ─────┘
-//!   cluster (one per node): where the masters are, what the operator said, who earlier lives were
-//! ```
+//! The actor calls [`Driver::subscribe`], receives [`Event`]s, and responds through the [`Driver`]. The driver:
 //!
-//! The driver does what every framework needs and many get wrong: it finds the master, subscribes, and does so again under
-//! the same id after a restart of the master or of the framework; it acknowledges an update when the framework's handler
-//! returned `Ok`, and shows it once; it reconciles after each subscription and every four minutes; it repeats kills until
-//! their tasks are over; it refuses masters of another cluster and deposed ones.
+//! - finds the leading master, and resubscribes with the same framework id after a failover or an actor restart;
+//! - drops duplicate status updates, and acknowledges an update after its handler returns `Ok`;
+//! - reconciles tasks after each subscription and every four minutes, so each launched task gets one terminal update;
+//! - repeats a kill until the task ends;
+//! - rejects deposed masters and masters of another cluster.
 //!
-//! Invariants. Nothing here waits: neither for the framework nor for the master. What a framework launches ends in exactly
-//! one terminal state that it is told. This package knows no allocator, agent or executor, and no HTTP.
+//! [`state`] keeps a framework's own data in the masters' replicated log.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/hello.rs")]
@@ -28,6 +23,7 @@ pub mod logging;
 mod program;
 mod scheduler;
 mod session;
+pub mod state;
 
 pub use cluster::join;
 pub use driver::Driver;
@@ -38,7 +34,7 @@ pub use flags::{Flags, masters, same_dashes};
 pub use mesos_protocol::messages::MASTER_PORT;
 pub use program::{main, run, run_with_farewell};
 
-/// What a framework needs.
+/// The types that most frameworks use.
 pub mod prelude {
     pub use crate::{Driver, Event, Update};
     pub use libprocess::{

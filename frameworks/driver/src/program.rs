@@ -11,11 +11,11 @@ use crate::{
     logging, scheduler,
 };
 
-/// Runs a framework as the whole program, until it ends: 0 after [`Exit::Normal`], 1 with the reason on stderr after any
-/// other end, 2 for flags that cannot be read.
+/// Runs a framework as the whole program. The exit status is 0 after [`Exit::Normal`], 1 after any other exit (with the
+/// reason on stderr), and 2 for invalid flags.
 ///
-/// It takes `--master HOST:PORT`, `--name`, `--role`, `--user`, `--principal`, `--failover_timeout`, `--ip`, `--port` and
-/// `--log_level`, also as `MESOS_MASTER` and so on.
+/// It reads [`Flags`], `--ip`, `--port`, `--cluster_key` and `--log_level`, also from `MESOS_MASTER` and so on, and
+/// `--insecure`.
 pub fn main<F>(args: F::Args) -> ExitCode
 where
     F: Actor,
@@ -49,13 +49,19 @@ fn fail(why: &str) -> ExitCode {
 struct Program {
     #[command(flatten)]
     framework: Flags,
-    /// Address at which this program is reached by the master [default: loopback if the master is there, else this host's].
+    /// IP address to listen on [default: the local address that routes to the master].
     #[arg(long, env = "MESOS_IP")]
     ip: Option<std::net::IpAddr>,
-    /// Port at which this program is reached by the master; 0 takes a free one.
+    /// Port to listen on; 0 picks a free one.
     #[arg(long, env = "MESOS_PORT", default_value_t = 0)]
     port: u16,
-    /// What is logged to stderr: error, warn, info, debug or trace, or a filter such as `libprocess=debug,warn`.
+    /// File with the cluster key [default: /etc/mesos/cluster-key, or on loopback a key generated for this user].
+    #[arg(long = "cluster_key", env = "MESOS_CLUSTER_KEY", value_name = "FILE")]
+    cluster_key: Option<std::path::PathBuf>,
+    /// Disable peer authentication, for a cluster that runs with --insecure.
+    #[arg(long)]
+    insecure: bool,
+    /// Log level: error, warn, info, debug or trace, or a filter such as `libprocess=debug,warn`.
     #[arg(long = "log_level", env = "MESOS_LOG_LEVEL", default_value = "warn")]
     log_level: logging::Level,
 }
@@ -67,25 +73,34 @@ fn read() -> Result<Program, clap::Error> {
     Program::from_arg_matches(&command.try_get_matches()?)
 }
 
+async fn start_node(program: &Program) -> Result<Node, Exit> {
+    let masters = crate::masters(&program.framework.master).map_err(Exit::failed)?;
+    let ip = program.ip.unwrap_or_else(|| mesos_detector::local_ip_towards(masters[0]));
+    let bind = std::net::SocketAddr::new(ip, program.port).to_string();
+    let mut builder = Node::builder().bind(bind).role(Role::Framework).insecure(program.insecure);
+    if let Some(file) = &program.cluster_key {
+        builder = builder.cluster_key(file);
+    }
+    builder.start().await.map_err(Exit::failed)
+}
+
 async fn live<F>(program: Program, args: F::Args) -> Exit
 where
     F: Actor,
     F::Message: From<Event>,
 {
-    let ip = program.ip.unwrap_or([127, 0, 0, 1].into());
-    let bind = std::net::SocketAddr::new(ip, program.port).to_string();
-    let node = match Node::builder().bind(bind).role(Role::Framework).start().await {
+    let node = match start_node(&program).await {
         Ok(node) => node,
-        Err(error) => return Exit::failed(error),
+        Err(why) => return why,
     };
     let ended = run::<F>(&node, program.framework, args).await;
     node.shut_down(secs(5)).await;
     ended
 }
 
-/// Runs one framework on a node, until it has ended and its driver has said farewell to the master.
+/// Runs one framework on a node, until it has exited and its driver has finished any teardown.
 ///
-/// The reason is that of the framework's end, or why it did not begin.
+/// Returns the framework's exit reason, or the reason it failed to start.
 pub async fn run<F>(node: &Node, flags: Flags, args: F::Args) -> Exit
 where
     F: Actor,
@@ -94,8 +109,8 @@ where
     run_with_farewell::<F>(node, flags, args, scheduler::FAREWELL_MAX).await
 }
 
-/// As [`run`], for somebody who waits: the farewell may take so long at most. What of it does not arrive is made up for by
-/// the framework's fail-over time.
+/// Like [`run`], but waits at most `farewell` for the teardown. If the teardown is lost, the master removes the framework
+/// after its failover timeout.
 pub async fn run_with_farewell<F>(node: &Node, flags: Flags, args: F::Args, farewell: Duration) -> Exit
 where
     F: Actor,

@@ -10,15 +10,17 @@ use libprocess::{
     Actor, Address, Context, Exit, ExitNotice, Inspection, Key, Life, Name, Outbox, Pid, Relation, Room, Sender,
     time::{mins, secs},
 };
+use mesos_detector::Detector;
 use mesos_protocol::{
     framework::FrameworkInfo,
     messages::master_scheduler::{ToMaster, ToScheduler},
+    status::TaskStatus,
 };
 use serde_json::json;
 
 use crate::{
     cluster::{self, Identity},
-    desk::Desk,
+    desk::{Desk, Handled},
     event::{Event, Receipt, Update},
     flags::Planted,
     session::{Effect, Session},
@@ -31,7 +33,10 @@ const MASTER: &str = "master";
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 
 /// Longest pause before it subscribes again.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// Unanswered reconciliation requests are repeated after 1 s, 2 s, 4 s and so on, up to this interval.
+const RETRY_MAX: Duration = secs(30);
 
 /// A master that lets so many of its own heartbeat intervals pass in silence is looked for anew.
 const SILENT_BEATS_MAX: u32 = 3;
@@ -54,6 +59,7 @@ const EVENTS_MAX: usize = 10_000;
 const CALLS_MAX: usize = 10_000;
 
 const SUBSCRIBE: Key = Key("subscribe");
+const RETRY: Key = Key("retry");
 const BEAT: Key = Key("beat");
 const RECONCILE: Key = Key("reconcile");
 const FAREWELL: Key = Key("farewell");
@@ -67,6 +73,10 @@ pub(crate) enum Message {
     Called,
     /// The last subscription was not answered in time.
     SubscribeAgain,
+    /// The search for the leader has ended.
+    Found(Result<SocketAddr, mesos_detector::Error>),
+    /// Unanswered reconciliation requests are due again.
+    RetryDue,
     /// A heartbeat interval has passed.
     Beat,
     /// It is time to ask where tasks stand.
@@ -88,7 +98,7 @@ pub(crate) struct Args<M: 'static> {
     pub(crate) info: FrameworkInfo,
     /// Who an earlier life of the framework was.
     pub(crate) known: Option<Identity>,
-    pub(crate) masters: Arc<[SocketAddr]>,
+    pub(crate) detector: Detector,
     pub(crate) cluster: Pid<cluster::Message>,
     pub(crate) desk: Arc<Desk>,
     pub(crate) planted: Planted,
@@ -102,7 +112,7 @@ impl<M> Clone for Args<M> {
             life: self.life,
             info: self.info.clone(),
             known: self.known.clone(),
-            masters: self.masters.clone(),
+            detector: self.detector.clone(),
             cluster: self.cluster.clone(),
             desk: self.desk.clone(),
             planted: self.planted,
@@ -120,7 +130,11 @@ pub(crate) struct Scheduler<M: From<Event> + std::fmt::Debug + Send + 'static> {
     session: Session,
     events: Outbox<Self, M>,
     calls: Outbox<Self, ToMaster>,
-    masters: Arc<[SocketAddr]>,
+    detector: Detector,
+    /// A search for the leader is running.
+    searching: bool,
+    /// While the retry timer runs, how often unanswered reconciliation requests were repeated.
+    retries: Option<u32>,
     /// Subscriptions since it was last subscribed.
     attempts: u32,
     /// The master's monitor, while it is subscribed.
@@ -137,7 +151,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
     type Message = Message;
 
     async fn start(args: Args<M>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        let Args { framework, name, life, info, known, masters, cluster, desk, planted } = args;
+        let Args { framework, name, life, info, known, detector, cluster, desk, planted } = args;
         ctx.trap_exits();
         ctx.port(|from, message| Message::Master { from, message });
         desk.sits(ctx.me());
@@ -151,7 +165,9 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
             life,
             cluster,
             desk,
-            masters,
+            detector,
+            searching: false,
+            retries: None,
             attempts: 0,
             watched: None,
             heartbeat_interval: Duration::ZERO,
@@ -168,6 +184,8 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
             Message::Master { from, message } => self.on_master(from, message, ctx),
             Message::Called => {}
             Message::SubscribeAgain => self.subscribe(ctx),
+            Message::Found(leader) => self.on_found(leader, ctx),
+            Message::RetryDue => self.on_retry_due(ctx),
             Message::Beat => self.on_beat(ctx),
             Message::ReconcileDue => self.session.repeat(),
             Message::FarewellDue => self.on_farewell_due(ctx),
@@ -201,16 +219,29 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
 }
 
 impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
-    /// Asks the next master to take part, and again after a pause that grows, until one answers.
+    /// Finds the leader and subscribes there. Repeats with backoff until a master accepts.
     fn subscribe(&mut self, ctx: &mut Context<Self>) {
-        // `masters` is never empty: joining a cluster without any is an error.
-        let Some(address) = self.masters.get(self.attempts as usize % self.masters.len().max(1)) else { return };
-        let master = ctx.node().pid::<ToMaster>(&Address::new(MASTER, *address));
-        if let Err(error) = master.tell(self.session.subscribe()) {
-            tracing::debug!(%master, %error, "the master was not reached");
+        if !std::mem::replace(&mut self.searching, true) {
+            let (detector, node) = (self.detector.clone(), ctx.node());
+            ctx.pipe(async move { detector.find(&node).await }, Message::Found);
         }
-        if self.attempts == 8 {
-            tracing::warn!(%master, "no master has answered yet; the driver goes on trying");
+    }
+
+    fn on_found(&mut self, leader: Result<SocketAddr, mesos_detector::Error>, ctx: &mut Context<Self>) {
+        self.searching = false;
+        if self.session.is_subscribed() {
+            return;
+        }
+        let cause = match leader {
+            Ok(leader) => {
+                // A lost request is repeated below.
+                let _ = ctx.node().pid(&Address::new(MASTER, leader)).tell(self.session.subscribe());
+                format!("the master at {leader} has not replied")
+            }
+            Err(error) => error.to_string(),
+        };
+        if self.attempts == 4 {
+            tracing::warn!(%cause, "not subscribed yet; retrying");
         }
         let pause = pause(self.attempts, ctx.random().unit());
         self.attempts = self.attempts.saturating_add(1);
@@ -223,7 +254,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
             if let Some(objection) = self.session.objection(cluster_id, *term) {
                 tracing::warn!(
                     framework = %self.name, %term,
-                    "the master's registry is older than its cluster, as a copy that was put back; it is told so"
+                    "the master's term is outdated, as after a registry restore; reporting the higher term"
                 );
                 if let Some(master) = from.as_pid::<ToMaster>() {
                     // If it is lost, the next subscription gets the same answer.
@@ -245,12 +276,13 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
             self.session.on_message(message);
         } else {
             // It counts as never sent: an update with a uuid comes again, any other with the next reconciliation.
-            tracing::warn!(framework = %self.framework, waits, "the framework does not read its events; an update waits");
+            tracing::warn!(framework = %self.framework, waits, "the framework's event queue is full; deferring a status update");
         }
     }
 
     fn on_subscribed(&mut self, from: &Sender, heartbeat_interval: Duration, ctx: &mut Context<Self>) {
         ctx.cancel(SUBSCRIBE);
+        self.retries = None;
         self.attempts = 0;
         self.unwatch(ctx);
         self.calls.point_at(from.as_pid::<ToMaster>());
@@ -264,6 +296,19 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
         ctx.every(self.heartbeat_interval, BEAT, || Message::Beat);
     }
 
+    fn on_retry_due(&mut self, ctx: &mut Context<Self>) {
+        self.session.retry_unanswered();
+        let retries = self.retries.take().unwrap_or(0);
+        self.schedule_retry(retries.saturating_add(1), ctx);
+    }
+
+    fn schedule_retry(&mut self, retries: u32, ctx: &mut Context<Self>) {
+        if self.retries.is_none() && self.session.has_unanswered() {
+            self.retries = Some(retries);
+            ctx.after(secs(2u64.saturating_pow(retries)).min(RETRY_MAX), RETRY, Message::RetryDue);
+        }
+    }
+
     fn on_beat(&mut self, ctx: &mut Context<Self>) {
         let silence = ctx.clock().now().saturating_sub(self.heard);
         if silence > self.heartbeat_interval * SILENT_BEATS_MAX {
@@ -275,7 +320,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
 
     /// The master is gone: looks for one.
     fn on_lost(&mut self, why: &str, ctx: &mut Context<Self>) {
-        tracing::warn!(framework = %self.name, %why, "the master was lost; the driver looks for it");
+        tracing::warn!(framework = %self.name, %why, "lost the master; searching for the leader");
         self.unwatch(ctx);
         ctx.cancel(BEAT);
         self.calls.point_at(None);
@@ -313,8 +358,25 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
     fn clear_desk(&mut self) {
         let work = self.desk.take();
         // First what was handled: a call may be the answer to it.
-        work.handled.into_iter().for_each(|uuid| self.session.on_handled(uuid));
+        for handled in work.handled {
+            match handled {
+                Handled::Update(uuid) => self.session.on_handled(uuid),
+                Handled::End(task_id) => self.session.on_end_handled(task_id),
+            }
+        }
         work.calls.into_iter().for_each(|call| self.session.on_call(call));
+    }
+
+    fn deliver(&mut self, status: Box<TaskStatus>, ctx: &mut Context<Self>) {
+        let end = || status.state.is_terminal().then(|| Handled::End(status.task_id.clone()));
+        let handled = status.uuid.map(Handled::Update).or_else(end);
+        let receipt = handled.clone().map(|status| Receipt { status, framework: self.life, desk: self.desk.clone() });
+        let delivered = self.events.post(Event::Update(Update::new(status, receipt)).into(), ctx);
+        match handled {
+            Some(Handled::Update(uuid)) if !delivered => self.session.on_not_shown(uuid),
+            Some(Handled::End(task_id)) if delivered => self.session.on_end_shown(task_id),
+            _ => {}
+        }
     }
 
     fn carry_out(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -325,16 +387,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
                     offers.into_iter().for_each(|offer| self.session.on_not_offered(offer.id));
                 }
                 Effect::Show(event) => drop(self.events.post(event.into(), ctx)),
-                Effect::Update(status) => {
-                    let uuid = status.uuid;
-                    let receipt = uuid.map(|uuid| Receipt { uuid, framework: self.life, desk: self.desk.clone() });
-                    let event = Event::Update(Update::new(status, receipt));
-                    if !self.events.post(event.into(), ctx)
-                        && let Some(uuid) = uuid
-                    {
-                        self.session.on_not_shown(uuid);
-                    }
-                }
+                Effect::Update(status) => self.deliver(status, ctx),
                 Effect::Subscribed(as_who) => {
                     tracing::info!(framework = %self.name, id = %as_who.framework_id, "subscribed");
                     let message = cluster::Message::Subscribed { framework: self.name.clone(), as_who };
@@ -347,6 +400,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
                 }
             }
         }
+        self.schedule_retry(0, ctx);
         if self.session.is_leaving() && self.leaving_since.is_none() {
             self.leaving_since = Some(ctx.clock().now());
             ctx.every(FAREWELL_EVERY, FAREWELL, || Message::FarewellDue);
@@ -355,7 +409,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
     }
 }
 
-/// The pause after the attempt of that number, counted from 0: between half and all of 250 ms, 500 ms, … 10 s.
+/// The pause after the attempt of that number, counted from 0: between half and all of 250 ms, 500 ms, … 2 s.
 fn pause(attempt: u32, chance: f64) -> Duration {
     let longest = PAUSE_MIN.saturating_mul(1u32.checked_shl(attempt.min(16)).unwrap_or(u32::MAX)).min(PAUSE_MAX);
     longest.mul_f64(0.5 + chance / 2.0)

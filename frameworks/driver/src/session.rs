@@ -10,6 +10,7 @@
 //! terminal state nothing of that task is shown any more. What an older master or another cluster says changes nothing.
 
 mod over;
+mod reconcile;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -99,6 +100,9 @@ pub(crate) struct Session {
     /// Shown and not handled yet.
     shown: BTreeMap<UpdateUuid, (TaskId, AgentId)>,
     kills: BTreeMap<TaskId, Kill>,
+    unanswered: BTreeMap<TaskId, reconcile::Unanswered>,
+    /// Tasks whose terminal status came without a uuid and is not handled yet, with the acknowledgement that waits for that.
+    unhandled_ends: BTreeMap<TaskId, Option<(AgentId, UpdateUuid)>>,
     effects: Vec<Effect>,
     planted: Planted,
 }
@@ -122,6 +126,8 @@ impl Session {
             over: Over::default(),
             shown: BTreeMap::new(),
             kills: BTreeMap::new(),
+            unanswered: BTreeMap::new(),
+            unhandled_ends: BTreeMap::new(),
             effects: Vec::new(),
             planted: Planted::default(),
             info,
@@ -240,7 +246,7 @@ impl Session {
         if let Some(known) = self.cluster_id.as_ref().filter(|known| **known != cluster_id) {
             let why = format!(
                 "the master belongs to the cluster {cluster_id}, but this framework subscribed in the cluster {known} and its \
-                 tasks are there; point --master at a master of that cluster, or start the framework anew"
+                 tasks are there; point --master at a master of that cluster, or restart the framework"
             );
             return self.give_up(why);
         }
@@ -264,6 +270,7 @@ impl Session {
         if !roles.is_empty() {
             self.effects.push(Effect::Say(ToMaster::Revive { framework_id, roles }));
         }
+        self.expect_all_answers();
         self.repeat();
     }
 
@@ -283,6 +290,9 @@ impl Session {
     }
 
     fn on_update(&mut self, status: Box<TaskStatus>) {
+        if !self.accept_answer(&status) {
+            return;
+        }
         match self.worth_showing(&status) {
             Worth::Nothing => {}
             Worth::Acknowledging(agent_id, uuid) => self.acknowledge(status.task_id, agent_id, uuid),
@@ -333,7 +343,10 @@ impl Session {
     }
 
     fn acknowledge(&mut self, task_id: TaskId, agent_id: AgentId, uuid: UpdateUuid) {
-        self.say(|framework_id| ToMaster::Acknowledge { framework_id, agent_id, task_id, uuid });
+        match self.unhandled_ends.get_mut(&task_id) {
+            Some(waiting) => *waiting = Some((agent_id, uuid)),
+            None => self.say(|framework_id| ToMaster::Acknowledge { framework_id, agent_id, task_id, uuid }),
+        }
     }
 
     // --- from the connection ----------------------------------------------------------------------------------------
@@ -348,15 +361,19 @@ impl Session {
 
     /// Says again what may have been lost: kills, and the question where tasks stand.
     pub(crate) fn repeat(&mut self) {
-        for (task_id, (agent_id, kill_policy)) in self.kills.clone() {
-            self.say(|framework_id| ToMaster::Kill { framework_id, task_id, agent_id, kill_policy });
-        }
+        self.repeat_kills();
         if self.came_back {
             self.ask(Vec::new());
         }
         let tasks: Vec<_> = self.tasks.iter().map(|(id, known)| (id.clone(), known.agent_id.clone())).collect();
         for some in tasks.chunks(ASKED_AT_ONCE) {
             self.ask(some.to_vec());
+        }
+    }
+
+    fn repeat_kills(&mut self) {
+        for (task_id, (agent_id, kill_policy)) in self.kills.clone() {
+            self.say(|framework_id| ToMaster::Kill { framework_id, task_id, agent_id, kill_policy });
         }
     }
 
@@ -391,6 +408,18 @@ impl Session {
             known.seen.push(uuid);
         }
         self.acknowledge(task_id, agent_id, uuid);
+    }
+
+    /// A terminal status without a uuid was delivered. It replaces the agent's update, which must therefore stay
+    /// unacknowledged until the framework has handled it.
+    pub(crate) fn on_end_shown(&mut self, task_id: TaskId) {
+        self.unhandled_ends.entry(task_id).or_default();
+    }
+
+    pub(crate) fn on_end_handled(&mut self, task_id: TaskId) {
+        if let Some((agent_id, uuid)) = self.unhandled_ends.remove(&task_id).flatten() {
+            self.acknowledge(task_id, agent_id, uuid);
+        }
     }
 
     /// An update did not reach the framework: it counts as never shown, and comes again.
@@ -515,7 +544,8 @@ impl Session {
             let status = TaskStatus { agent_id, ..TaskStatus::new(task_id, state, Source::Master) };
             self.effects.push(Effect::Update(Box::new(status.reason(Reason::Reconciliation))));
         }
-        for (task_id, _) in &open {
+        for (task_id, agent_id) in &open {
+            self.expect_answer(task_id.clone(), agent_id.clone());
             if let Some(known) = self.tasks.get_mut(task_id) {
                 known.asked = true;
             }

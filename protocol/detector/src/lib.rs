@@ -7,7 +7,13 @@ mod round;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, fmt, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::{self, BoxFuture, FutureExt, Shared};
 use libprocess::{AskError, Node, os::blocking, time::millis};
@@ -159,6 +165,17 @@ impl Detector {
             }
         }
     }
+}
+
+/// The local IP address that a client should bind to reach `peer`. Loopback if there is no route.
+pub fn local_ip_towards(peer: SocketAddr) -> IpAddr {
+    if peer.ip().is_loopback() {
+        return peer.ip();
+    }
+    // Connecting a UDP socket sends nothing; it only selects a route.
+    let any: SocketAddr = if peer.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0u16; 8], 0).into() };
+    let local = UdpSocket::bind(any).and_then(|socket| socket.connect(peer).and_then(|()| socket.local_addr()));
+    local.map_or(Ipv4Addr::LOCALHOST.into(), |local| local.ip())
 }
 
 /// The configured list, with ports.
