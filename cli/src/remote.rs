@@ -1,9 +1,12 @@
-//! A cluster elsewhere, as a person who looks and steers sees it: endpoints asked over QUIC in the operator role.
+//! A command's connection to a cluster: HTTP endpoints called over QUIC in the operator role.
+
+mod leader;
 
 use std::{
     collections::BTreeSet,
     future::{Future, poll_fn},
     net::SocketAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::Poll,
     time::Duration,
 };
@@ -12,10 +15,13 @@ use clap::Args;
 use libprocess::{
     AskError, Node,
     http::{Reader, Request, Response},
+    os::blocking,
     time::{millis, secs},
 };
+use mesos_detector::Detector;
 use serde_json::Value;
 
+pub(crate) use self::leader::FAILOVER_TIMEOUT;
 use crate::{
     commands::{list, list_of},
     failure::Failure,
@@ -34,7 +40,7 @@ const TASKS_AT_ONCE: usize = 200;
 /// Which cluster is meant.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RemoteFlags {
-    /// The master: host or host:port.
+    /// The masters, separated by commas, or any one of them [default port: 5050].
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT", default_value = "127.0.0.1:5050")]
     pub(crate) master: String,
     #[command(flatten)]
@@ -64,36 +70,71 @@ impl RemoteFlags {
     /// # Errors
     /// No such host, no key, or no master that answers within 4 s.
     pub(crate) async fn connect(&self) -> Result<Remote, Failure> {
-        let master = node_at(&self.master)?;
-        let node = self.key.operator(master).await?;
-        let remote = Remote { node, master, key: self.key.clone(), is_node: self.is_node };
-        remote.get(remote.master, "/health").await?;
+        let mut remote = self.open().await?;
+        if self.is_node {
+            remote.get(remote.master, "/health").await?;
+        } else {
+            remote.master = remote.find_any_master(leader::CONNECT_TIMEOUT).await?;
+            *remote.leader() = remote.master;
+        }
         Ok(remote)
+    }
+
+    /// Starts the command's node without contacting the cluster.
+    pub(crate) async fn open(&self) -> Result<Remote, Failure> {
+        self.on_node(self.key.operator(node_at(&self.master)?).await?)
+    }
+
+    /// Like [`open`](Self::open), on a node that is already running.
+    pub(crate) fn on_node(&self, node: Node) -> Result<Remote, Failure> {
+        let (master, detector) = (node_at(&self.master)?, Detector::new(&self.master).map_err(Failure::new)?);
+        let leader = Arc::new(Mutex::new(master));
+        Ok(Remote { node, master, detector, leader, key: self.key.clone(), is_node: self.is_node })
     }
 }
 
-/// Where a node listens that somebody named as host:port.
+/// Resolves `host:port`, or the first known host of a list.
 pub(crate) fn node_at(text: &str) -> Result<SocketAddr, Failure> {
     let found = mesos_driver::masters(text).map_err(Failure::new)?;
     found.first().copied().ok_or_else(|| Failure::new("no node is named"))
 }
 
-/// A cluster that was reached. Cheap to clone.
+/// A connection to a cluster. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Remote {
     pub(crate) node: Node,
-    /// The master, or the one node that was named.
+    /// The leader when the command connected, or the one node that was named. Requests to this address for `/master/*` go
+    /// to the current leader.
     pub(crate) master: SocketAddr,
+    detector: Detector,
+    /// The last known leader.
+    leader: Arc<Mutex<SocketAddr>>,
     key: KeyFlags,
     /// One node was named in place of a master.
     pub(crate) is_node: bool,
 }
 
 impl Remote {
+    fn leader(&self) -> MutexGuard<'_, SocketAddr> {
+        self.leader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The configured and the discovered masters, in the syntax of `--master`.
+    pub(crate) fn master_list(&self) -> String {
+        [vec![self.detector.to_string()], self.detector.members()].concat().join(",")
+    }
+
+    async fn fetch(&self, at: SocketAddr, request: Request) -> Result<Response, Failure> {
+        if at == self.master && !self.is_node && request.path.starts_with("/master/") {
+            return self.fetch_from_leader(request).await;
+        }
+        let path = request.path.clone();
+        self.checked(at, &path, self.node.fetch(at, request, ANSWER_MAX).await)
+    }
+
     /// What a node answers to a `GET`.
     pub(crate) async fn get(&self, at: SocketAddr, path: &str) -> Result<Response, Failure> {
-        let answer = self.node.fetch(at, Request::get(path), ANSWER_MAX).await;
-        self.checked(at, path, answer)
+        self.fetch(at, Request::get(path)).await
     }
 
     /// What a node answers to a `GET`, as JSON.
@@ -104,8 +145,7 @@ impl Remote {
     /// What a node answers to a request, as JSON.
     pub(crate) async fn ask(&self, at: SocketAddr, request: Request) -> Result<Value, Failure> {
         let path = request.path.clone();
-        let answer = self.node.fetch(at, request, ANSWER_MAX).await;
-        parsed(at, &path, &self.checked(at, &path, answer)?)
+        parsed(at, &path, &self.fetch(at, request).await?)
     }
 
     /// What a node answers piece by piece.
@@ -113,13 +153,12 @@ impl Remote {
         let path = request.path.clone();
         let answer = self.node.fetch_stream(at, request, ANSWER_MAX).await;
         let stream = self.checked(at, &path, answer)?.stream;
-        stream.ok_or_else(|| Failure::new(format!("{at}{path} answers at once; is it a node of this release?")))
+        stream.ok_or_else(|| Failure::new(format!("{at}{path} did not return a stream; check the node's version")))
     }
 
     /// What the master answers to a `POST` of JSON.
     pub(crate) async fn post(&self, path: &str, body: &Value) -> Result<Value, Failure> {
-        let answer = self.node.fetch(self.master, Request::post(path, body), ANSWER_MAX).await;
-        parsed(self.master, path, &self.checked(self.master, path, answer)?)
+        self.ask(self.master, Request::post(path, body)).await
     }
 
     /// All tasks that the master knows, in as many questions as it takes; `query` narrows them.
@@ -138,26 +177,43 @@ impl Remote {
         }
     }
 
-    /// The nodes in question: the one that was named and the members of its cluster; or the master with them, its agents,
-    /// and whom else it is connected to, as frameworks.
+    /// The nodes to inspect: the named node and its cluster's members, or else all masters, agents and frameworks.
     pub(crate) async fn nodes(&self) -> Result<Vec<SocketAddr>, Failure> {
-        let lists: &[&str] = match self.is_node {
-            true => &["/inspect/cluster"],
-            false => &["/inspect/connections", "/inspect/cluster"],
-        };
-        let answers = all(lists.iter().map(|path| self.json(self.master, path))).await;
-        let answers = answers.into_iter().collect::<Result<Vec<Value>, Failure>>()?;
-        let mut seen = BTreeSet::from([self.master, self.node.address()]);
-        let agents = if self.is_node { None } else { self.agents().await };
-        let others = agents.iter().chain(&answers).flat_map(nodes_in).filter(|node| seen.insert(*node));
-        Ok(std::iter::once(self.master).chain(others).collect())
+        if self.is_node {
+            return self.nodes_around(self.master, &["/inspect/cluster"], Vec::new()).await;
+        }
+        let mut master = *self.leader();
+        let mut agents = self.agents(master).await;
+        let members = self.detector.members();
+        if agents.is_none() && members.len() > 1 {
+            master = self.find_any_master(Duration::ZERO).await?;
+            agents = self.agents(master).await;
+        }
+        // A lone master may be reached under another address than the one it advertises.
+        let members = if members.len() > 1 { members } else { Vec::new() };
+        let masters = blocking::run(move || Ok(members.iter().filter_map(|member| node_at(member).ok()).collect()));
+        let known = [masters.await.map_err(Failure::new)?, agents.unwrap_or_default()].concat();
+        self.nodes_around(master, &["/inspect/connections", "/inspect/cluster"], known).await
     }
 
-    /// The master's list of agents; none if that actor is stuck, which is just when one looks. Those that are connected are
-    /// found without it.
-    async fn agents(&self) -> Option<Value> {
-        let answer = self.node.fetch(self.master, Request::get("/master/slaves"), AGENTS_WITHIN).await.ok()?;
-        serde_json::from_slice(&answer.body).ok()
+    /// `first`, then `known`, then the nodes that `first` lists at `paths`, without duplicates.
+    async fn nodes_around(
+        &self,
+        first: SocketAddr,
+        paths: &[&str],
+        known: Vec<SocketAddr>,
+    ) -> Result<Vec<SocketAddr>, Failure> {
+        let answers = all(paths.iter().map(|path| self.json(first, path))).await;
+        let answers = answers.into_iter().collect::<Result<Vec<Value>, Failure>>()?;
+        let mut seen = BTreeSet::from([self.node.address()]);
+        let nodes = std::iter::once(first).chain(known).chain(answers.iter().flat_map(nodes_in));
+        Ok(nodes.filter(|node| seen.insert(*node)).collect())
+    }
+
+    /// The master's agents, or `None` if it does not lead or is stuck. Connected agents are also found without this list.
+    async fn agents(&self, master: SocketAddr) -> Option<Vec<SocketAddr>> {
+        let answer = self.node.fetch(master, Request::get("/master/slaves"), AGENTS_WITHIN).await.ok()?;
+        serde_json::from_slice(&answer.body).ok().as_ref().map(nodes_in)
     }
 
     fn checked(&self, at: SocketAddr, path: &str, answer: Result<Response, AskError>) -> Result<Response, Failure> {
@@ -167,14 +223,19 @@ impl Remote {
                 let why = String::from_utf8_lossy(&response.body).trim().to_owned();
                 Err(Failure::new(if why.is_empty() { format!("{at}{path} answered {}", response.status) } else { why }))
             }
-            Err(error) if at == self.master && !self.is_node => {
-                let absent = "is a master there (mesos master), and is --master right?";
-                Err(unreached(at, &error, &self.key, absent))
-            }
-            Err(error) => {
-                Err(unreached(at, &error, &self.key, "is a node there? `mesos agents` lists those of the cluster"))
-            }
+            Err(error) => Err(self.unreached(at, error)),
         }
+    }
+
+    fn unreached(&self, at: SocketAddr, error: AskError) -> Failure {
+        if error == AskError::Refused {
+            return Failure::new(format!("the node at {at} refused the connection: {}", self.key.advice()));
+        }
+        let advice = match at == *self.leader() && !self.is_node {
+            true => "check --master and that `mesos master` is running",
+            false => "is a node there? `mesos agents` lists the agents' addresses",
+        };
+        Failure::new(format!("nothing answers at {at}: {error}; {advice}"))
     }
 
     /// Ends the node of this command.
@@ -217,20 +278,9 @@ pub(crate) fn escaped(value: &str) -> String {
     libprocess::wire::address::escape(value).to_string()
 }
 
-/// Why a node was not reached, and what to do; `absent` is for one that may not be there.
-pub(crate) fn unreached(at: SocketAddr, error: &AskError, key: &KeyFlags, absent: &str) -> Failure {
-    match error {
-        AskError::Refused => {
-            let why = format!("the node at {at} is there and does not admit this program");
-            Failure::new(format!("{why}: {}", key.advice()))
-        }
-        error => Failure::new(format!("nothing answers at {at}: {error}; {absent}")),
-    }
-}
-
 fn parsed(at: SocketAddr, path: &str, response: &Response) -> Result<Value, Failure> {
     serde_json::from_slice(&response.body)
-        .map_err(|error| Failure::new(format!("{at}{path} did not answer in JSON: {error}; is it a node of this release?")))
+        .map_err(|error| Failure::new(format!("{at}{path} did not return JSON: {error}; check the node's version")))
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use std::{
 
 use clap::Args;
 use libprocess::{
-    Exit, Node,
+    Exit,
     keys::ClusterKey,
     os::blocking,
     time::{millis, secs},
@@ -30,17 +30,18 @@ use mesos_protocol::{
     framework::FrameworkInfo,
     resources::Resources,
     roles::Role,
-    task::{TaskDraft, TaskInfo},
+    task::{CommandInfo, TaskDraft},
     units::parse_bytes,
     values::{MiB, Scalar},
 };
 
 use crate::{
+    commands::complain,
     embedded::{Embedded, Plan},
     failure::Failure,
     node_flags::KeyFlags,
     output::{GivenUp, Printer, Stream},
-    remote::{ANSWER_MAX, all, node_at, unreached},
+    remote::{FAILOVER_TIMEOUT, Remote, RemoteFlags, all},
     signals::{self, Inbox},
 };
 use framework::{Order, Outcome, Run};
@@ -59,24 +60,25 @@ const FAILOVER: Duration = secs(10);
 const NODE_ENDS_WITHIN: [Duration; 2] = [secs(2), millis(200)];
 
 pub(crate) const EXAMPLES: &str = "\
-The exit status is the task's; 128+n if signal n ended it, 127 if there is no such command, 125 if it was lost or not
-started, 130 after Ctrl-C, 141 if nobody reads the output any more; with several instances the highest.
+The exit status is the task's, or the highest of several instances. It is 128+n after signal n, 127 if the command was not
+found, 125 if the task was lost or not started, 130 after Ctrl-C, and 141 if stdout was closed.
 
 Examples:
   mesos run 'echo hello from $(hostname)'
   mesos run --cpus 0.5 --mem 64 --instances 3 --env GREETING=hi 'echo $GREETING'
-  mesos run --master 10.0.0.1:5050 --name web -- python3 -m http.server 8000";
+  mesos run --no-shell -- sh -c 'echo one two'
+  mesos run --master m1,m2,m3 --name web -- python3 -m http.server 8000";
 
 /// What to run, and where.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RunArgs {
-    /// The master to run it on: host or host:port. Without it a cluster is started for this command alone.
+    /// The masters, separated by commas, or any one of them [default: start a temporary cluster].
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT")]
     pub(crate) master: Option<String>,
-    /// Name of the framework and of its tasks, for people.
+    /// Display name of the framework and its tasks.
     #[arg(long, default_value = "run")]
     pub(crate) name: String,
-    /// Processors of each instance.
+    /// CPUs per instance.
     #[arg(long, default_value = "0.1", value_parser = parse_cpus)]
     pub(crate) cpus: Scalar,
     /// Memory of each instance, in MB or with a unit: 32, 512MB, 2GB.
@@ -85,33 +87,39 @@ pub(crate) struct RunArgs {
     /// Disk space of each instance, in MB or with a unit.
     #[arg(long, default_value = "0", value_name = "SIZE", value_parser = parse_size)]
     pub(crate) disk: MiB,
-    /// How often it is run.
+    /// Number of instances.
     #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) instances: u32,
-    /// A variable of the command's environment: NAME=VALUE. May be given several times.
+    /// Set an environment variable for the command. Can be repeated.
     #[arg(long = "env", value_name = "NAME=VALUE", value_parser = parse_variable)]
     pub(crate) variables: Vec<(String, String)>,
-    /// Role in which resources are taken.
+    /// Role to use resources from.
     #[arg(long, default_value = "*")]
     pub(crate) role: Role,
-    /// User as whom it runs [default: you].
+    /// User to run the command as [default: the current user].
     #[arg(long)]
     pub(crate) user: Option<String>,
-    /// End with 125 if nothing fits, where with --master it would wait.
+    /// With --master, exit with 125 instead of waiting for resources.
     #[arg(long = "no-wait")]
     pub(crate) no_wait: bool,
+    /// Run COMMAND directly, passing each word as one argument.
+    #[arg(long = "no-shell")]
+    pub(crate) no_shell: bool,
+    /// With --master, end the tasks if their agent crashes. By default they survive an agent restart.
+    #[arg(long = "no-checkpoint")]
+    pub(crate) no_checkpoint: bool,
     #[command(flatten)]
     pub(crate) key: KeyFlags,
     #[command(flatten)]
     pub(crate) daemons: Inherited,
-    /// The command, for `sh -c`; several words are joined by spaces. After `--` also words that begin with a dash.
+    /// The command. Its words are joined with spaces and passed to `sh -c`. Put `--` before it if it has options.
     #[arg(required = true, value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
 }
 
 fn parse_cpus(text: &str) -> Result<Scalar, String> {
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite() && *number > 0.0);
-    let number = number.ok_or_else(|| format!("{text:?} is no number of processors; write for instance 0.1 or 4"))?;
+    let number = number.ok_or_else(|| format!("{text:?} is not a number of CPUs; use a value such as 0.1 or 4"))?;
     Scalar::checked(number).map_err(|error| error.to_string())
 }
 
@@ -125,14 +133,31 @@ fn parse_size(text: &str) -> Result<MiB, String> {
 fn parse_variable(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err(format!("{text:?} is no variable; write NAME=VALUE")),
+        _ => Err(format!("{text:?} is not a variable; write NAME=VALUE")),
     }
 }
 
+/// The first of several words that the shell will split or expand once they are joined. A bare operator is taken as intended.
+fn loses_quoting(words: &[String]) -> Option<&String> {
+    let is_operator = |word: &str| word.chars().all(|c| "|&;<>12".contains(c));
+    let is_special = |c: char| c.is_whitespace() || "'\"\\$`|&;<>()*?".contains(c);
+    let changes =
+        |word: &&String| word.is_empty() || word.starts_with('#') || (word.contains(is_special) && !is_operator(word));
+    words.iter().find(changes).filter(|_| words.len() > 1)
+}
+
 impl RunArgs {
+    fn remote(&self, master: String) -> RemoteFlags {
+        RemoteFlags { master, key: self.key.clone(), is_node: false }
+    }
+
     /// Each instance, without what it takes of the offer.
     fn task(&self) -> TaskDraft {
-        let task = TaskInfo::command(self.command.join(" ")).name(self.name.clone());
+        let command = match self.command.split_first() {
+            Some((program, arguments)) if self.no_shell => CommandInfo::program(program, arguments),
+            _ => CommandInfo::shell(self.command.join(" ")),
+        };
+        let task = TaskDraft::new(command).name(self.name.clone());
         let task = self.variables.iter().fold(task, |task, (name, value)| task.env(name, value));
         match &self.user {
             Some(user) => task.user(user),
@@ -148,6 +173,8 @@ impl RunArgs {
 
     fn info(&self) -> FrameworkInfo {
         let info = FrameworkInfo::named(self.name.clone()).role(self.role.clone()).failover_timeout(FAILOVER);
+        // An embedded agent never restarts, so its tasks must end with it.
+        let info = FrameworkInfo { checkpoint: self.master.is_some() && !self.no_checkpoint, ..info };
         match &self.user {
             Some(user) => info.user(user),
             None => info,
@@ -165,6 +192,10 @@ struct Asked {
 pub(crate) fn run(args: RunArgs, as_json: bool) -> Result<(), Failure> {
     signals::hold_back()?;
     let signals = Inbox::watch()?;
+    if let Some(word) = loses_quoting(&args.command).filter(|_| !args.no_shell) {
+        let advice = "use --no-shell, or quote the whole command as one argument";
+        complain(&format!("warning: the words are joined for `sh -c`, so {word:?} loses its quoting; {advice}"), as_json);
+    }
     let asked = Asked { as_json, signals: signals.clone() };
     let done = match args.master.clone() {
         Some(master) => blocking::wait(elsewhere(args, &master, asked)),
@@ -190,33 +221,29 @@ async fn here(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
         loopback: Default::default(),
     };
     let cluster = Embedded::start(plan).await?;
-    let outcome = on(&cluster.master, cluster.master.address(), args, asked).await;
+    let remote = args.remote(cluster.master.address().to_string()).on_node(cluster.master.clone());
+    let outcome = async { on(&remote?, args, asked).await }.await;
     cluster.end().await;
     outcome
 }
 
 /// On a cluster that is there.
 async fn elsewhere(args: RunArgs, master: &str, asked: Asked) -> Result<Outcome, Failure> {
-    let first = node_at(master)?;
-    let node = args.key.operator(first).await?;
-    let there = node.fetch(first, libprocess::http::Request::get("/health"), ANSWER_MAX);
-    let outcome = match asked.signals.unless_signalled(there).await {
-        Some(Ok(_)) => on(&node, first, args, asked).await,
-        // Nothing was begun there, and nobody listens to a farewell.
-        None => return Err(Failure::new("it was asked to end before a master answered")),
-        Some(Err(error)) => {
-            let absent = "start a master with `mesos master`, or leave --master away for a cluster of its own";
-            Err(unreached(first, &error, &args.key, absent))
-        }
+    let remote = args.remote(master.to_owned()).open().await?;
+    let outcome = match asked.signals.unless_signalled(remote.find_leader(FAILOVER_TIMEOUT)).await {
+        Some(Ok(_)) => on(&remote, args, asked).await,
+        None => return Err(Failure::new("interrupted before a master replied")),
+        Some(Err(error)) => Err(remote.no_leader(&error)),
     };
     // Told a second time, it waits for nobody who does not answer.
     let times = 1 + usize::from(outcome.as_ref().is_ok_and(|outcome| outcome.gave_up));
-    all(NODE_ENDS_WITHIN.iter().take(times).map(|patience| node.shut_down(*patience))).await;
+    all(NODE_ENDS_WITHIN.iter().take(times).map(|patience| remote.node.shut_down(*patience))).await;
     outcome
 }
 
 /// Runs the framework on a node until it has ended.
-async fn on(node: &Node, master: SocketAddr, args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
+async fn on(remote: &Remote, args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
+    let node = &remote.node;
     let (outcomes, outcome) = mpsc::channel();
     let given_up = GivenUp::default();
     let stdout = node.spawn::<Printer>("stdout", (Stream::Out, given_up.clone())).blocking().await;
@@ -230,24 +257,34 @@ async fn on(node: &Node, master: SocketAddr, args: RunArgs, asked: Asked) -> Res
         signals: asked.signals,
         waits: args.master.is_some() && !args.no_wait,
         elsewhere: args.master.is_some(),
-        master,
+        remote: remote.clone(),
         stdout: stdout.map_err(Failure::new)?,
         stderr: stderr.map_err(Failure::new)?,
         outcome: outcomes,
     };
     let ended =
-        mesos_driver::run_with_farewell::<Run>(node, Flags::of_master(master.to_string()), order, FAREWELL_MAX).await;
+        mesos_driver::run_with_farewell::<Run>(node, Flags::of_master(remote.master_list()), order, FAREWELL_MAX).await;
     given_up.give_up();
     match (outcome.try_recv(), ended) {
         (Ok(outcome), _) => Ok(outcome),
         (Err(_), Exit::Failed(why)) => Err(Failure::new(why)),
-        (Err(_), other) => Err(Failure::new(format!("it ended without an outcome: {other}"))),
+        (Err(_), other) => Err(Failure::new(format!("the framework exited unexpectedly: {other}"))),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn detects_lost_quoting() {
+        let lost = |words: &[&str]| loses_quoting(&words.iter().map(ToString::to_string).collect::<Vec<_>>()).cloned();
+        for word in ["one two", "", "a;b", "it's", "$HOME", "#1"] {
+            assert_eq!(lost(&["echo", word]).as_deref(), Some(word));
+        }
+        assert_eq!(lost(&["echo 'one two' | wc"]), None);
+        assert_eq!(lost(&["ls", "-l", "/tmp", "2>&1", "|", "wc"]), None);
+    }
 
     #[test]
     fn sizes_are_megabytes_unless_they_say_otherwise() {

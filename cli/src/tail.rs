@@ -12,6 +12,7 @@ use libprocess::{
     http::{Request, Response},
     time::{millis, secs},
 };
+use mesos_protocol::status::TaskState;
 
 use crate::{output::Print, remote::escaped};
 
@@ -21,8 +22,11 @@ const PAUSE_MIN: Duration = millis(20);
 /// Longest pause at the end of a file that grows.
 const PAUSE_MAX: Duration = millis(200);
 
-/// An agent that answers nothing for so long after the task's end keeps the rest of its output.
-const PATIENCE: Duration = secs(5);
+/// How long reads of a finished file are retried if the agent is probably gone.
+pub(crate) const SHORT_RETRY: Duration = secs(5);
+
+/// How long they are retried if the agent has just reported the task's exit, and so is probably restarting.
+const LONG_RETRY: Duration = secs(60);
 
 const READ: Key = Key("read");
 
@@ -48,8 +52,8 @@ pub(crate) struct Args {
     /// The file, by its virtual path.
     pub(crate) path: String,
     pub(crate) printer: Pid<Print>,
-    /// The file will not grow any more.
-    pub(crate) finished: bool,
+    /// Set if the file is complete: how long failing reads are retried. Reads of a growing file are retried forever.
+    pub(crate) finished: Option<Duration>,
     pub(crate) on_end: OnEnd,
 }
 
@@ -62,8 +66,8 @@ pub(crate) enum Message {
     Piece(Result<Response, AskError>),
     /// The last piece is written; false if the reader has gone.
     Written(Result<bool, AskError>),
-    /// The file will not grow any more.
-    Finish,
+    /// The file is complete. Failing reads are retried for this long.
+    Finish(Duration),
     /// Nobody reads our output any more.
     ReaderGone,
 }
@@ -72,14 +76,19 @@ pub(crate) enum Message {
 pub(crate) struct Tail {
     args: Args,
     offset: u64,
-    finished: bool,
+    finished: Option<Duration>,
     /// The piece that is under way was asked for after the file had its full length.
     last: bool,
     /// A piece is under way, or being written.
     busy: bool,
     pause: Duration,
-    /// When the agent first failed to answer, of failures in a row.
-    failing_since: Option<Duration>,
+    /// When the current series of failures began, and its retry limit.
+    failing_since: Option<(Duration, Duration)>,
+}
+
+/// How long to wait for the agent of a task that has just reached this terminal state.
+pub(crate) fn retry_after(state: TaskState) -> Duration {
+    if matches!(state, TaskState::Finished | TaskState::Failed) { LONG_RETRY } else { SHORT_RETRY }
 }
 
 /// The virtual path of a file in the newest run of an executor.
@@ -99,7 +108,7 @@ impl Actor for Tail {
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let finished = args.finished;
         let mut tail = Tail { args, offset: 0, finished, last: false, busy: false, pause: PAUSE_MIN, failing_since: None };
-        match finished {
+        match finished.is_some() {
             true => tail.read(ctx),
             // A task that has just begun has not written yet.
             false => ctx.after(PAUSE_MIN, READ, Message::Read),
@@ -114,7 +123,7 @@ impl Actor for Tail {
             Message::Written(Ok(true)) => self.read(ctx),
             Message::Written(Ok(false)) => self.end(Ended::ReaderGone, ctx),
             Message::Written(Err(error)) => self.end(Ended::Lost(error.to_string()), ctx),
-            Message::Finish => self.on_finish(ctx),
+            Message::Finish(retry) => self.on_finish(retry, ctx),
             Message::ReaderGone => self.end(Ended::ReaderGone, ctx),
         }
         Ok(())
@@ -124,7 +133,7 @@ impl Actor for Tail {
 impl Tail {
     fn read(&mut self, ctx: &mut Context<Self>) {
         ctx.cancel(READ);
-        (self.busy, self.last) = (true, self.finished);
+        (self.busy, self.last) = (true, self.finished.is_some());
         let request = Request::get(&piece(&self.args.path, self.offset));
         let (node, agent) = (ctx.node(), self.args.agent);
         ctx.pipe(async move { node.fetch(agent, request, secs(4)).await }, Message::Piece);
@@ -137,19 +146,32 @@ impl Tail {
                 self.failing_since = None;
                 self.on_bytes(response.body, ctx);
             }
-            // Not there yet, or never: the task did not get that far.
-            Ok(response) if response.status == 404 => self.on_bytes(Vec::new(), ctx),
-            Ok(response) => self.end(Ended::Lost(String::from_utf8_lossy(&response.body).trim().to_owned()), ctx),
-            Err(error) => {
-                let now = ctx.clock().now();
-                let since = *self.failing_since.get_or_insert(now);
-                if self.finished && now.saturating_sub(since) >= PATIENCE {
-                    let why = format!("the agent at {} does not answer: {error}", self.args.agent);
-                    self.end(Ended::Lost(why), ctx);
-                } else {
-                    self.later(ctx);
+            // The task has not created the file. After a failure or a successful read, 404 means a restarting agent.
+            Ok(response) if response.status == 404 && self.offset == 0 && self.failing_since.is_none() => {
+                self.on_bytes(Vec::new(), ctx);
+            }
+            Ok(response) => {
+                let why = String::from_utf8_lossy(&response.body).trim().to_owned();
+                match response.status {
+                    404 => self.on_failure(why, SHORT_RETRY, ctx),
+                    500.. => self.on_failure(why, LONG_RETRY, ctx),
+                    _ => self.end(Ended::Lost(why), ctx),
                 }
             }
+            Err(error) => {
+                self.on_failure(format!("the agent at {} does not answer: {error}", self.args.agent), LONG_RETRY, ctx);
+            }
+        }
+    }
+
+    /// Retries. A shorter `limit` than the previous failure's starts counting anew.
+    fn on_failure(&mut self, why: String, limit: Duration, ctx: &mut Context<Self>) {
+        let now = ctx.clock().now();
+        self.failing_since.take_if(|(_, previous)| limit < *previous);
+        let (since, _) = *self.failing_since.get_or_insert((now, limit));
+        match self.finished {
+            Some(retry) if now.saturating_sub(since) >= retry.min(limit) => self.end(Ended::Lost(why), ctx),
+            _ => self.later(ctx),
         }
     }
 
@@ -167,7 +189,7 @@ impl Tail {
             ctx.pipe(written, Message::Written);
         } else if self.last {
             self.end(Ended::Complete, ctx);
-        } else if self.finished {
+        } else if self.finished.is_some() {
             self.read(ctx);
         } else {
             self.later(ctx);
@@ -179,8 +201,14 @@ impl Tail {
         self.pause = (self.pause * 2).min(PAUSE_MAX);
     }
 
-    fn on_finish(&mut self, ctx: &mut Context<Self>) {
-        self.finished = true;
+    fn on_finish(&mut self, retry: Duration, ctx: &mut Context<Self>) {
+        self.finished = Some(retry);
+        if retry > SHORT_RETRY
+            && let Some((since, _)) = &mut self.failing_since
+        {
+            // The agent has just been heard from, however long it was down before.
+            *since = ctx.clock().now();
+        }
         if !self.busy {
             self.read(ctx);
         }

@@ -9,6 +9,7 @@ pub(super) async fn kill(cluster: &Remote, args: &KillArgs, as_json: bool) -> Re
     if let Some(framework) = &args.framework {
         body["framework_id"] = json!(framework);
     }
+    cluster.await_task(&args.task).await?;
     let killed = cluster.post("/master/kill", &body).await?;
     match as_json {
         true => output::json(&killed),

@@ -1,6 +1,6 @@
 //! `mesos logs`: what a task wrote, from its sandbox; with `-f` on and on until it ends.
 
-use std::{net::SocketAddr, sync::Arc, sync::mpsc};
+use std::{net::SocketAddr, sync::Arc, sync::mpsc, time::Duration};
 
 use libprocess::{Node, Pid, time::secs};
 use serde_json::{Value, json};
@@ -15,11 +15,12 @@ use crate::{
 };
 
 pub(super) async fn print(cluster: &Remote, args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
+    cluster.await_task(&args.task).await?;
     let task = find(cluster, args).await?;
     let place = text(&task, "agent_address");
     let agent: SocketAddr = place
         .parse()
-        .map_err(|_| Failure::new(format!("the agent of {} is gone, and with it what the task wrote", args.task)))?;
+        .map_err(|_| Failure::new(format!("the agent of {} is gone, so its output is unavailable", args.task)))?;
     let stream = if args.stderr { Stream::Err } else { Stream::Out };
     let path = tail::path(&text(&task, "framework_id"), &text(&task, "executor_id"), stream.file());
     if as_json {
@@ -28,7 +29,7 @@ pub(super) async fn print(cluster: &Remote, args: &LogsArgs, as_json: bool) -> R
     let node = &cluster.node;
     let printer =
         node.spawn::<Printer>("stdout", (Stream::Out, GivenUp::default())).blocking().await.map_err(Failure::new)?;
-    let finished = !args.follow || is_over(&task);
+    let finished = (!args.follow || is_over(&task)).then_some(tail::SHORT_RETRY);
     let (ends, end) = mpsc::channel();
     let on_end: tail::OnEnd = Arc::new(move |how| drop(ends.send(how)));
     let tail = node.spawn::<Tail>("tail", tail::Args { agent, path, printer: printer.clone(), finished, on_end });
@@ -36,8 +37,8 @@ pub(super) async fn print(cluster: &Remote, args: &LogsArgs, as_json: bool) -> R
     let watched = tail.clone();
     // A task that is silent must not keep us from noticing; a tail that has ended needs no telling.
     output::watch_reader(move || drop(watched.tell(tail::Message::ReaderGone)))?;
-    if !finished {
-        finish_with_task(cluster, args, &tail).await?;
+    if finished.is_none() {
+        finish_with_task(cluster, &task, &tail).await;
     }
     node.ended(&tail).await;
     outcome(node, &printer, end.try_recv().unwrap_or(Ended::Complete)).await
@@ -50,21 +51,37 @@ async fn find(cluster: &Remote, args: &LogsArgs) -> Result<Value, Failure> {
     let mut tasks = cluster.tasks(&query).await?;
     let running = tasks.iter().rposition(|task| !is_over(task));
     let at = running.or_else(|| tasks.len().checked_sub(1));
-    at.map(|at| tasks.swap_remove(at)).ok_or_else(|| {
-        Failure::new(format!("there is no task {}; `mesos tasks --all` shows those that are known", args.task))
-    })
+    at.map(|at| tasks.swap_remove(at))
+        .ok_or_else(|| Failure::new(format!("there is no task {}; `mesos tasks --all` lists the known tasks", args.task)))
 }
 
 /// Watches the task, and tells the tail when nothing more can come. Ends early if the tail does.
-async fn finish_with_task(cluster: &Remote, args: &LogsArgs, tail: &Pid<tail::Message>) -> Result<(), Failure> {
-    loop {
+async fn finish_with_task(cluster: &Remote, task: &Value, tail: &Pid<tail::Message>) {
+    while cluster.node.find::<tail::Message>("tail").is_some() {
         cluster.node.sleep(secs(1)).await;
-        let over = find(cluster, args).await.is_ok_and(|task| is_over(&task));
-        // A tail that has ended takes no message any more.
-        if cluster.node.find::<tail::Message>("tail").is_none() || (over && tail.tell(tail::Message::Finish).is_ok()) {
-            return Ok(());
+        // Errors are ignored: the output comes from the agent, also while there is no leader.
+        if let Ok(Some(retry)) = has_ended(cluster, task).await
+            && tail.tell(tail::Message::Finish(retry)).is_ok()
+        {
+            return;
         }
     }
+}
+
+/// If the task has ended, how long to wait for its agent.
+async fn has_ended(cluster: &Remote, task: &Value) -> Result<Option<Duration>, Failure> {
+    let (id, framework) = (text(task, "id"), text(task, "framework_id"));
+    let query = [("task_id", id.as_str()), ("framework_id", framework.as_str())];
+    let mut known = cluster.tasks(&query).await?;
+    if known.is_empty() {
+        // A new leader knows neither completed tasks nor those of agents that have yet to reregister.
+        if cluster.recovering_agents().await?.contains(&text(task, "slave_id")) {
+            return Ok(None);
+        }
+        known = cluster.tasks(&query).await?;
+    }
+    let state = known.last().and_then(|task| text(task, "state").parse().ok());
+    Ok(known.iter().all(is_over).then(|| state.map_or(tail::SHORT_RETRY, tail::retry_after)))
 }
 
 async fn outcome(node: &Node, printer: &Pid<Print>, how: Ended) -> Result<(), Failure> {

@@ -11,26 +11,24 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{
-    Actor, AskError, Context, Exit, Key, Pid,
-    http::{Request, Response},
-    os::process::Signal,
-    time::secs,
-};
+use libprocess::{Actor, Context, Exit, Key, Pid, os::process::Signal, time::secs};
 use mesos_driver::{Driver, Event, Update};
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{FrameworkId, TaskId},
     offer::{Filters, Offer},
     resources::Resources,
-    status::TaskState,
+    status::{Reason, TaskState},
     task::{KillPolicy, TaskDraft},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{NOT_RUN, explain, verdict};
 use crate::{
+    commands::list,
+    failure::Failure,
     output::{self, Print, READER_GONE, Stream},
+    remote::Remote,
     signals::{self, Inbox},
     tail::{self, Ended, Tail},
 };
@@ -57,7 +55,7 @@ pub(super) struct Order {
     pub(super) waits: bool,
     /// The cluster stays when this ends.
     pub(super) elsewhere: bool,
-    pub(super) master: SocketAddr,
+    pub(super) remote: Remote,
     pub(super) stdout: Pid<Print>,
     pub(super) stderr: Pid<Print>,
     pub(super) signals: Inbox,
@@ -95,7 +93,9 @@ pub(super) enum Message {
     /// It is time to say why nothing runs.
     Explain,
     /// What the master says of its agents.
-    Agents(Result<Response, AskError>),
+    Agents(Result<Value, Failure>),
+    /// The agent list, fetched to decide whether this lost task can be launched again.
+    LostAtLaunch(Update, Result<Value, Failure>),
     /// Tasks that are being ended have had their time.
     GraceOver,
     /// They have not ended even so.
@@ -118,6 +118,8 @@ struct Instance {
     outputs: Vec<(Stream, Pid<tail::Message>)>,
     /// They were begun, so they are not begun again.
     shown: bool,
+    /// The agent has sent a status update.
+    started: bool,
     over: bool,
 }
 
@@ -175,6 +177,7 @@ impl Actor for Run {
             Message::Output(task, stream, how) => self.on_output(&task, stream, how, ctx),
             Message::Explain => self.explain(ctx),
             Message::Agents(answer) => self.on_agents(answer, ctx),
+            Message::LostAtLaunch(update, agents) => self.on_lost_at_launch(&update, agents, ctx).await,
             Message::GraceOver => self.kill_at_once(ctx),
             Message::GiveUp => self.give_up(ctx),
             Message::Printed(outcome) => {
@@ -197,7 +200,7 @@ impl Run {
             Event::Subscribed { framework_id, .. } => self.framework_id = Some(framework_id),
             Event::Disconnected => self.say("the master was lost; looking for it"),
             Event::Offers(offers) => offers.into_iter().for_each(|offer| self.on_offer(offer, ctx)),
-            Event::Update(update) => self.on_update(&update, ctx).await,
+            Event::Update(update) => self.on_update(update, ctx).await,
             Event::Rescinded(_) | Event::Failure { .. } => {}
             // It has no executors of its own, no operations, and asks for nothing that could be refused.
             Event::Message { .. } | Event::Operation(_) | Event::InverseOffers(_) | Event::InverseRescinded(_) => {}
@@ -232,11 +235,47 @@ impl Run {
         };
         for task in self.driver.launch_filtered(offer, drafts, filters) {
             let host = host.clone();
-            self.instances.insert(task, Instance { agent, host, outputs: Vec::new(), shown: false, over: false });
+            self.instances
+                .insert(task, Instance { agent, host, outputs: Vec::new(), shown: false, started: false, over: false });
         }
     }
 
-    async fn on_update(&mut self, update: &Update, ctx: &mut Context<Self>) {
+    /// A launch that was lost in a master failover is repeated, but only if the command cannot have run.
+    async fn on_update(&mut self, update: Update, ctx: &mut Context<Self>) {
+        let Some(instance) = self.instances.get_mut(&update.task_id) else { return };
+        instance.started |= !matches!(update.state, TaskState::Staging | TaskState::Lost);
+        match update.reason.filter(|_| update.state == TaskState::Lost && !instance.started) {
+            Some(Reason::MasterDisconnected | Reason::InvalidOffers) => self.relaunch(&update.task_id),
+            Some(Reason::Reconciliation) => ctx.pipe(self.agents(), |agents| Message::LostAtLaunch(update, agents)),
+            _ => self.report(&update, ctx).await,
+        }
+    }
+
+    /// A connected agent that does not know the task never received it. A lost agent may have run it.
+    async fn on_lost_at_launch(&mut self, update: &Update, agents: Result<Value, Failure>, ctx: &mut Context<Self>) {
+        let is_connected = |agent: &Value| agent["id"] == json!(update.agent_id) && agent["active"] == true;
+        if self.order.info.checkpoint && agents.is_ok_and(|agents| list(&agents, "slaves").any(is_connected)) {
+            self.relaunch(&update.task_id);
+        } else {
+            self.report(update, ctx).await;
+        }
+    }
+
+    fn relaunch(&mut self, task: &TaskId) {
+        self.instances.remove(task);
+        if self.ending.is_none() {
+            self.say(format!("{task} did not reach its agent; launching it again"));
+            self.left += 1;
+            self.driver.revive([]);
+        }
+    }
+
+    fn agents(&self) -> impl Future<Output = Result<Value, Failure>> + Send + use<> {
+        let remote = self.order.remote.clone();
+        async move { remote.json(remote.master, "/master/slaves").await }
+    }
+
+    async fn report(&mut self, update: &Update, ctx: &mut Context<Self>) {
         let Some(instance) = self.instances.get_mut(&update.task_id).filter(|instance| !instance.over) else { return };
         let at = update.timestamp.unwrap_or(ctx.clock().since_epoch());
         let line = verdict::line(update, at, &instance.host);
@@ -259,7 +298,7 @@ impl Run {
         if let Some(instance) = self.instances.get_mut(&update.task_id) {
             instance.over = true;
             for (_, output) in &instance.outputs {
-                let _ = output.tell(tail::Message::Finish);
+                let _ = output.tell(tail::Message::Finish(tail::retry_after(update.state)));
             }
         }
         self.forget_if_done(&update.task_id);
@@ -284,7 +323,7 @@ impl Run {
                 agent,
                 path: tail::path(framework.as_str(), task.as_str(), stream.file()),
                 printer: printer.clone(),
-                finished: update.state.is_terminal(),
+                finished: update.state.is_terminal().then(|| tail::retry_after(update.state)),
                 on_end: Arc::new(move |how| drop(me.tell(Message::Output(task.clone(), stream, how)))),
             };
             let name = format!("{}({})", stream.file(), update.task_id);
@@ -331,19 +370,16 @@ impl Run {
         if self.left < self.order.instances {
             return self.say(waiting(self.left, self.order.instances));
         }
-        let (node, master) = (ctx.node(), self.order.master);
-        let asked = async move { node.fetch(master, Request::get("/master/slaves"), secs(1)).await };
-        ctx.pipe(asked, Message::Agents);
+        ctx.pipe(self.agents(), Message::Agents);
     }
 
-    fn on_agents(&mut self, answer: Result<Response, AskError>, ctx: &mut Context<Self>) {
+    fn on_agents(&mut self, answer: Result<Value, Failure>, ctx: &mut Context<Self>) {
         if self.left < self.order.instances || self.ending.is_some() {
             return;
         }
-        let slaves = answer.ok().and_then(|response| serde_json::from_slice(&response.body).ok());
-        let why = match slaves {
-            Some(slaves) => explain::explain(&self.order.needs, &slaves),
-            None => format!("nothing runs yet: the master at {} does not say what it has", self.order.master),
+        let why = match answer {
+            Ok(slaves) => explain::explain(&self.order.needs, &slaves),
+            Err(failure) => format!("nothing runs yet: {}", failure.why),
         };
         if self.order.waits {
             return self.say(format!("{why}\n  waiting; --no-wait ends instead"));

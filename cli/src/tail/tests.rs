@@ -59,7 +59,7 @@ async fn stage(sim: &Sim, finished: bool, begun: &'static str) -> Stage {
         agent: node.address(),
         path: path("f", "e", "stdout"),
         printer: printer.pid(),
-        finished,
+        finished: finished.then_some(LONG_RETRY),
         on_end: Arc::new(move |how| drop(to.tell(how))),
     };
     let tail = node.spawn::<Tail>("tail", args).await.unwrap();
@@ -88,7 +88,7 @@ fn every_byte_comes_in_order_also_what_was_written_last() {
         assert_eq!(stage.written(secs(1)).await, "hello world");
         stage.ends.expect_silence(secs(60)).await;
         stage.files.tell(Told::Append(", and farewell")).unwrap();
-        stage.tail.tell(Message::Finish).unwrap();
+        stage.tail.tell(Message::Finish(SHORT_RETRY)).unwrap();
         assert_eq!(stage.written(secs(1)).await, ", and farewell");
         assert_eq!(stage.ends.next(secs(1)).await, Ended::Complete);
         assert!(stage.node.find::<Message>("tail").is_none());
@@ -127,5 +127,19 @@ fn a_reader_that_has_gone_ends_it() {
         let Print::Bytes(_, reply) = stage.printer.next(secs(1)).await else { panic!("no bytes") };
         reply.send(false);
         assert_eq!(stage.ends.next(secs(1)).await, Ended::ReaderGone);
+    });
+}
+
+#[test]
+fn restarting_agent_does_not_truncate_a_finished_file() {
+    simulate(seeds(5), async |sim| {
+        let mut stage = stage(&sim, true, "0123456789").await;
+        let Print::Bytes(_, reply) = stage.printer.next(secs(1)).await else { panic!("no bytes") };
+        stage.node.stop(&stage.files, secs(1)).await;
+        reply.send(true);
+        stage.ends.expect_silence(secs(3)).await;
+        stage.node.spawn::<Files>("files", ()).await.unwrap().tell(Told::Append("0123456789")).unwrap();
+        assert_eq!(stage.written(secs(1)).await, "456789");
+        assert_eq!(stage.ends.next(secs(1)).await, Ended::Complete);
     });
 }
