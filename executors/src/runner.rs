@@ -32,7 +32,7 @@ pub trait Runner: Send + Sync + 'static {
 }
 
 /// What is to be run.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct TaskCommand {
     /// The command.
     pub command: CommandInfo,
@@ -40,6 +40,18 @@ pub struct TaskCommand {
     pub environment: Vec<(String, String)>,
     /// Its working folder.
     pub sandbox: PathBuf,
+}
+
+/// Omits environment values, which can be secrets.
+impl std::fmt::Debug for TaskCommand {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let names: Vec<_> = self.environment.iter().map(|(name, _)| name).collect();
+        f.debug_struct("TaskCommand")
+            .field("command", &self.command)
+            .field("sandbox", &self.sandbox)
+            .field("environment", &names)
+            .finish_non_exhaustive()
+    }
 }
 
 /// A command that runs.

@@ -15,6 +15,7 @@ mod run_task;
 mod sandbox_access;
 #[cfg(test)]
 mod tests;
+mod text_page;
 mod updates;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};

@@ -14,7 +14,7 @@ pub const READ_MAX: usize = 64 << 10;
 pub struct Chunk {
     /// The bytes; fewer than asked for at the file's end.
     pub data: Vec<u8>,
-    /// Where they begin; the file's size if no offset was asked for.
+    /// Where they begin; the file's size if the offset was absent or past the end.
     pub offset: u64,
 }
 

@@ -75,7 +75,7 @@ pub trait Run: Send + 'static {
 }
 
 /// What is to be started.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ContainerConfig {
     /// Whose executor it is.
     pub framework_id: FrameworkId,
@@ -95,6 +95,20 @@ pub struct ContainerConfig {
     pub environment: Vec<(String, String)>,
     /// With what the executor proves itself to its agent.
     pub credential: Credential,
+}
+
+/// Omits environment values, which can be secrets.
+impl std::fmt::Debug for ContainerConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let names: Vec<_> = self.environment.iter().map(|(name, _)| name).collect();
+        f.debug_struct("ContainerConfig")
+            .field("framework_id", &self.framework_id)
+            .field("executor_id", &self.executor_id)
+            .field("container_id", &self.container_id)
+            .field("user", &self.user)
+            .field("environment", &names)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Proves an executor to its agent. Never printed; overwritten when it is dropped.

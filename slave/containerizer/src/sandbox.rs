@@ -85,7 +85,7 @@ pub(crate) fn read(path: &SandboxPath, offset: Option<u64>, length: usize) -> Re
     if !metadata.is_file() {
         return Err(FileError::NotAFile(path.to_string()));
     }
-    let Some(offset) = offset else {
+    let Some(offset) = offset.filter(|offset| *offset < metadata.len()) else {
         return Ok(Chunk { data: Vec::new(), offset: metadata.len() });
     };
     let mut data = vec![0; length.min(READ_MAX)];

@@ -11,7 +11,7 @@ use mesos_protocol::{
 };
 use serde_json::{Value, json};
 
-use super::{Agent, Message, Phase, sandbox_access};
+use super::{Agent, Message, Phase, sandbox_access, text_page};
 use crate::{
     state::{Entry, Executor, Framework},
     views,
@@ -129,21 +129,20 @@ impl Agent {
         let raw = request.query.get("format").is_some_and(|format| format == "raw");
         let (launcher, allowed) = (self.args.launcher.clone(), sandbox_access::authorize(request.restricted_user(), path));
         let answered = async move {
-            let reading = match allowed.await {
-                Ok(path) => launcher.read(path, offset, length),
+            let path = match allowed.await {
+                Ok(path) => path,
                 Err(refused) => return reply.send(refused),
             };
-            reply.send(match reading.await {
-                Ok(Chunk { data, offset }) if raw => {
+            let read = |offset, length| launcher.read(path.clone(), offset, length);
+            let response = match raw {
+                true => read(offset, length).await.map(|Chunk { data, offset }| {
                     let mut response = Response::bytes("application/octet-stream", data);
                     response.headers.insert("x-offset".into(), offset.to_string());
                     response
-                }
-                Ok(Chunk { data, offset }) => {
-                    Response::json(&json!({ "data": String::from_utf8_lossy(&data), "offset": offset }))
-                }
-                Err(error) => Response::error(error.status(), &error.to_string()),
-            });
+                }),
+                false => text_page::read(read, offset, length).await.map(|page| Response::json(&page)),
+            };
+            reply.send(response.unwrap_or_else(|error| Response::error(error.status(), &error.to_string())));
         };
         ctx.pipe(answered, |()| Message::Done);
     }

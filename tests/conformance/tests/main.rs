@@ -16,3 +16,4 @@ mod nodes;
 mod refusals;
 mod run;
 mod security;
+mod task_text;
