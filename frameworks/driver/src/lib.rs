@@ -47,3 +47,9 @@ pub mod prelude {
     pub use mesos_protocol::prelude::*;
     pub use mesos_protocol::values::Blob;
 }
+
+/// Compiles the manual's examples.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/writing-a-framework.md")]
+#[doc = include_str!("../../../docs/framework-state.md")]
+mod manual {}

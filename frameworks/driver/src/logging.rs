@@ -1,4 +1,4 @@
-//! Where a program's log goes: to stderr, as text or as JSON lines.
+//! Logging to stderr, as text or JSON lines.
 
 mod stderr;
 mod tee;
@@ -20,7 +20,7 @@ pub use tee::to_stderr_and;
 /// The words that stand for how much is logged.
 const WORDS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// What is logged: a level, or a filter such as `libprocess=debug,warn`.
+/// A log level, or a filter such as `libprocess=debug,warn`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Level(String);
 
@@ -28,7 +28,7 @@ impl FromStr for Level {
     type Err = String;
 
     /// # Errors
-    /// A sentence that says which part is no level, and which there are.
+    /// The message names the invalid part and lists the levels.
     fn from_str(text: &str) -> Result<Level, String> {
         let known = format!("write one of {}, or a filter such as libprocess=debug,warn", WORDS.join(", "));
         for part in text.split(',') {
@@ -36,18 +36,18 @@ impl FromStr for Level {
             let word = part.trim().rsplit_once('=').map_or(part, |(_, level)| level).trim();
             let filters_spans = part.contains('[') && !part.contains('=');
             if !filters_spans && !WORDS.iter().any(|known| word.eq_ignore_ascii_case(known)) {
-                return Err(format!("{word:?} is no level: {known}"));
+                return Err(format!("{word:?} is not a log level: {known}"));
             }
         }
-        EnvFilter::try_new(text).map_err(|error| format!("{text:?} is no filter ({error}): {known}"))?;
+        EnvFilter::try_new(text).map_err(|error| format!("{text:?} is not a log filter ({error}): {known}"))?;
         Ok(Level(text.to_owned()))
     }
 }
 
-/// Sends the log to stderr. Colours only on a terminal. Whoever logs does not wait for the reader: up to 1 MB does, and of what
-/// is lost beyond it the number is told. A program calls [`flush`] before it ends.
+/// Logs to stderr, with colours on a terminal. Logging never blocks: up to 1 MB is buffered, and lines beyond that are dropped
+/// and counted. Call [`flush`] before the program exits.
 ///
-/// A second call changes nothing: a program has one log.
+/// Only the first call has an effect.
 pub fn to_stderr(level: &Level, json: bool) {
     install(level, json, std::io::stderr().is_terminal(), || stderr::Stderr);
 }
@@ -63,7 +63,7 @@ fn install(level: &Level, json: bool, colours: bool, writer: impl for<'a> MakeWr
     drop(tracing_subscriber::registry().with(log).try_init());
 }
 
-/// Waits until all that was logged has been read, for half a second at most.
+/// Waits up to 500 ms for buffered log lines to be written.
 pub fn flush() {
     stderr::flush(Duration::from_millis(500));
 }

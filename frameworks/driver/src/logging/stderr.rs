@@ -71,7 +71,7 @@ impl Late {
 
     fn tell_lost(&mut self) {
         if self.lost > 0 {
-            let lost = format!("{} lines of the log were lost: nobody read them\n", mem::take(&mut self.lost));
+            let lost = format!("dropped {} log lines because stderr was not being read\n", mem::take(&mut self.lost));
             self.push(lost.into_bytes());
         }
     }

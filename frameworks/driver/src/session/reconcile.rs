@@ -13,8 +13,11 @@ use super::{ASKED_AT_ONCE, Session};
 /// Requests beyond this number are sent once.
 const MAX_UNANSWERED: usize = 200_000;
 
-/// After a resubscription, this many terminal answers for a task are skipped in favour of the agent's own update.
+/// This many terminal answers for a task are skipped in favour of the agent's own update.
 const SKIPPED_ANSWERS: u8 = 4;
+
+/// The same when a successor asks by name. Its predecessor may have acknowledged the update, so it waits less.
+const SKIPPED_FOR_SUCCESSOR: u8 = 2;
 
 #[derive(Debug)]
 pub(super) struct Unanswered {
@@ -38,7 +41,8 @@ impl Session {
     /// The framework asked about this task.
     pub(super) fn expect_answer(&mut self, task_id: TaskId, agent_id: Option<AgentId>) {
         if self.unanswered.len() < MAX_UNANSWERED {
-            self.unanswered.insert(task_id, Unanswered { agent_id, skips_left: 0 });
+            let skips_left = if self.came_back { SKIPPED_FOR_SUCCESSOR } else { 0 };
+            self.unanswered.entry(task_id).or_insert(Unanswered { agent_id, skips_left });
         }
     }
 
@@ -55,11 +59,14 @@ impl Session {
     /// A framework sees one terminal status per task. The master's answer can overtake the update that the agent is
     /// resending, and only that update has the exit status and the reason.
     pub(super) fn accept_answer(&mut self, status: &TaskStatus) -> bool {
-        let Some(request) = self.unanswered.get_mut(&status.task_id) else { return true };
         let ended_on_agent = matches!(status.state, TaskState::Finished | TaskState::Failed | TaskState::Killed);
-        if ended_on_agent && status.reason == Some(Reason::Reconciliation) && request.skips_left > 0 {
-            request.skips_left -= 1;
-            return false;
+        if ended_on_agent && status.reason == Some(Reason::Reconciliation) && self.over.state(&status.task_id).is_none() {
+            let unnamed = Unanswered { agent_id: status.agent_id.clone(), skips_left: SKIPPED_ANSWERS };
+            let request = self.unanswered.entry(status.task_id.clone()).or_insert(unnamed);
+            if request.skips_left > 0 {
+                request.skips_left -= 1;
+                return false;
+            }
         }
         self.unanswered.remove(&status.task_id);
         true

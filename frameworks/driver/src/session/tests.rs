@@ -392,3 +392,43 @@ fn a_task_on_an_offer_that_was_taken_back_is_lost_once_also_if_it_is_killed() {
     session.on_message(update("u", TaskState::Lost, None));
     assert_eq!(words(&mut session), Vec::<String>::new(), "it is over already");
 }
+
+fn answer(state: TaskState) -> ToScheduler {
+    let status = TaskStatus::new(task("t"), state, Source::Master).reason(Reason::Reconciliation);
+    ToScheduler::Update { term: Term(1), status: Box::new(status) }
+}
+
+#[test]
+fn requests_are_repeated_until_the_new_leader_answers() {
+    let mut session = running();
+    session.on_lost();
+    session.on_call(Call::Kill { task_id: task("t"), kill_policy: None });
+    session.on_message(subscribed(1));
+    session.take_effects();
+    assert!(session.has_unanswered());
+    session.retry_unanswered();
+    assert_eq!(words(&mut session), ["kill t", "ask t"]);
+    session.on_message(answer(TaskState::Running));
+    assert!(!session.has_unanswered());
+}
+
+#[test]
+fn terminal_answer_yields_to_the_agents_update() {
+    let mut session = running();
+    session.on_message(answer(TaskState::Failed));
+    assert_eq!(words(&mut session), [""; 0]);
+    session.on_message(update("t", TaskState::Failed, Some(2)));
+    assert_eq!(words(&mut session), ["show t TASK_FAILED"]);
+    assert!(!session.has_unanswered());
+}
+
+#[test]
+fn update_is_acknowledged_after_the_answer_that_replaced_it_is_handled() {
+    let mut session = running();
+    (0..5).for_each(|_| session.on_message(answer(TaskState::Failed)));
+    session.on_end_shown(task("t"));
+    session.on_message(update("t", TaskState::Failed, Some(2)));
+    assert_eq!(words(&mut session), ["show t TASK_FAILED"]);
+    session.on_end_handled(task("t"));
+    assert_eq!(words(&mut session), ["acknowledge 2"]);
+}
