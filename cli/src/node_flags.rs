@@ -1,13 +1,14 @@
 //! Flags of nodes: where they listen, and how they authenticate.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
     process::Command,
 };
 
 use clap::Args;
 use libprocess::{Builder, Node, Role, membership::Seed, spans::OtlpHttp};
+use mesos_detector::local_ip_towards;
 
 use crate::{
     args::ShownFlags,
@@ -54,20 +55,9 @@ impl KeyFlags {
 
     /// Starts an operator node that can reach `there`.
     pub(crate) async fn operator(&self, there: SocketAddr) -> Result<Node, Failure> {
-        let bind = SocketAddr::new(towards(there), 0);
+        let bind = SocketAddr::new(local_ip_towards(there), 0);
         LoopbackFlags::default().apply(self.builder(bind, Role::Operator)).threads(1).start().await.map_err(Failure::new)
     }
-}
-
-/// The address of this machine that others see when it speaks to `there`.
-fn towards(there: SocketAddr) -> IpAddr {
-    if there.ip().is_loopback() {
-        return there.ip();
-    }
-    // Connecting a datagram socket sends nothing; it only asks the kernel for the way.
-    let any: SocketAddr = if there.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0u16; 8], 0).into() };
-    let local = UdpSocket::bind(any).and_then(|socket| socket.connect(there).and_then(|()| socket.local_addr()));
-    local.map_or(Ipv4Addr::LOCALHOST.into(), |local| local.ip())
 }
 
 /// Where a daemon listens.
@@ -178,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_node_is_bound_where_its_cluster_is_reached() {
-        assert_eq!(towards(([127, 0, 0, 5], 5050).into()), IpAddr::from([127, 0, 0, 5]));
-        assert!(towards("[::1]:5050".parse().unwrap()).is_loopback());
+        assert_eq!(local_ip_towards(([127, 0, 0, 5], 5050).into()), IpAddr::from([127, 0, 0, 5]));
+        assert!(local_ip_towards("[::1]:5050".parse().unwrap()).is_loopback());
     }
 }

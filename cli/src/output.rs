@@ -36,7 +36,7 @@ pub(crate) fn json(value: &Value) -> Result<(), Failure> {
 fn gone(error: io::Error) -> Failure {
     match error.kind() {
         ErrorKind::BrokenPipe => Failure::silent(READER_GONE),
-        _ => Failure::new(format!("nothing can be printed: {error}")),
+        _ => Failure::new(format!("cannot write to stdout: {error}")),
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn watch_reader(on: impl FnOnce() + Send + 'static) -> Result<(), Fai
         }
     };
     let thread = std::thread::Builder::new().name("reader".into()).spawn(wait);
-    thread.map(drop).map_err(|error| Failure::new(format!("no thread can be started: {error}")))
+    thread.map(drop).map_err(|error| Failure::new(format!("cannot start a thread: {error}")))
 }
 
 /// One of the two outputs of this program.

@@ -53,7 +53,7 @@ async fn once(cluster: &Remote, args: &TopArgs, as_json: bool) -> Result<(), Fai
         left_out += answer["left_out"].as_u64().unwrap_or(0);
         // It has no rows that could tell.
         if let Some(why) = answer["error"].as_str() {
-            complain(&format!("node {node} is left out: {why}"), as_json);
+            complain(&format!("skipping node {node}: {why}"), as_json);
         }
         rows.extend(rows::compare(&node.to_string(), before.get(&node.to_string()), &answer, seconds));
     }

@@ -56,12 +56,12 @@ pub(super) async fn carry_out(cluster: &Remote, command: &ActorCommand, as_json:
 fn describe(command: &ActorCommand, done: &Value) -> String {
     let actor = text(done, "actor");
     match command {
-        ActorCommand::Suspend(_) => format!("{actor} stands still; `mesos actor resume` lets it go on"),
-        ActorCommand::Resume(_) => format!("{actor} goes on"),
-        ActorCommand::Stop(_) => format!("{actor} was told to end; its supervisor decides what follows"),
+        ActorCommand::Suspend(_) => format!("{actor} is suspended; `mesos actor resume` resumes it"),
+        ActorCommand::Resume(_) => format!("{actor} is resumed"),
+        ActorCommand::Stop(_) => format!("{actor} is stopping; its supervisor may restart it"),
         ActorCommand::LogLevel(_) => match done["for_secs"].as_f64() {
             Some(seconds) => format!("{actor} logs at {} for {seconds} s", text(done, "level")),
-            None => format!("{actor} logs as its program does"),
+            None => format!("{actor} logs at the default level"),
         },
     }
 }

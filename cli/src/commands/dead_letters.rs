@@ -57,7 +57,7 @@ fn describe(node: SocketAddr, line: &str, as_json: bool) -> String {
     }
     let of = |field: &str| text(&letter, field);
     match letter["lost"].as_u64() {
-        Some(lost) => format!("{node}  ({lost} more came too fast)"),
+        Some(lost) => format!("{node}  ({lost} more were dropped from this feed)"),
         None => format!("{node}  {} <- {}  {}  {}", of("to"), of("from"), of("why"), of("message")),
     }
 }
@@ -96,7 +96,7 @@ mod tests {
         let line = r#"{"at":1.5,"to":"agent","from":"master","why":"no such actor","message":"Ping"}"#;
         assert_eq!(describe(node, line, false), "10.0.0.1:5050  agent <- master  no such actor  Ping");
         assert!(describe(node, line, true).contains(r#""node":"10.0.0.1:5050""#));
-        assert_eq!(describe(node, r#"{"lost":7}"#, false), "10.0.0.1:5050  (7 more came too fast)");
+        assert_eq!(describe(node, r#"{"lost":7}"#, false), "10.0.0.1:5050  (7 more were dropped from this feed)");
     }
 
     #[test]

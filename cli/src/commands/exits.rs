@@ -19,7 +19,7 @@ pub(super) async fn show(cluster: &Remote, args: &ExitsArgs, as_json: bool) -> R
         }
         table
     };
-    let none = if args.all { "no actor ended" } else { "no actor ended out of order; --all shows the others" };
+    let none = if args.all { "no exits" } else { "no abnormal exits; --all includes normal ones" };
     shown(as_json, &as_one(&answers), table, none)
 }
 

@@ -19,7 +19,7 @@ pub(super) fn print(args: &JournalArgs, as_json: bool) -> Result<(), Failure> {
     if let Some(actor) = &args.actor {
         contents.histories.retain(|history| history.actor == *actor);
         if contents.histories.is_empty() {
-            return Err(Failure::new(format!("{} holds no history of {actor}", args.folder.display())));
+            return Err(Failure::new(format!("{} has no events for {actor}", args.folder.display())));
         }
     }
     match (as_json, &args.actor) {
@@ -40,7 +40,7 @@ fn damage(segment: &Segment) -> String {
 
 fn overview(contents: &Contents) -> String {
     if contents.segments.is_empty() {
-        return "this journal is empty: nothing was written to it yet".to_owned();
+        return "this journal is empty".to_owned();
     }
     let mut files = Table::new(&["FILE", ">BYTES", ">BATCHES", "BEHIND THEM"]);
     for segment in &contents.segments {

@@ -23,7 +23,7 @@ pub(super) async fn show(cluster: &Remote, args: &ActorArgs, as_json: bool) -> R
 fn describe(answer: &Value, colours: bool) -> String {
     let actor = &answer["actor"];
     let [pid, queue, capacity] = ["pid", "queue", "capacity"].map(|field| text(actor, field));
-    let head = format!("{pid}: {}, {queue} of {capacity} wait", handles(actor));
+    let head = format!("{pid}: {}, {queue} of {capacity} queued", handles(actor));
     let mut table = Table::new(&[">AGE", "FROM", "MESSAGE", ">BYTES", "BEGINS WITH"]);
     for message in list(answer, "messages") {
         let begins = text(message, "text").lines().next().unwrap_or_default().chars().take(80).collect();
@@ -64,9 +64,9 @@ mod tests {
             let actor = json!({ "pid": "a", "current": current, "current_ms": ms, "queue": 7, "capacity": 512 });
             describe(&json!({ "actor": actor }), false)
         };
-        assert_eq!(head("Apply".into(), 9_999.into()), "a: handles Apply 9999 ms, 7 of 512 wait");
-        assert_eq!(head("(starting)".into(), 30_000.into()), "a: (starting) 30 s, 7 of 512 wait");
-        assert_eq!(head(Value::Null, Value::Null), "a: idle, 7 of 512 wait");
+        assert_eq!(head("Apply".into(), 9_999.into()), "a: handles Apply 9999 ms, 7 of 512 queued");
+        assert_eq!(head("(starting)".into(), 30_000.into()), "a: (starting) 30 s, 7 of 512 queued");
+        assert_eq!(head(Value::Null, Value::Null), "a: idle, 7 of 512 queued");
     }
 
     #[test]
@@ -76,7 +76,7 @@ mod tests {
             "messages": [{ "age_ms": 12, "from": "master", "kind": "Apply", "size": 64, "text": "Apply {\n  x }" }],
         });
         let text = describe(&answer, false);
-        assert!(text.starts_with("a@1.2.3.4:5#0000000000000001-1: handles Apply, 1 of 1024 wait\n"), "{text}");
+        assert!(text.starts_with("a@1.2.3.4:5#0000000000000001-1: handles Apply, 1 of 1024 queued\n"), "{text}");
         assert_eq!(text.lines().nth(2).unwrap(), "12 ms  master  Apply       64  Apply {");
         let timed = json!({ "handler_times": [{ "message": "Apply", "samples": 9, "mean_us": 2.6, "p50_us": 2, "p99_us": 8, "max_us": 7 }] });
         assert!(

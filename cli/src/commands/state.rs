@@ -12,10 +12,7 @@ pub(super) async fn show(cluster: &Remote, args: &ActorArgs) -> Result<(), Failu
     let name = name_of(&args.actor, cluster.master)?;
     let state = cluster.json(cluster.master, &format!("/inspect/state/{}", escaped(&name))).await?;
     if state.is_null() {
-        return Err(Failure::new(format!(
-            "{name} tells nothing of itself; `mesos mailbox {}` shows it from outside",
-            args.actor
-        )));
+        return Err(Failure::new(format!("{name} exposes no state; `mesos mailbox {}` shows its mailbox", args.actor)));
     }
     output::json(&state)
 }

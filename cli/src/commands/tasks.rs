@@ -9,7 +9,7 @@ pub(super) async fn list(cluster: &Remote, args: &TasksArgs, as_json: bool) -> R
     let query: Vec<(&str, &str)> = args.framework.iter().map(|id| ("framework_id", id.as_str())).collect();
     let mut tasks = cluster.tasks(&query).await?;
     tasks.retain(|task| args.all || !is_over(task));
-    let nothing = if args.all { "no tasks" } else { "no tasks run; --all shows those that are over" };
+    let nothing = if args.all { "no tasks" } else { "no active tasks; --all includes completed ones" };
     show(as_json, &json!({ "tasks": tasks }), || table(&tasks), nothing)
 }
 

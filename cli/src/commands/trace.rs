@@ -46,7 +46,7 @@ pub(super) async fn print(stream: &Reader, shown: impl Fn(String) -> String) -> 
         match stream.read().await {
             Ok(Some(piece)) => lines.feed(&piece).into_iter().try_for_each(|line| output::line(shown(line)))?,
             Ok(None) => return Ok(()),
-            Err(why) => return Err(Failure::new(format!("what was followed broke off: {why}"))),
+            Err(why) => return Err(Failure::new(format!("the stream was interrupted: {why}"))),
         }
     }
 }

@@ -52,7 +52,7 @@ fn draw(node: SocketAddr, answer: &Value) -> String {
         format!("{name}{room}  {state}").trim_end().to_owned()
     });
     let others = answer["left_out"].as_u64().filter(|others| *others > 0);
-    let others = others.map(|others| format!("{others} more that have less to do"));
+    let others = others.map(|others| format!("{others} less busy actors are not shown"));
     std::iter::once(format!("node {node}")).chain(drawn).chain(others).collect::<Vec<_>>().join("\n")
 }
 
@@ -74,7 +74,7 @@ fn branches(of: &Value, field: &str, indent: &str, lines: &mut Vec<(String, Stri
 fn state(actor: &Value) -> String {
     let mut state = if actor["suspended"] == true { "suspended".to_owned() } else { doing(actor) };
     if let Some(waiting @ 1..) = actor["queue"].as_u64() {
-        state += &format!(", {waiting} wait");
+        state += &format!(", {waiting} queued");
     }
     if let Some(restarts @ 1..) = actor["restarts"].as_u64() {
         state += &format!(", {restarts} restarts");
@@ -100,13 +100,13 @@ mod tests {
 node 10.0.0.1:5050
 ├─ http                   idle
 └─ leader (rest_for_one)  idle
-   ├─ registrar           Apply 12 ms, 3 wait, 1 restarts
+   ├─ registrar           Apply 12 ms, 3 queued, 1 restarts
    ├─ master              RunTask 0.1 ms
    └─ allocator           suspended";
         assert_eq!(drawn, expected);
         let many = json!({ "tree": [{ "id": "http", "children": [] }], "left_out": 90_000 });
         let drawn = draw("10.0.0.1:5050".parse().unwrap(), &many);
-        assert!(drawn.ends_with("└─ http  idle\n90000 more that have less to do"), "{drawn}");
+        assert!(drawn.ends_with("└─ http  idle\n90000 less busy actors are not shown"), "{drawn}");
         let deep = json!({ "tree": [{ "id": "a", "children": [{ "id": "b", "children": [], "only_in_top": 2950 }] }] });
         let drawn = draw("10.0.0.1:5050".parse().unwrap(), &deep);
         assert!(

@@ -14,12 +14,13 @@ pub(super) fn explain(needs: &Resources, slaves: &Value) -> String {
     let agents: Vec<Agent> = slaves["slaves"].as_array().into_iter().flatten().filter_map(Agent::read).collect();
     let mut text = format!("nothing runs yet: each instance asks for {needs}");
     if agents.is_empty() {
-        text += "\n  there  no agent\n  do     start one: mesos agent --master=HOST:PORT --work_dir=/var/lib/mesos";
+        text +=
+            "\n  agent  none is registered\n  fix    start one: mesos agent --master=HOST:PORT --work_dir=/var/lib/mesos";
         return text;
     }
     for agent in agents.iter().take(LISTED_MAX) {
         text += &format!(
-            "\n  there  {}: {} free of {}{}",
+            "\n  agent  {}: {} free of {}{}",
             agent.name,
             amounts(&agent.free),
             amounts(&agent.total),
@@ -27,9 +28,9 @@ pub(super) fn explain(needs: &Resources, slaves: &Value) -> String {
         );
     }
     if agents.len() > LISTED_MAX {
-        text += &format!("\n  there  and {} more agents", agents.len() - LISTED_MAX);
+        text += &format!("\n  agent  and {} more agents", agents.len() - LISTED_MAX);
     }
-    text += &format!("\n  do     {}", advice(needs, &agents));
+    text += &format!("\n  fix    {}", advice(needs, &agents));
     text
 }
 
@@ -70,13 +71,13 @@ fn advice(needs: &Resources, agents: &[Agent]) -> String {
     let wanted = KINDS.map(|(kind, _)| needs.scalar(&kind.into()).map_or(0.0, |amount| amount.as_f64()));
     let fits = |has: &Amounts| wanted.iter().zip(has).all(|(wanted, has)| wanted <= has);
     if agents.iter().any(|agent| fits(&agent.total)) {
-        return "wait until others end, end some (mesos tasks, mesos kill), or add an agent".into();
+        return "wait for other tasks to finish, kill some (mesos tasks, mesos kill), or add an agent".into();
     }
     let largest: Amounts = std::array::from_fn(|at| agents.iter().map(|agent| agent.total[at]).fold(0.0, f64::max));
     let short = KINDS.iter().zip(wanted.iter().zip(largest)).filter(|(_, (wanted, has))| *wanted > has);
     let less: Vec<String> = short.map(|((_, flag), (_, has))| format!("{flag} {}", round(has))).collect();
     if less.is_empty() {
-        return "ask for less of each, or add an agent that has all of it at once".into();
+        return "ask for less of each, or add an agent that has enough of every resource".into();
     }
     format!("ask for at most {}, or add an agent with more", less.join(" "))
 }
@@ -104,17 +105,17 @@ mod tests {
         let text = explain(&needs(), &agents(&[(2.0, 1024.0, 0.5)]));
         assert_eq!(
             text,
-            "nothing runs yet: each instance asks for cpus:8; mem:64\n  there  db-7: cpus:1.5; mem:1024; disk:0 free of \
-             cpus:2; mem:1024; disk:0\n  do     ask for at most --cpus 2, or add an agent with more"
+            "nothing runs yet: each instance asks for cpus:8; mem:64\n  agent  db-7: cpus:1.5; mem:1024; disk:0 free of \
+             cpus:2; mem:1024; disk:0\n  fix    ask for at most --cpus 2, or add an agent with more"
         );
     }
 
     #[test]
     fn a_full_cluster_is_waited_for_and_an_empty_one_needs_an_agent() {
         assert!(explain(&needs(), &agents(&[(16.0, 1024.0, 12.0)])).ends_with("or add an agent"));
-        assert!(explain(&needs(), &agents(&[])).contains("there  no agent"));
+        assert!(explain(&needs(), &agents(&[])).contains("none is registered"));
         assert!(explain(&needs(), &json!({})).contains("mesos agent"));
-        assert!(explain(&needs(), &agents(&[(16.0, 32.0, 0.0), (2.0, 64.0, 0.0)])).contains("all of it at once"));
+        assert!(explain(&needs(), &agents(&[(16.0, 32.0, 0.0), (2.0, 64.0, 0.0)])).contains("enough of every resource"));
         assert!(explain(&needs(), &agents(&[(1.0, 1.0, 0.0); 12])).contains("and 2 more agents"));
     }
 }

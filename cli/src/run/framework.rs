@@ -198,13 +198,13 @@ impl Run {
     async fn on_event(&mut self, event: Event, ctx: &mut Context<Self>) {
         match event {
             Event::Subscribed { framework_id, .. } => self.framework_id = Some(framework_id),
-            Event::Disconnected => self.say("the master was lost; looking for it"),
+            Event::Disconnected => self.say("lost the master; searching for the leader"),
             Event::Offers(offers) => offers.into_iter().for_each(|offer| self.on_offer(offer, ctx)),
             Event::Update(update) => self.on_update(update, ctx).await,
             Event::Rescinded(_) | Event::Failure { .. } => {}
             // It has no executors of its own, no operations, and asks for nothing that could be refused.
             Event::Message { .. } | Event::Operation(_) | Event::InverseOffers(_) | Event::InverseRescinded(_) => {}
-            Event::Refused { call, why } => self.say(format!("the master refuses {call}: {why}")),
+            Event::Refused { call, why } => self.say(format!("the master refused {call}: {why}")),
             // The driver ends this actor with the reason.
             Event::Error(_) => {}
         }
@@ -292,7 +292,7 @@ impl Run {
     fn on_over(&mut self, update: &Update, line: &str) {
         let code = verdict::code(update);
         if code > self.outcome.code {
-            let why = if code == NOT_RUN { format!("the task did not run to its end: {line}") } else { String::new() };
+            let why = if code == NOT_RUN { format!("the task was lost or not started: {line}") } else { String::new() };
             self.outcome = Outcome::new(code, why);
         }
         if let Some(instance) = self.instances.get_mut(&update.task_id) {
@@ -329,7 +329,7 @@ impl Run {
             let name = format!("{}({})", stream.file(), update.task_id);
             match ctx.spawn::<Tail>(name, args).await {
                 Ok(tail) => instance.outputs.push((stream, tail)),
-                Err(error) => tracing::warn!(%error, "an output is not shown"),
+                Err(error) => tracing::warn!(%error, "cannot show a task's output"),
             }
         }
     }
@@ -341,7 +341,7 @@ impl Run {
         match how {
             Ended::Complete => {}
             Ended::ReaderGone => self.end_with(READER_GONE, ctx),
-            Ended::Lost(why) => self.say(format!("the rest of what {task} wrote to {} is lost: {why}", stream.file())),
+            Ended::Lost(why) => self.say(format!("cannot read the remaining {} of {task}: {why}", stream.file())),
         }
         self.forget_if_done(task);
     }
@@ -382,7 +382,7 @@ impl Run {
             Err(failure) => format!("nothing runs yet: {}", failure.why),
         };
         if self.order.waits {
-            return self.say(format!("{why}\n  waiting; --no-wait ends instead"));
+            return self.say(format!("{why}\n  waiting; use --no-wait to exit instead"));
         }
         self.left = 0;
         self.outcome = Outcome::new(NOT_RUN, why);
@@ -418,7 +418,7 @@ impl Run {
             self.driver.kill_with(task, KillPolicy::grace(GRACE));
         }
         if !running.is_empty() && code != READER_GONE {
-            self.say(format!("ending {} tasks; once more to end them at once", running.len()));
+            self.say(format!("killing {} tasks; press Ctrl-C again to skip the grace period", running.len()));
         }
         ctx.after(GRACE, GRACE_OVER, Message::GraceOver);
     }
@@ -431,7 +431,7 @@ impl Run {
         ctx.after(GIVE_UP_AFTER, GRACE_OVER, Message::GiveUp);
     }
 
-    /// Somebody in the cluster does not answer: says what is not known to have ended, and leaves.
+    /// Somebody in the cluster does not answer: says what is may still be running, and leaves.
     fn give_up(&mut self, ctx: &mut Context<Self>) {
         self.outcome.gave_up = true;
         let left = self.instances.iter().filter(|(_, instance)| !instance.over).map(|(task, _)| task.to_string());
@@ -460,12 +460,12 @@ impl Run {
 }
 
 fn waiting(left: u32, instances: u32) -> String {
-    format!("{left} of {instances} instances {} for room", if left == 1 { "waits" } else { "wait" })
+    format!("{left} of {instances} instances {} for resources", if left == 1 { "waits" } else { "wait" })
 }
 
 fn not_ended(tasks: &[String], failover: Duration) -> String {
     let (tasks, seconds) = (tasks.join(", "), failover.as_secs());
-    format!("not known to have ended: {tasks}; the cluster ends what runs of it {seconds} s after this command is gone")
+    format!("may still be running: {tasks}; the master kills them {seconds} s after this command exits")
 }
 
 /// As many instances as fit into the resources, at most `most`, and what is left of these.

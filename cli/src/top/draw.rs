@@ -16,11 +16,11 @@ use super::{
 use crate::commands::{handles, list, text};
 
 const HELP: &str = "\
- ↑ ↓ PgUp PgDn Home End   move            Enter  look into an actor
- < >  or  ← →             column to sort  I      the other way round
+ ↑ ↓ PgUp PgDn Home End   move            Enter  inspect an actor
+ < >  or  ← →             column to sort  I      reverse the order
  N U O P M E R            sort: Name, qUeue, Oldest, busy (P), Messages, mEmory, Restarts
  / or F4                  filter          Esc    no filter
- Space                    stand still     q F10  end
+ Space                    pause           q F10  quit
  Inside an actor:  Tab    next pane       m t l s  Mailbox, Trace, Times, State
                    Esc    back
 ";
@@ -131,7 +131,7 @@ fn draw_inside(frame: &mut Frame<'_>, area: Rect, inside: &Inside) {
         Line::from(Span::styled(format!("{}@{}", inside.id, inside.node), Style::new().add_modifier(Modifier::BOLD))),
         Line::from(format!("{}  {}", of("kind"), handles(actor))),
         Line::from(format!(
-            "{} of {} wait, {} handled, busy {} ms, {} restarts, {} s old",
+            "{} of {} queued, {} handled, busy {} ms, {} restarts, {} s old",
             of("queue"),
             of("capacity"),
             of("handled"),
@@ -141,7 +141,7 @@ fn draw_inside(frame: &mut Frame<'_>, area: Rect, inside: &Inside) {
         )),
     ];
     if let Some(why) = actor["last_error"].as_str() {
-        about.push(Line::from(Span::styled(format!("ended before: {why}"), Style::new().fg(Color::LightRed))));
+        about.push(Line::from(Span::styled(format!("last exit: {why}"), Style::new().fg(Color::LightRed))));
     }
     frame.render_widget(Paragraph::new(about), head);
     let titles = Pane::ALL.iter().flat_map(|pane| {
@@ -152,12 +152,12 @@ fn draw_inside(frame: &mut Frame<'_>, area: Rect, inside: &Inside) {
     let room = block.inner(body).height as usize;
     let lines = match inside.pane {
         Pane::Mailbox => mailbox(&inside.detail),
-        Pane::Trace if inside.trace.is_empty() => vec!["(nothing was handled yet)".to_owned()],
+        Pane::Trace if inside.trace.is_empty() => vec!["(no messages handled yet)".to_owned()],
         Pane::Trace => inside.trace.iter().skip(inside.trace.len().saturating_sub(room)).cloned().collect(),
         Pane::Times => times(&inside.detail),
         Pane::State => match &inside.state {
             None => Vec::new(),
-            Some(Value::Null) => vec!["(it tells nothing of itself)".to_owned()],
+            Some(Value::Null) => vec!["(this actor exposes no state)".to_owned()],
             Some(state) => format!("{state:#}").lines().map(str::to_owned).collect(),
         },
     };
@@ -200,7 +200,7 @@ fn footer(screen: &Screen) -> Line<'_> {
         spans.push(Span::styled(format!("{what} "), Style::new().fg(Color::Black).bg(Color::Cyan)));
     }
     if screen.paused {
-        spans.push(Span::styled(" standing still ", Style::new().fg(Color::Yellow)));
+        spans.push(Span::styled(" paused ", Style::new().fg(Color::Yellow)));
     }
     if !screen.filter.is_empty() {
         spans.push(Span::raw(format!(" filter: {}", screen.filter)));
@@ -280,19 +280,19 @@ mod tests {
         let lines = drawn(&screen);
         assert_eq!(lines[1], "allocator@10.0.0.1:5050");
         assert_eq!(lines[2], "Allocator  handles Batch");
-        assert_eq!(lines[3], "1 of 1024 wait, 9 handled, busy 3 ms, 1 restarts, 60 s old");
-        assert_eq!(lines[4], "ended before: panic: x");
+        assert_eq!(lines[3], "1 of 1024 queued, 9 handled, busy 3 ms, 1 restarts, 60 s old");
+        assert_eq!(lines[4], "last exit: panic: x");
         assert!(lines[5].contains("Mailbox Trace Times State"), "{lines:#?}");
         assert!(lines[6].contains("12 ms  master") && lines[6].contains("Decline {  id }"), "{lines:#?}");
         press(&mut screen, "t");
-        assert!(drawn(&screen)[6].contains("(nothing was handled yet)"));
+        assert!(drawn(&screen)[6].contains("(no messages handled yet)"));
         (0..100).for_each(|n| screen.traced(format!("line {n}")));
         assert!(drawn(&screen).iter().any(|line| line.contains("line 99")), "the newest are shown");
         press(&mut screen, "l");
         assert!(drawn(&screen)[7].contains("Batch"), "{:#?}", drawn(&screen));
         press(&mut screen, "s");
         assert!(drawn(&screen).iter().any(|line| line.contains("\"frameworks\": 2")));
-        let shows = |screen: &Screen| drawn(screen).iter().any(|line| line.contains("(it tells nothing of itself)"));
+        let shows = |screen: &Screen| drawn(screen).iter().any(|line| line.contains("(this actor exposes no state)"));
         screen.inside.as_mut().unwrap().state = None;
         assert!(!shows(&screen), "it was not asked yet");
         screen.inside.as_mut().unwrap().state = Some(Value::Null);
@@ -303,7 +303,7 @@ mod tests {
     fn help_lies_over_the_list_and_small_screens_are_drawn_too() {
         let mut screen = screen();
         press(&mut screen, "h");
-        assert!(drawn(&screen).iter().any(|line| line.contains("look into an actor")));
+        assert!(drawn(&screen).iter().any(|line| line.contains("inspect an actor")));
         for (width, height) in [(1, 1), (10, 3), (30, 5)] {
             let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
             terminal.draw(|frame| draw(frame, &screen)).unwrap();

@@ -68,7 +68,7 @@ impl Drop for Borrowed {
 /// Shows the screen until somebody ends it.
 pub(super) async fn run(cluster: &Remote, args: &TopArgs) -> Result<(), Failure> {
     let refused =
-        |error| Failure::new(format!("the terminal cannot be used as a screen: {error}; `--plain` prints a table"));
+        |error| Failure::new(format!("cannot use the terminal in full-screen mode: {error}; `--plain` prints a table"));
     let borrowed = Borrowed::take().map_err(refused)?;
     let start = Start { cluster: cluster.clone(), screen: Screen::new(args.sort) };
     let top = cluster.node.spawn::<Top>("top", start).blocking().await.map_err(Failure::new)?;
@@ -76,7 +76,7 @@ pub(super) async fn run(cluster: &Remote, args: &TopArgs) -> Result<(), Failure>
     signals::watch(move |_| drop(ended.tell(Message::Quit)))?;
     let keys = top.clone();
     let thread = std::thread::Builder::new().name("keys".into()).spawn(move || read_keys(event::read, &keys));
-    thread.map_err(|error| Failure::new(format!("no thread can be started: {error}")))?;
+    thread.map_err(|error| Failure::new(format!("cannot start a thread: {error}")))?;
     let why = cluster.node.ended(&top).await;
     drop(borrowed);
     match why {

@@ -10,18 +10,18 @@ use crate::commands::{connections::size, lasting, list, text};
 /// By what rows are sorted; all but names from the largest down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub(crate) enum Sort {
-    /// Messages that wait.
+    /// Queued messages.
     #[default]
     Queue,
-    /// Age of the oldest one.
+    /// Age of the oldest queued message.
     Oldest,
-    /// Share of the time that its handlers took.
+    /// Share of time spent in handlers.
     Busy,
     /// Messages per second.
     Messages,
-    /// Bytes that it takes by itself.
+    /// The actor's own memory.
     Memory,
-    /// Times its supervisor started it again.
+    /// Number of restarts.
     Restarts,
     /// Name and node.
     Name,

@@ -128,7 +128,7 @@ fn ctrl_c_says_what_is_not_known_to_have_ended_when_somebody_stands_still() {
         still.signal(Signal::SIGCONT);
         assert_eq!(ended.status, 130, "{}", ended.stderr);
         assert!(took < Duration::from_secs(5), "the task's grace is 3 s: {took:?}: {}", ended.stderr);
-        assert!(ended.stderr.contains("not known to have ended: run."), "{}", ended.stderr);
+        assert!(ended.stderr.contains("may still be running: run."), "{}", ended.stderr);
         room.is_quiet(Duration::from_secs(20), &[master.pid(), agent.pid()]);
     }
 }
@@ -316,14 +316,14 @@ fn what_does_not_fit_waits_unless_asked_not_to() {
     assert!(ended.took < Duration::from_secs(6), "{:?}", ended.took);
     says_it_all(&ended.stderr);
     let mut waits = room.start(&["run", "--master", &address, "--cpus", "64", "true"]);
-    waits.wait_for("--no-wait ends instead", Duration::from_secs(6));
+    waits.wait_for("use --no-wait to exit instead", Duration::from_secs(6));
     assert!(waits.runs(), "{}", waits.stderr());
     says_it_all(&waits.stderr());
     // What comes later is taken.
     let _large = room.agent(&address, "cpus:64;mem:512", 2);
     assert_eq!(waits.wait(SOON).status, 0);
     let mut waits = room.start(&["run", "--master", &address, "--cpus", "65", "true"]);
-    waits.wait_for("--no-wait ends instead", Duration::from_secs(6));
+    waits.wait_for("use --no-wait to exit instead", Duration::from_secs(6));
     waits.interrupt();
     assert_eq!(waits.wait(SOON).status, 130);
 }

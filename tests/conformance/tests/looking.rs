@@ -138,7 +138,7 @@ fn an_operator_sees_states_traces_exits_and_connections_of_all_nodes() {
     assert_eq!(records.len(), 2);
     assert!(records.iter().all(|record| record["actor"] == "allocator" && record["outcome"] == "handled"), "{records:?}");
     let exits = room.run(&["exits", master[0], master[1]], SOON);
-    let none = "no actor ended out of order; --all shows the others\n";
+    let none = "no abnormal exits; --all includes normal ones\n";
     assert_eq!((exits.status, exits.stdout.as_str()), (0, none), "{}", exits.stderr);
     let connections = room.json(&["connections", master[0], master[1]]).unwrap();
     let nodes = connections["nodes"].as_array().unwrap();
@@ -156,17 +156,17 @@ fn an_operator_suspends_an_actor_and_lets_it_go_on_and_the_log_says_who() {
         assert_eq!(ended.status, 0, "{words:?}: {}", ended.stderr);
         ended.stdout
     };
-    assert!(act(&["suspend", "allocator"]).starts_with("allocator stands still"));
+    assert!(act(&["suspend", "allocator"]).starts_with("allocator is suspended"));
     let suspended = || {
         let top = room.json(&["top", "--master", &address]).unwrap();
         let allocator = top["actors"].as_array().unwrap().iter().find(|actor| actor["id"] == "allocator").cloned();
         allocator.unwrap()["state"] == "suspended"
     };
     assert!(suspended());
-    assert_eq!(act(&["resume", "allocator"]), "allocator goes on\n");
+    assert_eq!(act(&["resume", "allocator"]), "allocator is resumed\n");
     assert!(!suspended());
     assert_eq!(act(&["log-level", "allocator", "debug", "--for", "1mins"]), "allocator logs at debug for 60 s\n");
-    assert!(act(&["stop", "allocator"]).starts_with("allocator was told to end"));
+    assert!(act(&["stop", "allocator"]).starts_with("allocator is stopping"));
     let ended = room.run(&["exits", "--all", "--master", &address], SOON);
     assert!(ended.stdout.lines().any(|line| line.contains("allocator#") && line.ends_with("shutdown")), "{}", ended.stdout);
     let nobody = room.run(&["actor", "suspend", "nobody", "--master", &address], SOON);

@@ -52,14 +52,14 @@ fn an_unreadable_log_level_is_refused_with_those_there_are() {
         for (level, word) in [("loud", "loud"), ("libprocess=debug,chatty", "chatty"), ("libprocess", "libprocess")] {
             let ended = room.run(&[words[0], &format!("--log-level={level}"), words[1]], SOON);
             assert_eq!(ended.status, 2, "{words:?} {level}: {}", ended.stderr);
-            refused(&ended, &["--log-level", word, "is no level", "off, error, warn, info, debug, trace"]);
+            refused(&ended, &["--log-level", word, "is not a log level", "off, error, warn, info, debug, trace"]);
         }
     }
     let mut command = room.command(&["agents"]);
     command.env("MESOS_LOG_LEVEL", "everything");
     let ended = room.launch(command).wait(SOON);
     assert_eq!(ended.status, 2, "{}", ended.stderr);
-    refused(&ended, &["everything", "is no level"]);
+    refused(&ended, &["everything", "is not a log level"]);
 }
 
 #[test]

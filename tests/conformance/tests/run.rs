@@ -146,7 +146,7 @@ fn second_ctrl_c_kills_at_once() {
     run.wait_for("ready", SOON);
     let begun = Instant::now();
     run.interrupt();
-    run.wait_for("once more to end them at once", SOON);
+    run.wait_for("press Ctrl-C again to skip the grace period", SOON);
     assert!(run.runs(), "the task has its grace: {}", run.stderr());
     run.interrupt();
     let ended = run.wait(SOON);
@@ -385,7 +385,7 @@ fn instances_that_wait_for_room_are_told() {
     let Some(room) = room() else { return };
     let ended = task(&room, &["--resources=cpus:2;mem:512", "--instances=3", "--cpus=1", "sleep 6"]);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
-    assert!(ended.stderr.contains("1 of 3 instances waits for room"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("1 of 3 instances waits for resources"), "{}", ended.stderr);
 }
 
 #[test]

@@ -28,8 +28,8 @@ fn an_offer_that_lacks_one_kind_of_resource_takes_nothing() {
 
 #[test]
 fn what_waits_and_what_was_given_up_is_said_in_one_line() {
-    assert_eq!(waiting(1, 3), "1 of 3 instances waits for room");
-    assert_eq!(waiting(2, 3), "2 of 3 instances wait for room");
+    assert_eq!(waiting(1, 3), "1 of 3 instances waits for resources");
+    assert_eq!(waiting(2, 3), "2 of 3 instances wait for resources");
     let said = not_ended(&["run.1".into(), "run.2".into()], secs(10));
-    assert!(said.starts_with("not known to have ended: run.1, run.2; ") && said.contains("10 s after"), "{said}");
+    assert!(said.starts_with("may still be running: run.1, run.2; ") && said.contains("10 s after"), "{said}");
 }
