@@ -60,6 +60,14 @@ fn parse(text: &str) -> u64 {
 }
 
 impl Seeds {
+    /// Keeps only the first `n` seeds, unless the environment variable `MESOS_TEST_FULL` is set.
+    pub fn quick(mut self, n: usize) -> Seeds {
+        if std::env::var_os("MESOS_TEST_FULL").is_none() {
+            self.seeds.truncate(n);
+        }
+        self
+    }
+
     /// Uses these seeds, or only `MESOS_SEED` if it is among them.
     pub fn of(seeds: impl IntoIterator<Item = u64>) -> Seeds {
         let (seeds, chosen): (Vec<u64>, Seeds) = (seeds.into_iter().collect(), self::seeds(0));

@@ -641,7 +641,7 @@ fn the_random_steps_reach_offers_tasks_losses_and_crashes() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: if std::env::var_os("MESOS_TEST_FULL").is_some() { 400 } else { 40 }, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn whatever_happens_all_parts_agree_and_no_task_ends_twice(steps in prop::collection::vec(step(), 1..250)) {

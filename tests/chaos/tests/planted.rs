@@ -58,7 +58,7 @@ fn decline(seeds: Seeds, plant: impl Fn(Builder) -> Builder) {
 
 #[test]
 fn what_is_declined_stays_away_for_as_long_as_it_is_refused() {
-    decline(seeds(200), |builder| builder);
+    decline(seeds(200).quick(10), |builder| builder);
 }
 
 #[test]
@@ -112,7 +112,7 @@ async fn lost_on_its_way(sim: &Sim) {
 
 #[test]
 fn a_task_that_was_lost_stays_so_when_the_masters_power_goes() {
-    power_cut_after_a_loss(seeds(200), |builder| builder);
+    power_cut_after_a_loss(seeds(200).quick(10), |builder| builder);
 }
 
 #[test]

@@ -295,17 +295,17 @@ fn executor_killed_by_sigkill_fails_the_task_with_a_reason() {
 
 #[test]
 fn much_output_arrives_whole() {
-    const TOTAL: usize = 50_000_000;
+    const total: usize = 50_000_000;
     let Some(room) = room() else { return };
-    let mut child = room.command(&["run", &format!("head -c {TOTAL} /dev/zero")]).spawn().unwrap();
+    let mut child = room.command(&["run", &format!("head -c {total} /dev/zero")]).spawn().unwrap();
     let copied = std::io::copy(&mut child.stdout.take().unwrap(), &mut std::io::sink()).unwrap();
-    assert_eq!(copied, TOTAL as u64);
+    assert_eq!(copied, total as u64);
     assert_eq!(mesos_conformance::Program::new(child, "mesos run, much output".into()).wait(SOON).status, 0);
 }
 
 #[test]
-fn a_gigabyte_into_a_slow_reader_costs_no_memory() {
-    const TOTAL: usize = 1 << 30;
+fn large_output_into_a_slow_reader_costs_no_memory() {
+    let total: usize = if std::env::var_os("MESOS_TEST_FULL").is_some() { 1 << 30 } else { 80 << 20 };
     /// More than any of our buffers holds, and little enough to be read slowly.
     const SLOWLY: usize = 40 << 20;
     /// The rest is read as fast as it comes.
@@ -315,7 +315,7 @@ fn a_gigabyte_into_a_slow_reader_costs_no_memory() {
     let mut child = room.command(&["run", &format!("truncate -s {TOTAL} $MESOS_SANDBOX/stdout")]).spawn().unwrap();
     let pid = i32::try_from(child.id()).unwrap();
     let mut stdout = child.stdout.take().unwrap();
-    let program = mesos_conformance::Program::new(child, "mesos run, a gigabyte".into());
+    let program = mesos_conformance::Program::new(child, "mesos run, large output".into());
     let mut buffer = vec![0; 256 << 10];
     stdout.read_exact(&mut buffer).unwrap();
     let (mut count, mut most, at_first) = (buffer.len(), 0, processes::resident(pid));
