@@ -154,7 +154,11 @@ pub(crate) struct LocalArgs {
     /// Number of agents.
     #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) agents: u32,
-    /// The master's port; 0 picks a free port.
+    /// Number of masters.
+    #[arg(id = "master_count", long = "masters", default_value_t = 1, value_name = "NUMBER",
+          value_parser = clap::value_parser!(u32).range(1..=9))]
+    pub(crate) masters: u32,
+    /// The first master's port; 0 picks a free port.
     #[arg(long, env = "MESOS_PORT", default_value_t = mesos_driver::MASTER_PORT)]
     pub(crate) port: u16,
     #[command(flatten)]
@@ -171,7 +175,7 @@ pub(crate) struct MasterArgs {
     #[command(flatten)]
     pub(crate) bind: BindFlags,
     #[command(flatten)]
-    pub(crate) master: mesos_master::Flags,
+    pub(crate) master: mesos_master::Config,
 }
 
 /// An agent.
@@ -439,7 +443,7 @@ mod tests {
         let Command::Master(args) = parse("master --work-dir=/m --allocation-interval=50ms").unwrap().command else {
             panic!("another command")
         };
-        assert_eq!(args.master.allocation_interval, std::time::Duration::from_millis(50));
+        assert_eq!(args.master.flags().allocation_interval, std::time::Duration::from_millis(50));
         let Command::Agent(args) = parse("agent --master=h:1 --work_dir=/a --advertise-ip 10.0.0.7").unwrap().command else {
             panic!("another command")
         };

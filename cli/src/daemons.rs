@@ -25,17 +25,11 @@ type WindDown = fn(Node) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 pub(crate) fn master(args: MasterArgs, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
     args.master.check().map_err(Failure::new)?;
     // Kept until the master has ended.
-    let _folder = match &args.master.work_dir {
-        Some(folder) => {
-            usable(folder)?;
-            Some(alone_in(folder)?)
-        }
-        None => None,
-    };
+    let _lock = args.master.flags().work_dir.as_deref().map(lock_master_dir).transpose()?;
     hold_back()?;
     live(as_json, "master", None, async {
         let node = args.bind.start(Role::Master, mesos_driver::MASTER_PORT, shown).await?;
-        let started = mesos_master::start(&node, args.master).await;
+        let started = mesos_master::start_with(&node, args.master).await;
         Ok((node, started?))
     })
 }
@@ -80,8 +74,9 @@ fn usable(folder: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Keeps a work folder for one master: two would overwrite each other's registry, and agents would believe neither.
-fn alone_in(folder: &Path) -> Result<FolderLock, Failure> {
+/// Creates a work directory and locks it against other masters.
+pub(crate) fn lock_master_dir(folder: &Path) -> Result<FolderLock, Failure> {
+    usable(folder)?;
     let lock = FolderLock::take(&folder.join("master.lock")).map_err(Failure::new)?;
     lock.ok_or_else(|| {
         let folder = folder.display();

@@ -20,14 +20,16 @@ pub(crate) struct Plan {
     pub(crate) key: Option<ClusterKey>,
     pub(crate) master: mesos_master::Flags,
     pub(crate) agent: mesos_slave::Flags,
+    pub(crate) masters: u32,
     pub(crate) agents: u32,
     pub(crate) loopback: LoopbackFlags,
 }
 
 /// A running cluster.
 pub(crate) struct Embedded {
-    /// The master's node.
+    /// The first master's node.
     pub(crate) master: Node,
+    other_masters: Vec<Node>,
     /// The agents' nodes.
     pub(crate) agents: Vec<Node>,
     /// What starts the agents' containers.
@@ -42,12 +44,13 @@ impl Embedded {
     /// No folder, no address, flags that do not fit: nothing is left behind.
     pub(crate) async fn start(plan: Plan) -> Result<Embedded, Failure> {
         let folder = tempfile::Builder::new().prefix("mesos-").tempdir();
-        let folder = folder.map_err(|error| Failure::new(format!("no temporary folder can be made: {error}")))?;
+        let folder =
+            folder.map_err(|error| Failure::new(format!("cannot create a temporary directory: {error}; check TMPDIR")))?;
         // Tasks of other users must get through to their sandboxes.
         let mode = fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o711));
-        mode.map_err(|error| Failure::new(format!("{} cannot be opened: {error}", folder.path().display())))?;
+        mode.map_err(|error| Failure::new(format!("cannot set the permissions of {}: {error}", folder.path().display())))?;
         let master = node(plan.bind, Role::Master, plan.key.as_ref(), plan.loopback).await?;
-        let mut cluster = Embedded { master, agents: Vec::new(), launcher: None, folder };
+        let mut cluster = Embedded { master, other_masters: Vec::new(), agents: Vec::new(), launcher: None, folder };
         match cluster.fill(plan).await {
             Ok(()) => Ok(cluster),
             Err(failure) => {
@@ -57,9 +60,36 @@ impl Embedded {
         }
     }
 
+    pub(crate) fn masters(&self) -> impl Iterator<Item = &Node> {
+        std::iter::once(&self.master).chain(&self.other_masters)
+    }
+
+    /// The masters in the syntax of `--master`.
+    pub(crate) fn master_list(&self) -> String {
+        self.masters().map(|master| master.address().to_string()).collect::<Vec<_>>().join(",")
+    }
+
+    async fn start_masters(&mut self, plan: &Plan) -> Result<(), Failure> {
+        use mesos_master::{Config, Flags, RegistryKind};
+        if plan.masters == 1 {
+            let flags = Flags { registry: RegistryKind::InMemory, work_dir: None, ..plan.master.clone() };
+            mesos_master::start(&self.master, flags).await?;
+            return Ok(());
+        }
+        for _ in 1..plan.masters {
+            let bind = SocketAddr::new(plan.bind.ip(), 0);
+            self.other_masters.push(node(bind, Role::Master, plan.key.as_ref(), plan.loopback).await?);
+        }
+        for (master, number) in self.masters().zip(1..) {
+            let work_dir = Some(self.folder.path().join(format!("master-{number}")));
+            let flags = Flags { registry: RegistryKind::ReplicatedLog, work_dir, ..plan.master.clone() };
+            mesos_master::start_with(master, Config::from(flags).masters(self.master_list())).await?;
+        }
+        Ok(())
+    }
+
     async fn fill(&mut self, plan: Plan) -> Result<(), Failure> {
-        let registry = mesos_master::RegistryKind::InMemory;
-        mesos_master::start(&self.master, mesos_master::Flags { registry, ..plan.master }).await?;
+        self.start_masters(&plan).await?;
         let launcher = Arc::new(ProcessLauncher::new("/proc/self/exe").map_err(Failure::new)?);
         self.launcher = Some(launcher.clone());
         for number in 1..=plan.agents {
@@ -67,7 +97,7 @@ impl Embedded {
             let node = node(bind, Role::Agent, plan.key.as_ref(), plan.loopback).await?;
             self.agents.push(node.clone());
             let flags = mesos_slave::Flags {
-                master: Some(self.master.address().to_string()),
+                master: Some(self.master_list()),
                 work_dir: Some(self.folder.path().join(format!("agent-{number}"))),
                 registration_backoff_factor: Duration::ZERO,
                 ..plan.agent.clone()
@@ -79,16 +109,15 @@ impl Embedded {
 
     /// Ends the agents with all that runs on them, then the master, and removes the folder.
     pub(crate) async fn end(self) {
-        for agent in &self.agents {
-            agent.shut_down(PATIENCE).await;
+        for node in self.agents.iter().chain(self.masters()) {
+            node.shut_down(PATIENCE).await;
         }
-        self.master.shut_down(PATIENCE).await;
         if let Some(launcher) = self.launcher {
             launcher.end();
         }
         let path = self.folder.path().to_owned();
         if let Err(error) = self.folder.close() {
-            eprintln!("warning: the folder {} was not removed: {error}", path.display());
+            eprintln!("warning: cannot remove {}: {error}", path.display());
         }
     }
 }

@@ -215,6 +215,7 @@ async fn here(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
     let plan = Plan {
         bind: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         key: Some(ClusterKey::generate()),
+        masters: 1,
         master: args.daemons.master.clone(),
         agent: args.daemons.agent.clone(),
         agents: 1,

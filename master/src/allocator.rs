@@ -148,7 +148,7 @@ impl Actor for Allocator {
                 reply.send(values.unwrap_or_default());
                 return Ok(());
             }
-            Message::Told(false) => return Err(Exit::failed("there is no master that would make offers")),
+            Message::Told(false) => return Err(Exit::failed("the master actor is not running")),
         }
         self.run(ctx);
         Ok(())
@@ -197,11 +197,11 @@ impl Allocator {
         }
         // What was meant for an earlier life says nothing to this one.
         let Some(known) = self.known.as_mut().filter(|known| known.generation == news.generation) else { return Ok(()) };
-        known.hear(news.upto, news.taken, news.facts, ctx.clock().now()).map_err(|why| {
-            Exit::failed(format_args!("what the master tells does not fit what the allocator knows: {why}"))
-        })?;
+        known
+            .hear(news.upto, news.taken, news.facts, ctx.clock().now())
+            .map_err(|why| Exit::failed(format_args!("the master's update conflicts with the allocator's state: {why}")))?;
         match cfg!(debug_assertions) {
-            true => known.check().map_err(|why| Exit::failed(format_args!("the allocator contradicts itself: {why}"))),
+            true => known.check().map_err(|why| Exit::failed(format_args!("allocator invariant violated: {why}"))),
             false => Ok(()),
         }
     }

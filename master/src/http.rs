@@ -5,8 +5,10 @@
 //! another thread. While one is asked for, those who ask wait for the same one, and what many look at is written once, so a
 //! crowd costs the master no more than a single reader.
 
+pub(crate) mod admin;
 mod json;
 pub(crate) mod kill;
+pub(crate) mod redirect;
 mod snapshot;
 
 use libprocess::http::{Access, Request, Response};
@@ -54,12 +56,14 @@ pub(crate) enum Message {
     Taken(Result<Snapshot, AskError>),
 }
 
+pub(crate) const KILL_PATH: &str = "/master/kill";
+
 const VIEWS: [(&str, View, &str); 5] = [
     ("/master/state", View::State, "everything: agents, frameworks, tasks, offers"),
     ("/master/tasks", View::Tasks, "tasks; ?limit=&offset=&order=&framework_id=&task_id="),
     ("/master/slaves", View::Slaves, "agents; ?slave_id="),
     ("/master/frameworks", View::Frameworks, "frameworks; ?framework_id="),
-    ("/master/offers", View::Offers, "offers that are neither answered nor taken back"),
+    ("/master/offers", View::Offers, "outstanding offers"),
 ];
 
 impl Actor for Views {
@@ -93,7 +97,7 @@ impl Actor for Views {
 impl Views {
     fn on_read(&mut self, reader: Reader, ctx: &mut Context<Self>) {
         if self.next.len() >= READERS_MAX {
-            return reader.reply.send(Response::error(503, "too many readers wait for the master; try again later"));
+            return reader.reply.send(Response::error(503, "too many pending read requests; retry later"));
         }
         self.next.push(reader);
         self.ask(ctx);
@@ -119,7 +123,7 @@ impl Views {
         match outcome {
             Ok(snapshot) => answer_all(&snapshot, self.waiting.drain(..)),
             Err(why) => {
-                let why = Response::error(503, &format!("the master did not say what there is: {why}"));
+                let why = Response::error(503, &format!("cannot read the master's state: {why}"));
                 self.waiting.drain(..).for_each(|reader| reader.reply.send(why.clone()));
             }
         }

@@ -28,6 +28,7 @@ use crate::registrar::{
     self,
     registry::{Change, Refused},
 };
+use crate::replicated::Replica;
 use links::Links;
 use observers::Observers;
 
@@ -53,6 +54,7 @@ pub(crate) struct Args {
     pub(crate) flags: Flags,
     /// Who writes the registry.
     pub(crate) registrar: Pid<registrar::Message>,
+    pub(crate) replica: Replica,
 }
 
 /// What it can be told.
@@ -191,10 +193,10 @@ impl Actor for Leader {
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let lead = args.registrar.ask(|reply| registrar::Message::Lead { reply }, RECOVERY_TIME_MAX);
-        let registry = lead.await.map_err(|why| Exit::failed(format_args!("the registry was not recovered: {why}")))?;
+        let registry = lead.await.map_err(|why| Exit::failed(format_args!("cannot recover the registry: {why}")))?;
         let settings = settings(&args.flags, &registry, &ctx.random());
         tracing::info!(
-            cluster = %settings.cluster_id, term = %settings.term, agents = registry.agents.len(), "this master leads"
+            cluster = %settings.cluster_id, term = %settings.term, agents = registry.agents.len(), "elected as the leader"
         );
         let metrics = Metrics::of(ctx.node().metrics());
         let master = Master::new(settings, registry, metrics);
@@ -204,9 +206,12 @@ impl Actor for Leader {
             sender,
             message,
         });
-        ctx.route("/master/kill", Access::Write, "POST {\"task_id\", \"framework_id\"?}: kills a task", |request, reply| {
-            Message::Http { request, reply }
-        });
+        ctx.route(
+            http::KILL_PATH,
+            Access::Write,
+            "POST {\"task_id\", \"framework_id\"?}: kills a task",
+            |request, reply| Message::Http { request, reply },
+        );
         ctx.join_shutdown(Phase::StopAccepting, |done| Message::StopAccepting { done });
         ctx.join_shutdown(Phase::Drain, |done| Message::Drain { done });
         ctx.every(HEARTBEAT, Key("heartbeat"), || Message::HeartbeatDue);
@@ -235,7 +240,7 @@ impl Actor for Leader {
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        self.master.moment = Moment { now: ctx.clock().now(), epoch: ctx.clock().since_epoch() };
+        self.begin_event(ctx)?;
         match message {
             Message::Agent { sender, message } => self.on_agent(&sender, message),
             Message::Scheduler { sender, message } => self.on_scheduler(&sender, message),
@@ -271,7 +276,7 @@ impl Actor for Leader {
     }
 
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        self.master.moment = Moment { now: ctx.clock().now(), epoch: ctx.clock().since_epoch() };
+        self.begin_event(ctx)?;
         match notice.relation {
             Relation::Monitor(reference) => self.on_peer_ended(reference, &notice),
             Relation::Child => self.on_observer_ended(&notice, ctx),
@@ -320,6 +325,12 @@ fn settings(flags: &Flags, registry: &registrar::registry::Registry, random: &li
 }
 
 impl Leader {
+    /// After a pause, overdue timers can fire before `leadership` stops this actor. A deposed master must not act on them.
+    fn begin_event(&mut self, ctx: &Context<Self>) -> Result<(), Exit> {
+        self.master.moment = Moment { now: ctx.clock().now(), epoch: ctx.clock().since_epoch() };
+        if self.args.replica.is_leading() { Ok(()) } else { Err(Exit::Shutdown) }
+    }
+
     fn on_allocator_started(&mut self, allocator: Pid<allocator::Message>) {
         self.allocator = Some(allocator);
         self.feed.clear();
@@ -340,7 +351,7 @@ impl Leader {
         outcomes: Result<Vec<Result<(), Refused>>, AskError>,
     ) -> Result<(), Exit> {
         self.writing = false;
-        let outcomes = outcomes.map_err(|why| Exit::failed(format_args!("the registry was not written: {why}")))?;
+        let outcomes = outcomes.map_err(|why| Exit::failed(format_args!("cannot write the registry: {why}")))?;
         self.applied.extend(changes.into_iter().zip(outcomes));
         Ok(())
     }
@@ -356,7 +367,7 @@ impl Leader {
     }
 
     fn on_stop_accepting(&mut self, done: Reply<()>) {
-        tracing::info!("this master ends: it makes no more offers, and admits nobody");
+        tracing::info!("shutting down: no more offers or registrations");
         self.master.closing = true;
         done.send(());
     }
@@ -481,9 +492,7 @@ impl Leader {
     /// In debug builds and tests the parts of the state must agree after each message.
     fn check(&self) -> Result<(), Exit> {
         match cfg!(debug_assertions) {
-            true => {
-                self.master.state.check().map_err(|why| Exit::failed(format_args!("the master contradicts itself: {why}")))
-            }
+            true => self.master.state.check().map_err(|why| Exit::failed(format_args!("master invariant violated: {why}"))),
             false => Ok(()),
         }
     }

@@ -1,108 +1,114 @@
-//! The master: agents, frameworks, offers and tasks of a cluster.
+//! The master: tracks the agents, frameworks, offers and tasks of a cluster.
 //!
 //! ```text
-//!  leader (rest_for_one): registrar ─▶ master ─▶ views ─▶ allocator
-//!
-//!   agents ────────┐  doors   ┌──────────────────┐ changes, one message at a time   ┌───────────┐
-//!   schedulers ────┼─────────▶│ master           │─────────────────────────────────▶│ registrar │─▶ registry
-//!   observers ─────┘          │  leader.rs: lines│ facts, one message at a time     ├───────────┤
-//!   (one per agent, children) │  master.rs: what │─────────────────────────────────▶│ allocator │ a thread of its own
-//!                             │   is decided     │◀─────────────────────────────────│           │
-//!                             └──────────────────┘ decisions, one outstanding       └───────────┘
-//!                                      │ snapshots, when somebody looks
-//!                                      ▼
-//!                             views: /master/state, /tasks, ... as JSON
+//!  control (one_for_one), on every master
+//!  ├─ raft          replicates the registry and framework state
+//!  ├─ admin         /master/masters, /master/registry/backup
+//!  └─ leadership    leader discovery and redirects
+//!     └─ leader (rest_for_one), only while this master leads
+//!        ├─ registrar   commits registry changes
+//!        ├─ master      talks to agents and schedulers; has one observer per agent
+//!        ├─ views       /master/state, /master/tasks, ...
+//!        ├─ allocator   decides on offers
+//!        └─ state       serves framework state
 //! ```
 //!
 //! | Question | File |
 //! |---|---|
-//! | Where do offers get rescinded? | `master/offers.rs`, `rescind`; causes: `enum Rescind` |
-//! | What is checked on ACCEPT? | `master/accept.rs`; rules: `validation.rs` |
-//! | What becomes of MESSAGE, SHUTDOWN, UPDATE_FRAMEWORK, REQUEST …? | `master/calls.rs` |
-//! | What survives a fail-over? | `registrar/registry.rs` |
-//! | What if the registry is older than the cluster? | `master/terms.rs` |
-//! | When is an agent unreachable? | `observer.rs`, then `master/agents.rs` |
-//! | What happens to the tasks of an agent that comes back? | `master/returns.rs` |
-//! | How does the allocator learn of everything? | `allocator/facts.rs`; a new life: `master/recover.rs` |
+//! | Where are offers rescinded? | `master/offers.rs` |
+//! | What is checked on ACCEPT? | `master/accept.rs`, `validation.rs` |
+//! | What survives a failover? | `replicated.rs` |
+//! | How is a registry migrated or restored? | `work_dir.rs`, `master/terms.rs` |
+//! | When is an agent unreachable? | `observer.rs`, `master/agents.rs` |
+//! | What happens to the tasks of an agent that returns? | `master/returns.rs` |
+//! | How is the allocator kept up to date? | `allocator/facts.rs`, `master/recover.rs` |
 //!
-//! Invariants. [`Master`](master::Master) decides without any actor, clock or file; [`Leader`](leader::Leader) carries out.
-//! No actor here waits for another one, whatever the bounds of the mailboxes are, except a master that starts, for the
-//! registrar. What is offered, used and free of an agent is together what it has, on both sides; nothing is offered twice,
-//! also when the allocator starts anew. What a framework was told to be over stays over: what still runs of it is ended,
-//! and holds its resources until it has. The master trusts the registry and the agents' reports over its own memory.
-//! Deliberately not here: who gets what next (the allocator's package), bytes of HTTP, authorisation, quota, maintenance.
+//! Invariants:
+//! - `master.rs` decides without actors, clocks or files; `leader.rs` applies its effects.
+//! - No handler waits for another actor, so any mailbox capacity works. Only a starting master waits for the registrar.
+//! - An agent's offered, used and free resources add up to its total. Nothing is offered twice, even if the allocator restarts.
+//! - A task that was reported as terminal stays so. If it still runs, it is killed and holds its resources until it exits.
+//! - The registry and the agents' reports override the master's memory.
 
 mod allocator;
+mod config;
 mod flags;
 mod http;
 mod leader;
+mod leadership;
 mod master;
 mod metrics;
 mod observer;
 mod registrar;
+mod replicated;
 mod state;
+mod store;
 mod validation;
-
-use std::sync::Arc;
-use std::time::Duration;
+mod work_dir;
 
 use libprocess::prelude::*;
+use libprocess_raft::Replica;
 
+pub use config::Config;
 #[doc(hidden)]
 pub use flags::Planted;
 pub use flags::{Flags, RegistryKind};
+pub use work_dir::{BackupSummary, check_backup, restore};
 
-use registrar::store::{File, Memory, Store};
+use work_dir::WorkDir;
 
-/// Starts a master on a node: it leads when this returns. Its actors are `registrar`, `master`, `allocator` and `views`;
-/// when the returned supervisor ends, restarts did not help.
+/// Starts a single master on a node. It leads when this returns. See [`start_with`].
 ///
 /// # Errors
-/// Flags that do not fit together, a registry that cannot be read, a name that is taken: a sentence that says what to do.
+/// Conflicting flags, an unreadable work directory, or an actor name that is taken.
 pub async fn start(node: &Node, flags: Flags) -> Result<Supervisor, Exit> {
-    flags.check().map_err(Exit::failed)?;
-    let store = store(node, &flags);
-    let leader = node.supervisor("leader").strategy(Strategy::RestForOne).intensity(3, Duration::from_secs(60));
-    let leader = leader.start().await?;
-    let started = start_children(&leader, flags, store).await;
-    if let Err(why) = started {
-        node.stop(&leader.pid(), Duration::from_secs(5)).await;
-        return Err(why);
+    start_with(node, flags.into()).await
+}
+
+/// Starts a master on a node. A single master leads when this returns; a member of a group does not wait for an election.
+/// The returned supervisor exits when restarts no longer help.
+///
+/// # Errors
+/// Conflicting flags, an unreadable work directory, or an actor name that is taken.
+pub async fn start_with(node: &Node, config: Config) -> Result<Supervisor, Exit> {
+    config.check().map_err(Exit::failed)?;
+    let control = node.supervisor("control").backoff(millis(100)..=secs(5)).start().await?;
+    if let Err(error) = start_children(node, &control, config).await {
+        node.stop(&control.pid(), secs(5)).await;
+        return Err(error);
     }
-    Ok(leader)
+    Ok(control)
 }
 
-async fn start_children(leader: &Supervisor, flags: Flags, store: Arc<dyn Store>) -> Result<(), Exit> {
-    let planted = flags.planted;
-    let answers_before_written = planted.answers_before_written;
-    let args = registrar::Args { store, store_timeout: flags.registry_store_timeout, answers_before_written };
-    let registrar = leader.child::<registrar::Registrar>("registrar", args).start().await.map_err(why)?;
-    let options = mesos_allocator::Options {
-        policy: flags.policy().map_err(Exit::failed)?,
-        allocation_interval: flags.allocation_interval,
-        ..mesos_allocator::Options::default()
-    };
-    let args = leader::Args { flags, registrar };
-    let master = leader.child::<leader::Leader>("master", args).start().await.map_err(why)?;
-    // Before the allocator, so that a crash of the allocator hides the master from nobody.
-    leader.child::<http::Views>("views", master.clone()).spread().start().await.map_err(why)?;
-    let args = allocator::Args { master, options, forgets_filters: planted.forgets_filters };
-    leader.child::<allocator::Allocator>("allocator", args).spread().start().await.map_err(why)?;
-    Ok(())
+async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Result<(), Exit> {
+    let flags = config.flags().clone();
+    let work_dir = flags.work_dir.clone().map(|path| WorkDir::new(node, path));
+    let mut raft = config.raft();
+    if let Some(work_dir) = &work_dir {
+        raft = raft.directory(work_dir.raft());
+        if let Some(seed) = work_dir.seed(config.has_peers()).await? {
+            raft = raft.seed(seed);
+        }
+    }
+    let replica = Replica::start(node, control, "raft", raft).await?;
+    // Encoding a backup blocks its thread.
+    control.child::<http::admin::Admin>("admin", replica.clone()).blocking().start().await.map_err(start_failure)?;
+    let args = leadership::Args { flags, replica, work_dir };
+    let leadership = control.child::<leadership::Leadership>(mesos_protocol::messages::leadership::ACTOR, args);
+    let leadership = leadership.start().await.map_err(start_failure)?;
+    if config.has_peers() {
+        return Ok(());
+    }
+    let (reply, ready) = Reply::pair();
+    leadership.send(leadership::Message::AwaitReady(reply)).await?;
+    ready.await?
 }
 
-/// The reason alone, if it is the actor's own.
-fn why(error: SpawnError) -> Exit {
+/// Unwraps the actor's own reason.
+fn start_failure(error: SpawnError) -> Exit {
     match error {
         SpawnError::Failed(exit) => exit,
         other => Exit::failed(other),
-    }
-}
-
-fn store(node: &Node, flags: &Flags) -> Arc<dyn Store> {
-    match (flags.registry, &flags.work_dir) {
-        (RegistryKind::ReplicatedLog, Some(folder)) => Arc::new(File::within(folder.clone(), node.disk())),
-        _ => Arc::new(Memory::default()),
     }
 }
 

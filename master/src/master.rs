@@ -233,7 +233,7 @@ impl Master {
     /// Drops a message that does not fit what is known: of somebody who is not connected, or who is not who it says.
     fn drop_message(&self, what: &str, of: &dyn fmt::Display) {
         self.metrics.dropped_messages.increment();
-        tracing::debug!(what, %of, "dropped: not from where that one is connected");
+        tracing::debug!(what, %of, "dropped a message from a sender that is not connected");
     }
 }
 
@@ -244,7 +244,7 @@ fn added(id: &AgentId, agent: &Agent, used: Vec<(FrameworkId, mesos_protocol::re
 
 /// An id that this master gives; what it begins with is a uuid, so it is valid.
 fn given<Id: std::str::FromStr<Err = InvalidId>>(text: String) -> Option<Id> {
-    text.parse().inspect_err(|error| tracing::error!(%error, "an id was not given")).ok()
+    text.parse().inspect_err(|error| tracing::error!(%error, "cannot generate an id")).ok()
 }
 
 #[cfg(test)]

@@ -89,8 +89,7 @@ impl Metrics {
 
     /// Shows how many there are of each. Tasks are counted as they change, so this costs no look at them.
     pub(crate) fn show(&self, state: &State) {
-        let Levels { elected, outstanding_offers, slaves, frameworks, tasks } = &self.levels;
-        elected.set(1.0);
+        let Levels { outstanding_offers, slaves, frameworks, tasks } = &self.levels;
         outstanding_offers.set(state.offers.len() as f64);
         let connected = state.agents.values().filter(|agent| agent.connected).count();
         set(slaves, [connected, state.agents.len() - connected, state.unreachable.len()]);
@@ -113,7 +112,6 @@ const SHOWN: [TaskState; 4] = [TaskState::Staging, TaskState::Starting, TaskStat
 /// How many there are at present.
 #[derive(Clone, Default)]
 struct Levels {
-    elected: Gauge,
     outstanding_offers: Gauge,
     /// Connected, disconnected, unreachable: each under one or two names.
     slaves: Vec<Vec<Gauge>>,
@@ -127,7 +125,6 @@ impl Levels {
     fn of(metrics: &Registered) -> Levels {
         let gauges = |names: &[&str]| names.iter().map(|name| metrics.gauge(&format!("master/{name}"))).collect();
         Levels {
-            elected: metrics.gauge("master/elected"),
             outstanding_offers: metrics.gauge("master/outstanding_offers"),
             slaves: vec![
                 gauges(&["slaves_connected", "slaves_active"]),

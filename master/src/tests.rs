@@ -6,6 +6,8 @@ mod crowds;
 mod doors;
 mod ending;
 mod kit;
+mod migration;
 mod path;
 mod restarts;
 mod silence;
+mod state;

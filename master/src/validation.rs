@@ -17,7 +17,7 @@ use crate::master::Returning;
 /// What an agent says of itself.
 pub(crate) fn agent(info: &AgentInfo) -> Result<(), String> {
     if info.hostname.is_empty() {
-        return Err("an agent must say its host name; set --hostname".to_owned());
+        return Err("the agent has no host name; set --hostname".to_owned());
     }
     if let Some(resource) = info.resources.iter().find(|resource| resource.allocated_to().is_some()) {
         return Err(format!("agent {} offers {resource} that is allocated already", info.hostname));
@@ -143,7 +143,7 @@ pub(crate) fn task(task: &TaskInfo, on: &AgentId) -> Result<(), String> {
         return Err(format!("task {id} has a NUL character in its environment"));
     }
     if task.container.is_some() {
-        return Err(format!("task {id} asks for a container, which this release does not make; leave it out"));
+        return Err(format!("task {id} asks for a container, which this release does not support; leave it out"));
     }
     if task.check.is_some() || task.health_check.is_some() {
         return Err(format!("task {id} has a check, which this release does not run; leave it out"));

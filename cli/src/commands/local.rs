@@ -23,11 +23,12 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
         key: ClusterKey::resolve(None, true).map_err(Failure::new)?,
         master: args.daemons.master,
         agent: args.daemons.agent,
+        masters: args.masters,
         agents: args.agents,
         loopback: args.loopback,
     };
     let cluster = blocking::wait(Embedded::start(plan))?;
-    let nodes: Vec<Node> = cluster.agents.iter().chain([&cluster.master]).cloned().collect();
+    let nodes: Vec<Node> = cluster.agents.iter().chain(cluster.masters()).cloned().collect();
     let ended = blocking::wait(run_all_until_told(&nodes, PATIENCE, async {
         tell(&cluster, as_json)?;
         pending().await
@@ -37,10 +38,10 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
 }
 
 fn tell(cluster: &Embedded, as_json: bool) -> Result<(), Failure> {
-    announce(as_json, "master", &cluster.master)?;
+    cluster.masters().try_for_each(|master| announce(as_json, "master", master))?;
     cluster.agents.iter().try_for_each(|agent| announce(as_json, "agent", agent))?;
     if as_json {
         return Ok(());
     }
-    output::line(format!("try: mesos run --master {} 'echo hello'; Ctrl-C ends the cluster", cluster.master.address()))
+    output::line(format!("try: mesos run --master {} 'echo hello'; Ctrl-C ends the cluster", cluster.master_list()))
 }

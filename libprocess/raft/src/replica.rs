@@ -96,6 +96,11 @@ impl<S: StateMachine> Replica<S> {
         self.handle.shared.status.get()
     }
 
+    /// [`Status::leading`], cheap enough to check for every message.
+    pub fn is_leading(&self) -> bool {
+        self.handle.shared.status.leading_term().is_some()
+    }
+
     /// Waits until `leading`, `term`, `leader`, `formed` or the member list differs from `seen`.
     pub async fn leadership_changed(&self, seen: &Status) -> Status {
         self.handle.shared.status.until(|status| !status.same_leadership(seen)).await

@@ -116,7 +116,7 @@ impl Leader {
         let known = agent_of(&ended.name).and_then(|id| Some((self.observers.0.get_mut(&id)?, id)));
         let wanted = known.filter(|(outbox, _)| outbox.receiver().is_some_and(|pid| pid.address() == ended));
         let Some((outbox, id)) = wanted else { return };
-        tracing::warn!(agent = %id, why = %notice.reason, "an observer ended; another one goes on");
+        tracing::warn!(agent = %id, why = %notice.reason, "restarting an agent observer");
         outbox.point_at(None);
         self.start_observer(id, ctx);
     }

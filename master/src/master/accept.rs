@@ -96,7 +96,7 @@ impl Master {
     /// An operation is not carried out; its framework hears of it if it gave it an id.
     fn drop_operation(&mut self, id: &FrameworkId, operation_id: Option<OperationId>, operation: &Operation, why: &str) {
         self.metrics.operations_dropped.increment();
-        tracing::warn!(framework = %id, operation = operation.name(), why, "an operation is dropped");
+        tracing::warn!(framework = %id, operation = operation.name(), why, "dropped an operation");
         if let Some(operation_id) = operation_id {
             let why = format!("{} is dropped: {why}", operation.name());
             self.tell_operation(id, OperationStatus::new(operation_id, OperationState::Error).message(why));
@@ -125,13 +125,14 @@ impl Master {
                         self.refuse_task(id, task, refusal);
                     }
                 }
-                other => self.drop_operation(id, operation_id, &other, "this release does not carry it out"),
+                other => self.drop_operation(id, operation_id, &other, "this release does not support it"),
             }
         }
         pool
     }
 
     fn launch_or_refuse(&mut self, id: &FrameworkId, mut task: TaskInfo, pool: &mut Pool) {
+        let _span = tracing::info_span!("launch", task = %task.task_id, framework = %id, agent = %pool.agent).entered();
         if task.resources.iter().all(|resource| resource.allocated_to().is_none()) {
             task.resources.allocate(&pool.role);
         }
@@ -148,6 +149,7 @@ impl Master {
     fn launch(&mut self, id: &FrameworkId, info: &FrameworkInfo, info_of_task: TaskInfo) {
         let (agent_id, task_id) = (info_of_task.agent_id.clone(), info_of_task.task_id.clone());
         let Some(agent) = self.state.agents.get_mut(&agent_id) else { return };
+        tracing::debug!("sending the task to its agent");
         let after_ping = agent.pings;
         agent.tasks.insert((id.clone(), task_id.clone()));
         let mut task = Task::staging(id.clone(), &info_of_task);
@@ -204,14 +206,14 @@ fn pool(state: &State, framework: &FrameworkId, offers: &[OfferId]) -> Result<Po
             return Err(format!("offer {id} is named twice"));
         }
         let known = state.offers.get(id).filter(|offer| offer.framework == *framework);
-        let Some(offer) = known else { return Err(format!("offer {id} is not there any more")) };
+        let Some(offer) = known else { return Err(format!("offer {id} is no longer valid")) };
         let Some(pool) = &mut pool else {
             let (agent, role) = (offer.agent.clone(), offer.role.clone());
             pool = Some(Pool { agent, role, left: offer.resources.clone(), made_at: offer.made_at });
             continue;
         };
         if pool.agent != offer.agent {
-            return Err(format!("offer {id} is of agent {}, another one of agent {}", offer.agent, pool.agent));
+            return Err(format!("offer {id} is for agent {}, but another offer is for agent {}", offer.agent, pool.agent));
         }
         if pool.role != offer.role {
             return Err(format!("offer {id} is in role {}, another one in role {}", offer.role, pool.role));
@@ -230,9 +232,7 @@ fn pool(state: &State, framework: &FrameworkId, offers: &[OfferId]) -> Result<Po
 fn may_launch(framework: &Framework, task: &TaskInfo, pool: &mut Pool) -> Result<(), Refusal> {
     let id = &task.task_id;
     if framework.tasks.contains_key(id) || framework.unreachable.contains_key(id) {
-        return Err(Refusal::invalid(format!(
-            "the id of task {id} is in use; ids are unique among tasks that are not over"
-        )));
+        return Err(Refusal::invalid(format!("the id of task {id} is in use; ids are unique among active tasks")));
     }
     if let Some((state, when)) = framework.answered.get(id)
         && *when >= pool.made_at

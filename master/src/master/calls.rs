@@ -82,7 +82,7 @@ impl Master {
         self.metrics.messages_framework_to_executor.increment();
         if self.state.connected_agent(agent).is_none() {
             self.metrics.invalid_framework_to_executor_messages.increment();
-            return tracing::debug!(%agent, executor = %executor_id, "a message is dropped: the agent is not connected");
+            return tracing::debug!(%agent, executor = %executor_id, "dropped a framework message: the agent is not connected");
         }
         self.metrics.valid_framework_to_executor_messages.increment();
         let term = self.settings.term;
@@ -121,7 +121,7 @@ impl Master {
             return self.drop_message("shutdown", &framework_id);
         }
         if self.state.connected_agent(agent).is_none() {
-            let why = format!("executor {executor_id} cannot be told to end: its agent {agent} is not connected");
+            let why = format!("executor {executor_id} cannot be shut down: its agent {agent} is not connected");
             return self.refuse_call(&framework_id, "SHUTDOWN", why);
         }
         let term = self.settings.term;
@@ -134,7 +134,7 @@ impl Master {
             return self.drop_message("request", id);
         }
         self.metrics.messages_resource_request.increment();
-        tracing::info!(framework = %id, ?requests, "resources are requested; which are offered does not depend on that");
+        tracing::info!(framework = %id, ?requests, "ignoring a resource request");
         self.fact(Fact::Requested { id: id.clone(), requests });
     }
 
@@ -147,7 +147,7 @@ impl Master {
             InverseCall::Accept => "ACCEPT_INVERSE_OFFERS",
             InverseCall::Decline => "DECLINE_INVERSE_OFFERS",
         };
-        self.refuse_call(id, call, "inverse offers are not made yet, so there is none to be answered".to_owned());
+        self.refuse_call(id, call, "this release makes no inverse offers".to_owned());
     }
 
     /// A framework has seen news of an operation. What the master says itself has no uuid, so nothing waits for this.
@@ -157,7 +157,7 @@ impl Master {
         }
         self.metrics.messages_operation_status_update_acknowledgement.increment();
         self.metrics.invalid_operation_status_update_acknowledgements.increment();
-        let why = format!("operation {operation} has no news that wait for an acknowledgement; only news with a uuid do");
+        let why = format!("operation {operation} has no unacknowledged status update; acknowledge only updates with a uuid");
         self.refuse_call(id, "ACKNOWLEDGE_OPERATION_STATUS", why);
     }
 

@@ -50,7 +50,9 @@ impl Master {
     fn may_subscribe(&self, id: Option<&FrameworkId>, info: &FrameworkInfo) -> Result<(), String> {
         let Some(id) = id else { return Ok(()) };
         if self.state.is_completed(id) {
-            return Err(format!("Framework has been removed: {id} ended or was away for too long; subscribe without an id"));
+            return Err(format!(
+                "Framework has been removed: {id} was torn down or exceeded its failover timeout; subscribe without an id"
+            ));
         }
         match self.state.frameworks.get(id) {
             Some(known) if known.info.principal != info.principal => Err(format!(

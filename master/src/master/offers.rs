@@ -138,7 +138,7 @@ impl Master {
     }
 
     /// A framework names the offers that it has. What was made long before and is not among them nobody will ever answer;
-    /// what is among them and is not there any more is void, and the framework has not heard that.
+    /// what is among them and is no longer valid is void, and the framework has not heard that.
     pub(crate) fn on_holds(&mut self, from: &Address, id: &FrameworkId, held: Vec<OfferId>) {
         let (now, patience) = (self.moment.now, self.settings.heartbeat_interval * 2);
         let Some(framework) = self.state.framework_at(id, from) else { return self.drop_message("holds", id) };
@@ -149,7 +149,7 @@ impl Master {
         };
         let not_there: Vec<OfferId> = known.difference(&held).filter(is_old).cloned().collect();
         for offer in not_there {
-            tracing::debug!(%offer, framework = %id, "the framework does not have an offer; it is taken back");
+            tracing::debug!(%offer, framework = %id, "rescinding an offer that the framework did not receive");
             self.rescind(&offer, Rescind::NotThere);
         }
         let term = self.settings.term;

@@ -16,7 +16,7 @@ impl Master {
             return;
         }
         if heard.0 - own.0 > MASTERS_MAX {
-            return tracing::warn!(%heard, %own, "a term that no master can have had is not believed");
+            return tracing::warn!(%heard, %own, "ignoring an implausible term");
         }
         self.heard_term = self.heard_term.max(heard);
         self.change(Change::Outdo { term: heard });
@@ -36,7 +36,7 @@ impl Master {
         self.settings.term = heard.next();
         tracing::warn!(
             %heard, term = %self.settings.term,
-            "the registry is older than its cluster, as a copy that was put back: this master goes on in a higher term"
+            "raised the term: the cluster has seen a higher one, as happens after a restore"
         );
         let connected = self.state.frameworks.iter().filter(|(_, framework)| framework.connected);
         for id in connected.map(|(id, _)| id.clone()).collect::<Vec<FrameworkId>>() {

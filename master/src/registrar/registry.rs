@@ -1,17 +1,17 @@
 //! The registry: what survives a fail-over, and how it may change. Pure.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::ids::{AgentId, ClusterId, Term};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
-/// First words of the file; the number is the version of the form.
-const HEADER: &str = "mesos registry 1 sha256:";
+use crate::replicated::envelope::Damaged;
+
+/// The file format that holds a registry alone, as JSON.
+pub(crate) const FORMAT: u32 = 1;
 
 /// What a master must know of its cluster that nobody else could tell it after a fail-over.
 ///
@@ -39,8 +39,8 @@ pub(crate) struct Absent {
     pub(crate) since: Duration,
 }
 
-/// One change of the registry.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// One change of the registry. It is stored in the Raft log by position: add variants at the end, and change none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {
     /// A new agent belongs to the cluster.
     Admit {
@@ -102,31 +102,20 @@ impl Change {
     }
 }
 
-/// Why a change was not made. The registry is as before.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Why a change was not made. The registry is unchanged.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
-    /// The agent belongs to the cluster already.
+    #[error("agent {0} is already admitted")]
     AlreadyAdmitted(AgentId),
-    /// The agent does not belong to the cluster.
+    #[error("agent {0} is not in the registry")]
     NotAdmitted(AgentId),
-    /// The agent was given up by an operator.
+    #[error("agent {0} was marked gone and cannot come back; start it as a new agent")]
     Gone(AgentId),
-    /// The agent is neither unreachable nor gone.
+    #[error("agent {0} is neither unreachable nor gone")]
     NotAbsent(AgentId),
+    #[error("the agent's description exceeds 1 MiB; shorten its --resources and --attributes")]
+    TooLarge,
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refused::AlreadyAdmitted(id) => write!(f, "agent {id} is admitted already"),
-            Refused::NotAdmitted(id) => write!(f, "agent {id} is not in the registry, so its entry cannot be changed"),
-            Refused::NotAbsent(id) => write!(f, "agent {id} is neither unreachable nor gone, so it is not forgotten"),
-            Refused::Gone(id) => write!(f, "agent {id} was marked gone and cannot come back; start it as a new agent"),
-        }
-    }
-}
-
-impl std::error::Error for Refused {}
 
 impl Registry {
     /// The registry of a new cluster.
@@ -190,71 +179,24 @@ impl Registry {
         Ok(true)
     }
 
-    /// As it is kept: a line with a checksum, then JSON.
-    ///
-    /// # Errors
-    /// None that is known: all parts have a form in JSON. What the writer says, should it refuse.
+    /// The approximate size of one agent's entry as JSON; 0 if it has none.
+    pub(crate) fn entry_bytes(&self, id: &AgentId) -> usize {
+        let absent = || self.unreachable.get(id).or_else(|| self.gone.get(id)).map(|absent| &absent.info);
+        let info = self.agents.get(id).or_else(absent);
+        info.and_then(|info| serde_json::to_vec(&(id, info)).ok()).map_or(0, |json| json.len())
+    }
+
+    /// Writes a file of format 1, as release 0.1.0 did.
+    #[cfg(test)]
     pub(crate) fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
-        let body = serde_json::to_vec(self)?;
-        let mut bytes = format!("{HEADER}{}\n", checksum(&body)).into_bytes();
-        bytes.extend_from_slice(&body);
-        Ok(bytes)
+        Ok(crate::replicated::envelope::seal(FORMAT, &serde_json::to_vec(self)?))
     }
 
-    /// Reads what [`encode`](Registry::encode) wrote.
-    ///
-    /// # Errors
-    /// [`Damaged`] says where the bytes stop making sense.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Registry, Damaged> {
-        let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(Damaged::Header)?;
-        let header = std::str::from_utf8(&bytes[..end]).map_err(|_| Damaged::Header)?;
-        let expected = header.strip_prefix(HEADER).ok_or(Damaged::Header)?;
-        let body = &bytes[end + 1..];
-        if expected != checksum(body) {
-            return Err(Damaged::Checksum { begin: end + 1, end: bytes.len() });
-        }
-        serde_json::from_slice(body).map_err(|error| Damaged::Body { at: end + 1 + error.column(), why: error.to_string() })
+    /// Parses the JSON form.
+    pub(crate) fn from_json(json: &[u8]) -> Result<Registry, Damaged> {
+        serde_json::from_slice(json).map_err(|error| Damaged::Body(error.to_string()))
     }
 }
-
-fn checksum(body: &[u8]) -> String {
-    Sha256::digest(body).iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Bytes that are not a registry, and where.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Damaged {
-    /// The first line is not that of a registry.
-    Header,
-    /// The checksum does not fit the bytes from `begin` to `end`.
-    Checksum {
-        /// First byte of what was summed.
-        begin: usize,
-        /// Behind its last byte.
-        end: usize,
-    },
-    /// The checksum fits, but something is not as this release knows it.
-    Body {
-        /// At this byte.
-        at: usize,
-        /// What the reader says.
-        why: String,
-    },
-}
-
-impl fmt::Display for Damaged {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Damaged::Header => f.write_str("its first line is not that of a registry"),
-            Damaged::Checksum { begin, end } => {
-                write!(f, "its bytes from {begin} to {end} do not fit their checksum: it was cut or changed")
-            }
-            Damaged::Body { at, why } => write!(f, "it cannot be understood at byte {at}: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for Damaged {}
 
 #[cfg(test)]
 mod tests {
@@ -341,12 +283,13 @@ mod tests {
         registry.apply(&Change::MarkUnreachable { id: id("b"), since: Duration::from_millis(1500) }).unwrap();
         registry.term = Term(9);
         let bytes = registry.encode().unwrap();
-        assert_eq!(Registry::decode(&bytes), Ok(registry));
+        let decode = |bytes: &[u8]| crate::replicated::Replicated::from_file(bytes).map(|state| state.registry);
+        assert_eq!(decode(&bytes), Ok(Some(registry)));
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;
-            assert!(Registry::decode(&damaged).is_err(), "byte {at}");
-            assert!(Registry::decode(&bytes[..at]).is_err(), "cut at {at}");
+            assert!(decode(&damaged).is_err(), "byte {at}");
+            assert!(decode(&bytes[..at]).is_err(), "cut at {at}");
         }
     }
 }

@@ -1,162 +1,130 @@
-use std::sync::Mutex;
+use std::sync::Arc;
 
+use libprocess::testing::{Sim, seeds, simulate};
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::ids::{AgentId, Term};
 
-use super::store::{File, Memory, Work};
 use super::*;
+use crate::replicated::Replica;
+use crate::{Flags, RegistryKind};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = mins(10);
 
 fn id(text: &str) -> AgentId {
     AgentId::new(text).unwrap()
 }
 
 fn admit(text: &str) -> Change {
-    Change::Admit { id: id(text), info: Arc::new(AgentInfo::named(text).cpus(1).id(id(text)).build()) }
+    admit_sized(text, 1)
 }
 
-fn args(store: Arc<dyn Store>) -> Args {
-    Args { store, store_timeout: Duration::from_secs(5), answers_before_written: false }
+fn admit_sized(text: &str, bytes: usize) -> Change {
+    Change::Admit { id: id(text), info: Arc::new(AgentInfo::named("h".repeat(bytes)).cpus(1).id(id(text)).build()) }
 }
 
-async fn start(node: &Node, name: &str, store: Arc<dyn Store>) -> Pid<Message> {
-    node.spawn::<Registrar>(name, args(store)).await.unwrap()
+/// A registrar that has started a term, and the registry that it recovered.
+async fn lead(node: &Node, registry: RegistryKind) -> (Pid<Message>, Registry) {
+    let supervisor = node.supervisor("control").start().await.unwrap();
+    let config = libprocess_raft::Config::new().directory(std::path::PathBuf::from("/m/raft"));
+    let replica = Replica::start(node, &supervisor, "raft", config).await.unwrap();
+    let writer = Writer::new(node, replica, &Flags { work_dir: Some("/m".into()), registry, ..Flags::default() });
+    let args = Args { writer, store_timeout: secs(5), answers_before_written: false };
+    let registrar = node.spawn::<Registrar>("registrar", args).await.unwrap();
+    let registry = registrar.ask(|reply| Message::Lead { reply }, TIMEOUT).await.unwrap();
+    (registrar, registry)
 }
 
-async fn lead(registrar: &Pid<Message>) -> Registry {
-    registrar.ask(|reply| Message::Lead { reply }, PATIENCE).await.unwrap()
+async fn start(sim: &Sim) -> (Node, Pid<Message>, Registry) {
+    let node = sim.node("10.0.0.1:5050").start().await;
+    let (registrar, registry) = lead(&node, RegistryKind::ReplicatedLog).await;
+    (node, registrar, registry)
 }
 
-async fn apply(registrar: &Pid<Message>, changes: Vec<Change>) -> Vec<Result<(), Refused>> {
-    registrar.ask(|reply| Message::Apply { changes, reply }, PATIENCE).await.unwrap()
+async fn after_crash(sim: &Sim, node: &Node) -> Registry {
+    sim.crash(node);
+    lead(&sim.restart(node).await, RegistryKind::ReplicatedLog).await.1
 }
 
-#[tokio::test]
-async fn each_leader_has_a_higher_term_of_the_same_cluster_and_finds_the_agents() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::builder().start().await.unwrap();
-    let store: Arc<dyn Store> = Arc::new(File::within(folder.path().join("work"), node.disk()));
-    let first = start(&node, "first", store.clone()).await;
-    let before = lead(&first).await;
-    assert_eq!(before.term, Term(1));
-    assert_eq!(apply(&first, vec![admit("a"), admit("a")]).await, [Ok(()), Err(Refused::AlreadyAdmitted(id("a")))]);
-    node.stop(&first, PATIENCE).await;
-
-    let second = start(&node, "second", store).await;
-    let after = lead(&second).await;
-    assert_eq!((after.term, &after.cluster_id), (Term(2), &before.cluster_id));
-    assert!(after.agents.contains_key(&id("a")));
-    node.shut_down(PATIENCE).await;
+async fn apply(registrar: &Pid<Message>, changes: Vec<Change>) -> Result<Vec<Result<(), Refused>>, AskError> {
+    registrar.ask(|reply| Message::Apply { changes, reply }, TIMEOUT).await
 }
 
-#[tokio::test]
-async fn a_damaged_file_is_refused_with_place_and_remedy_and_left_alone() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("registry");
-    std::fs::write(&path, b"mesos registry 1 sha256:00\n{}").unwrap();
-    let node = Node::builder().start().await.unwrap();
-    let store: Arc<dyn Store> = Arc::new(File::within(folder.path().into(), node.disk()));
-    let error = node.spawn::<Registrar>("registrar", args(store)).await.unwrap_err().to_string();
-    assert!(error.contains(&path.display().to_string()) && error.contains("bytes from 27 to 29"), "{error}");
-    assert!(error.contains("move it away to begin a new cluster"), "{error}");
-    assert_eq!(std::fs::read(&path).unwrap(), b"mesos registry 1 sha256:00\n{}");
-    node.shut_down(PATIENCE).await;
+fn agents(registry: &Registry) -> Vec<&str> {
+    registry.agents.keys().map(AgentId::as_str).collect()
 }
 
-/// Saves only when it is let; counts.
-#[derive(Default)]
-struct Gate {
-    memory: Memory,
-    waiting: Mutex<Vec<Reply<io::Result<()>>>>,
-}
-
-impl Store for Gate {
-    fn load(&self) -> Work<Option<Vec<u8>>> {
-        self.memory.load()
-    }
-    fn save(&self, bytes: Vec<u8>) -> Work<()> {
-        let (reply, answer) = Reply::pair();
-        self.waiting.lock().unwrap().push(reply);
-        let saved = self.memory.save(bytes);
-        Box::pin(async move {
-            answer.await.map_err(io::Error::other)??;
-            saved.await
-        })
-    }
-    fn place(&self) -> String {
-        "a gate".into()
-    }
-}
-
-impl Gate {
-    async fn next(&self, node: &Node) -> Reply<io::Result<()>> {
-        loop {
-            if let Some(reply) = self.waiting.lock().unwrap().pop() {
-                return reply;
-            }
-            node.sleep(Duration::from_millis(1)).await;
-        }
-    }
-}
-
-#[tokio::test]
-async fn changes_that_arrive_during_a_write_go_out_together_and_wait_until_they_are_durable() {
-    let node = Node::builder().start().await.unwrap();
-    let gate = Arc::new(Gate::default());
-    let registrar = start(&node, "registrar", gate.clone()).await;
-    let ask = |changes| registrar.ask(|reply| Message::Apply { changes, reply }, PATIENCE);
-    let first = ask(vec![admit("a")]);
-    let open = gate.next(&node).await;
-    let others: Vec<_> = ["b", "c", "d"].map(|name| ask(vec![admit(name)])).into();
-    let durable = node.inspect(&registrar, PATIENCE).await.unwrap().0;
-    assert_eq!((&durable["admitted"], &durable["writing"]), (&0.into(), &true.into()));
-    open.send(Ok(()));
-    assert_eq!(first.await.unwrap(), [Ok(())]);
-    gate.next(&node).await.send(Ok(()));
-    for other in others {
-        assert_eq!(other.await.unwrap(), [Ok(())]);
-    }
-    assert!(gate.waiting.lock().unwrap().is_empty(), "three changes, one write");
-    node.shut_down(PATIENCE).await;
-}
-
-#[tokio::test]
-async fn a_store_that_fails_ends_the_registrar_and_no_change_is_confirmed() {
-    let node = Node::builder().start().await.unwrap();
-    let gate = Arc::new(Gate::default());
-    let registrar = start(&node, "registrar", gate.clone()).await;
-    let change = registrar.ask(|reply| Message::Apply { changes: vec![admit("a")], reply }, PATIENCE);
-    gate.next(&node).await.send(Err(io::Error::other("no space left")));
-    assert!(change.await.is_err());
-    while node.exits().all().is_empty() {
-        node.sleep(Duration::from_millis(1)).await;
-    }
-    let why = node.exits().all()[0].reason.clone();
-    assert!(why.contains("no space left") && why.contains("a gate"), "{why}");
-    node.shut_down(PATIENCE).await;
-}
-
-#[tokio::test]
-async fn what_the_registrar_was_asked_before_its_node_ends_is_written_in_time() {
-    let node = Node::builder().start().await.unwrap();
-    let gate = Arc::new(Gate::default());
-    let registrar = start(&node, "registrar", gate.clone()).await;
-    let ask = |changes| registrar.ask(|reply| Message::Apply { changes, reply }, PATIENCE);
-    let first = ask(vec![admit("a")]);
-    let open = gate.next(&node).await;
-    // Waits for the next write.
-    let second = ask(vec![admit("b")]);
-    let (writing, gated) = (node.clone(), gate.clone());
-    node.run_beside(async move {
-        while !writing.inspect(&registrar, PATIENCE).await.unwrap().0["ending"].as_bool().unwrap() {
-            writing.sleep(Duration::from_millis(1)).await;
-        }
-        open.send(Ok(()));
-        gated.next(&writing).await.send(Ok(()));
+#[test]
+fn next_leader_recovers_agents_in_a_higher_term() {
+    simulate(seeds(5), async |sim| {
+        let (node, registrar, before) = start(&sim).await;
+        assert_eq!(before.term, Term(1));
+        let outcomes = apply(&registrar, vec![admit("a"), admit("a")]).await.unwrap();
+        assert_eq!(outcomes, [Ok(()), Err(Refused::AlreadyAdmitted(id("a")))]);
+        let after = after_crash(&sim, &node).await;
+        assert_eq!((after.term, &after.cluster_id, agents(&after)), (Term(2), &before.cluster_id, vec!["a"]));
     });
-    node.shut_down(PATIENCE).await;
-    assert_eq!((first.await, second.await), (Ok(vec![Ok(())]), Ok(vec![Ok(())])));
-    let kept = Registry::decode(&gate.load().await.unwrap().unwrap()).unwrap();
-    assert_eq!(kept.agents.keys().map(AgentId::as_str).collect::<Vec<_>>(), ["a", "b"]);
+}
+
+#[test]
+fn in_memory_registry_leaves_stored_agents_alone() {
+    simulate(seeds(1), async |sim| {
+        let (node, registrar, _) = start(&sim).await;
+        apply(&registrar, vec![admit("stored")]).await.unwrap();
+        sim.crash(&node);
+        let node = sim.restart(&node).await;
+        let (registrar, registry) = lead(&node, RegistryKind::InMemory).await;
+        assert_eq!((registry.term, registry.agents.len()), (Term(2), 0));
+        apply(&registrar, vec![admit("volatile"), Change::Outdo { term: Term(8) }]).await.unwrap();
+        let after = after_crash(&sim, &node).await;
+        assert_eq!((after.term, agents(&after)), (Term(10), vec!["stored"]));
+    });
+}
+
+#[test]
+fn changes_share_entries_up_to_the_size_limit() {
+    simulate(seeds(1), async |sim| {
+        let (node, registrar, _) = start(&sim).await;
+        let changes = vec![admit("a"), admit_sized("b", 600_000), admit_sized("c", 600_000), admit_sized("d", 1 << 20)];
+        assert_eq!(apply(&registrar, changes).await.unwrap(), [Ok(()), Ok(()), Ok(()), Err(Refused::TooLarge)]);
+        assert_eq!(node.metrics().counter("registrar/writes").value(), 1 + 2);
+        assert!((1.2e6..1.21e6).contains(&node.metrics().gauge("registrar/registry_size_bytes").value()));
+    });
+}
+
+#[test]
+fn failed_sync_confirms_nothing() {
+    simulate(seeds(5), async |sim| {
+        let (node, registrar, _) = start(&sim).await;
+        sim.disk(&node).fail_syncs(1.0);
+        assert!(apply(&registrar, vec![admit("a")]).await.is_err());
+        sim.settle().await;
+        let exits = node.exits().all();
+        assert!(exits.iter().any(|exit| exit.reason.contains("cannot write the registry in /m")), "{exits:?}");
+    });
+}
+
+#[test]
+fn write_waits_for_disk_space() {
+    simulate(seeds(1), async |sim| {
+        let (node, registrar, _) = start(&sim).await;
+        sim.disk(&node).limit(Some(0));
+        let changes = (0..4).map(|n| admit_sized(&format!("a{n}"), 900_000)).collect();
+        let written = registrar.ask(|reply| Message::Apply { changes, reply }, TIMEOUT);
+        sim.clock().advance(secs(12)).await;
+        assert_eq!(node.inspect(&registrar, TIMEOUT).await.unwrap().0["writing"], true);
+        sim.disk(&node).limit(None);
+        assert_eq!(written.await.unwrap(), vec![Ok(()); 4]);
+    });
+}
+
+#[test]
+fn shutdown_finishes_pending_writes() {
+    simulate(seeds(5), async |sim| {
+        let (node, registrar, _) = start(&sim).await;
+        let [first, second] =
+            ["a", "b"].map(|name| registrar.ask(|reply| Message::Apply { changes: vec![admit(name)], reply }, TIMEOUT));
+        node.shut_down(secs(5)).await;
+        assert_eq!((first.await, second.await), (Ok(vec![Ok(())]), Ok(vec![Ok(())])));
+        assert_eq!(agents(&after_crash(&sim, &node).await), ["a", "b"]);
+    });
 }

@@ -209,7 +209,7 @@ fn what_is_not_done_is_refused_or_answered_and_never_silent() {
         let id = || framework_id.clone();
         let (operation_id, filters) = (OperationId::new("op").unwrap(), Filters::none());
         let offer_ids = vec![OfferId::new("O").unwrap()];
-        let inverse = "inverse offers are not made yet";
+        let inverse = "no inverse offers";
         let foreign = || Role::new("other").unwrap();
         for (said, call, part) in [
             (
@@ -231,7 +231,7 @@ fn what_is_not_done_is_refused_or_answered_and_never_silent() {
                     uuid: UpdateUuid([1; 16]),
                 },
                 "ACKNOWLEDGE_OPERATION_STATUS",
-                "no news that wait",
+                "no unacknowledged status update",
             ),
             (FromScheduler::Revive { framework_id: id(), roles: vec![foreign()] }, "REVIVE", "role other is not one"),
             (FromScheduler::Suppress { framework_id: id(), roles: vec![foreign()] }, "SUPPRESS", "role other is not one"),

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use libprocess::{
+    http::Request,
     testing::{seeds, simulate},
     time::{millis, secs},
 };
@@ -69,21 +70,23 @@ fn a_task_whose_launch_went_down_with_the_master_is_reported_once() {
     }
 }
 
-/// Where the kit's masters keep what survives them.
-const REGISTRY: &str = "/var/lib/mesos-master/registry";
+const WORK_DIR: &str = "/var/lib/mesos-master";
 
-/// Takes a copy of the registry, lets two more masters lead, puts the copy back, and starts a master on it.
+/// Takes a backup, lets three more terms pass, and starts a master from the backup.
 async fn lead_with_an_old_copy(cluster: &mut Cluster, agents: u64) {
-    let copy = cluster.master().disk().read(Path::new(REGISTRY)).await.unwrap();
+    let request = Request { method: "POST".into(), ..Request::get("/master/registry/backup") };
+    let backup = cluster.master().serve(request).await.stream.unwrap().read_all(1 << 20).await.unwrap();
     for _ in 0..3 {
         cluster.kill_master();
         cluster.restart_master().await;
         cluster.until("all agents are back", async |cluster| cluster.agents_registered().await == agents).await;
         cluster.sim().clock().advance(secs(20)).await;
     }
-    // Nothing is written any more by now.
-    cluster.master().disk().write_atomic(Path::new(REGISTRY), copy).await.unwrap();
     cluster.kill_master();
+    let host = cluster.sim().restart(cluster.master()).await;
+    host.disk().remove(Path::new(WORK_DIR)).await.unwrap();
+    mesos_master::restore(&host, Path::new(WORK_DIR), &backup).await.unwrap();
+    cluster.sim().end(&host);
     cluster.restart_master().await;
 }
 

@@ -21,6 +21,8 @@ pub struct Builder {
 #[derive(Clone)]
 pub(crate) struct Options {
     pub(crate) capacity: Option<usize>,
+    /// The addresses of the masters, separated by commas.
+    pub(crate) masters: String,
     pub(crate) master: MasterFlags,
     pub(crate) agent: AgentFlags,
     pub(crate) driver: DriverFlags,
@@ -40,6 +42,7 @@ impl Builder {
     pub(crate) fn new(sim: &Sim) -> Builder {
         let options = Options {
             capacity: None,
+            masters: MASTER.into(),
             master: MasterFlags { work_dir: Some("/var/lib/mesos-master".into()), ..MasterFlags::default() },
             agent: AgentFlags {
                 master: Some(MASTER.into()),
@@ -58,6 +61,15 @@ impl Builder {
     /// That many agents, each on a machine of its own with 4 cpus and 3 GB to offer.
     pub fn agents(mut self, agents: u8) -> Builder {
         self.agents = agents;
+        self
+    }
+
+    /// Runs a group of this many masters. Call it before setting the agents' or drivers' `master`.
+    pub fn masters(mut self, masters: u8) -> Builder {
+        let list = (1..=masters).map(|n| format!("10.0.0.{n}:5050")).collect::<Vec<_>>().join(",");
+        self.options.agent.master = Some(list.clone());
+        self.options.driver.master.clone_from(&list);
+        self.options.masters = list;
         self
     }
 

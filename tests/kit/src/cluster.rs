@@ -84,7 +84,7 @@ impl TaskView {
 pub struct Cluster {
     sim: Sim,
     options: Options,
-    master: Node,
+    masters: Vec<Node>,
     agents: Vec<Agent>,
     frameworks: usize,
     ledger: Ledger,
@@ -108,9 +108,13 @@ impl Cluster {
     }
 
     pub(crate) async fn with_master(sim: Sim, options: Options) -> Cluster {
-        let master = options.node(&sim, MASTER, Role::Master).await;
-        start_master(&master, &options).await;
-        Cluster { sim, options, master, agents: Vec::new(), frameworks: 0, ledger: Ledger::default() }
+        let mut masters = Vec::new();
+        for address in options.masters.split(',') {
+            let master = options.node(&sim, address, Role::Master).await;
+            start_master(&master, &options).await;
+            masters.push(master);
+        }
+        Cluster { sim, options, masters, agents: Vec::new(), frameworks: 0, ledger: Ledger::default() }
     }
 
     // --- what there is ----------------------------------------------------------------------------------------------
@@ -120,9 +124,29 @@ impl Cluster {
         &self.sim
     }
 
-    /// The master's node.
+    /// The first master's node.
     pub fn master(&self) -> &Node {
-        &self.master
+        &self.masters[0]
+    }
+
+    /// The nodes of all masters.
+    pub fn masters(&self) -> &[Node] {
+        &self.masters
+    }
+
+    /// The masters in the syntax of `--master`.
+    pub fn master_list(&self) -> &str {
+        &self.options.masters
+    }
+
+    /// The index of the leader. All masters must be running.
+    pub async fn leader(&self) -> Option<usize> {
+        for (index, master) in self.masters.iter().enumerate() {
+            if !read(master, "/master/offers").await.is_null() {
+                return Some(index);
+            }
+        }
+        None
     }
 
     /// An agent, counted from 0.
@@ -166,7 +190,8 @@ impl Cluster {
 
     /// What the master's node answers at `path`; null while there is no master.
     pub async fn read(&self, path: &str) -> Value {
-        read(&self.master, path).await
+        let leader = if self.masters.len() > 1 { self.leader().await } else { None };
+        read(&self.masters[leader.unwrap_or(0)], path).await
     }
 
     /// All tasks that the master remembers.
@@ -235,7 +260,7 @@ impl Cluster {
 
     /// Kills the process of the master.
     pub fn kill_master(&self) {
-        self.sim.kill(&self.master);
+        self.sim.kill(self.master());
     }
 
     /// Starts a master where one was killed, on the same disk.
@@ -243,8 +268,13 @@ impl Cluster {
     /// # Panics
     /// If it still runs, or does not start.
     pub async fn restart_master(&mut self) {
-        self.master = self.sim.restart(&self.master).await;
-        start_master(&self.master, &self.options).await;
+        self.restart_member(0).await;
+    }
+
+    /// Like [`restart_master`](Self::restart_master), for any master of a group.
+    pub async fn restart_member(&mut self, index: usize) {
+        self.masters[index] = self.sim.restart(&self.masters[index]).await;
+        start_master(&self.masters[index], &self.options).await;
     }
 
     /// Starts a master of another cluster where one was killed: its registry lies elsewhere, and is empty.
@@ -258,17 +288,17 @@ impl Cluster {
 
     /// Kills an actor of the master's node, wherever it is in its work.
     pub fn kill_actor(&self, name: &str) {
-        self.master.kill(&self.master.untyped(&Address::new(name, self.master.address())));
+        self.master().kill(&self.master().untyped(&Address::new(name, self.master().address())));
     }
 
     /// Makes an actor of the master's node panic in the handler of its next message, as a bug there would.
     pub fn panic_actor(&self, name: &str) {
-        self.sim.panic(&self.master.untyped(&Address::new(name, self.master.address())), "a planted bug");
+        self.sim.panic(&self.master().untyped(&Address::new(name, self.master().address())), "a planted bug");
     }
 
     /// Cuts the power of the master's machine: what was not synced to its disk is lost.
     pub fn crash_master(&self) {
-        self.sim.crash(&self.master);
+        self.sim.crash(self.master());
     }
 
     // --- frameworks -------------------------------------------------------------------------------------------------
@@ -436,7 +466,9 @@ async fn read(node: &Node, path: &str) -> Value {
 }
 
 async fn start_master(node: &Node, options: &Options) {
-    let started = mesos_master::start(node, options.master.clone()).await;
+    let config = mesos_master::Config::from(options.master.clone());
+    let config = if options.masters == MASTER { config } else { config.masters(&options.masters) };
+    let started = mesos_master::start_with(node, config).await;
     started.map(drop).unwrap_or_else(|why| panic!("the master did not start: {why}"));
 }
 

@@ -1,0 +1,149 @@
+//! The master's full configuration: [`Flags`] and the settings of its group.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use libprocess::Role;
+use libprocess::time::{millis, mins};
+use mesos_protocol::messages::MASTER_PORT;
+use mesos_protocol::units::parse_duration;
+
+use crate::Flags;
+
+/// Configuration of a master. Its address and keys belong to its node.
+#[derive(clap::Args, Clone, Debug)]
+#[command(rename_all = "snake_case")]
+pub struct Config {
+    #[command(flatten)]
+    flags: Flags,
+
+    /// All masters of the group, including this one, separated by commas. The list forms the group; afterwards, change it
+    /// with `mesos masters add` and `mesos masters remove`.
+    #[arg(long, env = "MESOS_MASTERS", value_name = "HOST:PORT,...")]
+    masters: Option<String>,
+
+    /// Number of masters that make a majority. Optional: it is only checked against --masters.
+    #[arg(long, env = "MESOS_QUORUM", value_name = "NUMBER")]
+    quorum: Option<usize>,
+
+    /// How long a leader may be silent before the other masters replace it. A leader whose process exits is replaced at once.
+    #[arg(long, env = "MESOS_ELECTION_TIMEOUT", value_name = "DURATION", value_parser = parse_duration)]
+    election_timeout: Option<Duration>,
+}
+
+impl From<Flags> for Config {
+    fn from(flags: Flags) -> Config {
+        Config { flags, masters: None, quorum: None, election_timeout: None }
+    }
+}
+
+impl Config {
+    /// Sets `--masters`: `host:port` of every master, separated by commas.
+    #[must_use]
+    pub fn masters(self, list: impl Into<String>) -> Config {
+        Config { masters: Some(list.into()), ..self }
+    }
+
+    /// The settings that do not concern the group.
+    pub fn flags(&self) -> &Flags {
+        &self.flags
+    }
+
+    /// Checks that the settings agree with each other.
+    ///
+    /// # Errors
+    /// A message that names the flag to change.
+    pub fn check(&self) -> Result<(), String> {
+        self.flags.check()?;
+        let peers = self.peers()?;
+        let mut seen = BTreeSet::new();
+        if let Some(repeated) = peers.iter().find(|peer| !seen.insert(*peer)) {
+            return Err(format!("--masters lists {repeated} twice; list each master once"));
+        }
+        if peers.len() > 1 && self.flags.work_dir.is_none() {
+            return Err("a group of masters stores its votes on disk; set --work_dir".to_owned());
+        }
+        let (size, majority) = (peers.len().max(1), peers.len() / 2 + 1);
+        if let Some(quorum) = self.quorum.filter(|quorum| *quorum != majority) {
+            return Err(format!(
+                "--quorum={quorum} does not match a group of {size}, whose majority is {majority}; list every master in \
+                 --masters, or set --quorum={majority}"
+            ));
+        }
+        if self.election_timeout.is_some_and(|timeout| !(millis(100)..=mins(5)).contains(&timeout)) {
+            return Err("--election_timeout must be between 100ms and 5mins".to_owned());
+        }
+        Ok(())
+    }
+
+    fn peers(&self) -> Result<Vec<String>, String> {
+        let Some(list) = &self.masters else { return Ok(Vec::new()) };
+        let entries = list.split(|c: char| c == ',' || c.is_whitespace()).filter(|entry| !entry.is_empty());
+        let peers: Vec<String> =
+            entries.map(host_port).collect::<Result<_, _>>().map_err(|why| format!("--masters: {why}"))?;
+        // An unset shell variable must not turn the members of a group into separate clusters.
+        match peers.is_empty() {
+            true => Err("--masters is empty; list every master, or omit the flag for a single master".to_owned()),
+            false => Ok(peers),
+        }
+    }
+
+    pub(crate) fn has_peers(&self) -> bool {
+        self.masters.is_some()
+    }
+
+    pub(crate) fn raft(&self) -> libprocess_raft::Config {
+        let raft = libprocess_raft::Config::new().roles(&[Role::Master]).peers(self.peers().unwrap_or_default());
+        match self.election_timeout {
+            Some(timeout) => raft.election_timeout(timeout),
+            None => raft,
+        }
+    }
+}
+
+/// Normalises a master's address to `host:port`.
+pub(crate) fn host_port(text: &str) -> Result<String, String> {
+    let address = text.strip_prefix("master@").unwrap_or(text);
+    let ip = address.trim_matches(['[', ']']).parse::<IpAddr>().map(|ip| SocketAddr::new(ip, MASTER_PORT));
+    let invalid = || format!("{text:?} is not the address of a master; write host:port, such as 10.0.0.1:5050");
+    if let Ok(socket) = ip.or_else(|_| address.parse::<SocketAddr>()) {
+        return (socket.port() != 0 && !socket.ip().is_unspecified()).then(|| socket.to_string()).ok_or_else(invalid);
+    }
+    let (host, port) = address.split_once(':').map_or((address, Ok(MASTER_PORT)), |(host, port)| (host, port.parse()));
+    let is_name = (1..=253).contains(&host.len()) && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+    match port {
+        Ok(port @ 1..) if is_name => Ok(format!("{}:{port}", host.to_ascii_lowercase())),
+        _ => Err(invalid()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn normalises_addresses() {
+        let config = Config::from(Flags::default()).masters("A, b:7\r\nmaster@10.0.0.1:5051,::1,");
+        assert_eq!(config.peers().unwrap(), ["a:5050", "b:7", "10.0.0.1:5051", "[::1]:5050"]);
+    }
+
+    #[test]
+    fn rejects_inconsistent_groups() {
+        let check = |line: &str| mesos_protocol::flags::read::<Config>(line).unwrap().check();
+        assert_eq!(check("--work_dir=/m --masters=a,b,c --quorum=2"), Ok(()));
+        assert_eq!(check("--work_dir=/m --quorum=1"), Ok(()));
+        for (line, expected) in [
+            ("--work_dir=/m --masters=a,b,c --quorum=1", "--quorum=2"),
+            ("--work_dir=/m --quorum=2", "--masters"),
+            ("--work_dir=/m --masters=a,a:5050", "twice"),
+            ("--work_dir=/m --masters=", "empty"),
+            ("--work_dir=/m --masters=http://a", "host:port"),
+            ("--work_dir=/m --masters=0.0.0.0:5050", "host:port"),
+            ("--work_dir=/m --election_timeout=1ms", "100ms"),
+            ("--registry=in_memory --masters=a,b,c", "--work_dir"),
+        ] {
+            assert!(check(line).unwrap_err().contains(expected), "{line}");
+        }
+    }
+}

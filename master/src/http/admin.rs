@@ -1,0 +1,171 @@
+//! The actor `admin`: endpoints for the group's membership and for backups.
+//!
+//! It runs on every master, so it can reply to a request that ends this master's leadership.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::select;
+use libprocess::http::{self, Access, Request, Response};
+use libprocess::prelude::*;
+use libprocess_raft::{Error, Member, StateMachine, Status};
+use serde_json::json;
+
+use super::redirect;
+use crate::config::host_port;
+use crate::replicated::{Replica, Replicated, backup_file};
+
+/// Maximum concurrent operations. Each backup holds a copy of the state in memory.
+const MAX_RUNNING: usize = 2;
+/// Time after which an unfinished backup download is aborted.
+const DOWNLOAD_TIMEOUT: Duration = mins(10);
+const CHUNK_BYTES: usize = 64 << 10;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Action {
+    Add,
+    Remove,
+    Transfer,
+    Backup,
+}
+
+const ACTIONS: [(&str, Action, &str); 4] = [
+    ("/master/masters/add", Action::Add, "POST {\"address\"}: adds a running master to the group"),
+    ("/master/masters/remove", Action::Remove, "POST {\"address\"}: removes a master from the group"),
+    ("/master/masters/transfer", Action::Transfer, "POST {\"address\"?}: transfers leadership to another master"),
+    ("/master/registry/backup", Action::Backup, "POST: returns a backup of the registry and all framework state"),
+];
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    List(Request, Reply<Response>),
+    Run(Action, Request, Reply<Response>),
+    Finished,
+}
+
+pub(crate) struct Admin {
+    replica: Replica,
+    running: usize,
+}
+
+impl Actor for Admin {
+    type Args = Replica;
+    type Message = Message;
+
+    async fn start(replica: Replica, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.route("/master/masters", Access::Read, "the masters, with their role and replication lag", Message::List);
+        for (path, action, help) in ACTIONS {
+            ctx.route(path, Access::Write, help, move |request, reply| Message::Run(action, request, reply));
+        }
+        Ok(Admin { replica, running: 0 })
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let status = self.replica.status();
+        match message {
+            Message::List(request, reply) | Message::Run(_, request, reply) if !request.rest.is_empty() => {
+                reply.send(redirect::unserved(&request));
+            }
+            // Without a leader, this master's own view helps to find the cause.
+            Message::List(_, reply) if status.leading || status.leader.is_none() => reply.send(list(&status)),
+            Message::Run(action, request, reply) if status.leading => self.run(action, request, reply, ctx),
+            Message::List(request, reply) | Message::Run(_, request, reply) => {
+                reply.send(redirect::to_leader(&status, &request))
+            }
+            Message::Finished => self.running -= 1,
+        }
+        Ok(())
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection(json!({ "running": self.running }))
+    }
+}
+
+impl Admin {
+    fn run(&mut self, action: Action, request: Request, reply: Reply<Response>, ctx: &mut Context<Self>) {
+        if request.method != "POST" {
+            return reply.send(Response::error(405, "this endpoint only accepts POST"));
+        }
+        if self.running >= MAX_RUNNING {
+            return reply.send(Response::error(503, "other backups or membership changes are running; retry later"));
+        }
+        let address = match address(&request.body) {
+            Ok(address) => address,
+            Err(why) => return reply.send(Response::error(400, &why)),
+        };
+        tracing::info!(?action, address, caller = request.asked_by(), "operator request");
+        self.running += 1;
+        let (node, replica) = (ctx.node(), self.replica.clone());
+        let operation = async move {
+            let outcome = match (action, address.as_deref()) {
+                (Action::Backup, _) => return backup(&node, &replica, reply).await,
+                (Action::Add, Some(address)) => replica.add(address).await,
+                (Action::Remove, Some(address)) => replica.remove(address).await,
+                (Action::Transfer, address) => replica.transfer(address).await,
+                (_, None) => return reply.send(Response::error(400, "the body must be {\"address\": \"host:port\"}")),
+            };
+            reply.send(outcome.map_or_else(|error| failure(&error), |()| list(&replica.status())));
+        };
+        ctx.on_own_time(|ctx| ctx.pipe(operation, |()| Message::Finished));
+    }
+}
+
+fn address(body: &[u8]) -> Result<Option<String>, String> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Body {
+        address: Option<String>,
+    }
+    if body.is_empty() {
+        return Ok(None);
+    }
+    let body: Body =
+        serde_json::from_slice(body).map_err(|why| format!("the body must be {{\"address\": \"host:port\"}}: {why}"))?;
+    body.address.as_deref().map(host_port).transpose()
+}
+
+fn list(status: &Status) -> Response {
+    let describe = |member: &Member| {
+        let role = match (member.leader, member.voter) {
+            (true, _) => "leader",
+            (false, true) => "follower",
+            (false, false) => "learner",
+        };
+        let id = format!("{:016x}", member.id);
+        json!({ "id": id, "address": member.address, "role": role, "lag": member.lag, "reachable": member.reachable })
+    };
+    Response::json(&json!({
+        "leader": status.leader,
+        "raft_term": status.term,
+        "applied": status.applied,
+        "waiting_for": status.waiting_for,
+        "disk_full": status.disk_full,
+        "masters": status.members.iter().map(describe).collect::<Vec<_>>(),
+    }))
+}
+
+fn failure(error: &Error) -> Response {
+    Response::error(if matches!(error, Error::Refused(_)) { 409 } else { 503 }, &error.to_string())
+}
+
+async fn backup(node: &Node, replica: &Replica, reply: Reply<Response>) {
+    if let Err(error) = replica.barrier().await {
+        return reply.send(failure(&error));
+    }
+    let file = match replica.read(Replicated::snapshot) {
+        Ok(snapshot) => backup_file(&snapshot),
+        Err(why) => return reply.send(Response::error(500, &why)),
+    };
+    let (writer, reader) = http::pipe();
+    reply.send(Response::stream("application/octet-stream", reader));
+    let download = async move {
+        for chunk in file.chunks(CHUNK_BYTES) {
+            if writer.write(chunk).await.is_err() {
+                return;
+            }
+        }
+        writer.close();
+    };
+    select(pin!(download), pin!(node.sleep(DOWNLOAD_TIMEOUT))).await;
+}

@@ -1,0 +1,138 @@
+//! The state machine that the masters replicate: the registry and framework state.
+//!
+//! A snapshot is the format number followed by frames, each with a length prefix (both are little-endian `u32`). The first
+//! frame is the registry as JSON, or empty before the first election. The other frames are the records of the store.
+
+pub(crate) mod envelope;
+
+use libprocess::{Wire, codec};
+use libprocess_raft::StateMachine;
+use mesos_protocol::ids::ClusterId;
+use serde::{Deserialize, Serialize};
+
+use crate::registrar::registry::{self, Change, Refused, Registry};
+use crate::store::data::{Operation, Outcome, Store};
+use envelope::Damaged;
+
+/// Format of snapshots and backup files.
+const FORMAT: u32 = 2;
+
+pub(crate) type Replica = libprocess_raft::Replica<Replicated>;
+
+/// Everything that survives a failover.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Replicated {
+    /// `None` before the first election.
+    pub(crate) registry: Option<Registry>,
+    pub(crate) store: Store,
+}
+
+/// A log entry. It is stored by position: add variants at the end, and change none.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Command {
+    /// Starts a new Mesos term. The first such entry creates the registry with this id.
+    Lead(ClusterId),
+    Registry(Vec<Change>),
+    Store(Vec<Operation>),
+}
+
+impl Wire for Command {
+    const NAME: &'static str = "mesos.master-log";
+    const VERSION: u16 = 1;
+}
+
+/// One result for each change or operation of a command.
+#[derive(Debug, Default)]
+pub(crate) struct Output {
+    pub(crate) registry: Vec<Result<(), Refused>>,
+    pub(crate) store: Vec<Outcome>,
+}
+
+impl StateMachine for Replicated {
+    type Command = Command;
+    type Output = Output;
+
+    fn apply(&mut self, command: Command) -> Output {
+        let mut output = Output::default();
+        match command {
+            Command::Lead(cluster_id) => {
+                let registry = self.registry.get_or_insert_with(|| Registry::new(cluster_id));
+                registry.term = registry.term.next();
+            }
+            Command::Registry(changes) => {
+                if let Some(registry) = &mut self.registry {
+                    output.registry = changes.iter().map(|change| registry.apply(change).map(drop)).collect();
+                }
+            }
+            Command::Store(operations) => {
+                output.store = operations.into_iter().map(|operation| self.store.apply(operation)).collect();
+            }
+        }
+        output
+    }
+
+    fn snapshot(&self) -> Result<Vec<u8>, String> {
+        let mut bytes = FORMAT.to_le_bytes().to_vec();
+        let registry = self.registry.as_ref().map(serde_json::to_vec).transpose().map_err(|error| error.to_string())?;
+        write_frame(&mut bytes, &registry.unwrap_or_default())?;
+        for record in self.store.records() {
+            write_frame(&mut bytes, &codec::encode(&record).map_err(|error| error.to_string())?)?;
+        }
+        Ok(bytes)
+    }
+
+    fn restore(bytes: &[u8]) -> Result<Replicated, String> {
+        Replicated::from_snapshot(bytes).map_err(|error| error.to_string())
+    }
+}
+
+impl Replicated {
+    /// Reads a backup, or a registry file of release 0.1.0.
+    pub(crate) fn from_file(bytes: &[u8]) -> Result<Replicated, Damaged> {
+        match envelope::open(bytes, FORMAT)? {
+            (registry::FORMAT, json) => {
+                Ok(Replicated { registry: Some(Registry::from_json(json)?), store: Store::default() })
+            }
+            (_, snapshot) => Replicated::from_snapshot(snapshot),
+        }
+    }
+
+    fn from_snapshot(mut bytes: &[u8]) -> Result<Replicated, Damaged> {
+        let format = read_u32(&mut bytes)?;
+        if format != FORMAT {
+            return Err(Damaged::Format(format));
+        }
+        let registry = Some(read_frame(&mut bytes)?).filter(|json| !json.is_empty()).map(Registry::from_json).transpose()?;
+        let mut records = Vec::new();
+        while !bytes.is_empty() {
+            records.push(codec::decode(read_frame(&mut bytes)?).map_err(|error| Damaged::Body(error.to_string()))?);
+        }
+        Ok(Replicated { registry, store: Store::from_records(records) })
+    }
+}
+
+/// Wraps a snapshot as a backup file.
+pub(crate) fn backup_file(snapshot: &[u8]) -> Vec<u8> {
+    envelope::seal(FORMAT, snapshot)
+}
+
+fn write_frame(out: &mut Vec<u8>, frame: &[u8]) -> Result<(), String> {
+    out.extend(u32::try_from(frame.len()).map_err(|_| "the registry exceeds 4 GiB")?.to_le_bytes());
+    out.extend_from_slice(frame);
+    Ok(())
+}
+
+fn read_u32(bytes: &mut &[u8]) -> Result<u32, Damaged> {
+    let (number, rest) = bytes.split_first_chunk().ok_or_else(truncated)?;
+    *bytes = rest;
+    Ok(u32::from_le_bytes(*number))
+}
+
+fn read_frame<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Damaged> {
+    let length = read_u32(bytes)? as usize;
+    bytes.split_off(..length).ok_or_else(truncated)
+}
+
+fn truncated() -> Damaged {
+    Damaged::Body("the snapshot is truncated".to_owned())
+}

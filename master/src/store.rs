@@ -1,0 +1,243 @@
+//! The actor `state`: serves framework state on the leader.
+//!
+//! Writes that arrive during a commit share the next log entry, and reads share the next leadership check. Only one entry of
+//! bounded size is in flight, so frameworks cannot starve the registrar. Leases expire by the leader's monotonic clock,
+//! through a log entry.
+
+pub(crate) mod data;
+mod limits;
+mod sessions;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use libprocess::prelude::*;
+use libprocess_raft::Error;
+use mesos_protocol::messages::state::{Request, StateError};
+use serde_json::json;
+
+use crate::replicated::{Command, Replica};
+use data::{Action, Operation, Outcome, Store};
+
+/// Maximum queued reads, and maximum queued writes.
+const MAX_QUEUED: usize = 4096;
+const MAX_QUEUED_BYTES: usize = 32 << 20;
+/// A log entry takes no more operations once it has reached this size.
+const ENTRY_BYTES: usize = 512 << 10;
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Client(Request),
+    /// The entry in flight was applied.
+    Committed(Result<Vec<Outcome>, Error>),
+    /// A majority confirmed this master's leadership.
+    Confirmed(Result<(), Error>),
+    LeaseDue {
+        namespace: String,
+        renewed: u64,
+    },
+}
+
+type Respond = Box<dyn FnOnce(Outcome) + Send>;
+type Read = Box<dyn FnOnce(Result<&Store, StateError>) + Send>;
+
+struct QueuedWrite {
+    operation: Operation,
+    bytes: usize,
+    respond: Respond,
+}
+
+pub(crate) struct Server {
+    replica: Replica,
+    /// Lease operations overtake commits, so that a busy framework does not cost another one its lease.
+    lease_writes: VecDeque<QueuedWrite>,
+    commits: VecDeque<QueuedWrite>,
+    commit_bytes: usize,
+    /// The namespace and the caller of each operation in flight.
+    committing: Vec<(String, Respond)>,
+    reads: Vec<Read>,
+    confirming: Vec<Read>,
+    /// By namespace, the renewal for which an expiry timer runs.
+    timed: BTreeMap<String, u64>,
+}
+
+impl Actor for Server {
+    type Args = Replica;
+    type Message = Message;
+
+    async fn start(replica: Replica, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], |_, request| Message::Client(request));
+        let names: Vec<String> = replica.read(|state| state.store.namespaces().map(|(name, ..)| name.to_owned()).collect());
+        let mut server = Server {
+            replica,
+            lease_writes: VecDeque::new(),
+            commits: VecDeque::new(),
+            commit_bytes: 0,
+            committing: Vec::new(),
+            reads: Vec::new(),
+            confirming: Vec::new(),
+            timed: BTreeMap::new(),
+        };
+        names.iter().for_each(|name| server.time_lease(name, ctx));
+        Ok(server)
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        // A batch must not inherit the deadline of the one request that starts it.
+        ctx.on_own_time(|ctx| {
+            match message {
+                Message::Client(request) => self.on_request(request, ctx),
+                Message::Committed(outcomes) => self.on_committed(outcomes, ctx),
+                Message::Confirmed(outcome) => self.on_confirmed(outcome),
+                Message::LeaseDue { namespace, renewed } => {
+                    self.timed.remove(&namespace);
+                    self.write(namespace, Action::Expire { renewed }, drop);
+                }
+            }
+            self.commit_next(ctx);
+            self.confirm_next(ctx);
+        });
+        Ok(())
+    }
+
+    fn inspect(&self) -> Inspection {
+        let namespaces: Vec<_> = self.replica.read(|state| {
+            let describe = |(name, keys, bytes)| {
+                let holder = state.store.lease(name).map(|lease| &lease.holder);
+                json!({ "name": name, "keys": keys, "bytes": bytes, "lease_holder": holder })
+            };
+            state.store.namespaces().map(describe).collect()
+        });
+        let queued_writes = self.commits.len() + self.lease_writes.len();
+        Inspection(json!({ "namespaces": namespaces, "queued_writes": queued_writes, "queued_reads": self.reads.len() }))
+    }
+}
+
+impl Server {
+    fn on_request(&mut self, request: Request, ctx: &mut Context<Self>) {
+        match request {
+            Request::Get { namespace, key, reply } => {
+                self.read(limits::check_names(&namespace, [&key]), reply, move |store| store.get(&namespace, &key));
+            }
+            Request::List { namespace, prefix, after, reply } => {
+                let valid = limits::check_names(&namespace, after.iter().chain([&prefix]));
+                self.read(valid, reply, move |store| store.list(&namespace, &prefix, after.as_deref()));
+            }
+            Request::Commit { namespace, id, token, writes, reply } => {
+                self.write(namespace, Action::Commit { id, token, writes }, |outcome| reply.send(outcome));
+            }
+            Request::Acquire { namespace, session, holder, ttl, reply } => {
+                self.time_lease(&namespace, ctx);
+                // A polling standby costs no log entry.
+                match self.replica.read(|state| state.store.lease(&namespace).cloned()) {
+                    Some(lease) if lease.session != session => {
+                        reply.send(Err(StateError::LeaseHeld { holder: lease.holder }))
+                    }
+                    _ => self.write(namespace, Action::Acquire { session, holder, ttl }, |outcome| reply.send(outcome)),
+                }
+            }
+            Request::Release { namespace, token, reply } => {
+                self.write(namespace, Action::Release { token }, |outcome| reply.send(outcome.map(drop)));
+            }
+            _ => {}
+        }
+    }
+
+    fn read<T: Send + 'static>(
+        &mut self,
+        valid: Result<(), StateError>,
+        reply: Reply<Result<T, StateError>>,
+        query: impl FnOnce(&Store) -> T + Send + 'static,
+    ) {
+        match valid {
+            Err(error) => reply.send(Err(error)),
+            Ok(()) if self.reads.len() >= MAX_QUEUED => reply.send(Err(StateError::Busy)),
+            Ok(()) => self.reads.push(Box::new(|store| reply.send(store.map(query)))),
+        }
+    }
+
+    fn write(&mut self, namespace: String, action: Action, respond: impl FnOnce(Outcome) + Send + 'static) {
+        let operation = Operation { namespace, action };
+        let bytes = match limits::check(&operation) {
+            Ok(bytes) => bytes,
+            Err(error) => return respond(Err(error)),
+        };
+        let (queue, commit_bytes) = match operation.action {
+            Action::Commit { .. } => (&mut self.commits, self.commit_bytes + bytes),
+            _ => (&mut self.lease_writes, self.commit_bytes),
+        };
+        if queue.len() >= MAX_QUEUED || commit_bytes > MAX_QUEUED_BYTES {
+            return respond(Err(StateError::Busy));
+        }
+        self.commit_bytes = commit_bytes;
+        queue.push_back(QueuedWrite { operation, bytes, respond: Box::new(respond) });
+    }
+
+    fn next_write(&mut self) -> Option<QueuedWrite> {
+        self.lease_writes.pop_front().or_else(|| self.commits.pop_front().inspect(|write| self.commit_bytes -= write.bytes))
+    }
+
+    fn commit_next(&mut self, ctx: &mut Context<Self>) {
+        if !self.committing.is_empty() {
+            return;
+        }
+        let (mut operations, mut bytes) = (Vec::new(), 0);
+        while bytes < ENTRY_BYTES
+            && let Some(write) = self.next_write()
+        {
+            bytes += write.bytes;
+            self.committing.push((write.operation.namespace.clone(), write.respond));
+            operations.push(write.operation);
+        }
+        if !operations.is_empty() {
+            let replica = self.replica.clone();
+            ctx.pipe(async move { Ok(replica.propose(Command::Store(operations)).await?.store) }, Message::Committed);
+        }
+    }
+
+    fn on_committed(&mut self, outcomes: Result<Vec<Outcome>, Error>, ctx: &mut Context<Self>) {
+        let callers = std::mem::take(&mut self.committing);
+        let outcomes = outcomes.unwrap_or_else(|error| vec![Err(state_error(error)); callers.len()]);
+        for ((namespace, respond), outcome) in callers.into_iter().zip(outcomes) {
+            self.time_lease(&namespace, ctx);
+            respond(outcome);
+        }
+    }
+
+    fn confirm_next(&mut self, ctx: &mut Context<Self>) {
+        if self.confirming.is_empty() && !self.reads.is_empty() {
+            self.confirming = std::mem::take(&mut self.reads);
+            let replica = self.replica.clone();
+            ctx.pipe(async move { replica.barrier().await }, Message::Confirmed);
+        }
+    }
+
+    fn on_confirmed(&mut self, outcome: Result<(), Error>) {
+        let outcome = outcome.map_err(state_error);
+        for read in self.confirming.drain(..) {
+            self.replica.read(|state| read(outcome.clone().map(|()| &state.store)));
+        }
+    }
+
+    /// Ensures that an expiry timer runs for the latest renewal of the namespace's lease.
+    fn time_lease(&mut self, namespace: &str, ctx: &mut Context<Self>) {
+        match self.replica.read(|state| state.store.lease(namespace).map(|lease| (lease.renewed, lease.ttl))) {
+            Some((renewed, ttl)) if self.timed.get(namespace) != Some(&renewed) => {
+                self.timed.insert(namespace.to_owned(), renewed);
+                ctx.after(ttl, ("lease", namespace), Message::LeaseDue { namespace: namespace.to_owned(), renewed });
+            }
+            None if self.timed.remove(namespace).is_some() => ctx.cancel(("lease", namespace)),
+            _ => {}
+        }
+    }
+}
+
+fn state_error(error: Error) -> StateError {
+    match error {
+        Error::Busy => StateError::Busy,
+        Error::Refused(reason) | Error::DiskFull(reason) => StateError::Invalid(reason),
+        _ => StateError::NotLeader,
+    }
+}
+
+#[cfg(test)]
+mod tests;
