@@ -27,6 +27,7 @@ pub mod contents;
 mod folder;
 mod format;
 mod recall;
+mod retry;
 
 pub use folder::JournalError;
 pub(crate) use folder::Stored;
@@ -139,6 +140,8 @@ pub(crate) struct Place {
     pub(crate) folder: PathBuf,
     pub(crate) segment_max: u64,
     pub(crate) batch_max: usize,
+    /// If set, writes wait for exhausted resources instead of failing.
+    on_stall: Option<retry::OnStall>,
 }
 
 /// Who waits for a history: its actor, the name of its events, and the answer.
@@ -266,6 +269,10 @@ impl Journal {
         self.batches += 1;
         let (disk, file, end) = (self.disk.clone(), self.head.file.clone(), self.head.offset);
         let (path, room_to) = (folder::path(&self.place.folder, self.head.segment), self.place.segment_max);
+        if let Some(on_stall) = self.place.on_stall.clone() {
+            let write = retry::Write { disk, path, preallocate: room_to, bytes, end };
+            return ctx.pipe(write.run(file, ctx.node(), on_stall), Message::Written);
+        }
         let written = async move {
             let file = match file {
                 Some(file) => file,
@@ -278,11 +285,7 @@ impl Journal {
                 drop(file.sync());
                 return Ok(file);
             }
-            // A batch knows its place. In another one the next start would take it, and all behind it, for torn.
-            if file.commit(bytes).await? != end {
-                let why = format!("{} was written by somebody else too: give each node its own folder", path.display());
-                return Err(JournalError::from(io::Error::other(why)));
-            }
+            check_end(&path, file.commit(bytes).await?, end)?;
             Ok(file)
         };
         ctx.pipe(written, Message::Written);
@@ -446,6 +449,14 @@ impl Journal {
     }
 }
 
+/// A batch's checksum covers its offset. At another offset, recovery would discard it and all later batches as torn.
+fn check_end(path: &std::path::Path, actual: u64, expected: u64) -> io::Result<()> {
+    if actual == expected {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("{} was written by somebody else too: give each node its own folder", path.display())))
+}
+
 /// Tells a stream's name where it is not told yet in this segment.
 fn name(id: u32, stream: &mut Stream, segment: u64, out: &mut Vec<u8>) {
     if stream.named_in != segment {
@@ -527,8 +538,29 @@ impl Node {
     /// # Errors
     /// A folder that cannot be read or written, damage that no crash leaves, a journal that is open already.
     pub async fn open_journal(&self, folder: impl Into<PathBuf>) -> Result<(), crate::SpawnError> {
-        let place = Place { folder: folder.into(), segment_max: SEGMENT_MAX, batch_max: format::BATCH_MAX };
+        let place = Place { folder: folder.into(), segment_max: SEGMENT_MAX, batch_max: format::BATCH_MAX, on_stall: None };
         self.open_journal_at(place).await
+    }
+
+    /// Like [`Node::open_journal`], but a write that fails for lack of disk space, descriptors or threads is retried until
+    /// it succeeds. `persist` waits meanwhile, and `on_stall` is called after each failed attempt. Any other failed write or
+    /// sync still ends the node.
+    ///
+    /// # Errors
+    /// As for [`Node::open_journal`].
+    pub async fn open_journal_retrying(
+        &self,
+        folder: impl Into<PathBuf>,
+        on_stall: impl Fn(&Node, &io::Error) + Send + Sync + 'static,
+    ) -> Result<(), crate::SpawnError> {
+        let on_stall: Option<retry::OnStall> = Some(Arc::new(on_stall));
+        let place = Place { folder: folder.into(), segment_max: SEGMENT_MAX, batch_max: format::BATCH_MAX, on_stall };
+        self.open_journal_at(place).await
+    }
+
+    /// Whether the node's journal is open and has not failed.
+    pub fn has_journal(&self) -> bool {
+        self.journal().is_some()
     }
 
     async fn open_journal_at(&self, place: Place) -> Result<(), crate::SpawnError> {

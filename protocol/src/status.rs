@@ -150,6 +150,9 @@ named_enum! {
     }
 }
 
+/// Key of a status update label. The agent sets it to the task's real user if that is not the requested one.
+pub const USER_LABEL: &str = "mesos.user";
+
 /// News of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {

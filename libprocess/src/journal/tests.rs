@@ -133,7 +133,7 @@ impl Actor for Account {
 const SMALL: u64 = 4096;
 
 fn place() -> Place {
-    Place { folder: "journal".into(), segment_max: SMALL, batch_max: format::BATCH_MAX }
+    Place { folder: "journal".into(), segment_max: SMALL, batch_max: format::BATCH_MAX, on_stall: None }
 }
 
 async fn node(sim: &Sim) -> Node {

@@ -13,6 +13,7 @@
 
 mod account;
 mod children;
+mod handle;
 mod launch;
 mod status;
 mod sys;
@@ -23,12 +24,13 @@ use std::io;
 
 pub use account::Account;
 pub use children::{Children, EndedChild};
+pub use handle::ProcessHandle;
 pub use launch::{Child, Copied, Launch, Output};
 use nix::sys::prctl;
 pub use nix::sys::signal::Signal;
 pub use status::{describe_signal, describe_status};
 pub use tree::{
-    ProcessId, ProcessInfo, all, descendants, kill_descendants, kill_tree, look, me, reap_orphans, signal, signal_tree, tree,
+    ProcessId, ProcessInfo, all, descendants, has_children, kill_descendants, kill_tree, look, me, reap_orphans, signal, signal_tree, tree,
 };
 
 /// Makes this process the parent of all orphans among its descendants.
@@ -36,7 +38,7 @@ pub use tree::{
 /// # Errors
 /// When the kernel refuses.
 pub fn become_subreaper() -> io::Result<()> {
-    prctl::set_child_subreaper(true).map_err(|error| told("become the parent of orphans", error))
+    prctl::set_child_subreaper(true).map_err(|error| told("become a subreaper", error))
 }
 
 /// Lets the kernel send `signal` to this process when the thread that started it ends; `parent` is the process that should
@@ -45,7 +47,7 @@ pub fn become_subreaper() -> io::Result<()> {
 /// # Errors
 /// When the parent is gone, or the kernel refuses.
 pub fn die_with_parent(parent: i32, signal: Signal) -> io::Result<()> {
-    prctl::set_pdeathsig(signal).map_err(|error| told("set the signal for its parent's death", error))?;
+    prctl::set_pdeathsig(signal).map_err(|error| told("set the parent-death signal", error))?;
     // The parent may have ended before the signal was set.
     let now = nix::unistd::getppid().as_raw();
     if now == parent {
@@ -65,7 +67,7 @@ pub(super) fn ignores(signal: Signal) -> bool {
 /// # Errors
 /// When the kernel refuses.
 pub fn forbid_dumping() -> io::Result<()> {
-    prctl::set_dumpable(false).map_err(|error| told("forbid others to read its memory", error))
+    prctl::set_dumpable(false).map_err(|error| told("clear its dumpable flag", error))
 }
 
 /// Whether this process may get memory in huge pages from now on, where the kernel knows them; so for copies of it, but not for

@@ -285,7 +285,7 @@ fn open(output: Output, user: Option<&Account>) -> io::Result<Option<OwnedFd>> {
         Output::File(path) => path,
     };
     let told = |error: io::Error| {
-        io::Error::new(error.kind(), format!("its output file {} was not opened: {error}", path.display()))
+        io::Error::new(error.kind(), format!("cannot open the output file {}: {error}", path.display()))
     };
     let mut how = fs::OpenOptions::new();
     how.append(true).create(true).mode(0o644).custom_flags(libc::O_NOFOLLOW | libc::O_CLOEXEC);

@@ -80,9 +80,14 @@ fn parse(stat: &str) -> io::Result<ProcessInfo> {
     let fields: Vec<&str> = tail.split_whitespace().collect();
     let number = |at: usize| fields.get(at).and_then(|field| field.parse::<i32>().ok()).ok_or_else(bad);
     let started = fields.get(19).and_then(|field| field.parse().ok()).ok_or_else(bad)?;
+    let state = match fields.first().and_then(|field| field.chars().next()).ok_or_else(bad)? {
+        // The main thread called `pthread_exit`, and the other threads still run.
+        'Z' if number(17)? > 1 => 'S',
+        state => state,
+    };
     Ok(ProcessInfo {
         id: ProcessId { pid: pid.parse().map_err(|_| bad())?, started },
-        state: fields.first().and_then(|field| field.chars().next()).ok_or_else(bad)?,
+        state,
         parent: number(1)?,
         group: number(2)?,
         session: number(3)?,
@@ -304,11 +309,13 @@ fn freeze(find: &impl Fn() -> io::Result<Vec<ProcessInfo>>, until: Instant) -> i
     }
 }
 
-/// False if this process has no children, not even ended ones: then nobody is below it, which is known without a look at
-/// all processes of the machine.
-pub(super) fn has_children() -> bool {
-    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    nix::sys::wait::waitid(nix::sys::wait::Id::All, flags) != Err(Errno::ECHILD)
+/// Whether this process has children, including zombies. Does not scan `/proc`.
+pub fn has_children() -> bool {
+    peek_zombie() != Err(Errno::ECHILD)
+}
+
+fn peek_zombie() -> nix::Result<WaitStatus> {
+    nix::sys::wait::waitid(nix::sys::wait::Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)
 }
 
 /// Takes the exit statuses of ended children that nobody here waits for: orphans that a sub-reaper inherited. Children
@@ -320,7 +327,7 @@ pub fn reap_orphans(except: &[i32]) -> io::Result<Vec<(i32, WaitStatus)>> {
     let own = std::process::id() as i32;
     let _none_starts = super::wait::starting();
     let mut reaped = Vec::new();
-    if !has_children() {
+    if matches!(peek_zombie(), Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD)) {
         return Ok(reaped);
     }
     for info in all()? {

@@ -1,0 +1,68 @@
+//! Journal writes that wait out a full disk, or a lack of descriptors or threads.
+
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
+
+use super::{JournalError, check_end};
+use crate::{
+    Node,
+    os::files::{Appender, Disk},
+};
+
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+
+pub(super) type OnStall = Arc<dyn Fn(&Node, &io::Error) + Send + Sync>;
+
+/// One batch and its position.
+pub(super) struct Write {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) path: PathBuf,
+    pub(super) preallocate: u64,
+    pub(super) bytes: Vec<u8>,
+    /// The segment's length after the write.
+    pub(super) end: u64,
+}
+
+impl Write {
+    pub(super) async fn run(
+        self,
+        mut open: Option<Arc<dyn Appender>>,
+        node: Node,
+        on_stall: OnStall,
+    ) -> Result<Arc<dyn Appender>, JournalError> {
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            let file = match open.take() {
+                Some(file) => Ok(file),
+                None => self.reopen(backoff > BACKOFF_MIN).await,
+            };
+            let error = match file {
+                Ok(file) => match file.commit(self.bytes.clone()).await {
+                    Ok(end) => return Ok(check_end(&self.path, end, self.end).map(|()| file)?),
+                    Err(error) if is_exhaustion(&error) => error,
+                    Err(error) => return Err(error.into()),
+                },
+                // EMFILE has no error kind of its own, so every failure to open is retried.
+                Err(error) => error,
+            };
+            on_stall(&node, &error);
+            node.sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+
+    /// Opens the segment. After a failed attempt, first removes what that attempt wrote.
+    async fn reopen(&self, failed: bool) -> io::Result<Arc<dyn Appender>> {
+        if failed && self.disk.exists(&self.path).await? {
+            let mut committed = self.disk.read(&self.path).await?;
+            committed.truncate(self.end as usize - self.bytes.len());
+            self.disk.write_again(&self.path, committed).await?;
+        }
+        self.disk.open_append(&self.path, self.preallocate).await
+    }
+}
+
+fn is_exhaustion(error: &io::Error) -> bool {
+    use io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull, WouldBlock};
+    matches!(error.kind(), StorageFull | QuotaExceeded | WouldBlock | OutOfMemory)
+}
