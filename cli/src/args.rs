@@ -184,7 +184,7 @@ pub(crate) struct AgentArgs {
     #[command(flatten)]
     pub(crate) bind: BindFlags,
     #[command(flatten)]
-    pub(crate) agent: mesos_slave::Flags,
+    pub(crate) agent: mesos_slave::Config,
 }
 
 #[derive(Subcommand, Debug)]

@@ -34,16 +34,16 @@ pub(crate) fn master(args: MasterArgs, shown: ShownFlags, as_json: bool) -> Resu
     })
 }
 
-/// Runs an agent until it is told to end. What runs on it ends with it: at once, or before it when it is told so.
+/// Runs an agent until a signal stops it.
 pub(crate) fn agent(args: AgentArgs, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
     check_agent(&args, &shown)?;
     hold_back_all()?;
-    let launcher = Arc::new(ProcessLauncher::new("/proc/self/exe").map_err(Failure::new)?);
+    let launcher = Arc::new(ProcessLauncher::recoverable("/proc/self/exe", args.agent.runtime_dir()).map_err(Failure::new)?);
     let machine = launcher.clone();
     let wind_down: WindDown = |node| Box::pin(async move { mesos_slave::wind_down(&node).await });
     let lived = live(as_json, "agent", Some(wind_down), async {
         let node = args.bind.start(Role::Agent, AGENT_PORT, shown).await?;
-        let started = mesos_slave::start(&node, args.agent, machine).await;
+        let started = mesos_slave::start_with(&node, args.agent, machine).await;
         Ok((node, started?))
     });
     launcher.end();
@@ -52,7 +52,7 @@ pub(crate) fn agent(args: AgentArgs, shown: ShownFlags, as_json: bool) -> Result
 
 /// Validates an agent's flags, and that its MOUNT disks exist on this host.
 pub(crate) fn check_agent(args: &AgentArgs, shown: &ShownFlags) -> Result<(), Failure> {
-    args.agent.check().map_err(Failure::new)?;
+    args.agent.flags().check().map_err(Failure::new)?;
     let resources: Resources = shown.get("resources").map_or("", String::as_str).parse().map_err(Failure::new)?;
     let sources = resources.iter().filter_map(|resource| resource.disk()?.source.as_ref());
     let mut roots = sources.filter(|source| source.kind == DiskSourceKind::Mount).filter_map(|source| source.root.as_ref());

@@ -4,8 +4,8 @@
 //!           messages of the framework are not read); the steps of its task's life from what it waits for.
 //! Sends     `Register` every second until it is answered, and anew when the agent was silent; the oldest update that the
 //!           agent does not have, again every 5 s, so that none overtakes another one.
-//! Fails     when the agent's life is over, or says what no agent says; the task ends with it. Silence proves nothing: the task
-//!           goes on. When the agent's process has ended, this one is ended too.
+//! Fails     when the agent has exited, and the task ends with it. A checkpointing executor reconnects instead, until its
+//!           recovery timeout expires.
 
 mod task;
 #[cfg(test)]
@@ -19,6 +19,7 @@ use mesos_protocol::{
     messages::agent_executor::{ToAgent, ToExecutor},
     status::{Reason, Source, TaskState, TaskStatus},
     task::TaskInfo,
+    units::parse_duration,
 };
 
 use crate::{
@@ -29,6 +30,9 @@ use crate::{
 
 /// `Register` is sent again after this time until it is answered.
 pub const REGISTER_EVERY: Duration = secs(1);
+
+/// First delay before reconnecting to an agent. It grows with the outage, up to [`REGISTER_EVERY`].
+const RECONNECT_MIN: Duration = millis(100);
 
 /// Updates that the agent has not acknowledged are sent again after this time.
 pub const RESEND_EVERY: Duration = secs(5);
@@ -114,6 +118,12 @@ pub struct Executor {
     shutdown_grace_period: Duration,
     task: Option<Task>,
     updates: Updates,
+    /// How long to wait for a restarted agent. `None` without checkpointing.
+    recovery_timeout: Option<Duration>,
+    disconnected_at: Option<Duration>,
+    /// The recovery timeout has expired: the executor exits as soon as its task has ended.
+    abandoned: bool,
+    span: tracing::Span,
 }
 
 impl Actor for Executor {
@@ -124,7 +134,14 @@ impl Actor for Executor {
         ctx.port(Message::Agent);
         ctx.every(RESEND_EVERY, RESEND, || Message::Resend);
         ctx.every(TIDY_EVERY, TIDY, || Message::Tidy);
+        let variable = |name: &str| args.environment.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
+        let recovery_timeout = variable("MESOS_RECOVERY_TIMEOUT").filter(|_| variable("MESOS_CHECKPOINT") == Some("1"));
         let mut executor = Executor {
+            recovery_timeout: recovery_timeout.map(parse_duration).transpose().map_err(Exit::failed)?,
+            disconnected_at: None,
+            abandoned: false,
+            // A command executor has the id of its task.
+            span: tracing::info_span!("executor", task_id = %args.executor_id, framework_id = %args.framework_id, agent_id = variable("MESOS_SLAVE_ID")),
             framework_id: args.framework_id,
             executor_id: args.executor_id,
             container_id: args.container_id,
@@ -143,6 +160,7 @@ impl Actor for Executor {
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+let _span = self.span.clone().entered();
         match message {
             Message::Agent(sender, message) => return self.on_agent(&sender, message, ctx),
             Message::Register => self.on_register(ctx),
@@ -151,7 +169,7 @@ impl Actor for Executor {
             Message::Started(outcome) => self.on_started(outcome, ctx),
             Message::Ended(outcome) => self.on_ended(outcome, ctx),
             Message::Gone => self.on_gone(ctx),
-            Message::GraceOver => ctx.pipe(self.runner.kill(), |()| Message::Done),
+            Message::GraceOver => self.on_grace_over(ctx),
             Message::TooLong => self.on_too_long(ctx),
             Message::NeverAcknowledged => return Err(Exit::failed("the agent did not acknowledge the final update")),
             Message::Done => {}
@@ -160,10 +178,9 @@ impl Actor for Executor {
         Ok(())
     }
 
-    /// An agent that is gone takes everything along that could be done here; one whose node was only given up does not.
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match notice.relation {
-            Relation::Monitor(_) if notice.reason == Exit::NodeLost => {
+            Relation::Monitor(_) if notice.reason == Exit::NodeLost || self.recovery_timeout.is_some() => {
                 self.on_silence(ctx);
                 Ok(())
             }
@@ -187,7 +204,7 @@ impl Actor for Executor {
 impl Executor {
     fn on_agent(&mut self, sender: &Sender, message: ToExecutor, ctx: &mut Context<Self>) -> Result<(), Exit> {
         if !matches!(sender.role, Role::Agent | Role::Anyone) {
-            tracing::warn!(?sender, "only an agent tells an executor what to do");
+            tracing::warn!(?sender, "ignoring a message that is not from an agent");
             return Ok(());
         }
         match message {
@@ -212,10 +229,10 @@ impl Executor {
                 Ok(())
             }
             ToExecutor::Message { data } => {
-                tracing::info!(bytes = data.len(), "the framework's message is for executors of its own; it is not read");
+                tracing::info!(bytes = data.len(), "the command executor ignores framework messages");
                 Ok(())
             }
-            ToExecutor::Error { message } => Err(Exit::failed(format!("the agent says that it cannot go on: {message}"))),
+            ToExecutor::Error { message } => Err(Exit::failed(format!("the agent reported an error: {message}"))),
             ToExecutor::Heartbeat => Ok(()),
         }
     }
@@ -223,6 +240,9 @@ impl Executor {
     fn on_register(&mut self, ctx: &mut Context<Self>) {
         if self.registered {
             return;
+        }
+        if self.recovery_timeout.zip(self.outage(ctx)).is_some_and(|(timeout, outage)| outage >= timeout) {
+            return self.abandon(ctx);
         }
         if let Some(agent) = self.agent.receiver().filter(|_| !self.watches) {
             ctx.monitor(agent);
@@ -244,9 +264,10 @@ impl Executor {
 
     fn on_registered(&mut self, run: &ContainerId, grace: Duration, ctx: &mut Context<Self>) -> Result<(), Exit> {
         if *run != self.container_id {
-            return Err(Exit::failed(format!("the agent takes this run for {run}, but it is {}", self.container_id)));
+            return Err(Exit::failed(format!("the agent registered container {run}, but this is {}", self.container_id)));
         }
         (self.registered, self.shutdown_grace_period) = (true, grace);
+self.disconnected_at = None;
         ctx.cancel(REGISTER);
         self.expect_last(ctx);
         Ok(())
@@ -256,10 +277,16 @@ impl Executor {
     fn on_silence(&mut self, ctx: &mut Context<Self>) {
         self.watches = false;
         if std::mem::take(&mut self.registered) {
-            tracing::warn!("the agent is silent; the task goes on");
+            tracing::warn!("lost the connection to the agent; the task keeps running");
         }
         ctx.cancel(LAST);
-        ctx.after(REGISTER_EVERY, REGISTER, Message::Register);
+        self.disconnected_at.get_or_insert(ctx.clock().now());
+        let delay = (self.outage(ctx).unwrap_or_default() / 2).clamp(RECONNECT_MIN, REGISTER_EVERY);
+        ctx.after(delay, REGISTER, Message::Register);
+    }
+
+    fn outage(&self, ctx: &Context<Self>) -> Option<Duration> {
+        Some(ctx.clock().now().saturating_sub(self.disconnected_at?))
     }
 
     /// When all is over, an agent that is there has so long to take the last update.
@@ -321,6 +348,10 @@ impl Executor {
                 .at(ctx.clock().since_epoch())
                 .uuid(UpdateUuid::from_random(ctx.random().bytes()))
         };
+        tracing::debug!(%state, "sending a status update");
+        if self.task.as_ref().is_some_and(|task| task.is_over() && task.info.task_id == status.task_id) {
+            self.runner.save_status(&status);
+        }
         let first = self.updates.is_empty();
         self.updates.keep(status);
         if first {

@@ -19,6 +19,7 @@ use nix::sys::signal::SigSet;
 use crate::{
     command::{Args, Executor},
     runner::ProcessRunner,
+    supervisor,
 };
 
 /// So long the last messages may take to leave.
@@ -35,21 +36,23 @@ const ORPHANED: i32 = 143;
 ///
 /// To be called in a process with one thread, whose parent takes the executor's end as the end of its task.
 pub fn main(environment: Vec<(String, String)>, credential: Vec<u8>) -> u8 {
-    match run(environment, credential) {
-        Ok(Exit::Normal) => 0,
-        Ok(exit) => {
-            eprintln!("mesos executor: ended: {exit}");
-            1
-        }
-        Err(why) => {
-            eprintln!("mesos executor: {why}");
-            1
-        }
-    }
+    let cause = match std::panic::catch_unwind(|| run(environment, credential)) {
+        Ok(Ok(Exit::Normal)) => return 0,
+        Ok(Ok(exit)) => exit.to_string(),
+        Ok(Err(cause)) => cause,
+        // Libraries panic when they cannot start a thread.
+        Err(panic) => panic.downcast::<String>().map_or_else(|_| "panic".to_owned(), |text| *text),
+    };
+    supervisor::save_error(&cause);
+    eprintln!("mesos executor: {cause}");
+    1
 }
 
 fn run(environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Exit, String> {
     let told = |error: std::io::Error| error.to_string();
+    // The output pipes break when the supervisor dies, and this process must still kill the task then.
+    SigSet::from(Signal::SIGPIPE).thread_block().map_err(|error| format!("cannot block SIGPIPE: {error}"))?;
+    supervisor::connect().map_err(told)?;
     forbid_dumping().map_err(told)?;
     become_subreaper().map_err(told)?;
     end_with_parent()?;
@@ -64,18 +67,18 @@ fn end_with_parent() -> Result<(), String> {
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGTERM);
     // Threads that come later inherit this, so the signal reaches nobody but that thread.
-    signals.thread_block().map_err(|error| format!("SIGTERM cannot be held back: {error}"))?;
+    signals.thread_block().map_err(|error| format!("cannot block SIGTERM: {error}"))?;
     let wait = move || {
         if signals.wait().is_ok() {
             let killed = me().and_then(|me| kill_descendants(me, KILL_MAX));
             if let Err(error) = killed {
-                eprintln!("mesos executor: {error}");
+                supervisor::save_error(&error.to_string());
             }
             std::process::exit(ORPHANED);
         }
     };
     let thread = std::thread::Builder::new().name("parent".into()).spawn(wait);
-    thread.map(drop).map_err(|error| format!("no thread can be started: {error}"))
+    thread.map(drop).map_err(|error| format!("cannot start a thread: {error}"))
 }
 
 /// Who an executor is, as its environment says.
@@ -97,7 +100,7 @@ impl Identity {
             framework_id: FrameworkId::new(read("MESOS_FRAMEWORK_ID")?).map_err(|error| error.to_string())?,
             executor_id: ExecutorId::new(read("MESOS_EXECUTOR_ID")?).map_err(|error| error.to_string())?,
             container_id: ContainerId::new(read("MESOS_CONTAINER_ID")?).map_err(|error| error.to_string())?,
-            agent: agent.map_err(|_| format!("MESOS_AGENT_ENDPOINT is {endpoint:?}, which is no ip:port"))?,
+            agent: agent.map_err(|_| format!("MESOS_AGENT_ENDPOINT is {endpoint:?}, which is not ip:port"))?,
             sandbox: read("MESOS_DIRECTORY")?.into(),
         })
     }
@@ -151,6 +154,6 @@ mod tests {
         }
         let wrong = |name: &str| if name == "MESOS_AGENT_ENDPOINT" { Some("there".to_owned()) } else { find(name) };
         let wrong = Identity::from_environment(wrong);
-        assert!(wrong.unwrap_err().contains("no ip:port"));
+        assert!(wrong.unwrap_err().contains("not ip:port"));
     }
 }

@@ -9,13 +9,15 @@
 //! one state that is final, each kept and sent again until the agent has it.
 //!
 //! Invariants: after the final state nothing of the task is left; the credential that proves the executor to its agent
-//! stands in no environment, file or descriptor of a child; an executor whose agent is gone ends its task.
+//! stands in no environment, file or descriptor of a child; an executor whose agent is gone ends its task, at once or,
+//! with `MESOS_CHECKPOINT=1`, after `MESOS_RECOVERY_TIMEOUT`.
 
 pub mod command;
 mod entry;
 mod exit;
 pub mod kill_policy;
 pub mod runner;
+mod supervisor;
 mod updates;
 
 pub use entry::main;

@@ -5,7 +5,7 @@ mod scripted;
 
 use std::{future::Future, path::PathBuf, pin::Pin, process::ExitStatus};
 
-use mesos_protocol::task::CommandInfo;
+use mesos_protocol::{status::TaskStatus, task::CommandInfo};
 
 pub use process::ProcessRunner;
 pub use scripted::{ScriptedRunner, Write};
@@ -29,6 +29,19 @@ pub trait Runner: Send + Sync + 'static {
 
     /// Frees what ended children of ended parents still hold.
     fn tidy(&self) -> Boxed<()>;
+
+    /// Whether other processes of the task still run, after its first process has exited.
+    fn has_processes(&self) -> Boxed<bool> {
+        Box::pin(async { false })
+    }
+
+    /// Why some of the finished task's output is missing from its sandbox.
+    fn output_error(&self) -> Option<String> {
+        None
+    }
+
+    /// Saves the terminal status update for an agent that returns after the executor has exited.
+    fn save_status(&self, _status: &TaskStatus) {}
 }
 
 /// What is to be run.

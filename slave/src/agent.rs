@@ -2,9 +2,18 @@
 //!
 //! Receives  the master's and the executors' words through its doors; what containers and kept updates have to tell.
 //! Sends     what each line's messages say; every send is without waiting, so nobody waits for anybody.
-//! Fails     only when the containerizer is gone; its next life, and one that the master ended, destroys what the former
-//!           one left, forgets its tasks and registers as a new agent, and the master reports the tasks as lost.
+//! Fails     together with its sibling actors. Its next incarnation recovers from the checkpoint.
 
+/// Enters a span with the ids of a task, its framework and this agent.
+macro_rules! task_span {
+    ($name:literal, $agent:expr, $key:expr) => {{
+        let agent_id = $agent.membership.agent_id.as_ref().map(tracing::field::display);
+        tracing::info_span!($name, task_id = %$key.1, framework_id = %$key.0, agent_id).entered()
+    }};
+}
+
+mod commit;
+mod recover;
 mod containers;
 mod ending;
 mod executors;
@@ -26,6 +35,7 @@ use libprocess::{
     prelude::*,
 };
 use mesos_containerizer::{Ended, LaunchError, Launcher, container::Launched, containerizer};
+use mesos_detector::Detector;
 use mesos_protocol::{
     agent::AgentInfo,
     ids::{AgentId, ClusterId, ContainerId, Term},
@@ -36,7 +46,7 @@ use mesos_protocol::{
 };
 
 use crate::{
-    Flags,
+    Config, checkpoint,
     metrics::{Levels, Metrics},
     state::State,
     status_updates::{self, News, TaskKey},
@@ -61,10 +71,11 @@ const RESEND: Key = Key("resend");
 /// What an agent needs to start.
 #[derive(Clone)]
 pub(crate) struct Args {
-    /// Its flags.
-    pub flags: Arc<Flags>,
-    /// Where the master is: HOST:PORT.
-    pub master: String,
+    pub config: Arc<Config>,
+    pub detector: Detector,
+    pub boot_id: Option<String>,
+    /// `None` if the agent stores nothing.
+    pub checkpoint: Option<Pid<checkpoint::Message>>,
     /// Folder of sandboxes.
     pub work_dir: PathBuf,
     /// What it says of itself, without an id.
@@ -86,10 +97,16 @@ pub(crate) enum Message {
     Executor(Sender, agent_executor::ToAgent),
     /// From the keeper of updates.
     Updates(News),
-    /// What former lives left is gone.
-    Emptied(Result<(), AskError>),
-    /// The master's address was looked up.
-    Found(Result<std::net::SocketAddr, String>),
+    /// The containers from before the agent left its cluster are gone.
+    Emptied(Result<(), Exit>),
+    /// A search for the leading master has finished.
+    Found(Result<std::net::SocketAddr, mesos_detector::Error>),
+    /// A batch is on disk, or the checkpoint actor has failed.
+    Committed(bool),
+    /// The journal cannot write for this reason, and keeps trying.
+    Stalled(String),
+    /// A checkpointed container needs a new actor.
+    Reattach(ContainerId),
     /// It is time to register (again).
     Register,
     /// The master did not ping for too long.
@@ -156,8 +173,12 @@ pub(crate) struct Agent {
     args: Args,
     phase: Phase,
     membership: Membership,
-    /// Tries to register since it was connected.
-    tries: u32,
+    attempts: register::Attempts,
+    /// A search for the leader is under way.
+    searching: bool,
+    /// The last leader that was found.
+    leader: Option<std::net::SocketAddr>,
+    commits: commit::Commits,
     master: Outbox<Agent, ToMaster>,
     /// The master's life that is watched.
     watched: Option<(u64, Pid<ToMaster>)>,
@@ -187,7 +208,7 @@ impl Actor for Agent {
         let mut agent = Agent {
             phase: Phase::Recovering,
             membership: Membership::default(),
-            tries: 0,
+            attempts: register::Attempts::default(), searching: false, leader: None, commits: commit::Commits::default(),
             master: Outbox::new(TO_MASTER_MAX, outbox(To::Master)),
             watched: None,
             ping_timeout: Duration::ZERO,
@@ -200,7 +221,7 @@ impl Actor for Agent {
             metrics: Metrics::new(&ctx.node()),
             args,
         };
-        agent.start_over(ctx);
+        agent.recover(ctx).await?;
         Ok(agent)
     }
 
@@ -209,22 +230,27 @@ impl Actor for Agent {
             Message::Master(sender, message) => self.on_master(&sender, message, ctx),
             Message::Executor(sender, message) => self.on_executor(&sender, message, ctx),
             Message::Updates(news) => self.on_news(news, ctx),
-            Message::Emptied(outcome) => self.on_emptied(outcome, ctx),
+            Message::Emptied(outcome) => outcome.map(|()| self.join(ctx))?,
+            Message::Committed(true) => self.on_committed(ctx),
+            Message::Committed(false) => return Err(Exit::failed("the checkpoint actor has failed")),
+            Message::Stalled(cause) => self.on_stalled(cause),
+            Message::Reattach(container_id) => self.launch_container(&container_id, ctx),
             Message::Found(found) => self.on_found(found, ctx),
             Message::Register => self.on_register(ctx),
-            Message::Silence => self.disconnect("the master did not ping for too long", ctx),
+            Message::Silence => self.disconnect("no ping from the master", ctx),
             Message::Resend => self.on_resend(ctx),
             Message::Launched(container_id, outcome, over) => self.on_launched(&container_id, outcome, over, ctx),
             Message::Ended(container_id, outcome) => self.on_ended(&container_id, outcome, ctx),
             Message::NotRegistered(container_id) => self.on_not_registered(&container_id, ctx),
             Message::NotEnded(container_id) => self.destroy(&container_id, ctx),
-            Message::StopAccepting(done) => self.on_stop_accepting(done),
-            Message::Drain(done) => self.on_drain(done, ctx),
+            Message::StopAccepting(done) => self.on_stop_accepting(done, ctx),
+            Message::Drain(done) => self.on_drain(done),
             Message::WindDown(done) => self.on_wind_down(done, ctx),
             Message::Http(view, request, reply) => self.on_http(view, &request, reply, ctx),
             Message::Done => {}
             Message::Room(to, room) => self.on_room(&to, room, ctx),
         }
+self.commit(ctx);
         self.end_wind_down();
         Ok(())
     }
@@ -237,8 +263,9 @@ impl Actor for Agent {
         Ok(())
     }
 
-    /// The master need not wait for its silence.
+    /// Unregisters an agent that will not return under its id.
     async fn stop(&mut self, _why: &Exit, _ctx: &mut Context<Self>) {
+if self.args.checkpoint.is_some() && !self.ending.leaving { return; }
         if let (Some(agent_id), Some(master)) = (self.membership.agent_id.clone(), self.master.receiver()) {
             // If it is lost, the master finds the agent to be silent.
             let _ = master.tell(ToMaster::Unregister { agent_id });

@@ -20,11 +20,11 @@ pub(crate) struct Whose<'a> {
     pub(crate) agent: SocketAddr,
     pub(crate) sandbox: &'a Path,
     pub(crate) shutdown_grace_period: Duration,
+    /// Set if the executor is checkpointed.
+    pub(crate) recovery_timeout: Option<Duration>,
 }
 
 /// All variables of an executor, by name: those of the agent's flag, and above them what every executor is told.
-///
-/// `MESOS_CHECKPOINT` is 0: an executor ends with its agent, there is nothing that it could wait for.
 pub(crate) fn of_executor(whose: Whose<'_>, flag: Option<&BTreeMap<String, String>>) -> Vec<(String, String)> {
     let sandbox = whose.sandbox.to_string_lossy();
     let mut variables = flag.cloned().unwrap_or_default();
@@ -38,13 +38,14 @@ pub(crate) fn of_executor(whose: Whose<'_>, flag: Option<&BTreeMap<String, Strin
         ("MESOS_SLAVE_ID", whose.agent_id.to_string()),
         ("MESOS_SLAVE_PID", format!("slave(1)@{}", whose.agent)),
         ("MESOS_AGENT_ENDPOINT", whose.agent.to_string()),
-        ("MESOS_CHECKPOINT", "0".to_owned()),
+        ("MESOS_CHECKPOINT", u8::from(whose.recovery_timeout.is_some()).to_string()),
         ("MESOS_HTTP_COMMAND_EXECUTOR", "0".to_owned()),
         ("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", display_duration(whose.shutdown_grace_period)),
         ("LIBPROCESS_PORT", "0".to_owned()),
     ] {
         variables.insert(name.to_owned(), value);
     }
+    variables.extend(whose.recovery_timeout.map(|timeout| ("MESOS_RECOVERY_TIMEOUT".to_owned(), display_duration(timeout))));
     variables.into_iter().collect()
 }
 
@@ -62,6 +63,7 @@ mod tests {
             agent: "10.0.0.7:5051".parse().unwrap(),
             sandbox: Path::new("/var/lib/mesos/s"),
             shutdown_grace_period: Duration::from_secs(5),
+recovery_timeout: None,
         };
         let flag = [("LANG", "C"), ("MESOS_SLAVE_ID", "other")].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let variables: BTreeMap<_, _> = of_executor(whose, Some(&flag.into())).into_iter().collect();

@@ -1,14 +1,12 @@
 //! The agent's flags: names, defaults and meaning as in Mesos.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ArgAction;
 use mesos_protocol::attributes::Attributes;
 use mesos_protocol::flags;
-use mesos_protocol::messages::MASTER_PORT;
 use mesos_protocol::roles::Role;
 use mesos_protocol::units::parse_duration;
 
@@ -98,9 +96,7 @@ impl Flags {
     pub fn check(&self) -> Result<(String, PathBuf), String> {
         let master = self.master.clone().filter(|master| !master.is_empty());
         let master = master.ok_or("an agent needs a master to register with: set --master=HOST:PORT")?;
-        let master = with_port(&master).ok_or_else(|| {
-            format!("--master={master} does not say where the master is: write HOST:PORT, such as 10.0.0.1:5050")
-        })?;
+        let master = mesos_detector::Detector::new(&master).map_err(|error| format!("--master: {error}"))?.to_string();
         let work_dir = self.work_dir.clone().filter(|work_dir| !work_dir.as_os_str().is_empty());
         let work_dir =
             work_dir.ok_or("an agent needs a directory for its sandboxes: set --work_dir, for instance /var/lib/mesos")?;
@@ -112,19 +108,6 @@ impl Flags {
         }
         self.resources.iter().try_for_each(|text| crate::resources::check(text, &self.default_role))?;
         Ok((master, work_dir))
-    }
-}
-
-/// The same with the port that masters have if none is said; none if it is no host.
-fn with_port(master: &str) -> Option<String> {
-    if let Ok(ip) = master.trim_matches(['[', ']']).parse::<IpAddr>() {
-        return Some(SocketAddr::new(ip, MASTER_PORT).to_string());
-    }
-    match master.rsplit_once(':') {
-        None => Some(format!("{master}:{MASTER_PORT}")),
-        Some((host, port)) => {
-            (!host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)).then(|| master.to_owned())
-        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The agent: offers the resources of a machine and runs tasks on it.
 //!
 //! ```text
-//!  agent node (rest_for_one): status_updates ─▶ containerizer ─▶ agent
+//!  agent node (one_for_all): checkpoint, status_updates, containerizer, gc, agent
 //!
 //!              doors   ┌────────────────────────────┐ Launch, Destroy     ┌───────────────┐
 //!   master ───────────▶│ agent                      │────────────────────▶│ containerizer │─▶ container(id) ─▶ Launcher
@@ -9,7 +9,7 @@
 //!                      │  executors, updates        │                     └───────────────┘
 //!                      │  state.rs: what it knows   │ Update, Acknowledge ┌────────────────┐
 //!                      │                            │────────────────────▶│ status_updates │
-//!                      └────────────────────────────┘◀─ Kept, Send ───────└────────────────┘
+//!                      └────────────────────────────┘◀─ Send, Delivered ──└────────────────┘
 //! ```
 //!
 //! | Question | File |
@@ -18,14 +18,18 @@
 //! | What is checked before a task starts? | `agent/run_task.rs` |
 //! | What are tasks told whose executor ends? | `agent/containers.rs` |
 //! | How are status updates retried? | `status_updates/streams.rs` |
+//! | What is stored, and when? | `checkpoint.rs`, `agent/commit.rs` |
+//! | What happens after a restart? | `agent/recover.rs` |
 //! | What does the agent offer? | `resources.rs` |
 //! | What does an executor find in its environment? | `environment.rs` |
 //!
-//! Invariants. No actor here waits for another one, whatever the bounds of the mailboxes are. Each task starts at most
-//! once and gets exactly one final update, which is kept until its framework has seen it. Nothing is kept on disk: when
-//! any of the three actors fails, the containers end, and the agent returns as a new one.
+//! Invariants: no message handler waits for another actor. Each task starts at most once and gets exactly one terminal update,
+//! which is kept until its framework acknowledges it. When one actor fails, all restart and recover as after a crash.
 
 mod agent;
+mod checkpoint;
+mod config;
+mod gc;
 mod credential;
 mod environment;
 mod flags;
@@ -39,8 +43,10 @@ use std::{sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
 use mesos_containerizer::{Containerizer, Launcher, Machine};
+use mesos_detector::Detector;
 use mesos_protocol::agent::AgentInfo;
 
+pub use config::Config;
 pub use flags::Flags;
 #[doc(hidden)]
 pub use flags::Planted;
@@ -49,36 +55,64 @@ pub use status_updates::{RETRY_FIRST, RETRY_MAX};
 /// So long containers may take to end with the agent.
 const CONTAINERS_END_WITHIN: Duration = Duration::from_secs(10);
 
-/// Starts an agent on a node: it looks for its master from now on. Its actors are `status_updates`, `containerizer` with
-/// a `container(...)` for each executor run, and `agent`; when the returned supervisor ends, restarts did not help.
+/// Starts an agent with the default recovery and garbage collection settings. See [`start_with`].
 ///
 /// # Errors
-/// Flags that are missing or do not fit together, a work folder that cannot be used, a name that is taken: a sentence
-/// that says what to do.
+/// As for [`start_with`].
 pub async fn start(node: &Node, flags: Flags, launcher: Arc<dyn Launcher>) -> Result<Supervisor, Exit> {
+    start_with(node, flags.into(), launcher).await
+}
+
+/// Starts an agent on a node. The returned supervisor restarts the agent's actors with a backoff.
+///
+/// If the launcher [keeps containers](Launcher::keeps_containers), the agent stores its state in the node's journal and
+/// recovers its id and tasks. With `--recover=cleanup`, it kills those tasks and shuts the node down.
+///
+/// # Errors
+/// Invalid flags, an unusable work directory, stored state that cannot be recovered, or a second agent on the node.
+pub async fn start_with(node: &Node, config: Config, launcher: Arc<dyn Launcher>) -> Result<Supervisor, Exit> {
+    let config = Arc::new(config);
+    let flags = &config.flags;
     let (master, work_dir) = flags.check().map_err(Exit::failed)?;
+    let detector = Detector::new(&master).map_err(Exit::failed)?;
     let machine = launcher.machine(work_dir.clone()).await?;
     let name = match flags.hostname_lookup {
         true => launcher.name_of(node.address().ip()).await.or(machine.hostname.clone()),
         false => None,
     };
-    let info = Arc::new(describe(node, &flags, &machine, name)?);
-    let supervisor = node.supervisor("slave").strategy(Strategy::RestForOne).intensity(3, Duration::from_secs(60));
-    let supervisor = supervisor.start().await?;
-    let flags = Arc::new(flags);
-    let planted = flags.planted;
-    let started = start_children(&supervisor, launcher, planted, |containerizer, status_updates, launcher| agent::Args {
-        flags,
-        master,
-        work_dir,
-        info,
-        launcher,
-        containerizer,
-        status_updates,
-    });
+    let info = Arc::new(describe(node, flags, &machine, name)?);
+    let durable = launcher.keeps_containers();
+    if durable {
+        checkpoint::open_journal(node, &work_dir, config.recovery.strict).await?;
+    }
+    // The backoff keeps the restart rate below the intensity, so a shortage of resources never ends the agent.
+    let supervisor = node.supervisor("slave").strategy(Strategy::OneForAll).intensity(100, mins(1));
+    let supervisor = supervisor.backoff(millis(50)..=secs(10)).start().await?;
+    let started = async {
+        let checkpoint = match durable {
+            true => Some(supervisor.child::<checkpoint::Checkpoint>("checkpoint", ()).shutdown(secs(1)).start().await?),
+            false => None,
+        };
+        let status_updates = supervisor.child::<status_updates::StatusUpdates>("status_updates", flags.planted).start().await?;
+        let containerizer = supervisor.child::<Containerizer>("containerizer", launcher.clone());
+        let containerizer = containerizer.shutdown(CONTAINERS_END_WITHIN).start().await?;
+        let gc = gc::GarbageCollector { launcher: launcher.clone(), work_dir: work_dir.clone(), flags: config.gc };
+        // Before the agent, whose recovery may wait for disk space.
+        supervisor.child::<gc::GarbageCollector>("gc", gc).start().await?;
+        let (config, boot_id) = (config.clone(), launcher.boot_id());
+        let args = agent::Args { config, detector, work_dir, info, boot_id, launcher, containerizer, status_updates, checkpoint };
+        supervisor.child::<agent::Agent>("agent", args).start().await
+    };
     if let Err(why) = started.await {
         node.stop(&supervisor.pid(), CONTAINERS_END_WITHIN).await;
         return Err(why.into());
+    }
+    if config.recovery.recover == config::Recover::Cleanup {
+        let agent = node.clone();
+        node.run_beside(async move {
+            wind_down(&agent).await;
+            agent.shut_down(CONTAINERS_END_WITHIN).await;
+        });
     }
     Ok(supervisor)
 }
@@ -92,19 +126,6 @@ pub async fn wind_down(node: &Node) {
         // An agent that failed meanwhile has no executors either.
         let _over = wound_down.await;
     }
-}
-
-async fn start_children(
-    supervisor: &Supervisor,
-    launcher: Arc<dyn Launcher>,
-    planted: Planted,
-    args: impl FnOnce(Pid<mesos_containerizer::Message>, Pid<status_updates::Message>, Arc<dyn Launcher>) -> agent::Args,
-) -> Result<(), SpawnError> {
-    let updates = supervisor.child::<status_updates::StatusUpdates>("status_updates", planted).start().await?;
-    let containerizer = supervisor.child::<Containerizer>("containerizer", launcher.clone());
-    let containerizer = containerizer.shutdown(CONTAINERS_END_WITHIN).start().await?;
-    supervisor.child::<agent::Agent>("agent", args(containerizer, updates, launcher)).start().await?;
-    Ok(())
 }
 
 /// What the agent says of itself; `name` is what the machine is called.

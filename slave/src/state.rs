@@ -6,6 +6,7 @@ use std::{
 };
 
 use libprocess::{Address, Outbox, Pid};
+use mesos_containerizer::{ContainerConfig, Sandbox};
 use mesos_protocol::{
     container::ContainerStatus,
     executor::ExecutorInfo,
@@ -52,6 +53,8 @@ pub(crate) struct Framework {
 pub(crate) enum Phase {
     /// Its container is being made; it has not registered yet.
     Registering,
+    /// It was recovered, and may run its task, but has not registered with this incarnation of the agent.
+    Reconnecting,
     /// It registered.
     Running,
     /// It was told to end, or its container is being destroyed.
@@ -63,7 +66,7 @@ pub(crate) enum Phase {
 impl Phase {
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Phase::Registering => "REGISTERING",
+            Phase::Registering | Phase::Reconnecting => "REGISTERING",
             Phase::Running => "RUNNING",
             Phase::Terminating => "TERMINATING",
             Phase::Terminated => "TERMINATED",
@@ -77,6 +80,10 @@ pub(crate) struct Executor {
     pub(crate) container_id: ContainerId,
     /// Its sandbox.
     pub(crate) directory: String,
+    /// Kept for attaching to the container again.
+    pub(crate) config: Box<ContainerConfig>,
+    /// The agent has asked for the container to be destroyed.
+    pub(crate) destroying: bool,
     phase: Phase,
     levels: Levels,
     counted: Counted,
@@ -110,6 +117,8 @@ pub(crate) struct Entry {
     /// As it is remembered and reported.
     pub(crate) task: Task,
     pub(crate) executor_id: ExecutorId,
+    /// The task and its updates are written to the journal.
+    pub(crate) checkpointed: bool,
     /// It was sent to its executor.
     pub(crate) sent: bool,
     /// Its executor reported on it: it need not be sent again.
@@ -131,6 +140,7 @@ impl Entry {
             task,
             executor_id: info.executor_id(),
             info,
+checkpointed: false,
             sent: false,
             heard: false,
             kill: None,
@@ -144,8 +154,8 @@ impl Entry {
     }
 
     /// Takes an update into account; false if it was before, or if the task was over already.
-    pub(crate) fn take(&mut self, status: &TaskStatus, uuid: UpdateUuid) -> bool {
-        if self.is_over() || !self.seen.insert(uuid) {
+    pub(crate) fn take(&mut self, status: &TaskStatus) -> bool {
+        if self.is_over() || !status.uuid.is_some_and(|uuid| self.seen.insert(uuid)) {
             return false;
         }
         self.task.state = status.state;
@@ -172,21 +182,22 @@ impl Framework {
     }
 
     /// A task that came just now.
-    pub(crate) fn add_task(&mut self, framework_id: &FrameworkId, info: Arc<TaskInfo>) {
-        self.tasks.insert(info.task_id.clone(), Entry::new(framework_id, info, &self.levels));
+    pub(crate) fn add_task(&mut self, framework_id: &FrameworkId, info: Arc<TaskInfo>) -> &mut Entry {
+        self.tasks.entry(info.task_id.clone()).or_insert_with(|| Entry::new(framework_id, info, &self.levels))
     }
 
     /// An executor whose container is being made.
     pub(crate) fn add_executor(
         &mut self,
         info: ExecutorInfo,
-        container_id: ContainerId,
-        directory: String,
+config: ContainerConfig,
         outbox: Outbox<Agent, ToExecutor>,
     ) {
         let executor = Executor {
-            container_id,
-            directory,
+container_id: config.container_id.clone(),
+directory: config.sandbox.path().to_string_lossy().into_owned(),
+config: Box::new(config),
+destroying: false,
             phase: Phase::Registering,
             levels: self.levels.clone(),
             counted: self.levels.executor(Phase::Registering),
@@ -200,7 +211,16 @@ impl Framework {
 
     /// What a task is told to be that never ran here: TASK_DROPPED for frameworks that tell kinds of loss apart.
     pub(crate) fn dropped(&self) -> TaskState {
-        if self.info.is_partition_aware() { TaskState::Dropped } else { TaskState::Dropped.without_partition_awareness() }
+        self.translate(TaskState::Dropped)
+    }
+
+    /// Only partition-aware frameworks tell the kinds of TASK_LOST apart.
+    pub(crate) fn translate(&self, state: TaskState) -> TaskState {
+        if self.info.is_partition_aware() { state } else { state.without_partition_awareness() }
+    }
+
+    pub(crate) fn runs_tasks_in(&self, executor_id: &ExecutorId) -> bool {
+        self.tasks.values().any(|entry| entry.executor_id == *executor_id && !entry.is_over())
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -281,14 +301,16 @@ impl State {
         used
     }
 
-    /// Forgets executors that ended and have no task left, and frameworks that have nothing left.
-    pub(crate) fn tidy(&mut self, framework_id: &FrameworkId) {
+    /// Forgets executors that ended and have no task left, and frameworks that have nothing left. Calls `release`
+    /// for each forgotten executor.
+    pub(crate) fn tidy(&mut self, framework_id: &FrameworkId, release: impl Fn(&Sandbox)) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
         let busy: BTreeSet<_> = framework.tasks.values().map(|entry| &entry.executor_id).collect();
         let (containers, speakers) = (&mut self.containers, &mut self.speakers);
         framework.executors.retain(|executor_id, executor| {
             let stays = executor.phase != Phase::Terminated || busy.contains(executor_id);
             if !stays {
+release(&executor.config.sandbox);
                 containers.remove(&executor.container_id);
                 speakers.retain(|_, container_id| *container_id != executor.container_id);
             }

@@ -1,9 +1,8 @@
 //! Status updates: keeps each update of a task until its framework has seen it.
 //!
 //! Receives  `Attach` from each new life of the agent; `Update`, `Acknowledge`, `Pause`, `Resume`, `Resend`, `Forget` from it.
-//! Answers   each `Update` with `Kept`, at once: from then on the agent answers for it.
 //! Sends     `Send` for the oldest update of each task, again with growing pauses, and `Delivered` once it was acknowledged.
-//! Fails     together with the agent: what is kept here stands on no disk, so the tasks end with it.
+//! Fails     together with the agent: recovery refills the streams from the checkpoint.
 
 mod streams;
 
@@ -76,13 +75,6 @@ pub(crate) enum News {
         key: TaskKey,
         /// The update.
         status: Box<TaskStatus>,
-    },
-    /// This update is kept.
-    Kept {
-        /// Of which task.
-        key: TaskKey,
-        /// Which.
-        uuid: UpdateUuid,
     },
     /// The framework has seen this update.
     Delivered {
@@ -165,7 +157,7 @@ impl StatusUpdates {
     fn on_update(&mut self, framework_id: FrameworkId, status: TaskStatus, ctx: &mut Context<Self>) {
         let key = (framework_id, status.task_id.clone());
         let Some(uuid) = status.uuid else {
-            tracing::warn!(task = %key.1, "an update without a uuid cannot be acknowledged and is not kept");
+            tracing::warn!(task = %key.1, "ignoring a status update without a uuid");
             return;
         };
         let effects = self.streams.update(&key, status, uuid);
@@ -188,7 +180,6 @@ impl StatusUpdates {
                     }
                     News::Send { key, status }
                 }
-                Effect::Kept { uuid } => News::Kept { key, uuid },
                 Effect::Delivered { uuid, last } => {
                     ctx.cancel(timer(&key));
                     News::Delivered { key, uuid, last }

@@ -7,7 +7,7 @@ use mesos_protocol::{
     container::Secret,
     framework::{FrameworkCapability, FrameworkInfo},
     ids::TaskId,
-    status::TaskState,
+    status::{Reason, TaskState},
     task::{CommandInfo, KillPolicy, TaskInfo, VariableValue},
 };
 
@@ -17,6 +17,11 @@ use crate::{
     kill_policy::{self, Kill},
     runner::{Started, TaskCommand},
 };
+
+/// Interval for checking whether all processes have exited during the grace period.
+const POLL_INTERVAL: std::time::Duration = millis(20);
+
+const ABANDONED: &str = "the agent did not return within --recovery_timeout";
 
 /// Where the task stands.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,6 +45,8 @@ pub(super) struct Task {
     hears_killing: bool,
     kill: Option<Kill>,
     timed_out: bool,
+    /// It was killed because the recovery timeout expired.
+    abandoned: bool,
 }
 
 impl Task {
@@ -71,7 +78,7 @@ impl Executor {
         };
         let environment = task_environment(&self.environment, &command, &info);
         let hears_killing = framework.has(FrameworkCapability::TaskKillingState);
-        self.task = Some(Task { info, phase: Phase::Launching, hears_killing, kill: None, timed_out: false });
+        self.task = Some(Task { info, phase: Phase::Launching, hears_killing, kill: None, timed_out: false, abandoned: false });
         self.report(task_id, TaskState::Starting, None, None, ctx);
         let command = TaskCommand { command, environment, sandbox: self.sandbox.clone() };
         ctx.pipe(self.runner.start(command), Message::Started);
@@ -106,24 +113,51 @@ impl Executor {
     pub(super) fn on_ended(&mut self, outcome: Result<ExitStatus, String>, ctx: &mut Context<Self>) {
         let Some(task) = self.task.as_mut() else { return };
         task.phase = Phase::Ending(outcome);
-        ctx.cancel(GRACE);
         ctx.cancel(COMPLETION);
-        // What the command left running belongs to the task, which is over.
+        // A shell dies of SIGTERM at once, but its children get the whole grace period.
+        let in_grace = task.kill.is_some_and(|kill| !kill.left(ctx.clock().now()).is_zero());
+        let (runner, node) = (self.runner.clone(), ctx.node());
+        let gone = async move {
+            while in_grace && runner.has_processes().await {
+                node.sleep(POLL_INTERVAL).await;
+            }
+            runner.kill().await;
+        };
+        ctx.pipe(gone, |()| Message::Gone);
+    }
+
+    pub(super) fn on_grace_over(&mut self, ctx: &mut Context<Self>) {
         ctx.pipe(self.runner.kill(), |()| Message::Gone);
+    }
+
+    /// The recovery timeout has expired: kills the task, then exits.
+    pub(super) fn abandon(&mut self, ctx: &mut Context<Self>) {
+        self.abandoned = true;
+        let Some(task) = self.task.as_mut().filter(|task| !task.is_over()) else { return ctx.exit(Exit::failed(ABANDONED)) };
+        task.abandoned |= task.kill.is_none() && matches!(task.phase, Phase::Launching | Phase::Running);
+        self.on_shutdown(ctx);
     }
 
     pub(super) fn on_gone(&mut self, ctx: &mut Context<Self>) {
         let Some(task) = self.task.as_ref() else { return };
         let Phase::Ending(outcome) = &task.phase else { return };
+        if task.abandoned {
+            let message = format!("Task killed because {ABANDONED}");
+            return self.finish(TaskState::Gone, Some(Reason::ExecutorReregistrationTimeout), message, ctx);
+        }
         let circumstances = Circumstances { timed_out: task.timed_out, killed: task.kill.is_some() };
-        let (state, reason, message) = conclude(outcome, circumstances);
+        let (state, reason, message) = match (conclude(outcome, circumstances), self.runner.output_error()) {
+            // The task wrote to a pipe, so it could not see the error itself.
+            ((TaskState::Finished, ..), Some(error)) => (TaskState::Failed, None, format!("Command succeeded, but its output is incomplete: {error}")),
+            (concluded, _) => concluded,
+        };
         self.finish(state, reason, message, ctx);
     }
 
     pub(super) fn on_kill(&mut self, task_id: &TaskId, policy: Option<KillPolicy>, ctx: &mut Context<Self>) {
         let Some(task) = self.task.as_ref().filter(|task| task.info.task_id == *task_id) else {
             // Its launch was lost while the agent was silent. Both come again, in their order.
-            return tracing::info!(task = %task_id, "a task is to be killed that was not launched");
+            return tracing::info!(task = %task_id, "ignoring a kill for a task that was not launched");
         };
         let grace = kill_policy::grace(policy, task.info.kill_policy);
         self.kill(grace, ctx);
@@ -149,13 +183,14 @@ impl Executor {
     fn kill(&mut self, grace: std::time::Duration, ctx: &mut Context<Self>) {
         let now = ctx.clock().now();
         let Some(task) = self.task.as_mut() else { return };
-        if !matches!(task.phase, Phase::Launching | Phase::Running) {
-            return;
-        }
+if task.is_over() { return; }
         if let Some(kill) = task.kill.as_mut() {
             if let Some(left) = kill.again(now, grace) {
                 ctx.after(left, GRACE, Message::GraceOver);
             }
+            return;
+        }
+        if !matches!(task.phase, Phase::Launching | Phase::Running) {
             return;
         }
         task.kill = Some(Kill::begin(now, grace));
@@ -174,15 +209,17 @@ impl Executor {
     fn finish(
         &mut self,
         state: TaskState,
-        reason: Option<mesos_protocol::status::Reason>,
+        reason: Option<Reason>,
         message: String,
         ctx: &mut Context<Self>,
     ) {
         let Some(task) = self.task.as_mut() else { return };
         task.phase = Phase::Over;
+ctx.cancel(GRACE);
         let task_id = task.info.task_id.clone();
         self.report(task_id, state, reason, Some(message), ctx);
         self.expect_last(ctx);
+if self.abandoned { ctx.exit(Exit::failed(ABANDONED)); }
     }
 }
 

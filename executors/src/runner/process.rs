@@ -4,11 +4,12 @@ use std::{io, time::Duration};
 
 use libprocess::os::{
     blocking,
-    process::{Launch, Output, Signal, descendants, kill_descendants, me, reap_orphans, signal},
+    process::{Launch, Output, Signal, descendants, has_children, kill_descendants, me, reap_orphans, signal},
 };
-use mesos_protocol::task::CommandInfo;
+use mesos_protocol::{status::TaskStatus, task::CommandInfo};
 
 use super::{Boxed, Runner, Started, TaskCommand};
+use crate::supervisor;
 
 /// So long it tries to kill what is left; beyond that the process above this one goes on.
 const KILL_MAX: Duration = Duration::from_secs(5);
@@ -38,7 +39,7 @@ impl Runner for ProcessRunner {
             for process in descendants(me()?)? {
                 // One that may not be signalled is killed later by the process above, which may.
                 if let Err(error) = signal(process.id, Signal::SIGTERM) {
-                    tracing::warn!(%error, "a process of the task was not asked to end");
+                    tracing::warn!(%error, "cannot send SIGTERM to a process of the task");
                 }
             }
             Ok(())
@@ -46,14 +47,27 @@ impl Runner for ProcessRunner {
     }
 
     fn kill(&self) -> Boxed<()> {
-        told("processes of the task are left", || {
-            kill_descendants(me()?, KILL_MAX)?;
-            reap_orphans(&[]).map(drop)
+        told("cannot clean up the task", || {
+            let killed = kill_descendants(me()?, KILL_MAX).and_then(|_| reap_orphans(&[]));
+            killed.and(supervisor::flush_output())
         })
     }
 
+    fn has_processes(&self) -> Boxed<bool> {
+        let found = blocking::run(|| reap_orphans(&[]).map(|_| has_children()));
+        Box::pin(async move { found.await.unwrap_or(true) })
+    }
+
+    fn output_error(&self) -> Option<String> {
+        supervisor::output_error()
+    }
+
+    fn save_status(&self, status: &TaskStatus) {
+        supervisor::save_status(status);
+    }
+
     fn tidy(&self) -> Boxed<()> {
-        told("ended processes were not cleared away", || reap_orphans(&[]).map(drop))
+        told("cannot reap exited processes", || reap_orphans(&[]).map(drop))
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Receives  `Begin` once, `Destroy` at any time; `Launched` and `Ended` from what it waits for.
 //! Answers   `Begin` twice: when the container runs or was not started, and when it ended.
-//! Fails     never by itself; when it does, dropping what it holds destroys the container.
+//! Fails     never by itself; when it does, dropping what it holds destroys the container, unless the launcher keeps it.
 
 use std::sync::Arc;
 
@@ -62,6 +62,7 @@ enum Phase {
 pub struct Container {
     launcher: Arc<dyn Launcher>,
     phase: Phase,
+    checkpointed: bool,
 }
 
 impl Actor for Container {
@@ -69,7 +70,7 @@ impl Actor for Container {
     type Message = Message;
 
     async fn start(launcher: Arc<dyn Launcher>, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Container { launcher, phase: Phase::New })
+        Ok(Container { launcher, phase: Phase::New, checkpointed: false })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -92,8 +93,11 @@ impl Actor for Container {
         Inspection(serde_json::json!({ "phase": phase, "pid": pid }))
     }
 
-    /// Its processes end before the actor is gone.
+    /// Its processes end before the actor is gone, unless the launcher keeps them.
     async fn stop(&mut self, _why: &Exit, _ctx: &mut Context<Self>) {
+        if self.checkpointed && self.launcher.keeps_containers() {
+ return;
+ }
         if let Phase::Running { mut run, ended } = std::mem::replace(&mut self.phase, Phase::New) {
             run.destroy();
             ended.send(run.ended().await);
@@ -110,6 +114,7 @@ impl Container {
         ctx: &mut Context<Self>,
     ) {
         self.phase = Phase::Launching { destroy: false, launched, ended };
+self.checkpointed = config.is_checkpointed();
         let launch: Boxed<_> = self.launcher.launch(config);
         ctx.pipe(launch, Message::Launched);
     }

@@ -3,7 +3,7 @@
 //! Receives  `Launch`, `Destroy`, `DestroyAll` from the agent; the ends of its containers.
 //! Answers   `Launch` twice: when the container runs, and when it ended. A reply that is dropped unanswered means that the
 //!           container failed: its processes are gone, or are on their way.
-//! Fails     with the agent's supervision; all containers end with it.
+//! Fails     with the agent's supervision; containers end with it, unless the launcher keeps them.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -71,7 +71,11 @@ impl Actor for Containerizer {
     }
 
     async fn exited(&mut self, notice: ExitNotice, _ctx: &mut Context<Self>) -> Result<(), Exit> {
-        self.containers.retain(|_, container| container.erase() != notice.pid.clone().with_life(None));
+        let name = notice.pid.address().name;
+        let id = name.strip_prefix("container(").and_then(|rest| ContainerId::new(rest.strip_suffix(')')?).ok());
+        if let Some(id) = id {
+            self.containers.remove(&id);
+        }
         if self.containers.is_empty() {
             self.emptied.drain(..).for_each(|done| done.send(()));
         }

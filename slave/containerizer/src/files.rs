@@ -38,17 +38,22 @@ pub struct Entry {
 }
 
 /// Why a file or folder was not read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
     /// It is not there.
+    #[error("there is no {0}")]
     Missing(String),
     /// It is a folder or something else than a file, where a file is needed.
+    #[error("{0} is not a regular file; use /files/browse for a directory")]
     NotAFile(String),
     /// It is no folder, where one is needed.
+    #[error("a component of {0} is not a directory")]
     NotAFolder(String),
     /// A link on its way leads out of the sandbox.
+    #[error("{0} leads out of its sandbox")]
     Outside(String),
     /// The machine said this.
+    #[error("{0}")]
     Failed(String),
 }
 
@@ -57,7 +62,7 @@ impl FileError {
         match error.kind() {
             io::ErrorKind::NotFound => FileError::Missing(path.to_string()),
             io::ErrorKind::NotADirectory => FileError::NotAFolder(path.to_string()),
-            _ => FileError::Failed(format!("{path} was not read: {error}")),
+            _ => FileError::Failed(format!("cannot read {path}: {error}")),
         }
     }
 
@@ -71,20 +76,6 @@ impl FileError {
         }
     }
 }
-
-impl fmt::Display for FileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            FileError::Missing(path) => write!(f, "there is no {path}"),
-            FileError::NotAFile(path) => write!(f, "{path} is no file that can be read; browse it if it is a folder"),
-            FileError::NotAFolder(path) => write!(f, "{path} leads through something that is no folder"),
-            FileError::Outside(path) => write!(f, "{path} leads out of its sandbox"),
-            FileError::Failed(why) => f.write_str(why),
-        }
-    }
-}
-
-impl std::error::Error for FileError {}
 
 impl fmt::Display for SandboxPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

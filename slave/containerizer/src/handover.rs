@@ -6,14 +6,26 @@ use std::io::{self, Read, Write};
 use libprocess::os::process::Account;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::launcher::Credential;
+use crate::{launcher::Credential, record::{Exited, Processes}};
+
+/// Version of [`Handover`] and all that follows on the socket.
+pub(crate) const VERSION: u32 = 2;
+
+/// A byte from the agent: the container is recorded, and keeps running when the socket closes.
+pub(crate) const DETACH: u8 = b'D';
+
+/// A byte from the agent: destroy the container.
+pub(crate) const DESTROY: u8 = b'K';
 
 /// Longest value, in bytes: environments may be large.
 pub(crate) const LENGTH_MAX: usize = 8 << 20;
 
-/// The first and only value from the agent. When the socket closes after it, the container is to be destroyed.
+/// The first and only value from the agent. Only [`DETACH`] and [`DESTROY`] follow.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Handover {
+    pub(crate) version: u32,
+    /// The container record, to which the supervisor appends the exit status.
+    pub(crate) record: std::path::PathBuf,
     /// All of its environment.
     pub(crate) environment: Vec<(String, String)>,
     /// Its working folder, where its output goes to `stdout` and `stderr`.
@@ -29,25 +41,18 @@ pub(crate) struct Handover {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Report {
     /// The executor runs.
-    Started {
-        /// Its number.
-        pid: i32,
-        /// When it started, in clock ticks since the machine started.
-        started: u64,
-    },
+    Started(Processes),
     /// The executor could not be started, for this reason; nothing else follows.
     Failed(String),
-    /// The executor ended with this status, as `wait` gives it, and nothing of its tree is left.
-    Ended(i32),
-    /// The executor ended with this status, and some of its tree could not be killed.
-    Left(i32, String),
+    /// The executor has exited, and its process tree was killed.
+    Exited(Exited),
 }
 
 /// One value with its length before it.
 pub(crate) fn frame(value: &impl Serialize) -> io::Result<Vec<u8>> {
     let body = serde_json::to_vec(value).map_err(io::Error::other)?;
     if body.len() > LENGTH_MAX {
-        return Err(io::Error::other(format!("{} bytes are too many to hand over, at most {LENGTH_MAX}", body.len())));
+        return Err(io::Error::other(format!("the container configuration has {} bytes, and the limit is {LENGTH_MAX}", body.len())));
     }
     let mut bytes = Vec::with_capacity(4 + body.len());
     bytes.extend((body.len() as u32).to_be_bytes());
@@ -93,7 +98,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read() {
-        let report = Report::Left(9, "process 7 is left".into());
+        let report = Report::Failed("no such user".into());
         let bytes = frame(&report).unwrap();
         assert_eq!(read::<Report>(&mut bytes.as_slice()).unwrap(), report);
         for end in 0..bytes.len() {
@@ -103,7 +108,7 @@ mod tests {
 
     #[test]
     fn mutated_orders_are_read_or_refused() {
-        let orders = r#"{"environment":[["PATH","/bin"]],"sandbox":"/w/run-1","credential":[1,2,3],
+        let orders = r#"{"version":2,"record":"/r","environment":[["PATH","/bin"]],"sandbox":"/w/run-1","credential":[1,2,3],
             "user":{"name":"www","uid":33,"gid":33,"groups":[33,7],"home":"/srv"}}"#;
         mutations::mutate(&[orders], |bytes| value::<Handover>(bytes).is_ok());
     }
@@ -111,10 +116,10 @@ mod tests {
     #[test]
     fn mutated_reports_are_read_or_refused() {
         let corpus = [
-            r#"{"Started":{"pid":7,"started":3}}"#,
+            r#"{"Started":{"supervisor":{"pid":6,"started":3},"executor":{"pid":7,"started":3},"pipes":[1,2]}}"#,
             r#"{"Failed":"there is no such program"}"#,
-            r#"{"Ended":256}"#,
-            r#"{"Left":[9,"process 7 is left"]}"#,
+            r#"{"Exited":{"status":256}}"#,
+            r#"{"Exited":{"status":9,"message":"process 7 is left"}}"#,
         ];
         mutations::mutate(&corpus, |bytes| {
             let Ok(report) = value::<Report>(bytes) else { return false };

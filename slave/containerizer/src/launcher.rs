@@ -1,7 +1,9 @@
 //! [`Launcher`]: what the agent asks of its machine. Real machines start processes, simulated ones start actors.
 
 use std::{
+    collections::BTreeSet,
     fmt,
+    time::Duration,
     future::Future,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
@@ -10,6 +12,7 @@ use std::{
 
 use libprocess::wire::Answer;
 use mesos_protocol::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
+use mesos_protocol::status::TaskStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::files::{Chunk, Entry, FileError};
@@ -32,6 +35,9 @@ pub trait Launcher: Send + Sync + 'static {
 
     /// Makes the sandbox and starts the executor in it.
     ///
+    /// A launcher that [keeps containers](Launcher::keeps_containers) starts each container id once. For a container that it
+    /// has launched or recovered, and not released, it returns another handle.
+    ///
     /// # Errors
     /// A sentence for the task's framework; nothing of the container is left running.
     fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>>;
@@ -47,6 +53,73 @@ pub trait Launcher: Send + Sync + 'static {
     /// # Errors
     /// No such folder, a file, or a path that leads out of the sandbox.
     fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>>;
+
+    /// The name of the agent's own user, if known. Tasks run as this user unless the agent switches.
+    fn user(&self) -> Option<String> {
+        None
+    }
+
+    /// Whether containers can run as other users.
+    fn can_switch_user(&self) -> bool {
+        true
+    }
+
+    /// Changes with every boot of the machine.
+    fn boot_id(&self) -> Option<String> {
+        None
+    }
+
+    /// Whether [checkpointed](ContainerConfig::is_checkpointed) containers outlive their [`Run`] and the agent. The agent
+    /// keeps state on disk only if they do.
+    fn keeps_containers(&self) -> bool {
+        false
+    }
+
+    /// From now on, all containers end with the agent.
+    fn stop_keeping_containers(&self) {}
+
+    /// Finds the `wanted` containers, and destroys and releases all others of this work directory.
+    ///
+    /// # Errors
+    /// With `strict`, a record that cannot be read or an orphan that cannot be killed.
+    fn recover(&self, _work_dir: PathBuf, _wanted: BTreeSet<ContainerId>, _strict: bool) -> Boxed<Result<Recovered, LaunchError>> {
+        Box::pin(async { Ok(Recovered::default()) })
+    }
+
+    /// The terminal status update that the executor of an exited, checkpointed container left behind.
+    fn saved_status(&self, _sandbox: &Sandbox) -> Option<TaskStatus> {
+        None
+    }
+
+    /// Forgets an exited container. Its sandbox becomes garbage.
+    fn release(&self, _sandbox: &Sandbox) {}
+
+    /// Removes the sandboxes that were released longer ago than `max_age(disk usage)`. The usage is between 0 and 1.
+    fn collect_garbage(&self, _work_dir: PathBuf, _max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected> {
+        Box::pin(async { Collected::default() })
+    }
+}
+
+/// The result of [`Launcher::recover`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// The wanted containers that still run or have a recorded exit.
+    pub containers: BTreeSet<ContainerId>,
+    /// Errors that were skipped.
+    pub errors: u64,
+}
+
+/// The result of [`Launcher::collect_garbage`], in numbers of sandboxes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Collected {
+    /// Removed in this run.
+    pub removed: u64,
+    /// Could not be removed in this run.
+    pub failed: u64,
+    /// Left for later runs.
+    pub pending: u64,
 }
 
 /// What a machine has, as far as it is known.
@@ -62,7 +135,7 @@ pub struct Machine {
     pub disk: Option<u64>,
 }
 
-/// A container that was started. Dropping it destroys it.
+/// A container that was started. Dropping it destroys it, unless the launcher [keeps](Launcher::keeps_containers) it.
 pub trait Run: Send + 'static {
     /// Number of the executor's process, where there is one.
     fn pid(&self) -> Option<i32>;
@@ -108,6 +181,13 @@ impl std::fmt::Debug for ContainerConfig {
             .field("user", &self.user)
             .field("environment", &names)
             .finish_non_exhaustive()
+    }
+}
+
+impl ContainerConfig {
+    /// Whether the executor waits for a restarted agent, which is when its environment has `MESOS_CHECKPOINT=1`.
+    pub fn is_checkpointed(&self) -> bool {
+        self.environment.iter().any(|(name, value)| name == "MESOS_CHECKPOINT" && value == "1")
     }
 }
 
@@ -176,7 +256,7 @@ impl Sandbox {
 }
 
 /// The folder of agents below the work folder.
-const AGENTS: &str = "slaves";
+pub(crate) const AGENTS: &str = "slaves";
 
 fn runs_of(work_dir: &std::path::Path, agent: &AgentId, framework: &FrameworkId, executor: &ExecutorId) -> PathBuf {
     let mut path = work_dir.to_owned();
@@ -243,16 +323,9 @@ impl Ending {
 }
 
 /// Why a container was not started.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct LaunchError(pub String);
-
-impl fmt::Display for LaunchError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for LaunchError {}
 
 #[cfg(test)]
 mod tests {

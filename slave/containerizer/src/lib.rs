@@ -9,15 +9,13 @@
 //!         └── starter ── forks ──┘
 //! ```
 //!
-//! A real container is a tree of processes below a small process of its own, [`supervise`](mod@supervise): it inherits
-//! every orphan of the tree, and kills all of it when the executor ends, when the agent says so, or when its socket to
-//! the agent closes, which the kernel does however the agent ends. The executor is told by the kernel when that small
-//! process ends and then kills its own tree; what survives the death of both becomes the starter's and is killed by it, also
-//! when the agent is killed with them; and what survives all four is ended by the next agent that starts in the same work
-//! folder.
+//! A real container is a process tree below a [supervisor](mod@supervise), which is a subreaper. The supervisor copies the
+//! container's output to the sandbox, kills the tree when the executor exits, and appends the exit status to the container's
+//! record. A detached container outlives the agent, and the next agent finds it by that record. Any other container is
+//! destroyed when its socket to the agent closes.
 //!
-//! Invariants: what is launched ends with the agent's process; a container's end is reported once, after its last process
-//! is gone; a crash of a [`Container`](container::Container) destroys that container only.
+//! If the supervisor dies, the executor kills the tree. If both die, the starter does. If all three die, the agent finds the
+//! orphans. A container's exit is reported only after its last process is gone.
 
 pub mod container;
 pub mod containerizer;
@@ -30,7 +28,12 @@ mod machine;
 #[allow(dead_code, reason = "the packages that share it use a part each")]
 mod mutations;
 pub mod process;
-mod remains;
+mod record;
+mod orphans;
+mod output;
+mod gc;
+mod monitor;
+mod work_dir;
 mod sandbox;
 pub mod starter;
 pub mod supervise;
@@ -41,7 +44,7 @@ use libprocess::codec; // where `mutations` looks for it
 pub use containerizer::{Containerizer, Message};
 pub use files::{Chunk, Entry, FileError, READ_MAX};
 pub use launcher::{
-    Boxed, ContainerConfig, Credential, Ended, Ending, LaunchError, Launcher, Machine, Run, Sandbox, SandboxPath,
+    Boxed, ContainerConfig, Credential, Ended, Ending, LaunchError, Launcher, Machine, Recovered, Collected, Run, Sandbox, SandboxPath,
 };
 pub use process::ProcessLauncher;
 pub use starter::start_containers;

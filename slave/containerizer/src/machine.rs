@@ -18,7 +18,7 @@ pub(crate) fn look(work_dir: &Path) -> io::Result<Machine> {
         );
         io::Error::new(error.kind(), why)
     };
-    fs::create_dir_all(work_dir).map_err(told)?;
+    crate::sandbox::create_dirs(work_dir).map_err(told)?;
     access(work_dir, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|error| told(error.into()))?;
     Ok(Machine {
         hostname: gethostname().ok().and_then(|name| name.into_string().ok()).filter(|name| !name.is_empty()),

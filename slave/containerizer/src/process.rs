@@ -1,91 +1,149 @@
 //! [`ProcessLauncher`]: containers as processes of this machine.
 //!
-//! One thread reads what all `supervise` processes tell; everything that blocks runs on threads for that purpose.
+//! One reactor thread watches all supervisors. Everything that blocks runs on the blocking pool.
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry as FolderEntry},
+    collections::{BTreeMap, BTreeSet},
     io,
     net::IpAddr,
-    os::unix::net::UnixStream,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock, atomic::{AtomicBool, Ordering}},
+    time::Duration,
 };
 
-use libprocess::{
-    Reply,
-    os::{
-        blocking,
-        folder_lock::FolderLock,
-        names,
-        process::{Account, ProcessId, become_subreaper},
-    },
-};
-use nix::unistd::Uid;
+use libprocess::os::{blocking, names, process::{Account, become_subreaper}};
+use mesos_protocol::{ids::ContainerId, status::TaskStatus};
+use nix::unistd::{Uid, User};
 use parking_lot::Mutex;
-use tokio::{io::AsyncReadExt, runtime::Handle, sync::oneshot};
+use tokio::{io::AsyncWriteExt, net::UnixStream, runtime::Handle, sync::{Semaphore, oneshot}};
 
 use crate::{
     files::{Chunk, Entry, FileError},
     handover::{self, Handover, Report},
-    launcher::{Boxed, ContainerConfig, Ended, Ending, LaunchError, Launcher, Machine, Run, SandboxPath},
+    launcher::{Boxed, Collected, ContainerConfig, Ended, LaunchError, Launcher, Machine, Recovered, Run, Sandbox, SandboxPath},
     machine,
-    remains::{self, Remains},
+    monitor::{Monitor, read_report},
+    record::{self, Exited, Line, Processes},
     sandbox,
     starter::Starter,
+    work_dir::{WorkDir, destroy_all},
 };
 
-/// Variable of every executor's environment, by which the agent knows orphans of a container again.
+/// The environment variable that holds the container id. The agent recognises orphans by it.
 pub const CONTAINER_ID: &str = "MESOS_CONTAINER_ID";
+
+/// Concurrent launches. More would fill the blocking pool, which the journal needs too.
+const LAUNCHES_MAX: usize = 8;
+
+/// Timeout for destroying the remaining containers when the launcher ends.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts containers as processes of this machine.
 pub struct ProcessLauncher {
-    starter: Arc<Starter>,
-    /// The thread that reads reports.
-    reports: Handle,
-    /// Work folders of its agents, with what keeps others out of them.
-    folders: Arc<Mutex<BTreeMap<PathBuf, FolderLock>>>,
-    /// Dropped with the launcher: ends that thread.
-    _until: oneshot::Sender<()>,
+    shared: Arc<Shared>,
+    /// Dropping this stops the reactor thread.
+    _stop: oneshot::Sender<()>,
+}
+
+struct Shared {
+    starter: Starter,
+    reactor: Handle,
+    launches: Semaphore,
+    keeps_containers: AtomicBool,
+    runtime_dir: Option<PathBuf>,
+    work_dirs: Mutex<BTreeMap<PathBuf, Arc<WorkDir>>>,
+    user: OnceLock<String>,
 }
 
 impl ProcessLauncher {
-    /// Starts `program` with one argument, `starter`, which is to call [`start_containers`](crate::start_containers), and
-    /// makes this process the parent of its tree's orphans, so that it can end them whatever happens to their parents.
+    /// Starts `program` with the argument `starter`, for which it must call [`start_containers`](crate::start_containers),
+    /// and makes this process a subreaper. All containers end with this process.
     ///
     /// # Errors
-    /// When the program cannot be started, the kernel gives no thread, or refuses to hand over orphans.
+    /// The program or a thread cannot be started.
     pub fn new(program: impl Into<PathBuf>) -> io::Result<ProcessLauncher> {
-        become_subreaper()?;
-        let starter = Arc::new(Starter::new(program.into(), vec!["starter".into()])?);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-        let reports = runtime.handle().clone();
-        let (until, dropped) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("containers".into());
-        thread.spawn(move || drop(runtime.block_on(dropped)))?;
-        Ok(ProcessLauncher { starter, reports, folders: Arc::default(), _until: until })
+        ProcessLauncher::start(program.into(), false, None)
     }
 
-    /// Ends what it keeps running to start containers. To be called when all containers have ended; one that is launched
-    /// afterwards begins it anew. Dropping the launcher does it as well. Blocks.
-    pub fn end(&self) {
-        self.starter.end();
+    /// Like [`new`](Self::new), but checkpointed containers outlive this process, and the next agent recovers them. Their
+    /// records are kept in `runtime_dir`, or else in the work directory.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    pub fn recoverable(program: impl Into<PathBuf>, runtime_dir: Option<&Path>) -> io::Result<ProcessLauncher> {
+        ProcessLauncher::start(program.into(), true, runtime_dir.map(Path::to_owned))
     }
+
+    fn start(program: PathBuf, keeps_containers: bool, runtime_dir: Option<PathBuf>) -> io::Result<ProcessLauncher> {
+        become_subreaper()?;
+        let starter = Starter::new(program, vec!["starter".into()])?;
+        let (reactor, stop) = start_reactor()?;
+        let shared = Shared {
+            starter,
+            reactor,
+            launches: Semaphore::new(LAUNCHES_MAX),
+            keeps_containers: keeps_containers.into(),
+            runtime_dir,
+            work_dirs: Mutex::default(),
+            user: OnceLock::new(),
+        };
+        Ok(ProcessLauncher { shared: Arc::new(shared), _stop: stop })
+    }
+
+    /// Destroys the containers that it does not keep, and stops the starter process. A later launch starts another one.
+    /// Dropping the launcher does the same. Blocks.
+    pub fn end(&self) {
+        let work_dirs: Vec<_> = self.shared.work_dirs.lock().values().cloned().collect();
+        let all = work_dirs.iter().flat_map(|work_dir| work_dir.containers.lock().clone().into_values());
+        let (kept, others): (Vec<_>, Vec<_>) = all.partition(|monitor| self.shared.keeps(monitor));
+        destroy_all(&others, END_TIMEOUT, &self.shared.reactor);
+        if kept.is_empty() { self.shared.starter.end() } else { self.shared.starter.detach() }
+    }
+
+    fn find(&self, sandbox: &Sandbox) -> Option<(Arc<WorkDir>, Arc<Monitor>)> {
+        let work_dir = self.shared.work_dirs.lock().get(&sandbox.work_dir)?.clone();
+        let monitor = work_dir.containers.lock().get(&sandbox.container_id)?.clone();
+        Some((work_dir, monitor))
+    }
+
+    fn blocking<T: Send + 'static>(&self, call: impl FnOnce(&Shared) -> io::Result<T> + Send + 'static) -> Boxed<Result<T, LaunchError>> {
+        let shared = self.shared.clone();
+        Box::pin(async move { blocking::run(move || call(&shared)).await.map_err(launch_error) })
+    }
+}
+
+impl Drop for ProcessLauncher {
+    fn drop(&mut self) {
+        self.end();
+        self.shared.work_dirs.lock().clear();
+    }
+}
+
+pub(crate) fn start_reactor() -> io::Result<(Handle, oneshot::Sender<()>)> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+    std::thread::Builder::new().name("containers".into()).spawn(move || drop(runtime.block_on(stopped)))?;
+    Ok((handle, stop))
+}
+
+fn launch_error(error: io::Error) -> LaunchError {
+    LaunchError(error.to_string())
 }
 
 impl Launcher for ProcessLauncher {
     fn machine(&self, work_dir: PathBuf) -> Boxed<Result<Machine, LaunchError>> {
-        let folders = self.folders.clone();
-        Box::pin(async move {
-            let looked = blocking::run(move || {
-                let machine = machine::look(&work_dir)?;
-                take(&work_dir, &mut folders.lock())?;
-                Ok(machine)
+        self.blocking(move |shared| {
+            let machine = machine::look(&work_dir)?;
+            shared.user.get_or_init(|| {
+                let uid = Uid::effective();
+                User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name)
             });
-            let looked = looked.await;
-            looked.map_err(|error| LaunchError(error.to_string()))
+            let is_new = !shared.work_dirs.lock().contains_key(&work_dir);
+            let work_dir = shared.work_dir(&work_dir)?;
+            if is_new && !shared.keeps_containers.load(Ordering::Relaxed) {
+                work_dir.recover(&BTreeSet::new(), false, &shared.reactor)?;
+            }
+            Ok(machine)
         })
     }
 
@@ -93,18 +151,27 @@ impl Launcher for ProcessLauncher {
         Box::pin(async move {
             let found = blocking::run(move || names::name_of(address)).await;
             found.unwrap_or_else(|error| {
-                tracing::warn!(%address, %error, "the name of this machine's address is not known");
+                tracing::warn!(%address, %error, "cannot look up the host name");
                 None
             })
         })
     }
 
     fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
-        let (starter, reports) = (self.starter.clone(), self.reports.clone());
+        let shared = self.shared.clone();
+        let run = shared.work_dir(&config.sandbox.work_dir).map(|work_dir| {
+            let mut containers = work_dir.containers.lock();
+            let monitor = containers.entry(config.container_id.clone()).or_insert_with_key(|id| {
+                let detached = config.is_checkpointed() && self.keeps_containers();
+                let monitor = Arc::new(Monitor::new(id.clone(), config.sandbox.path(), detached));
+                shared.reactor.spawn(shared.clone().run(work_dir.clone(), config, monitor.clone()));
+                monitor
+            });
+            ProcessRun { monitor: monitor.clone(), shared, pid: None }
+        });
         Box::pin(async move {
-            let begun = blocking::run(move || begin(&starter, config)).await;
-            let begun = begun.map_err(|error| LaunchError(error.to_string()))?;
-            let run = follow(begun, &reports).await.map_err(|error| LaunchError(error.to_string()))?;
+            let mut run = run.map_err(launch_error)?;
+            run.pid = run.monitor.launched().await?;
             Ok(Box::new(run) as Box<dyn Run>)
         })
     }
@@ -122,165 +189,156 @@ impl Launcher for ProcessLauncher {
             listed.unwrap_or_else(|error| Err(FileError::Failed(error.to_string())))
         })
     }
-}
 
-/// Makes a work folder this process' own, and ends what former agents left running there.
-fn take(work_dir: &Path, folders: &mut BTreeMap<PathBuf, FolderLock>) -> io::Result<()> {
-    let path = work_dir.canonicalize()?;
-    // One agent after the other in this process: what runs there is in good hands.
-    if let FolderEntry::Vacant(entry) = folders.entry(path) {
-        let lock = remains::lock(entry.key())?;
-        remains::clear(entry.key())?;
-        entry.insert(lock);
+    fn user(&self) -> Option<String> {
+        self.shared.user.get().cloned()
     }
-    Ok(())
-}
 
-/// A `supervise` process that has its orders and has not reported yet.
-struct Begun {
-    config: ContainerConfig,
-    socket: UnixStream,
-}
+    fn can_switch_user(&self) -> bool {
+        Uid::effective().is_root()
+    }
 
-fn begin(starter: &Starter, config: ContainerConfig) -> io::Result<Begun> {
-    // Only root may become another user; an agent of anybody else runs tasks as itself.
-    let user = config.user.as_deref().filter(|_| Uid::effective().is_root());
-    let account = user.map(Account::named).transpose()?;
-    sandbox::make(&config.sandbox, account.as_ref())?;
-    let path = config.sandbox.path();
-    let text = path.to_str().ok_or_else(|| io::Error::other(format!("the sandbox {} is not UTF-8", path.display())))?;
-    let orders = Handover {
-        environment: config.environment.clone(),
-        sandbox: text.to_owned(),
-        user: account,
-        credential: config.credential.clone(),
-    };
-    remains::begun(&config.sandbox)?;
-    match starter.start() {
-        Ok(mut socket) => {
-            // If it ended already, its silence is reported below.
-            let _ = handover::write(&mut socket, &orders);
-            Ok(Begun { config, socket })
-        }
-        Err(error) => {
-            remains::over(&config.sandbox);
-            Err(error)
-        }
+    fn boot_id(&self) -> Option<String> {
+        record::boot_id().ok()
+    }
+
+    fn keeps_containers(&self) -> bool {
+        self.shared.keeps_containers.load(Ordering::Relaxed)
+    }
+
+    fn stop_keeping_containers(&self) {
+        self.shared.keeps_containers.store(false, Ordering::Relaxed);
+    }
+
+    fn recover(&self, work_dir: PathBuf, wanted: BTreeSet<ContainerId>, strict: bool) -> Boxed<Result<Recovered, LaunchError>> {
+        self.blocking(move |shared| shared.work_dir(&work_dir)?.recover(&wanted, strict, &shared.reactor))
+    }
+
+    fn saved_status(&self, sandbox: &Sandbox) -> Option<TaskStatus> {
+        Some(*self.find(sandbox)?.1.exited()?.task?)
+    }
+
+    fn release(&self, sandbox: &Sandbox) {
+        let Some((work_dir, monitor)) = self.find(sandbox).filter(|(_, monitor)| monitor.detached) else { return };
+        monitor.destroy();
+        self.shared.reactor.spawn(async move {
+            monitor.ended().await;
+            release(work_dir, monitor).await;
+        });
+    }
+
+    fn collect_garbage(&self, work_dir: PathBuf, max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected> {
+        let collected = self.blocking(move |shared| shared.work_dir(&work_dir)?.collect_garbage(max_age));
+        Box::pin(async move {
+            collected.await.inspect_err(|error| tracing::warn!(%error, "sandbox garbage collection failed")).unwrap_or_default()
+        })
     }
 }
 
-/// Waits for the first report and leaves the rest to the thread that reads reports.
-async fn follow(begun: Begun, reports: &Handle) -> io::Result<ProcessRun> {
-    let Begun { config, socket } = begun;
-    let destroyed = Arc::new(AtomicBool::new(false));
-    let ours = socket.try_clone()?;
-    ours.set_nonblocking(true)?;
-    let (tell_started, started) = Reply::pair();
-    let (tell_ended, ended) = Reply::pair();
-    let container = Followed { config, destroyed: destroyed.clone() };
-    reports.spawn(container.follow(ours, tell_started, tell_ended));
-    // Whoever stops waiting here drops it, which destroys the container.
-    let mut run = ProcessRun { executor: None, socket, destroyed, ended: Ending::told_by(ended) };
-    run.executor = Some(started.await.unwrap_or_else(|_| Err(io::Error::other("the agent is shutting down")))?);
-    Ok(run)
+async fn release(work_dir: Arc<WorkDir>, monitor: Arc<Monitor>) {
+    let released = blocking::run(move || {
+        work_dir.release(&monitor.id, &monitor.sandbox);
+        Ok(())
+    });
+    if let Err(error) = released.await {
+        tracing::warn!(%error, "cannot release a container; its sandbox stays until the agent restarts");
+    }
+}
+
+impl Shared {
+    fn keeps(&self, monitor: &Monitor) -> bool {
+        monitor.detached && self.keeps_containers.load(Ordering::Relaxed)
+    }
+
+    /// Blocks on the first call for a path, which `Launcher::machine` makes.
+    fn work_dir(&self, path: &Path) -> io::Result<Arc<WorkDir>> {
+        let mut work_dirs = self.work_dirs.lock();
+        if !work_dirs.contains_key(path) {
+            work_dirs.insert(path.to_owned(), Arc::new(WorkDir::open(path, self.runtime_dir.as_deref())?));
+        }
+        Ok(work_dirs[path].clone())
+    }
+
+    /// Launches a container and follows it until it exits.
+    async fn run(self: Arc<Self>, work_dir: Arc<WorkDir>, config: ContainerConfig, monitor: Arc<Monitor>) {
+        let launched = self.launch(work_dir.clone(), config, monitor.detached).await.map_err(launch_error);
+        monitor.set_launched(launched.as_ref().map(|(_, processes)| Some(processes.executor.pid)).map_err(Clone::clone));
+        let exited = match launched {
+            Ok((socket, processes)) => monitor.follow_socket(socket, processes).await,
+            Err(_) => Exited::default(),
+        };
+        // A detached container's record stays until the agent has delivered the task's terminal update.
+        if !monitor.detached {
+            release(work_dir, monitor.clone()).await;
+        }
+        monitor.set_exited(exited);
+    }
+
+    /// An error closes the socket before the supervisor is detached, which destroys the container.
+    async fn launch(self: Arc<Self>, work_dir: Arc<WorkDir>, config: ContainerConfig, detach: bool) -> io::Result<(UnixStream, Processes)> {
+        let _permit = self.launches.acquire().await;
+        let (shared, record) = (self.clone(), work_dir.record(&config.container_id));
+        let mut socket = UnixStream::from_std(blocking::run(move || shared.hand_over(&work_dir, config)).await?)?;
+        let processes = match read_report(&mut socket).await {
+            Ok(Report::Started(processes)) => processes,
+            Ok(Report::Failed(cause)) => return Err(io::Error::other(cause)),
+            Ok(Report::Exited(_)) | Err(_) => return Err(io::Error::other("the container's supervisor exited unexpectedly")),
+        };
+        blocking::run(move || record::append(&record, &Line::Running(processes))).await?;
+        if detach {
+            // If the container has exited already, its report is waiting.
+            let _ = socket.write_u8(handover::DETACH).await;
+        }
+        Ok((socket, processes))
+    }
+
+    fn hand_over(&self, work_dir: &WorkDir, config: ContainerConfig) -> io::Result<std::os::unix::net::UnixStream> {
+        let user = config.user.as_deref().filter(|_| Uid::effective().is_root()).map(Account::named).transpose()?;
+        let path = config.sandbox.path();
+        let sandbox = path.to_str().ok_or_else(|| io::Error::other(format!("the path {} is not UTF-8", path.display())))?;
+        work_dir.create(&config.sandbox, user.as_ref())?;
+        let handover = Handover {
+            version: handover::VERSION,
+            record: work_dir.record(&config.container_id),
+            environment: config.environment,
+            sandbox: sandbox.to_owned(),
+            user,
+            credential: config.credential,
+        };
+        let frame = handover::frame(&handover)?;
+        let mut socket = self.starter.start()?;
+        // If the supervisor could not start, the starter's report has the cause.
+        let _ = io::Write::write_all(&mut socket, &frame);
+        socket.set_nonblocking(true)?;
+        Ok(socket)
+    }
 }
 
 struct ProcessRun {
-    /// None until it was reported.
-    executor: Option<ProcessId>,
-    socket: UnixStream,
-    destroyed: Arc<AtomicBool>,
-    ended: Ending,
+    shared: Arc<Shared>,
+    monitor: Arc<Monitor>,
+    pid: Option<i32>,
 }
 
 impl Run for ProcessRun {
     fn pid(&self) -> Option<i32> {
-        self.executor.map(|executor| executor.pid)
+        self.pid
     }
 
     fn ended(&mut self) -> Boxed<Ended> {
-        self.ended.take()
+        let monitor = self.monitor.clone();
+        Box::pin(async move { monitor.ended().await })
     }
 
     fn destroy(&self) {
-        self.destroyed.store(true, Ordering::Relaxed);
-        // The end of the stream is what `supervise` waits for. An error means that it is gone already.
-        let _ = self.socket.shutdown(std::net::Shutdown::Write);
+        self.monitor.destroy();
     }
 }
 
 impl Drop for ProcessRun {
     fn drop(&mut self) {
-        self.destroy();
-    }
-}
-
-/// A container on the thread that reads reports.
-struct Followed {
-    config: ContainerConfig,
-    destroyed: Arc<AtomicBool>,
-}
-
-impl Followed {
-    /// To its end: its record is there for as long as something of it may run.
-    async fn follow(self, socket: UnixStream, started: Reply<io::Result<ProcessId>>, ended: Reply<Ended>) {
-        let sandbox = self.config.sandbox.clone();
-        let how = self.watch(socket, started).await;
-        remains::over(&sandbox);
-        if let Some(how) = how {
-            ended.send(how);
+        if !self.shared.keeps(&self.monitor) {
+            self.destroy();
         }
     }
-
-    /// How it ended, if it ever started.
-    async fn watch(self, socket: UnixStream, started: Reply<io::Result<ProcessId>>) -> Option<Ended> {
-        let fail = |started: Reply<io::Result<ProcessId>>, why: String| {
-            started.send(Err(io::Error::other(why)));
-            None
-        };
-        let mut socket = match tokio::net::UnixStream::from_std(socket) {
-            Ok(socket) => socket,
-            Err(error) => return fail(started, error.to_string()),
-        };
-        let executor = match next(&mut socket).await {
-            Ok(Report::Started { pid, started }) => ProcessId { pid, started },
-            Ok(Report::Failed(why)) => return fail(started, why),
-            Ok(other) => return fail(started, format!("it began with {other:?}")),
-            Err(error) => {
-                return fail(started, format!("the process that watches over the container ended early ({error})"));
-            }
-        };
-        if let Err(error) = remains::started(&self.config.sandbox, executor) {
-            // Its processes carry its id all the same.
-            tracing::warn!(container = %self.config.container_id, %error, "the process of an executor was not recorded");
-        }
-        started.send(Ok(executor));
-        let last = next(&mut socket).await;
-        let (status, message) = match last {
-            Ok(Report::Ended(status)) => (Some(status), None),
-            Ok(Report::Left(status, why)) => (Some(status), Some(why)),
-            // Killed, or it failed: whatever it watched over must not outlive it.
-            Ok(Report::Started { .. } | Report::Failed(_)) | Err(_) => {
-                let remains = Remains {
-                    container_id: self.config.container_id.to_string(),
-                    sandbox: self.config.sandbox.path().canonicalize().ok(),
-                    executor: Some(executor),
-                };
-                let cleaned = blocking::run(move || remains::kill(&remains)).await;
-                let message = "the process that watched over the container ended early".to_owned();
-                (None, Some(cleaned.err().map_or(message.clone(), |error| format!("{message}: {error}"))))
-            }
-        };
-        // It ends right after its last word, and its end of the socket with it.
-        let _ = socket.read(&mut [0; 1]).await;
-        Some(Ended { status, destroyed: self.destroyed.load(Ordering::Relaxed), message })
-    }
-}
-
-async fn next(socket: &mut tokio::net::UnixStream) -> io::Result<Report> {
-    let mut head = [0; 4];
-    socket.read_exact(&mut head).await?;
-    let mut body = vec![0; handover::length(head)?];
-    socket.read_exact(&mut body).await?;
-    handover::value(&body)
 }

@@ -26,15 +26,27 @@ use crate::{
 const MODE: u32 = 0o750;
 
 /// Link to the newest run of an executor, and to the newest agent of a work folder.
-const LATEST: &str = "latest";
+pub(crate) const LATEST: &str = "latest";
+
+/// Creates the missing directories of a path with mode 0755, whatever the umask: tasks of other users must traverse them.
+pub(crate) fn create_dirs(path: &Path) -> io::Result<()> {
+    if path.as_os_str().is_empty() || path.is_dir() {
+        return Ok(());
+    }
+    path.parent().map_or(Ok(()), create_dirs)?;
+    match DirBuilder::new().mode(0o755).create(path) {
+        Err(_) if path.is_dir() => Ok(()),
+        created => created.and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o755))),
+    }
+}
 
 /// Makes the folder of a new container, owned by `owner`, and points `latest` at it, and at its agent.
 pub(crate) fn make(sandbox: &Sandbox, owner: Option<&Account>) -> io::Result<()> {
     let (runs, path) = (sandbox.runs(), sandbox.path());
     let told = |path: &Path, error: io::Error| {
-        io::Error::new(error.kind(), format!("the sandbox {} was not made: {error}", path.display()))
+        io::Error::new(error.kind(), format!("cannot create the sandbox directory {}: {error}", path.display()))
     };
-    DirBuilder::new().recursive(true).mode(0o755).create(&runs).map_err(|error| told(&runs, error))?;
+    create_dirs(&runs).map_err(|error| told(&runs, error))?;
     DirBuilder::new().mode(MODE).create(&path).map_err(|error| told(&path, error))?;
     // Whatever the agent's umask is.
     fs::set_permissions(&path, Permissions::from_mode(MODE)).map_err(|error| told(&path, error))?;

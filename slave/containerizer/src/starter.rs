@@ -14,7 +14,7 @@
 use std::{
     collections::BTreeSet,
     io::{self, Write},
-    os::{fd::AsFd, unix::net::UnixStream},
+    os::{fd::{AsFd, AsRawFd}, unix::net::UnixStream},
     path::PathBuf,
     process::ExitCode,
     time::Duration,
@@ -24,6 +24,7 @@ use libprocess::os::{
     blocking, descriptors,
     process::{Child, Children, Launch, Output, Signal, become_subreaper, forbid_dumping, take_standard_input},
 };
+use nix::sys::resource::{Resource, getrlimit};
 use parking_lot::Mutex;
 
 use crate::{
@@ -40,6 +41,9 @@ const KILL_MAX: Duration = Duration::from_secs(5);
 /// So long the agent waits for the end of its starter, which ends right after the last container.
 const END_MAX: Duration = Duration::from_secs(1);
 
+/// Descriptors that new containers leave for the journal, sandbox reads and connections.
+const RESERVED_DESCRIPTORS: u64 = 64;
+
 /// The whole life of the process: `mesos starter`. Its standard input must be a socket to the agent; its executors live
 /// `executor`.
 ///
@@ -48,7 +52,7 @@ pub fn start_containers(executor: ExecutorMain) -> ExitCode {
     match run(executor) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("mesos starter: {error}; it is started by an agent and by nobody else");
+            eprintln!("mesos starter: {error}; this command is internal to the agent");
             ExitCode::FAILURE
         }
     }
@@ -56,7 +60,7 @@ pub fn start_containers(executor: ExecutorMain) -> ExitCode {
 
 fn run(executor: ExecutorMain) -> io::Result<()> {
     let agent = UnixStream::from(take_standard_input()?);
-    agent.peer_addr().map_err(|error| io::Error::new(error.kind(), format!("its standard input is no socket: {error}")))?;
+    agent.peer_addr().map_err(|error| io::Error::new(error.kind(), format!("standard input is not a socket: {error}")))?;
     forbid_dumping()?;
     become_subreaper()?;
     let children = Children::watch()?;
@@ -73,7 +77,11 @@ fn run(executor: ExecutorMain) -> io::Result<()> {
         if asked {
             match descriptors::receive(&agent)? {
                 Some(container) => containers.extend(start_one(container.into(), executor)?),
-                None => agent_lives = false,
+                None => {
+                    agent_lives = false;
+                    // The reader of the agent's log must see end of file, although detached containers run on.
+                    nix::unistd::dup2_stderr(std::fs::File::options().write(true).open("/dev/null")?)?;
+                }
             }
         }
     }
@@ -83,7 +91,7 @@ fn run(executor: ExecutorMain) -> io::Result<()> {
 /// Starts the process that watches over a container; its number. The agent is told why it could not be started.
 fn start_one(mut container: UnixStream, executor: ExecutorMain) -> io::Result<Option<i32>> {
     let theirs = container.try_clone()?;
-    let supervise = Launch::new(supervise::NAME).dir("/").stdin(theirs.into()).stderr(Output::Inherit);
+    let supervise = Launch::new(supervise::NAME).dir("/").stdin(theirs.into());
     match supervise.copy(|| supervise::supervise(executor)) {
         Ok(started) => Ok(Some(started.id().pid)),
         Err(error) => {
@@ -97,7 +105,7 @@ fn start_one(mut container: UnixStream, executor: ExecutorMain) -> io::Result<Op
 /// Somebody who watched over a container was killed: what is left of that has become this process' own, and is killed.
 fn end_orphans(children: &Children, containers: &BTreeSet<i32>) {
     if let Err(error) = children.kill_others(|pid| containers.contains(&pid), KILL_MAX) {
-        eprintln!("mesos starter: what was left of a container is not gone: {error}");
+        eprintln!("mesos starter: cannot kill the orphans of a container: {error}");
     }
 }
 
@@ -133,6 +141,11 @@ impl Starter {
     /// Has a `supervise` process started, and gives the agent's end of the socket to it. Blocks.
     pub(crate) fn start(&self) -> io::Result<UnixStream> {
         let (ours, theirs) = UnixStream::pair()?;
+        // The kernel assigns the lowest free number, so a high one means that few are left.
+        let (limit, _) = getrlimit(Resource::RLIMIT_NOFILE)?;
+        if theirs.as_raw_fd() as u64 + RESERVED_DESCRIPTORS.min(limit / 4) >= limit {
+            return Err(io::Error::other(format!("Too many open files: the agent's limit is {limit}; raise it with `ulimit -n` or LimitNOFILE")));
+        }
         let mut running = self.running.lock();
         if let Some(running) = &*running
             && descriptors::send(&running.socket, &theirs).is_ok()
@@ -146,6 +159,11 @@ impl Starter {
         sent.map(|()| ours)
     }
 
+    /// Lets the starter run until its last container exits.
+    pub(crate) fn detach(&self) {
+        self.running.lock().take();
+    }
+
     /// Ends the starter, which has nothing left to do. Blocks until it is gone, or a second.
     pub(crate) fn end(&self) {
         let Some(Running { socket, process }) = self.running.lock().take() else { return };
@@ -156,7 +174,7 @@ impl Starter {
             let _ = gone.send(blocking::wait(process.wait()));
         });
         if waits.is_err() || ended.recv_timeout(END_MAX).is_err() {
-            tracing::warn!(%id, "the process that starts containers did not end by itself");
+            tracing::warn!(%id, "killing the container starter, which did not exit");
             let _ = libprocess::os::process::signal(id, Signal::SIGKILL);
         }
     }

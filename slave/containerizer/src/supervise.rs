@@ -1,95 +1,189 @@
-//! `supervise`: the process at the root of a container. Its only work is that nothing of the container outlives it, the
-//! executor or the agent.
+//! The supervisor: the subreaper at the root of a container. It runs as the agent's user.
 //!
-//! It inherits the orphans of its tree. When the executor ends it kills what is left; when its socket to the agent closes
-//! it kills the executor too. It runs as the agent's user, so a task cannot end it.
+//! It destroys the container when the executor exits, when the agent asks, on SIGTERM, and, unless it was detached, when its
+//! socket to the agent closes.
+//!
+//! The executor's standard input is a socket to the supervisor, on which it may send lines:
+//!
+//! - An empty line asks for the output so far to be written to the sandbox. The reply is a line with the error, if any.
+//! - A `TaskStatus` in JSON is recorded with the exit status.
+//! - Any other line is recorded as the cause of the executor's failure.
 
 use std::{
-    io::{self, Read},
+    io::{self, Read, Write},
     os::{
         fd::AsFd,
         unix::{net::UnixStream, process::ExitStatusExt},
     },
-    process::ExitStatus,
+    path::Path,
     time::Duration,
 };
 
-use libprocess::os::process::{Copied, Launch, Output, Signal, become_subreaper, kill_descendants, me, take_standard_input};
+use libprocess::os::process::{Copied, Launch, Output, ProcessHandle, Signal, become_subreaper, kill_descendants, me, take_standard_input};
+use nix::{
+    errno::Errno,
+    poll::{PollFd, PollFlags, PollTimeout, poll},
+    sys::{signal::SigSet, signalfd::{SfdFlags, SignalFd}},
+};
 
-use crate::handover::{self, Handover, Report};
+use crate::{
+    handover::{self, Handover, Report},
+    output::Pipe,
+    record::{self, Exited, Line, Processes},
+};
 
-/// What an executor does with its environment and its credential from its first moment to its exit status.
+/// An executor's main function. Takes its environment and credential, and returns its exit code.
 pub type ExecutorMain = fn(Vec<(String, String)>, Vec<u8>) -> u8;
 
-/// Its name in lists of processes.
 pub(crate) const NAME: &str = "mesos-supervise";
-
-/// The executor's name in lists of processes.
 const EXECUTOR: &str = "mesos-executor";
 
-/// So long it tries to kill what is left before it tells that something is.
-const KILL_MAX: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The whole life of the process; its exit status. Its standard input must be the socket to the agent.
+/// Interval between attempts to write output to a full disk.
+const RETRY_MILLIS: u16 = 200;
+
+/// Longer lines from the executor are cut.
+const LINE_MAX: usize = 64 << 10;
+
+/// The supervisor's main function. Standard input must be the socket to the agent. After a non-zero exit code, the starter
+/// kills the rest of the container.
 pub(crate) fn supervise(executor: ExecutorMain) -> u8 {
-    match run(executor) {
-        Ok(()) => 0,
-        Err(error) => {
-            eprintln!("mesos supervise: {error}");
-            1
-        }
-    }
+    u8::from(run(executor).is_err())
 }
 
-fn run(executor: ExecutorMain) -> io::Result<()> {
+fn run(main: ExecutorMain) -> io::Result<()> {
+    (Signal::SIGTERM | Signal::SIGPIPE | Signal::SIGXFSZ).thread_block()?;
     let mut agent = UnixStream::from(take_standard_input()?);
-    become_subreaper()?;
     let handover: Handover = handover::read(&mut agent)?;
-    let executor = match start(handover, executor) {
-        Ok(executor) => executor,
-        Err(error) => return handover::write(&mut agent, &Report::Failed(error.to_string())),
-    };
-    let id = executor.id();
-    // An agent that is gone is noticed below.
-    let _ = handover::write(&mut agent, &Report::Started { pid: id.pid, started: id.started });
-    let status = watch(&mut agent, executor)?;
-    let left = kill_the_rest();
-    let raw = status.into_raw();
-    let report = left.err().map_or(Report::Ended(raw), |error| Report::Left(raw, error.to_string()));
-    let _ = handover::write(&mut agent, &report);
+    let record = handover.record.clone();
+    let (mut supervisor, executor) = Supervisor::start(handover, main).inspect_err(|error| {
+        let _ = handover::write(&mut agent, &Report::Failed(error.to_string()));
+    })?;
+    // `watch` notices an agent that is gone.
+    let _ = handover::write(&mut agent, &Report::Started(supervisor.processes));
+    let kill_all = || kill_descendants(me()?, KILL_TIMEOUT);
+    if !supervisor.watch(&agent)? {
+        kill_all()?;
+    }
+    supervisor.exited.status = Some(executor.wait()?.into_raw());
+    let killed = kill_all();
+    while supervisor.serve_executor() {}
+    if let Err(error) = killed.and(supervisor.copy_output()) {
+        supervisor.exited.message.get_or_insert(error.to_string());
+    }
+    // Either copy is enough, and there is nobody to tell if both fail.
+    let _ = record::append(&record, &Line::Exited(supervisor.exited.clone()));
+    let _ = handover::write(&mut agent, &Report::Exited(supervisor.exited));
     Ok(())
 }
 
-fn start(handover: Handover, executor: ExecutorMain) -> io::Result<Copied> {
-    let Handover { environment, sandbox, user, credential } = handover;
-    let mut launch = Launch::new(EXECUTOR)
-        .dir(&sandbox)
-        .stdout(Output::File(format!("{sandbox}/stdout").into()))
-        .stderr(Output::File(format!("{sandbox}/stderr").into()))
-        .dies_with_parent(Signal::SIGTERM);
-    if let Some(user) = user {
-        launch = launch.user(user);
-    }
-    launch.copy(move || executor(environment, credential.bytes().to_vec()))
+struct Supervisor {
+    processes: Processes,
+    output: [Pipe; 2],
+    /// The socket to the executor, until it closes.
+    control: Option<UnixStream>,
+    line: Vec<u8>,
+    exited: Exited,
 }
 
-/// Waits for the end of the executor; ends it when the agent is gone or wants the container to end.
-fn watch(agent: &mut UnixStream, executor: Copied) -> io::Result<ExitStatus> {
-    while !executor.ends_before(agent.as_fd())? {
-        // Nothing comes from the agent any more but the end of the stream.
-        match agent.read(&mut [0; 64]) {
-            Ok(1..) => {}
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Ok(0) | Err(_) => {
-                kill_the_rest()?;
-                break;
+impl Supervisor {
+    fn start(handover: Handover, main: ExecutorMain) -> io::Result<(Supervisor, Copied)> {
+        let Handover { version, environment, sandbox, user, credential, .. } = handover;
+        if version != handover::VERSION {
+            return Err(io::Error::other("the agent and its container starter have different versions; restart the agent"));
+        }
+        become_subreaper()?;
+        let pipe = |name| Pipe::open(Path::new(&sandbox).join(name), user.as_ref());
+        let (stdout, stderr) = (pipe("stdout")?, pipe("stderr")?);
+        let (control, theirs) = UnixStream::pair()?;
+        control.set_nonblocking(true)?;
+        let mut launch = Launch::new(EXECUTOR)
+            .dir(&sandbox)
+            .stdin(theirs.into())
+            .stdout(Output::Descriptor(stdout.writer()?))
+            .stderr(Output::Descriptor(stderr.writer()?))
+            .dies_with_parent(Signal::SIGTERM);
+        if let Some(user) = user {
+            launch = launch.user(user);
+        }
+        let executor = launch.copy(move || main(environment, credential.bytes().to_vec())).map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => io::Error::other(format!("{error}; the task's user needs access to every directory above {sandbox}")),
+            _ => error,
+        })?;
+        let processes = Processes { supervisor: me()?, executor: executor.id(), pipes: [stdout.inode()?, stderr.inode()?] };
+        let (output, control) = ([stdout, stderr], Some(control));
+        Ok((Supervisor { processes, output, control, line: Vec::new(), exited: Exited::default() }, executor))
+    }
+
+    /// Returns true when the executor has exited, and false when the container must be destroyed.
+    fn watch(&mut self, agent: &UnixStream) -> io::Result<bool> {
+        let Some(executor) = ProcessHandle::open(self.processes.executor)? else { return Ok(true) };
+        let sigterm = SignalFd::with_flags(&SigSet::from(Signal::SIGTERM), SfdFlags::SFD_CLOEXEC)?;
+        let (mut agent, mut detached) = (Some(agent), false);
+        loop {
+            let [stdout, stderr] = self.output.each_ref().map(Pipe::pollable);
+            let timeout = if stdout.and(stderr).is_some() { PollTimeout::NONE } else { RETRY_MILLIS.into() };
+            let control = self.control.as_ref().map(AsFd::as_fd);
+            let sources = [Some(executor.as_fd()), Some(sigterm.as_fd()), agent.map(AsFd::as_fd), control, stdout, stderr];
+            let mut fds: Vec<_> = sources.iter().flatten().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
+            match poll(&mut fds, timeout) {
+                Err(Errno::EINTR) => continue,
+                polled => polled?,
+            };
+            let mut ready = fds.iter().map(|fd| fd.any() == Some(true));
+            let [exited, terminated, from_agent, from_executor, ..] = sources.map(|fd| fd.is_some() && ready.next() == Some(true));
+            if exited || terminated {
+                return Ok(exited);
             }
+            if let Some(mut socket) = agent.filter(|_| from_agent) {
+                let mut command = [0];
+                match socket.read_exact(&mut command) {
+                    Ok(()) if command == [handover::DETACH] => detached = true,
+                    Err(_) if detached => agent = None,
+                    _ => return Ok(false),
+                }
+            }
+            if from_executor {
+                self.serve_executor();
+            }
+            // A failed write is retried in the next round.
+            let _ = self.copy_output();
         }
     }
-    executor.wait()
-}
 
-/// Kills all processes below this one.
-fn kill_the_rest() -> io::Result<()> {
-    kill_descendants(me()?, KILL_MAX).map(drop)
+    fn copy_output(&mut self) -> io::Result<()> {
+        let [stdout, stderr] = self.output.each_mut().map(Pipe::copy);
+        stdout.and(stderr)
+    }
+
+    /// Handles input from the executor. Returns whether there was any.
+    fn serve_executor(&mut self) -> bool {
+        let Some(mut control) = self.control.take() else { return false };
+        let mut buffer = [0; 4096];
+        let count = match control.read(&mut buffer) {
+            Ok(count @ 1..) => count,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+            _ => return false,
+        };
+        for byte in &buffer[..count] {
+            match byte {
+                b'\n' if self.line.is_empty() => {
+                    let error = self.copy_output().err().map(|error| error.to_string());
+                    let _ = writeln!(control, "{}", error.unwrap_or_default());
+                }
+                b'\n' => {
+                    match serde_json::from_slice(&self.line) {
+                        Ok(status) => self.exited.task = Some(status),
+                        Err(_) => self.exited.message = Some(String::from_utf8_lossy(&self.line).into_owned()),
+                    }
+                    self.line.clear();
+                }
+                _ if self.line.len() < LINE_MAX => self.line.push(*byte),
+                _ => {}
+            }
+        }
+        self.control = Some(control);
+        count > 0
+    }
 }

@@ -3,13 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use libprocess::{Outbox, prelude::*, wire::Answer};
-use mesos_containerizer::{ContainerConfig, Ended, LaunchError, Sandbox, container::Launched, containerizer};
+use mesos_containerizer::{ContainerConfig, Credential, Ended, LaunchError, Sandbox, container::Launched, containerizer};
 use mesos_protocol::{
     executor::ExecutorInfo,
     framework::FrameworkInfo,
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
     resources::Resources,
-    status::{Reason, TaskState},
+    messages::master_agent::ToMaster,
+status::{Reason, TaskState, TaskStatus},
     task::TaskInfo,
     units::display_duration,
     values::MiB,
@@ -17,6 +18,7 @@ use mesos_protocol::{
 
 use super::{Agent, Message, To};
 use crate::{
+checkpoint::{Event, StoredTask},
     credential,
     environment::{self, Whose},
     state::{Phase, Verdict},
@@ -28,6 +30,9 @@ const TO_EXECUTOR_MAX: usize = 256;
 
 /// Kept of a shutdown's time by executors to see the end and to tell of it; added to what a task asks for.
 const SHUTDOWN_RESERVE: Duration = secs(2);
+
+/// Delay before replacing a failed container actor, whose name must be free again.
+const REATTACH_DELAY: Duration = millis(200);
 
 /// The end of a container, to be waited for once it runs.
 pub(crate) struct Over(Answer<Ended>);
@@ -63,7 +68,7 @@ fn command_executor(framework_id: &FrameworkId, task: &TaskInfo, shutdown_grace_
 }
 
 /// As whom a task runs: its own user, else its framework's.
-fn user(switch: bool, task: &TaskInfo, framework: &FrameworkInfo) -> Option<String> {
+pub(super) fn user(switch: bool, task: &TaskInfo, framework: &FrameworkInfo) -> Option<String> {
     let own = task.command.as_ref().and_then(|command| command.user.clone());
     own.or_else(|| Some(framework.user.clone())).filter(|user| switch && !user.is_empty())
 }
@@ -93,11 +98,52 @@ fn verdict(decided: Option<Verdict>, ended: &Ended) -> Verdict {
 impl Agent {
     /// Starts the executor of a task.
     pub(super) fn launch_executor(&mut self, key: &TaskKey, task: &Arc<TaskInfo>, ctx: &mut Context<Self>) {
-        let Some(agent_id) = self.membership.agent_id.clone() else { return };
         let id = UpdateUuid::from_random(ctx.random().bytes()).to_string();
         // Hexadecimal digits and hyphens are allowed in ids.
         let Ok(container_id) = ContainerId::new(id) else { return };
-        let flags = self.args.flags.clone();
+        let Some(framework) = self.state.frameworks.get(&key.0).map(|framework| framework.info.clone()) else { return };
+        let checkpointed = framework.checkpoint && self.args.checkpoint.is_some();
+        self.add_executor(key, task, container_id.clone(), checkpointed, ctx);
+        let stalled = self.commits.stalled.clone().filter(|_| checkpointed);
+        let user = match stalled.map_or_else(|| self.real_user(task, &framework), Err) {
+            Ok(user) => user,
+            Err(cause) => return self.fail_launch(&container_id, &cause, ctx),
+        };
+        tracing::info!(container = %container_id, user, checkpointed, "launching a task");
+        if let Some(entry) = self.state.task_mut(key) {
+            (entry.checkpointed, entry.task.user) = (checkpointed, user.clone());
+        }
+        let timeout = self.args.config.flags.executor_registration_timeout;
+        ctx.after(timeout, ("registration", &container_id), Message::NotRegistered(container_id.clone()));
+        if !checkpointed {
+            return self.launch_container(&container_id, ctx);
+        }
+        self.commits.next.launches.push(container_id.clone());
+        let (acknowledged, pending) = Default::default();
+        let stored = StoredTask { framework, info: task.clone(), container_id, user, acknowledged, pending };
+        self.commits.next.events.push(Event::Launched(key.0.clone(), stored));
+    }
+
+    /// The user that a task will run as. Fails if the task names a user that the agent cannot become.
+    fn real_user(&self, task: &TaskInfo, framework: &FrameworkInfo) -> Result<Option<String>, String> {
+        let own = self.args.launcher.user();
+        let Some(requested) = user(self.args.config.flags.switch_user, task, framework) else { return Ok(own) };
+        if self.args.launcher.can_switch_user() || own.as_ref() == Some(&requested) {
+            return Ok(Some(requested));
+        }
+        if task.command.as_ref().is_some_and(|command| command.user.is_some()) {
+            return Err(format!(
+                "cannot run the task as user {requested}: the agent is not root; run the agent as root, or with \
+                 --no-switch_user to run all tasks as its own user"
+            ));
+        }
+        tracing::warn!(requested, user = own, "the agent is not root, so the task does not run as its framework's user");
+        Ok(own)
+    }
+
+    /// Adds the executor of a new or recovered task to the state.
+    pub(super) fn add_executor(&mut self, key: &TaskKey, task: &TaskInfo, container_id: ContainerId, checkpointed: bool, ctx: &mut Context<Self>) {
+        let (agent_id, flags) = (task.agent_id.clone(), &self.args.config.flags);
         let Some(framework) = self.state.frameworks.get_mut(&key.0) else { return };
         let info = command_executor(&key.0, task, flags.executor_shutdown_grace_period);
         let executor_id = info.executor_id.clone();
@@ -118,6 +164,7 @@ impl Agent {
                 agent_id: &agent_id,
                 agent,
                 sandbox: &directory,
+recovery_timeout: checkpointed.then_some(self.args.config.recovery.recovery_timeout),
                 shutdown_grace_period: info.shutdown_grace_period.unwrap_or(flags.executor_shutdown_grace_period),
             },
             flags.executor_environment_variables.as_ref(),
@@ -131,19 +178,29 @@ impl Agent {
             sandbox,
             user: user(flags.switch_user, task, &framework.info),
             environment,
-            credential: credential::issue(&ctx.node(), &executor_id, &container_id),
+            credential: Credential::default(),
         };
         let to = To::Executor(container_id.clone());
         let outbox = Outbox::new(TO_EXECUTOR_MAX, move |room| Message::Room(to.clone(), room));
-        framework.add_executor(info, container_id.clone(), directory.to_string_lossy().into_owned(), outbox);
-        self.state.containers.insert(container_id.clone(), (key.0.clone(), executor_id));
+        framework.add_executor(info, config, outbox);
+        self.state.containers.insert(container_id, (key.0.clone(), executor_id));
+    }
+
+    /// Starts a container, or attaches to it if the launcher has it already.
+    pub(super) fn launch_container(&mut self, container_id: &ContainerId, ctx: &mut Context<Self>) {
+        let Some(executor) = self.state.executor_mut(container_id) else { return };
+        let mut config = executor.config.clone();
+        if executor.phase() != Phase::Reconnecting {
+            config.credential = credential::issue(&ctx.node(), &config.executor_id, container_id);
+        }
         let (launched, runs) = Reply::pair();
         let (ended, over) = Reply::pair();
-        self.containerizer.post(containerizer::Message::Launch { config: Box::new(config), launched, ended }, ctx);
-        let begun = container_id.clone();
-        ctx.pipe(runs, move |outcome| Message::Launched(begun, outcome, Over(over)));
-        let timeout = self.args.flags.executor_registration_timeout;
-        ctx.after(timeout, ("registration", &container_id), Message::NotRegistered(container_id.clone()));
+        self.containerizer.post(containerizer::Message::Launch { config, launched, ended }, ctx);
+        if executor.destroying {
+            self.containerizer.post(containerizer::Message::Destroy(container_id.clone()), ctx);
+        }
+        let container_id = container_id.clone();
+        ctx.pipe(runs, move |outcome| Message::Launched(container_id, outcome, Over(over)));
     }
 
     pub(super) fn on_launched(
@@ -161,10 +218,16 @@ impl Agent {
                 return ctx.pipe(over, move |outcome| Message::Ended(ended, outcome));
             }
             Ok(Err(error)) => error.to_string(),
+            Err(error) if executor.config.is_checkpointed() => return self.on_ended(container_id, Err(error), ctx),
             Err(error) => format!("the container failed: {error}"),
         };
+        self.fail_launch(container_id, &error, ctx);
+    }
+
+    pub(super) fn fail_launch(&mut self, container_id: &ContainerId, error: &str, ctx: &mut Context<Self>) {
+        let Some(executor) = self.state.executor_mut(container_id) else { return };
         self.metrics.container_launch_errors.increment();
-        tracing::warn!(container = %container_id, error, "a container was not launched");
+        tracing::warn!(container = %container_id, error, "cannot launch a container");
         let message = format!("Failed to launch container: {error}");
         // What was decided before counts more, such as a kill.
         executor.verdict.get_or_insert(Verdict { state: TaskState::Failed, reason: Reason::ContainerLaunchFailed, message });
@@ -178,19 +241,34 @@ impl Agent {
         outcome: Result<Ended, AskError>,
         ctx: &mut Context<Self>,
     ) {
+        let Some(executor) = self.state.executor_mut(container_id) else { return };
+        if outcome.is_err() && executor.config.is_checkpointed() {
+            // Only the container's actor has failed.
+            return ctx.after(REATTACH_DELAY, ("reattach", container_id), Message::Reattach(container_id.clone()));
+        }
         let lost = |error: AskError| Ended { message: Some(format!("the container failed: {error}")), ..Ended::default() };
         let ended = outcome.unwrap_or_else(lost);
         ctx.cancel(("registration", container_id));
         ctx.cancel(("shutdown", container_id));
-        let Some(executor) = self.state.executor_mut(container_id) else { return };
         tracing::info!(container = %container_id, ?ended, "a container ended");
         executor.enter(Phase::Terminated);
         executor.outbox.point_at(None);
         let verdict = verdict(executor.verdict.take(), &ended);
         self.metrics.executors_terminated.increment();
-        let Some((framework_id, executor_id)) = self.state.containers.get(container_id).cloned() else { return };
-        self.end_tasks(&framework_id, &executor_id, &verdict, ctx);
-        self.state.tidy(&framework_id);
+        let saved = self.args.launcher.saved_status(&executor.config.sandbox);
+        let Sandbox { agent_id, framework_id, executor_id, .. } = executor.config.sandbox.clone();
+        if let Some(status) = ended.status.filter(|status| *status != 0 && !ended.destroyed) {
+            let (framework_id, executor_id) = (framework_id.clone(), executor_id.clone());
+            if self.state.frameworks.get(&framework_id).is_some_and(|framework| framework.runs_tasks_in(&executor_id)) {
+                self.master.post(ToMaster::ExecutorExited { agent_id, framework_id, executor_id, status }, ctx);
+            }
+        }
+        self.end_tasks(&framework_id, &executor_id, &verdict, saved, ctx);
+        self.tidy(&framework_id);
+    }
+
+    pub(super) fn tidy(&mut self, framework_id: &FrameworkId) {
+        self.state.tidy(framework_id, |sandbox| self.args.launcher.release(sandbox));
     }
 
     fn end_tasks(
@@ -198,6 +276,7 @@ impl Agent {
         framework_id: &FrameworkId,
         executor_id: &ExecutorId,
         verdict: &Verdict,
+mut saved: Option<TaskStatus>,
         ctx: &mut Context<Self>,
     ) {
         let Some(framework) = self.state.frameworks.get_mut(framework_id) else { return };
@@ -209,21 +288,25 @@ impl Agent {
         let tasks: Vec<TaskId> = tasks.map(|(task_id, _)| task_id.clone()).collect();
         for task_id in tasks {
             let key = (framework_id.clone(), task_id);
+let _span = task_span!("status_update", self, key);
+            if let Some(status) = saved.take_if(|status| status.task_id == key.1 && status.state.is_terminal()) {
+                self.accept(&key, status, ctx);
+            }
+            // This has no effect after the saved status.
             self.report(&key, verdict.state, verdict.reason, &verdict.message, ctx);
         }
     }
 
     pub(super) fn on_not_registered(&mut self, container_id: &ContainerId, ctx: &mut Context<Self>) {
-        let timeout = display_duration(self.args.flags.executor_registration_timeout);
+        let config = &self.args.config;
         let Some(executor) = self.state.executor_mut(container_id) else { return };
-        if executor.phase() != Phase::Registering {
-            return;
-        }
-        executor.verdict.get_or_insert(Verdict {
-            state: TaskState::Failed,
-            reason: Reason::ExecutorRegistrationTimeout,
-            message: format!("Executor did not register within {timeout}"),
-        });
+        let (state, reason, verb, timeout) = match executor.phase() {
+            Phase::Registering => (TaskState::Failed, Reason::ExecutorRegistrationTimeout, "register", config.flags.executor_registration_timeout),
+            Phase::Reconnecting => (TaskState::Gone, Reason::ExecutorReregistrationTimeout, "reregister", config.recovery.executor_reregistration_timeout),
+            _ => return,
+        };
+        let message = format!("Executor did not {verb} within {}", display_duration(timeout));
+        executor.verdict.get_or_insert(Verdict { state, reason, message });
         self.destroy(container_id, ctx);
     }
 
@@ -234,6 +317,7 @@ impl Agent {
             return;
         }
         executor.enter(Phase::Terminating);
+executor.destroying = true;
         self.containerizer.post(containerizer::Message::Destroy(container_id.clone()), ctx);
     }
 }

@@ -5,39 +5,49 @@ use mesos_protocol::{ids::ContainerId, status::Reason};
 
 use super::Agent;
 use crate::{
+checkpoint::Event,
     state::{Phase, Verdict},
     status_updates,
 };
 
 /// What the framework of a task hears that is not started any more.
-pub(super) const IS_ENDING: &str = "the agent is ending and starts no more tasks";
+pub(super) const IS_ENDING: &str = "the agent is shutting down";
 
 /// What is known of the agent's end.
 #[derive(Debug, Default)]
 pub(super) struct Ending {
     /// It has begun: no task is started any more.
     pub(super) begun: bool,
+    /// The agent gives up its id and its tasks.
+    pub(super) leaving: bool,
     /// Used when no executor is left.
     wound_down: Vec<Reply<()>>,
 }
 
 impl Agent {
     /// The node ends: what comes from now on is not begun.
-    pub(super) fn on_stop_accepting(&mut self, done: Reply<()>) {
-        tracing::info!("this agent ends: it starts no more tasks");
+    pub(super) fn on_stop_accepting(&mut self, done: Reply<()>, ctx: &mut Context<Self>) {
+        // A failed journal also shuts the node down, which counts as a crash.
+        let keep = self.args.config.recovery.keep_tasks || !ctx.node().has_journal();
+        self.ending.leaving |= !keep || self.args.checkpoint.is_none();
+        if self.ending.leaving {
+            self.args.launcher.stop_keeping_containers();
+            self.commits.next.events.push(Event::Reset);
+        }
+        tracing::info!(keep_tasks = !self.ending.leaving, "the agent is shutting down");
         self.ending.begun = true;
         done.send(());
     }
 
     /// The node ends: the frameworks see what is known of their tasks, unless no master listens or that takes too long.
-    pub(super) fn on_drain(&mut self, done: Reply<()>, ctx: &mut Context<Self>) {
-        // Behind all updates that came before. If there is no room for it, the keeper is far behind: nobody waits.
-        self.status_updates.post(status_updates::Message::Drain(done), ctx);
+    pub(super) fn on_drain(&mut self, done: Reply<()>) {
+        self.commits.next.to_streams.push(status_updates::Message::Drain(done));
     }
 
     /// All executors are asked to end, and are given their grace. The agent stays until somebody ends it.
     pub(super) fn on_wind_down(&mut self, done: Reply<()>, ctx: &mut Context<Self>) {
-        tracing::info!("this agent winds down: it starts no more tasks and ends those that run");
+        tracing::info!("killing all tasks before shutting down");
+self.ending.leaving = true;
         self.ending.begun = true;
         self.ending.wound_down.push(done);
         let mut containers: Vec<ContainerId> = Vec::new();

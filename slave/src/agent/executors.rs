@@ -16,6 +16,7 @@ use mesos_protocol::{
 
 use super::{Agent, Message};
 use crate::{
+checkpoint::Event,
     credential,
     state::{Entry, Phase},
     status_updates,
@@ -34,7 +35,7 @@ impl Agent {
     /// An executor speaks.
     pub(super) fn on_executor(&mut self, sender: &Sender, message: ToAgent, ctx: &mut Context<Self>) {
         let pid = sender.as_pid::<ToExecutor>().filter(|_| matches!(sender.role, Role::Executor | Role::Anyone));
-        let Some(pid) = pid else { return tracing::warn!(?sender, "only executors report on tasks") };
+        let Some(pid) = pid else { return tracing::warn!(?sender, "ignoring a message that is not from an executor") };
         match message {
             ToAgent::Register {
                 framework_id,
@@ -45,7 +46,7 @@ impl Agent {
             } => {
                 if !credential::admits(sender, &executor_id, &container_id) {
                     self.metrics.refused_executors.increment();
-                    return tracing::warn!(?sender, executor = %executor_id, run = %container_id, "an executor with the credential of another run is refused");
+                    return tracing::warn!(?sender, executor = %executor_id, run = %container_id, "refusing an executor with another container's credential");
                 }
                 let registration = Registration { framework_id, executor_id, container_id, tasks, updates };
                 self.on_register_executor(&pid, registration, ctx);
@@ -67,21 +68,22 @@ impl Agent {
             Some((info, executor)).filter(|(_, executor)| executor.container_id == container_id)
         });
         let (Some((framework, executor)), Some(agent_id)) = (found, agent_id) else {
-            tracing::warn!(executor = %executor_id, run = %container_id, "an unknown executor run is told to end");
+            tracing::warn!(executor = %executor_id, run = %container_id, "shutting down an unknown executor");
             // If it does not listen, its container ends it.
             let _ = pid.tell(ToExecutor::Shutdown);
             return;
         };
-        if executor.phase() >= Phase::Terminating {
+        if executor.destroying || executor.phase() == Phase::Terminated {
             let _ = pid.tell(ToExecutor::Shutdown);
             return;
         }
         if executor.outbox.receiver() != Some(pid) {
             executor.outbox.point_at(Some(pid.clone()));
         }
-        executor.enter(Phase::Running);
+let terminating = executor.phase() == Phase::Terminating;
+if !terminating { executor.enter(Phase::Running); }
         ctx.cancel(("registration", &container_id));
-        let grace = executor.info.shutdown_grace_period.unwrap_or(self.args.flags.executor_shutdown_grace_period);
+        let grace = executor.info.shutdown_grace_period.unwrap_or(self.args.config.flags.executor_shutdown_grace_period);
         let registered = ToExecutor::Registered {
             framework: Box::new(framework.as_ref().clone()),
             executor: Box::new(executor.info.clone()),
@@ -91,6 +93,7 @@ impl Agent {
             shutdown_grace_period: grace,
         };
         executor.outbox.post(registered, ctx);
+if terminating { executor.outbox.post(ToExecutor::Shutdown, ctx); }
         self.state.speaks_from(&container_id, pid);
         for status in updates {
             self.on_update(pid, status, ctx);
@@ -147,7 +150,7 @@ impl Agent {
         let executor = framework.and_then(|framework| framework.executors.get_mut(executor_id));
         let Some(executor) = executor.filter(|executor| executor.phase() == Phase::Running) else {
             self.metrics.invalid_framework_messages.increment();
-            return tracing::debug!(executor = %executor_id, "a message for an executor that does not run is dropped");
+            return tracing::debug!(executor = %executor_id, "dropping a message for an executor that is not running");
         };
         self.metrics.valid_framework_messages.increment();
         executor.outbox.post(ToExecutor::Message { data }, ctx);
@@ -160,7 +163,7 @@ impl Agent {
         let agent_id = self.membership.agent_id.clone().filter(|_| registered);
         let (Some((framework_id, executor_id)), Some(agent_id)) = (speaker, agent_id) else {
             self.metrics.invalid_framework_messages.increment();
-            return tracing::debug!(from = %pid, "a message of an executor is dropped: nobody can be told");
+            return tracing::debug!(from = %pid, "dropping a message: the executor or the agent is not registered");
         };
         self.metrics.valid_framework_messages.increment();
         self.master.post(ToMaster::ExecutorMessage { agent_id, framework_id, executor_id, data }, ctx);
@@ -177,17 +180,17 @@ impl Agent {
         let executor = framework.and_then(|framework| framework.executors.get(executor_id));
         match executor.map(|executor| executor.container_id.clone()) {
             Some(container_id) => self.shut_down_executor(&container_id, ctx),
-            None => tracing::debug!(executor = %executor_id, "an executor that is not here cannot be told to end"),
+            None => tracing::debug!(executor = %executor_id, "cannot shut down an unknown executor"),
         }
     }
 
     /// Tells an executor to end, and ends it when it takes too long.
     pub(super) fn shut_down_executor(&mut self, container_id: &ContainerId, ctx: &mut Context<Self>) {
-        let default = self.args.flags.executor_shutdown_grace_period;
+        let default = self.args.config.flags.executor_shutdown_grace_period;
         let Some(executor) = self.state.executor_mut(container_id) else { return };
         match executor.phase() {
             Phase::Registering => self.destroy(container_id, ctx),
-            Phase::Running => {
+Phase::Running | Phase::Reconnecting => {
                 executor.enter(Phase::Terminating);
                 executor.outbox.post(ToExecutor::Shutdown, ctx);
                 let grace = executor.info.shutdown_grace_period.unwrap_or(default);
@@ -200,16 +203,22 @@ impl Agent {
     pub(super) fn on_update_framework(&mut self, info: FrameworkInfo, ctx: &mut Context<Self>) {
         let Some(framework_id) = info.id.clone() else { return };
         if let Some(framework) = self.state.frameworks.get_mut(&framework_id) {
-            framework.info = Arc::new(info);
+if *framework.info != info {
+framework.info = Arc::new(info);
+self.commits.next.events.push(Event::FrameworkUpdated(framework_id.clone(), framework.info.clone()));
+}
             self.status_updates.post(status_updates::Message::Resend(framework_id), ctx);
         }
     }
 
     /// Ends everything of a framework; nobody waits for its updates.
     pub(super) fn on_shutdown_framework(&mut self, framework_id: &FrameworkId, ctx: &mut Context<Self>) {
-        self.status_updates.post(status_updates::Message::Forget(framework_id.clone()), ctx);
+        self.commits.next.to_streams.push(status_updates::Message::Forget(framework_id.clone()));
         let Some(framework) = self.state.frameworks.get_mut(framework_id) else { return };
-        framework.terminating = true;
+if !framework.terminating && framework.tasks.values().any(|entry| entry.checkpointed) {
+self.commits.next.events.push(Event::FrameworkRemoved(framework_id.clone()));
+}
+framework.terminating = true;
         let live: Vec<_> = framework.executors.values().filter(|executor| executor.phase() != Phase::Terminated).collect();
         let containers: Vec<_> = live.iter().map(|executor| executor.container_id.clone()).collect();
         let ending: Vec<_> = live.iter().map(|executor| executor.info.executor_id.clone()).collect();
@@ -218,6 +227,6 @@ impl Agent {
         let gone: Vec<_> = before.into_iter().filter(|task_id| !framework.tasks.contains_key(task_id)).collect();
         gone.into_iter().for_each(|task_id| self.remember_over(&(framework_id.clone(), task_id)));
         containers.iter().for_each(|container_id| self.shut_down_executor(container_id, ctx));
-        self.state.tidy(framework_id);
+        self.tidy(framework_id);
     }
 }

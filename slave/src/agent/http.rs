@@ -80,7 +80,7 @@ fn parse(path: &str) -> Option<Named> {
 fn number(request: &Request, name: &str) -> Result<Option<u64>, String> {
     match request.query.get(name).map(String::as_str) {
         None | Some("-1") => Ok(None),
-        Some(text) => text.parse().map(Some).map_err(|_| format!("{name}={text} is no number from 0 on")),
+        Some(text) => text.parse().map(Some).map_err(|_| format!("{name}={text} is not a non-negative integer")),
     }
 }
 
@@ -88,7 +88,7 @@ impl Agent {
     pub(super) fn on_http(&mut self, view: View, request: &Request, reply: Reply<Response>, ctx: &mut Context<Self>) {
         match view {
             View::State if self.phase == Phase::Recovering => {
-                reply.send(Response::error(503, "the agent recovers; try again in a moment"));
+                reply.send(Response::error(503, "the agent is recovering; try again in a moment"));
             }
             View::State => reply.send(Response::json(&self.view_state(ctx))),
             View::Containers => reply.send(self.view_containers(request)),
@@ -176,7 +176,7 @@ impl Agent {
             "id": self.membership.agent_id,
             "pid": format!("slave(1)@{address}"),
             "hostname": info.hostname,
-            "master_hostname": self.args.master,
+            "master_hostname": self.master_name(),
             "capabilities": info.capabilities.iter().map(|capability| capability.name()).collect::<Vec<_>>(),
             "resources": views::resources(&info.resources),
             "used_resources": views::resources(&self.state.used()),

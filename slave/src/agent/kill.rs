@@ -32,7 +32,8 @@ impl Agent {
                 let container_id = executor.container_id.clone();
                 self.destroy(&container_id, ctx);
             }
-            Phase::Running => {
+            // A reconnecting executor gets the kill when it registers.
+Phase::Running | Phase::Reconnecting => {
                 entry.kill = Some(kill_policy);
                 executor.outbox.post(ToExecutor::Kill { task_id: key.1, kill_policy }, ctx);
             }

@@ -1,11 +1,11 @@
 //! Joining a cluster, staying in it, and starting over.
 
 use std::{
-    net::{SocketAddr, ToSocketAddrs},
+    collections::BTreeSet, net::SocketAddr,
     time::Duration,
 };
 
-use libprocess::{Reply, os::blocking, prelude::*};
+use libprocess::{Reply, prelude::*};
 use mesos_containerizer::containerizer;
 use mesos_protocol::{
     agent::AgentInfo,
@@ -15,13 +15,26 @@ use mesos_protocol::{
 };
 
 use super::{Agent, Membership, Message, Phase, REGISTER, SILENCE};
-use crate::status_updates::{self, TaskKey};
+use crate::{checkpoint::{Event, Identity}, status_updates::{self, TaskKey}};
 
 /// Most that a try to register may wait: 1 min, as in Mesos.
 pub(crate) const REGISTER_RETRY_MAX: Duration = secs(60);
 
 /// Half of the first wait between two tries if chance is switched off; it doubles with each try.
 const RETRY_WITHOUT_CHANCE: Duration = millis(200);
+
+/// Bounds of the delay between searches while there is no leader.
+const SEARCH_DELAY: std::ops::Range<Duration> = millis(200)..millis(600);
+
+/// Attempts to register since the agent was last connected.
+#[derive(Default)]
+pub(super) struct Attempts {
+    /// Requests sent to the current leader.
+    sent: u32,
+    failed_searches: u32,
+    /// The master has refused a request and given its reason.
+    refused: bool,
+}
 
 /// The wait before try `k` (the first is 0): random up to `factor` times two to the `k`, at most a minute; without a
 /// factor no chance, and no wait before the first.
@@ -45,6 +58,7 @@ impl Agent {
         self.enter(Phase::Recovering);
         self.membership = Membership::default();
         self.state.clear();
+self.commits.reset();
         self.over.clear();
         self.pings = super::run_task::Pings::default();
         ctx.cancel(SILENCE);
@@ -52,66 +66,79 @@ impl Agent {
         self.status_updates.post(status_updates::Message::Attach(ctx.me()), ctx);
         let (done, emptied) = Reply::pair();
         self.containerizer.post(containerizer::Message::DestroyAll { done }, ctx);
-        ctx.pipe(emptied, Message::Emptied);
+        let (launcher, work_dir) = (self.args.launcher.clone(), self.args.work_dir.clone());
+        let released = async move {
+            emptied.await?;
+            launcher.recover(work_dir, BTreeSet::new(), false).await?;
+            Ok(())
+        };
+        ctx.pipe(released, Message::Emptied);
     }
 
-    pub(super) fn on_emptied(&mut self, outcome: Result<(), AskError>, ctx: &mut Context<Self>) {
-        if self.phase != Phase::Recovering {
-            return;
-        }
-        if let Err(error) = outcome {
-            // The containerizer ended; with it this agent ends too.
-            tracing::error!(%error, "containers of before were not destroyed");
-            return ctx.exit(Exit::failed("the containerizer is gone"));
-        }
+    /// Starts registering. A recovered agent does not wait, because its tasks' updates are overdue.
+    pub(super) fn join(&mut self, ctx: &mut Context<Self>) {
         self.enter(Phase::Disconnected);
         self.seek(ctx);
+        if self.membership.agent_id.is_some() {
+            ctx.after(Duration::ZERO, REGISTER, Message::Register);
+        }
     }
 
     /// Tries to register from the beginning.
     fn seek(&mut self, ctx: &mut Context<Self>) {
-        self.tries = 0;
+        self.attempts = Attempts::default();
         self.retry_later(ctx);
     }
 
     fn retry_later(&mut self, ctx: &mut Context<Self>) {
-        let chance = ctx.random();
-        let factor = self.args.flags.registration_backoff_factor;
-        let wait = wait_before(self.tries, factor, |most| chance.duration(most));
+        let random = ctx.random();
+        let factor = self.args.config.flags.registration_backoff_factor;
+        let wait = wait_before(self.attempts.sent, factor, |most| random.duration(most));
         ctx.after(wait, REGISTER, Message::Register);
     }
 
-    pub(super) fn on_register(&mut self, ctx: &mut Context<Self>) {
-        if self.phase != Phase::Disconnected {
-            return;
+    /// The configured master, or the last known leader of a group.
+    pub(super) fn master_name(&self) -> String {
+        match self.leader.filter(|_| self.args.detector.members().len() > 1) {
+            Some(leader) => leader.to_string(),
+            None => self.args.detector.to_string(),
         }
-        self.tries += 1;
-        // The second, fourth, eighth … try without an answer is worth a word.
-        if self.tries > 1 && self.tries.is_power_of_two() {
-            tracing::warn!(master = self.args.master, tries = self.tries, "no master answers; still trying to register");
-        }
-        match self.args.master.parse::<SocketAddr>() {
-            Ok(address) => self.on_found(Ok(address), ctx),
-            Err(_) => {
-                let name = self.args.master.clone();
-                ctx.pipe(blocking::run(move || lookup(&name)), |found| Message::Found(found.map_err(|why| why.to_string())));
-            }
-        }
-        self.retry_later(ctx);
     }
 
-    pub(super) fn on_found(&mut self, found: Result<SocketAddr, String>, ctx: &mut Context<Self>) {
+    pub(super) fn on_register(&mut self, ctx: &mut Context<Self>) {
+        if self.phase == Phase::Disconnected && !std::mem::replace(&mut self.searching, true) {
+            let (detector, node) = (self.args.detector.clone(), ctx.node());
+            ctx.pipe(async move { detector.find(&node).await }, Message::Found);
+        }
+    }
+
+    pub(super) fn on_found(&mut self, found: Result<SocketAddr, mesos_detector::Error>, ctx: &mut Context<Self>) {
+        self.searching = false;
         if self.phase != Phase::Disconnected {
             return;
         }
         let address = match found {
             Ok(address) => address,
-            Err(why) => return tracing::warn!(master = self.args.master, why, "the master's address is not known"),
+            Err(error) => {
+                self.attempts.sent = 0;
+                self.attempts.failed_searches += 1;
+                if self.attempts.failed_searches.is_power_of_two() {
+                    tracing::warn!("cannot register yet: {error}");
+                }
+                let delay = SEARCH_DELAY.start + ctx.random().duration(SEARCH_DELAY.end - SEARCH_DELAY.start);
+                return ctx.after(delay, REGISTER, Message::Register);
+            }
         };
-        let master = ctx.node().pid::<ToMaster>(&Address::new("master", address));
-        if self.master.receiver() != Some(&master) {
-            self.master.point_at(Some(master));
+        if self.leader.replace(address) != Some(address) {
+            self.master.point_at(Some(ctx.node().pid(&Address::new("master", address))));
+            self.attempts = Attempts::default();
         }
+        let Attempts { sent, refused, .. } = self.attempts;
+        if sent > 1 && sent.is_power_of_two() && !refused {
+            tracing::warn!(master = %address, attempts = sent, "the master has not replied; still trying to register");
+        }
+        self.attempts.sent += 1;
+        self.retry_later(ctx);
         let message = self.introduction();
         self.master.waiting().retain(|waiting| !is_introduction(waiting));
         if let ToMaster::Reregister { cluster_id, .. } = &message {
@@ -135,7 +162,7 @@ impl Agent {
     /// The master speaks.
     pub(super) fn on_master(&mut self, sender: &Sender, message: ToAgent, ctx: &mut Context<Self>) {
         let Some(from) = self.master_behind(sender) else {
-            tracing::warn!(?sender, "only the master tells an agent what to do");
+            tracing::debug!(?sender, "ignoring a message that is not from the leading master");
             return;
         };
         // Of another cluster nothing can be said about terms; only what answers a registration can come from there.
@@ -154,15 +181,14 @@ impl Agent {
             ToAgent::Ping { seq, connected, .. } => self.on_ping(&from, seq, connected, ctx),
             ToAgent::Shutdown { reason, .. } => self.on_shutdown(&reason, ctx),
             _ if self.phase != Phase::Running => {
-                tracing::debug!("a message of a master that does not count on this agent is ignored");
+                tracing::debug!("ignoring a message from the master while unregistered");
             }
             ToAgent::RunTask { after_ping, framework, task, .. } => self.on_run_task(after_ping, *framework, *task, ctx),
             ToAgent::KillTask { framework_id, task_id, kill_policy, .. } => {
                 self.on_kill_task((framework_id, task_id), kill_policy, ctx);
             }
             ToAgent::Acknowledge { framework_id, task_id, uuid, .. } => {
-                let key = (framework_id, task_id);
-                self.status_updates.post(status_updates::Message::Acknowledge { key, uuid }, ctx);
+self.on_acknowledge((framework_id, task_id), uuid, ctx);
             }
             ToAgent::UpdateFramework { framework, .. } => self.on_update_framework(*framework, ctx),
             ToAgent::ShutdownFramework { framework_id, .. } => self.on_shutdown_framework(&framework_id, ctx),
@@ -180,14 +206,14 @@ impl Agent {
     fn on_older(&self, message: &ToAgent) {
         let (term, heard) = (message.term(), self.membership.term);
         let ToAgent::Reregistered { cluster_id, .. } = message else {
-            return tracing::debug!(%term, %heard, "a message of a former master is ignored");
+            return tracing::debug!(%term, %heard, "ignoring a message from an earlier term");
         };
         if self.phase != Phase::Disconnected || self.membership.cluster_id.as_ref() != Some(cluster_id) {
             return;
         }
         tracing::warn!(
             %term, %heard,
-            "the master's registry is older than its cluster, as a copy that was put back; it is not believed yet"
+            "the master's term is stale, as after restoring its registry; waiting for a higher term"
         );
     }
 
@@ -219,6 +245,16 @@ impl Agent {
             return tracing::debug!(%agent_id, "a late answer to a registration is ignored");
         }
         tracing::info!(%agent_id, %term, new = as_new, "registered");
+        if !self.ending.leaving {
+            self.commits.next.events.push(Event::Registered(Identity {
+                agent_id: agent_id.clone(),
+                cluster_id: cluster_id.clone(),
+                term,
+                info: self.args.info.clone(),
+                address: ctx.node().address(),
+                boot_id: self.args.boot_id.clone(),
+            }));
+        }
         self.membership = Membership { term, cluster_id: Some(cluster_id), agent_id: Some(agent_id) };
         self.enter(Phase::Running);
         self.ping_timeout = ping_timeout;
@@ -249,7 +285,8 @@ impl Agent {
         if self.phase != Phase::Disconnected {
             return;
         }
-        tracing::warn!(reason, shutdown, "the master refuses this agent");
+        tracing::warn!(shutdown, "the master refused this agent: {reason}");
+self.attempts.refused = true;
         if shutdown {
             self.start_over(ctx);
         }
@@ -258,7 +295,7 @@ impl Agent {
     /// The cluster has given this agent up: its tasks end, and it joins as a new one.
     fn on_shutdown(&mut self, reason: &str, ctx: &mut Context<Self>) {
         if self.phase != Phase::Recovering {
-            tracing::warn!(reason, "the master ends this agent; it joins as a new one");
+            tracing::warn!(reason, "the master removed this agent; killing its tasks and registering under a new id");
             self.start_over(ctx);
         }
     }
@@ -274,7 +311,7 @@ impl Agent {
             ctx.after(self.ping_timeout, SILENCE, Message::Silence);
             let other = self.watched.as_ref().is_some_and(|(_, watched)| watched != from);
             if !connected || other {
-                self.disconnect("the master does not count on this agent", ctx);
+                self.disconnect("the master considers this agent disconnected", ctx);
             }
         }
     }
@@ -284,7 +321,7 @@ impl Agent {
         if self.phase != Phase::Running {
             return;
         }
-        tracing::warn!(why, "disconnected from the master; tasks go on");
+        tracing::warn!(why, "disconnected from the master; tasks keep running");
         self.enter(Phase::Disconnected);
         ctx.cancel(SILENCE);
         if let Some((monitor, former)) = self.watched.take() {
@@ -297,12 +334,6 @@ impl Agent {
 
 fn is_introduction(message: &ToMaster) -> bool {
     matches!(message, ToMaster::Register { .. } | ToMaster::Reregister { .. } | ToMaster::HeardTerm { .. })
-}
-
-fn lookup(name: &str) -> std::io::Result<SocketAddr> {
-    // Daemons listen on IPv4 unless they are told otherwise.
-    let found = name.to_socket_addrs()?.min_by_key(SocketAddr::is_ipv6);
-    found.ok_or_else(|| std::io::Error::other(format!("{name} has no address")))
 }
 
 #[cfg(test)]

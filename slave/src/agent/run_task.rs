@@ -50,7 +50,7 @@ impl Pings {
 /// What this agent does not run: a sentence for the task's framework.
 fn unsupported(task: &TaskInfo) -> Option<&'static str> {
     if task.executor.is_some() {
-        return Some("this agent runs plain commands and no executors of frameworks; give the task a command");
+        return Some("this agent does not support custom executors; give the task a command");
     }
     let Some(command) = &task.command else {
         return Some("the task has neither command nor executor; give it a command");
@@ -59,14 +59,14 @@ fn unsupported(task: &TaskInfo) -> Option<&'static str> {
         return Some("the task's command has no value; name a program or a command line");
     }
     if !command.uris.is_empty() {
-        return Some("this agent fetches nothing; leave out the command's uris, or fetch them in the command");
+        return Some("this agent has no fetcher; leave out the command's uris, or fetch them in the command");
     }
     if task.health_check.is_some() || task.check.is_some() {
-        return Some("this agent makes no checks; leave out check and health check");
+        return Some("this agent does not support checks; leave out check and health check");
     }
     let container = task.container.as_ref()?;
     let plain = container.kind == ContainerKind::Mesos && container.image.is_none() && container.volumes.is_empty();
-    (!plain).then_some("this agent runs no images and mounts no volumes; leave out the task's container")
+    (!plain).then_some("this agent does not support images or volumes; leave out the task's container")
 }
 
 impl Agent {
@@ -81,11 +81,12 @@ impl Agent {
             return tracing::warn!(task = %task.task_id, "a task of a framework without an id is ignored");
         };
         let key: TaskKey = (framework_id, task.task_id.clone());
+let _span = task_span!("launch", self, key);
         if self.membership.agent_id.as_ref() != Some(&task.agent_id) {
-            return tracing::warn!(task = %key.1, agent = %task.agent_id, "a task for another agent is ignored");
+            return tracing::warn!(agent = %task.agent_id, "a task for another agent is ignored");
         }
         if !self.pings.admits(after_ping) {
-            return tracing::info!(task = %key.1, after_ping, "a launch that comes too late is ignored");
+            return tracing::info!(after_ping, "ignoring a launch that the master has already reported as dropped");
         }
         // Each task starts once.
         if self.state.task(&key).is_some() || self.over.contains_key(&key) {
@@ -94,7 +95,7 @@ impl Agent {
         let task = Arc::new(task);
         let known = self.state.framework(&key.0, framework);
         if known.terminating {
-            return tracing::info!(task = %key.1, "a task of a framework that is being shut down is ignored");
+            return tracing::info!("a task of a framework that is being shut down is ignored");
         }
         let (dropped, executor_id) = (known.dropped(), task.executor_id());
         let exists = known.executors.contains_key(&executor_id);
@@ -104,7 +105,7 @@ impl Agent {
         } else if let Some(why) = unsupported(&task) {
             self.report(&key, dropped, Reason::TaskInvalid, why, ctx);
         } else if exists {
-            self.report(&key, dropped, Reason::TaskInvalid, "an executor of the task's id exists already", ctx);
+            self.report(&key, dropped, Reason::TaskInvalid, "an executor with the task's id already exists", ctx);
         } else {
             self.launch_executor(&key, &task, ctx);
         }
@@ -114,7 +115,7 @@ impl Agent {
     pub(super) fn report_unknown(&mut self, key: &TaskKey, reason: Reason, why: &str, ctx: &mut Context<Self>) {
         let state = self.state.frameworks.get(&key.0).map_or(TaskState::Lost, Framework::dropped);
         let status = self.own_status(&key.1, state, reason, why, ctx);
-        self.keep(key.0.clone(), status, ctx);
+        self.enqueue(key, status, ctx);
     }
 
     /// A launch of this task that comes late must not start it.

@@ -2,13 +2,13 @@
 
 use libprocess::prelude::*;
 use mesos_protocol::{
-    ids::{FrameworkId, TaskId, UpdateUuid},
+    ids::{ContainerId, TaskId, UpdateUuid},
     messages::{agent_executor::ToExecutor, master_agent::ToMaster},
-    status::{Reason, Source, StatusUpdate, TaskState, TaskStatus},
+    status::{Reason, Source, StatusUpdate, TaskState, TaskStatus, USER_LABEL},
 };
 
 use super::{Agent, Phase};
-use crate::status_updates::{self, News, TaskKey};
+use crate::{checkpoint::Event, status_updates::{self, News, TaskKey}};
 
 impl Agent {
     /// An executor reports.
@@ -20,13 +20,14 @@ impl Agent {
         };
         let (key, executor_id) = ((framework_id.clone(), status.task_id.clone()), executor_id.clone());
         let container_id = executor.container_id.clone();
+let _span = task_span!("status_update", self, key);
         let Some(uuid) = status.uuid else {
             self.metrics.invalid_status_updates.increment();
-            return tracing::warn!(task = %key.1, "an update without a uuid is ignored");
+            return tracing::warn!("an update without a uuid is ignored");
         };
         if status.state == TaskState::Staging {
             self.metrics.invalid_status_updates.increment();
-            tracing::warn!(task = %key.1, "executors do not report TASK_STAGING; it is told to end");
+            tracing::warn!("shutting down an executor that sent TASK_STAGING");
             return self.shut_down_executor(&container_id, ctx);
         }
         status.source = Some(Source::Executor);
@@ -39,36 +40,40 @@ impl Agent {
         let entry = self.state.task_mut(&key).filter(|entry| entry.executor_id == executor_id);
         let Some(entry) = entry.filter(|_| !terminating) else {
             // Nobody waits for it; its executor may forget it.
-            return self.acknowledge_to_executor(&key, Some(pid), uuid, ctx);
+            return self.acknowledge_to_executor(&container_id, key.1, uuid, ctx);
         };
         entry.heard = true;
-        let known = entry.seen.contains(&uuid);
-        if !known && !entry.take(&status, uuid) {
-            tracing::info!(task = %key.1, state = %status.state, "an update after the final one is dropped");
-            return self.acknowledge_to_executor(&key, Some(pid), uuid, ctx);
+        if entry.checkpointed {
+            self.commits.next.acknowledgements.insert((container_id, key.1.clone(), uuid));
+        } else {
+            self.acknowledge_to_executor(&container_id, key.1.clone(), uuid, ctx);
         }
-        if !known {
-            self.count_final(status.state);
-        }
-        // One that is known is only kept again, and acknowledged again.
-        self.keep(key.0, status, ctx);
+        self.accept(&key, status, ctx);
     }
 
-    fn count_final(&self, state: TaskState) {
-        if state.is_terminal() {
-            self.metrics.count_final(state);
+    /// Applies and forwards an update, unless it is a duplicate or follows the terminal one.
+    pub(super) fn accept(&mut self, key: &TaskKey, mut status: TaskStatus, ctx: &mut Context<Self>) {
+        let Some(framework) = self.state.frameworks.get_mut(&key.0) else { return };
+        status.state = framework.translate(status.state);
+        let Some(entry) = framework.tasks.get_mut(&key.1) else { return };
+        status.agent_id = self.membership.agent_id.clone();
+        status.executor_id = Some(entry.executor_id.clone());
+        status.labels = status.labels.iter().filter(|label| label.key != USER_LABEL).cloned().collect();
+        let requested = super::containers::user(true, &entry.info, &framework.info);
+        if let Some(user) = entry.task.user.as_ref().filter(|_| entry.task.user != requested) {
+            status.labels = status.labels.with(USER_LABEL, user);
+        }
+        if entry.take(&status) {
+            tracing::info!(state = %status.state, detail = status.message, "task changed state");
+            self.metrics.count_final(status.state);
+            self.enqueue(key, status, ctx);
         }
     }
 
     /// The agent itself reports on a task that it knows.
     pub(super) fn report(&mut self, key: &TaskKey, state: TaskState, reason: Reason, why: &str, ctx: &mut Context<Self>) {
-        let mut status = self.own_status(&key.1, state, reason, why, ctx);
-        let Some(entry) = self.state.task_mut(key) else { return };
-        status.executor_id = Some(entry.executor_id.clone());
-        let Some(uuid) = status.uuid.filter(|uuid| entry.take(&status, *uuid)) else { return };
-        tracing::info!(task = %key.1, %state, %reason, why, %uuid, "the agent reports on a task");
-        self.count_final(state);
-        self.keep(key.0.clone(), status, ctx);
+        let status = self.own_status(&key.1, state, reason, why, ctx);
+        self.accept(key, status, ctx);
     }
 
     /// A status that the agent makes.
@@ -90,23 +95,43 @@ impl Agent {
         }
     }
 
-    /// Gives an update to the keeper.
-    pub(super) fn keep(&mut self, framework_id: FrameworkId, status: TaskStatus, ctx: &mut Context<Self>) {
-        let update = status_updates::Message::Update { framework_id, status: Box::new(status) };
-        self.status_updates.post(update, ctx);
+    /// Appends an update to its task's stream. A checkpointed task's update is written first.
+    pub(super) fn enqueue(&mut self, key: &TaskKey, status: TaskStatus, ctx: &mut Context<Self>) {
+        let update = |status| status_updates::Message::Update { framework_id: key.0.clone(), status: Box::new(status) };
+        if self.state.task(key).is_some_and(|entry| entry.checkpointed) {
+            self.commits.next.events.push(Event::Updated(key.0.clone(), status.clone()));
+            self.commits.next.to_streams.push(update(status));
+        } else {
+            self.status_updates.post(update(status), ctx);
+        }
+    }
+
+    /// The next update waits until the acknowledgement is on disk, so a restart never repeats an older update after it.
+    pub(super) fn on_acknowledge(&mut self, key: TaskKey, uuid: UpdateUuid, ctx: &mut Context<Self>) {
+        let _span = task_span!("acknowledge", self, key);
+        tracing::debug!(%uuid, "the framework acknowledged a status update");
+        let Some(entry) = self.state.task_mut(&key).filter(|entry| entry.checkpointed) else {
+            self.status_updates.post(status_updates::Message::Acknowledge { key, uuid }, ctx);
+            return;
+        };
+        if entry.task.status_update_uuid.take_if(|sent| *sent == uuid).is_some() {
+            self.commits.next.events.push(Event::Acknowledged(key.clone(), uuid));
+            self.commits.next.to_streams.push(status_updates::Message::Acknowledge { key, uuid });
+        }
     }
 
     /// The keeper has something to tell.
     pub(super) fn on_news(&mut self, news: News, ctx: &mut Context<Self>) {
         match news {
             News::Send { key, status } => self.send_update(&key, *status, ctx),
-            News::Kept { key, uuid } => self.acknowledge_to_executor(&key, None, uuid, ctx),
             News::Delivered { key, uuid, last } => self.on_delivered(&key, uuid, last),
         }
     }
 
     fn send_update(&mut self, key: &TaskKey, status: TaskStatus, ctx: &mut Context<Self>) {
         let Some(agent_id) = self.membership.agent_id.clone().filter(|_| self.phase == Phase::Running) else { return };
+let _span = task_span!("status_update", self, key);
+tracing::debug!(state = %status.state, "forwarding a status update to the master");
         let mut latest_state = Some(status.state);
         if let Some(entry) = self.state.task_mut(key) {
             entry.task.status_update_state = Some(status.state);
@@ -118,22 +143,9 @@ impl Agent {
     }
 
     /// From now on the agent answers for an update; its executor may forget it.
-    fn acknowledge_to_executor(
-        &mut self,
-        key: &TaskKey,
-        from: Option<&Pid<ToExecutor>>,
-        uuid: UpdateUuid,
-        ctx: &mut Context<Self>,
-    ) {
-        let executor_id = match from {
-            Some(pid) => self.state.executor_at(pid).map(|(_, executor_id, _)| executor_id.clone()),
-            None => self.state.task(key).map(|entry| entry.executor_id.clone()),
-        };
-        let Some(framework) = self.state.frameworks.get_mut(&key.0) else { return };
-        let executor = executor_id.and_then(|executor_id| framework.executors.get_mut(&executor_id));
-        // Updates that the agent made itself have no executor that waits.
-        if let Some(executor) = executor.filter(|executor| executor.outbox.receiver().is_some()) {
-            executor.outbox.post(ToExecutor::Acknowledged { task_id: key.1.clone(), uuid }, ctx);
+    pub(super) fn acknowledge_to_executor(&mut self, container_id: &ContainerId, task_id: TaskId, uuid: UpdateUuid, ctx: &mut Context<Self>) {
+        if let Some(executor) = self.state.executor_mut(container_id) {
+            executor.outbox.post(ToExecutor::Acknowledged { task_id, uuid }, ctx);
         }
     }
 
@@ -148,7 +160,7 @@ impl Agent {
                 framework.tasks.remove(&key.1);
             }
             self.remember_over(key);
-            self.state.tidy(&key.0);
+            self.tidy(&key.0);
         }
     }
 }

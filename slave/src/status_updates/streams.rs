@@ -28,8 +28,6 @@ pub(crate) type TaskKey = (FrameworkId, TaskId);
 pub(crate) enum Effect {
     /// Send this update to the master, and look again after this time.
     Send { status: Box<TaskStatus>, again_after: Duration },
-    /// The update is kept: its executor may forget it.
-    Kept { uuid: UpdateUuid },
     /// The framework has it; `last` if the task is over and nothing else is to be told of it.
     Delivered { uuid: UpdateUuid, last: bool },
 }
@@ -70,10 +68,10 @@ impl Streams {
         Streams { streams: BTreeMap::new(), paused: true }
     }
 
-    /// An update with a uuid; one that is known is only kept again.
+    /// An update with a uuid; one that is known is ignored.
     pub(crate) fn update(&mut self, key: &TaskKey, status: TaskStatus, uuid: UpdateUuid) -> Vec<Effect> {
         let stream = self.streams.entry(key.clone()).or_default();
-        let mut effects = vec![Effect::Kept { uuid }];
+        let mut effects = Vec::new();
         if stream.known.insert(uuid) {
             stream.pending.push_back(status);
             if stream.pending.len() == 1 && !self.paused {
@@ -224,13 +222,13 @@ mod tests {
     }
 
     #[test]
-    fn a_known_update_is_kept_again_and_not_sent_again() {
+    fn a_known_update_is_not_sent_again() {
         let mut streams = listening();
         let key = key("a");
         streams.update(&key, status("a", TaskState::Running, 1), id(1));
-        assert_eq!(streams.update(&key, status("a", TaskState::Running, 1), id(1)), [Effect::Kept { uuid: id(1) }]);
+        assert_eq!(streams.update(&key, status("a", TaskState::Running, 1), id(1)), []);
         streams.acknowledge(&key, id(1));
-        assert_eq!(streams.update(&key, status("a", TaskState::Running, 1), id(1)), [Effect::Kept { uuid: id(1) }]);
+        assert_eq!(streams.update(&key, status("a", TaskState::Running, 1), id(1)), []);
     }
 
     #[test]

@@ -1,0 +1,57 @@
+//! The executor's side of the socket to its container's supervisor, which `mesos_containerizer::supervise` describes.
+//! Without a supervisor, these functions do nothing.
+
+use std::{
+    io::{self, BufRead, BufReader, Write},
+    os::unix::net::UnixStream,
+    sync::OnceLock,
+    time::Duration,
+};
+
+use libprocess::os::process::take_standard_input;
+use mesos_protocol::status::TaskStatus;
+use parking_lot::Mutex;
+
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
+
+static SOCKET: OnceLock<Mutex<BufReader<UnixStream>>> = OnceLock::new();
+static OUTPUT_ERROR: Mutex<String> = Mutex::new(String::new());
+
+pub(crate) fn connect() -> io::Result<()> {
+    let socket = UnixStream::from(take_standard_input()?);
+    // This fails if standard input is not a socket.
+    if socket.set_read_timeout(Some(FLUSH_TIMEOUT)).is_ok() {
+        SOCKET.get_or_init(|| Mutex::new(BufReader::new(socket)));
+    }
+    Ok(())
+}
+
+/// Blocks until the container's output so far is in the sandbox.
+pub(crate) fn flush_output() -> io::Result<()> {
+    let Some(mut socket) = SOCKET.get().map(Mutex::lock) else { return Ok(()) };
+    let mut reply = String::new();
+    socket.get_mut().write_all(b"\n")?;
+    socket.read_line(&mut reply)?;
+    *OUTPUT_ERROR.lock() = reply.trim().to_owned();
+    Ok(())
+}
+
+/// Why the last flush could not write all output.
+pub(crate) fn output_error() -> Option<String> {
+    Some(OUTPUT_ERROR.lock().clone()).filter(|error| !error.is_empty())
+}
+
+pub(crate) fn save_status(status: &TaskStatus) {
+    serde_json::to_string(status).iter().for_each(|line| send(line));
+}
+
+pub(crate) fn save_error(cause: &str) {
+    send(&format!("Executor failed: {}", cause.replace('\n', " ")));
+}
+
+fn send(line: &str) {
+    if let Some(socket) = SOCKET.get() {
+        // A supervisor that is gone takes this process with it.
+        let _ = writeln!(socket.lock().get_mut(), "{line}");
+    }
+}

@@ -1,0 +1,142 @@
+//! The agent's view of one container's supervisor. It does not depend on any actor, so it survives actor restarts.
+
+use std::{
+    io,
+    path::PathBuf,
+    pin::pin,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use futures_util::future::{Either, select};
+use libprocess::os::{blocking, process::{ProcessHandle, Signal}};
+use mesos_protocol::ids::ContainerId;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWriteExt, unix::AsyncFd},
+    net::UnixStream,
+    sync::{Notify, watch},
+};
+
+use crate::{
+    handover::{self, Report},
+    launcher::{Ended, LaunchError},
+    orphans,
+    record::{self, Exited, Processes, Record},
+};
+
+#[derive(Default)]
+struct State {
+    /// The executor's pid, or why the launch failed.
+    launched: Option<Result<Option<i32>, LaunchError>>,
+    exited: Option<Exited>,
+}
+
+pub(crate) struct Monitor {
+    pub(crate) id: ContainerId,
+    pub(crate) sandbox: PathBuf,
+    /// The container outlives the agent.
+    pub(crate) detached: bool,
+    state: watch::Sender<State>,
+    destroy: Notify,
+    destroyed: AtomicBool,
+}
+
+impl Monitor {
+    pub(crate) fn new(id: ContainerId, sandbox: PathBuf, detached: bool) -> Monitor {
+        let state = watch::Sender::new(State::default());
+        Monitor { id, sandbox, detached, state, destroy: Notify::new(), destroyed: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn destroy(&self) {
+        self.destroyed.store(true, Ordering::Relaxed);
+        self.destroy.notify_one();
+    }
+
+    pub(crate) fn set_launched(&self, outcome: Result<Option<i32>, LaunchError>) {
+        self.state.send_modify(|state| state.launched = Some(outcome));
+    }
+
+    pub(crate) fn set_exited(&self, exited: Exited) {
+        self.state.send_modify(|state| state.exited = Some(exited));
+    }
+
+    pub(crate) fn exited(&self) -> Option<Exited> {
+        self.state.borrow().exited.clone()
+    }
+
+    pub(crate) async fn launched(&self) -> Result<Option<i32>, LaunchError> {
+        self.wait_for(|state| state.launched.clone()).await
+    }
+
+    pub(crate) async fn ended(&self) -> Ended {
+        let Exited { status, message, .. } = self.wait_for(|state| state.exited.clone()).await;
+        Ended { status, message, destroyed: self.destroyed.load(Ordering::Relaxed) }
+    }
+
+    async fn wait_for<T>(&self, get: fn(&State) -> Option<T>) -> T {
+        let mut state = self.state.subscribe();
+        loop {
+            if let Some(value) = get(&state.borrow_and_update()) {
+                return value;
+            }
+            // Cannot fail, because `self` holds the sender.
+            let _ = state.changed().await;
+        }
+    }
+
+    /// Waits for the exit of a container that this process launched.
+    pub(crate) async fn follow_socket(&self, mut socket: UnixStream, processes: Processes) -> Exited {
+        let (mut reader, mut writer) = socket.split();
+        let destroy = async { drop(writer.write_u8(handover::DESTROY).await) };
+        match self.until(read_report(&mut reader), destroy).await {
+            Ok(Report::Exited(exited)) => {
+                // The socket closes when the supervisor is gone.
+                let _ = reader.read_u8().await;
+                exited
+            }
+            _ => self.kill_orphans(processes).await,
+        }
+    }
+
+    /// Waits for the exit of a container that an earlier agent launched.
+    pub(crate) async fn follow_process(&self, supervisor: AsyncFd<ProcessHandle>, processes: Processes, record: PathBuf) -> Exited {
+        let destroy = async { drop(supervisor.get_ref().signal(Signal::SIGTERM)) };
+        drop(self.until(supervisor.readable(), destroy).await);
+        drop(supervisor);
+        match blocking::run(move || record::read(&record, &record::boot_id()?)).await {
+            Ok(Record { exited: Some(exited), .. }) => exited,
+            _ => self.kill_orphans(processes).await,
+        }
+    }
+
+    /// Waits for `exit`, and runs `destroy` if that is requested meanwhile.
+    async fn until<T>(&self, exit: impl Future<Output = T>, destroy: impl Future<Output = ()>) -> T {
+        let requested = async {
+            self.destroy.notified().await;
+            destroy.await;
+        };
+        let (exit, requested) = (pin!(exit), pin!(requested));
+        let exit = match select(exit, requested).await {
+            Either::Left((value, _)) => return value,
+            Either::Right(((), exit)) => exit,
+        };
+        exit.await
+    }
+
+    async fn kill_orphans(&self, processes: Processes) -> Exited {
+        let record = Record { executor: Some(processes.executor), processes: Some(processes), ..Record::default() };
+        let id = self.id.clone();
+        let mut message = "The container's supervisor exited unexpectedly".to_owned();
+        if let Err(error) = blocking::run(move || orphans::kill(&id, &record)).await {
+            message += &format!(", and its processes cannot be killed: {error}");
+        }
+        Exited { message: Some(message), ..Exited::default() }
+    }
+}
+
+pub(crate) async fn read_report(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Report> {
+    let mut head = [0; 4];
+    socket.read_exact(&mut head).await?;
+    let mut body = vec![0; handover::length(head)?];
+    socket.read_exact(&mut body).await?;
+    handover::value(&body)
+}

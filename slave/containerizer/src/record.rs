@@ -1,0 +1,140 @@
+//! Container records: one file per container, by which a restarted agent finds its processes and its exit status.
+//!
+//! A record has one JSON value per line and is only appended to. It is not synced, because a power loss ends the container too.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+};
+
+use libprocess::os::process::ProcessId;
+use mesos_protocol::status::TaskStatus;
+use serde::{Deserialize, Serialize};
+
+/// Release 0.1.0 wrote version 1, which has no version field.
+const VERSION: u32 = 2;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Line {
+    /// Written by the agent before any process starts.
+    Begun { version: Option<u32>, boot: String, sandbox: PathBuf },
+    /// Version 1 only: the executor.
+    Started(ProcessId),
+    /// Written by the agent before it detaches the supervisor.
+    Running(Processes),
+    /// Written by the supervisor.
+    Exited(Exited),
+}
+
+/// Identifies the processes of a container within one boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Processes {
+    pub(crate) supervisor: ProcessId,
+    pub(crate) executor: ProcessId,
+    /// Inodes of the container's stdout and stderr.
+    pub(crate) pipes: [u64; 2],
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Exited {
+    /// The executor's wait status.
+    pub(crate) status: Option<i32>,
+    /// An error of the executor or the supervisor.
+    pub(crate) message: Option<String>,
+    /// The task's terminal status update.
+    pub(crate) task: Option<Box<TaskStatus>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Record {
+    /// The record is from an earlier boot. Its pids are left out.
+    pub(crate) rebooted: bool,
+    pub(crate) sandbox: Option<PathBuf>,
+    pub(crate) executor: Option<ProcessId>,
+    pub(crate) processes: Option<Processes>,
+    pub(crate) exited: Option<Exited>,
+}
+
+pub(crate) fn boot_id() -> io::Result<String> {
+    let path = Path::new("/proc/sys/kernel/random/boot_id");
+    Ok(fs::read_to_string(path).map_err(cannot("read", path))?.trim().to_owned())
+}
+
+/// Adds the action and the path to an error.
+pub(crate) fn cannot(action: &str, path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("cannot {action} {}: {error}", path.display()))
+}
+
+pub(crate) fn create(path: &Path, boot: String, sandbox: PathBuf) -> io::Result<()> {
+    File::options().create_new(true).write(true).mode(0o600).open(path).map_err(cannot("create", path))?;
+    append(path, &Line::Begun { version: Some(VERSION), boot, sandbox })
+}
+
+pub(crate) fn append(path: &Path, line: &Line) -> io::Result<()> {
+    let mut bytes = serde_json::to_vec(line)?;
+    bytes.push(b'\n');
+    File::options().append(true).open(path).and_then(|mut file| file.write_all(&bytes)).map_err(cannot("write", path))
+}
+
+/// A missing record reads as an empty one: a runtime directory is usually cleared at boot.
+pub(crate) fn read(path: &Path, boot: &str) -> io::Result<Record> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Record::default()),
+        bytes => bytes.and_then(|bytes| parse(&String::from_utf8_lossy(&bytes), boot)).map_err(cannot("read", path)),
+    }
+}
+
+fn parse(text: &str, current_boot: &str) -> io::Result<Record> {
+    let invalid = |cause: String| io::Error::new(io::ErrorKind::InvalidData, cause);
+    let mut record = Record::default();
+    // A full disk leaves half a line, and a power loss leaves zeros.
+    for line in text.split_inclusive('\n').take_while(|line| line.ends_with('\n') && !line.contains('\0')) {
+        match serde_json::from_str(line).map_err(|error| invalid(format!("the container record is damaged ({error})")))? {
+            Line::Begun { version: Some(version), .. } if version > VERSION => {
+                return Err(invalid(format!("the container record has version {version}, which needs a newer agent")));
+            }
+            Line::Begun { boot, sandbox, .. } => (record.rebooted, record.sandbox) = (boot != current_boot, Some(sandbox)),
+            Line::Started(_) | Line::Running(_) if record.rebooted => {}
+            Line::Started(executor) => record.executor = Some(executor),
+            Line::Running(processes) => (record.executor, record.processes) = (Some(processes.executor), Some(processes)),
+            Line::Exited(exited) => record.exited = Some(exited),
+        }
+    }
+    Ok(record)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const V1: &str = include_str!("../fixtures/record-v1");
+    const V2: &str = include_str!("../fixtures/record-v2");
+
+    #[test]
+    fn reads_every_version() {
+        let executor = Some(ProcessId { pid: 7, started: 3 });
+        assert_eq!(parse(V1, "boot-1").unwrap(), Record { sandbox: Some("/w/run-1".into()), executor, ..Record::default() });
+        let record = parse(V2, "boot-1").unwrap();
+        assert_eq!((record.executor, record.processes.unwrap().pipes), (executor, [11, 12]));
+        assert_eq!(record.exited.unwrap().task.unwrap().message.unwrap(), "Command exited with status 7");
+    }
+
+    #[test]
+    fn reboot_voids_pids_but_not_the_exit() {
+        let record = parse(V2, "boot-2").unwrap();
+        assert_eq!((record.executor, record.processes, record.exited.unwrap().status), (None, None, Some(256)));
+    }
+
+    #[test]
+    fn accepts_torn_records_and_refuses_damage() {
+        for end in 0..V2.len() {
+            assert_eq!(parse(&V2[..end], "boot-1").unwrap().exited, None);
+        }
+        assert!(parse("junk\n", "boot-1").unwrap_err().to_string().contains("damaged"));
+        let newer = V2.replace("\"version\":2", "\"version\":3");
+        assert!(parse(&newer, "boot-1").unwrap_err().to_string().contains("newer agent"));
+        crate::mutations::mutate_text(&[V1, V2], |text| parse(text, "boot-1").is_ok());
+    }
+}

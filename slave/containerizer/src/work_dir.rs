@@ -1,0 +1,235 @@
+//! The containers of one work directory: created, recovered and released. Most functions here block.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    os::unix::fs::{DirBuilderExt, symlink},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use libprocess::os::{folder_lock::FolderLock, process::{Account, ProcessHandle}};
+use mesos_protocol::ids::ContainerId;
+use parking_lot::Mutex;
+use tokio::{io::{Interest, unix::AsyncFd}, runtime::Handle};
+
+use crate::{
+    gc::Collector,
+    launcher::{AGENTS, Collected, Recovered, Sandbox},
+    monitor::Monitor,
+    orphans,
+    record::{self, Record, cannot},
+    sandbox,
+};
+
+/// Timeout for destroying the containers that recovery does not keep.
+const DESTROY_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) struct WorkDir {
+    /// `meta/containers`. With a runtime directory, it holds symbolic links to the records there.
+    records: PathBuf,
+    runtime_dir: Option<PathBuf>,
+    boot: String,
+    gc: Collector,
+    /// The containers that are not released.
+    pub(crate) containers: Mutex<BTreeMap<ContainerId, Arc<Monitor>>>,
+    _lock: FolderLock,
+}
+
+impl WorkDir {
+    /// Locks the directory. Two agents in one directory would destroy each other's containers.
+    pub(crate) fn open(path: &Path, runtime_dir: Option<&Path>) -> io::Result<WorkDir> {
+        let sandboxes = path.join(AGENTS);
+        let created = sandbox::create_dirs(&sandboxes).and_then(|()| sandboxes.canonicalize());
+        let gc = Collector::new(created.map_err(cannot("create", &sandboxes))?);
+        let records = private_dir(&path.join("meta/containers"))?;
+        let runtime_dir = runtime_dir.map(|path| private_dir(&path.join("containers"))).transpose();
+        let runtime_dir = runtime_dir.map_err(|error| io::Error::other(format!("{error}; set --runtime_dir to a writable directory")))?;
+        let lock = FolderLock::take(&path.join("meta/agent.lock"))?.ok_or_else(|| {
+            let cause = format!("another agent is using {}; give each agent its own --work_dir", path.display());
+            io::Error::new(io::ErrorKind::ResourceBusy, cause)
+        })?;
+        Ok(WorkDir { records, runtime_dir, boot: record::boot_id()?, gc, containers: Mutex::default(), _lock: lock })
+    }
+
+    pub(crate) fn record(&self, id: &ContainerId) -> PathBuf {
+        self.records.join(id.as_str())
+    }
+
+    /// Creates the record and then the sandbox, so that the garbage collector never finds a new sandbox unrecorded.
+    pub(crate) fn create(&self, sandbox: &Sandbox, owner: Option<&Account>) -> io::Result<()> {
+        let mut path = self.record(&sandbox.container_id);
+        if let Some(runtime_dir) = &self.runtime_dir {
+            let target = runtime_dir.join(sandbox.container_id.as_str());
+            symlink(&target, &path).map_err(cannot("create", &path))?;
+            path = target;
+        }
+        record::create(&path, self.boot.clone(), sandbox.path())?;
+        let _parents = self.gc.lock_parents();
+        sandbox::make(sandbox, owner)
+    }
+
+    pub(crate) fn release(&self, id: &ContainerId, sandbox: &Path) {
+        self.gc.schedule(sandbox);
+        let record = self.record(id);
+        for path in fs::read_link(&record).into_iter().chain([record]) {
+            if let Err(error) = fs::remove_file(&path) && error.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(path = %path.display(), %error, "cannot remove a container record");
+            }
+        }
+        self.containers.lock().remove(id);
+    }
+
+    pub(crate) fn collect_garbage(&self, max_age: impl FnOnce(f64) -> Duration) -> io::Result<Collected> {
+        let in_use = |path: &Path| path.file_name().is_some_and(|id| self.records.join(id).symlink_metadata().is_ok());
+        self.gc.collect(max_age, &in_use)
+    }
+
+    /// See [`Launcher::recover`](crate::Launcher::recover).
+    pub(crate) fn recover(&self, wanted: &BTreeSet<ContainerId>, strict: bool, reactor: &Handle) -> io::Result<Recovered> {
+        let mut errors = 0;
+        let mut skip = |error: io::Error| {
+            if strict {
+                return Err(io::Error::other(format!("{error}; repair this, or give up the container with --no-strict")));
+            }
+            tracing::warn!(%error, "giving up a container");
+            errors += 1;
+            Ok(())
+        };
+        for entry in fs::read_dir(&self.records).map_err(cannot("read", &self.records))? {
+            let id = entry?.file_name().to_str().and_then(|name| ContainerId::new(name).ok());
+            let Some(id) = id.filter(|id| !self.containers.lock().contains_key(id)) else { continue };
+            if let Err(error) = self.attach(&id, reactor) {
+                skip(error)?;
+                self.clean_up(&id, &Record::default()).or_else(&mut skip)?;
+            }
+        }
+        let (kept, orphans): (Vec<_>, Vec<_>) = self.containers.lock().values().cloned().partition(|monitor| wanted.contains(&monitor.id));
+        destroy_all(&orphans, DESTROY_TIMEOUT, reactor);
+        for orphan in orphans {
+            if orphan.exited().is_some() {
+                tracing::info!(container = %orphan.id, "removed an orphaned container");
+                self.release(&orphan.id, &orphan.sandbox);
+            } else {
+                skip(io::Error::other(format!("the processes in {} do not exit", self.record(&orphan.id).display())))?;
+            }
+        }
+        Ok(Recovered { containers: kept.iter().map(|monitor| monitor.id.clone()).collect(), errors })
+    }
+
+    fn attach(&self, id: &ContainerId, reactor: &Handle) -> io::Result<()> {
+        let path = self.record(id);
+        let record = record::read(&path, &self.boot)?;
+        let monitor = Arc::new(Monitor::new(id.clone(), record.sandbox.clone().unwrap_or_default(), true));
+        monitor.set_launched(Ok(record.executor.map(|executor| executor.pid)));
+        if let Some(processes) = record.processes
+            && let Some(supervisor) = ProcessHandle::open(processes.supervisor).map_err(cannot("watch the process in", &path))?
+        {
+            let _entered = reactor.enter();
+            let (supervisor, monitor) = (AsyncFd::with_interest(supervisor, Interest::READABLE)?, monitor.clone());
+            reactor.spawn(async move { monitor.set_exited(monitor.follow_process(supervisor, processes, path).await) });
+        } else {
+            // The supervisor may have exited since the first read.
+            let Some(exited) = record::read(&path, &self.boot)?.exited else { return self.clean_up(id, &record) };
+            monitor.set_exited(exited);
+        }
+        self.containers.lock().insert(id.clone(), monitor);
+        Ok(())
+    }
+
+    /// Releases a container that has neither a supervisor nor an exit status.
+    fn clean_up(&self, id: &ContainerId, record: &Record) -> io::Result<()> {
+        if !record.rebooted {
+            orphans::kill(id, record).map_err(cannot("kill the processes in", &self.record(id)))?;
+        }
+        self.release(id, &record.sandbox.clone().unwrap_or_default());
+        Ok(())
+    }
+}
+
+/// Destroys containers, and waits for at most `timeout` until they are gone.
+pub(crate) fn destroy_all(containers: &[Arc<Monitor>], timeout: Duration, reactor: &Handle) {
+    containers.iter().for_each(|monitor| monitor.destroy());
+    let (containers, (done, finished)) = (containers.to_vec(), std::sync::mpsc::sync_channel(1));
+    reactor.spawn(async move {
+        for monitor in containers {
+            monitor.ended().await;
+        }
+        done.send(())
+    });
+    let _ = finished.recv_timeout(timeout);
+}
+
+fn private_dir(path: &Path) -> io::Result<PathBuf> {
+    let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+    created.and_then(|()| path.canonicalize()).map_err(cannot("create", path))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::{Child, Command, Stdio};
+
+    use libprocess::os::process::{ProcessId, look};
+
+    use super::*;
+    use crate::{process::CONTAINER_ID, record::{Line, Processes}};
+
+    struct Sleeper(Child);
+
+    impl Sleeper {
+        fn start(change: impl FnOnce(&mut Command) -> &mut Command) -> Sleeper {
+            Sleeper(change(Command::new("sleep").arg("1000").stdout(Stdio::null()).stderr(Stdio::null())).spawn().unwrap())
+        }
+
+        fn id(&self) -> ProcessId {
+            look(self.0.id() as i32).unwrap().unwrap().id
+        }
+
+        fn runs(&mut self) -> bool {
+            matches!(self.0.try_wait(), Ok(None))
+        }
+    }
+
+    impl Drop for Sleeper {
+        fn drop(&mut self) {
+            if self.runs() {
+                let _ = self.0.kill().and_then(|()| self.0.wait());
+            }
+        }
+    }
+
+    #[test]
+    fn recovery_kills_only_the_containers_processes() {
+        let directory = tempfile::tempdir().unwrap();
+        let work_dir = WorkDir::open(directory.path(), None).unwrap();
+        let record = |name: &str, boot: &str, line: Line| {
+            let id = ContainerId::new(format!("{name}-{}", std::process::id())).unwrap();
+            record::create(&work_dir.record(&id), boot.to_owned(), directory.path().into()).unwrap();
+            record::append(&work_dir.record(&id), &line).unwrap();
+            id
+        };
+        let running = |id| Line::Running(Processes { supervisor: id, executor: id, pipes: [0, 0] });
+        let [mut executor, mut reused] = [(); 2].map(|()| Sleeper::start(|command| command));
+        let id = record("dead", &work_dir.boot, Line::Started(executor.id()));
+        record("reused", &work_dir.boot, running(ProcessId { started: reused.id().started - 1, ..reused.id() }));
+        record("rebooted", "another boot", running(reused.id()));
+        let mut marked = Sleeper::start(|command| command.env(CONTAINER_ID, id.as_str()));
+        let mut other = Sleeper::start(|command| command.env(CONTAINER_ID, format!("{id}-2")));
+        let file = fs::File::create(directory.path().join("stdout")).unwrap();
+        let mut editor = Sleeper::start(|command| command.current_dir(directory.path()).stdout(file));
+
+        let (reactor, _stop) = crate::process::start_reactor().unwrap();
+        assert!(work_dir.recover(&[id].into(), true, &reactor).unwrap().containers.is_empty());
+        assert!(!executor.runs() && !marked.runs());
+        assert!(reused.runs() && other.runs() && editor.runs());
+        assert_eq!(fs::read_dir(&work_dir.records).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn one_agent_per_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let _first = WorkDir::open(directory.path(), None).unwrap();
+        assert!(WorkDir::open(directory.path(), None).err().unwrap().to_string().contains("--work_dir"));
+    }
+}

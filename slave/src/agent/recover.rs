@@ -1,0 +1,128 @@
+//! Recovery: rebuilds the agent's state from its checkpoint and the containers on the machine.
+
+use std::{collections::BTreeSet, net::SocketAddr};
+
+use libprocess::prelude::*;
+use mesos_containerizer::Ended;
+use mesos_protocol::{
+    agent::AgentInfo,
+    attributes::{Attribute, AttributeValue},
+    framework::FrameworkInfo,
+    status::{Reason, TaskState},
+};
+
+use super::{Agent, Membership, Message};
+use crate::{
+    checkpoint::{self, Checkpoint, Event, Identity, StoredTask},
+    config::{Policy, Recover},
+    state::{Phase, Verdict},
+    status_updates::{self, TaskKey},
+};
+
+impl Agent {
+    /// Runs before the first message, so early executors wait in the mailbox. The agent then registers without waiting for
+    /// the other executors.
+    pub(super) async fn recover(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let started = ctx.clock().now();
+        let (config, launcher) = (self.args.config.clone(), self.args.launcher.clone());
+        let mut stored = Checkpoint::default();
+        if let Some(checkpoint) = &self.args.checkpoint {
+            let (reply, loaded) = Reply::pair();
+            checkpoint.send(checkpoint::Message::Load(reply)).await?;
+            stored = loaded.await?;
+        }
+        let boots = stored.identity.as_ref().and_then(|identity| identity.boot_id.clone()).zip(self.args.boot_id.clone());
+        let rebooted = boots.is_some_and(|(before, now)| before != now);
+        let cleanup = config.recovery.recover == Recover::Cleanup;
+        let policy = config.recovery.reconfiguration_policy;
+        if let Some(identity) = stored.identity.as_ref().filter(|_| !cleanup)
+            && let Some(change) = forbidden_change(identity, &self.args.info, ctx.node().address(), policy)
+        {
+            if !rebooted && !stored.tasks.is_empty() {
+                return Err(Exit::failed(format!(
+                    "cannot recover the tasks in {}: {change}; restore the old setting, allow added resources and attributes \
+                     with --reconfiguration_policy=additive, or kill the tasks by running once with --recover=cleanup",
+                    self.args.work_dir.display()
+                )));
+            }
+            tracing::warn!("{change}; no task is running, so the agent registers under a new id");
+            self.commits.next.events.push(Event::Reset);
+            stored = Checkpoint::default();
+        }
+
+        let wanted: BTreeSet<_> = stored.tasks.values().map(|task| task.container_id.clone()).collect();
+        let found = launcher.recover(self.args.work_dir.clone(), wanted, config.recovery.strict).await?;
+        self.status_updates.post(status_updates::Message::Attach(ctx.me()), ctx);
+        if let Some(Identity { agent_id, cluster_id, term, .. }) = stored.identity {
+            tracing::info!(%agent_id, tasks = stored.tasks.len(), containers = found.containers.len(), rebooted, "recovered");
+            self.membership = Membership { term, cluster_id: Some(cluster_id), agent_id: Some(agent_id) };
+        }
+        for (key, task) in stored.tasks {
+            let _span = task_span!("recover", self, key);
+            let container_id = task.container_id.clone();
+            self.restore_task(&key, task, ctx);
+            let Some(executor) = self.state.executor_mut(&container_id) else { continue };
+            if found.containers.contains(&container_id) {
+                executor.enter(Phase::Reconnecting);
+                let timeout = config.recovery.executor_reregistration_timeout;
+                ctx.after(timeout, ("registration", &container_id), Message::NotRegistered(container_id.clone()));
+                self.launch_container(&container_id, ctx);
+            } else {
+                let message = if rebooted { "The agent's host rebooted" } else { "The container was gone when the agent restarted" };
+                executor.verdict = Some(Verdict { state: TaskState::Gone, reason: Reason::AgentRestarted, message: message.into() });
+                self.on_ended(&container_id, Ok(Ended::default()), ctx);
+            }
+        }
+        let node = ctx.node();
+        node.metrics().counter("slave/recovery_errors").add(found.errors);
+        node.metrics().gauge("slave/recovery_time_secs").set((ctx.clock().now() - started).as_secs_f64());
+        if !cleanup {
+            self.join(ctx);
+        }
+        self.commit(ctx);
+        Ok(())
+    }
+
+    fn restore_task(&mut self, key: &TaskKey, stored: StoredTask, ctx: &mut Context<Self>) {
+        let framework = self.state.framework(&key.0, FrameworkInfo::clone(&stored.framework));
+        let entry = framework.add_task(&key.0, stored.info.clone());
+        for status in stored.acknowledged.iter().chain(&stored.pending) {
+            entry.take(status);
+            (entry.sent, entry.heard) = (true, true);
+        }
+        entry.checkpointed = true;
+        entry.task.user = stored.user;
+        entry.task.status_update_state = stored.pending.front().or(stored.acknowledged.last()).map(|status| status.state);
+        entry.task.status_update_uuid = stored.pending.front().and_then(|status| status.uuid);
+        for status in stored.pending {
+            let update = status_updates::Message::Update { framework_id: key.0.clone(), status: Box::new(status) };
+            self.status_updates.post(update, ctx);
+        }
+        self.add_executor(key, &stored.info, stored.container_id, true, ctx);
+    }
+}
+
+/// Describes a change of the configuration that the policy does not allow.
+fn forbidden_change(stored: &Identity, new: &AgentInfo, address: SocketAddr, policy: Policy) -> Option<String> {
+    let old = &*stored.info;
+    let allowed = |covers: fn(&AgentInfo, &AgentInfo) -> bool| covers(new, old) && (policy == Policy::Additive || covers(old, new));
+    if stored.address != address {
+        Some(format!("the address changed from {} to {address}", stored.address))
+    } else if old.hostname != new.hostname {
+        Some(format!("the host name changed from {} to {}", old.hostname, new.hostname))
+    } else if !allowed(|all, part| all.resources.contains(&part.resources)) {
+        Some(format!("the resources changed from \"{}\" to \"{}\"", old.resources, new.resources))
+    } else if !allowed(|all, part| part.attributes.iter().all(|part| all.attributes.iter().any(|all| covers(all, part)))) {
+        Some(format!("the attributes changed from \"{}\" to \"{}\"", old.attributes, new.attributes))
+    } else {
+        None
+    }
+}
+
+fn covers(all: &Attribute, part: &Attribute) -> bool {
+    all.name() == part.name()
+        && match (all.value(), part.value()) {
+            (AttributeValue::Ranges(all), AttributeValue::Ranges(part)) => all.contains(part),
+            (all, part) => all == part,
+        }
+}

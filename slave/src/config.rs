@@ -1,0 +1,125 @@
+//! The agent's full configuration: [`Flags`], recovery and garbage collection.
+
+use std::{path::{Path, PathBuf}, time::Duration};
+
+use clap::{ArgAction, ValueEnum};
+use mesos_protocol::units::parse_duration;
+
+use crate::Flags;
+
+/// Configuration of an agent. Parse it with clap, or convert it from [`Flags`].
+#[derive(clap::Args, Clone, Debug)]
+pub struct Config {
+    #[command(flatten)]
+    pub(crate) flags: Flags,
+    #[command(flatten)]
+    pub(crate) recovery: RecoveryFlags,
+    #[command(flatten)]
+    pub(crate) gc: GcFlags,
+}
+
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct RecoveryFlags {
+    /// What to do with the tasks of the previous agent in the work directory.
+    #[arg(long, env = "MESOS_RECOVER", value_name = "MODE", default_value = "reconnect")]
+    pub(crate) recover: Recover,
+
+    /// Refuse to start if the stored state is damaged. Otherwise the affected tasks are killed and reported lost.
+    #[arg(long, env = "MESOS_STRICT", value_name = "BOOL", default_value_t = true,
+          num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
+    pub(crate) strict: bool,
+
+    /// How long tasks of checkpointing frameworks keep running without an agent.
+    #[arg(long = "recovery_timeout", env = "MESOS_RECOVERY_TIMEOUT", value_name = "DURATION",
+          default_value = "15mins", value_parser = parse_duration)]
+    pub(crate) recovery_timeout: Duration,
+
+    /// How long a restarted agent waits for an executor to reconnect before it destroys the container.
+    #[arg(long = "executor_reregistration_timeout", env = "MESOS_EXECUTOR_REREGISTRATION_TIMEOUT", value_name = "DURATION",
+          default_value = "1mins", value_parser = parse_duration)]
+    pub(crate) executor_reregistration_timeout: Duration,
+
+    /// Which changes of resources and attributes an agent may restart with and keep its id and tasks.
+    #[arg(long = "reconfiguration_policy", env = "MESOS_RECONFIGURATION_POLICY", value_name = "POLICY", default_value = "equal")]
+    pub(crate) reconfiguration_policy: Policy,
+
+    /// Directory for the pids and exit statuses of containers. It must survive agent restarts [default: WORK_DIR/meta].
+    #[arg(long = "runtime_dir", env = "MESOS_RUNTIME_DIR", value_name = "DIR")]
+    runtime_dir: Option<PathBuf>,
+
+    /// Leave tasks of checkpointing frameworks running on SIGTERM, SIGINT and SIGHUP. SIGUSR1 always ends them.
+    #[arg(long = "keep_tasks", env = "MESOS_KEEP_TASKS", value_name = "BOOL", default_value_t = false,
+          num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
+    pub(crate) keep_tasks: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Recover {
+    /// Take them over.
+    Reconnect,
+    /// Kill them, forget the agent id, and exit.
+    Cleanup,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Policy {
+    /// No changes.
+    Equal,
+    /// Resources and attributes may be added.
+    Additive,
+}
+
+#[derive(clap::Args, Clone, Copy, Debug)]
+pub(crate) struct GcFlags {
+    /// Maximum time to keep the sandbox of a finished task. It shrinks as the disk fills; see --gc_disk_headroom.
+    #[arg(long = "gc_delay", env = "MESOS_GC_DELAY", value_name = "DURATION", default_value = "1weeks", value_parser = parse_duration)]
+    pub(crate) gc_delay: Duration,
+
+    /// Fraction of the disk to keep free. Sandboxes are kept for gc_delay * (1 - gc_disk_headroom - disk usage).
+    #[arg(long = "gc_disk_headroom", env = "MESOS_GC_DISK_HEADROOM", value_name = "FRACTION", default_value = "0.1",
+          value_parser = parse_fraction)]
+    pub(crate) gc_disk_headroom: f64,
+
+    /// Interval between checks of disk usage and sandbox ages.
+    #[arg(long = "disk_watch_interval", env = "MESOS_DISK_WATCH_INTERVAL", value_name = "DURATION", default_value = "1mins",
+          value_parser = parse_interval)]
+    pub(crate) disk_watch_interval: Duration,
+}
+
+fn parse_fraction(text: &str) -> Result<f64, &'static str> {
+    text.parse().ok().filter(|value| (0.0..=1.0).contains(value)).ok_or("expected a number from 0 to 1, such as 0.1")
+}
+
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    let interval = parse_duration(text).map_err(|error| error.to_string())?;
+    if interval.is_zero() { Err("expected a positive duration, such as 1mins".into()) } else { Ok(interval) }
+}
+
+impl Config {
+    /// The basic flags.
+    pub fn flags(&self) -> &Flags {
+        &self.flags
+    }
+
+    /// The basic flags, for changing them.
+    pub fn flags_mut(&mut self) -> &mut Flags {
+        &mut self.flags
+    }
+
+    /// `--runtime_dir`, for [`ProcessLauncher::recoverable`](mesos_containerizer::ProcessLauncher::recoverable).
+    pub fn runtime_dir(&self) -> Option<&Path> {
+        self.recovery.runtime_dir.as_deref()
+    }
+}
+
+/// All other settings have their defaults, whatever the environment says.
+impl From<Flags> for Config {
+    fn from(flags: Flags) -> Config {
+        Config { flags, recovery: defaults(), gc: defaults() }
+    }
+}
+
+fn defaults<F: clap::Args>() -> F {
+    let command = F::augment_args(clap::Command::new("defaults")).mut_args(|arg| arg.env(None));
+    F::from_arg_matches(&command.get_matches_from(["defaults"])).expect("every flag has a default")
+}
