@@ -160,7 +160,7 @@ impl Actor for Executor {
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
-let _span = self.span.clone().entered();
+        let _span = self.span.clone().entered();
         match message {
             Message::Agent(sender, message) => return self.on_agent(&sender, message, ctx),
             Message::Register => self.on_register(ctx),
@@ -267,7 +267,7 @@ impl Executor {
             return Err(Exit::failed(format!("the agent registered container {run}, but this is {}", self.container_id)));
         }
         (self.registered, self.shutdown_grace_period) = (true, grace);
-self.disconnected_at = None;
+        self.disconnected_at = None;
         ctx.cancel(REGISTER);
         self.expect_last(ctx);
         Ok(())

@@ -13,12 +13,12 @@ macro_rules! task_span {
 }
 
 mod commit;
-mod recover;
 mod containers;
 mod ending;
 mod executors;
 mod http;
 mod kill;
+mod recover;
 mod register;
 mod run_task;
 mod sandbox_access;
@@ -208,7 +208,10 @@ impl Actor for Agent {
         let mut agent = Agent {
             phase: Phase::Recovering,
             membership: Membership::default(),
-            attempts: register::Attempts::default(), searching: false, leader: None, commits: commit::Commits::default(),
+            attempts: register::Attempts::default(),
+            searching: false,
+            leader: None,
+            commits: commit::Commits::default(),
             master: Outbox::new(TO_MASTER_MAX, outbox(To::Master)),
             watched: None,
             ping_timeout: Duration::ZERO,
@@ -250,7 +253,7 @@ impl Actor for Agent {
             Message::Done => {}
             Message::Room(to, room) => self.on_room(&to, room, ctx),
         }
-self.commit(ctx);
+        self.commit(ctx);
         self.end_wind_down();
         Ok(())
     }
@@ -265,7 +268,9 @@ self.commit(ctx);
 
     /// Unregisters an agent that will not return under its id.
     async fn stop(&mut self, _why: &Exit, _ctx: &mut Context<Self>) {
-if self.args.checkpoint.is_some() && !self.ending.leaving { return; }
+        if self.args.checkpoint.is_some() && !self.ending.leaving {
+            return;
+        }
         if let (Some(agent_id), Some(master)) = (self.membership.agent_id.clone(), self.master.receiver()) {
             // If it is lost, the master finds the agent to be silent.
             let _ = master.tell(ToMaster::Unregister { agent_id });

@@ -6,7 +6,13 @@
 #[cfg(test)]
 mod tests;
 
-use std::{collections::{BTreeMap, VecDeque}, io, net::SocketAddr, path::Path, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    io,
+    net::SocketAddr,
+    path::Path,
+    sync::Arc,
+};
 
 use libprocess::{Durable, prelude::*};
 use mesos_protocol::{
@@ -147,7 +153,9 @@ pub(crate) async fn open_journal(node: &Node, work_dir: &Path, strict: bool) -> 
     let (path, aside) = (work_dir.join("meta/journal"), work_dir.join("meta/journal.damaged"));
     let Err(error) = node.open_journal_retrying(&path, on_stall).await else { return Ok(()) };
     if strict {
-        return Err(Exit::failed(format!("{error}. With --no-strict, the agent kills its old tasks and registers under a new id")));
+        return Err(Exit::failed(format!(
+            "{error}. With --no-strict, the agent kills its old tasks and registers under a new id"
+        )));
     }
     tracing::warn!(%error, moved_to = %aside.display(), "cannot read the journal; starting as a new agent");
     node.metrics().counter("slave/recovery_errors").increment();

@@ -1,6 +1,9 @@
 //! The agent's full configuration: [`Flags`], recovery and garbage collection.
 
-use std::{path::{Path, PathBuf}, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::{ArgAction, ValueEnum};
 use mesos_protocol::units::parse_duration;
@@ -40,7 +43,12 @@ pub(crate) struct RecoveryFlags {
     pub(crate) executor_reregistration_timeout: Duration,
 
     /// Which changes of resources and attributes an agent may restart with and keep its id and tasks.
-    #[arg(long = "reconfiguration_policy", env = "MESOS_RECONFIGURATION_POLICY", value_name = "POLICY", default_value = "equal")]
+    #[arg(
+        long = "reconfiguration_policy",
+        env = "MESOS_RECONFIGURATION_POLICY",
+        value_name = "POLICY",
+        default_value = "equal"
+    )]
     pub(crate) reconfiguration_policy: Policy,
 
     /// Directory for the pids and exit statuses of containers. It must survive agent restarts [default: WORK_DIR/meta].

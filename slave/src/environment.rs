@@ -63,7 +63,7 @@ mod tests {
             agent: "10.0.0.7:5051".parse().unwrap(),
             sandbox: Path::new("/var/lib/mesos/s"),
             shutdown_grace_period: Duration::from_secs(5),
-recovery_timeout: None,
+            recovery_timeout: None,
         };
         let flag = [("LANG", "C"), ("MESOS_SLAVE_ID", "other")].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let variables: BTreeMap<_, _> = of_executor(whose, Some(&flag.into())).into_iter().collect();

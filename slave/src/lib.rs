@@ -29,10 +29,10 @@
 mod agent;
 mod checkpoint;
 mod config;
-mod gc;
 mod credential;
 mod environment;
 mod flags;
+mod gc;
 mod metrics;
 mod resources;
 mod state;
@@ -93,14 +93,16 @@ pub async fn start_with(node: &Node, config: Config, launcher: Arc<dyn Launcher>
             true => Some(supervisor.child::<checkpoint::Checkpoint>("checkpoint", ()).shutdown(secs(1)).start().await?),
             false => None,
         };
-        let status_updates = supervisor.child::<status_updates::StatusUpdates>("status_updates", flags.planted).start().await?;
+        let status_updates =
+            supervisor.child::<status_updates::StatusUpdates>("status_updates", flags.planted).start().await?;
         let containerizer = supervisor.child::<Containerizer>("containerizer", launcher.clone());
         let containerizer = containerizer.shutdown(CONTAINERS_END_WITHIN).start().await?;
         let gc = gc::GarbageCollector { launcher: launcher.clone(), work_dir: work_dir.clone(), flags: config.gc };
         // Before the agent, whose recovery may wait for disk space.
         supervisor.child::<gc::GarbageCollector>("gc", gc).start().await?;
         let (config, boot_id) = (config.clone(), launcher.boot_id());
-        let args = agent::Args { config, detector, work_dir, info, boot_id, launcher, containerizer, status_updates, checkpoint };
+        let args =
+            agent::Args { config, detector, work_dir, info, boot_id, launcher, containerizer, status_updates, checkpoint };
         supervisor.child::<agent::Agent>("agent", args).start().await
     };
     if let Err(why) = started.await {

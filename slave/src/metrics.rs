@@ -61,7 +61,7 @@ impl Levels {
         ];
         let executors = [
             (Phase::Registering, "executors_registering"),
-(Phase::Reconnecting, "executors_registering"),
+            (Phase::Reconnecting, "executors_registering"),
             (Phase::Running, "executors_running"),
             (Phase::Terminating, "executors_terminating"),
         ];

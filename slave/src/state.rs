@@ -140,7 +140,7 @@ impl Entry {
             task,
             executor_id: info.executor_id(),
             info,
-checkpointed: false,
+            checkpointed: false,
             sent: false,
             heard: false,
             kill: None,
@@ -187,17 +187,12 @@ impl Framework {
     }
 
     /// An executor whose container is being made.
-    pub(crate) fn add_executor(
-        &mut self,
-        info: ExecutorInfo,
-config: ContainerConfig,
-        outbox: Outbox<Agent, ToExecutor>,
-    ) {
+    pub(crate) fn add_executor(&mut self, info: ExecutorInfo, config: ContainerConfig, outbox: Outbox<Agent, ToExecutor>) {
         let executor = Executor {
-container_id: config.container_id.clone(),
-directory: config.sandbox.path().to_string_lossy().into_owned(),
-config: Box::new(config),
-destroying: false,
+            container_id: config.container_id.clone(),
+            directory: config.sandbox.path().to_string_lossy().into_owned(),
+            config: Box::new(config),
+            destroying: false,
             phase: Phase::Registering,
             levels: self.levels.clone(),
             counted: self.levels.executor(Phase::Registering),
@@ -310,7 +305,7 @@ impl State {
         framework.executors.retain(|executor_id, executor| {
             let stays = executor.phase != Phase::Terminated || busy.contains(executor_id);
             if !stays {
-release(&executor.config.sandbox);
+                release(&executor.config.sandbox);
                 containers.remove(&executor.container_id);
                 speakers.retain(|_, container_id| *container_id != executor.container_id);
             }

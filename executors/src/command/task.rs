@@ -78,7 +78,8 @@ impl Executor {
         };
         let environment = task_environment(&self.environment, &command, &info);
         let hears_killing = framework.has(FrameworkCapability::TaskKillingState);
-        self.task = Some(Task { info, phase: Phase::Launching, hears_killing, kill: None, timed_out: false, abandoned: false });
+        self.task =
+            Some(Task { info, phase: Phase::Launching, hears_killing, kill: None, timed_out: false, abandoned: false });
         self.report(task_id, TaskState::Starting, None, None, ctx);
         let command = TaskCommand { command, environment, sandbox: self.sandbox.clone() };
         ctx.pipe(self.runner.start(command), Message::Started);
@@ -148,7 +149,9 @@ impl Executor {
         let circumstances = Circumstances { timed_out: task.timed_out, killed: task.kill.is_some() };
         let (state, reason, message) = match (conclude(outcome, circumstances), self.runner.output_error()) {
             // The task wrote to a pipe, so it could not see the error itself.
-            ((TaskState::Finished, ..), Some(error)) => (TaskState::Failed, None, format!("Command succeeded, but its output is incomplete: {error}")),
+            ((TaskState::Finished, ..), Some(error)) => {
+                (TaskState::Failed, None, format!("Command succeeded, but its output is incomplete: {error}"))
+            }
             (concluded, _) => concluded,
         };
         self.finish(state, reason, message, ctx);
@@ -183,7 +186,9 @@ impl Executor {
     fn kill(&mut self, grace: std::time::Duration, ctx: &mut Context<Self>) {
         let now = ctx.clock().now();
         let Some(task) = self.task.as_mut() else { return };
-if task.is_over() { return; }
+        if task.is_over() {
+            return;
+        }
         if let Some(kill) = task.kill.as_mut() {
             if let Some(left) = kill.again(now, grace) {
                 ctx.after(left, GRACE, Message::GraceOver);
@@ -206,20 +211,16 @@ if task.is_over() { return; }
     }
 
     /// The task is over.
-    fn finish(
-        &mut self,
-        state: TaskState,
-        reason: Option<Reason>,
-        message: String,
-        ctx: &mut Context<Self>,
-    ) {
+    fn finish(&mut self, state: TaskState, reason: Option<Reason>, message: String, ctx: &mut Context<Self>) {
         let Some(task) = self.task.as_mut() else { return };
         task.phase = Phase::Over;
-ctx.cancel(GRACE);
+        ctx.cancel(GRACE);
         let task_id = task.info.task_id.clone();
         self.report(task_id, state, reason, Some(message), ctx);
         self.expect_last(ctx);
-if self.abandoned { ctx.exit(Exit::failed(ABANDONED)); }
+        if self.abandoned {
+            ctx.exit(Exit::failed(ABANDONED));
+        }
     }
 }
 

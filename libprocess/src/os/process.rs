@@ -30,7 +30,8 @@ use nix::sys::prctl;
 pub use nix::sys::signal::Signal;
 pub use status::{describe_signal, describe_status};
 pub use tree::{
-    ProcessId, ProcessInfo, all, descendants, has_children, kill_descendants, kill_tree, look, me, reap_orphans, signal, signal_tree, tree,
+    ProcessId, ProcessInfo, all, descendants, has_children, kill_descendants, kill_tree, look, me, reap_orphans, signal,
+    signal_tree, tree,
 };
 
 /// Makes this process the parent of all orphans among its descendants.

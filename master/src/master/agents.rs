@@ -16,6 +16,11 @@ use crate::allocator::Fact;
 use crate::registrar::registry::{Change, Refused};
 use crate::state::{Agent, Unreachable, keep};
 
+/// The terminal state of a task that is known to be gone, with the reason and the message.
+pub(super) type Loss = (TaskState, Reason, &'static str);
+
+const AGENT_REMOVED: Loss = (TaskState::Lost, Reason::AgentRemoved, "its agent is gone");
+
 impl Master {
     /// The observer of an agent wants it pinged.
     pub(crate) fn on_ping_due(&mut self, id: &AgentId) {
@@ -186,7 +191,7 @@ impl Master {
             (_, Some(Waiting::Returning(_))) if replaced => {}
             (_, Some(Waiting::Joining(agent))) => self.agent_joins(agent),
             (_, Some(Waiting::Returning(agent))) => self.agent_returns(*agent),
-            (change, _) => tracing::warn!(?change, "nobody waited for this change"),
+            (change, _) => tracing::warn!(?change, "unexpected registry change"),
         }
         if replaced {
             self.remove_later(&id);
@@ -247,7 +252,7 @@ impl Master {
         for (framework, task) in agent.into_iter().flat_map(|agent| agent.tasks) {
             self.lose_task(&framework, &task);
         }
-        self.lose_unreachable_tasks(id);
+        self.lose_unreachable_tasks(id, AGENT_REMOVED);
         self.tell_failure(id);
     }
 
@@ -267,7 +272,7 @@ impl Master {
         if forgotten.is_empty() {
             return;
         }
-        tracing::info!(agents = forgotten.len(), "absent agents are forgotten");
+        tracing::info!(agents = forgotten.len(), "pruning absent agents from the registry");
         for framework in self.state.frameworks.values_mut() {
             framework.unreachable.retain(|_, task| !forgotten.contains(&task.agent_id));
         }
@@ -289,11 +294,11 @@ impl Master {
         let most = self.settings.completed_tasks_max;
         let Some(framework) = self.state.frameworks.get_mut(framework_id) else { return };
         let Some(active) = framework.tasks.remove(task_id) else { return };
-        self.lose(framework_id, active.task, most);
+        self.lose(framework_id, active.task, most, AGENT_REMOVED);
     }
 
     /// Tasks that might have come back with their agent will not.
-    fn lose_unreachable_tasks(&mut self, id: &AgentId) {
+    pub(super) fn lose_unreachable_tasks(&mut self, id: &AgentId, loss: Loss) {
         let most = self.settings.completed_tasks_max;
         let ids: Vec<FrameworkId> = self.state.frameworks.keys().cloned().collect();
         for framework_id in ids {
@@ -304,15 +309,16 @@ impl Master {
             for task_id in lost {
                 let framework = self.state.frameworks.get_mut(&framework_id);
                 if let Some(task) = framework.and_then(|framework| framework.unreachable.shift_remove(&task_id)) {
-                    self.lose(&framework_id, task, most);
+                    self.lose(&framework_id, task, most, loss);
                 }
             }
         }
     }
 
-    fn lose(&mut self, framework_id: &FrameworkId, mut task: Arc<Task>, most: usize) {
+    fn lose(&mut self, framework_id: &FrameworkId, mut task: Arc<Task>, most: usize, (state, reason, message): Loss) {
         if !task.state.is_terminal() {
-            let status = self.end_task(&mut task, TaskState::Lost, Reason::AgentRemoved, "its agent is gone");
+            let state = self.state.frameworks.get(framework_id).map_or(state, |framework| framework.hears(state));
+            let status = self.end_task(&mut task, state, reason, message);
             let term = self.settings.term;
             self.tell_framework(framework_id, ToScheduler::Update { term, status: Box::new(status) });
         }

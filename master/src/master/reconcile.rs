@@ -110,8 +110,12 @@ impl Master {
             }
         };
         let Some(framework) = self.state.frameworks.get(id) else { return };
+        // The reply may arrive before the terminal update, whose message has the exit status.
+        let known = framework.tasks.get(&task).map(|active| &active.task).or(framework.ended(&task));
+        let terminal = known.and_then(|task| task.statuses.last()).filter(|last| last.state == state && state.is_terminal());
+        let message = terminal.and_then(|last| last.message.as_deref()).unwrap_or("Reconciliation: latest task state");
         let mut status = TaskStatus::new(task, framework.hears(state), Source::Master);
-        status = status.reason(Reason::Reconciliation).message("as the framework asked").at(self.moment.epoch);
+        status = status.reason(Reason::Reconciliation).message(message).at(self.moment.epoch);
         (status.agent_id, status.unreachable_time) = (agent, since);
         let term = self.settings.term;
         self.tell_framework(id, ToScheduler::Update { term, status: Box::new(status) });

@@ -164,6 +164,9 @@ impl Master {
             }
             holds_more |= !held && self.holds(&id, &key);
         }
+        if was_unreachable {
+            self.lose_unreachable_tasks(&id, (TaskState::Gone, Reason::AgentReregistered, "its agent returned without it"));
+        }
         let reconcile = self.unreported(&id, &reported);
         match was_known {
             // The allocator cannot be told that an agent it knows uses more than it said.
@@ -284,7 +287,9 @@ impl Master {
     /// A task that its framework has, or takes back.
     fn revive_task(&mut self, id: &AgentId, key: TaskKey, task: Task, was_unreachable: bool) {
         let (framework_id, task_id) = key.clone();
-        let tells = was_unreachable && !task.state.is_terminal();
+        // This update must not overtake those that the agent is about to send.
+        let sent = task.status_update_state.or(task.statuses.is_empty().then_some(task.state));
+        let resumed = sent.filter(|_| was_unreachable && !task.state.is_terminal());
         let task = Arc::new(task);
         let Some(framework) = self.state.frameworks.get_mut(&framework_id) else { return };
         framework.unreachable.shift_remove(&task_id);
@@ -292,8 +297,8 @@ impl Master {
         if let Some(agent) = self.state.agents.get_mut(id) {
             agent.tasks.insert(key);
         }
-        if tells {
-            let status = self.status_of(&task, task.state, Reason::AgentReregistered, "its agent is back");
+        if let Some(state) = resumed {
+            let status = self.status_of(&task, state, Reason::AgentReregistered, "its agent is back");
             let term = self.settings.term;
             self.tell_framework(&framework_id, ToScheduler::Update { term, status: Box::new(status) });
         }
@@ -349,7 +354,15 @@ impl Master {
             }
         }
         ghosts.iter().for_each(|key| self.ghost_ends(id, key));
-        past.iter().for_each(|key| self.complete(key));
+        for key in past {
+            // A restart loses the pending updates of a task that is not checkpointed.
+            let task = self.state.task(&key.0, &key.1).map(|active| &active.task);
+            if let Some(task) = task.filter(|task| task.status_update_state != Some(task.state)) {
+                let status = self.status_of(task, task.state, Reason::AgentRestarted, "it ended before its agent restarted");
+                self.forward(&key.0, status, self.settings.term);
+            }
+            self.complete(&key);
+        }
         missing
     }
 

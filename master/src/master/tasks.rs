@@ -6,7 +6,7 @@ use libprocess::Address;
 use mesos_protocol::ids::{AgentId, ExecutorId, FrameworkId, TaskId, UpdateUuid};
 use mesos_protocol::messages::master_agent::ToAgent;
 use mesos_protocol::messages::master_scheduler::ToScheduler;
-use mesos_protocol::status::{Reason, Source, StatusUpdate, TaskState, TaskStatus};
+use mesos_protocol::status::{Reason, Source, StatusUpdate, TaskState, TaskStatus, USER_LABEL};
 use mesos_protocol::task::{KillPolicy, Task};
 
 use super::Master;
@@ -33,6 +33,11 @@ impl Master {
             return self.on_update_of_the_past(agent, key, &update);
         }
         if self.state.task(&key.0, &key.1).is_some_and(|active| is_late(active, &update.status)) {
+            // An agent that restarted before it could store the acknowledgement is still waiting for it.
+            if let Some(uuid) = update.status.uuid {
+                let (term, (framework_id, task_id)) = (self.settings.term, key);
+                self.tell_agent(agent, ToAgent::Acknowledge { term, framework_id, task_id, uuid });
+            }
             return;
         }
         self.metrics.valid_status_updates.increment();
@@ -53,7 +58,7 @@ impl Master {
         }
     }
 
-    fn forward(&mut self, id: &FrameworkId, mut status: TaskStatus, term: mesos_protocol::ids::Term) {
+    pub(super) fn forward(&mut self, id: &FrameworkId, mut status: TaskStatus, term: mesos_protocol::ids::Term) {
         let Some(framework) = self.state.frameworks.get(id) else { return };
         status.state = framework.hears(status.state);
         self.tell_framework(id, ToScheduler::Update { term, status: Box::new(status) });
@@ -70,6 +75,9 @@ impl Master {
                 task.state = state;
             }
             remember(task, status);
+            if let Some(user) = status.labels.get(USER_LABEL) {
+                task.user = Some(user.to_owned());
+            }
             if forwarded {
                 task.status_update_state = Some(status.state);
                 task.status_update_uuid = status.uuid;

@@ -96,8 +96,8 @@ impl Actor for Container {
     /// Its processes end before the actor is gone, unless the launcher keeps them.
     async fn stop(&mut self, _why: &Exit, _ctx: &mut Context<Self>) {
         if self.checkpointed && self.launcher.keeps_containers() {
- return;
- }
+            return;
+        }
         if let Phase::Running { mut run, ended } = std::mem::replace(&mut self.phase, Phase::New) {
             run.destroy();
             ended.send(run.ended().await);
@@ -114,7 +114,7 @@ impl Container {
         ctx: &mut Context<Self>,
     ) {
         self.phase = Phase::Launching { destroy: false, launched, ended };
-self.checkpointed = config.is_checkpointed();
+        self.checkpointed = config.is_checkpointed();
         let launch: Boxed<_> = self.launcher.launch(config);
         ctx.pipe(launch, Message::Launched);
     }

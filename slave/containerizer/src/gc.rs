@@ -51,7 +51,11 @@ impl Collector {
     }
 
     /// Removes old sandboxes. The first call also finds those of earlier agents. Blocks.
-    pub(crate) fn collect(&self, max_age: impl FnOnce(f64) -> Duration, in_use: &dyn Fn(&Path) -> bool) -> io::Result<Collected> {
+    pub(crate) fn collect(
+        &self,
+        max_age: impl FnOnce(f64) -> Duration,
+        in_use: &dyn Fn(&Path) -> bool,
+    ) -> io::Result<Collected> {
         let mut scanned = self.scanned.lock();
         if !*scanned {
             *scanned = self.scan(&self.root, DEPTH, in_use);

@@ -6,7 +6,10 @@ use std::io::{self, Read, Write};
 use libprocess::os::process::Account;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{launcher::Credential, record::{Exited, Processes}};
+use crate::{
+    launcher::Credential,
+    record::{Exited, Processes},
+};
 
 /// Version of [`Handover`] and all that follows on the socket.
 pub(crate) const VERSION: u32 = 2;
@@ -52,7 +55,10 @@ pub(crate) enum Report {
 pub(crate) fn frame(value: &impl Serialize) -> io::Result<Vec<u8>> {
     let body = serde_json::to_vec(value).map_err(io::Error::other)?;
     if body.len() > LENGTH_MAX {
-        return Err(io::Error::other(format!("the container configuration has {} bytes, and the limit is {LENGTH_MAX}", body.len())));
+        return Err(io::Error::other(format!(
+            "the container configuration has {} bytes, and the limit is {LENGTH_MAX}",
+            body.len()
+        )));
     }
     let mut bytes = Vec::with_capacity(4 + body.len());
     bytes.extend((body.len() as u32).to_be_bytes());

@@ -3,11 +3,11 @@
 use std::{
     collections::BTreeSet,
     fmt,
-    time::Duration,
     future::Future,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     pin::Pin,
+    time::Duration,
 };
 
 use libprocess::wire::Answer;
@@ -82,7 +82,12 @@ pub trait Launcher: Send + Sync + 'static {
     ///
     /// # Errors
     /// With `strict`, a record that cannot be read or an orphan that cannot be killed.
-    fn recover(&self, _work_dir: PathBuf, _wanted: BTreeSet<ContainerId>, _strict: bool) -> Boxed<Result<Recovered, LaunchError>> {
+    fn recover(
+        &self,
+        _work_dir: PathBuf,
+        _wanted: BTreeSet<ContainerId>,
+        _strict: bool,
+    ) -> Boxed<Result<Recovered, LaunchError>> {
         Box::pin(async { Ok(Recovered::default()) })
     }
 

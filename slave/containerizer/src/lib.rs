@@ -20,23 +20,23 @@
 pub mod container;
 pub mod containerizer;
 mod files;
+mod gc;
 mod handover;
 pub mod launcher;
 mod machine;
+mod monitor;
 #[cfg(test)]
 #[path = "../../../libprocess/wire/src/mutations.rs"]
 #[allow(dead_code, reason = "the packages that share it use a part each")]
 mod mutations;
-pub mod process;
-mod record;
 mod orphans;
 mod output;
-mod gc;
-mod monitor;
-mod work_dir;
+pub mod process;
+mod record;
 mod sandbox;
 pub mod starter;
 pub mod supervise;
+mod work_dir;
 
 #[cfg(test)]
 use libprocess::codec; // where `mutations` looks for it
@@ -44,7 +44,8 @@ use libprocess::codec; // where `mutations` looks for it
 pub use containerizer::{Containerizer, Message};
 pub use files::{Chunk, Entry, FileError, READ_MAX};
 pub use launcher::{
-    Boxed, ContainerConfig, Credential, Ended, Ending, LaunchError, Launcher, Machine, Recovered, Collected, Run, Sandbox, SandboxPath,
+    Boxed, Collected, ContainerConfig, Credential, Ended, Ending, LaunchError, Launcher, Machine, Recovered, Run, Sandbox,
+    SandboxPath,
 };
 pub use process::ProcessLauncher;
 pub use starter::start_containers;

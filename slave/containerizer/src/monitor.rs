@@ -8,7 +8,10 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use libprocess::os::{blocking, process::{ProcessHandle, Signal}};
+use libprocess::os::{
+    blocking,
+    process::{ProcessHandle, Signal},
+};
 use mesos_protocol::ids::ContainerId;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt, unix::AsyncFd},
@@ -98,7 +101,12 @@ impl Monitor {
     }
 
     /// Waits for the exit of a container that an earlier agent launched.
-    pub(crate) async fn follow_process(&self, supervisor: AsyncFd<ProcessHandle>, processes: Processes, record: PathBuf) -> Exited {
+    pub(crate) async fn follow_process(
+        &self,
+        supervisor: AsyncFd<ProcessHandle>,
+        processes: Processes,
+        record: PathBuf,
+    ) -> Exited {
         let destroy = async { drop(supervisor.get_ref().signal(Signal::SIGTERM)) };
         drop(self.until(supervisor.readable(), destroy).await);
         drop(supervisor);

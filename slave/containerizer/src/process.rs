@@ -7,20 +7,33 @@ use std::{
     io,
     net::IpAddr,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock, atomic::{AtomicBool, Ordering}},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
-use libprocess::os::{blocking, names, process::{Account, become_subreaper}};
+use libprocess::os::{
+    blocking, names,
+    process::{Account, become_subreaper},
+};
 use mesos_protocol::{ids::ContainerId, status::TaskStatus};
 use nix::unistd::{Uid, User};
 use parking_lot::Mutex;
-use tokio::{io::AsyncWriteExt, net::UnixStream, runtime::Handle, sync::{Semaphore, oneshot}};
+use tokio::{
+    io::AsyncWriteExt,
+    net::UnixStream,
+    runtime::Handle,
+    sync::{Semaphore, oneshot},
+};
 
 use crate::{
     files::{Chunk, Entry, FileError},
     handover::{self, Handover, Report},
-    launcher::{Boxed, Collected, ContainerConfig, Ended, LaunchError, Launcher, Machine, Recovered, Run, Sandbox, SandboxPath},
+    launcher::{
+        Boxed, Collected, ContainerConfig, Ended, LaunchError, Launcher, Machine, Recovered, Run, Sandbox, SandboxPath,
+    },
     machine,
     monitor::{Monitor, read_report},
     record::{self, Exited, Line, Processes},
@@ -106,7 +119,10 @@ impl ProcessLauncher {
         Some((work_dir, monitor))
     }
 
-    fn blocking<T: Send + 'static>(&self, call: impl FnOnce(&Shared) -> io::Result<T> + Send + 'static) -> Boxed<Result<T, LaunchError>> {
+    fn blocking<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&Shared) -> io::Result<T> + Send + 'static,
+    ) -> Boxed<Result<T, LaunchError>> {
         let shared = self.shared.clone();
         Box::pin(async move { blocking::run(move || call(&shared)).await.map_err(launch_error) })
     }
@@ -210,7 +226,12 @@ impl Launcher for ProcessLauncher {
         self.shared.keeps_containers.store(false, Ordering::Relaxed);
     }
 
-    fn recover(&self, work_dir: PathBuf, wanted: BTreeSet<ContainerId>, strict: bool) -> Boxed<Result<Recovered, LaunchError>> {
+    fn recover(
+        &self,
+        work_dir: PathBuf,
+        wanted: BTreeSet<ContainerId>,
+        strict: bool,
+    ) -> Boxed<Result<Recovered, LaunchError>> {
         self.blocking(move |shared| shared.work_dir(&work_dir)?.recover(&wanted, strict, &shared.reactor))
     }
 
@@ -230,7 +251,10 @@ impl Launcher for ProcessLauncher {
     fn collect_garbage(&self, work_dir: PathBuf, max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected> {
         let collected = self.blocking(move |shared| shared.work_dir(&work_dir)?.collect_garbage(max_age));
         Box::pin(async move {
-            collected.await.inspect_err(|error| tracing::warn!(%error, "sandbox garbage collection failed")).unwrap_or_default()
+            collected
+                .await
+                .inspect_err(|error| tracing::warn!(%error, "sandbox garbage collection failed"))
+                .unwrap_or_default()
         })
     }
 }
@@ -275,14 +299,21 @@ impl Shared {
     }
 
     /// An error closes the socket before the supervisor is detached, which destroys the container.
-    async fn launch(self: Arc<Self>, work_dir: Arc<WorkDir>, config: ContainerConfig, detach: bool) -> io::Result<(UnixStream, Processes)> {
+    async fn launch(
+        self: Arc<Self>,
+        work_dir: Arc<WorkDir>,
+        config: ContainerConfig,
+        detach: bool,
+    ) -> io::Result<(UnixStream, Processes)> {
         let _permit = self.launches.acquire().await;
         let (shared, record) = (self.clone(), work_dir.record(&config.container_id));
         let mut socket = UnixStream::from_std(blocking::run(move || shared.hand_over(&work_dir, config)).await?)?;
         let processes = match read_report(&mut socket).await {
             Ok(Report::Started(processes)) => processes,
             Ok(Report::Failed(cause)) => return Err(io::Error::other(cause)),
-            Ok(Report::Exited(_)) | Err(_) => return Err(io::Error::other("the container's supervisor exited unexpectedly")),
+            Ok(Report::Exited(_)) | Err(_) => {
+                return Err(io::Error::other("the container's supervisor exited unexpectedly"));
+            }
         };
         blocking::run(move || record::append(&record, &Line::Running(processes))).await?;
         if detach {

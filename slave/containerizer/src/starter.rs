@@ -14,7 +14,10 @@
 use std::{
     collections::BTreeSet,
     io::{self, Write},
-    os::{fd::{AsFd, AsRawFd}, unix::net::UnixStream},
+    os::{
+        fd::{AsFd, AsRawFd},
+        unix::net::UnixStream,
+    },
     path::PathBuf,
     process::ExitCode,
     time::Duration,
@@ -144,7 +147,9 @@ impl Starter {
         // The kernel assigns the lowest free number, so a high one means that few are left.
         let (limit, _) = getrlimit(Resource::RLIMIT_NOFILE)?;
         if theirs.as_raw_fd() as u64 + RESERVED_DESCRIPTORS.min(limit / 4) >= limit {
-            return Err(io::Error::other(format!("Too many open files: the agent's limit is {limit}; raise it with `ulimit -n` or LimitNOFILE")));
+            return Err(io::Error::other(format!(
+                "Too many open files: the agent's limit is {limit}; raise it with `ulimit -n` or LimitNOFILE"
+            )));
         }
         let mut running = self.running.lock();
         if let Some(running) = &*running

@@ -19,11 +19,16 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::process::{Copied, Launch, Output, ProcessHandle, Signal, become_subreaper, kill_descendants, me, take_standard_input};
+use libprocess::os::process::{
+    Copied, Launch, Output, ProcessHandle, Signal, become_subreaper, kill_descendants, me, take_standard_input,
+};
 use nix::{
     errno::Errno,
     poll::{PollFd, PollFlags, PollTimeout, poll},
-    sys::{signal::SigSet, signalfd::{SfdFlags, SignalFd}},
+    sys::{
+        signal::SigSet,
+        signalfd::{SfdFlags, SignalFd},
+    },
 };
 
 use crate::{
@@ -107,10 +112,13 @@ impl Supervisor {
         if let Some(user) = user {
             launch = launch.user(user);
         }
-        let executor = launch.copy(move || main(environment, credential.bytes().to_vec())).map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => io::Error::other(format!("{error}; the task's user needs access to every directory above {sandbox}")),
-            _ => error,
-        })?;
+        let executor =
+            launch.copy(move || main(environment, credential.bytes().to_vec())).map_err(|error| match error.kind() {
+                io::ErrorKind::PermissionDenied => {
+                    io::Error::other(format!("{error}; the task's user needs access to every directory above {sandbox}"))
+                }
+                _ => error,
+            })?;
         let processes = Processes { supervisor: me()?, executor: executor.id(), pipes: [stdout.inode()?, stderr.inode()?] };
         let (output, control) = ([stdout, stderr], Some(control));
         Ok((Supervisor { processes, output, control, line: Vec::new(), exited: Exited::default() }, executor))
@@ -132,7 +140,8 @@ impl Supervisor {
                 polled => polled?,
             };
             let mut ready = fds.iter().map(|fd| fd.any() == Some(true));
-            let [exited, terminated, from_agent, from_executor, ..] = sources.map(|fd| fd.is_some() && ready.next() == Some(true));
+            let [exited, terminated, from_agent, from_executor, ..] =
+                sources.map(|fd| fd.is_some() && ready.next() == Some(true));
             if exited || terminated {
                 return Ok(exited);
             }

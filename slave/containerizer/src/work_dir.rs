@@ -9,10 +9,16 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::{folder_lock::FolderLock, process::{Account, ProcessHandle}};
+use libprocess::os::{
+    folder_lock::FolderLock,
+    process::{Account, ProcessHandle},
+};
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
-use tokio::{io::{Interest, unix::AsyncFd}, runtime::Handle};
+use tokio::{
+    io::{Interest, unix::AsyncFd},
+    runtime::Handle,
+};
 
 use crate::{
     gc::Collector,
@@ -45,7 +51,8 @@ impl WorkDir {
         let gc = Collector::new(created.map_err(cannot("create", &sandboxes))?);
         let records = private_dir(&path.join("meta/containers"))?;
         let runtime_dir = runtime_dir.map(|path| private_dir(&path.join("containers"))).transpose();
-        let runtime_dir = runtime_dir.map_err(|error| io::Error::other(format!("{error}; set --runtime_dir to a writable directory")))?;
+        let runtime_dir =
+            runtime_dir.map_err(|error| io::Error::other(format!("{error}; set --runtime_dir to a writable directory")))?;
         let lock = FolderLock::take(&path.join("meta/agent.lock"))?.ok_or_else(|| {
             let cause = format!("another agent is using {}; give each agent its own --work_dir", path.display());
             io::Error::new(io::ErrorKind::ResourceBusy, cause)
@@ -74,7 +81,9 @@ impl WorkDir {
         self.gc.schedule(sandbox);
         let record = self.record(id);
         for path in fs::read_link(&record).into_iter().chain([record]) {
-            if let Err(error) = fs::remove_file(&path) && error.kind() != io::ErrorKind::NotFound {
+            if let Err(error) = fs::remove_file(&path)
+                && error.kind() != io::ErrorKind::NotFound
+            {
                 tracing::warn!(path = %path.display(), %error, "cannot remove a container record");
             }
         }
@@ -105,7 +114,8 @@ impl WorkDir {
                 self.clean_up(&id, &Record::default()).or_else(&mut skip)?;
             }
         }
-        let (kept, orphans): (Vec<_>, Vec<_>) = self.containers.lock().values().cloned().partition(|monitor| wanted.contains(&monitor.id));
+        let (kept, orphans): (Vec<_>, Vec<_>) =
+            self.containers.lock().values().cloned().partition(|monitor| wanted.contains(&monitor.id));
         destroy_all(&orphans, DESTROY_TIMEOUT, reactor);
         for orphan in orphans {
             if orphan.exited().is_some() {
@@ -124,7 +134,8 @@ impl WorkDir {
         let monitor = Arc::new(Monitor::new(id.clone(), record.sandbox.clone().unwrap_or_default(), true));
         monitor.set_launched(Ok(record.executor.map(|executor| executor.pid)));
         if let Some(processes) = record.processes
-            && let Some(supervisor) = ProcessHandle::open(processes.supervisor).map_err(cannot("watch the process in", &path))?
+            && let Some(supervisor) =
+                ProcessHandle::open(processes.supervisor).map_err(cannot("watch the process in", &path))?
         {
             let _entered = reactor.enter();
             let (supervisor, monitor) = (AsyncFd::with_interest(supervisor, Interest::READABLE)?, monitor.clone());
@@ -173,7 +184,10 @@ mod tests {
     use libprocess::os::process::{ProcessId, look};
 
     use super::*;
-    use crate::{process::CONTAINER_ID, record::{Line, Processes}};
+    use crate::{
+        process::CONTAINER_ID,
+        record::{Line, Processes},
+    };
 
     struct Sleeper(Child);
 

@@ -9,7 +9,10 @@ use libprocess::prelude::*;
 use mesos_protocol::ids::{ContainerId, TaskId, UpdateUuid};
 
 use super::{Agent, Message};
-use crate::{checkpoint::{self, Event}, status_updates};
+use crate::{
+    checkpoint::{self, Event},
+    status_updates,
+};
 
 /// Its size is bounded by the checkpointed tasks, each of which has one update and one acknowledgement under way.
 #[derive(Default)]

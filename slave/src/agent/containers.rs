@@ -8,9 +8,9 @@ use mesos_protocol::{
     executor::ExecutorInfo,
     framework::FrameworkInfo,
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
-    resources::Resources,
     messages::master_agent::ToMaster,
-status::{Reason, TaskState, TaskStatus},
+    resources::Resources,
+    status::{Reason, TaskState, TaskStatus},
     task::TaskInfo,
     units::display_duration,
     values::MiB,
@@ -18,7 +18,7 @@ status::{Reason, TaskState, TaskStatus},
 
 use super::{Agent, Message, To};
 use crate::{
-checkpoint::{Event, StoredTask},
+    checkpoint::{Event, StoredTask},
     credential,
     environment::{self, Whose},
     state::{Phase, Verdict},
@@ -142,7 +142,14 @@ impl Agent {
     }
 
     /// Adds the executor of a new or recovered task to the state.
-    pub(super) fn add_executor(&mut self, key: &TaskKey, task: &TaskInfo, container_id: ContainerId, checkpointed: bool, ctx: &mut Context<Self>) {
+    pub(super) fn add_executor(
+        &mut self,
+        key: &TaskKey,
+        task: &TaskInfo,
+        container_id: ContainerId,
+        checkpointed: bool,
+        ctx: &mut Context<Self>,
+    ) {
         let (agent_id, flags) = (task.agent_id.clone(), &self.args.config.flags);
         let Some(framework) = self.state.frameworks.get_mut(&key.0) else { return };
         let info = command_executor(&key.0, task, flags.executor_shutdown_grace_period);
@@ -164,7 +171,7 @@ impl Agent {
                 agent_id: &agent_id,
                 agent,
                 sandbox: &directory,
-recovery_timeout: checkpointed.then_some(self.args.config.recovery.recovery_timeout),
+                recovery_timeout: checkpointed.then_some(self.args.config.recovery.recovery_timeout),
                 shutdown_grace_period: info.shutdown_grace_period.unwrap_or(flags.executor_shutdown_grace_period),
             },
             flags.executor_environment_variables.as_ref(),
@@ -276,7 +283,7 @@ recovery_timeout: checkpointed.then_some(self.args.config.recovery.recovery_time
         framework_id: &FrameworkId,
         executor_id: &ExecutorId,
         verdict: &Verdict,
-mut saved: Option<TaskStatus>,
+        mut saved: Option<TaskStatus>,
         ctx: &mut Context<Self>,
     ) {
         let Some(framework) = self.state.frameworks.get_mut(framework_id) else { return };
@@ -288,7 +295,7 @@ mut saved: Option<TaskStatus>,
         let tasks: Vec<TaskId> = tasks.map(|(task_id, _)| task_id.clone()).collect();
         for task_id in tasks {
             let key = (framework_id.clone(), task_id);
-let _span = task_span!("status_update", self, key);
+            let _span = task_span!("status_update", self, key);
             if let Some(status) = saved.take_if(|status| status.task_id == key.1 && status.state.is_terminal()) {
                 self.accept(&key, status, ctx);
             }
@@ -301,8 +308,18 @@ let _span = task_span!("status_update", self, key);
         let config = &self.args.config;
         let Some(executor) = self.state.executor_mut(container_id) else { return };
         let (state, reason, verb, timeout) = match executor.phase() {
-            Phase::Registering => (TaskState::Failed, Reason::ExecutorRegistrationTimeout, "register", config.flags.executor_registration_timeout),
-            Phase::Reconnecting => (TaskState::Gone, Reason::ExecutorReregistrationTimeout, "reregister", config.recovery.executor_reregistration_timeout),
+            Phase::Registering => (
+                TaskState::Failed,
+                Reason::ExecutorRegistrationTimeout,
+                "register",
+                config.flags.executor_registration_timeout,
+            ),
+            Phase::Reconnecting => (
+                TaskState::Gone,
+                Reason::ExecutorReregistrationTimeout,
+                "reregister",
+                config.recovery.executor_reregistration_timeout,
+            ),
             _ => return,
         };
         let message = format!("Executor did not {verb} within {}", display_duration(timeout));
@@ -317,7 +334,7 @@ let _span = task_span!("status_update", self, key);
             return;
         }
         executor.enter(Phase::Terminating);
-executor.destroying = true;
+        executor.destroying = true;
         self.containerizer.post(containerizer::Message::Destroy(container_id.clone()), ctx);
     }
 }

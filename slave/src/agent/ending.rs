@@ -5,7 +5,7 @@ use mesos_protocol::{ids::ContainerId, status::Reason};
 
 use super::Agent;
 use crate::{
-checkpoint::Event,
+    checkpoint::Event,
     state::{Phase, Verdict},
     status_updates,
 };
@@ -47,7 +47,7 @@ impl Agent {
     /// All executors are asked to end, and are given their grace. The agent stays until somebody ends it.
     pub(super) fn on_wind_down(&mut self, done: Reply<()>, ctx: &mut Context<Self>) {
         tracing::info!("killing all tasks before shutting down");
-self.ending.leaving = true;
+        self.ending.leaving = true;
         self.ending.begun = true;
         self.ending.wound_down.push(done);
         let mut containers: Vec<ContainerId> = Vec::new();

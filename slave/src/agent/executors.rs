@@ -16,7 +16,7 @@ use mesos_protocol::{
 
 use super::{Agent, Message};
 use crate::{
-checkpoint::Event,
+    checkpoint::Event,
     credential,
     state::{Entry, Phase},
     status_updates,
@@ -80,8 +80,10 @@ impl Agent {
         if executor.outbox.receiver() != Some(pid) {
             executor.outbox.point_at(Some(pid.clone()));
         }
-let terminating = executor.phase() == Phase::Terminating;
-if !terminating { executor.enter(Phase::Running); }
+        let terminating = executor.phase() == Phase::Terminating;
+        if !terminating {
+            executor.enter(Phase::Running);
+        }
         ctx.cancel(("registration", &container_id));
         let grace = executor.info.shutdown_grace_period.unwrap_or(self.args.config.flags.executor_shutdown_grace_period);
         let registered = ToExecutor::Registered {
@@ -93,7 +95,9 @@ if !terminating { executor.enter(Phase::Running); }
             shutdown_grace_period: grace,
         };
         executor.outbox.post(registered, ctx);
-if terminating { executor.outbox.post(ToExecutor::Shutdown, ctx); }
+        if terminating {
+            executor.outbox.post(ToExecutor::Shutdown, ctx);
+        }
         self.state.speaks_from(&container_id, pid);
         for status in updates {
             self.on_update(pid, status, ctx);
@@ -190,7 +194,7 @@ if terminating { executor.outbox.post(ToExecutor::Shutdown, ctx); }
         let Some(executor) = self.state.executor_mut(container_id) else { return };
         match executor.phase() {
             Phase::Registering => self.destroy(container_id, ctx),
-Phase::Running | Phase::Reconnecting => {
+            Phase::Running | Phase::Reconnecting => {
                 executor.enter(Phase::Terminating);
                 executor.outbox.post(ToExecutor::Shutdown, ctx);
                 let grace = executor.info.shutdown_grace_period.unwrap_or(default);
@@ -203,10 +207,10 @@ Phase::Running | Phase::Reconnecting => {
     pub(super) fn on_update_framework(&mut self, info: FrameworkInfo, ctx: &mut Context<Self>) {
         let Some(framework_id) = info.id.clone() else { return };
         if let Some(framework) = self.state.frameworks.get_mut(&framework_id) {
-if *framework.info != info {
-framework.info = Arc::new(info);
-self.commits.next.events.push(Event::FrameworkUpdated(framework_id.clone(), framework.info.clone()));
-}
+            if *framework.info != info {
+                framework.info = Arc::new(info);
+                self.commits.next.events.push(Event::FrameworkUpdated(framework_id.clone(), framework.info.clone()));
+            }
             self.status_updates.post(status_updates::Message::Resend(framework_id), ctx);
         }
     }
@@ -215,10 +219,10 @@ self.commits.next.events.push(Event::FrameworkUpdated(framework_id.clone(), fram
     pub(super) fn on_shutdown_framework(&mut self, framework_id: &FrameworkId, ctx: &mut Context<Self>) {
         self.commits.next.to_streams.push(status_updates::Message::Forget(framework_id.clone()));
         let Some(framework) = self.state.frameworks.get_mut(framework_id) else { return };
-if !framework.terminating && framework.tasks.values().any(|entry| entry.checkpointed) {
-self.commits.next.events.push(Event::FrameworkRemoved(framework_id.clone()));
-}
-framework.terminating = true;
+        if !framework.terminating && framework.tasks.values().any(|entry| entry.checkpointed) {
+            self.commits.next.events.push(Event::FrameworkRemoved(framework_id.clone()));
+        }
+        framework.terminating = true;
         let live: Vec<_> = framework.executors.values().filter(|executor| executor.phase() != Phase::Terminated).collect();
         let containers: Vec<_> = live.iter().map(|executor| executor.container_id.clone()).collect();
         let ending: Vec<_> = live.iter().map(|executor| executor.info.executor_id.clone()).collect();

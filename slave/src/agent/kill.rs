@@ -33,7 +33,7 @@ impl Agent {
                 self.destroy(&container_id, ctx);
             }
             // A reconnecting executor gets the kill when it registers.
-Phase::Running | Phase::Reconnecting => {
+            Phase::Running | Phase::Reconnecting => {
                 entry.kill = Some(kill_policy);
                 executor.outbox.post(ToExecutor::Kill { task_id: key.1, kill_policy }, ctx);
             }

@@ -68,8 +68,10 @@ impl Agent {
                 ctx.after(timeout, ("registration", &container_id), Message::NotRegistered(container_id.clone()));
                 self.launch_container(&container_id, ctx);
             } else {
-                let message = if rebooted { "The agent's host rebooted" } else { "The container was gone when the agent restarted" };
-                executor.verdict = Some(Verdict { state: TaskState::Gone, reason: Reason::AgentRestarted, message: message.into() });
+                let message =
+                    if rebooted { "The agent's host rebooted" } else { "The container was gone when the agent restarted" };
+                executor.verdict =
+                    Some(Verdict { state: TaskState::Gone, reason: Reason::AgentRestarted, message: message.into() });
                 self.on_ended(&container_id, Ok(Ended::default()), ctx);
             }
         }
@@ -105,7 +107,8 @@ impl Agent {
 /// Describes a change of the configuration that the policy does not allow.
 fn forbidden_change(stored: &Identity, new: &AgentInfo, address: SocketAddr, policy: Policy) -> Option<String> {
     let old = &*stored.info;
-    let allowed = |covers: fn(&AgentInfo, &AgentInfo) -> bool| covers(new, old) && (policy == Policy::Additive || covers(old, new));
+    let allowed =
+        |covers: fn(&AgentInfo, &AgentInfo) -> bool| covers(new, old) && (policy == Policy::Additive || covers(old, new));
     if stored.address != address {
         Some(format!("the address changed from {} to {address}", stored.address))
     } else if old.hostname != new.hostname {

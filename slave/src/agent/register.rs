@@ -1,9 +1,6 @@
 //! Joining a cluster, staying in it, and starting over.
 
-use std::{
-    collections::BTreeSet, net::SocketAddr,
-    time::Duration,
-};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use libprocess::{Reply, prelude::*};
 use mesos_containerizer::containerizer;
@@ -15,7 +12,10 @@ use mesos_protocol::{
 };
 
 use super::{Agent, Membership, Message, Phase, REGISTER, SILENCE};
-use crate::{checkpoint::{Event, Identity}, status_updates::{self, TaskKey}};
+use crate::{
+    checkpoint::{Event, Identity},
+    status_updates::{self, TaskKey},
+};
 
 /// Most that a try to register may wait: 1 min, as in Mesos.
 pub(crate) const REGISTER_RETRY_MAX: Duration = secs(60);
@@ -58,7 +58,7 @@ impl Agent {
         self.enter(Phase::Recovering);
         self.membership = Membership::default();
         self.state.clear();
-self.commits.reset();
+        self.commits.reset();
         self.over.clear();
         self.pings = super::run_task::Pings::default();
         ctx.cancel(SILENCE);
@@ -188,7 +188,7 @@ self.commits.reset();
                 self.on_kill_task((framework_id, task_id), kill_policy, ctx);
             }
             ToAgent::Acknowledge { framework_id, task_id, uuid, .. } => {
-self.on_acknowledge((framework_id, task_id), uuid, ctx);
+                self.on_acknowledge((framework_id, task_id), uuid, ctx);
             }
             ToAgent::UpdateFramework { framework, .. } => self.on_update_framework(*framework, ctx),
             ToAgent::ShutdownFramework { framework_id, .. } => self.on_shutdown_framework(&framework_id, ctx),
@@ -286,7 +286,7 @@ self.on_acknowledge((framework_id, task_id), uuid, ctx);
             return;
         }
         tracing::warn!(shutdown, "the master refused this agent: {reason}");
-self.attempts.refused = true;
+        self.attempts.refused = true;
         if shutdown {
             self.start_over(ctx);
         }

@@ -81,7 +81,7 @@ impl Agent {
             return tracing::warn!(task = %task.task_id, "a task of a framework without an id is ignored");
         };
         let key: TaskKey = (framework_id, task.task_id.clone());
-let _span = task_span!("launch", self, key);
+        let _span = task_span!("launch", self, key);
         if self.membership.agent_id.as_ref() != Some(&task.agent_id) {
             return tracing::warn!(agent = %task.agent_id, "a task for another agent is ignored");
         }

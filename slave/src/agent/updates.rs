@@ -8,7 +8,10 @@ use mesos_protocol::{
 };
 
 use super::{Agent, Phase};
-use crate::{checkpoint::Event, status_updates::{self, News, TaskKey}};
+use crate::{
+    checkpoint::Event,
+    status_updates::{self, News, TaskKey},
+};
 
 impl Agent {
     /// An executor reports.
@@ -20,7 +23,7 @@ impl Agent {
         };
         let (key, executor_id) = ((framework_id.clone(), status.task_id.clone()), executor_id.clone());
         let container_id = executor.container_id.clone();
-let _span = task_span!("status_update", self, key);
+        let _span = task_span!("status_update", self, key);
         let Some(uuid) = status.uuid else {
             self.metrics.invalid_status_updates.increment();
             return tracing::warn!("an update without a uuid is ignored");
@@ -130,8 +133,8 @@ let _span = task_span!("status_update", self, key);
 
     fn send_update(&mut self, key: &TaskKey, status: TaskStatus, ctx: &mut Context<Self>) {
         let Some(agent_id) = self.membership.agent_id.clone().filter(|_| self.phase == Phase::Running) else { return };
-let _span = task_span!("status_update", self, key);
-tracing::debug!(state = %status.state, "forwarding a status update to the master");
+        let _span = task_span!("status_update", self, key);
+        tracing::debug!(state = %status.state, "forwarding a status update to the master");
         let mut latest_state = Some(status.state);
         if let Some(entry) = self.state.task_mut(key) {
             entry.task.status_update_state = Some(status.state);
@@ -143,7 +146,13 @@ tracing::debug!(state = %status.state, "forwarding a status update to the master
     }
 
     /// From now on the agent answers for an update; its executor may forget it.
-    pub(super) fn acknowledge_to_executor(&mut self, container_id: &ContainerId, task_id: TaskId, uuid: UpdateUuid, ctx: &mut Context<Self>) {
+    pub(super) fn acknowledge_to_executor(
+        &mut self,
+        container_id: &ContainerId,
+        task_id: TaskId,
+        uuid: UpdateUuid,
+        ctx: &mut Context<Self>,
+    ) {
         if let Some(executor) = self.state.executor_mut(container_id) {
             executor.outbox.post(ToExecutor::Acknowledged { task_id, uuid }, ctx);
         }

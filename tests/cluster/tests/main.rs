@@ -1,5 +1,6 @@
 //! What only a whole cluster shows: one promise per file, all nodes in one process, virtual time.
 
+mod agent_recovery;
 mod crashes;
 mod elsewhere;
 mod failover;

@@ -85,7 +85,7 @@ fn an_agent_that_returns_ends_the_tasks_that_were_reported_lost_and_nothing_more
 }
 
 #[test]
-fn tasks_of_a_killed_agent_are_lost_as_soon_as_it_returns_under_a_new_id() {
+fn tasks_without_checkpointing_are_lost_when_their_killed_agent_returns() {
     for capacity in CAPACITIES {
         simulate(seeds(20), async |sim| {
             let (mut cluster, shop, task) = running(&sim, 1, capacity).await;
@@ -99,7 +99,7 @@ fn tasks_of_a_killed_agent_are_lost_as_soon_as_it_returns_under_a_new_id() {
             assert_eq!(lost.status.state, TaskState::Lost);
             assert!(lost.at - killed < secs(30), "after {:?}", lost.at - killed);
             cluster.until("the agent is back", async |cluster| cluster.agents_registered().await == 1).await;
-            assert_ne!(cluster.id_of(cluster.agent(0)).await.unwrap(), before);
+            assert_eq!(cluster.id_of(cluster.agent(0)).await.unwrap(), before);
             shop.order([Order::of("true").cpus(4.0)]).await;
             shop.finished(&cluster, 2).await;
             assert_eq!(violations(&shop.journal), Vec::<String>::new());

@@ -239,11 +239,39 @@ impl Cluster {
         self.sim.network().heal();
     }
 
-    /// Kills the process of an agent; its executors and their tasks go with it.
+    /// Kills the process of an agent; only tasks of checkpointing frameworks keep running.
     pub fn kill_agent(&self, number: usize) {
         let agent = &self.agents[number];
         self.sim.kill(&agent.node);
-        agent.machine.end_all();
+        agent.machine.agent_exited();
+    }
+
+    /// Crashes an agent at its disk's `step`th operation from now. Unsynced writes are lost, but checkpointed tasks run on.
+    pub async fn crash_agent_at_step(&self, number: usize, step: u64) {
+        let agent = &self.agents[number];
+        self.sim.crash_at_step(&agent.node, step).await;
+        agent.machine.agent_exited();
+    }
+
+    /// Cuts the power of an agent's machine, which ends all its tasks.
+    pub fn reboot_agent(&self, number: usize) {
+        let agent = &self.agents[number];
+        self.sim.crash(&agent.node);
+        agent.machine.reboot();
+    }
+
+    /// Starts a stopped agent again, with this command line besides its master and work directory.
+    ///
+    /// # Errors
+    /// Why the agent refuses to start. It is stopped again then.
+    pub async fn restart_agent_with(&mut self, number: usize, flags: &str) -> Result<(), Exit> {
+        let mut config: mesos_slave::Config = mesos_protocol::flags::read(flags)?;
+        config.flags_mut().master.clone_from(&self.options.agent.master);
+        config.flags_mut().work_dir.clone_from(&self.options.agent.work_dir);
+        let agent = &mut self.agents[number];
+        agent.node = self.sim.restart(&agent.node).await;
+        let started = mesos_slave::start_with(&agent.node, config, Arc::new(agent.machine.clone())).await;
+        started.map(drop).inspect_err(|_| self.sim.end(&agent.node))
     }
 
     /// Starts an agent again that was killed.

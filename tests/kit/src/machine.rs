@@ -2,25 +2,27 @@
 //! the task's command is a script that takes virtual time.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicU16, Ordering},
+        atomic::{AtomicBool, AtomicU16, Ordering},
     },
     time::Duration,
 };
 
 use libprocess::{prelude::*, testing::Sim};
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, Ended, Ending, Entry, FileError, LaunchError, Launcher, Run, SandboxPath,
+    Boxed, Chunk, ContainerConfig, Ended, Ending, Entry, FileError, LaunchError, Launcher, Recovered, Run, Sandbox,
+    SandboxPath,
 };
 use mesos_executors::{
     command::{Args, Executor},
     runner::{self, Runner, ScriptedRunner, Started, TaskCommand, Write},
 };
 use mesos_protocol::ids::{ContainerId, ExecutorId, FrameworkId, TaskId};
+use mesos_protocol::status::TaskStatus;
 use parking_lot::Mutex;
 
 use crate::ledger::{Ledger, Start};
@@ -44,7 +46,10 @@ struct Inner {
     capacity: Option<usize>,
     ledger: Ledger,
     files: Mutex<BTreeMap<File, Vec<u8>>>,
-    running: Mutex<BTreeMap<ContainerId, Arc<Process>>>,
+    /// Until the agent releases them.
+    containers: Mutex<BTreeMap<ContainerId, Arc<Process>>>,
+    keeps_containers: AtomicBool,
+    boots: AtomicU16,
 }
 
 /// The machine of an agent. Clones are the same machine.
@@ -56,16 +61,24 @@ struct Process {
     sim: Sim,
     node: Node,
     task: TaskId,
-    /// Takes how it ended; empty once it has.
-    end: Mutex<Option<Reply<Ended>>>,
+    checkpointed: bool,
+    ended: Mutex<Option<Ended>>,
+    waiters: Mutex<Vec<Reply<Ended>>>,
+    saved: SavedStatus,
 }
 
+type SavedStatus = Arc<Mutex<Option<TaskStatus>>>;
+
 impl Process {
+    fn runs(&self) -> bool {
+        self.ended.lock().is_none()
+    }
+
     fn end(&self, ended: Ended) {
-        let reply = self.end.lock().take();
-        if let Some(reply) = reply {
+        if self.runs() {
+            *self.ended.lock() = Some(ended.clone());
             self.sim.end(&self.node);
-            reply.send(ended);
+            self.waiters.lock().drain(..).for_each(|waiter| waiter.send(ended.clone()));
         }
     }
 
@@ -77,7 +90,7 @@ impl Process {
 /// A container as its agent holds it.
 struct Container {
     process: Arc<Process>,
-    ended: Ending,
+    machine: Machine,
 }
 
 impl Run for Container {
@@ -86,7 +99,12 @@ impl Run for Container {
     }
 
     fn ended(&mut self) -> Boxed<Ended> {
-        self.ended.take()
+        let (reply, answer) = Reply::pair();
+        match self.process.ended.lock().clone() {
+            Some(ended) => reply.send(ended),
+            None => self.process.waiters.lock().push(reply),
+        }
+        Ending::told_by(answer).take()
     }
 
     fn destroy(&self) {
@@ -96,7 +114,9 @@ impl Run for Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        self.process.kill(true);
+        if !(self.process.checkpointed && self.machine.keeps_containers()) {
+            self.process.kill(true);
+        }
     }
 }
 
@@ -109,7 +129,9 @@ impl Machine {
             capacity,
             ledger: ledger.clone(),
             files: Mutex::default(),
-            running: Mutex::default(),
+            containers: Mutex::default(),
+            keeps_containers: true.into(),
+            boots: 0.into(),
         }))
     }
 
@@ -125,9 +147,21 @@ impl Machine {
         found.inspect(|process| process.kill(false)).is_some()
     }
 
-    /// All processes of executors end, as they do when their agent's process has ended.
-    pub(crate) fn end_all(&self) {
+    /// Ends the containers that do not outlive their agent.
+    pub(crate) fn agent_exited(&self) {
+        self.running().iter().filter(|process| !process.checkpointed).for_each(|process| process.kill(false));
+    }
+
+    /// Ends all containers without recording their exit.
+    pub(crate) fn reboot(&self) {
+        self.0.boots.fetch_add(1, Ordering::Relaxed);
         self.running().iter().for_each(|process| process.kill(false));
+        self.0.containers.lock().clear();
+    }
+
+    /// The number of containers, running or not, that the agent has not released.
+    pub fn containers(&self) -> usize {
+        self.0.containers.lock().len()
     }
 
     /// What a task wrote to its standard output.
@@ -138,12 +172,15 @@ impl Machine {
     }
 
     fn running(&self) -> Vec<Arc<Process>> {
-        let mut running = self.0.running.lock();
-        running.retain(|_, process| process.end.lock().is_some());
-        running.values().cloned().collect()
+        self.0.containers.lock().values().filter(|process| process.runs()).cloned().collect()
     }
 
     async fn start(self, config: ContainerConfig) -> Result<Box<dyn Run>, LaunchError> {
+        let known = self.0.containers.lock().get(&config.container_id).cloned();
+        if let Some(process) = known {
+            return Ok(Box::new(Container { process, machine: self }));
+        }
+        let saved = SavedStatus::default();
         let Inner { sim, ip, ports, capacity, .. } = &*self.0;
         let port = ports.fetch_add(1, Ordering::Relaxed);
         let spec = sim.node(&SocketAddr::new(*ip, port).to_string()).role(Role::Executor);
@@ -159,29 +196,33 @@ impl Machine {
             executor_id: config.executor_id.clone(),
             container_id: config.container_id.clone(),
             agent: node.pid(&Address::new("agent", config.agent)),
-            runner: self.runner(&node, &config, &task),
+            runner: self.runner(&node, &config, &task, saved.clone()),
             environment: config.environment.clone(),
             sandbox: config.sandbox.path(),
         };
-        let executor = node.spawn::<Executor>("executor", args).await;
-        let executor = executor.map_err(|error| LaunchError(error.to_string()))?;
-        let (reply, ended) = Reply::pair();
-        let process = Arc::new(Process { sim: sim.clone(), node: node.clone(), task, end: Mutex::new(Some(reply)) });
-        self.0.running.lock().insert(config.container_id, process.clone());
+        let (checkpointed, ended, waiters) = (config.is_checkpointed(), Mutex::default(), Mutex::default());
+        let process = Arc::new(Process { sim: sim.clone(), node: node.clone(), task, checkpointed, ended, waiters, saved });
+        self.0.containers.lock().insert(config.container_id, process.clone());
         let watched = process.clone();
         sim.test_node().run_beside(async move {
-            let exit = node.ended(&executor).await;
-            if watched.end.lock().is_none() {
+            if !watched.runs() {
+                return;
+            }
+            let exit = match node.spawn::<Executor>("executor", args).await {
+                Ok(executor) => node.ended(&executor).await,
+                Err(error) => error.into(),
+            };
+            if !watched.runs() {
                 return;
             }
             node.shut_down(FLUSH_MAX).await;
             let status = if exit == Exit::Normal { 0 } else { 1 << 8 };
             watched.end(Ended { status: Some(status), ..Ended::default() });
         });
-        Ok(Box::new(Container { process, ended: Ending::told_by(ended) }))
+        Ok(Box::new(Container { process, machine: self }))
     }
 
-    fn runner(&self, node: &Node, config: &ContainerConfig, task: &TaskId) -> Arc<dyn Runner> {
+    fn runner(&self, node: &Node, config: &ContainerConfig, task: &TaskId, saved: SavedStatus) -> Arc<dyn Runner> {
         let (machine, framework, executor) = (self.clone(), config.framework_id.clone(), config.executor_id.clone());
         let write: Write = Arc::new(move |file, bytes| {
             let file = (framework.clone(), executor.clone(), file.to_owned());
@@ -195,13 +236,14 @@ impl Machine {
             at: Duration::ZERO,
             ended: None,
         };
-        Arc::new(Counting { scripted, ledger: self.0.ledger.clone(), start, clock: node.clock() })
+        Arc::new(Counting { scripted, saved, ledger: self.0.ledger.clone(), start, clock: node.clock() })
     }
 }
 
 /// Writes down each start.
 struct Counting {
     scripted: ScriptedRunner,
+    saved: SavedStatus,
     ledger: Ledger,
     start: Start,
     clock: libprocess::Clock,
@@ -231,6 +273,10 @@ impl Runner for Counting {
         self.scripted.kill()
     }
 
+    fn save_status(&self, status: &TaskStatus) {
+        *self.saved.lock() = Some(status.clone());
+    }
+
     fn tidy(&self) -> runner::Boxed<()> {
         self.scripted.tidy()
     }
@@ -250,6 +296,8 @@ impl Drop for Ends {
 
 impl Launcher for Machine {
     fn machine(&self, _work_dir: PathBuf) -> Boxed<Result<mesos_containerizer::Machine, LaunchError>> {
+        // A new agent process starts.
+        self.0.keeps_containers.store(true, Ordering::Relaxed);
         let hostname = Some(format!("host-{}", self.0.ip));
         Box::pin(async move {
             Ok(mesos_containerizer::Machine { hostname, cpus: Some(4), mem: Some(4 << 30), disk: Some(64 << 30) })
@@ -258,6 +306,35 @@ impl Launcher for Machine {
 
     fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
         Box::pin(self.clone().start(config))
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        Some(self.0.boots.load(Ordering::Relaxed).to_string())
+    }
+
+    fn keeps_containers(&self) -> bool {
+        self.0.keeps_containers.load(Ordering::Relaxed)
+    }
+
+    fn stop_keeping_containers(&self) {
+        self.0.keeps_containers.store(false, Ordering::Relaxed);
+    }
+
+    fn recover(&self, _: PathBuf, wanted: BTreeSet<ContainerId>, _strict: bool) -> Boxed<Result<Recovered, LaunchError>> {
+        let orphans: Vec<_> = self.0.containers.lock().extract_if(.., |id, _| !wanted.contains(id)).collect();
+        orphans.iter().for_each(|(_, process)| process.kill(true));
+        let mut recovered = Recovered::default();
+        recovered.containers.extend(self.0.containers.lock().keys().cloned());
+        Box::pin(async { Ok(recovered) })
+    }
+
+    fn saved_status(&self, sandbox: &Sandbox) -> Option<TaskStatus> {
+        self.0.containers.lock().get(&sandbox.container_id).filter(|process| process.checkpointed)?.saved.lock().clone()
+    }
+
+    fn release(&self, sandbox: &Sandbox) {
+        let released = self.0.containers.lock().remove(&sandbox.container_id);
+        released.inspect(|process| process.kill(true));
     }
 
     fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Boxed<Result<Chunk, FileError>> {

@@ -284,9 +284,8 @@ fn open(output: Output, user: Option<&Account>) -> io::Result<Option<OwnedFd>> {
         Output::Descriptor(descriptor) => return Ok(Some(descriptor)),
         Output::File(path) => path,
     };
-    let told = |error: io::Error| {
-        io::Error::new(error.kind(), format!("cannot open the output file {}: {error}", path.display()))
-    };
+    let told =
+        |error: io::Error| io::Error::new(error.kind(), format!("cannot open the output file {}: {error}", path.display()));
     let mut how = fs::OpenOptions::new();
     how.append(true).create(true).mode(0o644).custom_flags(libc::O_NOFOLLOW | libc::O_CLOEXEC);
     let file = how.open(&path).map_err(told)?;
