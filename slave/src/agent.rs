@@ -101,6 +101,8 @@ pub(crate) enum Message {
     Emptied(Result<(), Exit>),
     /// A search for the leading master has finished.
     Found(Result<std::net::SocketAddr, mesos_detector::Error>),
+    /// Time to check that the leader has sent more than this number of bytes.
+    CheckLeader(u64),
     /// A batch is on disk, or the checkpoint actor has failed.
     Committed(bool),
     /// The journal cannot write for this reason, and keeps trying.
@@ -234,6 +236,7 @@ impl Actor for Agent {
             Message::Executor(sender, message) => self.on_executor(&sender, message, ctx),
             Message::Updates(news) => self.on_news(news, ctx),
             Message::Emptied(outcome) => outcome.map(|()| self.join(ctx))?,
+            Message::CheckLeader(received) => self.check_leader(received, ctx),
             Message::Committed(true) => self.on_committed(ctx),
             Message::Committed(false) => return Err(Exit::failed("the checkpoint actor has failed")),
             Message::Stalled(cause) => self.on_stalled(cause),

@@ -32,7 +32,7 @@ pub(crate) struct RecoveryFlags {
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     pub(crate) strict: bool,
 
-    /// How long tasks of checkpointing frameworks keep running without an agent.
+    /// How long tasks of checkpointing frameworks keep running without an agent. With 0secs, no task is checkpointed.
     #[arg(long = "recovery_timeout", env = "MESOS_RECOVERY_TIMEOUT", value_name = "DURATION",
           default_value = "15mins", value_parser = parse_duration)]
     pub(crate) recovery_timeout: Duration,

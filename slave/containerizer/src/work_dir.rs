@@ -138,7 +138,12 @@ impl WorkDir {
                 ProcessHandle::open(processes.supervisor).map_err(cannot("watch the process in", &path))?
         {
             let _entered = reactor.enter();
-            let (supervisor, monitor) = (AsyncFd::with_interest(supervisor, Interest::READABLE)?, monitor.clone());
+            #[allow(
+                deprecated,
+                reason = "sound because the handle owns its descriptor; the replacement is an unsafe function"
+            )]
+            let supervisor = AsyncFd::with_interest(supervisor, Interest::READABLE)?;
+            let monitor = monitor.clone();
             reactor.spawn(async move { monitor.set_exited(monitor.follow_process(supervisor, processes, path).await) });
         } else {
             // The supervisor may have exited since the first read.

@@ -102,7 +102,8 @@ impl Agent {
         // Hexadecimal digits and hyphens are allowed in ids.
         let Ok(container_id) = ContainerId::new(id) else { return };
         let Some(framework) = self.state.frameworks.get(&key.0).map(|framework| framework.info.clone()) else { return };
-        let checkpointed = framework.checkpoint && self.args.checkpoint.is_some();
+        let recovers = self.args.checkpoint.is_some() && !self.args.config.recovery.recovery_timeout.is_zero();
+        let checkpointed = framework.checkpoint && recovers;
         self.add_executor(key, task, container_id.clone(), checkpointed, ctx);
         let stalled = self.commits.stalled.clone().filter(|_| checkpointed);
         let user = match stalled.map_or_else(|| self.real_user(task, &framework), Err) {

@@ -26,6 +26,9 @@ const RETRY_WITHOUT_CHANCE: Duration = millis(200);
 /// Bounds of the delay between searches while there is no leader.
 const SEARCH_DELAY: std::ops::Range<Duration> = millis(200)..millis(600);
 
+/// Longer than the transport's heartbeat interval.
+const LEADER_SILENCE: Duration = millis(1200);
+
 /// Attempts to register since the agent was last connected.
 #[derive(Default)]
 pub(super) struct Attempts {
@@ -106,7 +109,26 @@ impl Agent {
     }
 
     pub(super) fn on_register(&mut self, ctx: &mut Context<Self>) {
-        if self.phase == Phase::Disconnected && !std::mem::replace(&mut self.searching, true) {
+        if self.phase == Phase::Disconnected {
+            self.search(ctx);
+        }
+    }
+
+    /// Looks for a successor as soon as the leader of a group falls silent. Its monitor would take ten seconds to fire.
+    pub(super) fn check_leader(&mut self, before: u64, ctx: &mut Context<Self>) {
+        if self.phase != Phase::Running || self.args.detector.members().len() < 2 {
+            return;
+        }
+        let connection = ctx.node().connections().into_iter().find(|connection| Some(connection.peer) == self.leader);
+        let received = connection.map_or(before, |connection| connection.bytes_in);
+        if received == before {
+            self.search(ctx);
+        }
+        ctx.after(LEADER_SILENCE, Key("leader"), Message::CheckLeader(received));
+    }
+
+    fn search(&mut self, ctx: &mut Context<Self>) {
+        if !std::mem::replace(&mut self.searching, true) {
             let (detector, node) = (self.args.detector.clone(), ctx.node());
             ctx.pipe(async move { detector.find(&node).await }, Message::Found);
         }
@@ -114,6 +136,9 @@ impl Agent {
 
     pub(super) fn on_found(&mut self, found: Result<SocketAddr, mesos_detector::Error>, ctx: &mut Context<Self>) {
         self.searching = false;
+        if found.as_ref().is_ok_and(|leader| Some(*leader) != self.leader) {
+            self.disconnect("another master leads", ctx);
+        }
         if self.phase != Phase::Disconnected {
             return;
         }
@@ -262,6 +287,7 @@ impl Agent {
         ctx.cancel(REGISTER);
         ctx.after(ping_timeout, SILENCE, Message::Silence);
         self.watch(from, ctx);
+        self.check_leader(0, ctx);
         self.status_updates.post(status_updates::Message::Resume, ctx);
         self.reconcile(reconcile, ctx);
     }

@@ -68,6 +68,13 @@ impl Cluster {
         Some(Cluster { room, master, address, agent, agent_port })
     }
 
+    /// With an agent that checkpoints no task, so that all tasks end with it.
+    pub(crate) fn without_recovery() -> Option<Cluster> {
+        let mut cluster = Cluster::small()?;
+        cluster.restart_agent_with(&["--recovery_timeout=0secs"]);
+        Some(cluster)
+    }
+
     /// Starts a command as a task.
     pub(crate) fn run(&self, command: &str) -> Program {
         self.room.start(&["run", "--master", &self.address, command])
@@ -82,10 +89,14 @@ impl Cluster {
 
     /// Another agent in the place of the one that is gone, as soon as the master counts on it.
     pub(crate) fn restart_agent(&mut self) {
-        let before = self.agents();
-        self.agent = self.room.agent_at(self.agent_port, &self.address, SMALL, 1);
-        let returned = || self.agents().iter().any(|id| !before.contains(id));
-        assert!(self.room.eventually(SOON, returned), "{before:?}: {}", self.agent.stderr());
+        self.restart_agent_with(&[]);
+    }
+
+    fn restart_agent_with(&mut self, flags: &[&str]) {
+        self.agent.signal(nix::sys::signal::Signal::SIGKILL);
+        assert!(self.room.eventually(SOON, || !self.agent.runs()));
+        self.agent = self.room.start(&[&self.agent.words(), flags].concat());
+        self.agent.wait_for("registered", SOON);
     }
 
     /// The processes below the agent that go by that name.

@@ -1,6 +1,7 @@
 //! One test binary: a module per group of promises.
 #![allow(clippy::disallowed_methods)] // the real program runs on the real clock, in real processes
 
+mod agent;
 mod architecture;
 mod cluster;
 mod commands;

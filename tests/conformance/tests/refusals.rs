@@ -205,7 +205,7 @@ fn agent_without_a_master_keeps_trying_and_says_so() {
         "--resources=cpus:1;mem:64",
         "--registration_backoff_factor=100ms",
     ]);
-    agent.wait_for("no master answers", SOON);
+    agent.wait_for("cannot register yet", SOON);
     assert!(agent.stderr().contains(&nobody), "{}", agent.stderr());
     let tries = |agent: &mut Program| agent.stderr().matches("still trying").count();
     agent.wait_until("it goes on", SOON, |agent| tries(agent) >= 2);

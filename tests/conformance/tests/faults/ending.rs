@@ -82,7 +82,7 @@ fn daemons_whose_peers_stand_still_end_within_their_time_and_at_once_when_told_a
     naps.are_gone(&cluster.room);
     cluster.agent.signal(Signal::SIGTERM);
     // Two signals at once are one.
-    cluster.agent.wait_for("this agent ends", SOON);
+    cluster.agent.wait_for("the agent is shutting down", SOON);
     cluster.agent.signal(Signal::SIGTERM);
     let ended = cluster.agent.wait(GONE);
     assert_eq!(ended.status, 0, "{}", ended.stderr);

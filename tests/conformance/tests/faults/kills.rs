@@ -123,7 +123,7 @@ fn a_task_whose_watching_process_is_killed_fails_and_leaves_nothing() {
 
 #[test]
 fn a_starter_that_is_killed_harms_no_task_and_is_replaced() {
-    let Some(cluster) = Cluster::small() else { return };
+    let Some(cluster) = Cluster::without_recovery() else { return };
     let naps = Naps::new();
     let mut run = running(&cluster, &naps);
     let starter = cluster.one_of_agent("mesos-starter");
@@ -142,7 +142,7 @@ fn a_starter_that_is_killed_harms_no_task_and_is_replaced() {
 
 #[test]
 fn an_agent_that_is_killed_takes_all_along_and_its_tasks_are_lost_when_it_returns() {
-    let Some(mut cluster) = Cluster::small() else { return };
+    let Some(mut cluster) = Cluster::without_recovery() else { return };
     let naps = Naps::new();
     let run = running(&cluster, &naps);
     let before = cluster.agents();
@@ -150,7 +150,7 @@ fn an_agent_that_is_killed_takes_all_along_and_its_tasks_are_lost_when_it_return
     naps.are_gone(&cluster.room);
     cluster.room.is_quiet(GONE, &[cluster.master.pid(), run.pid(), cluster.agent.pid()]);
     cluster.restart_agent();
-    assert!(cluster.agents().iter().any(|id| !before.contains(id)), "under a new id: {before:?} {:?}", cluster.agents());
+    assert_eq!(cluster.agents(), before);
     failed(run, &["TASK_LOST"]);
     let next = cluster.run("echo as before").wait(SOON);
     assert_eq!((next.status, next.stdout.as_str()), (0, "as before\n"), "{}", next.stderr);
@@ -213,7 +213,7 @@ fn an_executor_that_is_killed_with_what_watches_over_it_leaves_nothing() {
 
 #[test]
 fn an_agent_that_is_killed_with_an_executor_and_what_watches_over_it_leaves_nothing() {
-    let Some(cluster) = Cluster::small() else { return };
+    let Some(cluster) = Cluster::without_recovery() else { return };
     let (naps, others) = (Naps::new(), Naps::new());
     let run = running(&cluster, &naps);
     let agent = Process { pid: cluster.agent.pid(), parent: 0, command: "agent".into() };

@@ -74,7 +74,7 @@ fn a_task_leads_a_session_of_its_own_and_inherits_neither_descriptors_nor_ignore
     // Without the folder that is being listed.
     let links: Vec<_> = links.map(|(_, target)| target).filter(|target| !target.starts_with("/proc/")).collect();
     assert_eq!(links.len(), 3, "{}", ended.stdout);
-    assert!(links[0] == "/dev/null" && links[1].ends_with("/stdout") && links[2].ends_with("/stderr"), "{links:?}");
+    assert!(links[0] == "/dev/null" && links[1].starts_with("pipe:") && links[2].starts_with("pipe:"), "{links:?}");
 }
 
 #[test]

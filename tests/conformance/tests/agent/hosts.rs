@@ -1,0 +1,202 @@
+//! Processes, output, users and resource limits of real hosts.
+
+use std::process::Command;
+
+use mesos_conformance::skip;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+
+use super::*;
+
+#[test]
+fn whole_tree_gets_the_grace_period() {
+    let Some(site) = Site::new(&[]) else { return };
+    let _agent = site.agent("");
+    site.start("task", r#"sh -c 'trap "sleep 1.5; echo cleaned; exit" TERM; echo $$; while :; do sleep 0.1; done'; true"#);
+    site.kill("task");
+    assert!(site.file("task", "stdout").ends_with("cleaned\n"));
+}
+
+#[test]
+fn process_without_its_main_thread_is_killed() {
+    let Some(site) = Site::new(&[]) else { return };
+    let source = "#include <pthread.h>\n#include <unistd.h>\nvoid *idle(void *none) { sleep(300); return none; }\n\
+                  int main(void) { pthread_t thread; pthread_create(&thread, 0, idle, 0); pthread_exit(0); }\n";
+    fs::write(site.room.path("main.c"), source).unwrap();
+    if !Command::new("cc")
+        .args(["-pthread", "main.c"])
+        .current_dir(site.room.path(""))
+        .status()
+        .is_ok_and(|status| status.success())
+    {
+        return skip::skip("needs a C compiler");
+    }
+    let _agent = site.agent("");
+    let pid = site.start("task", &format!("{} & echo $!; wait", site.room.path("a.out").display()));
+    let stat = || fs::read_to_string(format!("/proc/{pid}/stat"));
+    site.until("the main thread exits", || stat().unwrap().contains(") Z "));
+    site.kill("task");
+    assert!(stat().is_err());
+}
+
+#[test]
+fn reopening_stdout_loses_nothing() {
+    let Some(site) = Site::new(&[]) else { return };
+    let _agent = site.agent("");
+    let command = "echo one; echo two >/dev/stdout; echo one >&2; echo two >/dev/stderr; seq 100000 | tee /dev/stderr";
+    site.run("task", TaskInfo::command(command));
+    let expected = (1..=100_000).fold("one\ntwo\n".to_owned(), |text, line| text + &format!("{line}\n"));
+    assert!(site.file("task", "stdout") == expected && site.file("task", "stderr") == expected);
+}
+
+#[test]
+fn logs_carry_the_ids() {
+    let Some(site) = Site::new(&[]) else { return };
+    let mut agent = site.agent("");
+    site.run("task-1", TaskInfo::command("true"));
+    agent.wait_for("TASK_FINISHED", TIMEOUT);
+    for event in ["launching a task", "TASK_FINISHED"] {
+        let log = agent.stderr();
+        let line = log.lines().find(|line| line.contains(event)).unwrap();
+        assert!(["task_id=task-1", "framework_id=", &site.agent_id()].iter().all(|id| line.contains(id)), "{line}");
+    }
+}
+
+#[test]
+fn refused_agent_logs_the_reason() {
+    let Some(site) = Site::new(&[]) else { return };
+    let agent = site.agent("");
+    site.run("task", TaskInfo::command("true"));
+    stop(agent, Signal::SIGKILL);
+    let Some(mut other) = Site::new(&[]) else { return };
+    fs::rename(site.room.path("work"), other.room.path("work")).unwrap();
+    other.port = site.port;
+    let log = other.agent("").stderr();
+    assert!(log.contains("the master refused this agent: this is cluster"), "{log}");
+}
+
+#[test]
+fn strict_umask_allows_other_users() {
+    let Some(site) = Site::new(&[]).filter(|_| skip::needs_root()) else { return };
+    let _agent = site.agent_by(&format!("umask 027; {EXEC}"), "");
+    let task = || TaskInfo::command("id -un >/dev/stdout").user("nobody");
+    assert_eq!(site.run("open", task()).message.unwrap(), "Command exited with status 0");
+    assert_eq!(site.file("open", "stdout"), "nobody\n");
+    fs::set_permissions(site.room.path("work"), fs::Permissions::from_mode(0o750)).unwrap();
+    let message = site.run("closed", task()).message.unwrap();
+    assert!(message.contains(site.room.path("work").to_str().unwrap()), "{message}");
+}
+
+/// A shell prefix that runs the agent under a uid that no account or other test has.
+fn unprivileged(site: &Site, limits: &str) -> (String, String) {
+    let uid = (40_000 + u32::from(site.port) % 20_000).to_string();
+    let prepare = format!(r#"[ -e mesos ] || cp "$0" mesos; mkdir -p work; chown -R {uid} work home mesos"#);
+    (format!("{prepare}; exec prlimit {limits} setpriv --reuid={uid} --regid={uid} --clear-groups ./mesos"), uid)
+}
+
+#[test]
+fn unprivileged_agent_refuses_explicit_users() {
+    let Some(site) = Site::new(&[]).filter(|_| skip::needs_root()) else { return };
+    let (prefix, uid) = unprivileged(&site, "");
+    let mut agent = site.agent_by(&prefix, "");
+    site.start("default", WAITS);
+    agent.wait_for("does not run as its framework's user", TIMEOUT);
+    assert_eq!(json(&site.master, "/master/tasks")["tasks"][0]["user"], uid);
+    assert_eq!(site.get("/state")["frameworks"][0]["executors"][0]["tasks"][0]["user"], uid);
+    for user in ["daemon", "nosuchuser"] {
+        let end = site.run(user, TaskInfo::command("true").user(user));
+        assert!(end.state == TaskState::Failed && end.message.unwrap().contains("--no-switch_user"));
+    }
+    stop(agent, Signal::SIGKILL);
+    let _agent = site.agent_by(&prefix, "--no-switch_user");
+    assert_eq!(site.run("allowed", TaskInfo::command("true").user("daemon")).state, TaskState::Finished);
+    site.finish("default");
+}
+
+/// Starts tasks until one fails with `cause`, and checks that the agent works again after they have ended.
+fn exhaust(site: &Site, prefix: &str, cause: &str) {
+    let mut agent = site.agent_by(prefix, "");
+    let failed = (0..100).find(|number| {
+        let id = format!("task-{number}-");
+        site.submit(&id, TaskInfo::command("exec sleep 1000"));
+        let state = || site.updates(&id).last().map(|last| last.state);
+        site.until("the task runs or fails", || matches!(state(), Some(TaskState::Running | TaskState::Failed)));
+        state() == Some(TaskState::Failed)
+    });
+    let message = site.end(&format!("task-{}-", failed.unwrap())).message.unwrap();
+    assert!(message.contains(cause), "{message}");
+    (0..failed.unwrap().min(4)).for_each(|number| site.kill(&format!("task-{number}-")));
+    assert_eq!(site.run("next", TaskInfo::command("true")).message.unwrap(), "Command exited with status 0");
+    assert!(agent.runs());
+}
+
+/// Restricts the agent to one processor, because its threads and descriptors grow with their number.
+const ONE_CPU: &str = "taskset -cp $(taskset -cp $$ | grep -o '[0-9]*$') $$ >/dev/null";
+
+#[test]
+fn descriptor_exhaustion_fails_only_new_tasks() {
+    let Some(site) = Site::new(&[]) else { return };
+    exhaust(&site, &format!("{ONE_CPU}; ulimit -n 96; {EXEC}"), "Too many open files");
+}
+
+#[test]
+fn thread_exhaustion_fails_only_new_tasks() {
+    let Some(site) = Site::new(&[]).filter(|_| skip::needs_root()) else { return };
+    exhaust(&site, &format!("{ONE_CPU}; {}", unprivileged(&site, "--nproc=60").0), "Resource temporarily unavailable");
+}
+
+#[test]
+fn many_tasks_under_a_low_soft_limit() {
+    let Some(site) = Site::new(&[]) else { return };
+    let (tasks, limit) = if std::env::var_os("MESOS_TEST_FULL").is_some() { (400, 1024) } else { (25, 64) };
+    let prefix = format!("ulimit -Sn {limit}; {EXEC}");
+    let (agent, begun) = (site.agent_by(&prefix, ""), std::time::Instant::now());
+    (0..tasks).for_each(|number| site.submit(&number.to_string(), TaskInfo::command("ulimit -Sn; exec sleep 1000")));
+    (0..tasks).for_each(|number| site.reaches(&number.to_string(), TaskState::Running));
+    let launch = begun.elapsed();
+    stop(agent, Signal::SIGKILL);
+    let agent = site.agent_by(&prefix, "");
+    site.until("all executors reconnect", || {
+        site.get("/metrics/snapshot")["slave/executors_running"].as_f64() == Some(tasks.into())
+    });
+    println!("{tasks} tasks: launch {launch:?}, recovery {:?}", begun.elapsed() - launch);
+    assert_eq!(site.file("0", "stdout"), format!("{limit}\n"));
+    assert!(site.log.lock().updates.iter().all(|status| !status.state.is_terminal()));
+    drop(agent);
+}
+
+struct Tmpfs(PathBuf);
+
+impl Drop for Tmpfs {
+    fn drop(&mut self) {
+        let _ = umount2(&self.0, MntFlags::MNT_DETACH);
+    }
+}
+
+#[test]
+fn full_disk_fails_only_new_tasks() {
+    let Some(site) = Site::new(&[]) else { return };
+    let disk = Tmpfs(site.room.path("work"));
+    fs::create_dir(&disk.0).unwrap();
+    if mount(Some("tmpfs"), &disk.0, Some("tmpfs"), MsFlags::empty(), Some("size=2m")).is_err() {
+        return skip::skip("needs permission to mount a tmpfs");
+    }
+    let agent = site.agent("");
+    site.start("during", WAITS);
+    let pid = site.start("after", &WAITS.replace("echo done", "seq 100000"));
+    fs::write(disk.0.join("filler"), vec![0; 2 << 20]).unwrap_err();
+    site.go("after");
+    // The large task does not fit into the journal's last block.
+    for (id, padding) in [("small", 0), ("large", 10_000), ("stalled", 0)] {
+        let message = site.run(id, TaskInfo::command(format!("true {}", "x".repeat(padding)))).message.unwrap();
+        assert!(message.contains("No space left on device") && message.contains(disk.0.to_str().unwrap()), "{message}");
+    }
+    site.finish("during");
+    stop(agent, Signal::SIGKILL);
+    let _agent = site.agent("");
+    assert!(runs(pid));
+    fs::remove_file(disk.0.join("filler")).unwrap();
+    site.finish("after");
+    assert_eq!(site.file("after", "stdout").lines().count(), 100_001);
+    site.until("the journal catches up", || site.get("/inspect/state/checkpoint")["tasks"] == 0);
+    assert_eq!(site.run("next", TaskInfo::command("true")).state, TaskState::Finished);
+}

@@ -1,0 +1,233 @@
+//! Restarts, partitions and garbage collection.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use libprocess::os::process::{self, look};
+use mesos_conformance::processes;
+use mesos_containerizer::{
+    Boxed, Chunk, ContainerConfig, Entry, FileError, LaunchError, Launcher, Machine, ProcessLauncher, Recovered, Run,
+    SandboxPath,
+};
+use mesos_protocol::{ids::ContainerId, status::Reason};
+
+use super::*;
+
+#[test]
+fn tasks_survive_sigkill_and_a_replaced_binary() {
+    let Some(site) = Site::new(&[]) else { return };
+    let install = r#"cp "$0" new && mv new mesos && exec ./mesos"#;
+    let agent = site.agent_by(install, "--runtime_dir=run");
+    let id = site.agent_id();
+    let [long, short, killed] = ["long", "short", "killed"].map(|id| site.start(id, WAITS));
+    let records = || fs::read_dir(site.room.path("run/containers")).unwrap().count();
+    assert_eq!(records(), 3);
+    stop(agent, Signal::SIGKILL);
+    site.go("short");
+    site.until("the short task exits", || !runs(short));
+
+    let _agent = site.agent_by(install, "");
+    assert_eq!(site.agent_id(), id);
+    assert_eq!(site.end("short").message.unwrap(), "Command exited with status 7");
+    fs::remove_file(site.room.path("mesos")).unwrap();
+    assert_eq!(site.run("new", TaskInfo::command("true")).state, TaskState::Finished);
+    site.kill("killed");
+    assert!(runs(long) && !runs(killed));
+    site.finish("long");
+    let read = site.get(&format!("/files/read?offset=0&path={}/stdout", site.sandbox("long").display()));
+    assert_eq!(read["data"], format!("{long}\ndone\n"));
+    for id in ["long", "short"] {
+        let states: Vec<_> =
+            site.updates(id).iter().filter(|status| status.uuid.is_some()).map(|status| status.state).collect();
+        assert_eq!(states, [TaskState::Starting, TaskState::Running, TaskState::Failed]);
+    }
+    site.until("the records are removed", || records() == 0);
+}
+
+#[test]
+fn recovery_timeout_ends_tasks() {
+    let Some(site) = Site::new(&[]) else { return };
+    let agent = site.agent("--recovery_timeout=2secs");
+    let [_, short] = ["long", "short"].map(|id| site.start(id, WAITS));
+    let all = processes::descendants(agent.pid());
+    agent.signal(Signal::SIGSTOP);
+    site.go("short");
+    site.until("the short task exits", || !runs(short));
+    stop(agent, Signal::SIGKILL);
+    site.until("no process is left", || !all.iter().any(|process| runs(process.pid)));
+    let _agent = site.agent("");
+    assert_eq!(site.end("short").message.unwrap(), "Command exited with status 7");
+    let long = site.end("long");
+    assert!(long.state == TaskState::Gone && long.message.unwrap().contains("--recovery_timeout"));
+}
+
+#[test]
+fn silent_agent_becomes_unreachable_and_returns() {
+    let Some(site) = Site::new(&["--agent_ping_timeout=1secs", "--max_agent_ping_timeouts=3"]) else { return };
+    let agent = site.agent("");
+    let pid = site.start("task", WAITS);
+    agent.signal(Signal::SIGSTOP);
+    site.reaches("task", TaskState::Unreachable);
+    let _other = site.room.agent(&site.master, "cpus:1;mem:100", 1);
+    let replacement = site.run("replacement", TaskInfo::command("true"));
+    assert_eq!(replacement.state, TaskState::Finished);
+    assert_ne!(replacement.agent_id, site.updates("task")[0].agent_id);
+    agent.signal(Signal::SIGCONT);
+    site.reaches("task", TaskState::Running);
+    assert!(runs(pid) && site.updates("task").iter().any(|status| status.reason == Some(Reason::AgentReregistered)));
+    site.kill("task");
+}
+
+#[test]
+fn killed_executor_fails_only_its_task() {
+    let Some(site) = Site::new(&[]) else { return };
+    let agent = site.agent("");
+    let [victim, _] = ["victim", "other"].map(|id| site.start(id, WAITS));
+    stop(agent, Signal::SIGKILL);
+    let _agent = site.agent("");
+    let executor = look(look(victim).unwrap().unwrap().parent).unwrap().unwrap();
+    assert_eq!(executor.name, "mesos-executor");
+    process::signal(executor.id, Signal::SIGKILL).unwrap();
+    let end = site.end("victim");
+    assert_eq!((end.state, end.reason, runs(victim)), (TaskState::Failed, Some(Reason::ExecutorTerminated), false));
+    site.finish("other");
+    assert_eq!(site.log.lock().executor_exits, [("victim".to_owned(), Some(9))]);
+}
+
+#[test]
+fn keep_tasks_applies_to_sigterm_only() {
+    let Some(site) = Site::new(&[]) else { return };
+    for (id, flags, signal, state) in
+        [("a", "--keep_tasks", Signal::SIGUSR1, TaskState::Killed), ("b", "", Signal::SIGTERM, TaskState::Lost)]
+    {
+        let agent = site.agent("--keep_tasks");
+        let pid = site.start(id, WAITS);
+        assert_eq!(stop(agent, Signal::SIGTERM), 0);
+        let agent = site.agent(flags);
+        assert!(runs(pid));
+        assert_eq!(stop(agent, signal), 0);
+        assert_eq!((runs(pid), site.end(id).state), (false, state));
+    }
+}
+
+#[test]
+fn cleanup_kills_tasks_and_exits() {
+    let Some(site) = Site::new(&[]) else { return };
+    let agent = site.agent("");
+    let (id, pid) = (site.agent_id(), site.start("task", WAITS));
+    stop(agent, Signal::SIGKILL);
+    let refused = site.spawn(EXEC, "--attributes=rack:r1").wait(TIMEOUT);
+    assert!(refused.status == 1 && refused.stderr.contains("attributes changed") && runs(pid), "{refused:?}");
+    let cleaned = site.spawn(EXEC, "--attributes=rack:r1 --recover=cleanup").wait(TIMEOUT);
+    assert!(cleaned.status == 0 && !runs(pid), "{cleaned:?}");
+    let _agent = site.agent("--attributes=rack:r1");
+    assert_ne!(site.agent_id(), id);
+    assert_eq!(site.end("task").state, TaskState::Lost);
+}
+
+#[test]
+fn damaged_state_is_refused_and_orphans_are_destroyed() {
+    let Some(site) = Site::new(&[]) else { return };
+    let agent = site.agent("");
+    let [damaged, orphan] = ["damaged", "orphan"].map(|id| site.start(id, WAITS));
+    stop(agent, Signal::SIGKILL);
+    let record = site.room.path("work/meta/containers").join(site.sandbox("damaged").file_name().unwrap());
+    fs::write(&record, "junk\n").unwrap();
+    let refused = site.spawn(EXEC, "").wait(TIMEOUT);
+    assert!(refused.status == 1 && refused.stderr.contains(record.to_str().unwrap()) && runs(damaged), "{refused:?}");
+    let agent = site.agent("--no-strict");
+    assert_eq!((site.end("damaged").state, runs(damaged), runs(orphan)), (TaskState::Gone, false, true));
+    assert_eq!(site.get("/metrics/snapshot")["slave/recovery_errors"].as_f64(), Some(1.0));
+    stop(agent, Signal::SIGKILL);
+    fs::remove_dir_all(site.room.path("work/meta/journal")).unwrap();
+    let _agent = site.agent("");
+    assert!(!runs(orphan));
+    site.until("no executor is left", || !site.room.processes().iter().any(|process| process.command == "mesos-executor"));
+}
+
+#[test]
+fn released_work_directory_opens_and_is_garbage_collected() {
+    let Some(site) = Site::new(&[]) else { return };
+    let old = site.room.path("work/slaves/c-S0/frameworks/f/executors/e/runs/run-1");
+    let record = site.room.path("work/meta/containers/run-1");
+    fs::create_dir_all(&old).and_then(|()| fs::create_dir_all(record.parent().unwrap())).unwrap();
+    fs::write(old.join("stdout"), "kept").unwrap();
+    fs::write(&record, include_str!("../../../../slave/containerizer/fixtures/record-v1")).unwrap();
+    let agent = site.agent("--disk_watch_interval=1hrs");
+    assert_eq!(site.get(&format!("/files/read?offset=0&path={}/stdout", old.display()))["data"], "kept");
+    assert!(!record.exists());
+    site.start("task", WAITS);
+    let sandbox = site.sandbox("task");
+    stop(agent, Signal::SIGKILL);
+    let _agent = site.agent("--gc_disk_headroom=1 --disk_watch_interval=100ms");
+    site.until("the old agent's directory is removed", || !site.room.path("work/slaves/c-S0").exists());
+    site.finish("task");
+    site.until("the sandbox is removed", || !sandbox.exists());
+    assert_eq!(site.run("next", TaskInfo::command("true")).state, TaskState::Finished);
+}
+
+/// Panics once in the actor that reads a file, and once in the actor that attaches to a container after that.
+struct Panicking(ProcessLauncher, AtomicBool);
+
+impl Launcher for Panicking {
+    fn machine(&self, work_dir: PathBuf) -> Boxed<Result<Machine, LaunchError>> {
+        self.0.machine(work_dir)
+    }
+
+    fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+        assert!(!self.1.swap(false, Ordering::Relaxed), "injected");
+        self.0.launch(config)
+    }
+
+    fn read(&self, _: SandboxPath, _: Option<u64>, _: usize) -> Boxed<Result<Chunk, FileError>> {
+        self.1.store(true, Ordering::Relaxed);
+        panic!("injected")
+    }
+
+    fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>> {
+        self.0.browse(folder)
+    }
+
+    fn keeps_containers(&self) -> bool {
+        true
+    }
+
+    fn recover(
+        &self,
+        work_dir: PathBuf,
+        wanted: std::collections::BTreeSet<ContainerId>,
+        strict: bool,
+    ) -> Boxed<Result<Recovered, LaunchError>> {
+        self.0.recover(work_dir, wanted, strict)
+    }
+}
+
+#[test]
+fn tasks_survive_actor_panics() {
+    let Some(mut site) = Site::new(&[]) else { return };
+    let node = crate::faults::actors::node(&site.room, libprocess::Role::Agent);
+    site.port = node.address().port();
+    let flags = format!(
+        "--master={} --work_dir={} --registration_backoff_factor=10ms",
+        site.master,
+        site.room.path("work").display()
+    );
+    let launcher = Panicking(ProcessLauncher::recoverable(site.room.mesos(), None).unwrap(), false.into());
+    // Other tests may share this process, and it must not adopt their orphans.
+    nix::sys::prctl::set_child_subreaper(false).unwrap();
+    blocking::wait(mesos_slave::start(&node, mesos_protocol::flags::read(&flags).unwrap(), Arc::new(launcher))).unwrap();
+    let (pid, id) = (site.start("task", WAITS), site.agent_id());
+    site.get("/files/read?path=/frameworks/f/executors/e/runs/latest/stdout");
+    site.until("two actors panic", || {
+        node.exits().all().iter().filter(|exit| exit.reason == "panic: injected").count() == 2
+    });
+    for actor in ["checkpoint", "status_updates", "containerizer", "gc"] {
+        site.until("the container is attached", || site.get("/containers")[0]["status"]["executor_pid"].is_number());
+        let agent = node.untyped(&libprocess::Address::new("agent", node.address())).pin();
+        node.kill(&node.untyped(&libprocess::Address::new(actor, node.address())));
+        blocking::wait(node.ended(&agent));
+    }
+    assert!(runs(pid));
+    site.finish("task");
+    assert_eq!(site.agent_id(), id);
+    blocking::wait(node.shut_down(TIMEOUT));
+}
