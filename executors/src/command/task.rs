@@ -167,7 +167,9 @@ impl Executor {
     }
 
     pub(super) fn on_shutdown(&mut self, ctx: &mut Context<Self>) {
-        if self.task.is_none() {
+        // A restarted agent that refuses the registration will not take the terminal update.
+        let refused = !self.registered && self.recovery_timeout.is_some();
+        if self.task.as_ref().is_none_or(|task| refused && task.is_over()) {
             return ctx.exit(Exit::Normal);
         }
         self.kill(self.shutdown_grace_period.saturating_sub(kill_policy::SHUTDOWN_RESERVE), ctx);

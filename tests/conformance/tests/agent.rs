@@ -40,7 +40,7 @@ impl Actor for Framework {
         let mut log = self.1.lock();
         match event {
             Event::Offers(offers) => offers.into_iter().for_each(|offer| {
-                let filters = Filters::refuse_for(Duration::from_millis(100));
+                let filters = Filters::refuse(Duration::from_millis(100));
                 match log.wanted.is_empty() {
                     true => self.0.decline(offer, filters),
                     false => drop(self.0.launch_filtered(offer, log.wanted.drain(..), filters)),
