@@ -179,7 +179,7 @@ const AGENT: &[Group] = &[
     group(
         Ignored,
         "the executor is built in, and reconnects by itself over QUIC",
-        "domain_socket_location executor_reregistration_retry_interval executor_reregistration_timeout \
+        "domain_socket_location executor_reregistration_retry_interval \
          http_command_executor http_executor_domain_sockets http_heartbeat_interval launcher_dir",
     ),
     group(
@@ -196,7 +196,7 @@ const AGENT: &[Group] = &[
     group(
         Ignored,
         "this agent setting is not configurable",
-        "agent_features disk_watch_interval gc_non_executor_container_sandboxes max_completed_executors_per_framework",
+        "agent_features gc_non_executor_container_sandboxes max_completed_executors_per_framework",
     ),
     group(Ignored, "it was removed from Mesos", "resource_monitoring_interval"),
 ];
