@@ -447,7 +447,7 @@ mod tests {
         let Command::Agent(args) = parse("agent --master=h:1 --work_dir=/a --advertise-ip 10.0.0.7").unwrap().command else {
             panic!("another command")
         };
-        assert_eq!(args.agent.master.as_deref(), Some("h:1"));
+        assert_eq!(args.agent.flags().master.as_deref(), Some("h:1"));
         assert!(parse("--log_level debug --json tasks").is_ok());
         assert!(parse("slave --master=h:1 --work_dir=/a").is_ok());
     }

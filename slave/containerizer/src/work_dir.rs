@@ -53,6 +53,7 @@ impl WorkDir {
         let runtime_dir = runtime_dir.map(|path| private_dir(&path.join("containers"))).transpose();
         let runtime_dir =
             runtime_dir.map_err(|error| io::Error::other(format!("{error}; set --runtime_dir to a writable directory")))?;
+        let runtime_dir = runtime_dir.filter(|directory| *directory != records);
         let lock = FolderLock::take(&path.join("meta/agent.lock"))?.ok_or_else(|| {
             let cause = format!("another agent is using {}; give each agent its own --work_dir", path.display());
             io::Error::new(io::ErrorKind::ResourceBusy, cause)

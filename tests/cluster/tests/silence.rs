@@ -5,14 +5,14 @@ use libprocess::{
     time::{mins, secs},
 };
 use mesos_kit::{Cluster, Order, Running, Shop, violations};
-use mesos_protocol::{ids::TaskId, status::TaskState};
+use mesos_protocol::{framework::FrameworkInfo, ids::TaskId, status::TaskState};
 
 use crate::CAPACITIES;
 
-/// A cluster on which a task runs that ends only when it is ended.
+/// A cluster on which a task without checkpointing runs that ends only when it is ended.
 async fn running(sim: &Sim, agents: u8, capacity: usize) -> (Cluster, Running<Shop>, TaskId) {
     let mut cluster = Cluster::new(sim).agents(agents).capacity(capacity).start().await;
-    let shop = cluster.shop("shop").await;
+    let shop = cluster.shop_as(FrameworkInfo { checkpoint: false, ..FrameworkInfo::named("shop") }).await;
     shop.order([Order::of("sleep 1000")]).await;
     let task = shop.running(&cluster, 1).await.remove(0);
     (cluster, shop, task)
