@@ -15,7 +15,7 @@ pub(super) fn explain(needs: &Resources, slaves: &Value) -> String {
     let mut text = format!("nothing runs yet: each instance asks for {needs}");
     if agents.is_empty() {
         text +=
-            "\n  agent  none is registered\n  fix    start one: mesos agent --master=HOST:PORT --work_dir=/var/lib/mesos";
+            "\n  agent  no agent is registered\n  fix    start one: mesos agent --master=HOST:PORT --work_dir=/var/lib/mesos";
         return text;
     }
     for agent in agents.iter().take(LISTED_MAX) {
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn a_full_cluster_is_waited_for_and_an_empty_one_needs_an_agent() {
         assert!(explain(&needs(), &agents(&[(16.0, 1024.0, 12.0)])).ends_with("or add an agent"));
-        assert!(explain(&needs(), &agents(&[])).contains("none is registered"));
+        assert!(explain(&needs(), &agents(&[])).contains("no agent is registered"));
         assert!(explain(&needs(), &json!({})).contains("mesos agent"));
         assert!(explain(&needs(), &agents(&[(16.0, 32.0, 0.0), (2.0, 64.0, 0.0)])).contains("enough of every resource"));
         assert!(explain(&needs(), &agents(&[(1.0, 1.0, 0.0); 12])).contains("and 2 more agents"));
