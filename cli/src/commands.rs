@@ -13,6 +13,8 @@ mod kill;
 mod local;
 mod logs;
 mod mailbox;
+pub(crate) mod masters;
+pub(crate) mod registry;
 mod state;
 mod tasks;
 pub(crate) mod trace;
@@ -73,6 +75,8 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Agent(args) => daemons::agent(args, shown, as_json),
         Command::Tasks(args) => on(&args.remote.clone(), async |cluster| tasks::list(cluster, &args, as_json).await),
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
+        Command::Masters(args) => masters::run(args, as_json),
+        Command::Registry(command) => registry::run(&command, as_json),
         Command::Frameworks(remote) => on(&remote, async |cluster| frameworks::list(cluster, as_json).await),
         Command::Kill(args) => on(&args.remote.clone(), async |cluster| kill::kill(cluster, &args, as_json).await),
         Command::Logs(args) => on(&args.remote.clone(), async |cluster| logs::print(cluster, &args, as_json).await),

@@ -1,6 +1,7 @@
 //! A command's connection to a cluster: HTTP endpoints called over QUIC in the operator role.
 
 mod leader;
+mod operations;
 
 use std::{
     collections::BTreeSet,

@@ -1,0 +1,98 @@
+//! `mesos registry`: backs up and restores the registry and all framework state.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+};
+
+use clap::Subcommand;
+use libprocess::{Node, http::Request, os::blocking, time::secs};
+use mesos_master::BackupSummary;
+use serde_json::json;
+
+use super::on;
+use crate::{daemons, failure::Failure, output, remote::RemoteFlags};
+
+const MAX_BACKUP_BYTES: usize = 2 << 30;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum RegistryCommand {
+    /// Save a consistent backup from the running leader.
+    #[command(after_help = "Example:\n  mesos registry backup mesos.backup --master a,b,c")]
+    Backup {
+        /// The file to write. It is replaced only once the new backup is complete.
+        file: PathBuf,
+        #[command(flatten)]
+        remote: RemoteFlags,
+    },
+    /// Restore a backup into the empty work directory of one stopped master.
+    #[command(
+        after_help = "Stop all masters and move their work directories away. Restore on one of them, then start them all.\n\n\
+                            Example:\n  mesos registry restore mesos.backup --work_dir=/var/lib/mesos"
+    )]
+    Restore {
+        /// A backup, or the registry file of release 0.1.0.
+        file: PathBuf,
+        /// The master's work directory.
+        #[arg(long = "work_dir", env = "MESOS_WORK_DIR", value_name = "DIR")]
+        work_dir: PathBuf,
+    },
+}
+
+pub(super) fn run(command: &RegistryCommand, as_json: bool) -> Result<(), Failure> {
+    match command {
+        RegistryCommand::Backup { file, remote } => on(remote, async |cluster| {
+            let response = cluster.operate(Request::post("/master/registry/backup", &json!({}))).await?;
+            let backup = match response.stream {
+                Some(stream) => stream.read_all(MAX_BACKUP_BYTES).await,
+                None => Ok(response.body),
+            };
+            let backup = backup.map_err(|why| Failure::new(format!("the download failed: {why}; run the backup again")))?;
+            let summary = mesos_master::check_backup(&backup)?;
+            write_private(file, &backup)
+                .map_err(|error| Failure::new(format!("cannot write {}: {error}", file.display())))?;
+            report("saved", file, &summary, as_json)
+        }),
+        RegistryCommand::Restore { file, work_dir } => {
+            let explain = |failure: Failure| Failure::new(format!("cannot restore {}: {}", file.display(), failure.why));
+            report("restored", work_dir, &restore(file, work_dir).map_err(explain)?, as_json)
+        }
+    }
+}
+
+fn restore(file: &Path, work_dir: &Path) -> Result<BackupSummary, Failure> {
+    let mut backup = Vec::new();
+    File::open(file).and_then(|file| file.take(MAX_BACKUP_BYTES as u64).read_to_end(&mut backup)).map_err(Failure::new)?;
+    let _lock = daemons::lock_master_dir(work_dir)?;
+    blocking::wait(async {
+        let node = Node::builder().start().await.map_err(Failure::new)?;
+        let restored = mesos_master::restore(&node, work_dir, &backup).await;
+        node.shut_down(secs(1)).await;
+        Ok(restored?)
+    })
+}
+
+/// Replaces the file atomically, with mode 0600: framework state may hold secrets.
+fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    if fs::symlink_metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(io::Error::other("it is not a regular file; choose another name"));
+    }
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let mut temporary = tempfile::NamedTempFile::new_in(directory)?;
+    temporary.write_all(bytes)?;
+    temporary.as_file().sync_all()?;
+    temporary.persist(path)?;
+    File::open(directory)?.sync_all()
+}
+
+fn report(verb: &str, path: &Path, summary: &BackupSummary, as_json: bool) -> Result<(), Failure> {
+    if as_json {
+        return output::json(&json!(summary));
+    }
+    let BackupSummary { cluster_id, term, agents, namespaces, .. } = summary;
+    let path = path.display();
+    output::line(format!(
+        "{verb} cluster {cluster_id} to {path} (term: {term}, agents: {agents}, state namespaces: {namespaces})"
+    ))
+}
