@@ -18,7 +18,7 @@ test:
 chaos *args:
     tests/chaos/run "$@"
 
-# Figures beside the peers': runtime, remote, durable, sim, soak, tasks, allocator or v1.
+# Figures beside the peers': runtime, remote, durable, sim, soak, tasks, ha, allocator or v1.
 bench suite="runtime":
     cargo run --release -p mesos-bench -- {{suite}} --check
 

@@ -53,6 +53,8 @@ enum Suite {
     Soak,
     /// Tasks on a cluster.
     Tasks,
+    /// Failover, replicated writes and agent recovery.
+    Ha,
     /// Who gets what next, and the arithmetic of resources.
     Allocator,
     /// Messages of the v1 API.

@@ -2,6 +2,7 @@
 
 mod allocator;
 mod durable;
+mod ha;
 mod machine;
 mod remote;
 mod resources;
@@ -52,6 +53,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
     let chosen = |figures: Vec<Figure>| figures.into_iter().filter(|figure| figure.name.starts_with(only)).collect();
     let mut plans = match suite {
         Suite::V1 => return v1::figures(quick).map(chosen),
+        Suite::Ha => return ha::figures(quick, only),
         Suite::Runtime => [runtime::plans(quick), machine::plans()].concat(),
         Suite::Remote => remote::plans(quick),
         Suite::Durable => durable::plans(quick),
@@ -142,6 +144,9 @@ pub(crate) fn round(words: &[String]) -> Result<Vec<f64>, String> {
         .map_err(|error| format!("no runtime: {error}"))?;
     let numbers: Vec<u64> = words.iter().skip(1).filter_map(|word| word.parse().ok()).collect();
     let n = numbers.first().copied().unwrap_or(1);
+    if let Some(values) = ha::round(name, n) {
+        return values;
+    }
     runtime.block_on(async {
         if let ("look", Some(address)) = (name, words.get(1)) {
             return runtime::look(address).map(|looks| vec![looks]);

@@ -51,7 +51,7 @@ fn parent() -> PathBuf {
 }
 
 /// The disk on which it is measured: `/dev/vda ext4`.
-fn disk() -> String {
+pub(super) fn disk() -> String {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").ok();
     let found = mounts.and_then(|mounts| disk_below(&std::fs::canonicalize(parent()).ok()?, &mounts));
     found.unwrap_or_else(|| "an unknown disk".to_owned())
@@ -72,13 +72,13 @@ fn disk_below(folder: &Path, mounts: &str) -> Option<String> {
 }
 
 /// A folder of its own there.
-fn folder() -> Result<tempfile::TempDir, String> {
+pub(super) fn folder() -> Result<tempfile::TempDir, String> {
     let parent = parent();
     tempfile::tempdir_in(&parent).map_err(|error| format!("no folder in {}: {error}", parent.display()))
 }
 
 /// Writes and syncs per second, one after the other, of as many bytes as an event takes.
-fn bare(n: u64) -> Result<f64, String> {
+pub(super) fn bare(n: u64) -> Result<f64, String> {
     let folder = folder()?;
     let place = folder.path().join("bare");
     let mut file = std::fs::File::create(&place).map_err(fail)?;

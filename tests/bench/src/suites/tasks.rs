@@ -38,7 +38,7 @@ pub(super) fn round(name: &str, n: u64) -> Option<Result<Vec<f64>, String>> {
     })
 }
 
-fn mesos() -> Result<Command, String> {
+pub(super) fn mesos() -> Result<Command, String> {
     let me = std::env::current_exe().map_err(|error| error.to_string())?;
     let program = me.with_file_name("mesos");
     if !program.exists() {

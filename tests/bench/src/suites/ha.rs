@@ -1,0 +1,132 @@
+//! High availability on real processes with default flags: failover time, replicated writes and agent recovery.
+
+mod daemons;
+mod nomad;
+
+use std::{
+    fs,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use futures_util::future::try_join_all;
+use libprocess::{
+    os::blocking::wait,
+    time::{millis, secs},
+};
+
+use super::durable;
+use crate::figure::{Figure, Goal, median};
+use daemons::{Cluster, Outcome, wait_for};
+
+const CLIENTS: usize = 64;
+const TASKS: usize = 200;
+
+pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
+    let measurements = [
+        ("failover", "s", Goal::WithinPeer(0.33), failover as fn(bool) -> Outcome<Measured>),
+        ("raft_writes", "/s", Goal::TimesPeer(3.0), raft_writes),
+        ("agent_recovery", "s", Goal::WithinPeer(1.0), agent_recovery),
+    ];
+    let mut figures = Vec::new();
+    for (name, unit, goal, measure) in measurements.into_iter().filter(|(name, ..)| name.starts_with(only)) {
+        let (ours, peer) = measure(quick).map_err(|error| format!("{name}: {error}"))?;
+        let goals = peer.iter().map(|_| goal).collect();
+        figures.push(Figure { name: name.into(), ours, unit, peer, goals, growth: Vec::new(), setting: None });
+    }
+    Ok(figures)
+}
+
+pub(super) fn round(name: &str, n: u64) -> Option<Result<Vec<f64>, String>> {
+    (name == nomad::ROUND).then(|| nomad::failovers(n).map_err(|error| error.to_string()))
+}
+
+/// Our figure, and the peer's name and figure.
+type Measured = (f64, Option<(String, f64)>);
+
+/// Seconds from SIGKILL of the leader to the next committed write.
+fn failover(quick: bool) -> Outcome<Measured> {
+    let rounds = if quick { 3 } else { 10 };
+    let mut cluster = Cluster::start(3)?;
+    let store = cluster.store()?;
+    let mut times = Vec::new();
+    for _ in 0..rounds {
+        cluster.settled_leader()?;
+        sleep(secs(1));
+        wait(store.put("key", "before"))?;
+        let leader = cluster.settled_leader()?;
+        let killed = Instant::now();
+        cluster.kill_master(leader);
+        wait(store.put("key", "after"))?;
+        times.push(killed.elapsed().as_secs_f64());
+        cluster.start_master(leader)?;
+    }
+    drop(cluster);
+    Ok((median(times), nomad::measure(rounds)?.map(|times| ("nomad".to_owned(), median(times)))))
+}
+
+fn raft_writes(quick: bool) -> Outcome<Measured> {
+    let duration = secs(if quick { 1 } else { 4 });
+    let cluster = Cluster::start(3)?;
+    cluster.settled_leader()?;
+    let (mut ours, mut bare) = (Vec::new(), Vec::new());
+    for _ in 0..super::ROUNDS {
+        let started = Instant::now();
+        let counts = wait(try_join_all((0..CLIENTS).map(|client| write_for(&cluster, client, duration))))?;
+        ours.push(counts.iter().sum::<f64>() / started.elapsed().as_secs_f64());
+        bare.push(durable::bare(2_000)?);
+    }
+    Ok((median(ours), Some((format!("write+fdatasync on {}", durable::disk()), median(bare)))))
+}
+
+/// One client with one write in flight. Returns the number of writes.
+async fn write_for(cluster: &Cluster, client: usize, duration: Duration) -> Outcome<f64> {
+    let (store, key, started) = (cluster.store()?, client.to_string(), Instant::now());
+    let mut writes = 0.0;
+    while started.elapsed() < duration {
+        store.put(&key, [7; 256]).await?;
+        writes += 1.0;
+    }
+    Ok(writes)
+}
+
+fn agent_recovery(quick: bool) -> Outcome<Measured> {
+    let rounds = (0..if quick { 1 } else { super::ROUNDS }).map(|_| launch_and_recover());
+    let (launches, recoveries): (Vec<f64>, Vec<f64>) = rounds.collect::<Outcome<_>>()?;
+    Ok((median(recoveries), Some(("launching them".to_owned(), median(launches)))))
+}
+
+/// Seconds to launch the tasks, and seconds from restarting their agent until the master has it back.
+fn launch_and_recover() -> Outcome<(f64, f64)> {
+    let cluster = Cluster::start(1)?;
+    let is_active = || Some(cluster.get(0, "/master/slaves")?["slaves"][0]["active"] == true);
+    let all_running = || {
+        sleep(millis(20));
+        let tasks = cluster.get(0, "/master/tasks?limit=1000")?;
+        (tasks["tasks"].as_array()?.iter().filter(|task| task["state"] == "TASK_RUNNING").count() == TASKS).then_some(())
+    };
+    let pids = || fs::read_to_string(cluster.path("pids")).ok().filter(|pids| pids.lines().count() == TASKS);
+    let mut agent = cluster.start_agent()?;
+    wait_for("the agent to register", || is_active()?.then_some(()))?;
+
+    let started = Instant::now();
+    let _run = cluster.run(TASKS, &format!("echo $$ >> '{}'; exec sleep 600", cluster.path("pids").display()))?;
+    let before = wait_for("the tasks to start", pids)?;
+    wait_for("the tasks to run", all_running)?;
+    let launch = started.elapsed();
+
+    agent.kill();
+    wait_for("the agent to disconnect", || (!is_active()?).then_some(()))?;
+    let started = Instant::now();
+    let _agent = cluster.start_agent()?;
+    wait_for("the agent to reregister", || is_active()?.then_some(()))?;
+    let recovery = started.elapsed();
+
+    // Long enough for the agent to give up on an executor that did not reconnect.
+    sleep(secs(3));
+    let alive = before.lines().all(|pid| fs::exists(format!("/proc/{pid}")).unwrap_or(false));
+    if !alive || pids() != Some(before) || all_running().is_none() {
+        return Err("a task ended or was restarted".into());
+    }
+    Ok((launch.as_secs_f64(), recovery.as_secs_f64()))
+}

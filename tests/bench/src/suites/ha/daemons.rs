@@ -1,0 +1,131 @@
+//! Masters and agents as processes on loopback.
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+    thread::sleep,
+    time::Instant,
+};
+
+use libprocess::{http::Request, keys::ClusterKey, os::blocking::wait, prelude::*};
+use mesos_conformance::ports;
+use mesos_driver::state::Store;
+use nix::sys::signal::{Signal, kill};
+use serde_json::Value;
+
+use crate::suites::{durable, tasks};
+
+pub(super) type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+
+/// Polls for up to a minute.
+pub(super) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> Outcome<T> {
+    let started = Instant::now();
+    while started.elapsed() < mins(1) {
+        if let Some(value) = poll() {
+            return Ok(value);
+        }
+        sleep(millis(10));
+    }
+    Err(format!("timed out waiting for {what}").into())
+}
+
+/// A child that gets SIGTERM when dropped, so that an agent ends its tasks.
+pub(super) struct Process(Child);
+
+impl Process {
+    pub(super) fn spawn(command: &mut Command) -> Outcome<Process> {
+        Ok(Process(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
+    }
+
+    pub(super) fn kill(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if let Ok(None) = self.0.try_wait() {
+            let _ = kill(nix::unistd::Pid::from_raw(self.0.id().cast_signed()), Signal::SIGTERM);
+            let _ = wait_for("a process to exit", || self.0.try_wait().ok()?);
+            self.kill();
+        }
+    }
+}
+
+pub(super) struct Cluster {
+    masters: BTreeMap<usize, Process>,
+    addresses: Vec<SocketAddr>,
+    list: String,
+    agent_port: u16,
+    client: Node,
+    directory: tempfile::TempDir,
+}
+
+impl Cluster {
+    pub(super) fn start(masters: usize) -> Outcome<Cluster> {
+        let (directory, key) = (durable::folder()?, ClusterKey::generate());
+        key.write(&directory.path().join("key"))?;
+        let client = wait(Node::builder().bind("127.0.0.1:0").role(Role::Operator).key(key).start())?;
+        let addresses: Vec<SocketAddr> = (0..masters).map(|_| ([127, 0, 0, 1], ports::free()).into()).collect();
+        let list = addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",");
+        let mut cluster =
+            Cluster { masters: BTreeMap::new(), addresses, list, agent_port: ports::free(), client, directory };
+        (0..masters).try_for_each(|n| cluster.start_master(n))?;
+        Ok(cluster)
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn spawn(&self, command: &str, arguments: &[&str]) -> Outcome<Process> {
+        Process::spawn(tasks::mesos()?.current_dir(&self.directory).args([command, "--cluster-key=key"]).args(arguments))
+    }
+
+    pub(super) fn start_master(&mut self, n: usize) -> Outcome<()> {
+        let (port, work_dir) = (format!("--port={}", self.addresses[n].port()), format!("--work_dir=master{n}"));
+        let master = self.spawn("master", &["--ip=127.0.0.1", &port, &work_dir, "--masters", &self.list])?;
+        self.masters.insert(n, master);
+        Ok(())
+    }
+
+    pub(super) fn kill_master(&mut self, n: usize) {
+        self.masters.entry(n).and_modify(Process::kill);
+    }
+
+    pub(super) fn start_agent(&self) -> Outcome<Process> {
+        let (port, resources) = (format!("--port={}", self.agent_port), "--resources=cpus:100;mem:65536");
+        self.spawn("agent", &["--ip=127.0.0.1", &port, "--work_dir=agent", resources, "--master", &self.list])
+    }
+
+    pub(super) fn run(&self, instances: usize, command: &str) -> Outcome<Process> {
+        self.spawn("run", &["--master", &self.list, &format!("--instances={instances}"), "--cpus=0.1", "--mem=32", command])
+    }
+
+    pub(super) fn store(&self) -> Outcome<Store> {
+        Ok(Store::new(&self.client, &self.list, "bench")?)
+    }
+
+    pub(super) fn get(&self, master: usize, path: &str) -> Option<Value> {
+        serde_json::from_slice(&wait(self.client.fetch(self.addresses[master], Request::get(path), secs(5))).ok()?.body).ok()
+    }
+
+    /// Waits until every master is up to date, and returns the leader.
+    pub(super) fn settled_leader(&self) -> Outcome<usize> {
+        let leads = |n: &usize| {
+            let group = self.get(*n, "/master/masters").unwrap_or_default();
+            let members = group["masters"].as_array().into_iter().flatten();
+            members.filter(|member| member["lag"] == 0 && member["reachable"] == true).count() == self.addresses.len()
+        };
+        wait_for("the masters to settle", || (0..self.addresses.len()).find(leads))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        wait(self.client.shut_down(secs(1)));
+    }
+}
