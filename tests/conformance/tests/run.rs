@@ -295,11 +295,11 @@ fn executor_killed_by_sigkill_fails_the_task_with_a_reason() {
 
 #[test]
 fn much_output_arrives_whole() {
-    const total: usize = 50_000_000;
+    const TOTAL: usize = 50_000_000;
     let Some(room) = room() else { return };
-    let mut child = room.command(&["run", &format!("head -c {total} /dev/zero")]).spawn().unwrap();
+    let mut child = room.command(&["run", &format!("head -c {TOTAL} /dev/zero")]).spawn().unwrap();
     let copied = std::io::copy(&mut child.stdout.take().unwrap(), &mut std::io::sink()).unwrap();
-    assert_eq!(copied, total as u64);
+    assert_eq!(copied, TOTAL as u64);
     assert_eq!(mesos_conformance::Program::new(child, "mesos run, much output".into()).wait(SOON).status, 0);
 }
 
@@ -312,7 +312,7 @@ fn large_output_into_a_slow_reader_costs_no_memory() {
     const ALL_OF_IT: Duration = Duration::from_secs(300);
     let Some(room) = room() else { return };
     // A hole in a file is read as any other output, and takes no disk.
-    let mut child = room.command(&["run", &format!("truncate -s {TOTAL} $MESOS_SANDBOX/stdout")]).spawn().unwrap();
+    let mut child = room.command(&["run", &format!("truncate -s {total} $MESOS_SANDBOX/stdout")]).spawn().unwrap();
     let pid = i32::try_from(child.id()).unwrap();
     let mut stdout = child.stdout.take().unwrap();
     let program = mesos_conformance::Program::new(child, "mesos run, large output".into());
@@ -320,7 +320,7 @@ fn large_output_into_a_slow_reader_costs_no_memory() {
     stdout.read_exact(&mut buffer).unwrap();
     let (mut count, mut most, at_first) = (buffer.len(), 0, processes::resident(pid));
     let (begun, mut reads) = (Instant::now(), 0);
-    while count < TOTAL {
+    while count < total {
         let read = stdout.read(&mut buffer).unwrap();
         assert_ne!(read, 0, "the output ends at {count}: {}", program.stderr());
         assert!(buffer[..read].iter().all(|byte| *byte == 0), "other bytes than those of the task before {count}");
@@ -335,7 +335,7 @@ fn large_output_into_a_slow_reader_costs_no_memory() {
         }
     }
     assert_eq!(stdout.read(&mut buffer).unwrap(), 0, "not a byte more than the task wrote");
-    assert_eq!((count, program.wait(SOON).status), (TOTAL, 0));
+    assert_eq!((count, program.wait(SOON).status), (total, 0));
     assert!(at_first > 0 && most < at_first + (32 << 20) && most < 150 << 20, "{at_first}, then {most} bytes resident");
     room.is_quiet(SLACK, &[]);
 }
