@@ -103,22 +103,26 @@ impl Loader<'_> {
             let name = name.into_string().ok()?;
             Some(Entry { name: self.scope.flag_of_variable(&name)?, value: Some(value), source: Source::Variable(name) })
         });
-        let mut added = self.apply(variables.collect())?;
+        let variables: Vec<_> = variables.collect();
+        let mut added = self.apply(&variables)?;
+        if self.scope.is_run() && !self.chosen.contains_key("master") {
+            self.check_embedded_agent(&variables)?;
+        }
         let root = self.chosen.get("config_root").map_or(Path::new(etc::ROOT), |(root, _)| Path::new(root));
         for layer in etc::layers(root, &self.scope)? {
-            added.extend(self.apply(layer)?);
+            added.extend(self.apply(&layer)?);
         }
         words.splice(flags_at..flags_at, added);
         Ok(words)
     }
 
     /// Applies entries of equal precedence, and returns the words to add to the command line.
-    fn apply(&mut self, layer: Vec<Entry>) -> Result<Vec<OsString>, String> {
+    fn apply(&mut self, layer: &[Entry]) -> Result<Vec<OsString>, String> {
         let overridden: Vec<String> = self.chosen.keys().cloned().collect();
         let mut words = Vec::new();
         for entry in layer {
             let Some((target, negated)) = self.scope.find(&entry.name) else {
-                self.unknown(&entry)?;
+                self.unknown(entry)?;
                 continue;
             };
             let name = target.name();
@@ -150,6 +154,11 @@ impl Loader<'_> {
         let failed = |why: String| format!("--{name} ({source}): {why}");
         let value = values::resolve(target, negated, raw, self.scope.daemon.is_some()).map_err(failed)?;
         let is_first = self.chosen.insert(name.to_owned(), (value.clone(), source.clone())).is_none();
+        let from_file =
+            matches!(source, Source::File(_)) || raw.is_some_and(|raw| raw.as_encoded_bytes().starts_with(b"file://"));
+        if from_file && value.is_empty() && matches!(target, Target::Flag(_)) {
+            self.warnings.push(format!("--{name} ({source}): the file is empty"));
+        }
         match target {
             Target::Unsupported(_, group) => {
                 group.check(&value.to_string_lossy()).map_err(failed)?;
@@ -161,6 +170,17 @@ impl Loader<'_> {
             }
             Target::Flag(_) => Ok(Some([format!("--{name}=").into(), value].into_iter().collect())),
         }
+    }
+
+    /// Without `--master`, `mesos run` starts an agent, which must not ignore a request for security or isolation either.
+    fn check_embedded_agent(&self, variables: &[Entry]) -> Result<(), String> {
+        for Entry { name, value, source } in variables.iter().filter(|entry| self.scope.find(&entry.name).is_none()) {
+            if let Some((name, group)) = unsupported::find(Daemon::Agent, &names::canonical(name)) {
+                let value = values::resolve(Target::Unsupported(name, group), false, value.as_deref(), true);
+                value.and_then(|value| group.check(&value.to_string_lossy())).map_err(|why| format!("{source}: {why}"))?;
+            }
+        }
+        Ok(())
     }
 
     fn unknown(&mut self, Entry { name, source, .. }: &Entry) -> Result<(), String> {

@@ -75,6 +75,10 @@ impl<'a> Scope<'a> {
         true
     }
 
+    pub(super) fn is_run(&self) -> bool {
+        self.command.get_name() == "run"
+    }
+
     pub(super) fn flags(&self) -> impl Iterator<Item = &'a Arg> {
         self.command.get_arguments().chain(self.globals.iter().copied()).filter(|flag| flag.get_long().is_some())
     }
@@ -120,7 +124,7 @@ impl<'a> Scope<'a> {
     }
 }
 
-fn canonical(name: &str) -> String {
+pub(super) fn canonical(name: &str) -> String {
     let name = name.replace('-', "_").replace("slave", "agent");
     RENAMED.iter().find(|(old, _)| *old == name).map_or(name, |(_, new)| (*new).to_owned())
 }

@@ -73,7 +73,7 @@ const BOTH: &[Group] = &[
     group(Refused, MODULES, "hooks master_detector modules modules_dir"),
     group(
         Off,
-        "mesos local has no HTTP authentication; run mesos master and mesos agent",
+        "an embedded cluster has no HTTP authentication; run mesos master and mesos agent",
         "authenticate_http_readonly authenticate_http_readwrite",
     ),
     group(Off, "HTTP is served without TLS; traffic between nodes is always encrypted", "libprocess_ssl_enabled"),

@@ -156,6 +156,8 @@ fn settings_without_effect_warn_once() {
         assert_eq!(stderr.matches(name).count(), 1, "{name}: {stderr}");
     }
     assert_eq!(stderr.lines().count(), 4, "{stderr}");
+    let stderr = succeeds(&room, &format!("config {AGENT} --resources={}", write(&room, "empty", ""))).stderr;
+    assert!(stderr.contains("--resources (command line): the file is empty"), "{stderr}");
 }
 
 #[test]
@@ -170,6 +172,7 @@ fn unenforced_security_is_refused() {
         ("master --registry_strict", "only false"),
         ("agent --isolation=posix/cpu,cgroups/mem", "\"cgroups/mem\" is not supported"),
         ("agent --containerizers=external", "not implemented"),
+        ("run true MESOS_ISOLATION=cgroups/mem", "variable MESOS_ISOLATION"),
         ("local --port=0 MESOS_AUTHENTICATE_HTTP=true", "no HTTP authentication"),
     ] {
         refuses(&room, line, cause);
