@@ -40,7 +40,7 @@ const SIZES: [(&str, u64); 5] = [("B", 1), ("KB", 1 << 10), ("MB", 1 << 20), ("G
 /// assert!(parse_duration("5").unwrap_err().contains("5secs"));
 /// ```
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let nanos = parse(text, &TIMES, "duration", "write for instance 500ms, 5secs, 10mins, 2hrs, 1days or 3weeks")?;
+    let nanos = parse(text, &TIMES, "duration", "use a value such as 500ms, 5secs, 10mins, 2hrs, 1days or 3weeks")?;
     Ok(Duration::from_nanos(nanos))
 }
 
@@ -72,7 +72,7 @@ fn is_written(name: &str) -> bool {
 /// assert!(parse_bytes("12 parsecs").is_err());
 /// ```
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
-    parse(text, &SIZES, "size", "write for instance 4KB, 512MB or 2GB")
+    parse(text, &SIZES, "size", "use a value such as 4KB, 512MB or 2GB")
 }
 
 /// Writes a size in the largest unit that needs no decimals; [`parse_bytes`] reads it back.
@@ -94,7 +94,7 @@ fn parse(text: &str, units: &[(&str, u64)], what: &str, advice: &str) -> Result<
         return refused("it has no unit");
     }
     let Some((_, unit)) = units.iter().find(|(name, _)| *name == unit) else {
-        return refused(&format!("{unit:?} is no unit of it"));
+        return refused(&format!("{unit:?} is not a valid unit"));
     };
     if number.starts_with('-') {
         return refused("it is negative");
@@ -106,7 +106,7 @@ fn parse(text: &str, units: &[(&str, u64)], what: &str, advice: &str) -> Result<
     match number.parse::<f64>() {
         Ok(decimal) if decimal * (*unit as f64) < u64::MAX as f64 => Ok((decimal * (*unit as f64)).round() as u64),
         Ok(_) => refused("it is too large"),
-        Err(_) => refused(&format!("{number:?} is no number")),
+        Err(_) => refused(&format!("{number:?} is not a number")),
     }
 }
 
@@ -140,12 +140,12 @@ mod tests {
             ("", "does not begin with a number"),
             ("fast", "does not begin with a number"),
             ("5", "has no unit"),
-            ("5 parsecs", "is no unit"),
-            ("5 secs", "is no unit"),
+            ("5 parsecs", "is not a valid unit"),
+            ("5 secs", "is not a valid unit"),
             ("-5secs", "is negative"),
-            ("1.2.3secs", "is no number"),
+            ("1.2.3secs", "is not a number"),
             ("99999999999weeks", "too large"),
-            ("1e9weeks", "is no unit"),
+            ("1e9weeks", "is not a valid unit"),
         ] {
             let error = parse_duration(text).unwrap_err();
             assert!(error.contains(why) && error.contains("5secs"), "{text}: {error}");

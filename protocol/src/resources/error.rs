@@ -146,7 +146,7 @@ impl fmt::Display for Rule {
             Rule::OverlappingRanges(number) => {
                 write!(f, "two of its ranges hold the number {number}")
             }
-            Rule::DuplicateItem(item) => write!(f, "the item {item:?} stands in it twice"),
+            Rule::DuplicateItem(item) => write!(f, "the item {item:?} is listed twice"),
             Rule::KindAndValue(kind, field) => {
                 write!(
                     f,
@@ -155,7 +155,7 @@ impl fmt::Display for Rule {
             }
             Rule::UnknownKind(kind) => write!(f, "its type {kind:?} is not SCALAR, RANGES or SET"),
             Rule::TwoKinds(first, second) => {
-                write!(f, "its value is of type {second}, but the same name stands with type {first} before")
+                write!(f, "its value is of type {second}, but an earlier resource of that name has type {first}")
             }
             Rule::Role(error) => fmt::Display::fmt(error, f),
             Rule::ReservationWithoutKind => {

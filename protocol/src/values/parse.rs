@@ -149,7 +149,7 @@ impl fmt::Display for ValueRule {
             ValueRule::Misplaced(c) => write!(f, "{c:?} may stand only at the beginning"),
             ValueRule::NotARange => write!(f, "its ranges are not pairs of whole numbers such as [31000-32000,33000-33010]"),
             ValueRule::Backward(error) => fmt::Display::fmt(error, f),
-            ValueRule::Twice(item) => write!(f, "the item {item:?} stands in it twice"),
+            ValueRule::Twice(item) => write!(f, "the item {item:?} is listed twice"),
             ValueRule::Scalar(error) => fmt::Display::fmt(error, f),
         }
     }

@@ -72,7 +72,7 @@ fn errors_name_the_resource_the_rule_and_the_place() {
             "ports:[3-1]",
             "resource 1 (\"ports:[3-1]\", at character 1) is refused: the range 3-1 ends before it begins; write the smaller number first",
         ),
-        ("bugs:{a,a}", "resource 1 (\"bugs:{a,a}\", at character 1) is refused: the item \"a\" stands in it twice"),
+        ("bugs:{a,a}", "resource 1 (\"bugs:{a,a}\", at character 1) is refused: the item \"a\" is listed twice"),
     ] {
         assert_eq!(refused(text).to_string(), sentence);
     }
