@@ -90,7 +90,7 @@ pub trait Actor: Sized + Send + 'static {
         let outcome = match notice.relation {
             Relation::Link if notice.reason != Exit::Normal && !ctx.traps_exits() => Err(notice.reason),
             _ => {
-                tracing::debug!(actor = %ctx.name(), ended = %notice.pid, reason = %notice.reason, "an actor ended");
+                tracing::debug!(actor = %ctx.name(), ended = %notice.pid, reason = %notice.reason, "actor exited");
                 Ok(())
             }
         };

@@ -242,13 +242,13 @@ fn times(slot: &Arc<dyn AnySlot>, core: &NodeCore) -> Vec<HandlerTime> {
 
 pub(crate) fn name_in(request: &Request) -> Result<String, Response> {
     match request.rest.trim_start_matches('/') {
-        "" => Err(Response::error(400, "name the actor in the path, after the last slash: /inspect/mailbox/<id>")),
+        "" => Err(Response::error(400, "missing actor name; use a path such as /inspect/mailbox/<id>")),
         name => Ok(name.to_owned()),
     }
 }
 
 pub(crate) fn nobody(name: &str) -> Response {
-    Response::error(404, &format!("no actor of this node holds the name {name}; /inspect/tree lists them"))
+    Response::error(404, &format!("no actor named {name} on this node; /inspect/tree lists them"))
 }
 
 fn mailbox(core: &Arc<NodeCore>, request: &Request) -> Response {
@@ -287,17 +287,17 @@ pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap
     core.route_fn("/flags", Access::Read, "flags and their values, secrets hidden", move |_| {
         Response::json(&json!({ "flags": flags }))
     });
-    let help = "actors and what waits in their mailboxes; ?sort= and ?limit= as for /inspect/top";
+    let help = "actors and their queued messages; ?sort= and ?limit= as for /inspect/top";
     core.route_look("/__processes__", Access::Read, help, listings::processes);
     core.route_look("/inspect/tree", Access::Read, TREE_HELP, listings::tree);
     core.route_look("/inspect/top", Access::Read, TOP_HELP, listings::top);
     core.route_fn(
         "/inspect/mailbox/",
         Access::Read,
-        "what waits in the mailbox of /inspect/mailbox/<id>",
+        "an actor's queued messages: /inspect/mailbox/<id>",
         with(weak(), mailbox),
     );
-    core.route_fn("/inspect/deadletters", Access::Read, "what could not be delivered", {
+    core.route_fn("/inspect/deadletters", Access::Read, "undeliverable messages", {
         with(weak(), |core, _| {
             let letters = &core.dead_letters;
             let by: Vec<_> =
@@ -306,13 +306,13 @@ pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap
         })
     });
     core.route_job("/inspect/deadletters/follow", Access::Read, LETTERS_HELP, letters);
-    core.route_fn("/inspect/connections", Access::Read, "what this node has with others", {
+    core.route_fn("/inspect/connections", Access::Read, "connections to other nodes", {
         with(weak(), |core, _| Response::json(&Node::from_core(core.clone()).connections()))
     });
     core.route_fn(
         "/inspect/exits",
         Access::Read,
-        "actors that ended and should not have, in the last hour or ?within=SECONDS; ?all=1 shows also those that ended in order",
+        "abnormal exits in the last hour or ?within=SECONDS; ?all=1 includes normal exits",
         {
             with(weak(), |core, request| {
                 let within =
@@ -322,7 +322,7 @@ pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap
                         Response::json(&core.exits.all_within(within))
                     }
                     Ok(within) => Response::json(&core.exits.within(within)),
-                    Err(_) => Response::error(400, "within is a number of seconds: /inspect/exits?within=600"),
+                    Err(_) => Response::error(400, "within must be a number of seconds: /inspect/exits?within=600"),
                 }
             })
         },
@@ -335,14 +335,14 @@ pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap
             Response::json(&shown)
         })
     });
-    core.route_fn("/help/", Access::Read, "what this node serves: /help/<id>/<route>, ?format=json", {
+    core.route_fn("/help/", Access::Read, "this node's endpoints: /help/<id>/<route>, ?format=json", {
         with(weak(), |core, request| crate::http::help(core, request))
     });
     core.route_job("/metrics/snapshot", Access::Read, "all metrics, flat JSON; ?timeout=, ?jsonp=", snapshot);
     core.route_fn("/system/stats.json", Access::Read, "load and memory of the machine", |_| Response::json(&stats()));
     core.route_job("/inspect/trace/", Access::Read, TRACE_HELP, trace);
-    core.route_job("/metrics", Access::Read, "the same metrics, for Prometheus; ?timeout=", prometheus);
-    core.route_job("/inspect/state/", Access::Read, "an actor's own view of itself: /inspect/state/<id>", state);
+    core.route_job("/metrics", Access::Read, "all metrics in Prometheus format; ?timeout=", prometheus);
+    core.route_job("/inspect/state/", Access::Read, "an actor's state: /inspect/state/<id>", state);
     metrics(&node);
 }
 
@@ -359,7 +359,7 @@ async fn state(core: Arc<NodeCore>, request: Request) -> Response {
     }
     match within(&core, Duration::from_secs(5), answer).await {
         Ok(inspection) => Response::json(&inspection),
-        Err(error) => Response::error(504, &format!("{name} did not show its state: {error}")),
+        Err(error) => Response::error(504, &format!("cannot get the state of {name}: {error}")),
     }
 }
 
@@ -375,12 +375,12 @@ async fn values(core: &Arc<NodeCore>, request: &Request, within: Duration) -> Re
         None => within,
         Some(Some(within)) => within,
         Some(None) => {
-            let why = format!("timeout is a number and a unit: {}?timeout=5secs", request.path);
+            let why = format!("timeout must be a number and a unit: {}?timeout=5secs", request.path);
             return Err(Response::error(400, &why));
         }
     };
     let Some(turn) = core.snapshots.next(core.settings().snapshots, core.clock.now()) else {
-        return Err(Response::error(503, "too many wait for their turn already"));
+        return Err(Response::error(503, "too many metrics requests are queued; retry later"));
     };
     core.sleep_until(turn).await;
     Ok(core.metrics.snapshot_until(core.sleep(within)).await)
@@ -399,7 +399,7 @@ async fn prometheus(core: Arc<NodeCore>, request: Request) -> Response {
 async fn snapshot(core: Arc<NodeCore>, request: Request) -> Response {
     let jsonp = request.query.get("jsonp").filter(|name| !name.is_empty());
     if jsonp.is_some_and(|name| !name.chars().all(|c| c.is_ascii_alphanumeric() || "_$.".contains(c))) {
-        return Response::error(400, "jsonp is the name of a function");
+        return Response::error(400, "jsonp must be a function name");
     }
     let response = match values(&core, &request, SNAPSHOT_WITHIN).await {
         Ok(values) => Response::json(&values),
@@ -430,14 +430,12 @@ fn cpus() -> f64 {
     std::thread::available_parallelism().map_or(1.0, |n| n.get() as f64)
 }
 
-const TREE_HELP: &str =
-    "the tree of actors; ?sort= and ?limit= as for /inspect/top, which has also those that are too deep for it";
+const TREE_HELP: &str = "the tree of actors, up to 50 levels; ?sort= and ?limit= as for /inspect/top";
 
-const TOP_HELP: &str = "actors with queue, busy time and restarts: ?limit= of them, 10000 if it does not say, and how many are left \
-     out; ?sort= by queue, oldest, busy, handled, memory, restarts or name";
+const TOP_HELP: &str = "actors with queue, busy time and restarts; ?limit= (default 10000); ?sort= by queue, oldest, busy, \
+ handled, memory, restarts or name";
 
-const TRACE_HELP: &str =
-    "messages of the actor of /inspect/trace/<id> as they are handled, a line of JSON each; ?type=&from=&sample=&limit=";
+const TRACE_HELP: &str = "streams an actor's handled messages as JSON lines: /inspect/trace/<id>?type=&from=&sample=&limit=";
 
 /// A reader that has gone is noticed at the latest after this time.
 const TRACE_BEAT: Duration = Duration::from_secs(1);
@@ -446,7 +444,7 @@ const TRACE_BEAT: Duration = Duration::from_secs(1);
 async fn trace(core: Arc<NodeCore>, request: Request) -> Response {
     let number = |key: &str, default: u64| match request.query.get(key) {
         None => Ok(default),
-        Some(text) => text.parse().map_err(|_| Response::error(400, &format!("{key} is a number: ?{key}=10"))),
+        Some(text) => text.parse().map_err(|_| Response::error(400, &format!("{key} must be a number: ?{key}=10"))),
     };
     let (sample, limit) = match (number("sample", 1), number("limit", u64::MAX)) {
         (Ok(sample), Ok(limit)) => (sample, limit),
@@ -468,13 +466,13 @@ async fn trace(core: Arc<NodeCore>, request: Request) -> Response {
     stream(&core, trace, limit)
 }
 
-const LETTERS_HELP: &str = "what cannot be delivered, as it happens, a line of JSON each";
+const LETTERS_HELP: &str = "streams dead letters as JSON lines";
 
 /// Streams dead letters until their reader goes.
 async fn letters(core: Arc<NodeCore>, _request: Request) -> Response {
     match core.dead_letters.follow() {
         Some(feed) => stream(&core, feed, u64::MAX),
-        None => Response::error(503, "too many follow the dead letters of this node"),
+        None => Response::error(503, "too many dead letter feeds are open on this node"),
     }
 }
 

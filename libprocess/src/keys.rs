@@ -48,7 +48,7 @@ impl ClusterKey {
     pub fn generate() -> ClusterKey {
         let mut key = [0; 32];
         let filled = crate::transport::tls::provider().secure_random.fill(&mut key);
-        filled.unwrap_or_else(|_| panic!("the operating system gives no random numbers"));
+        filled.unwrap_or_else(|_| panic!("the system's random number generator failed"));
         ClusterKey(key)
     }
 
@@ -70,7 +70,7 @@ impl ClusterKey {
         file.take(FILE_MAX).read_to_string(&mut text).map_err(|error| trouble(path, "cannot be read", &error))?;
         ClusterKey::parse(text.trim()).ok_or_else(|| {
             let why = format!(
-                "{} holds no cluster key, which is one line of 64 hexadecimal digits; make one with `mesos cluster new-key FILE`",
+                "{} is not a cluster key (one line of 64 hexadecimal digits); create one with `mesos cluster new-key FILE`",
                 path.display()
             );
             io::Error::new(io::ErrorKind::InvalidData, why)
@@ -161,9 +161,7 @@ fn user_file() -> io::Result<PathBuf> {
     let folder = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let worker = || std::env::var_os("HOME").map(|worker| PathBuf::from(worker).join(".local/state"));
     let folder = folder.or_else(worker).ok_or_else(|| {
-        io::Error::other(
-            "there is no HOME to keep a cluster key in; name one with --cluster-key FILE, or set MESOS_CLUSTER_KEY",
-        )
+        io::Error::other("cannot store a cluster key because HOME is not set; use --cluster-key FILE or MESOS_CLUSTER_KEY")
     })?;
     Ok(folder.join("mesos/cluster-key"))
 }

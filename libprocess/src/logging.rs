@@ -122,5 +122,5 @@ pub fn wants(level: &Level) -> bool {
 /// # Errors
 /// The name is not one of the five levels.
 pub fn parse(text: &str) -> Result<Level, String> {
-    text.parse().map_err(|_| format!("{text:?} is no level: it is one of error, warn, info, debug, trace"))
+    text.parse().map_err(|_| format!("invalid log level {text:?}: use one of error, warn, info, debug, trace"))
 }

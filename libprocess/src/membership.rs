@@ -118,16 +118,16 @@ pub enum ClusterError {
         by: Address,
     },
     /// A name or group must have 1 to 255 bytes.
-    #[error("{0:?} is no name for the cluster: it must have 1 to 255 bytes")]
+    #[error("invalid cluster-wide name {0:?}: it must have 1 to 255 bytes")]
     BadName(Name),
     /// The actor is remote or has exited.
-    #[error("only living actors of this node can be entered from here")]
+    #[error("the actor has exited or is not on this node")]
     NoSuchActor,
     /// This node has reached its limit of 65,536 entries.
-    #[error("this node has entered as many names and members of groups as one node may")]
+    #[error("this node has reached its limit of names and group members")]
     Full,
     /// The node is shutting down, or another actor has the name `members`.
-    #[error("this node takes part in no cluster: {0}")]
+    #[error("cannot start cluster membership: {0}")]
     NotStarted(SpawnError),
 }
 
@@ -236,7 +236,7 @@ impl Node {
         let (node, seeds) = (self.clone(), seeds.into_iter().collect());
         self.run_beside(async move {
             if let Err(why) = node.join_now(seeds).await {
-                tracing::error!(%why, "the cluster was not joined");
+                tracing::error!(%why, "cannot join the cluster");
             }
         });
         Ok(())

@@ -280,7 +280,7 @@ pub enum ConnectError {
     #[error("{0}")]
     Address(libprocess_wire::AddressError),
     /// The actor could not be reached.
-    #[error("{address} was not reached: {cause}")]
+    #[error("cannot reach {address}: {cause}")]
     Failed {
         /// The actor's address.
         address: Address,

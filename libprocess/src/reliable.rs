@@ -161,7 +161,7 @@ pub struct Outgoing<M> {
 
 /// The buffer of unacknowledged messages is full. Contains the rejected message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("as many messages as are kept wait for their confirmation; send when some have been confirmed")]
+#[error("too many unacknowledged messages; retry after an acknowledgement")]
 pub struct Full<M>(pub M);
 
 impl<M: Clone> Outgoing<M> {
@@ -289,11 +289,7 @@ impl Incoming {
         if self.taken.len() >= self.bound && !self.taken.contains_key(&stream) {
             // Once for each time that its sender tries, however much it sends.
             if number == 1 {
-                tracing::warn!(
-                    stream,
-                    known = self.bound,
-                    "no room for another stream of reliable messages: it has to wait"
-                );
+                tracing::warn!(stream, known = self.bound, "too many reliable streams; deferring a new one");
             }
             return Taken::Refused;
         }

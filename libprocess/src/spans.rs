@@ -194,7 +194,7 @@ impl Spans {
             let count = all.len() as u64;
             if let Err(why) = self.sink.take(std::mem::replace(&mut all, rest)).await {
                 self.lost.fetch_add(count, Ordering::Relaxed);
-                tracing::debug!(%why, count, "spans were not taken");
+                tracing::debug!(%why, count, "cannot export spans");
             }
         }
     }

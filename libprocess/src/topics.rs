@@ -286,7 +286,7 @@ impl<M: Wire + Clone + Debug, W: Debug + Send + 'static> Line<M> for Queue<M, W>
             Ok(message) => message,
             Err(payload) => {
                 let text = crate::actor::lifecycle::panic_text(&*payload);
-                tracing::error!(topic = %ctx.name(), %text, "a subscriber's own code panicked; its subscription has ended");
+                tracing::error!(topic = %ctx.name(), %text, "subscriber's mapping function panicked; subscription cancelled");
                 return false;
             }
         };

@@ -88,10 +88,10 @@ fn every_end_is_logged_with_its_actor_and_reason() {
     });
     for (level, said) in [
         ("ERROR", "an actor panicked actor=panics text=planted"),
-        ("WARN", "an actor ended actor=fails exit=failed: planted"),
-        ("DEBUG", "an actor ended actor=ends exit=normal"),
-        ("WARN", "an actor ended actor=killed exit=killed"),
-        ("DEBUG", "an actor ended actor=stopped exit=shutdown"),
+        ("WARN", "actor exited actor=fails exit=failed: planted"),
+        ("DEBUG", "actor exited actor=ends exit=normal"),
+        ("WARN", "actor exited actor=killed exit=killed"),
+        ("DEBUG", "actor exited actor=stopped exit=shutdown"),
     ] {
         let told = lines.iter().filter(|line| line.contains(level) && line.ends_with(said)).count();
         assert_eq!(told, 1, "{said}: {lines:?}");

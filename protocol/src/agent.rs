@@ -95,7 +95,7 @@ impl AgentInfo {
 
 /// Describes an agent piece by piece.
 #[derive(Clone, Debug)]
-#[must_use = "ends with build()"]
+#[must_use = "call build()"]
 pub struct Builder(AgentInfo);
 
 impl Builder {

@@ -59,7 +59,7 @@ impl fmt::Display for InvalidId {
                 write!(f, "{text:?} cannot be a {what}, because ids become parts of paths; choose another name")
             }
             IdRule::Forbidden(c) => {
-                write!(f, "the {what} {text:?} holds the character {c:?}, which ids may not hold; leave it out")
+                write!(f, "the {what} {text:?} contains the forbidden character {c:?}; remove it")
             }
             IdRule::NotAUuid => {
                 write!(f, "{text:?} is not a {what} of the form xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx in hexadecimal")

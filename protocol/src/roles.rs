@@ -195,7 +195,7 @@ impl fmt::Display for InvalidRole {
             }
             RoleRule::LeadingDash => write!(f, "the role {text:?} has a name that begins with \"-\"; choose another one"),
             RoleRule::Forbidden(c) => {
-                write!(f, "the role {text:?} holds the character {c:?}, which roles may not hold; leave it out")
+                write!(f, "the role {text:?} contains the forbidden character {c:?}; remove it")
             }
         }
     }
@@ -218,7 +218,7 @@ mod tests {
         }
         assert_eq!(
             Role::new("a b").unwrap_err().to_string(),
-            "the role \"a b\" holds the character ' ', which roles may not hold; leave it out"
+            "the role \"a b\" contains the forbidden character ' '; remove it"
         );
     }
 

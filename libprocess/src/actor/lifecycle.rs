@@ -451,8 +451,8 @@ fn log<M: Debug + Send + 'static>(slot: &Slot<M>, exit: &Exit) {
                 trace.panicked(format!("{} panicked: {text}", slot.pid()));
             }
         }
-        exit if exit.is_orderly() => tracing::debug!(actor = %head.name, %exit, "an actor ended"),
-        exit => tracing::warn!(actor = %head.name, %exit, "an actor ended"),
+        exit if exit.is_orderly() => tracing::debug!(actor = %head.name, %exit, "actor exited"),
+        exit => tracing::warn!(actor = %head.name, %exit, "actor exited"),
     }
 }
 

@@ -26,13 +26,13 @@ use crate::{
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SpawnError {
     /// Another actor of this node holds the name.
-    #[error("the name {0} is held by another actor of this node")]
+    #[error("the name {0} is taken by another actor on this node")]
     NameTaken(Name),
     /// The supervisor has a child of that name, which waits for its restart.
-    #[error("the supervisor has a child {0} already, which failed and waits for its restart")]
+    #[error("the supervisor already has a child {0}, which is waiting to restart")]
     WaitsForRestart(Name),
     /// A name must have 1 to 255 bytes.
-    #[error("{0:?} is no name for an actor: it must have 1 to 255 bytes")]
+    #[error("invalid actor name {0:?}: it must have 1 to 255 bytes")]
     BadName(Name),
     /// Its `start` returned this.
     #[error("the actor did not start: {0}")]
@@ -232,7 +232,7 @@ impl<M: Debug + Send + 'static> Spawning<M> {
             Ok(Ok(())) => return Poll::Ready(Ok((slot, life))),
             Ok(Err(exit)) => SpawnError::Failed(exit),
             Err(AskError::NoSuchActor) => SpawnError::ShuttingDown,
-            Err(_) => SpawnError::Failed(Exit::failed("it panicked or was killed while it started")),
+            Err(_) => SpawnError::Failed(Exit::failed("panicked or killed during start")),
         };
         let (watcher, ended) = Watcher::outside();
         let slot: Arc<dyn AnySlot> = slot;

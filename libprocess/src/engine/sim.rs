@@ -47,16 +47,13 @@ impl fmt::Display for Stuck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Stuck::Deadlock { at } => {
-                write!(f, "the run is stuck at {at:?}: nothing is ready and no timer is armed, everybody waits for somebody")
+                write!(f, "the run is stuck at {at:?}: deadlock with no runnable actor and no timer")
             }
             Stuck::Time { at, next } => {
-                write!(f, "the run passed its limit of virtual time at {at:?} (the next timer is due at {next:?})")
+                write!(f, "the run exceeded its limit of virtual time at {at:?} (the next timer is due at {next:?})")
             }
             Stuck::Steps { at, steps } => {
-                write!(
-                    f,
-                    "the run passed its limit of {steps} steps at {at:?}: probably some actors wake each other for ever"
-                )
+                write!(f, "the run exceeded its limit of {steps} steps at {at:?}: probably a livelock")
             }
         }
     }

@@ -124,7 +124,7 @@ async fn the_longest_prefix_of_whole_elements_serves() {
 async fn a_failed_or_forgotten_answer_is_an_error_and_routes_end_with_their_actor() {
     let node = Node::builder().threads(1).start().await.unwrap();
     let echo = node.spawn::<Echo>("echo", ()).await.unwrap().pin();
-    assert_eq!(body(&node, "/echo/drop").await, (500, "the actor dropped the question without an answer\n".into()));
+    assert_eq!(body(&node, "/echo/drop").await, (500, "the actor dropped the request without replying\n".into()));
     assert_eq!(body(&node, "/echo/panic").await, (500, "panic: asked to\n".into()));
     // The reply is dropped while the panic unwinds, a moment before the name is free.
     node.ended(&echo).await;

@@ -41,7 +41,7 @@ pub(crate) struct Acts(Mutex<VecDeque<Act>>);
 impl NodeCore {
     fn acted(&self, request: &Request, act: &str, to: &str) {
         let who = request.asked_by();
-        tracing::warn!(%who, act, to, "an operator acted");
+        tracing::warn!(%who, act, to, "operator action");
         let at = self.clock.since_epoch().as_secs_f64();
         let mut acts = self.acts.0.lock();
         if acts.len() == ACTS_MAX {
@@ -64,17 +64,15 @@ type Answer = fn(&NodeCore, &Request) -> Response;
 /// Serves the acts of a node.
 pub(crate) fn serve(core: &Arc<NodeCore>) {
     let acts: [(&str, &'static str, Answer); 3] = [
-        (
-            "/operate/suspend/",
-            "POST: the actor of /operate/suspend/<id> stands still; its messages wait",
-            |core, request| steer(core, request, "suspend", Control::Suspend),
-        ),
-        ("/operate/resume/", "POST: the actor of /operate/resume/<id> goes on", |core, request| {
+        ("/operate/suspend/", "POST /operate/suspend/<id>: suspends an actor; its messages stay queued", |core, request| {
+            steer(core, request, "suspend", Control::Suspend)
+        }),
+        ("/operate/resume/", "POST /operate/resume/<id>: resumes an actor", |core, request| {
             steer(core, request, "resume", Control::Resume)
         }),
         (
             "/operate/stop/",
-            "POST: the actor of /operate/stop/<id> ends in order; its supervisor decides what follows",
+            "POST /operate/stop/<id>: stops an actor gracefully; its supervisor may restart it",
             |core, request| steer(core, request, "stop", Control::Stop(Exit::Shutdown)),
         ),
     ];
@@ -85,18 +83,17 @@ pub(crate) fn serve(core: &Arc<NodeCore>) {
         });
     }
     let me = Arc::downgrade(core);
-    let help =
-        "POST ?level=&duration=: what the actor of /operate/loglevel/<id> logs, for a time; level=default gives it back";
+    let help = "POST /operate/loglevel/<id>?level=&duration=: overrides an actor's log level; level=default resets it";
     core.route_fn("/operate/loglevel/", Access::Operate, help, move |request| {
         me.upgrade().map_or_else(|| Response::error(503, "the node is shutting down"), |core| log_level(&core, request))
     });
     let me = Arc::downgrade(core);
-    core.route_fn("/inspect/acts", Access::Read, "what operators did to actors, and who did it", move |_| {
+    core.route_fn("/inspect/acts", Access::Read, "audit log of operator actions", move |_| {
         let acts = me.upgrade().map(|core| Node::from_core(core).acts()).unwrap_or_default();
         Response::json(&acts)
     });
     let me = Arc::downgrade(core);
-    let help = "verbose logging for a time: ?level=&duration=; without them what it is now";
+    let help = "raises the log level temporarily: ?level=&duration=; without parameters, shows the level";
     core.route_fn("/logging/toggle", Access::Write, help, move |request| {
         me.upgrade().map_or_else(|| Response::error(503, "the node is shutting down"), |core| toggle(&core, request))
     });
@@ -106,13 +103,13 @@ pub(crate) fn serve(core: &Arc<NodeCore>) {
 /// that incarnation or none.
 fn target(core: &NodeCore, request: &Request) -> Result<(String, Arc<dyn AnySlot>, u64), Response> {
     if request.method != "POST" {
-        return Err(Response::error(405, "what changes something is asked for by POST"));
+        return Err(Response::error(405, "this endpoint requires POST"));
     }
     let name = crate::inspect::name_in(request)?;
     let slot = core.registry.get(&name).ok_or_else(|| crate::inspect::nobody(&name))?;
     let life = libprocess_wire::Life { node: core.life, counter: slot.counter() };
     if let Some(meant) = request.query.get("life").filter(|meant| **meant != life.to_string()) {
-        let why = format!("{name} is in its life {life}, not in {meant}; leave the life out to mean whoever holds the name");
+        let why = format!("{name} is incarnation {life}, not {meant}; omit the incarnation to address the current one");
         return Err(Response::error(404, &why));
     }
     Ok((name, slot, life.counter))
@@ -121,10 +118,10 @@ fn target(core: &NodeCore, request: &Request) -> Result<(String, Arc<dyn AnySlot
 /// Why an actor may neither stand still nor end as long as its node lives, if that is so.
 fn why_needed(name: &str, slot: &dyn AnySlot) -> Option<String> {
     if name == FETCHER {
-        let why = "without it nobody could let it go on, or act on others";
-        return Some(format!("operators come through the actor {name}: {why}"));
+        let why = "without it, no actor could be resumed or controlled";
+        return Some(format!("the actor {name} serves operator requests: {why}"));
     }
-    let why = "they stand still while it does, and the node ends with it; act on them, or end the node";
+    let why = "suspending it blocks them and stopping it stops the node; control those actors or stop the node instead";
     is_journal(slot).then(|| format!("durable actors write through the actor {name}: {why}"))
 }
 
@@ -148,7 +145,7 @@ fn steer(core: &NodeCore, request: &Request, act: &str, control: Control) -> Res
 fn duration_in(request: &Request) -> Result<Option<Duration>, Response> {
     let Some(text) = request.query.get("duration") else { return Ok(None) };
     let read = crate::http::limit::duration(text).filter(|time| !time.is_zero());
-    read.map(Some).ok_or_else(|| Response::error(400, "a duration is a number and a unit: duration=10mins"))
+    read.map(Some).ok_or_else(|| Response::error(400, "duration must be a number and a unit: duration=10mins"))
 }
 
 fn log_level(core: &Arc<NodeCore>, request: &Request) -> Response {
@@ -178,19 +175,19 @@ fn toggle(core: &Arc<NodeCore>, request: &Request) -> Response {
     let now = || logging::level().map_or("default", |level| level.as_str()).to_lowercase();
     let Some(word) = request.query.get("level") else {
         return match request.query.contains_key("duration") {
-            true => Response::error(400, "say the level too: level=debug&duration=10mins"),
+            true => Response::error(400, "missing level; use level=debug&duration=10mins"),
             false => Response::text(format!("{}\n", now())),
         };
     };
     let asked = logging::parse(word).map_err(|why| Response::error(400, &why));
     let (level, time) = match asked.and_then(|level| Ok((level, duration_in(request)?))) {
         Ok((level, Some(time))) => (level, time),
-        Ok((_, None)) => return Response::error(400, "say for how long too: level=debug&duration=10mins"),
+        Ok((_, None)) => return Response::error(400, "missing duration; use level=debug&duration=10mins"),
         Err(refused) => return refused,
     };
     // As in Mesos, the level can be raised for a time, not lowered.
     if level < core.settings().log_level {
-        return Response::error(400, &format!("the level is {} already", core.settings().log_level));
+        return Response::error(400, &format!("the level is already {}", core.settings().log_level));
     }
     core.acted(request, &format!("log level {word}"), "(all)");
     take_back_after(core, time, logging::raise(Some(level)));

@@ -76,12 +76,12 @@ fn wanted(request: &Request) -> Result<(Sort, usize), Response> {
     let word = request.query.get("sort").map_or("queue", String::as_str);
     let Some((_, sort)) = SORTS.iter().find(|(known, _)| *known == word) else {
         let known: Vec<&str> = SORTS.iter().map(|(known, _)| *known).collect();
-        return Err(Response::error(400, &format!("sort is one of {}: ?sort=busy", known.join(", "))));
+        return Err(Response::error(400, &format!("sort must be one of {}: ?sort=busy", known.join(", "))));
     };
     let limit = match request.query.get("limit").map(|text| text.parse::<usize>()) {
         None => LIMIT,
         Some(Ok(limit @ 1..)) => limit.min(LIMIT_MAX),
-        Some(_) => return Err(Response::error(400, "limit is how many actors are shown: ?limit=100")),
+        Some(_) => return Err(Response::error(400, "limit must be a number of actors: ?limit=100")),
     };
     Ok((*sort, limit))
 }

@@ -86,12 +86,12 @@ pub(crate) fn waiting<M: Debug>(envelope: &Envelope<M>, now_ms: u32) -> Waiting 
     let (kind, text) = match &envelope.body {
         Body::Message(message) => (variant(message), text(message)),
         Body::Timer(timer) => (variant(&timer.1), text(&timer.1)),
-        Body::Tick(_) => ("Tick".to_owned(), "of a periodic timer, whose message is made when its turn comes".to_owned()),
+        Body::Tick(_) => ("Tick".to_owned(), "tick of a periodic timer".to_owned()),
         Body::WithContext(contextual) | Body::Own(contextual) => (variant(&contextual.message), text(&contextual.message)),
         Body::Mark(mark) => match &**mark {
             Mark::Stop(exit) => ("Stop".to_owned(), exit.to_string()),
-            Mark::Deferred(_) => ("Mark".to_owned(), "it has waited for the answers to requests".to_owned()),
-            Mark::Reached(_) => ("Mark".to_owned(), "whoever waits for it is told".to_owned()),
+            Mark::Deferred(_) => ("Mark".to_owned(), "barrier behind outstanding replies".to_owned()),
+            Mark::Reached(_) => ("Mark".to_owned(), "barrier that notifies a waiter".to_owned()),
         },
         Body::Exit(notice) => ("ExitNotice".to_owned(), text(notice)),
     };

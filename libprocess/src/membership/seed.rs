@@ -33,7 +33,7 @@ impl fmt::Display for Seed {
 
 /// A string that is not a valid seed address.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0:?} names no node: give HOST:PORT, such as master.example.org:5050, 10.0.0.1:5050 or [fd00::1]:5050")]
+#[error("invalid node address {0:?}: use HOST:PORT, such as master.example.org:5050, 10.0.0.1:5050 or [fd00::1]:5050")]
 pub struct BadSeed(String);
 
 /// Longest name of a host.
@@ -77,7 +77,7 @@ mod tests {
             ["", "master", "master:", ":5050", "master:0", "10.0.0.1:0", "10.0.0:5050", "master:70000", "fd00::1", "a b:1"]
         {
             let why = text.parse::<Seed>().unwrap_err().to_string();
-            assert!(why.starts_with(&format!("{text:?} ")) && why.contains("HOST:PORT"), "{why}");
+            assert!(why.starts_with(&format!("invalid node address {text:?}")) && why.contains("HOST:PORT"), "{why}");
         }
     }
 

@@ -96,7 +96,7 @@ impl Samples {
 }
 
 /// A duration that is being measured.
-#[must_use = "what is not stopped is not noted"]
+#[must_use = "call stop to record the duration"]
 pub struct Timing {
     begun: Duration,
     timer: Timer,

@@ -23,7 +23,7 @@ const SNAPSHOT_LIMIT: &str = "LIBPROCESS_METRICS_SNAPSHOT_ENDPOINT_RATE_LIMIT";
 fn snapshot_limit(text: &str) -> Result<Option<RateLimit>, String> {
     match text.trim() {
         "" => Ok(None),
-        text => text.parse().map(Some).map_err(|why| format!("{SNAPSHOT_LIMIT} cannot be read: {why}")),
+        text => text.parse().map(Some).map_err(|why| format!("invalid {SNAPSHOT_LIMIT}: {why}")),
     }
 }
 
@@ -329,8 +329,8 @@ impl Builder {
         };
         key.map(Trust::Cluster).ok_or_else(|| {
             let why = format!(
-                "{} can be reached from other machines, so a cluster key is needed: make one with `mesos cluster new-key FILE`, \
-                 copy it to all machines and name it with --cluster-key FILE; or allow everybody with --insecure",
+                "{} can be reached from other machines, so a cluster key is needed: create one with `mesos cluster new-key \
+                 FILE`, copy it to all machines and set --cluster-key FILE, or disable authentication with --insecure",
                 bound.local
             );
             io::Error::new(io::ErrorKind::PermissionDenied, why)

@@ -167,14 +167,14 @@ impl NodeCore {
         let actor = slot.as_ref().map_or("(gone)", |slot| &*slot.head().name);
         let message = slot.as_ref().and_then(|slot| self.variants.name(slot.head().current.load(Ordering::Relaxed)));
         let message = message.as_deref().unwrap_or("(no message)");
-        tracing::warn!(actor, message, ?held, "an actor holds up its thread; slow work belongs on a blocking one");
+        tracing::warn!(actor, message, ?held, "an actor is blocking its thread; move slow work to a blocking thread");
     }
 
     /// An actor, or nobody, let a request go without a reply and did not fail: a mistake worth a word.
     pub(crate) fn unanswered(&self, question: LetGo, actor: Option<&Name>) {
         self.unanswered.fetch_add(1, Ordering::Relaxed);
         let actor = actor.map_or("(none)", |name| &**name);
-        tracing::warn!(actor, answer = question.answer, "a question was dropped unanswered");
+        tracing::warn!(actor, answer = question.answer, "request dropped without a reply");
         question.settle();
     }
 
@@ -378,7 +378,7 @@ impl Scope for NodeCore {
         if let Some(node) = cancellations::asks_for_itself()
             && !self.may_name(node, token)
         {
-            let why = "it asks in the name of another node";
+            let why = "request made on behalf of another node";
             self.refusals.note(node, why);
             return Err(why);
         }

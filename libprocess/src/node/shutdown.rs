@@ -221,7 +221,7 @@ impl NodeCore {
         let me = self.me.clone();
         let call = Box::new(move |notice: &ExitNotice| {
             let Some(core) = me.upgrade().filter(|_| !notice.reason.is_orderly()) else { return };
-            tracing::error!(top = %notice.pid, why = %notice.reason, "a supervisor at the top failed: the node ends");
+            tracing::error!(top = %notice.pid, why = %notice.reason, "top-level supervisor failed; shutting down");
             core.ending.because(&notice.reason);
             let node = Node::from_core(core.clone());
             core.engine.run_apart(Box::pin(async move { node.shut_down(timeout).await }));
@@ -295,7 +295,7 @@ impl Node {
         core.down.store(true, Ordering::Relaxed);
         if !self.unless_blocked(timeout, self.end_actors(timeout)).await {
             let left: Vec<String> = core.registry.all().iter().map(|slot| slot.head().name.to_string()).collect();
-            tracing::error!(?left, "the node ends without actors that block their threads");
+            tracing::error!(?left, "abandoning actors that block their threads during shutdown");
         }
         self.unless_blocked(GRACEFUL_CLOSE_TIMEOUT, self.part()).await;
         core.observers.traces.close();
@@ -359,7 +359,7 @@ impl Node {
             }
         };
         if !self.core.ending.patiently(&self.core, until, all).await {
-            tracing::warn!(?phase, "not all were done in time with this phase of the node's end");
+            tracing::warn!(?phase, "shutdown phase timed out");
         }
     }
 

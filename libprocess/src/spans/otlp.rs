@@ -65,10 +65,10 @@ impl OtlpHttp {
     /// # Errors
     /// The URL is invalid or uses HTTPS. Reach an HTTPS collector through a local one.
     pub fn new(service: &str, collector: &str) -> Result<OtlpHttp, String> {
-        let client = Client::start().map_err(|error| format!("no thread for the spans can be started: {error}"))?;
+        let client = Client::start().map_err(|error| format!("cannot start the span exporter's thread: {error}"))?;
         let collector = collector.trim_end_matches('/').to_owned();
         Client::check(&collector).map_err(|why| {
-            format!("spans cannot be posted to {collector:?}: {why}; name a collector of this machine, such as http://127.0.0.1:4318")
+            format!("cannot export spans to {collector:?}: {why}; use a local collector, such as http://127.0.0.1:4318")
         })?;
         Ok(OtlpHttp { service: service.to_owned(), collector, client })
     }

@@ -290,9 +290,9 @@ impl Supervision {
         let Some(name) = self.children.get(at).map(|child| child.name.clone()) else { return Ok(()) };
         if self.restarts.len() as u64 > u64::from(self.settings.restarts_max) {
             let failures = self.restarts.len();
-            return Err(Exit::failed(format_args!("{name} ended {failures} times within {within:?}, at last: {why}")));
+            return Err(Exit::failed(format_args!("{name} ended {failures} times within {within:?}, last reason: {why}")));
         }
-        tracing::warn!(supervisor = %ctx.name(), child = %name, %why, "restarts a child");
+        tracing::warn!(supervisor = %ctx.name(), child = %name, %why, "restarting child");
         let group = strategy != Strategy::OneForOne;
         if group {
             self.end_from(if strategy == Strategy::OneForAll { 0 } else { at + 1 }, ctx).await;

@@ -87,7 +87,7 @@ impl Drop for KillTimer<'_> {
 
 fn kill(slot: &Arc<dyn AnySlot>, counter: u64) {
     if present(&**slot) == counter {
-        tracing::warn!(actor = %slot.head().name, "killed: it did not end in time");
+        tracing::warn!(actor = %slot.head().name, "shutdown timed out; killing the actor");
         kill_all(slot, counter);
     }
 }

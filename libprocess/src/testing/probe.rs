@@ -146,7 +146,7 @@ impl<M: Debug + Send + 'static> Probe<M> {
     /// On timeout.
     pub async fn next_heard(&mut self, timeout: Duration) -> Heard<M> {
         let heard = self.try_next(timeout).await;
-        heard.unwrap_or_else(|| panic!("{} was told nothing within {timeout:?}", self.pid))
+        heard.unwrap_or_else(|| panic!("{} received no message within {timeout:?}", self.pid))
     }
 
     /// Waits for the next message.
@@ -163,7 +163,7 @@ impl<M: Debug + Send + 'static> Probe<M> {
     /// If a message arrives or is already buffered.
     pub async fn expect_silence(&mut self, time: Duration) {
         if let Some(heard) = self.try_next(time).await {
-            panic!("{} was told {:?} where silence was expected", self.pid, heard.message);
+            panic!("{} received {:?} where silence was expected", self.pid, heard.message);
         }
     }
 

@@ -91,7 +91,7 @@ impl Sim {
     /// If the address is not `ip:port`.
     pub fn node(&self, address: &str) -> NodeSpec {
         let parsed = address.parse();
-        let address = parsed.unwrap_or_else(|_| panic!("{address} is no address for a node; write it as ip:port"));
+        let address = parsed.unwrap_or_else(|_| panic!("invalid node address {address}; write it as ip:port"));
         NodeSpec { sim: self.clone(), address, shape: Shape { role: Role::Anyone, options: Options::default() } }
     }
 
@@ -205,7 +205,7 @@ impl Sim {
     /// If the node is unknown or still running.
     pub async fn restart(&self, node: &Node) -> Node {
         let shape = self.0.nodes.lock().get(&node.address()).map(|placed| placed.shape);
-        let shape = shape.unwrap_or_else(|| panic!("{} is no node of this run", node.address()));
+        let shape = shape.unwrap_or_else(|| panic!("{} is not a node of this run", node.address()));
         NodeSpec { sim: self.clone(), address: node.address(), shape }.start().await
     }
 
@@ -235,7 +235,7 @@ impl Sim {
     /// If the node is not part of this run.
     pub fn disk(&self, node: &Node) -> DiskFaults {
         let disk = self.0.nodes.lock().get(&node.address()).map(|placed| placed.disk.clone());
-        let disk = disk.unwrap_or_else(|| panic!("{} is no node of this run", node.address()));
+        let disk = disk.unwrap_or_else(|| panic!("{} is not a node of this run", node.address()));
         DiskFaults { disk, faults: self.faults() }
     }
 

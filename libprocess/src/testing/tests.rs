@@ -135,7 +135,7 @@ fn everybody_waiting_for_somebody_is_told_with_who_waits() {
         node.ended(&stuck).await;
     });
     let failure = run.failure().unwrap();
-    assert!(failure.contains("nothing is ready and no timer is armed"), "{failure}");
+    assert!(failure.contains("no runnable actor and no timer"), "{failure}");
     assert!(failure.contains("stuck@10.0.0.1:5050"), "{failure}");
 }
 

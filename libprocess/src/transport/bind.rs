@@ -29,7 +29,7 @@ pub(crate) struct Bound {
 /// Binds both sockets to `ip:port`; port 0 takes one that is free for both.
 pub(crate) fn bind(text: &str, advertise: Option<SocketAddr>) -> io::Result<Bound> {
     let wanted: SocketAddr = text.parse().map_err(|_| {
-        let why = format!("`{text}` is not an address to bind to; write it as ip:port, for example 127.0.0.1:5050");
+        let why = format!("invalid bind address `{text}`; write it as ip:port, for example 127.0.0.1:5050");
         io::Error::new(io::ErrorKind::InvalidInput, why)
     })?;
     let (tcp, udp) = if wanted.port() == 0 { free(wanted)? } else { fixed(wanted)? };
@@ -65,7 +65,7 @@ fn cannot(kind: &str, purpose: &str, at: SocketAddr, error: &io::Error) -> io::E
             "{kind} port {port} of {ip}, needed for {purpose}, is in use; stop the program that uses it, or choose another port with --port"
         ),
         io::ErrorKind::AddrNotAvailable => {
-            format!("{ip} is no address of this machine; choose one of its own with --ip")
+            format!("{ip} is not an address of this machine; choose another with --ip")
         }
         io::ErrorKind::PermissionDenied => {
             format!("{kind} port {port} of {ip} may not be used by this user; choose one above 1023 with --port")
@@ -107,7 +107,7 @@ fn advertised(local: SocketAddr, advertise: Option<SocketAddr>) -> io::Result<So
             wanted.set_port(local.port());
         }
         if wanted.ip().is_unspecified() {
-            let why = format!("{} is no address that others can reach; name another with --advertise_ip", wanted.ip());
+            let why = format!("peers cannot reach the address {}; set another with --advertise_ip", wanted.ip());
             return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
         }
         return Ok(wanted);
@@ -116,10 +116,8 @@ fn advertised(local: SocketAddr, advertise: Option<SocketAddr>) -> io::Result<So
         return Ok(local);
     }
     let ip = outward(local.ip()).ok_or_else(|| {
-        let why = format!(
-            "bound to {}, this node does not know which of the machine's addresses others reach it at; name it with --advertise_ip",
-            local.ip()
-        );
+        let why =
+            format!("cannot determine which address to advertise when bound to {}; set it with --advertise_ip", local.ip());
         io::Error::new(io::ErrorKind::AddrNotAvailable, why)
     })?;
     Ok(SocketAddr::new(ip, local.port()))
@@ -185,6 +183,6 @@ mod tests {
             assert!(why.contains("127.0.0.1:5050"), "{why}");
         }
         let why = bind("192.0.2.1:0", None).err().unwrap().to_string();
-        assert!(why.contains("no address of this machine"), "{why}");
+        assert!(why.contains("not an address of this machine"), "{why}");
     }
 }

@@ -356,8 +356,8 @@ impl fmt::Display for FrameError {
         match self {
             FrameError::TooLong { kind, length } => write!(f, "a frame of kind {kind} is too long with {length} bytes"),
             FrameError::TooShort { kind, length } => write!(f, "a frame of kind {kind} is too short with {length} bytes"),
-            FrameError::Kind(kind) => write!(f, "there is no frame of kind {kind}"),
-            FrameError::Malformed => f.write_str("a control frame cannot be read"),
+            FrameError::Kind(kind) => write!(f, "unknown frame kind {kind}"),
+            FrameError::Malformed => f.write_str("malformed control frame"),
             FrameError::LongName => write!(f, "a name in a control frame is longer than {NAME_MAX} bytes"),
         }
     }

@@ -230,7 +230,7 @@ impl Inbox {
             reading.held_count += 1;
             reading.held.entry(after).or_default().push(end);
         } else {
-            return Err("too many ends wait for messages");
+            return Err("too many pending exit notices");
         }
         Ok(())
     }

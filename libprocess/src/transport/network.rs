@@ -213,7 +213,7 @@ impl Network {
         let before = self.renewing.lock().replace((agent, reply));
         drop(before);
         if !peer.target().ask_to_renew() {
-            return Err(io::Error::other(format!("no link to {agent}, or to one that renews certificates")));
+            return Err(io::Error::other(format!("{agent} is not connected or cannot renew certificates")));
         }
         let answer = session::within(core, RENEWAL, answer).await;
         let answer = answer.and_then(Result::ok).ok_or_else(|| io::Error::other(format!("{agent} does not answer")))?;
@@ -276,7 +276,7 @@ async fn accept(network: Arc<Network>) {
     while let Some(link) = network.carrier.accept().await {
         if network.greeting.fetch_add(1, Ordering::Relaxed) >= GREETING_MAX {
             network.greeting.fetch_sub(1, Ordering::Relaxed);
-            link.close("too many links wait for their hello");
+            link.close("too many pending handshakes");
             continue;
         }
         let greeted = network.clone();

@@ -154,7 +154,7 @@ impl Outbox {
                 if crowded {
                     tracing::warn!(
                         node = %to.node,
-                        "further pairs of actors wait: a large message there is not taken; `mesos top` shows whose queue stands"
+                        "new channels are blocked behind an unhandled large message; find the stuck receiver with `mesos top`"
                     );
                 }
             }
@@ -178,7 +178,7 @@ impl Outbox {
     pub(crate) fn control(&self, control: &Control) -> Result<Put, AskError> {
         let mut bytes = Vec::new();
         if !frame::put_control(&mut bytes, control) {
-            tracing::warn!("a control frame is too long to be sent, probably by the name of an actor");
+            tracing::warn!("control frame too long to send; an actor name is probably too long");
             return Err(AskError::TooLarge);
         }
         self.put(|out| {

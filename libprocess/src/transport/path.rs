@@ -45,7 +45,7 @@ fn encoded<R>(
         (Ok(()), Ok(ask)) if body.len() <= core.message_max() => Ok(ask),
         (Ok(()) | Err(CodecError::TooLarge), Ok(ask)) => fail(core, (ask, AskError::TooLarge)),
         (Err(CodecError::Malformed(why)), Ok(ask)) => {
-            tracing::warn!(%to, %why, "a message could not be written");
+            tracing::warn!(%to, %why, "cannot encode message");
             fail(core, (ask, AskError::NotUnderstood))
         }
     };

@@ -104,7 +104,7 @@ fn on_loopback(ip: IpAddr) -> bool {
 }
 
 fn crypto(error: impl std::fmt::Display) -> io::Error {
-    io::Error::other(format!("the encryption of QUIC cannot be set up: {error}"))
+    io::Error::other(format!("cannot configure TLS for QUIC: {error}"))
 }
 
 impl Quic {
@@ -142,7 +142,7 @@ impl Quic {
                 }
             })
         });
-        let endpoint = endpoint.await.map_err(|_| io::Error::other("the thread of QUIC did not start"))??;
+        let endpoint = endpoint.await.map_err(|_| io::Error::other("cannot start the QUIC thread"))??;
         Ok(Arc::new(Quic { worker, endpoint, shown, reader, accepted: Arc::new(tokio::sync::Mutex::new(accepted)) }))
     }
 
@@ -219,11 +219,11 @@ impl Listener {
                     match timeout(HANDSHAKE, listener.greet(incoming)).await {
                         Ok(Ok(link)) => {
                             if let Err(refused) = listener.links.try_send(link) {
-                                refused.into_inner().close("too many links wait to be taken");
+                                refused.into_inner().close("the accept queue is full");
                             }
                         }
                         Ok(Err(why)) => listener.refused(from, &why),
-                        Err(_) => listener.refused(from, "its handshake took too long"),
+                        Err(_) => listener.refused(from, "handshake timed out"),
                     }
                     listener.half_open.fetch_sub(1, Ordering::Relaxed);
                 });
@@ -252,16 +252,16 @@ impl Listener {
         while lanes.iter().any(Option::is_none) {
             let (send, mut receive) = connection.accept_bi().await.map_err(|error| broken(&error).why)?;
             let mut lane = [0];
-            receive.read_exact(&mut lane).await.map_err(|_| "a stream ended before it said its lane".to_owned())?;
+            receive.read_exact(&mut lane).await.map_err(|_| "stream closed before its lane header".to_owned())?;
             match lanes.get_mut(usize::from(lane[0])) {
                 Some(free) if free.is_none() => *free = Some((send, receive)),
                 _ => {
-                    connection.close(VarInt::from_u32(1), b"a stream of an unknown lane");
-                    return Err("it opened a stream of an unknown lane".to_owned());
+                    connection.close(VarInt::from_u32(1), b"unknown lane in stream header");
+                    return Err("unknown lane in stream header".to_owned());
                 }
             }
         }
-        let [Some(control), Some(bulk)] = lanes else { return Err("it opened too few streams".to_owned()) };
+        let [Some(control), Some(bulk)] = lanes else { return Err("peer opened too few streams".to_owned()) };
         Ok(QuicLink::over(connection, proof, control, bulk))
     }
 }
@@ -331,7 +331,7 @@ impl Carrier for Quic {
             };
             let late = async {
                 sleep(HANDSHAKE).await;
-                DialError::Unreachable("no answer in time".to_owned())
+                DialError::Unreachable("timed out".to_owned())
             };
             either(connect(connecting, reader), either(refused, late).map(Err)).await
         })
@@ -356,7 +356,7 @@ impl Carrier for Quic {
     fn shut_down(&self) -> Boxed<()> {
         let endpoint = self.endpoint.clone();
         Box::pin(async move {
-            endpoint.close(VarInt::from_u32(0), b"the node ends");
+            endpoint.close(VarInt::from_u32(0), b"the node is shutting down");
             endpoint.wait_idle().await;
         })
     }
@@ -434,10 +434,10 @@ fn broken(error: &ConnectionError) -> Broken {
         }
         (_, Some(45)) => denied("a certificate has expired, or the clocks of the two machines differ by more than a day"),
         (_, Some(_)) => denied("the two nodes belong to different clusters: their cluster keys differ"),
-        (ConnectionError::VersionMismatch, _) => denied("it speaks another version of QUIC"),
+        (ConnectionError::VersionMismatch, _) => denied("unsupported QUIC version"),
         (ConnectionError::ApplicationClosed(close), _) => Broken::new(String::from_utf8_lossy(&close.reason)),
-        (ConnectionError::TimedOut, _) => Broken::new("nothing was heard for too long"),
-        (ConnectionError::Reset, _) => Broken::new("the other side does not know the connection any more"),
+        (ConnectionError::TimedOut, _) => Broken::new("idle timeout"),
+        (ConnectionError::Reset, _) => Broken::new("connection reset by peer"),
         (error, _) => Broken::new(error.to_string()),
     }
 }
@@ -477,7 +477,7 @@ impl Link for QuicLink {
                 pieces[..n].iter().for_each(|piece| into.extend_from_slice(piece));
                 Poll::Ready(Ok(()))
             }
-            Poll::Ready(Ok(None)) => Poll::Ready(Err(Broken::new("the other side ended the link"))),
+            Poll::Ready(Ok(None)) => Poll::Ready(Err(Broken::new("connection closed by peer"))),
             Poll::Ready(Err(error)) => Poll::Ready(Err(read(&error))),
         }
     }

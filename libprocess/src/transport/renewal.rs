@@ -138,7 +138,7 @@ fn noted(weak: &Weak<NodeCore>, renewed: io::Result<Duration>) -> Option<Duratio
         }
         (Err(_), None) => None,
         (Err(error), Some(_)) => {
-            tracing::error!(%error, "the node's certificate is not renewed; it is tried again before it ends");
+            tracing::error!(%error, "cannot renew the node's certificate; will retry before it expires");
             None
         }
     }
@@ -148,7 +148,7 @@ fn noted(weak: &Weak<NodeCore>, renewed: io::Result<Duration>) -> Option<Duratio
 pub(crate) fn issue(core: &NodeCore, executor: &str) -> Option<Vec<u8>> {
     let issued = core.issuer.get()?.executor(executor, core.clock.since_epoch());
     let written = issued.and_then(|proof| proof.as_ref().map(ExecutorCredentials::to_bytes).transpose());
-    written.inspect_err(|error| tracing::error!(%executor, %error, "the executor's certificate is not renewed")).ok()?
+    written.inspect_err(|error| tracing::error!(%executor, %error, "cannot renew the executor's certificate")).ok()?
 }
 
 /// Waits that long without keeping the node alive; false if it is gone.

@@ -37,7 +37,7 @@ const READS: u32 = 8;
 const PROVES_ITSELF: Duration = Duration::from_millis(40);
 
 /// Why an executor is refused that took the port of a node which is gone.
-const IN_ITS_PLACE: &str = "an executor answers in the place of another node";
+const IN_ITS_PLACE: &str = "an executor replied on behalf of another node";
 
 /// Pause before a watch that ended without proof is set up again.
 const WATCH_AGAIN: Duration = Duration::from_secs(1);
@@ -240,14 +240,14 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
         }
         Frame::Control(control) => control,
         Frame::Data { .. } | Frame::WithContext { .. } | Frame::Part { .. } => {
-            return Err("a message came on the control lane".to_owned());
+            return Err("message on the control lane".to_owned());
         }
     };
     match control {
         Control::Undeliverable { ask, cause } => answered(peer, core, ask, Err(cause)),
         Control::Renew => {
             let run = at.link.proof().executor.clone();
-            peer.on_renew(core, run.ok_or("only an executor is given a certificate")?);
+            peer.on_renew(core, run.ok_or("only executors can request a certificate")?);
         }
         Control::Renewed { proof } => {
             if let Some(network) = peer.network() {
@@ -288,7 +288,7 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
         | Control::Forget { .. }
         | Control::Large { .. }
         | Control::LargeAnswer { .. } => {
-            return Err("a frame came out of place on the control lane".to_owned());
+            return Err("unexpected frame on the control lane".to_owned());
         }
     }
     Ok(())
@@ -338,7 +338,7 @@ pub(super) async fn hear(link: &Arc<dyn Link>, decoder: &mut Decoder) -> Result<
     loop {
         match decoder.next() {
             Ok(Some(Frame::Control(control))) => return Ok(control),
-            Ok(Some(_)) => return Err(Broken::new("no hello came first")),
+            Ok(Some(_)) => return Err(Broken::new("the first frame is not a hello")),
             Ok(None) => {}
             Err(error) => return Err(Broken::new(error.to_string())),
         }
@@ -376,7 +376,7 @@ async fn greet(
     network: &Network,
     purpose: Purpose,
 ) -> Result<(Arc<dyn Link>, Decoder, Greeted), DialError> {
-    let slow = || DialError::Unreachable("no answer in time".to_owned());
+    let slow = || DialError::Unreachable("timed out".to_owned());
     let dialled = within(core, HELLO, network.carrier.dial(peer.reach())).await;
     let link = dialled.unwrap_or_else(|| Err(slow()))?;
     if !peer.may_be(link.proof().role) {
@@ -384,8 +384,8 @@ async fn greet(
         return Err(DialError::Denied(IN_ITS_PLACE.to_owned()));
     }
     if purpose == Purpose::Carry && peer.is_linked() {
-        link.close("another link came first");
-        return Err(DialError::Unreachable("another link came first".to_owned()));
+        link.close("duplicate connection");
+        return Err(DialError::Unreachable("duplicate connection".to_owned()));
     }
     let mut decoder = Decoder::default();
     let number = core.engine.random().max(1);
@@ -402,17 +402,17 @@ async fn greet(
     };
     match heard {
         Ok(Control::Hello(theirs)) if !speaks(network.settings.versions, theirs.versions) => {
-            Err(denied("it speaks no version in common"))
+            Err(denied("no common protocol version"))
         }
         Ok(Control::Hello(theirs)) if !link.proof().admits(theirs.node) => {
-            Err(denied("it is not the node that its certificate names"))
+            Err(denied("peer address does not match its certificate"))
         }
         Ok(Control::Hello(theirs)) if theirs.link != number && purpose == Purpose::Carry => {
-            Err(denied("it answers another hello"))
+            Err(denied("mismatched hello reply"))
         }
         Ok(Control::Hello(theirs)) => Ok((link, decoder, Greeted::Hello(theirs, association.1))),
         Ok(Control::Goodbye { why, node }) => Ok((link, decoder, Greeted::Goodbye(why, node))),
-        Ok(_) => Err(denied("it says no hello")),
+        Ok(_) => Err(denied("peer sent no hello")),
         Err(broken) if broken.denied => Err(DialError::Denied(broken.why)),
         Err(broken) => Err(DialError::Unreachable(broken.why)),
     }
@@ -427,7 +427,7 @@ pub(crate) async fn dial(
 ) -> Result<(), DialError> {
     peer.dialling(Some(core.clock.now()));
     let greeted = within(core, most, greet(peer, core, network, Purpose::Carry)).await;
-    let greeted = greeted.unwrap_or_else(|| Err(DialError::Unreachable("no answer in time".to_owned())));
+    let greeted = greeted.unwrap_or_else(|| Err(DialError::Unreachable("timed out".to_owned())));
     peer.dialling(None);
     let (link, decoder, greeted) = match greeted {
         // Dialling began without a link: the one that is there now is newer than this reply.
@@ -448,14 +448,12 @@ pub(crate) async fn dial(
                 return Ok(());
             }
             Err(match why {
-                Goodbye::OtherLink => DialError::Unreachable("the other link stays".to_owned()),
-                Goodbye::Renamed => DialError::Denied("it does not answer to its own address".to_owned()),
+                Goodbye::OtherLink => DialError::Unreachable("duplicate connection".to_owned()),
+                Goodbye::Renamed => DialError::Denied("peer rejects its own address".to_owned()),
                 Goodbye::Renewed => DialError::Renewed,
-                Goodbye::Full => DialError::Unreachable("it has too many peers".to_owned()),
-                Goodbye::Version => DialError::Denied("it speaks no version in common".to_owned()),
-                Goodbye::Identity => {
-                    DialError::Denied("it does not believe that this node is what it calls itself".to_owned())
-                }
+                Goodbye::Full => DialError::Unreachable("peer has reached its connection limit".to_owned()),
+                Goodbye::Version => DialError::Denied("no common protocol version".to_owned()),
+                Goodbye::Identity => DialError::Denied("peer rejected this node's identity".to_owned()),
                 Goodbye::Ending => DialError::Refused,
             })
         }
@@ -464,7 +462,7 @@ pub(crate) async fn dial(
 
 /// It was found at an address that is another's now, or nobody's.
 fn moved() -> DialError {
-    DialError::Unreachable("it is not where it was found any more".to_owned())
+    DialError::Unreachable("peer has moved to another address".to_owned())
 }
 
 /// Another node answers where the peer was dialled. It is the one that was meant, and known by its own address from now on,
@@ -476,7 +474,7 @@ fn another(
     link: &Arc<dyn Link>,
     node: std::net::SocketAddr,
 ) -> Result<(), DialError> {
-    link.close("it is another node");
+    link.close("unexpected peer identity");
     if peer.is_linked() {
         return Ok(());
     }
@@ -484,7 +482,7 @@ fn another(
         return Err(moved());
     }
     if peer.was_linked() || node == core.address() || !link.proof().admits(node) {
-        return Err(DialError::Denied("it is not the node that it was taken for".to_owned()));
+        return Err(DialError::Denied("unexpected peer identity".to_owned()));
     }
     let other = network.peer(core, node);
     let other = other.ok_or_else(|| DialError::Unreachable("there are too many peers".to_owned()))?;
@@ -501,8 +499,8 @@ pub(crate) async fn accept(network: Arc<Network>, link: Arc<dyn Link>) {
     let heard = within(&core, HELLO, hear(&link, &mut decoder)).await;
     let theirs = match heard {
         Some(Ok(Control::Hello(theirs))) => theirs,
-        Some(Err(broken)) => return tracing::debug!(why = %broken, "a link broke before its hello"),
-        Some(Ok(_)) | None => return link.close("no hello came in time"),
+        Some(Err(broken)) => return tracing::debug!(why = %broken, "connection broken during handshake"),
+        Some(Ok(_)) | None => return link.close("handshake timed out"),
     };
     let why = match answer(&network, &core, &link, &theirs) {
         Ok(Some(peer)) => {
@@ -551,7 +549,7 @@ fn answer(
         return Ok(None);
     }
     if !link.proof().admits(theirs.node) || theirs.node == core.address() {
-        core.refusals.note(theirs.node, "a node claims an address that it did not prove");
+        core.refusals.note(theirs.node, "peer claims an unauthenticated address");
         return Err(Goodbye::Identity);
     }
     if theirs.to != core.address() {

@@ -132,7 +132,7 @@ impl SimNet {
             // Healed and cut again meanwhile, it is another cut, with a time of its own.
             let lasts = net.state.lock().cut.get(&pair(a, b)) == Some(&number);
             if lasts {
-                net.break_between(a, b, "nothing was heard for too long");
+                net.break_between(a, b, "idle timeout");
             }
         });
     }
@@ -193,7 +193,7 @@ impl SimNet {
         self.gone(node, Station::Killed);
         self.links_of(|link| link.a == node || link.b == node)
             .iter()
-            .for_each(|link| link.cut_off("the other side closed it"));
+            .for_each(|link| link.cut_off("connection closed by peer"));
     }
 
     /// The machine at that address went off: its links carry nothing, and nobody is told.
@@ -204,7 +204,7 @@ impl SimNet {
         let net = self.clone();
         Job::start(&self.worker, async move {
             net.world.sleep(IDLE_MAX).await;
-            links.iter().for_each(|link| link.cut_off("nothing was heard for too long"));
+            links.iter().for_each(|link| link.cut_off("idle timeout"));
         });
     }
 

@@ -136,7 +136,7 @@ impl Issuer {
 }
 
 fn failed(error: impl std::fmt::Display) -> io::Error {
-    io::Error::other(format!("no certificate could be made: {error}"))
+    io::Error::other(format!("cannot create a certificate: {error}"))
 }
 
 /// The cryptography of all that nodes prove and say.
@@ -217,21 +217,23 @@ impl IdentityReader {
         if !self.proves {
             return Ok(PeerIdentity { role: Role::Anyone, node: None, seen_at: None, executor: None });
         }
-        let certificate = certificate.ok_or("it shows no certificate")?;
+        let certificate = certificate.ok_or("peer presented no certificate")?;
         let (_, parsed) =
-            x509_parser::parse_x509_certificate(certificate).map_err(|_| "its certificate cannot be read".to_owned())?;
+            x509_parser::parse_x509_certificate(certificate).map_err(|_| "malformed peer certificate".to_owned())?;
         let says = parsed.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-        let (role, who) = says.and_then(|says| says.split_once(' ')).ok_or("its certificate names no role")?;
-        let role = Role::from_word(role).ok_or("its certificate names an unknown role")?;
+        let (role, who) = says.and_then(|says| says.split_once(' ')).ok_or("peer certificate has no role")?;
+        let role = Role::from_word(role).ok_or("peer certificate has an unknown role")?;
         let proof = if role == Role::Executor {
             // It chose its port after the certificate was made; it may claim only the address that it sends from.
             PeerIdentity { role, node: None, seen_at: Some(seen_at), executor: Some(who.into()) }
         } else {
-            let node = who.parse().map_err(|_| "its certificate names no address".to_owned())?;
+            let node = who.parse().map_err(|_| "peer certificate has no address".to_owned())?;
             PeerIdentity { role, node: Some(node), seen_at: None, executor: None }
         };
         match self.only {
-            Some(only) if proof.node != Some(only) => Err(format!("an executor talks to its own agent at {only} only")),
+            Some(only) if proof.node != Some(only) => {
+                Err(format!("an executor may connect only to its own agent at {only}"))
+            }
             _ => Ok(proof),
         }
     }
@@ -338,7 +340,7 @@ macro_rules! any_signature_of_its_key {
             _certificate: &CertificateDer<'_>,
             _signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, TlsError> {
-            Err(TlsError::General("only TLS 1.3 is spoken".to_owned()))
+            Err(TlsError::General("only TLS 1.3 is supported".to_owned()))
         }
 
         fn verify_tls13_signature(

@@ -47,7 +47,7 @@ fn a_taken_name_is_refused_and_a_freed_one_can_be_used_again_by_another_kind() {
         let a = puppet(&node, "a", &journal).await;
         let taken = node.spawn::<Puppet>("a", Script::new(&journal)).await.unwrap_err();
         assert_eq!(taken, SpawnError::NameTaken("a".into()));
-        assert_eq!(taken.to_string(), "the name a is held by another actor of this node");
+        assert_eq!(taken.to_string(), "the name a is taken by another actor on this node");
         a.tell(Do::Note(1)).unwrap();
         sim.settle().await;
         node.stop(&a, secs(1)).await;

@@ -415,7 +415,7 @@ fn failures_go_upward_to_the_node_which_ends_in_order() {
             sim.settle().await;
         }
         let Err(Exit::Failed(why)) = node.until_ended().await else { panic!("it must end with the failure") };
-        assert!(why.starts_with("inner ended 2 times within 60s, at last: failed: x ended 1 times within"), "{why}");
+        assert!(why.starts_with("inner ended 2 times within 60s, last reason: failed: x ended 1 times within"), "{why}");
         let lines = journal.lines();
         assert_eq!(lines[lines.len() - 2..], ["a stop: shutdown", "other stop: shutdown"]);
         assert_eq!(node.actors(), 0);

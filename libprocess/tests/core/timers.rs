@@ -163,6 +163,6 @@ fn a_request_ends_in_its_time_out_or_in_the_reason_why_not() {
         sim.settle().await;
         a.tell(Do::Request(slow, secs(2))).unwrap();
         sim.settle().await;
-        assert_eq!(journal.of("a"), ["start", "got: no answer came in time", "got: there is no such actor"]);
+        assert_eq!(journal.of("a"), ["start", "got: the request timed out", "got: there is no such actor"]);
     });
 }

@@ -17,7 +17,7 @@ pub enum CodecError {
     #[error("the value is larger than {LIMIT} bytes")]
     TooLarge,
     /// The input is truncated, has trailing bytes, or has an unknown variant.
-    #[error("the bytes are not understood: {0}")]
+    #[error("malformed data: {0}")]
     Malformed(String),
 }
 
@@ -94,7 +94,7 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, CodecError> {
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     // A type may read itself by code of its own, and whoever reads serves others too.
     let read = catch_unwind(|| options().deserialize(bytes).map_err(|error| reason(*error)));
-    read.unwrap_or_else(|_| Err(CodecError::Malformed("reading it panicked".to_owned())))
+    read.unwrap_or_else(|_| Err(CodecError::Malformed("the decoder panicked".to_owned())))
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ impl<M> fmt::Debug for TellError<M> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum AskError {
     /// No reply came in time.
-    #[error("no answer came in time")]
+    #[error("the request timed out")]
     TimedOut,
     /// No actor has this name, or the pinned incarnation has exited.
     #[error("there is no such actor")]
@@ -83,7 +83,7 @@ pub enum AskError {
     #[error("the actor failed while it handled the message")]
     HandlerFailed,
     /// The actor dropped the request without a reply.
-    #[error("the actor dropped the question without an answer")]
+    #[error("the actor dropped the request without replying")]
     Unanswered,
     /// The mailbox or the table of pending requests is full.
     #[error("the mailbox is full")]

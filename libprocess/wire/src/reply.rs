@@ -265,7 +265,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Serialize for Reply<T> {
                 token
             }
             Some(Port::Far(far)) => far.asked.token,
-            None => return Err(S::Error::custom("a reply can be sent away only once")),
+            None => return Err(S::Error::custom("a reply can be serialised only once")),
         };
         token.serialize(serializer)
     }

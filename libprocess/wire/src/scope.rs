@@ -101,7 +101,7 @@ pub fn enter_scope(scope: &Weak<dyn Scope>) {
 pub(crate) fn current() -> Result<Arc<dyn Scope>, &'static str> {
     SCOPE
         .with_borrow(|held| held.as_ref().and_then(Weak::upgrade))
-        .ok_or("a pid or a reply can be read and written only by a running node")
+        .ok_or("a pid or a reply can be encoded and decoded only by a running node")
 }
 
 /// The node that sends a request away, and what names the request.

@@ -31,7 +31,7 @@ pub enum InvalidConstraints {
     #[error("group {0} of the offer constraints is empty; add a constraint or leave the group out")]
     EmptyGroup(usize),
     /// A regular expression cannot be read.
-    #[error("the regular expression {text:?} cannot be read: {why}")]
+    #[error("invalid regular expression {text:?}: {why}")]
     Pattern {
         /// The expression.
         text: String,

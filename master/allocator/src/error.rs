@@ -8,21 +8,19 @@ use mesos_protocol::values::Scalar;
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
     /// The framework is already there.
-    #[error("framework {0} was added before; remove it first, or update it instead")]
+    #[error("framework {0} already exists; remove it first, or update it instead")]
     FrameworkExists(FrameworkId),
     /// No such framework was added.
     #[error("framework {0} is not known to the allocator; add it first")]
     FrameworkUnknown(FrameworkId),
     /// The agent is already there.
-    #[error("agent {0} was added before; remove it first, or update it instead")]
+    #[error("agent {0} already exists; remove it first, or update it instead")]
     AgentExists(AgentId),
     /// No such agent was added.
     #[error("agent {0} is not known to the allocator; add it first")]
     AgentUnknown(AgentId),
     /// Resources that should be held lack the role they were offered to.
-    #[error(
-        "{resources} cannot be told to be anyone's, because part of it is not allocated to a role; allocate it to the role of its offer"
-    )]
+    #[error("part of {resources} is not allocated to a role; allocate it to the role of its offer")]
     RoleMissing {
         /// The resources in question.
         resources: Box<Resources>,
@@ -52,7 +50,7 @@ pub enum Error {
         free: Box<Resources>,
     },
     /// A weight is not a positive number.
-    #[error("the weight {weight} of role {role} is not a number above 0; give one such as 2.5")]
+    #[error("the weight {weight} of role {role} must be a positive number, such as 2.5")]
     InvalidWeight {
         /// The role's path.
         role: String,
@@ -60,10 +58,10 @@ pub enum Error {
         weight: f64,
     },
     /// Quota can only be set for top-level roles.
-    #[error("role {0} lies below another one, and quota counts for top-level roles only; set it there")]
+    #[error("cannot set quota for the nested role {0}; set it on the top-level role")]
     QuotaForNestedRole(String),
     /// A guarantee or limit is greater than any can be.
-    #[error("role {role} would have a quota of {resource}:{amount}, but {resource}:{most} is the most there can be")]
+    #[error("the quota {resource}:{amount} of role {role} exceeds the maximum of {resource}:{most}")]
     QuotaTooLarge {
         /// The role.
         role: String,
@@ -118,7 +116,8 @@ pub enum Error {
     },
     /// A conversion would change how much the agent has of something instead of what it is.
     #[error(
-        "turning {consumed} into {converted} on agent {agent} would change how much there is; a conversion may only change what it is, or remove it"
+        "converting {consumed} to {converted} on agent {agent} changes the quantity; a conversion must preserve or \
+         remove resources"
     )]
     QuantityChanged {
         /// On which agent.

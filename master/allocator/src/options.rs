@@ -115,7 +115,7 @@ fn parse_set(text: &str) -> Result<ResourceQuantities, InvalidMinimum> {
 
 /// A part of a minimum that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{part:?} is not a least amount of a resource; write name and number, such as \"cpus:0.01|mem:32\"")]
+#[error("invalid resource minimum {part:?}; write name and number, such as \"cpus:0.01|mem:32\"")]
 pub struct InvalidMinimum {
     /// The part.
     pub part: String,

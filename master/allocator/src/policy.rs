@@ -80,7 +80,7 @@ pub enum Refused {
     #[error("there is no allocator {0:?}; choose hierarchical or strict_priority")]
     Unknown(String),
     /// The policy of this name knows no priorities.
-    #[error("the allocator {0:?} knows no priorities; leave them out, or choose strict_priority")]
+    #[error("the allocator {0:?} does not support priorities; leave them out, or choose strict_priority")]
     Priorities(String),
 }
 

@@ -134,7 +134,7 @@ fn constraints_that_cannot_be_used_refuse_the_subscription() {
         let stage = Stage::new(&sim, flags()).await;
         let elsewhere = OfferConstraints { roles: [(Role::new("other").unwrap(), Vec::new())].into() };
         for (constraints, part) in [
-            (on_hosts("db-["), "cannot be read"),
+            (on_hosts("db-["), "invalid regular expression"),
             (on_hosts("(a{100}){100}"), "needs more than"),
             (Box::new(elsewhere), "not one of its roles"),
             (Box::new(OfferConstraints::none().with(Role::any(), Vec::new())), "no group"),
@@ -172,7 +172,7 @@ fn a_new_description_counts_as_a_whole_or_not_at_all() {
             (first.clone().user("root"), &[][..], none(), "user of a framework cannot be changed"),
             (first.clone().principal("q"), &[], none(), "principal of a framework cannot be changed"),
             (first.clone(), &["other"], none(), "not one of its roles"),
-            (first.clone(), &[], on_hosts("["), "cannot be read"),
+            (first.clone(), &[], on_hosts("["), "invalid regular expression"),
         ] {
             shop.say(update(&info, suppressed, constraints)).await;
             let (call, why) = shop.next("Refused", refused).await;

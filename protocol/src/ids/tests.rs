@@ -14,7 +14,7 @@ fn ids_that_cannot_be_part_of_a_path_are_refused() {
 #[test]
 fn the_error_names_the_kind_the_text_and_the_rule() {
     let error = TaskId::new("a/b").unwrap_err();
-    assert_eq!(error.to_string(), "the task id \"a/b\" holds the character '/', which ids may not hold; leave it out");
+    assert_eq!(error.to_string(), "the task id \"a/b\" contains the forbidden character '/'; remove it");
 }
 
 #[test]

@@ -412,8 +412,8 @@ impl fmt::Debug for Resources {
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.available {
-            Some(available) => write!(f, "{} was wanted, but there is only {available}", self.wanted),
-            None => write!(f, "{} was wanted, but there is none", self.wanted),
+            Some(available) => write!(f, "{} was requested, but only {available} is available", self.wanted),
+            None => write!(f, "{} was requested, but none is available", self.wanted),
         }
     }
 }

@@ -19,10 +19,10 @@ pub struct Conversion {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Unconvertible {
     /// What it does is known only when the agent or a provider has done it, or it changes no resources.
-    #[error("what {0} does to resources is not known before it is done")]
+    #[error("the result of {0} is not known until it completes")]
     NotKnownBefore(&'static str),
     /// One of its resources is not what the operation needs.
-    #[error("{operation} cannot work on {resource}: {why}")]
+    #[error("cannot apply {operation} to {resource}: {why}")]
     Unsuited {
         /// The operation.
         operation: &'static str,
@@ -99,7 +99,7 @@ impl Operation {
     fn shrink(&self, volume: &Resource, subtract: Scalar) -> Result<Conversion, Unconvertible> {
         let size = self.resizable(volume)?;
         if !subtract.is_positive() || subtract >= size {
-            return Err(self.unsuited(volume, "it can give up more than nothing and less than its size"));
+            return Err(self.unsuited(volume, "the amount to subtract must be positive and less than its size"));
         }
         let shrunk = volume.clone().with_amount(Amount::Scalar(size - subtract)).map_err(Unconvertible::Invalid)?;
         let freed = without_persistence(volume)

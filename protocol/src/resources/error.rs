@@ -144,7 +144,7 @@ impl fmt::Display for Rule {
             Rule::Scalar(error) => fmt::Display::fmt(error, f),
             Rule::Range(error) => fmt::Display::fmt(error, f),
             Rule::OverlappingRanges(number) => {
-                write!(f, "two of its ranges hold the number {number}")
+                write!(f, "two of its ranges overlap at {number}")
             }
             Rule::DuplicateItem(item) => write!(f, "the item {item:?} is listed twice"),
             Rule::KindAndValue(kind, field) => {
@@ -169,7 +169,7 @@ impl fmt::Display for Rule {
             Rule::NotRefining { above, below } => {
                 write!(f, "a reservation on top of one for {above} must be for a role below {above}, and {below} is not")
             }
-            Rule::NotReserved => write!(f, "it has no reservation that could be taken away"),
+            Rule::NotReserved => write!(f, "it has no reservation to remove"),
             Rule::ReservationFormats(what) => write!(f, "its old and new reservation fields contradict each other: {what}"),
             Rule::Refined => write!(f, "its refined reservation cannot be written in the old format"),
             Rule::DiskInfoOn => write!(f, "only the resource named disk may have disk information"),

@@ -62,10 +62,10 @@ fn a_shortage_names_the_first_resource_that_does_not_suffice_and_changes_nothing
     let mut have = parse("cpus:1;mem:10;ports:[1-3]");
     let before = have.clone();
     let shortage = have.subtract(&parse("cpus:0.5;mem:11;ports:[9-9]")).unwrap_err();
-    assert_eq!(shortage.to_string(), "mem:11 was wanted, but there is only 10");
+    assert_eq!(shortage.to_string(), "mem:11 was requested, but only 10 is available");
     assert_eq!(have, before);
     let shortage = have.subtract(&parse("gpus:1")).unwrap_err();
-    assert_eq!(shortage.to_string(), "gpus:1 was wanted, but there is none");
+    assert_eq!(shortage.to_string(), "gpus:1 was requested, but none is available");
     have.subtract_what_is_there(&parse("cpus:0.5;mem:11;ports:[3-9];gpus:1"));
     assert_eq!(have, parse("cpus:0.5;ports:[1-2]"));
 }
@@ -287,9 +287,9 @@ fn what_a_peer_sends_is_checked_merged_and_put_in_order() {
     assert_eq!(serde_json::from_str::<Resources>(sent).unwrap(), parse("cpus:2;mem:5"));
     for (wrong, why) in [
         (r#"{"name": "", "amount": {"Scalar": 1}, "allocated": null, "traits": null}"#, "no name"),
-        (r#"{"name": "cpus", "amount": {"Scalar": -1}, "allocated": null, "traits": null}"#, "less than nothing"),
+        (r#"{"name": "cpus", "amount": {"Scalar": -1}, "allocated": null, "traits": null}"#, "negative"),
         (r#"{"name": "cpus", "amount": {"Ranges": [[3, 1]]}, "allocated": null, "traits": null}"#, "ends before it begins"),
-        (r#"{"name": "cpus", "amount": {"Scalar": 1}, "allocated": "a b", "traits": null}"#, "may not hold"),
+        (r#"{"name": "cpus", "amount": {"Scalar": 1}, "allocated": "a b", "traits": null}"#, "forbidden character"),
         (
             r#"{"name": "disk", "amount": {"Scalar": 1}, "allocated": null, "traits": {"provider": null, "reservations": [], "disk": null, "revocable": false, "shared": true}}"#,
             "only persistent volumes",

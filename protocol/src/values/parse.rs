@@ -146,7 +146,7 @@ impl fmt::Display for ValueRule {
         match self {
             ValueRule::Empty => write!(f, "there is no value; write a number, [begin-end] or {{item,item}}"),
             ValueRule::Unpaired => write!(f, "its brackets do not pair up"),
-            ValueRule::Misplaced(c) => write!(f, "{c:?} may stand only at the beginning"),
+            ValueRule::Misplaced(c) => write!(f, "{c:?} is allowed only at the beginning"),
             ValueRule::NotARange => write!(f, "its ranges are not pairs of whole numbers such as [31000-32000,33000-33010]"),
             ValueRule::Backward(error) => fmt::Display::fmt(error, f),
             ValueRule::Twice(item) => write!(f, "the item {item:?} is listed twice"),

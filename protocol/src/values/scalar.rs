@@ -198,8 +198,8 @@ impl fmt::Display for InvalidScalar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             InvalidScalar::OutOfRange(number) if number.is_nan() => write!(f, "it is not a number"),
-            InvalidScalar::OutOfRange(number) => write!(f, "{number} is more than can be counted"),
-            InvalidScalar::Negative(number) => write!(f, "{number} is less than nothing"),
+            InvalidScalar::OutOfRange(number) => write!(f, "{number} is out of range"),
+            InvalidScalar::Negative(number) => write!(f, "{number} is negative"),
             InvalidScalar::TooSmall(number) => write!(f, "{number} is less than a thousandth; write 0 or at least 0.001"),
         }
     }

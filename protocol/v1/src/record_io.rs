@@ -41,14 +41,14 @@ impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotALength(byte) => {
-                write!(f, "the stream is not RecordIO: {:?} stands in the length of a record", char::from(*byte))
+                write!(f, "the stream is not RecordIO: unexpected {:?} in a record length", char::from(*byte))
             }
             Self::Empty => write!(f, "the stream is not RecordIO: a record has the length 0"),
             Self::TooLong { length: Some(length), limit } => {
                 write!(f, "a record of {length} bytes is longer than the limit of {limit} bytes")
             }
             Self::TooLong { length: None, limit } => {
-                write!(f, "a record is longer than can be counted, the limit is {limit} bytes")
+                write!(f, "a record length overflows; the limit is {limit} bytes")
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::{Attribute, Resource, TaskInfo, Value};
 pub(crate) fn resource(resource: &Resource) -> Result<(), Error> {
     let kind = resource.r#type;
     if kind == Some(Type::Text) {
-        return Err(Error::new("is TEXT, which no resource can be").within("type"));
+        return Err(Error::new("is TEXT, which is not a valid resource type").within("type"));
     }
     members(kind, &resource.scalar, &resource.ranges, &resource.set, &None)?;
     let others = [
@@ -21,7 +21,7 @@ pub(crate) fn resource(resource: &Resource) -> Result<(), Error> {
         (resource.set.is_some(), Type::Set, "set"),
     ];
     if let Some((_, _, name)) = others.into_iter().find(|(present, own, _)| *present && kind != Some(*own)) {
-        return Err(Error::new("is set although the type is another").within(name));
+        return Err(Error::new("does not match the type").within(name));
     }
     match &resource.scalar {
         Some(scalar) => quantity(scalar).map_err(|error| error.within("scalar")),

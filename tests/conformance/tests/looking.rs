@@ -171,10 +171,10 @@ fn an_operator_suspends_an_actor_and_lets_it_go_on_and_the_log_says_who() {
     assert!(ended.stdout.lines().any(|line| line.contains("allocator#") && line.ends_with("shutdown")), "{}", ended.stdout);
     let nobody = room.run(&["actor", "suspend", "nobody", "--master", &address], SOON);
     assert_eq!(nobody.status, 1);
-    assert!(nobody.stderr.contains("no actor of this node holds the name nobody"), "{}", nobody.stderr);
+    assert!(nobody.stderr.contains("no actor named nobody on this node"), "{}", nobody.stderr);
     let log = local.stderr();
     for act in ["suspend", "resume", "log level debug", "stop"] {
-        let noted = |line: &&str| line.contains("an operator acted") && line.contains(act) && line.contains("operator at");
+        let noted = |line: &&str| line.contains("operator action") && line.contains(act) && line.contains("operator at");
         assert!(log.lines().any(|line| noted(&line)), "{act} is not in the log: {log}");
     }
 }
@@ -206,7 +206,7 @@ fn all_nodes_are_seen_while_the_master_stands_still_and_a_life_means_no_other() 
     let (_local, address) = room.local(1, &[]);
     let former = room.run(&["actor", "stop", &format!("master@{address}#0000000000000001-3")], SOON);
     assert_eq!(former.status, 1);
-    let life = former.stderr.split_once("is in its life ").and_then(|(_, rest)| rest.split_once(',')).unwrap().0;
+    let life = former.stderr.split_once("is incarnation ").and_then(|(_, rest)| rest.split_once(',')).unwrap().0;
     assert_eq!(room.run(&["actor", "suspend", &format!("master@{address}#{life}")], SOON).status, 0);
     let top = room.json(&["top", "--master", &address]).unwrap();
     let state = |id: &str| top["actors"].as_array().unwrap().iter().find(|actor| actor["id"] == id).map(|it| &it["state"]);

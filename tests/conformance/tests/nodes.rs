@@ -97,5 +97,9 @@ fn daemons_join_through_the_name_of_a_host_and_say_what_is_no_node() {
 
     let ended = room.run(&["master", "--ip=127.0.0.1", "--port=0", "--join=localhost"], SOON);
     assert_eq!(ended.status, 2, "{}", ended.stderr);
-    assert!(ended.stderr.contains("\"localhost\" names no node") && ended.stderr.contains("HOST:PORT"), "{}", ended.stderr);
+    assert!(
+        ended.stderr.contains("invalid node address \"localhost\"") && ended.stderr.contains("HOST:PORT"),
+        "{}",
+        ended.stderr
+    );
 }

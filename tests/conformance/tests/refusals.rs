@@ -209,7 +209,7 @@ fn agent_without_a_master_keeps_trying_and_says_so() {
     assert!(agent.stderr().contains(&nobody), "{}", agent.stderr());
     let tries = |agent: &mut Program| agent.stderr().matches("still trying").count();
     agent.wait_until("it goes on", SOON, |agent| tries(agent) >= 2);
-    assert_eq!(agent.stderr().matches("a node is lost").count(), 1, "told once, however often it tries: {}", agent.stderr());
+    assert_eq!(agent.stderr().matches("node lost").count(), 1, "told once, however often it tries: {}", agent.stderr());
     assert!(agent.runs(), "{}", agent.stderr());
     let (_master, address) = room.master_at(port);
     let known =

@@ -44,7 +44,7 @@ fn actors_that_their_node_needs_are_neither_suspended_nor_stopped() {
             let request = Request { method: "POST".into(), ..Request::get(&format!("/operate/{act}/{name}")) };
             sim.test_node().fetch(node.address(), request, secs(5)).await.unwrap()
         };
-        let needed = [("http", "operators come through the actor http"), ("journal", "durable actors write through")];
+        let needed = [("http", "the actor http serves operator requests"), ("journal", "durable actors write through")];
         for (name, expected) in needed {
             for act in ["suspend", "stop"] {
                 let refused = far(act, name).await;

@@ -100,7 +100,7 @@ impl Membership {
             let key = EntryKey { kind: Kind::Name, key: name.clone(), actor: claim.actor.name.clone() };
             let counter = claim.actor.life.map_or(0, |life| life.counter);
             let lost = self.locals.get_mut(&counter).and_then(|local| local.lost.remove(name));
-            tracing::info!(%name, loser = %claim.actor, holder = %first.actor, "two held a name of the cluster; the older one keeps it");
+            tracing::info!(%name, loser = %claim.actor, holder = %first.actor, "name conflict; the older holder wins");
             self.take_out(&key, ctx);
             if let Some(number) = lost {
                 self.watches.tell(number, Update::Lost { name: name.clone(), to: first.actor.clone() });

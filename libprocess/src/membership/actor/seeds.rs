@@ -83,7 +83,7 @@ impl Membership {
                 let why = error.to_string();
                 // Once for each reason: it is tried every few seconds.
                 if looked.failed.as_ref() != Some(&why) {
-                    tracing::warn!(%seed, why, "a node to join through is not found; it is looked up again");
+                    tracing::warn!(%seed, why, "cannot resolve seed node; will retry");
                     looked.failed = Some(why);
                 }
             }

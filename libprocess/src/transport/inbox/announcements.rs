@@ -31,7 +31,7 @@ impl Announcements {
         }
         let may_follow = before.is_none_or(|before| before.admitted.is_some());
         if !may_follow || self.later.len() >= CHANNELS_MAX || self.later.insert(channel, bytes).is_some() {
-            return Err(Unexpected("it wants to send more than one oversized message at once on a channel"));
+            return Err(Unexpected("more than one oversized message announced on a channel"));
         }
         Ok(false)
     }
@@ -50,7 +50,7 @@ impl Announcements {
     /// An oversized message begins: the id under which it was admitted. The next one needs another.
     pub(super) fn begin(&mut self, channel: u32, bytes: u64) -> Result<u64, Unexpected> {
         let announced = self.announced.remove(&channel).filter(|announced| bytes <= announced.bytes);
-        announced.and_then(|announced| announced.admitted).ok_or(Unexpected("an oversized message came unadmitted"))
+        announced.and_then(|announced| announced.admitted).ok_or(Unexpected("oversized message sent without admission"))
     }
 
     /// True if a message is to come on a channel below that number.

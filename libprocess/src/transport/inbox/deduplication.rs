@@ -20,7 +20,7 @@ pub(super) struct Deduplicator {
 impl Deduplicator {
     pub(super) fn begin(&mut self, number: u64) -> Result<(), Unexpected> {
         if number > self.position {
-            return Err(Unexpected("frames are missing that were sent before"));
+            return Err(Unexpected("gap in the frame sequence"));
         }
         self.cursor = number;
         self.begun = true;
@@ -31,7 +31,7 @@ impl Deduplicator {
     #[inline]
     pub(super) fn is_new(&mut self, bytes: usize) -> Result<bool, Unexpected> {
         if !self.begun {
-            return Err(Unexpected("the link did not say with which frame it begins"));
+            return Err(Unexpected("missing initial frame number"));
         }
         let number = self.cursor;
         self.cursor += 1;

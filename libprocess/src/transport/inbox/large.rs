@@ -111,12 +111,12 @@ impl Reading {
             What::Message { .. } => true,
             What::Answer { question, life } => *life == core.life && core.pending.is_asked(*question),
         };
-        let bytes = usize::try_from(bytes).map_err(|_| Unexpected("a message is too large for any machine"))?;
+        let bytes = usize::try_from(bytes).map_err(|_| Unexpected("message size is out of range"))?;
         let dropped = bytes > core.message_max() || !is_wanted;
         if self.assemblies.begin(part, what, bytes, dropped) {
             return Ok(());
         }
-        Err(Unexpected("too many large messages came at once"))
+        Err(Unexpected("too many concurrent large messages"))
     }
 
     pub(super) fn on_part(
@@ -129,7 +129,7 @@ impl Reading {
         if !self.counting.is_new(body.len())? {
             return Ok(());
         }
-        let whole = self.assemblies.part(part, body).map_err(|()| Unexpected("a part came that belongs to nothing"))?;
+        let whole = self.assemblies.part(part, body).map_err(|()| Unexpected("fragment of an unknown message"))?;
         match whole {
             Some(Whole { what: What::Message { channel, number, ask, msg_context, admitted }, bytes, body }) => {
                 self.on_whole(peer, core, (channel, number), (ask, msg_context), (bytes, body), admitted)

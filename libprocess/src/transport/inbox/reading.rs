@@ -125,13 +125,13 @@ impl Reading {
                 self.counting.begin(number)
             }
             Frame::Control(Control::Forget { below }) => self.close_below(peer, core, below),
-            _ => Err(Unexpected("a frame of the control lane came on the bulk lane")),
+            _ => Err(Unexpected("control frame on the bulk lane")),
         }
     }
 
     fn close_below(&mut self, peer: &Arc<Peer>, core: &Arc<NodeCore>, below: u32) -> Result<(), Unexpected> {
         if peer.inbox.announcements.lock().any_below(below) {
-            return Err(Unexpected("a channel was closed on which an oversized message is to come"));
+            return Err(Unexpected("channel closed with an oversized message pending"));
         }
         // What came on them counts before it is said what the next ones lack.
         self.settle(peer, core)?;
@@ -170,7 +170,7 @@ impl Reading {
             return Ok(());
         };
         if at > self.channels.len() || at >= CHANNELS_MAX {
-            return Err(Unexpected("a channel was opened out of turn, or too many are open"));
+            return Err(Unexpected("channel opened out of sequence, or too many channels"));
         }
         let name: Name = to.into();
         let receiver = self.receiver(&name, &peer.inbox.budget);
@@ -259,9 +259,9 @@ impl Reading {
     pub(super) fn arrived(&mut self, (channel, number): (u32, u64), cost: usize) -> Result<&mut Open, Unexpected> {
         self.fresh += 1;
         let at = channel.wrapping_sub(self.channels_from) as usize;
-        let open = self.channels.get_mut(at).ok_or(Unexpected("a message came on a channel that is not open"))?;
+        let open = self.channels.get_mut(at).ok_or(Unexpected("message on a channel that is not open"))?;
         if open.next != number {
-            return Err(Unexpected("a message came out of turn"));
+            return Err(Unexpected("message out of sequence"));
         }
         open.next += 1;
         if open.touched == 0 {
@@ -284,7 +284,7 @@ impl Reading {
             }
             let mut account = channel.receiver.account.lock();
             if !account.came(count, bytes) {
-                return Err(Unexpected("it sends more than it was given credit for"));
+                return Err(Unexpected("peer exceeded its flow-control credit"));
             }
             let worth = account.is_worth_looking();
             drop(account);
@@ -310,5 +310,5 @@ impl Reading {
 
 /// What a frame says that its message carries, and how many bytes that took.
 pub(super) fn msg_context(bytes: &[u8], core: &NodeCore) -> Result<(MessageContext, usize), Unexpected> {
-    MessageContext::decode(bytes, core.clock.now()).ok_or(Unexpected("what a message carries cannot be read"))
+    MessageContext::decode(bytes, core.clock.now()).ok_or(Unexpected("malformed message context"))
 }

@@ -50,7 +50,7 @@ impl Outbox {
         let mut writing = self.writing.lock();
         loop {
             if writing.link != number {
-                return Poll::Ready(Broken::new("another link took its place"));
+                return Poll::Ready(Broken::new("replaced by another connection"));
             }
             self.refill(&mut writing);
             let mut wrote = false;

@@ -90,7 +90,7 @@ pub(super) async fn keep(peer: Arc<Peer>) {
                 }
                 Err(DialError::Renewed) => peer.lost(&core, Loss::Renewed),
                 Err(DialError::Unreachable(why)) => {
-                    tracing::debug!(peer = %peer.address, %why, "not reached");
+                    tracing::debug!(peer = %peer.address, %why, "cannot reach peer");
                     // Spread over half of the pause, so that many nodes do not come back at one instant.
                     let spread = (pause / 2).mul_f64((core.engine.random() >> 11) as f64 / (1u64 << 53) as f64);
                     // No pause outlasts the silence that is allowed.

@@ -69,7 +69,7 @@ impl Peer {
         self.inbox.link_up(hello.link, link.proof(), hello.life);
         let mut state = self.state.lock();
         if state.ended || state.mine != said {
-            let why = if state.ended { "the node ends" } else { "the association was given up meanwhile" };
+            let why = if state.ended { "the node is shutting down" } else { "the association has ended" };
             drop(state);
             link.close(why);
             return self.ring();
@@ -88,7 +88,7 @@ impl Peer {
         let old = state.session.replace(session);
         drop(state);
         if let Some(old) = old {
-            old.end("another link took its place");
+            old.end("replaced by another connection");
         }
         tracing::debug!(peer = %self.address, dialled, "linked");
         self.ring();
@@ -104,7 +104,7 @@ impl Peer {
         state.since = Some(self.heard());
         self.outbox.link_down();
         drop(state);
-        tracing::debug!(peer = %self.address, why = %broken, "a link broke");
+        tracing::debug!(peer = %self.address, why = %broken, "connection broken");
         if let Some(session) = session {
             session.end(&broken.why);
         }

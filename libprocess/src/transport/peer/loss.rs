@@ -65,13 +65,13 @@ impl Peer {
         let unconfirmed = why.of_messages().map_or(0, |why| unconfirmed.note(&core.dead_letters, self.address, &why));
         self.inbox.lost.fetch_add(unconfirmed, Ordering::Relaxed);
         if let Some(session) = session {
-            session.end(if why == Loss::Ended { BYE_HEARD } else { "the peer was given up" });
+            session.end(if why == Loss::Ended { BYE_HEARD } else { "the peer was lost" });
         }
         if !matches!(why, Loss::Closing | Loss::Parted) && (known.is_some() || unconfirmed > 0) {
             // Whoever goes on to write to a node that is gone loses it with every message anew.
             match std::mem::replace(&mut self.state.lock().missed, true) {
-                false => tracing::info!(peer = %self.address, ?why, unconfirmed, "a node is lost"),
-                true => tracing::debug!(peer = %self.address, ?why, unconfirmed, "a node is still lost"),
+                false => tracing::info!(peer = %self.address, ?why, unconfirmed, "node lost"),
+                true => tracing::debug!(peer = %self.address, ?why, unconfirmed, "node still unreachable"),
             }
         }
         let cause = if why == Loss::Denied { AskError::Refused } else { AskError::ConnectionLost };
@@ -118,7 +118,7 @@ impl Peer {
             other.watch(key, target, watcher);
         }
         drop(held);
-        let why = format!("its node calls itself {}: use that address, or `Node::connect`, which finds it", other.address);
+        let why = format!("the node advertises {}: use that address, or `Node::connect`, which resolves it", other.address);
         self.outbox.reset().note(&core.dead_letters, self.address, &Exit::failed(why));
         let scope = core.scope();
         libprocess_wire::with_scope(&scope, || core.pending.lost(self.address, AskError::ConnectionLost));

@@ -154,7 +154,7 @@ impl Peer {
             return refuse(Exit::NoSuchActor);
         }
         if !room {
-            return refuse(Exit::failed("its node watches too many actors of this one"));
+            return refuse(Exit::failed("too many monitors from this peer"));
         }
         let slot = core.registry.get(name);
         // An incarnation whose children still end is not over: its reason is told then.

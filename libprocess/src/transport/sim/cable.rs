@@ -193,7 +193,7 @@ impl Link for End {
                 return Poll::Ready(Ok(()));
             }
             Some((due, _)) if passes => pipe.armed = Some(self.worker().arm(*due, Fire::Wake(cx.waker().clone()))),
-            None if pipe.finished => return Poll::Ready(Err(Broken::new("the other side ended it"))),
+            None if pipe.finished => return Poll::Ready(Err(Broken::new("connection closed by peer"))),
             // Cut off or empty: woken by the healing, or when the next piece arrives.
             Some(_) | None => {}
         }
@@ -272,6 +272,6 @@ impl Link for End {
 
 impl Drop for End {
     fn drop(&mut self) {
-        self.cable.close_from(self.number(), "the other side let it go");
+        self.cable.close_from(self.number(), "connection dropped by peer");
     }
 }

@@ -90,6 +90,6 @@ async fn a_peer_of_the_first_version_is_sent_nothing_it_does_not_know() {
         end(&[&new, &other]).await;
     }
     let (old, newer) = (node((1, 1)).await.unwrap(), node((2, 2)).await.unwrap());
-    assert_eq!(cause(old.connect::<Word>(at("teller", &newer)).await), AskError::Refused, "no version in common");
+    assert_eq!(cause(old.connect::<Word>(at("teller", &newer)).await), AskError::Refused, "no common protocol version");
     end(&[&old, &newer]).await;
 }

@@ -53,7 +53,7 @@ fn what_is_told_to_an_address_that_is_not_the_nodes_own_is_a_dead_letter_that_na
         a.pid::<Word>(&"notebook@10.0.0.9:1".parse().unwrap()).tell(Word::Note(1)).unwrap();
         sim.clock().advance(secs(1)).await;
         let letters = a.dead_letters().samples();
-        assert!(matches!(&letters[..], [letter] if letter.why.contains("calls itself 10.0.0.2:1")), "{letters:?}");
+        assert!(matches!(&letters[..], [letter] if letter.why.contains("advertises 10.0.0.2:1")), "{letters:?}");
     });
 }
 

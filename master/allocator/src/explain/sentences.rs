@@ -8,7 +8,7 @@ use crate::framework::Unsuited;
 impl Display for Explanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.paused {
-            writeln!(f, "offers are paused until enough agents are back or the master goes on")?;
+            writeln!(f, "offers are paused until enough agents reregister or the master resumes them")?;
         }
         if self.parts.is_empty() {
             writeln!(f, "the framework is not subscribed to that role; subscribe to it to get offers")?;
@@ -38,7 +38,7 @@ impl Display for Part {
             writeln!(f, "  {competitor}")?;
         }
         for (role, lacking) in &self.kept_for {
-            writeln!(f, "  {lacking} is kept free, because role {role} lacks it of its guarantee")?;
+            writeln!(f, "  {lacking} is held back for the unmet guarantee of role {role}")?;
         }
         for (resource, left) in &self.limit_left {
             writeln!(f, "  the quota limit leaves {resource}:{left}")?;
@@ -52,8 +52,8 @@ impl Display for Standstill {
         f.write_str(match self {
             Standstill::Inactive => "the framework is not connected",
             Standstill::Suppressed => "the framework suppressed them; it must revive to get offers again",
-            Standstill::NotSubscribed => "the framework left this role and is kept in it only for what it still has",
-            Standstill::NobodyActive => "no framework of this role takes part at present",
+            Standstill::NotSubscribed => "the framework left this role but still holds resources in it",
+            Standstill::NobodyActive => "the role has no active framework",
         })
     }
 }
@@ -95,20 +95,20 @@ impl Display for Reason {
             Reason::AgentInactive => "the agent is deactivated",
             Reason::NotWhitelisted => "the host is not on the whitelist",
             Reason::NothingFree => "everything is offered or allocated",
-            Reason::NotForRole => "what is free is reserved for others",
-            Reason::Incapable(capability) => return write!(f, "what is free is only for frameworks with {capability}"),
+            Reason::NotForRole => "the free resources are reserved for other roles",
+            Reason::Incapable(capability) => return write!(f, "the free resources require {capability}"),
             Reason::Constraint => "the offer constraints exclude it",
             Reason::Unsuited(Unsuited::Gpus) => "it has GPUs, which are kept for frameworks with GPU_RESOURCES",
             Reason::Unsuited(Unsuited::Region) => "it is in another region, and the framework is not REGION_AWARE",
             Reason::Unsuited(Unsuited::MultiRole) => "the framework is MULTI_ROLE and the agent is not",
             Reason::Unsuited(Unsuited::HierarchicalRole) => "the role is nested and the agent lacks HIERARCHICAL_ROLE",
-            Reason::BelowMinimum => "less is free than the least that is offered",
-            Reason::Filtered => "the framework refused as much before",
+            Reason::BelowMinimum => "the free resources are below the minimum offer size",
+            Reason::Filtered => "the framework's decline filter applies",
             Reason::QuotaLimit => "the quota limit of the role is reached",
-            Reason::KeptForGuarantees => "what is free is kept for the guarantees of other roles",
+            Reason::KeptForGuarantees => "the free resources are held back for the guarantees of other roles",
             Reason::PolicyBound => "the policy grants no more",
             Reason::TooSmall => "it could be offered, but has less than wanted",
-            Reason::Eligible => "it can be offered at the next run, if nobody who stands before takes it",
+            Reason::Eligible => "it can be offered in the next run, unless a higher-ranked framework takes it",
         };
         f.write_str(sentence)
     }
@@ -128,7 +128,7 @@ impl Display for Competitor {
                 percent(self.share)
             )
         } else {
-            write!(f, " stands before with a share of {}", percent(self.share))
+            write!(f, " ranks higher with a share of {}", percent(self.share))
         }
     }
 }

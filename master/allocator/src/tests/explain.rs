@@ -50,8 +50,8 @@ fn agents_are_grouped_by_reason_with_counts_and_three_examples() {
     let text = explanation.to_string();
     for sentence in [
         "5 agents: everything is offered or allocated (busy0, busy1, busy2, …)",
-        "1 agent: the framework refused as much before (refused until 61.0 s)",
-        "agent refused: the framework refused as much before until 61.0 s",
+        "1 agent: the framework's decline filter applies (refused until 61.0 s)",
+        "agent refused: the framework's decline filter applies until 61.0 s",
     ] {
         assert!(text.contains(sentence), "{sentence:?} is missing in\n{text}");
     }
@@ -91,7 +91,7 @@ fn quota_is_named_with_what_is_left_and_for_whom_it_is_kept() {
     assert_eq!(reasons(&cluster, "fw1"), [(Reason::KeptForGuarantees, 1)]);
     let explanation = explain(&cluster);
     assert_eq!(explanation.parts[0].kept_for, [(role("b"), amounts("cpus:2;mem:64"))]);
-    assert!(explanation.to_string().contains("is kept free, because role b lacks it of its guarantee"), "{explanation}");
+    assert!(explanation.to_string().contains("is held back for the unmet guarantee of role b"), "{explanation}");
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_missing_capability_is_named() {
     cluster.agent_with("agent1", Resource::cpus(4).revocable(true).into());
     assert_eq!(reasons(&cluster, "fw1"), [(Reason::Incapable(FrameworkCapability::RevocableResources), 1)]);
     let text = cluster.allocator.explain(&Question::about(fw("fw1")), cluster.now).unwrap().to_string();
-    assert!(text.contains("what is free is only for frameworks with REVOCABLE_RESOURCES"), "{text}");
+    assert!(text.contains("the free resources require REVOCABLE_RESOURCES"), "{text}");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn who_stands_before_is_named_with_the_share() {
     let before: Vec<_> = explanation.parts[0].before.iter().map(|one| (one.role.as_str(), one.framework.clone())).collect();
     assert_eq!(before, [("b", None), ("a", Some(fw("fw2")))]);
     assert_eq!(explanation.parts[0].share, 0.5);
-    assert!(explanation.to_string().contains("role b stands before with a share of 0.0 %"), "{explanation}");
+    assert!(explanation.to_string().contains("role b ranks higher with a share of 0.0 %"), "{explanation}");
 }
 
 #[test]

@@ -12,9 +12,9 @@ fn refusal(cluster: &Cluster, quotas: &[(&str, QuotaConfig)], forced: bool) -> O
 fn quotas_that_cannot_be_are_refused_even_if_forced() {
     let mut cluster = Cluster::new();
     for (path, quota, sentence) in [
-        ("a/b", quota("cpus:1", ""), "role a/b lies below another one"),
-        ("a", quota("cpus:10000000000000", ""), "a quota of cpus:10000000000000, but cpus:1000000000000 is the most"),
-        ("a", quota("", "mem:1099511627777"), "a quota of mem:1099511627777, but mem:1099511627776 is the most"),
+        ("a/b", quota("cpus:1", ""), "quota for the nested role a/b"),
+        ("a", quota("cpus:10000000000000", ""), "cpus:10000000000000 of role a exceeds the maximum of cpus:1000000000000"),
+        ("a", quota("", "mem:1099511627777"), "mem:1099511627777 of role a exceeds the maximum of mem:1099511627776"),
         ("a", quota("cpus:2", "cpus:1"), "role a would be guaranteed cpus:2 and limited to cpus:1"),
     ] {
         let refused = refusal(&cluster, &[(path, quota.clone())], true).unwrap();

@@ -79,14 +79,14 @@ fn what_cannot_be_done_says_why_and_changes_nothing() {
         (Operation::Reserve { source: None, resources: parse("cpus:1") }, "no reservation"),
         (
             Operation::Reserve { source: None, resources: reserved("cpus:9", "eng") },
-            "cpus:9 was wanted, but there is only 4",
+            "cpus:9 was requested, but only 4 is available",
         ),
         (Operation::Create { volumes: parse("disk(eng):1") }, "not a persistent volume"),
-        (Operation::Destroy { volumes: Resources::from(volume(3, "w")) }, "there is none"),
+        (Operation::Destroy { volumes: Resources::from(volume(3, "w")) }, "none is available"),
         (Operation::GrowVolume { volume: provided, addition: one("disk(eng):1") }, "resource providers"),
-        (shrink(0), "more than nothing"),
+        (shrink(0), "must be positive"),
         (shrink(10), "less than its size"),
-        (Operation::launch([]), "what LAUNCH does to resources is not known"),
+        (Operation::launch([]), "the result of LAUNCH is not known"),
         (Operation::DestroyDisk { source: mount(1) }, "DESTROY_DISK"),
     ] {
         let mut have = parse("cpus:4;disk(eng):5").with(volume(10, "v"));

@@ -60,13 +60,13 @@ fn errors_name_the_resource_the_rule_and_the_place() {
             "cpus:4; mem:x",
             "resource 2 (\"mem:x\", at character 9) is refused: its value is text; write a number, [begin-end] or {item,item}",
         ),
-        ("cpus:-1", "resource 1 (\"cpus:-1\", at character 1) is refused: -1 is less than nothing"),
+        ("cpus:-1", "resource 1 (\"cpus:-1\", at character 1) is refused: -1 is negative"),
         ("cpus:nan", "resource 1 (\"cpus:nan\", at character 1) is refused: it is not a number"),
         ("cpus:1:2", "resource 1 (\"cpus:1:2\", at character 1) is refused: write it as name:value or name(role):value"),
         ("ä:1;:4", "resource 2 (\":4\", at character 5) is refused: it has no name"),
         (
             "cpus(a b):1",
-            "resource 1 (\"cpus(a b):1\", at character 1) is refused: the role \"a b\" holds the character ' ', which roles may not hold; leave it out",
+            "resource 1 (\"cpus(a b):1\", at character 1) is refused: the role \"a b\" contains the forbidden character ' '; remove it",
         ),
         (
             "ports:[3-1]",

@@ -65,7 +65,7 @@ impl TryFrom<attribute_constraint::Selector> for Selector {
                 Err(error.within("pseudoattribute_type"))
             }
             (Some(_), Some(_)) => {
-                Err(Error::new("is set beside pseudoattribute_type; leave one out").within("attribute_name"))
+                Err(Error::new("conflicts with pseudoattribute_type; set only one").within("attribute_name"))
             }
             (None, None) => Err(Error::missing("attribute_name")),
         }
@@ -87,7 +87,7 @@ impl TryFrom<attribute_constraint::Predicate> for Predicate {
         let mut set = set.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name);
         let Some(first) = set.next() else { return Err(Error::new("names no condition that is supported")) };
         if let Some(second) = set.next() {
-            return Err(Error::new(format!("is set beside {first}; leave one out")).within(second));
+            return Err(Error::new(format!("conflicts with {first}; set only one")).within(second));
         }
         let text = |value: Option<String>, name| present(value, name).map_err(|error| error.within(first));
         Ok(match predicate {

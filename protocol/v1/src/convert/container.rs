@@ -163,7 +163,8 @@ impl TryFrom<crate::TtyInfo> for TtyInfo {
         let Some(size) = tty.window_size else { return Ok(Self { window: None }) };
         let side = |value, name| {
             let count: u32 = present(value, name)?;
-            u16::try_from(count).map_err(|_| Error::new(format!("is {count}, which no terminal has")).within(name))
+            u16::try_from(count)
+                .map_err(|_| Error::new(format!("is {count}, which is too large for a terminal")).within(name))
         };
         let read = || Ok(Self { window: Some((side(size.rows, "rows")?, side(size.columns, "columns")?)) });
         read().map_err(|error: Error| error.within("window_size"))

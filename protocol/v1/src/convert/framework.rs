@@ -179,7 +179,7 @@ impl TryFrom<crate::MasterInfo> for MasterInfo {
         // Masters of old said only a number, in the order of the network.
         let old = || present(info.ip, "ip").map(|ip| IpAddr::V4(Ipv4Addr::from(ip.to_le_bytes())));
         let said = info.address.as_ref().and_then(|address| address.ip.as_deref());
-        let read = |ip: &str| ip.parse().map_err(|_| Error::new("is no IP address").within("ip").within("address"));
+        let read = |ip: &str| ip.parse().map_err(|_| Error::new("is not an IP address").within("ip").within("address"));
         let ip = said.map_or_else(old, read)?;
         let port = super::port(info.port, "port")?;
         Ok(Self {

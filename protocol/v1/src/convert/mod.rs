@@ -102,7 +102,7 @@ fn seconds(value: f64, name: &'static str) -> Result<Duration, Error> {
     match Duration::try_from_secs_f64(value) {
         Ok(duration) => Ok(duration),
         Err(_) if value > 0.0 => Ok(Duration::MAX),
-        Err(_) => Err(Error::new(format!("is {value}, which is no number of seconds")).within(name)),
+        Err(_) => Err(Error::new(format!("is {value}, which is not a valid number of seconds")).within(name)),
     }
 }
 

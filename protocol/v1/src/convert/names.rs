@@ -37,7 +37,9 @@ impl TryFrom<crate::ContainerId> for ids::ContainerId {
         let wrong = |why| refused(why).within("value");
         match id.parent {
             Some(parent) => Self::try_from(*parent).map_err(|error| error.within("parent"))?.child(&name).map_err(wrong),
-            None if name.contains('.') => Err(Error::new("holds a dot, which separates nested containers").within("value")),
+            None if name.contains('.') => {
+                Err(Error::new("contains a dot, which separates nested containers").within("value"))
+            }
             None => Self::new(name).map_err(wrong),
         }
     }

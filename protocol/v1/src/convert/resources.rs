@@ -72,7 +72,7 @@ impl TryFrom<crate::Resource> for Resource {
             Type::Scalar => Amount::Scalar(needed(resource.scalar, "scalar")?),
             Type::Ranges => Amount::Ranges(ranges(present(resource.ranges, "ranges")?).map_err(|e| e.within("ranges"))?),
             Type::Set => Amount::Set(needed(resource.set, "set")?),
-            Type::Text => return Err(Error::new("is TEXT, which no resource can be").within("type")),
+            Type::Text => return Err(Error::new("is TEXT, which is not a valid resource type").within("type")),
         };
         let allocation = resource.allocation_info.and_then(|allocation| allocation.role);
         let allocated_to = allocation.map(|text| role(text, "role").map_err(|error| error.within("allocation_info")));

@@ -125,7 +125,7 @@ impl TryFrom<value::Set> for Set {
         let mut read = Self::none();
         for (index, item) in set.item.into_iter().enumerate() {
             if !read.insert(&item) {
-                return Err(Error::new("stands twice in the set").at(index).within("item"));
+                return Err(Error::new("appears twice in the set").at(index).within("item"));
             }
         }
         Ok(read)
@@ -154,7 +154,7 @@ impl TryFrom<crate::Attribute> for Attribute {
                 let text = present(text.value, "value").map_err(|error| error.within("text"))?;
                 AttributeValue::from(text.as_str())
             }
-            Type::Set => return Err(Error::new("is SET, which no attribute can be").within("type")),
+            Type::Set => return Err(Error::new("is SET, which is not a valid attribute type").within("type")),
         };
         Self::new(present(attribute.name, "name")?, value).map_err(refused)
     }

@@ -313,7 +313,7 @@ impl<'a> Reader<'a> {
             }
             Some(end) => {
                 self.at += end;
-                Err(self.error("holds a control character that is not escaped"))
+                Err(self.error("contains an unescaped control character"))
             }
             None => {
                 self.at = self.text.len();
@@ -354,7 +354,7 @@ impl<'a> Reader<'a> {
                 self.at += 1;
                 return self.code_point();
             }
-            _ => return Err(self.error("holds an unknown escape")),
+            _ => return Err(self.error("contains an unknown escape")),
         };
         self.at += 1;
         Ok(character)
@@ -365,20 +365,20 @@ impl<'a> Reader<'a> {
         let code = if (0xd800..0xdc00).contains(&first) && self.word("\\u") {
             let second = self.four_digits()?;
             if !(0xdc00..0xe000).contains(&second) {
-                return Err(self.error("holds half of a surrogate pair"));
+                return Err(self.error("contains an unpaired surrogate"));
             }
             0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00)
         } else {
             first
         };
-        char::from_u32(code).ok_or_else(|| self.error("holds half of a surrogate pair"))
+        char::from_u32(code).ok_or_else(|| self.error("contains an unpaired surrogate"))
     }
 
     fn four_digits(&mut self) -> Result<u32, Error> {
         let digits = self.text.as_bytes().get(self.at..self.at + 4);
         let mut code = 0;
         for digit in digits.ok_or_else(|| self.error("is cut short"))? {
-            let value = char::from(*digit).to_digit(16).ok_or_else(|| self.error("holds an unknown escape"))?;
+            let value = char::from(*digit).to_digit(16).ok_or_else(|| self.error("contains an unknown escape"))?;
             code = code << 4 | value;
         }
         self.at += 4;

@@ -99,7 +99,7 @@ fn broken_text_is_refused() {
     {
         assert!(json::decode::<TaskStatus>(format!("{{\"message\":{text}}}").as_bytes()).is_err(), "{text}");
     }
-    assert_eq!(refusal::<TaskStatus>("{\"message\":\"\\ud83d\"}"), "message holds half of a surrogate pair (at byte 18)");
+    assert_eq!(refusal::<TaskStatus>("{\"message\":\"\\ud83d\"}"), "message contains an unpaired surrogate (at byte 18)");
     let not_utf8 = json::decode::<TaskStatus>(b"{\"message\":\"\xff\"}").unwrap_err();
     assert_eq!(not_utf8.to_string(), "the message is not valid UTF-8 (at byte 12)");
 }

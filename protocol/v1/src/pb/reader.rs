@@ -43,7 +43,7 @@ impl<'a> Reader<'a> {
         let number = u32::try_from(key >> 3).ok().filter(|number| (1..1 << 29).contains(number));
         match (number, Wire::from_bits(key & 7)) {
             (Some(number), Some(wire)) => Ok((number, wire)),
-            _ => Err(Error::new(format!("holds the tag {key}, which no field can have"))),
+            _ => Err(Error::new(format!("contains the invalid tag {key}"))),
         }
     }
 
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
                 return Ok(value);
             }
         }
-        Err(if self.left.len() < 10 { cut_short() } else { Error::new("holds a number of more than ten bytes") })
+        Err(if self.left.len() < 10 { cut_short() } else { Error::new("contains a varint of more than ten bytes") })
     }
 
     #[inline]

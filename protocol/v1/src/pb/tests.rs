@@ -41,9 +41,9 @@ fn broken_bytes_are_refused_with_their_place() {
         (&[0x0a, 5, b'x'], "value is cut short"),
         (&[0x0a, 1, 0xff], "value is not valid UTF-8"),
         (&[0x80], "the message is cut short"),
-        (&[0xff; 11], "the message holds a number of more than ten bytes"),
-        (&[0x00], "the message holds the tag 0, which no field can have"),
-        (&[0x0f], "the message holds the tag 15, which no field can have"),
+        (&[0xff; 11], "the message contains a varint of more than ten bytes"),
+        (&[0x00], "the message contains the invalid tag 0"),
+        (&[0x0f], "the message contains the invalid tag 15"),
         (&[0x0c], "value closes a group that was not opened"),
         (&[0x13, 0x08], "<unknown field 2> is cut short"),
     ];

@@ -37,20 +37,20 @@ fn refusals_name_the_path() {
         (r#""resources":[{"name":"cpus","type":"SCALAR","scalar":{}}]"#, ".resources[0].scalar.value is missing"),
         (
             r#""resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1},"set":{}}]"#,
-            ".resources[0].set is set although the type is another",
+            ".resources[0].set does not match the type",
         ),
-        (r#""resources":[{"name":"x","type":"TEXT"}]"#, ".resources[0].type is TEXT, which no resource can be"),
+        (r#""resources":[{"name":"x","type":"TEXT"}]"#, ".resources[0].type is TEXT, which is not a valid resource type"),
         (
             r#""resources":[{"name":"p","type":"RANGES","ranges":{"range":[{"begin":1,"end":2},{"begin":4,"end":3}]}}]"#,
             ".resources[0].ranges.range[1] begins after its end",
         ),
         (
             r#""resources":[{"name":"p","type":"RANGES","ranges":{"range":[{"begin":1,"end":4},{"begin":4,"end":5}]}}]"#,
-            ".resources[0].ranges is refused: two of its ranges hold the number 4",
+            ".resources[0].ranges is refused: two of its ranges overlap at 4",
         ),
         (
             r#""resources":[{"name":"s","type":"SET","set":{"item":["a","b","a"]}}]"#,
-            ".resources[0].set.item[2] stands twice in the set",
+            ".resources[0].set.item[2] appears twice in the set",
         ),
         (
             r#""resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1},"role":"a","reservations":[{"type":"STATIC","role":"b"}]}]"#,
@@ -80,7 +80,7 @@ fn refusals_name_the_path() {
         ),
         (
             r#""check":{"type":"TCP","delay_seconds":-1,"tcp":{"port":1}}"#,
-            ".check.delay_seconds is -1, which is no number of seconds",
+            ".check.delay_seconds is -1, which is not a valid number of seconds",
         ),
         (r#""command":{"environment":{"variables":[{"name":"A"}]}}"#, ".command.environment.variables[0].value is missing"),
         (r#""container":{"type":"DOCKER","docker":{}}"#, ".container.docker.image is missing"),
@@ -192,7 +192,11 @@ fn subscription_has_one_id_and_roles_in_one_form() {
             r#","role":"a","capabilities":[{"type":"MULTI_ROLE"}]"#,
             "subscribe.framework_info.role is set although the framework has MULTI_ROLE; use roles",
         ),
-        ("", r#","failover_timeout":-1"#, "subscribe.framework_info.failover_timeout is -1, which is no number of seconds"),
+        (
+            "",
+            r#","failover_timeout":-1"#,
+            "subscribe.framework_info.failover_timeout is -1, which is not a valid number of seconds",
+        ),
         (
             "",
             r#","offer_filters":{"a":{"min_allocatable_resources":{"quantities":[{"quantities":{"cpus":-1}}]}}}"#,
@@ -273,12 +277,12 @@ fn constraints_name_one_thing_to_look_at_and_one_condition() {
         (constraint("{}", r#"{"exists":{}}"#), format!("{one}.selector.attribute_name is missing")),
         (
             constraint(r#"{"attribute_name":"a","pseudoattribute_type":"ZONE"}"#, r#"{"exists":{}}"#),
-            format!("{one}.selector.attribute_name is set beside pseudoattribute_type; leave one out"),
+            format!("{one}.selector.attribute_name conflicts with pseudoattribute_type; set only one"),
         ),
         (constraint(r#"{"attribute_name":"a"}"#, "{}"), format!("{one}.predicate names no condition that is supported")),
         (
             constraint(r#"{"attribute_name":"a"}"#, r#"{"exists":{},"text_equals":{"value":"b"}}"#),
-            format!("{one}.predicate.text_equals is set beside exists; leave one out"),
+            format!("{one}.predicate.text_equals conflicts with exists; set only one"),
         ),
         (
             constraint(r#"{"attribute_name":"a"}"#, r#"{"text_matches":{}}"#),

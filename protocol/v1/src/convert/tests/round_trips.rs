@@ -233,7 +233,7 @@ fn subscribed_names_the_master_as_it_is() {
     assert_eq!((read.address.to_string().as_str(), read.version.as_str()), ("10.0.0.9:5050", ""));
     let wrong: crate::MasterInfo =
         crate::json::decode(br#"{"id":"m","ip":0,"port":5050,"address":{"ip":"ten","port":1}}"#).unwrap();
-    assert_eq!(MasterInfo::try_from(wrong).unwrap_err().to_string(), "address.ip is no IP address");
+    assert_eq!(MasterInfo::try_from(wrong).unwrap_err().to_string(), "address.ip is not an IP address");
 }
 
 #[test]
