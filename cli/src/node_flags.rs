@@ -162,7 +162,7 @@ mod tests {
         };
         assert_eq!(sink("http://127.0.0.1:4318"), Ok(true));
         let why = sink("https://collector.example:4318").unwrap_err();
-        assert!(why.contains("--trace_endpoint") && why.contains("https is not spoken"), "{why}");
+        assert!(why.contains("--trace_endpoint") && why.contains("https is not supported"), "{why}");
         assert!(SpanFlags { endpoint: None, sample: 0 }.sink(Role::Agent).is_ok_and(|sink| sink.is_none()));
     }
 

@@ -20,7 +20,7 @@ use crate::Context;
 /// ```
 /// use libprocess::prelude::*;
 ///
-/// /// Counts; forgets nothing it was told before the answer.
+/// /// A counter that persists each change before it replies.
 /// pub struct Counter { total: u64 }
 ///
 /// #[derive(Debug)]

@@ -1,5 +1,4 @@
-//! Actors whose state survives: what happened to them is on the disk before it counts, and they recover before they see
-//! their first message.
+//! Event-sourced actors, which persist events before applying them and replay them at start.
 //!
 //! ```
 //! use libprocess::{Durable, prelude::*};
@@ -60,25 +59,24 @@ use crate::{
     journal::{Append, JournalError, Message, Opened},
 };
 
-/// An actor whose state is what happened to it. The node needs a journal: [`Node::open_journal`](crate::Node::open_journal).
+/// An event-sourced actor. Its node needs a journal: see [`Node::open_journal`](crate::Node::open_journal).
 pub trait Durable: Actor {
-    /// What happens: small, and kept for ever, so new variants go to its end and fields do not change; a change beyond
-    /// that raises [`Wire::VERSION`] and is read by [`Durable::older`].
+    /// The stored event type. Add variants only at the end, and do not change fields. For other changes, raise
+    /// [`Wire::VERSION`] and implement [`Durable::older`].
     type Event: Wire;
 
-    /// Takes in what happened. Pure, since it also runs at recovery: no messages, no clock, no chance.
+    /// Applies an event to the state. It also runs during recovery, so it must be deterministic and have no side effects.
     fn apply(&mut self, event: &Self::Event);
 
-    /// The shortest history that leads to the present state. It replaces the real one when that has grown. None: the whole
-    /// history is kept.
+    /// Returns a short event sequence that rebuilds the current state, to replace a long history. `None` keeps the history.
     fn compact(&self) -> Option<Vec<Self::Event>> {
         None
     }
 
-    /// Reads an event of an older version.
+    /// Decodes an event of an older version.
     ///
     /// # Errors
-    /// By default bytes of a version that has other fields; the actor does not start then.
+    /// By default, if the bytes do not match the current type. The actor then fails to start.
     fn older(version: u16, bytes: &[u8]) -> Result<Self::Event, CodecError> {
         let _ = version;
         codec::decode(bytes)
@@ -91,16 +89,16 @@ fn read<A: Durable>(version: u16, bytes: &[u8]) -> Result<A::Event, CodecError> 
         std::cmp::Ordering::Equal => codec::decode(bytes),
         std::cmp::Ordering::Less => A::older(version, bytes),
         std::cmp::Ordering::Greater => Err(CodecError::Malformed(format!(
-            "it has version {version}, and this program knows {newest}: start the newer program again"
+            "it has version {version}, but this program supports up to {newest}: run the newer program"
         ))),
     }
 }
 
 impl<A: Durable> Context<A> {
-    /// Brings a state, empty at first, to where the actor's earlier lives left it. The first thing in `start`.
+    /// Replays this actor's events onto an initial state. Call it first in `start`.
     ///
     /// # Errors
-    /// A node without journal, a journal that cannot be read, events of another type: sentences that say what to do.
+    /// The node has no readable journal, or the stored events have another type.
     pub async fn recover(&mut self, mut state: A) -> Result<A, Exit> {
         let journal = self.node().journal().ok_or(JournalError::None)?;
         let (reply, answer) = Reply::pair();
@@ -117,22 +115,21 @@ impl<A: Durable> Context<A> {
         Ok(state)
     }
 
-    /// Writes what happened, waits until it is on the disk, and applies it to `actor`. Many actors of a node that persist
-    /// at the same time share one sync. Other messages of this actor wait meanwhile.
+    /// Writes an event, waits for the sync, and applies it to `actor`. Concurrent writers on a node share one sync.
     ///
-    /// Once the journal has the event it will be on the disk. So whoever drops the future before that is known, as a time-out
-    /// does, ends the actor after the present message with a failure, and its next life recovers what happened.
+    /// Dropping the future does not cancel a submitted write. The actor then fails after the current message, and its next
+    /// incarnation recovers the event.
     ///
     /// # Errors
-    /// An event that cannot be written; a disk that fails, which ends the whole node. Nothing is applied then.
+    /// The event cannot be encoded, or the disk fails, which stops the node. Nothing is applied.
     pub async fn persist(&mut self, actor: &mut A, event: A::Event) -> Result<(), JournalError> {
         self.persist_all(actor, vec![event]).await
     }
 
-    /// As [`Context::persist`], for several events that happen together: after a crash all of them happened, or none.
+    /// Like [`Context::persist`], but writes several events atomically.
     ///
     /// # Errors
-    /// As [`Context::persist`].
+    /// See [`Context::persist`].
     pub async fn persist_all(&mut self, actor: &mut A, events: Vec<A::Event>) -> Result<(), JournalError> {
         let compact = self.append(&events, false, false).await?;
         events.iter().for_each(|event| actor.apply(event));
@@ -141,15 +138,15 @@ impl<A: Durable> Context<A> {
             && let Some(history) = actor.compact()
             && let Err(error) = self.append(&history, true, false).await
         {
-            tracing::warn!(actor = %self.name(), %error, "its history stays long");
+            tracing::warn!(actor = %self.name(), %error, "cannot compact the actor's history");
         }
         Ok(())
     }
 
-    /// Forgets everything that happened, on the disk too: for an actor that is done for ever, before it ends.
+    /// Deletes this actor's history. Call it before the actor exits for good.
     ///
     /// # Errors
-    /// A disk that fails, which ends the whole node.
+    /// The disk fails, which stops the node.
     pub async fn forget(&mut self) -> Result<(), JournalError> {
         self.append(&[], true, true).await?;
         self.set_history(None);
@@ -184,7 +181,7 @@ impl<A: Actor> Drop for Writing<'_, A> {
         if !self.is_over {
             // Nothing more is written on top of what this life does not know.
             self.ctx.set_history(None);
-            self.ctx.exit(Exit::failed("it did not wait for its journal, and has to recover"));
+            self.ctx.exit(Exit::failed("a journal write was cancelled, so the actor must recover"));
         }
     }
 }

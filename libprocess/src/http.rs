@@ -1,5 +1,5 @@
-//! Endpoints of actors: a request is a value, and so is its response, whether it came by HTTP, over QUIC from a command
-//! line in the operator role, or from a test.
+//! HTTP endpoints served by actors. Requests and responses are plain values, whether they arrive over HTTP, over QUIC or
+//! from a test.
 //!
 //! ```text
 //!   TCP ── server.rs (the one HTTP stack) ──┐
@@ -7,7 +7,7 @@
 //!   tests ─ Node::serve ────────────────────┘
 //! ```
 //!
-//! Bodies that are made or taken piece by piece go through a [`pipe()`], bounded, whose ends learn when the other has gone.
+//! Streaming bodies use a bounded [`pipe()`].
 
 mod bodies;
 mod client;
@@ -46,17 +46,17 @@ pub(crate) use self::{
 };
 use crate::node::role::Role;
 
-/// What an endpoint needs of who asks.
+/// The access level that an endpoint requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Access {
-    /// Nothing: `/health`, `/version`.
+    /// No authentication, as for `/health` and `/version`.
     Open,
-    /// May look: anybody on loopback; elsewhere an operator.
+    /// Read-only: operators, masters and permitted loopback callers.
     Read,
-    /// May steer: an operator or master; on loopback anybody of this machine.
+    /// Changes state: operators, masters and permitted loopback callers.
     Write,
-    /// May act on single actors: an operator, by a certificate and from anywhere; nobody else.
+    /// Controls actors: requires an operator certificate, even on loopback.
     Operate,
 }
 
@@ -96,23 +96,23 @@ pub struct Request {
     pub method: String,
     /// Percent-decoded, beginning with `/`, without a trailing one.
     pub path: String,
-    /// The last value of a key counts.
+    /// Query parameters. The last value of a key wins.
     pub query: BTreeMap<String, String>,
-    /// Lower-case names.
+    /// Headers, with lower-case names.
     pub headers: BTreeMap<String, String>,
     /// The body.
     pub body: Vec<u8>,
-    /// What follows the route's own path, beginning with `/`; empty if nothing does. Set by the routing.
+    /// The path after the route's prefix: empty or starting with `/`. Set by the router.
     pub rest: String,
-    /// What the connection proved of the asker; none for plain HTTP. Set by the server, never by a peer.
+    /// The caller's authenticated role, or `None` over plain HTTP. Set by the server.
     pub role: Option<Role>,
-    /// Address of the asker. Set by the server.
+    /// The caller's address. Set by the server.
     #[serde(skip)]
     pub asker: Option<String>,
-    /// Who the authenticator of the endpoint's realm found the asker to be. Set by the server.
+    /// The authenticated principal. Set by the server.
     #[serde(skip)]
     pub principal: Option<Principal>,
-    /// The body as it comes, for routes that stream; plain HTTP only.
+    /// The body of a request to a streaming route. Plain HTTP only.
     #[serde(skip)]
     pub stream: Option<Reader>,
 }
@@ -155,18 +155,18 @@ impl Request {
         request
     }
 
-    /// Who asks, for logs: the principal or role that was proved, and where from.
+    /// Describes the caller's identity and address, for logs.
     pub fn asked_by(&self) -> String {
         let at = self.asker.as_deref().unwrap_or("this process");
         match (&self.principal, self.role) {
             (Some(principal), _) => format!("{principal} at {at}"),
             (None, Some(role)) => format!("{role} at {at}"),
-            (None, None) => format!("somebody unproved at {at}"),
+            (None, None) => format!("unauthenticated caller at {at}"),
         }
     }
 }
 
-/// The answer of an endpoint.
+/// An endpoint's response.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Response {
     /// HTTP status.
@@ -177,7 +177,7 @@ pub struct Response {
     pub headers: BTreeMap<String, String>,
     /// The body.
     pub body: Vec<u8>,
-    /// The body, if it is made piece by piece.
+    /// The body, if it is streamed.
     #[serde(skip)]
     pub stream: Option<Reader>,
 }
@@ -200,7 +200,7 @@ impl Response {
     pub fn json(value: &impl Serialize) -> Response {
         match serde_json::to_vec(value) {
             Ok(body) => Response::new(200, "application/json", body),
-            Err(error) => Response::error(500, &format!("the answer cannot be written: {error}")),
+            Err(error) => Response::error(500, &format!("cannot encode the response: {error}")),
         }
     }
 
@@ -214,12 +214,12 @@ impl Response {
         Response::new(200, content_type, body)
     }
 
-    /// 200 with a body that is made piece by piece: whoever holds the other end of the [`pipe()`] writes it.
+    /// 200 with a body streamed from a [`pipe()`].
     pub fn stream(content_type: &str, body: Reader) -> Response {
         Response { stream: Some(body), ..Response::new(200, content_type, Vec::new()) }
     }
 
-    /// A failure with a sentence.
+    /// An error status with a text message.
     pub fn error(status: u16, why: &str) -> Response {
         Response::new(status, "text/plain; charset=utf-8", format!("{why}\n").into_bytes())
     }

@@ -1,17 +1,15 @@
-//! The journal of a node: one file that grows, shared by the node's durable actors, and one actor that writes it.
+//! A node's journal: an append-only log shared by its durable actors and written by one actor.
 //!
 //! ```text
 //!   durable actors ── Append ──▶ queue ── one batch at a time: write, sync ──▶ journal-….log
 //!                  ◀─ answer ───────────── when the batch is on the disk ────┘
 //! ```
 //!
-//! While a batch is being synced the next one gathers, so that many actors share one sync (group commit). Segments are
-//! deleted from the oldest on, when nothing in them is needed: an actor whose history grew replaces it by a shorter one
-//! ([`Durable::compact`](crate::Durable::compact)), and what idle actors hold in an old segment is moved to the newest.
+//! Writes that arrive during a sync form the next batch (group commit). Old segments are deleted once their events have
+//! been compacted ([`Durable::compact`](crate::Durable::compact)) or moved to the newest segment.
 //!
-//! Invariants. What was answered is on the disk. A batch is there whole or not at all. Events of a stream are numbered
-//! without gaps in the order of their answers. A failed write or sync ends the node: nothing is known of the disk then,
-//! and a node that goes on would promise what it cannot keep.
+//! Invariants: acknowledged events are on disk, batches are atomic, and a stream's events are numbered consecutively. A
+//! failed write or sync stops the node, because the state of the disk is then unknown.
 
 use std::{
     any::TypeId,
@@ -236,7 +234,7 @@ impl Journal {
             return self.queue.push_back(Work::Append(append));
         }
         let name = self.streams.get(&append.stream).map_or_else(|| "stream".into(), |stream| stream.name.clone());
-        let why = format!("it is larger than the {most} bytes that are written at once");
+        let why = format!("it exceeds the batch limit of {most} bytes");
         append.reply.send(Err(JournalError::Event(name, why)));
     }
 
@@ -443,7 +441,7 @@ impl Journal {
 
     /// An old segment was not read, moved or deleted: it is in nobody's way but the disk's.
     fn on_stays(&mut self, error: &JournalError) {
-        tracing::error!(%error, "an old segment of the journal stays until a newer one is begun");
+        tracing::error!(%error, "cannot remove an old journal segment; will retry with the next segment");
         self.cleaning = false;
         self.failed_at = Some(self.head.segment);
     }
@@ -532,11 +530,11 @@ pub(crate) fn is_journal(slot: &dyn AnySlot) -> bool {
 }
 
 impl Node {
-    /// Opens the node's journal in a folder, so that actors of this node can be durable; see [`Durable`](crate::Durable).
-    /// A journal that fails or ends later ends the node; [`Node::until_ended`] tells why.
+    /// Opens the journal for this node's [`Durable`](crate::Durable) actors. If the journal fails later, the node shuts
+    /// down and [`Node::until_ended`] returns the reason.
     ///
     /// # Errors
-    /// A folder that cannot be read or written, damage that no crash leaves, a journal that is open already.
+    /// The directory is inaccessible, or the journal is corrupt or already open.
     pub async fn open_journal(&self, folder: impl Into<PathBuf>) -> Result<(), crate::SpawnError> {
         let place = Place { folder: folder.into(), segment_max: SEGMENT_MAX, batch_max: format::BATCH_MAX, on_stall: None };
         self.open_journal_at(place).await
@@ -573,7 +571,7 @@ impl Node {
             }
             // Whoever hurries a node that ends kills the journal too.
             if !node.is_ending() || why != Exit::Killed {
-                tracing::error!(%why, "the journal ended, so the node ends: what it would promise could not be kept");
+                tracing::error!(%why, "the journal has stopped; shutting down the node");
                 node.core.ending.because(&why);
             }
             node.shut_down(std::time::Duration::ZERO).await;

@@ -20,7 +20,7 @@
 //! simulate(seeds(3), async |sim| {
 //!     let one = sim.node("10.0.0.1:5050").start().await;
 //!     let two = sim.node("10.0.0.2:5050").start().await;
-//!     one.join_cluster([]).unwrap();                       // the first one knows nobody
+//!     one.join_cluster([]).unwrap();                       // the first node has no seeds
 //!     two.join_cluster([one.address()]).unwrap();
 //!     sim.clock().advance(secs(1)).await;
 //!     assert_eq!(one.members(), two.members());

@@ -1,5 +1,4 @@
-//! The edge to the operating system: processes and files. Nothing here decides; what blocks runs on threads of its
-//! own and comes back as a future.
+//! Operating system access: processes, files and signals. Blocking calls run on separate threads and return futures.
 
 #![allow(clippy::disallowed_methods)] // the edge to the real world: clocks and short waits of the kernel
 

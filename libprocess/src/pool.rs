@@ -30,8 +30,8 @@
 //! let mut pool = node.pool::<Counter>("counters", (), 4).start().await?;
 //! let counters: Pid<Count> = pool.pid();
 //! assert_eq!(counters.ask(|reply| Count("one, two".into(), reply), secs(5)).await?, 6);
-//! pool.resize(8).await?;                    // more hands
-//! pool.resize(1).await?;                    // back when the others have done what they had
+//! pool.resize(8).await?;                    // grows the pool
+//! pool.resize(1).await?;                    // returns when the removed workers have drained
 //! # node.shut_down(secs(1)).await;
 //! # Ok(()) }
 //! ```

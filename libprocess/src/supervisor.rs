@@ -5,7 +5,7 @@
 //! node.supervisor("top")
 //!     .strategy(Strategy::RestForOne)
 //!     .intensity(3, mins(1))                             // a fourth failure within a minute goes one level up
-//!     .backoff(millis(100)..=secs(10))                   // begins anew after a stable time
+//!     .backoff(millis(100)..=secs(10))                   // resets after a stable period
 //!     .with::<Store>("store", args, |child| child.shutdown(secs(30)))
 //!     .group("workers", |workers| workers.with::<Worker>("w-1", (), |child| child))
 //!     .start().await?;

@@ -259,7 +259,7 @@ impl Threads {
         self.system.arbiter().spawn_fn(move || {
             let _ = sender.send(actix::Arbiter::try_with_tokio_rt(runtime));
         });
-        let arbiter = receiver.recv().map_err(|_| std::io::Error::other("the node has no threads any more"))??;
+        let arbiter = receiver.recv().map_err(|_| std::io::Error::other("the node's threads have stopped"))??;
         let mut arbiters = self.arbiters.write();
         let worker = Worker::new(arbiters.len() as u32, self.clock.clone());
         if let Some(node) = self.node.get() {

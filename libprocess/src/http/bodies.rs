@@ -1,5 +1,4 @@
-//! Bodies of requests that are handed over whole: each is bounded, and so is the time in which nothing of it comes, and the
-//! memory that all of a node take together.
+//! Buffered request bodies, limited in size, idle time and total memory per node.
 
 use std::{
     fmt::Display,
@@ -66,7 +65,7 @@ impl Bodies {
             let next = match select(body.next(), pin!(core.sleep(STILL_MAX))).await {
                 Either::Left((next, _)) => next,
                 Either::Right(_) => {
-                    let why = format!("nothing of the body came for {} s", STILL_MAX.as_secs());
+                    let why = format!("no request body data received for {} s", STILL_MAX.as_secs());
                     return Err(Response::error(408, &why));
                 }
             };
@@ -77,7 +76,7 @@ impl Bodies {
                 return Err(Response::error(413, &format!("the body is longer than {BODY_MAX} bytes")));
             }
             if !room.grow(piece.len()) {
-                return Err(Response::error(503, "too many long requests wait for their answers here; ask again later"));
+                return Err(Response::error(503, "too many large requests are in progress; retry later"));
             }
             whole.extend_from_slice(piece);
         }

@@ -1,7 +1,7 @@
-//! The client half of the HTTP stack: sends [`Request`] values to servers outside of the cluster, over plain HTTP.
+//! A plain HTTP client for external servers.
 //!
-//! Requests are sent from a thread of the client's own, several at once, over connections that are kept; that thread ends
-//! with the last clone of the client. Nodes ask each other by [`Node::fetch`](crate::Node::fetch) instead, over QUIC.
+//! It runs concurrent requests over pooled connections on its own thread, which exits with the last clone. Between nodes,
+//! use [`Node::fetch`](crate::Node::fetch).
 
 use std::{collections::BTreeMap, io, time::Duration};
 
@@ -35,10 +35,10 @@ impl std::fmt::Debug for Call {
 }
 
 impl Client {
-    /// Starts one.
+    /// Starts a client.
     ///
     /// # Errors
-    /// When the machine gives no thread.
+    /// Its thread cannot be started.
     pub fn start() -> io::Result<Client> {
         let (sender, mut calls) = mpsc::channel::<Call>(WAITING_MAX);
         std::thread::Builder::new().name("libprocess-fetch".into()).spawn(move || {
@@ -60,31 +60,30 @@ impl Client {
         Ok(Client(sender))
     }
 
-    /// Whether a server can be named so: `http://HOST:PORT`, maybe with a path.
+    /// Validates a base URL: `http://HOST:PORT` with an optional path.
     ///
     /// # Errors
-    /// Why not.
+    /// Why it is invalid.
     pub fn check(server: &str) -> Result<(), String> {
-        let uri: Uri = server.parse().map_err(|error| format!("it is no address ({error})"))?;
+        let uri: Uri = server.parse().map_err(|error| format!("invalid URL ({error})"))?;
         match uri.scheme_str() {
             Some("http") if uri.host().is_some_and(|host| !host.is_empty()) => Ok(()),
-            Some("https") => Err("https is not spoken here".to_owned()),
+            Some("https") => Err("https is not supported".to_owned()),
             _ => Err("it does not begin with http:// and a host".to_owned()),
         }
     }
 
-    /// Sends a request to a server (`http://HOST:PORT`, maybe with a path that the request's goes below); answers with its
-    /// response, whatever its status. Redirects are not followed.
+    /// Sends a request relative to a base URL, and returns the response whatever its status. Does not follow redirects.
     ///
     /// # Errors
-    /// A sentence: the server was not reached, or did not answer in time, or with more than 4 MB.
+    /// The server is unreachable, times out, or sends more than 4 MB.
     pub async fn send(&self, server: &str, request: Request, timeout: Duration) -> Result<Response, String> {
         Client::check(server)?;
         let url = format!("{}{}", server.trim_end_matches('/'), target(&request));
         let (reply, answer) = Reply::pair();
-        let gone = |_| format!("the client's thread has ended, so {server} was not asked");
+        let gone = |_| format!("cannot send a request to {server}: the client's thread has exited");
         self.0.send(Call { url, request, timeout, reply }).await.map_err(gone)?;
-        answer.await.map_err(|error| format!("{server} was not asked: {error}"))?
+        answer.await.map_err(|error| format!("cannot send a request to {server}: {error}"))?
     }
 }
 
@@ -98,13 +97,14 @@ fn target(request: &Request) -> String {
 }
 
 async fn answer(client: &awc::Client, url: &str, request: Request) -> Result<Response, String> {
-    let method = Method::from_bytes(request.method.as_bytes()).map_err(|_| format!("{:?} is no method", request.method))?;
+    let method =
+        Method::from_bytes(request.method.as_bytes()).map_err(|_| format!("invalid HTTP method {:?}", request.method))?;
     let mut asked = client.request(method, url);
     for (name, value) in request.headers {
         asked = asked.insert_header((name, value));
     }
     let mut response = asked.send_body(request.body).await.map_err(|error| format!("{url} did not answer: {error}"))?;
-    let body = response.body().limit(BODY_MAX).await.map_err(|error| format!("{url} answered in part: {error}"))?;
+    let body = response.body().limit(BODY_MAX).await.map_err(|error| format!("incomplete response from {url}: {error}"))?;
     let headers: BTreeMap<String, String> = response
         .headers()
         .iter()

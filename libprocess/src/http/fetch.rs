@@ -1,7 +1,7 @@
-//! Endpoints over QUIC: the actor `http` of every bound node answers [`Fetch`] and [`FetchStream`] from other nodes.
+//! Endpoints over QUIC: every bound node's `http` actor handles [`Fetch`] and [`FetchStream`].
 //!
-//! A body that is made piece by piece comes as [`Piece`]s to a door of the asking node, as fast as its reader takes them.
-//! When either end goes the other learns it: the one by the pieces' failing to be delivered, the other by the exit notice.
+//! A streamed body is sent as [`Piece`]s to a port of the caller, with backpressure. The writer detects a lost reader by a
+//! failed send, and the reader detects a lost writer by an exit notice.
 
 use std::{future::poll_fn, net::SocketAddr, sync::Arc, task::Poll, time::Duration};
 
@@ -16,12 +16,12 @@ use crate::{
     node::{Node, NodeCore, role::Role, within},
 };
 
-/// Asks a node for an endpoint over QUIC; understood by the actor `http` of every bound node.
+/// An endpoint request over QUIC, sent to a node's `http` actor.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Fetch {
-    /// What is asked; its `role` is set by the receiving node.
+    /// The request. The receiving node sets its `role`.
     pub request: Request,
-    /// The way back.
+    /// Receives the response.
     pub reply: Reply<Response>,
 }
 
@@ -30,14 +30,14 @@ impl Wire for Fetch {
     const VERSION: u16 = 1;
 }
 
-/// Asks a node for an endpoint whose body may come piece by piece.
+/// Like [`Fetch`], for a response that may be streamed.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct FetchStream {
-    /// What is asked; its `role` is set by the receiving node.
+    /// The request. The receiving node sets its `role`.
     pub request: Request,
-    /// Takes the pieces of the body, if it comes in pieces: then the response's own is empty.
+    /// Receives the chunks of a streamed body. The response's own body is then empty.
     pub pieces: Pid<Piece>,
-    /// The way back.
+    /// Receives the response.
     pub reply: Reply<Response>,
 }
 
@@ -46,12 +46,12 @@ impl Wire for FetchStream {
     const VERSION: u16 = 1;
 }
 
-/// A piece of a body.
+/// A chunk of a streamed body.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Piece {
-    /// These bytes.
+    /// Data.
     Bytes(Vec<u8>),
-    /// That was all, or it could not be completed for this reason.
+    /// The end of the stream, or its error.
     End(Result<(), String>),
 }
 
@@ -156,7 +156,7 @@ fn sendable(response: Response, most: usize) -> Response {
         length if length <= most => response,
         length => Response::error(
             500,
-            &format!("the answer has {length} bytes, and nodes send each other {most} at most; ask for a part of it"),
+            &format!("the response has {length} bytes, above the limit of {most} between nodes; request a part of it"),
         ),
     }
 }
@@ -212,7 +212,7 @@ impl Actor for Taker {
     async fn start((writer, other): (Once, Pid), ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(|_, piece: Piece| Taken::Piece(piece));
         ctx.monitor(&other);
-        let Some(writer) = writer.lock().take() else { return Err(Exit::failed("a stream is taken once")) };
+        let Some(writer) = writer.lock().take() else { return Err(Exit::failed("the stream was already consumed")) };
         Ok(Taker { writer: Some(writer) })
     }
 
@@ -251,15 +251,15 @@ impl Actor for Taker {
 }
 
 impl Node {
-    /// Answers a request as if it had come from this machine.
+    /// Handles a request as if it came from this machine.
     pub async fn serve(&self, request: Request) -> Response {
         self.core.clone().serve(request, Unproved::All).await
     }
 
-    /// Asks another node for an endpoint, over QUIC and with this node's role; or this one, as if from this machine.
+    /// Calls another node's endpoint over QUIC with this node's role, or a local endpoint directly.
     ///
     /// # Errors
-    /// When the node is not reached or does not answer in time; work for the answer ends then.
+    /// The node is unreachable or times out. The request is then cancelled.
     pub async fn fetch(&self, node: SocketAddr, request: Request, timeout: Duration) -> Result<Response, AskError> {
         if node == self.address() {
             return within(&self.core, timeout, async { Ok(whole(self.serve(request).await).await) }).await;
@@ -268,11 +268,10 @@ impl Node {
         pid.ask(|reply| Fetch { request, reply }, timeout).await
     }
 
-    /// Asks another node for an endpoint whose body may come piece by piece: then the response's `stream` gives it. Dropping
-    /// the response ends it there as well.
+    /// Like [`Node::fetch`], but the body may arrive in the response's `stream`. Dropping the response cancels the stream.
     ///
     /// # Errors
-    /// When the node is not reached or does not begin to answer in time.
+    /// The node is unreachable or does not start responding in time.
     pub async fn fetch_stream(&self, node: SocketAddr, request: Request, timeout: Duration) -> Result<Response, AskError> {
         if node == self.address() {
             return within(&self.core, timeout, async { Ok(self.serve(request).await) }).await;

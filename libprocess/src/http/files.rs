@@ -1,8 +1,7 @@
-//! Files and folders as endpoints: types by extension, ranges, and no way out of the folder.
+//! Static files, with media types and range requests.
 //!
-//! A path of a request is opened below the folder by the kernel's own rule (`openat2` with `RESOLVE_BENEATH`): neither `..`
-//! nor a link leads out of it, also if somebody plants links meanwhile. Short files are answered whole, so that they are
-//! compressed like other answers; longer ones and ranges go piece by piece.
+//! Paths are opened with `openat2` and `RESOLVE_BENEATH`, so neither `..` nor a symlink can escape the directory, even in a
+//! race. Small files are buffered so that they can be compressed; large files and ranges are streamed.
 
 use std::{
     collections::BTreeMap,
@@ -53,7 +52,7 @@ const TYPES: [(&str, &str); 19] = [
     ("woff2", "font/woff2"),
 ];
 
-/// Serves one file, or what lies in a folder. Cheap to clone.
+/// Serves a file or directory. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Files {
     root: Arc<Path>,
@@ -67,7 +66,7 @@ impl Files {
         Files { root: root.into().into(), types: Arc::new(known.into()) }
     }
 
-    /// Also, or instead, these media types by extension (without its dot, in lower case).
+    /// Adds or overrides media types by extension (lower case, without the dot).
     pub fn types(mut self, types: impl IntoIterator<Item = (String, String)>) -> Files {
         Arc::make_mut(&mut self.types).extend(types);
         self
@@ -78,8 +77,8 @@ impl Files {
         extension.and_then(|extension| self.types.get(&extension)).map_or("application/octet-stream", String::as_str)
     }
 
-    /// Answers a request for the file that the rest of its path names ([`Request::rest`]; empty if this is one file): whole,
-    /// or the range that it asks for; 404 for what is not there, is a folder, or lies elsewhere.
+    /// Serves the file named by [`Request::rest`], which is empty for a single file, or the requested range of it. Returns
+    /// 404 for missing files, directories and paths outside the root.
     pub async fn serve(&self, node: &Node, request: &Request) -> Response {
         if !matches!(request.method.as_str(), "GET" | "HEAD") {
             let mut refused = Response::error(405, "files are read only");
@@ -246,7 +245,7 @@ async fn give(file: Arc<File>, begin: u64, end: u64, writer: Writer) {
                     return;
                 }
             }
-            Err(error) => return writer.fail(format!("the file cannot be read on: {error}")),
+            Err(error) => return writer.fail(format!("cannot read the rest of the file: {error}")),
         }
         at = next;
     }
@@ -254,7 +253,7 @@ async fn give(file: Arc<File>, begin: u64, end: u64, writer: Writer) {
 }
 
 impl<A: Actor> Context<A> {
-    /// Serves a file, or a folder below `path`, without the actor's help. Ends with this life, as [`Context::route`] does.
+    /// Serves files under `path` until this incarnation exits, without using its mailbox.
     pub fn provide(&mut self, path: &str, access: Access, help: &'static str, files: Files) {
         self.route_beside(path, access, help, move |node, request, reply: Reply<Response>| {
             let files = files.clone();

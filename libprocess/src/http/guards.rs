@@ -1,11 +1,11 @@
-//! Who may use an endpoint: firewall rules, then the authenticator of its realm, then its authorisation callback.
+//! Access control: firewall rules, then the realm's authenticator, then the authorisation callback.
 //!
 //! ```text
 //!   request ─▶ firewall ─▶ authenticator of the realm ─▶ role and principal suffice? ─▶ callback of the endpoint ─▶ actor
 //!                403                401, 403                        403                          403
 //! ```
 //!
-//! A certificate that proved a role over QUIC is a proof already; authenticators are asked about plain HTTP.
+//! Authenticators apply to plain HTTP. QUIC callers are authenticated by their certificates.
 
 use std::{collections::BTreeMap, fmt, future::Future, pin::Pin, sync::Arc};
 
@@ -15,12 +15,12 @@ use parking_lot::RwLock;
 use super::{Access, Request, Response, trimmed};
 use crate::node::Node;
 
-/// Who asks, as an authenticator proved it: a name, claims, or both.
+/// An authenticated identity: a name, claims, or both.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Principal {
     /// Its name.
     pub value: Option<String>,
-    /// What else was proved of it.
+    /// Its verified claims.
     pub claims: BTreeMap<String, String>,
 }
 
@@ -33,38 +33,38 @@ impl fmt::Display for Principal {
     }
 }
 
-/// What an authenticator found.
+/// The result of authentication.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Authentication {
-    /// It is this one.
+    /// Authentication succeeded.
     Principal(Principal),
     /// The credentials are missing or wrong: 401, with this `WWW-Authenticate`.
     Unauthorized(String),
-    /// It is known and not let in: 403 with this text.
+    /// The caller is denied: 403 with this text.
     Forbidden(String),
-    /// It could not be found out: 500 with this text.
+    /// The authenticator failed: 500 with this text.
     Failed(String),
 }
 
-/// A future that an authenticator or a callback hands out.
+/// The future returned by an authenticator or authorisation callback.
 pub type Deciding<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Finds out who asks over plain HTTP.
+/// Authenticates plain HTTP requests.
 pub trait Authenticator: Send + Sync + 'static {
     /// Its scheme, for `/help`: `Basic`, `Bearer` ….
     fn scheme(&self) -> String;
-    /// Who is it?
+    /// Identifies the caller.
     fn authenticate(&self, request: &Request) -> Deciding<Authentication>;
 }
 
-/// Names and passwords, as in RFC 7617.
+/// HTTP Basic authentication (RFC 7617).
 pub struct Basic {
     realm: String,
     credentials: BTreeMap<String, String>,
 }
 
 impl Basic {
-    /// Admits those with these names and passwords.
+    /// Accepts these user names and passwords.
     pub fn new(realm: &str, credentials: impl IntoIterator<Item = (String, String)>) -> Basic {
         Basic { realm: realm.to_owned(), credentials: credentials.into_iter().collect() }
     }
@@ -103,12 +103,12 @@ impl Authenticator for Basic {
     }
 }
 
-/// Asks several authenticators one after the other: the first that knows who it is decides. If none does, the answer is 401
-/// with the challenges of all that want credentials, else 403.
+/// Tries several authenticators until one succeeds. Otherwise responds 401 with all their challenges, or 403 if there are
+/// none.
 pub struct AnyOf(Vec<Arc<dyn Authenticator>>);
 
 impl AnyOf {
-    /// In this order.
+    /// Tries them in the given order.
     pub fn new(authenticators: Vec<Arc<dyn Authenticator>>) -> AnyOf {
         AnyOf(authenticators)
     }
@@ -134,7 +134,7 @@ impl Authenticator for AnyOf {
             match other {
                 _ if !challenges.is_empty() => Authentication::Unauthorized(challenges.join(", ")),
                 Some(refused) => refused,
-                None => Authentication::Forbidden("nobody is admitted here".to_owned()),
+                None => Authentication::Forbidden("access denied".to_owned()),
             }
         })
     }
@@ -142,11 +142,11 @@ impl Authenticator for AnyOf {
 
 /// A rule of the firewall.
 pub trait FirewallRule: Send + Sync + 'static {
-    /// The answer to a request that it objects to; its handler does not see it then.
+    /// Returns a response to reject the request, or `None` to let it pass.
     fn objects(&self, request: &Request) -> Option<Response>;
 }
 
-/// Objects to requests for exactly these paths.
+/// Rejects requests for exactly these paths.
 pub struct DisabledEndpoints(Vec<String>);
 
 impl DisabledEndpoints {
@@ -167,7 +167,7 @@ impl FirewallRule for DisabledEndpoints {
     }
 }
 
-/// May this request be answered? The principal is in the request, where one was proved.
+/// An authorisation callback. The request holds the principal, if there is one.
 pub type Authorization = Arc<dyn Fn(&Request) -> Deciding<bool> + Send + Sync>;
 
 /// Names of the two realms of a node.
@@ -233,33 +233,28 @@ impl Guards {
 }
 
 impl Node {
-    /// From now on whoever asks over plain HTTP for an endpoint of this realm is authenticated so. The realms of a node are
-    /// named by [`crate::Builder::realms`]; one without an authenticator is open, as far as its endpoints are.
+    /// Sets the authenticator for plain HTTP requests to a realm ([`crate::Builder::realms`]). Without one, only the
+    /// endpoints' access levels apply.
     pub fn set_authenticator(&self, realm: &str, authenticator: impl Authenticator) {
         self.core.guards.authenticators.write().insert(realm.to_owned(), Arc::new(authenticator));
     }
 
-    /// Opens a realm again.
+    /// Removes a realm's authenticator.
     pub fn unset_authenticator(&self, realm: &str) {
         self.core.guards.authenticators.write().remove(realm);
     }
 
-    /// Asks `may` before requests to the endpoint with this path reach it (`/inspect/mailbox`); where it says no the answer
-    /// is 403. Holds for plain HTTP and for QUIC. It decides by the head of a request: a body over plain HTTP is read after it.
+    /// Calls `may` before each HTTP or QUIC request to the endpoint at this path, and responds 403 if it refuses. An HTTP
+    /// body is read only afterwards.
     ///
-    /// These endpoints of every node show contents:
-    ///
-    /// - messages: `/inspect/mailbox`, `/inspect/trace`, `/inspect/deadletters`, `/inspect/deadletters/follow` and
-    ///   `/__processes__`. The callback of `/inspect/mailbox` is asked for all of them, beside their own; `path` of the request
-    ///   tells which it is;
-    /// - what an actor says of itself: `/inspect/state`.
-    ///
-    /// Actors add their own, as a Mesos agent does with `/files/read` and `/files/browse`; `/help` lists all.
+    /// The callback for `/inspect/mailbox` also guards the other endpoints that show messages: `/inspect/trace`,
+    /// `/inspect/deadletters`, `/inspect/deadletters/follow` and `/__processes__`. The request's `path` tells them apart.
+    /// `/inspect/state` and endpoints added by actors need their own callbacks; `/help` lists them all.
     pub fn authorize(&self, path: &str, may: impl Fn(&Request) -> Deciding<bool> + Send + Sync + 'static) {
         self.core.guards.callbacks.write().insert(trimmed(path).to_owned(), Arc::new(may));
     }
 
-    /// Forgets all authorisation callbacks.
+    /// Removes all authorisation callbacks.
     pub fn unset_authorizations(&self) {
         self.core.guards.callbacks.write().clear();
     }

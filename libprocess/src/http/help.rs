@@ -1,5 +1,4 @@
-//! `/help`: what a node serves, made from the definitions of its routes: Markdown for command lines, HTML for browsers,
-//! JSON for programs.
+//! `/help`: the node's routes as Markdown, HTML or JSON.
 
 use std::fmt::Write;
 
@@ -29,13 +28,13 @@ fn authorization(core: &NodeCore, endpoint: &Endpoint) -> String {
     let closed = core.settings().local_users.as_ref().is_some_and(|policy| !policy.allows(&endpoint.path));
     let who = match endpoint.access {
         Access::Read | Access::Write if closed => "Operators, masters, and local users with full access.",
-        Access::Open => "Everybody may use it.",
-        Access::Read => "Operators and masters may; others only from the node's own machine.",
-        Access::Write => "Operators and masters may steer; others only from the node's own machine.",
-        Access::Operate => "Operators alone may. Each use is logged.",
+        Access::Open => "No restriction.",
+        Access::Read => "Read access: operators, masters and permitted local callers.",
+        Access::Write => "Write access: operators, masters and permitted local callers.",
+        Access::Operate => "Operators only. Each use is logged.",
     };
     match core.guards.callbacks(&endpoint.path).is_empty() {
-        false => format!("{who} A callback of the program decides on each request."),
+        false => format!("{who} An authorisation callback checks each request."),
         true => who.to_owned(),
     }
 }
@@ -96,7 +95,7 @@ pub(crate) fn help(core: &NodeCore, request: &Request) -> Response {
         _ => endpoints.retain(|endpoint| starts(&endpoint.path, below)),
     }
     if endpoints.is_empty() {
-        return Response::error(404, &format!("nothing is served below {below}; /help lists what is"));
+        return Response::error(404, &format!("no endpoints under {below}; see /help"));
     }
     let title = if below.is_empty() { "HELP".to_owned() } else { format!("HELP {below}") };
     let accepted = request.headers.get("accept").map(String::as_str).unwrap_or_default();
@@ -107,7 +106,7 @@ pub(crate) fn help(core: &NodeCore, request: &Request) -> Response {
         None | Some("markdown") => {
             Response::bytes("text/markdown; charset=utf-8", markdown(core, &title, &endpoints).into_bytes())
         }
-        Some(_) => Response::error(400, "the format is one of json, html, markdown"),
+        Some(_) => Response::error(400, "format must be one of json, html, markdown"),
     }
 }
 

@@ -16,9 +16,8 @@ const SECRET_MIN: usize = 32;
 /// Longest token that is looked at.
 const TOKEN_MAX: usize = 16 << 10;
 
-/// Admits whoever has a token that was signed by HMAC-SHA256 (`HS256`) with the same secret. The claim `sub`, if there is
-/// one, is the name of the principal; all claims are its claims, those that are no texts as JSON. A token whose `exp` is
-/// over, or whose `nbf` is to come, is refused.
+/// Authenticates `HS256` bearer tokens, and checks `exp` and `nbf`. `sub` becomes the principal's name. All claims are
+/// passed on, with non-string values as JSON.
 pub struct Jwt {
     realm: String,
     signer: Hmac<Sha256>,
@@ -26,17 +25,17 @@ pub struct Jwt {
 }
 
 impl Jwt {
-    /// With this secret; times are those of the clock.
+    /// Creates an authenticator that checks expiry against the given clock.
     ///
     /// # Errors
-    /// A secret of fewer than 32 bytes.
+    /// The secret is shorter than 32 bytes.
     pub fn new(realm: &str, secret: &[u8], clock: Clock) -> Result<Jwt, String> {
-        let short = format!("the secret of tokens has {} bytes, and needs {SECRET_MIN} at least", secret.len());
+        let short = format!("the JWT secret has {} bytes, but needs at least {SECRET_MIN}", secret.len());
         let signer = Hmac::new_from_slice(secret).ok().filter(|_| secret.len() >= SECRET_MIN).ok_or(short)?;
         Ok(Jwt { realm: realm.replace('"', "'"), signer, clock })
     }
 
-    /// A token with these claims, for whoever holds the secret.
+    /// Signs a token with these claims.
     pub fn sign(&self, claims: &Map<String, Value>) -> String {
         let encode = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let header = encode(&serde_json::json!({ "alg": "HS256", "typ": "JWT" }));
@@ -50,23 +49,23 @@ impl Jwt {
         if token.len() > TOKEN_MAX {
             return Err("the token is too long");
         }
-        let (signed, signature) = token.rsplit_once('.').ok_or("the token has no three parts")?;
-        let (header, claims) = signed.split_once('.').ok_or("the token has no three parts")?;
-        let header = object(header).ok_or("the token's header is no JSON object")?;
+        let (signed, signature) = token.rsplit_once('.').ok_or("the token does not have three parts")?;
+        let (header, claims) = signed.split_once('.').ok_or("the token does not have three parts")?;
+        let header = object(header).ok_or("the token's header is not a JSON object")?;
         if header.get("alg").and_then(Value::as_str) != Some("HS256") {
             return Err("the token is not signed by HS256");
         }
         if header.contains_key("crit") {
-            return Err("the token asks for extensions that are not known here");
+            return Err("the token requires unsupported extensions");
         }
         let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| "the token's signature is not base64url")?;
         let right = self.signer.clone().chain_update(signed).verify_slice(&signature);
         right.map_err(|_| "the token's signature is wrong")?;
-        let claims = object(claims).ok_or("the token's claims are no JSON object")?;
+        let claims = object(claims).ok_or("the token's claims are not a JSON object")?;
         let now = self.clock.since_epoch().as_secs_f64();
         let time = |name: &str| match claims.get(name) {
             None => Ok(None),
-            Some(value) => value.as_f64().map(Some).ok_or("a time of the token is no number"),
+            Some(value) => value.as_f64().map(Some).ok_or("a timestamp in the token is not a number"),
         };
         if time("exp")?.is_some_and(|end| end <= now) {
             return Err("the token has expired");
@@ -80,7 +79,7 @@ impl Jwt {
         };
         let claims: BTreeMap<_, _> = claims.into_iter().map(|(name, value)| (name, text(value))).collect();
         if claims.is_empty() {
-            return Err("the token claims nothing");
+            return Err("the token has no claims");
         }
         Ok(Principal { value: claims.get("sub").filter(|name| !name.is_empty()).cloned(), claims })
     }

@@ -1,4 +1,4 @@
-//! A limit on how often something is answered; what comes faster waits its turn.
+//! Rate limiting that queues excess requests.
 
 use std::{collections::VecDeque, str::FromStr, time::Duration};
 
@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 /// Nobody waits longer for a turn; who would is refused.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// So many in each period, for instance `2/1secs`.
+/// A rate, such as `2/1secs`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RateLimit {
-    /// How many.
+    /// Requests per period.
     pub count: u32,
-    /// In so much time.
+    /// The period.
     pub period: Duration,
 }
 
@@ -27,7 +27,7 @@ impl FromStr for RateLimit {
     type Err = String;
 
     fn from_str(text: &str) -> Result<RateLimit, String> {
-        let wrong = || format!("{text:?} is no rate: it is written as a number and a time, such as 5/1secs");
+        let wrong = || format!("invalid rate {text:?}: use a count and a period, such as 5/1secs");
         let (count, period) = text.split_once('/').ok_or_else(wrong)?;
         let count = count.trim().parse().ok().filter(|count| *count > 0).ok_or_else(wrong)?;
         let period = duration(period.trim()).filter(|period| !period.is_zero()).ok_or_else(wrong)?;

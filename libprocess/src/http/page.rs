@@ -1,4 +1,4 @@
-//! Pages for browsers: what is served below `/inspect/` in JSON, made readable by one function for all of it.
+//! Renders the JSON of `/inspect/` as HTML.
 
 use std::collections::BTreeSet;
 

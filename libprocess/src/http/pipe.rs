@@ -1,5 +1,4 @@
-//! A pipe between whoever makes a body piece by piece and whoever takes it: bounded, and each end learns when the other
-//! has gone.
+//! A bounded pipe for streaming bodies. Each end detects when the other is dropped.
 
 use std::{
     collections::VecDeque,
@@ -30,38 +29,31 @@ struct State {
 
 type Shared = Arc<Mutex<State>>;
 
-/// The end that gives. Dropped without [`Writer::close`], the reader learns that the body was given up.
+/// The writing end of a pipe. Dropping it without [`Writer::close`] fails the stream.
 pub struct Writer(Shared);
 
-/// The end that takes; clones are the same end. When the last is dropped the writer learns it.
+/// The reading end of a pipe. It closes when the last clone is dropped.
 #[derive(Clone)]
 pub struct Reader(Arc<ReadEnd>);
 
 struct ReadEnd(Shared);
 
-/// The reader has gone: nothing that is written reaches anybody.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// The pipe's reader was dropped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the reader of this stream has gone")]
 pub struct ReaderGone;
 
-impl fmt::Display for ReaderGone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the reader of this stream has gone")
-    }
-}
-
-impl std::error::Error for ReaderGone {}
-
-/// A pipe. Up to 64 KiB wait in it, or one larger piece.
+/// Creates a pipe that buffers 64 KiB, or one larger chunk.
 pub fn pipe() -> (Writer, Reader) {
     let shared = Shared::default();
     (Writer(shared.clone()), Reader(Arc::new(ReadEnd(shared))))
 }
 
 impl Writer {
-    /// Writes a piece, once there is room for it. An empty piece is nothing.
+    /// Writes a chunk, waiting for capacity. Empty chunks are ignored.
     ///
     /// # Errors
-    /// When the reader has gone.
+    /// The reader was dropped.
     pub async fn write(&self, piece: impl Into<Vec<u8>>) -> Result<(), ReaderGone> {
         let mut piece = Some(piece.into());
         poll_fn(|cx| {
@@ -85,7 +77,7 @@ impl Writer {
         .await
     }
 
-    /// Ends when the reader has gone.
+    /// Resolves when the reader is dropped.
     pub async fn reader_closed(&self) {
         poll_fn(|cx| self.poll_reader_closed(cx)).await;
     }
@@ -112,12 +104,12 @@ impl Writer {
         })
     }
 
-    /// The body is complete.
+    /// Completes the stream.
     pub fn close(self) {
         self.end(Ok(()));
     }
 
-    /// The body cannot be completed, for this reason.
+    /// Ends the stream with an error.
     pub fn fail(self, why: impl fmt::Display) {
         self.end(Err(why.to_string().into()));
     }
@@ -135,15 +127,15 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        self.end(Err("whoever wrote this stream gave it up".into()));
+        self.end(Err("the writer abandoned this stream".into()));
     }
 }
 
 impl Reader {
-    /// The next piece; none at the end.
+    /// Returns the next chunk, or `None` at the end.
     ///
     /// # Errors
-    /// Why the writer could not complete it.
+    /// The writer failed.
     pub async fn read(&self) -> Result<Option<Vec<u8>>, Arc<str>> {
         poll_fn(|cx| self.poll_read(cx)).await
     }
@@ -176,10 +168,10 @@ impl Reader {
         move || shared.lock().taken
     }
 
-    /// All that comes, until the end.
+    /// Reads to the end.
     ///
     /// # Errors
-    /// Why the writer could not complete it, or that it is longer than `most` bytes.
+    /// The writer failed, or the stream exceeds `most` bytes.
     pub async fn read_all(&self, most: usize) -> Result<Vec<u8>, Arc<str>> {
         let mut all = Vec::new();
         while let Some(piece) = self.read().await? {
@@ -262,7 +254,7 @@ mod tests {
         assert_eq!(ready(reader.read()), Some(Err("no more paper".into())));
         let (writer, reader) = pipe();
         drop(writer);
-        assert_eq!(ready(reader.read()), Some(Err("whoever wrote this stream gave it up".into())));
+        assert_eq!(ready(reader.read()), Some(Err("the writer abandoned this stream".into())));
     }
 
     #[test]

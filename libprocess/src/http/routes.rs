@@ -1,5 +1,4 @@
-//! Which actor serves which path: the longest prefix wins, by whole path elements; a path that nobody serves goes below
-//! the delegate of the node, if there is one.
+//! Routes paths to actors by longest prefix of whole segments. Unmatched paths go to the node's delegate, if any.
 
 use std::{
     collections::BTreeMap,
@@ -67,13 +66,13 @@ struct Target {
 /// One endpoint, for `/help`.
 #[derive(Clone, Debug, Serialize)]
 pub struct Endpoint {
-    /// Path below which it serves.
+    /// The path prefix.
     pub path: String,
-    /// What it is, in a sentence.
+    /// A one-line description.
     pub help: &'static str,
-    /// What it needs of who asks.
+    /// The access level that an endpoint requires.
     pub access: Access,
-    /// Bodies of requests are handed over as they come.
+    /// Whether request bodies are streamed.
     pub streams: bool,
 }
 
@@ -170,9 +169,9 @@ fn is_of_another_site(request: &Request) -> bool {
 }
 
 impl<A: Actor> Context<A> {
-    /// Serves a path of this node; `make` makes the message that carries the request. Ends with this life.
+    /// Serves a path until this incarnation exits. `make` wraps each request in a message.
     ///
-    /// By custom the path begins with the actor's id: `/master/tasks`.
+    /// By convention the path starts with the actor's name: `/master/tasks`.
     pub fn route(
         &mut self,
         path: &str,
@@ -183,7 +182,7 @@ impl<A: Actor> Context<A> {
         self.add_route(path, access, help, Takes::Whole, make);
     }
 
-    /// Serves a path whose requests may have long bodies: they come as [`Request::stream`], piece by piece.
+    /// Like [`Context::route`], but request bodies arrive in [`Request::stream`].
     pub fn route_streaming(
         &mut self,
         path: &str,
@@ -330,13 +329,13 @@ impl NodeCore {
     pub(super) async fn let_in(self: &Arc<Self>, mut request: Request, unproved: Unproved) -> Result<Admitted, Response> {
         request.path.truncate(trimmed(&request.path).len());
         if request.path.split('/').any(|element| element == "..") {
-            return Err(Response::error(404, "a path may not hold `..`"));
+            return Err(Response::error(404, "a path must not contain `..`"));
         }
         if let Some(objection) = self.guards.objection(&request) {
             return Err(objection);
         }
         let Some(Found { path, rest, target }) = self.route(&request.path) else {
-            let why = format!("nothing is served at {}; /help lists what is", request.path);
+            let why = format!("no endpoint at {}; /help lists them", request.path);
             return Err(Response::error(404, &why));
         };
         // What is disabled stays so by whatever name it is called.
@@ -356,7 +355,7 @@ impl NodeCore {
         }
         for may in self.guards.callbacks(&path) {
             if !may(&request).await {
-                return Err(Response::error(403, "whoever asks may not see or do this here"));
+                return Err(Response::error(403, "the caller is not authorised for this request"));
             }
         }
         request.rest = rest;
@@ -407,7 +406,7 @@ impl NodeCore {
     /// Finds out who asks, and whether that suffices.
     async fn admit(&self, request: &mut Request, access: Access, unproved: Unproved) -> Result<(), Response> {
         if matches!(access, Access::Write | Access::Operate) && is_of_another_site(request) {
-            return Err(Response::error(403, "pages of other sites may not have anything changed here"));
+            return Err(Response::error(403, "cross-site requests may not change state"));
         }
         let realm = self.settings().realms.of(access);
         // Credentials for writing also give a restricted local user full read access.
@@ -419,10 +418,10 @@ impl NodeCore {
         let Some(authenticator) = authenticator else {
             return admits(access, request.role, unproved).then_some(()).ok_or_else(|| {
                 let why = match access {
-                    Access::Operate => "only operators act on actors; use the `mesos` command with the cluster's key",
+                    Access::Operate => "only operators may control actors; use the `mesos` command with the cluster's key",
                     _ => {
-                        "this endpoint asks for a proof that plain HTTP does not carry here; use the `mesos` command with the \
-                         cluster's key, or on this machine ask for localhost (a proxy: with `Host: localhost`)"
+                        "this endpoint requires authentication; use the `mesos` command with the cluster's key, or connect to \
+                         localhost on this machine (a proxy must send `Host: localhost`)"
                     }
                 };
                 Response::error(403, why)
@@ -430,7 +429,7 @@ impl NodeCore {
         };
         match authenticator.authenticate(request).await {
             Authentication::Principal(Principal { value: None, claims }) if claims.is_empty() => {
-                Err(Response::error(500, "the authenticator proved nothing of who asks"))
+                Err(Response::error(500, "the authenticator returned an empty principal"))
             }
             Authentication::Principal(principal) => {
                 request.principal = Some(principal);
@@ -438,7 +437,7 @@ impl NodeCore {
                 Ok(())
             }
             Authentication::Unauthorized(challenge) => {
-                let mut response = Response::error(401, "credentials are needed here, and these are none or wrong");
+                let mut response = Response::error(401, "missing or invalid credentials");
                 response.headers.insert("www-authenticate".to_owned(), challenge);
                 Err(response)
             }

@@ -1,13 +1,12 @@
-//! The one HTTP stack: turns HTTP into [`Request`] values and back, and decides nothing else but whether a browser asks for a
-//! page of another site, and whether it is shown JSON as a page.
+//! The HTTP server: converts to and from [`Request`] values, rejects cross-site requests, and renders JSON as HTML for
+//! browsers.
 //!
 //! ```text
 //!   head ──▶ firewall, route, admission ──▶ body, only if it is wanted ──▶ answer
 //! ```
 //!
-//! Requests of one connection are handed over one after the other, each when the one before it is answered, so that answers
-//! leave in the order of the requests and handlers run in it. Bodies come and go piece by piece where an endpoint wants it;
-//! whole ones are compressed for clients that accept it.
+//! Pipelined requests are handled one at a time, in order. Bodies are streamed if the endpoint asks for it. Buffered
+//! responses are compressed for clients that accept it.
 
 use std::{
     collections::BTreeMap,
@@ -200,7 +199,7 @@ async fn hand_over(mut body: web::Payload, writer: Writer) {
                     return;
                 }
             }
-            Err(error) => return writer.fail(format!("the client's body broke off: {error}")),
+            Err(error) => return writer.fail(format!("the request body was interrupted: {error}")),
         }
     }
     writer.close();
@@ -219,7 +218,7 @@ fn read(request: &HttpRequest) -> Result<Request, Response> {
         && let Some(origin) = headers.get("origin")
         && (host.is_none() || origin.split_once("://").map(|(_, rest)| rest) != host)
     {
-        return Err(Response::error(403, "requests from pages of other sites are refused"));
+        return Err(Response::error(403, "cross-site requests are refused"));
     }
     let uri = request.uri().to_string();
     let path = libprocess_wire::address::unescape(request.path())

@@ -1,4 +1,4 @@
-//! What a journal holds, for people: read from the files of a node that runs or has ended, changing nothing.
+//! Read-only inspection of a journal, even while its node runs.
 
 use std::{
     collections::BTreeMap,
@@ -27,42 +27,41 @@ pub struct Contents {
 pub struct Segment {
     /// Its number.
     pub number: u64,
-    /// Where it lies.
+    /// Its path.
     pub file: PathBuf,
     /// Its length.
     pub bytes: u64,
-    /// Batches that are whole.
+    /// Number of complete batches.
     pub batches: u64,
-    /// What stands behind them, if anything does: a tail that a crash tore, which the next start cuts, or damage, which it
-    /// refuses.
+    /// Describes a torn tail or corruption after the last complete batch.
     pub rest: Option<String>,
-    /// True if the rest, or the whole file, cannot be used: the next start refuses the journal.
+    /// Whether the segment is corrupt, so that a node would refuse the journal.
     pub damaged: bool,
 }
 
-/// What happened to one actor.
+/// One actor's event stream.
 #[derive(Clone, Debug, Serialize)]
 pub struct History {
     /// Name of the actor.
     pub actor: String,
     /// Name of the type of its events.
     pub events: String,
-    /// Events that its next life takes in.
+    /// Events that recovery would replay.
     pub needed: Vec<Event>,
     /// Events in the files that were superseded by later ones.
     pub superseded: u64,
 }
 
-/// Something that happened.
+/// A stored event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Event {
     /// Its number in the history, from 1.
     pub number: u64,
     /// Version of its type.
     pub version: u16,
-    /// The file it lies in.
+    /// The number of its segment.
     pub segment: u64,
-    /// The event, as it travels between nodes.
+    /// The encoded event.
     #[serde(serialize_with = "hexadecimal")]
     pub bytes: Vec<u8>,
 }
@@ -79,11 +78,10 @@ struct Reading {
     events: BTreeMap<u64, Event>,
 }
 
-/// Reads the journal in a folder; one that a node opened and wrote nothing to is empty. What is damaged is told in its
-/// segment and ends that segment's part.
+/// Reads the journal in a directory. Corruption is reported in its [`Segment`], whose remainder is skipped.
 ///
 /// # Errors
-/// A folder or file that cannot be read, a folder without a journal, records that belong to nobody.
+/// A file cannot be read, there is no journal, or a record belongs to an unknown stream.
 pub fn read(folder: &Path) -> Result<Contents, JournalError> {
     let (mut numbers, mut was_opened) = (Vec::new(), false);
     for entry in std::fs::read_dir(folder)? {
@@ -93,7 +91,7 @@ pub fn read(folder: &Path) -> Result<Contents, JournalError> {
     }
     // The first event makes the first file.
     if numbers.is_empty() && !was_opened {
-        return Err(damaged(folder, "it holds no file of a journal, journal-….log"));
+        return Err(damaged(folder, "it contains no journal segment (journal-….log)"));
     }
     numbers.sort_unstable();
     let last = numbers.last().copied();

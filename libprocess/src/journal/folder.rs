@@ -1,8 +1,8 @@
-//! The folder of a journal: what its segments hold, found once when the node starts.
+//! Scans a journal's directory at start.
 
 use std::{
     collections::BTreeMap,
-    fmt, io,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -25,58 +25,37 @@ pub(super) const HELD_MAX: u64 = 64 << 20;
 const LAST_CALL_MAX: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// Why a journal is not opened or does not go on.
-#[derive(Clone, Debug)]
+/// An error from opening or using a journal.
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum JournalError {
-    /// The disk refused.
+    /// An I/O error.
+    #[error("{0}")]
     Disk(Arc<io::Error>),
-    /// What lies in the folder is damaged where no crash damages it, or is not ours: the file, and what is wrong.
+    /// A file is corrupt or not a journal segment: its path and the problem.
+    #[error("{0} cannot be used: {1}; restore the directory from a backup, or move it away to start without history")]
     Damaged(PathBuf, String),
-    /// Another node writes this journal: its folder.
+    /// Another node has locked this directory.
+    #[error("another node writes the journal in {0}: stop that node, or use another directory")]
     InUse(PathBuf),
     /// The stream holds events of another type: its name, the type found, the type wanted.
+    #[error(
+        "the journal's history of {0} is of type {1}, and not {2}: rename the actor, or delete its \
+                 history with the program that wrote it"
+    )]
     OtherEvents(Name, String, &'static str),
     /// An event cannot be written or read.
+    #[error("cannot encode or decode an event of {0}: {1}")]
     Event(Name, String),
     /// The node has no journal.
+    #[error("this node has no journal: open one with Node::open_journal")]
     None,
-    /// The journal has ended.
+    /// The journal has stopped.
+    #[error("the journal of this node has ended")]
     Ended,
-    /// The actor persists before it has recovered.
+    /// The actor called `persist` before `recover`.
+    #[error("{0} called persist before recovery: call ctx.recover first in start")]
     NotRecovered(Name),
 }
-
-impl fmt::Display for JournalError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            JournalError::Disk(error) => write!(f, "{error}"),
-            JournalError::Damaged(path, why) => write!(
-                f,
-                "{} cannot be used: {why}; what is lost cannot be told, so nothing is taken from it: restore the folder from \
-                 a copy, or move it away to begin without history",
-                path.display()
-            ),
-            JournalError::InUse(folder) => write!(
-                f,
-                "another node writes the journal in {}: end it first, or give this one a folder of its own",
-                folder.display()
-            ),
-            JournalError::OtherEvents(name, found, wanted) => write!(
-                f,
-                "the journal's history of {name} is of type {found}, and not {wanted}: give the actor another name, or forget \
-                 its history with the program that wrote it"
-            ),
-            JournalError::Event(name, why) => write!(f, "an event of {name} is not understood: {why}"),
-            JournalError::None => f.write_str("this node has no journal: open one with Node::open_journal"),
-            JournalError::Ended => f.write_str("the journal of this node has ended"),
-            JournalError::NotRecovered(name) => {
-                write!(f, "{name} persists before it has recovered: begin its start with ctx.recover")
-            }
-        }
-    }
-}
-
-impl std::error::Error for JournalError {}
 
 impl From<io::Error> for JournalError {
     fn from(error: io::Error) -> Self {
@@ -251,7 +230,7 @@ pub(super) async fn recover(disk: &dyn Disk, folder: &Path) -> Result<Found, Jou
             return Err(damaged(&path, format!("segment {number} ends in a torn batch, yet others follow it")));
         }
         if torn {
-            tracing::warn!(file = %path.display(), cut = bytes.len() as u64 - end, "cut a batch that a crash had torn");
+            tracing::warn!(file = %path.display(), cut = bytes.len() as u64 - end, "discarded a batch torn by a crash");
         }
         // The next batch is appended where the last whole one ends: what is there, room or torn, goes. What stays may be in
         // memory only, if the process ended before its sync or the sync failed, and after a failed one no later sync writes

@@ -1,8 +1,7 @@
-//! The bytes of a journal: segments of batches of records, written and read without any file.
+//! Encoding of segments, batches and records, without I/O. `docs/journal.md` specifies the format.
 //!
-//! `docs/journal.md` draws them. A batch is whole or it is not there: its checksum covers its records, its own place and
-//! the offset that was known to be synced when it was written. That offset tells a tail, which a crash may tear, from the
-//! middle, which nothing but damage can change.
+//! A batch's checksum covers its records, its position and the synced offset. That offset distinguishes a torn tail from
+//! corruption.
 
 use std::fmt;
 
@@ -231,7 +230,7 @@ impl fmt::Display for NotASegment {
                     "it has format {format}, and this program knows only format {FORMAT}: use the program that wrote it"
                 )
             }
-            NotASegment::Number(number) => write!(f, "it says that it is segment {number}: it was renamed or copied"),
+            NotASegment::Number(number) => write!(f, "its header says segment {number}: it was renamed or copied"),
         }
     }
 }

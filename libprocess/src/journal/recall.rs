@@ -1,5 +1,4 @@
-//! Histories that are no longer in memory, read again for the actors that recover: with one look at each segment for all that
-//! are read together.
+//! Rereads uncached histories for recovering actors, in one pass per segment.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! Calls that block (disk, `/proc`, ending a process tree), off the threads of actors.
+//! Runs blocking calls outside the actors' threads.
 
 use std::{
     collections::VecDeque,
@@ -61,7 +61,7 @@ pub(crate) fn look(call: Box<dyn FnOnce() + Send>) {
 /// Runs `call` on a thread where it may block. It runs even if the future is dropped.
 ///
 /// # Errors
-/// When the machine gives no thread, or `call` panics.
+/// No thread can be started, or `call` panics.
 pub fn run<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> + Send + 'static {
@@ -141,7 +141,7 @@ impl std::task::Wake for Unpark {
     }
 }
 
-/// Waits for a future on this thread, which does nothing else meanwhile: for `main`, and for threads that are no actor's.
+/// Blocks this thread until the future completes. Use it in `main`, never in an actor.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     let waker = std::task::Waker::from(std::sync::Arc::new(Unpark(std::thread::current())));

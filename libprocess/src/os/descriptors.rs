@@ -1,4 +1,4 @@
-//! Handing descriptors to another process over a socket.
+//! Passes file descriptors over a Unix socket.
 
 #![allow(unsafe_code)] // messages that carry descriptors have no safe wrapper in the standard library
 
@@ -19,10 +19,10 @@ union Control {
     _align: libc::cmsghdr,
 }
 
-/// Sends one descriptor; the receiver gets one of its own for the same file or socket.
+/// Sends a duplicate of a descriptor.
 ///
 /// # Errors
-/// When the other side is gone, or the kernel refuses.
+/// The peer has closed the socket, or the system call fails.
 pub fn send(to: &UnixStream, descriptor: impl AsFd) -> io::Result<()> {
     let mut byte = [0u8];
     let mut control = Control { room: [0; 64] };
@@ -51,10 +51,10 @@ pub fn send(to: &UnixStream, descriptor: impl AsFd) -> io::Result<()> {
     }
 }
 
-/// The next descriptor that the other side sends, which no child inherits; none when the other side is gone.
+/// Receives a close-on-exec descriptor, or `None` at end of file.
 ///
 /// # Errors
-/// Something else than a descriptor came, or the kernel refuses.
+/// The message holds no descriptor, or the system call fails.
 pub fn receive(from: &UnixStream) -> io::Result<Option<OwnedFd>> {
     let mut byte = [0u8];
     let mut control = Control { room: [0; 64] };
@@ -83,7 +83,7 @@ pub fn receive(from: &UnixStream) -> io::Result<Option<OwnedFd>> {
                 && (*head).cmsg_type == libc::SCM_RIGHTS
                 && (*head).cmsg_len as usize == libc::CMSG_LEN(length) as usize;
             if !is_one {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "a byte came without a descriptor"));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "received a message without a descriptor"));
             }
             return Ok(Some(OwnedFd::from_raw_fd(ptr::read_unaligned(libc::CMSG_DATA(head).cast()))));
         }

@@ -1,5 +1,4 @@
-//! [`FolderLock`]: a folder for one process alone. Two that keep their state in one folder undo each other's work without a
-//! word.
+//! Exclusive directory locks, which keep two processes from overwriting each other's state.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -8,22 +7,22 @@ use std::{
     path::Path,
 };
 
-/// Keeps a folder until it is dropped, or its process ends in whatever way.
+/// Holds a directory lock until it is dropped or the process exits.
 #[derive(Debug)]
-#[must_use = "the folder is free again when this is dropped"]
+#[must_use = "the lock is released when this is dropped"]
 pub struct FolderLock {
     /// The kernel frees it when the last descriptor is closed; programs that are started get none.
     _file: File,
 }
 
 impl FolderLock {
-    /// Takes the folder of that file, which is made with all folders above it if it is missing, and stays. None if somebody
-    /// else has it, in this process or another one. Blocks only as long as the disk does.
+    /// Locks this file without waiting, creating it and its parents if needed. Returns `None` if it is already locked, even
+    /// by this process.
     ///
     /// # Errors
-    /// The file cannot be made or opened.
+    /// The file cannot be created or opened.
     pub fn take(file: &Path) -> io::Result<Option<FolderLock>> {
-        let told = |error: io::Error| io::Error::new(error.kind(), format!("{} was not locked: {error}", file.display()));
+        let told = |error: io::Error| io::Error::new(error.kind(), format!("cannot lock {}: {error}", file.display()));
         if let Some(folder) = file.parent() {
             fs::create_dir_all(folder).map_err(told)?;
         }
@@ -32,7 +31,7 @@ impl FolderLock {
             Err(TryLockError::WouldBlock) => return Ok(None),
             // Some file systems have no locks; whoever is alone works there as well.
             Err(TryLockError::Error(error)) => {
-                tracing::warn!(file = %file.display(), %error, "the folder cannot be locked against others");
+                tracing::warn!(file = %file.display(), %error, "cannot lock the directory");
             }
             Ok(()) => {}
         }

@@ -1,4 +1,4 @@
-//! Names of addresses and addresses of names, as this machine's resolver knows them.
+//! Forward and reverse lookups with the system resolver.
 
 #![allow(unsafe_code)] // getnameinfo has no safe wrapper; it takes an address and a buffer that live for the call
 
@@ -8,11 +8,10 @@ use std::{
     net::{IpAddr, SocketAddr, ToSocketAddrs},
 };
 
-/// The name that belongs to an address; none if nobody knows it. May wait for name servers: call it through
-/// [`super::blocking`].
+/// The host name of an address, if any. May block: call it through [`super::blocking`].
 ///
 /// # Errors
-/// When the resolver fails.
+/// The resolver fails.
 pub fn name_of(address: IpAddr) -> io::Result<Option<String>> {
     // NI_MAXHOST: the longest name, with its end.
     let mut name = [0u8; 1025];

@@ -1,5 +1,4 @@
-//! Outputs whose reader may stand still: a terminal that was stopped, a pager, a full pipe. Nobody who writes to one is held up
-//! inside a call of the kernel, where nothing could end it.
+//! Non-blocking writes to outputs that can stall, such as a stopped terminal or a full pipe.
 
 use std::{
     io,
@@ -24,15 +23,15 @@ const LOOK_EVERY_MS: u8 = 100;
 /// Both outputs may lead to one pipe: the room that one writer sees, another one must not take before it.
 static WRITING: Mutex<()> = Mutex::new(());
 
-/// An output of this process, to be written to without being held up.
+/// An output that can be written without blocking.
 #[derive(Debug)]
 pub struct Output(OwnedFd);
 
 impl Output {
-    /// That one: standard output, standard error, or another.
+    /// Wraps stdout, stderr or another descriptor.
     ///
     /// # Errors
-    /// When the process has no descriptor left.
+    /// The process is out of file descriptors.
     pub fn new(output: impl AsFd) -> io::Result<Output> {
         let output = output.as_fd();
         let kind = fstat(output).map_or(SFlag::empty(), |stat| SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT);
@@ -47,10 +46,10 @@ impl Output {
         output.try_clone_to_owned().map(Output)
     }
 
-    /// Writes what is taken at once, and says how much that was.
+    /// Writes as much as possible without blocking, and returns the count.
     ///
     /// # Errors
-    /// When the reader has gone, or the disk is full.
+    /// The reader has gone, or the disk is full.
     pub fn offer(&self, bytes: &[u8]) -> io::Result<usize> {
         let _one_at_a_time = WRITING.lock();
         if !self.has_room(0)? {
@@ -62,10 +61,10 @@ impl Output {
         }
     }
 
-    /// Writes all of it, as slowly as it is read, for as long as it `is_wanted`.
+    /// Writes everything, waiting for the reader while `is_wanted` returns true.
     ///
     /// # Errors
-    /// As [`Output::offer`]; [`TimedOut`](io::ErrorKind::TimedOut) when it is not wanted any more.
+    /// See [`Output::offer`]. Returns [`TimedOut`](io::ErrorKind::TimedOut) when cancelled.
     pub fn write_while(&self, mut bytes: &[u8], is_wanted: impl Fn() -> bool) -> io::Result<()> {
         while !bytes.is_empty() {
             if !is_wanted() {

@@ -1,4 +1,4 @@
-//! Processes: starting them with exactly what they may inherit, waiting for them, and ending whole trees of them.
+//! Starts processes, waits for them and kills process trees.
 //!
 //! ```text
 //!   Launch ── spawn ──▶ Child ── wait ──▶ exit status
@@ -7,9 +7,8 @@
 //!   kill_tree(root)     stops everything it finds until nothing new appears, then kills it
 //! ```
 //!
-//! A process is named by its id *and* its start time ([`ProcessId`]), so that a reused number is never signalled. A
-//! process that makes itself [`become_subreaper`] inherits the orphans of its tree: whatever its descendants do (setsid,
-//! double fork), they stay its descendants, and [`kill_descendants`] finds them.
+//! A [`ProcessId`] includes the start time, so a reused pid is never signalled. After [`become_subreaper`], a process
+//! adopts the orphans in its tree, so [`kill_descendants`] finds them despite `setsid` or double forks.
 
 mod account;
 mod children;
@@ -42,11 +41,10 @@ pub fn become_subreaper() -> io::Result<()> {
     prctl::set_child_subreaper(true).map_err(|error| told("become a subreaper", error))
 }
 
-/// Lets the kernel send `signal` to this process when the thread that started it ends; `parent` is the process that should
-/// be alive: if it is gone already, this is an error.
+/// Requests `signal` when the thread that started this process exits. `parent` is the expected parent.
 ///
 /// # Errors
-/// When the parent is gone, or the kernel refuses.
+/// The parent has already exited, or the system call fails.
 pub fn die_with_parent(parent: i32, signal: Signal) -> io::Result<()> {
     prctl::set_pdeathsig(signal).map_err(|error| told("set the parent-death signal", error))?;
     // The parent may have ended before the signal was set.
@@ -71,23 +69,21 @@ pub fn forbid_dumping() -> io::Result<()> {
     prctl::set_dumpable(false).map_err(|error| told("clear its dumpable flag", error))
 }
 
-/// Whether this process may get memory in huge pages from now on, where the kernel knows them; so for copies of it, but not for
-/// programs that it starts. A program with many threads, each with some memory of its own, uses a small part of them; one
-/// that grows by hundreds of megabytes waits for a tenth of the time.
+/// Enables or disables transparent huge pages for this process and its forks, but not for programs that it starts. They
+/// waste memory in small processes with many threads, and speed up the growth of large ones.
 pub fn allow_huge_pages(allowed: bool) {
     sys::allow_huge_pages(allowed);
 }
 
-/// What was said last by [`allow_huge_pages`]; at first they are.
+/// The last value passed to [`allow_huge_pages`], initially true.
 pub fn are_huge_pages_allowed() -> bool {
     sys::are_huge_pages_allowed()
 }
 
-/// Takes the descriptor that is this process' standard input, under a number that no child inherits; the standard input
-/// is empty afterwards. So a parent hands over what is to stand in no environment and in no file.
+/// Moves stdin to a close-on-exec descriptor and leaves stdin empty. A parent can pass secrets this way.
 ///
 /// # Errors
-/// When the kernel gives no descriptor.
+/// The process is out of file descriptors.
 pub fn take_standard_input() -> io::Result<std::os::fd::OwnedFd> {
     use std::os::fd::AsFd;
     let taken = io::stdin().as_fd().try_clone_to_owned()?;

@@ -1,7 +1,7 @@
-//! Signals as calls: a thread of its own hears them.
+//! Signal handling on a dedicated thread.
 //!
-//! A program may hold them back while it has one thread only. Then none that comes before somebody listens ends it, and no other
-//! thread is ever interrupted.
+//! Block the signals before starting any thread. An early signal then waits for its handler, and no other thread is
+//! interrupted.
 
 use std::{io, sync::mpsc, task::Poll};
 
@@ -19,21 +19,20 @@ pub const ENDING: [Signal; 3] = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP
 /// Those of them that come from a terminal.
 const OF_TERMINALS: [Signal; 2] = [Signal::SIGINT, Signal::SIGHUP];
 
-/// Holds signals back from the calling thread and from all that it starts, until [`watch`] listens to them. To be called before
-/// any other thread is there. Processes that are started do not inherit it.
+/// Blocks signals in this thread and its future threads, for [`watch`] to handle. Call it before starting any thread. Child
+/// processes do not inherit the mask.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// The system call fails.
 pub fn hold_back(signals: &[Signal]) -> io::Result<()> {
     Ok(set(signals).thread_block()?)
 }
 
-/// Calls `on` with each of these signals from now on, from a thread of its own; they do not end this process any more. Those of
-/// one kind that come at once are one. SIGINT and SIGHUP stay ignored if this process ignores them: so `nohup` and shells start
-/// what is to outlive its terminal.
+/// Calls `on` from a dedicated thread for each of these signals, instead of their default action. Repeated signals may be
+/// coalesced. SIGINT and SIGHUP stay ignored if they already are, as under `nohup`.
 ///
 /// # Errors
-/// When there is no thread, or the kernel refuses.
+/// The thread cannot be started, or a system call fails.
 pub fn watch(signals: &[Signal], mut on: impl FnMut(Signal) + Send + 'static) -> io::Result<()> {
     let signals = signals.to_vec();
     let (told, begun) = mpsc::channel();

@@ -65,5 +65,5 @@ fn a_journal_is_shown_with_its_histories_also_an_empty_one() {
     assert!(shown.status == 0 && shown.stdout.contains("this journal is empty"), "{}{}", shown.stdout, shown.stderr);
     assert_eq!(room.json(&["journal", &empty]).unwrap()["segments"], serde_json::json!([]));
     let none = room.run(&["journal", &other], SOON);
-    assert!(none.status == 1 && none.stderr.contains("it holds no file of a journal"), "{}", none.stderr);
+    assert!(none.status == 1 && none.stderr.contains("it contains no journal segment"), "{}", none.stderr);
 }

@@ -28,7 +28,7 @@ fn a_torn_tail_is_cut_and_a_damaged_middle_is_refused_with_its_place() {
         damage(&stopped, |bytes| bytes[60] ^= 1).await;
         let SpawnError::Failed(why) = stopped.open_journal_at(place()).await.unwrap_err() else { panic!("it started") };
         let why = why.to_string();
-        for part in ["journal-0000000000000001.log", "offset 24", "restore the folder from a copy"] {
+        for part in ["journal-0000000000000001.log", "offset 24", "restore the directory from a backup"] {
             assert!(why.contains(part), "{why}");
         }
     });
@@ -54,7 +54,7 @@ async fn contents_tell_what_an_actor_would_take_in_and_what_a_crash_or_damage_le
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().to_owned();
     let empty = contents::read(&path).unwrap_err().to_string();
-    assert!(empty.contains("it holds no file of a journal"), "{empty}");
+    assert!(empty.contains("it contains no journal segment"), "{empty}");
     let node = Node::builder().start().await.unwrap();
     node.open_journal(&path).await.unwrap();
     let account = node.spawn::<Account>("account", ()).await.unwrap();

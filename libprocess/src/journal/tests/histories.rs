@@ -147,6 +147,6 @@ fn an_actor_that_has_not_recovered_cannot_persist() {
     simulate(seeds(2), async |sim| {
         let running = node(&sim).await;
         let why = running.spawn::<Hasty>("hasty", ()).await.unwrap_err().to_string();
-        assert!(why.contains("begin its start with ctx.recover"), "{why}");
+        assert!(why.contains("call ctx.recover first in start"), "{why}");
     });
 }

@@ -1,10 +1,9 @@
-//! A disk in memory that outlives crashes of its node, except for what was not synced.
+//! An in-memory disk whose synced data survives crashes.
 //!
-//! Each file knows its durable bytes and those that only the page cache has; a crash keeps a drawn part of the latter
-//! (torn writes), and a rename whose folder was not synced yet may be undone. Calls take drawn virtual time, and every
-//! step of them, of which `write_atomic` has four, is a place where a crash can come: a test may choose which.
+//! A crash keeps a random part of the unsynced bytes, and may undo a rename whose directory was not synced. Operations take
+//! random virtual time, and each step is a crash point; `write_atomic` has four.
 //!
-//! Once begun a call goes on though nobody waits for it any more, also when its node has ended; not so `write_atomic`.
+//! Except for `write_atomic`, a started operation continues after its future is dropped or its node stops.
 
 mod random_access;
 

@@ -5,26 +5,26 @@ use std::{ffi::CString, io, path::PathBuf};
 use nix::unistd::{Gid, Uid, User, getgrouplist};
 use serde::{Deserialize, Serialize};
 
-/// A user of the machine, as processes can be started for.
+/// A system user account.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Account {
     /// Its name.
     pub name: String,
-    /// Its number.
+    /// Its user id.
     pub uid: u32,
     /// Its primary group.
     pub gid: u32,
     /// All its groups.
     pub groups: Vec<u32>,
-    /// Its folder.
+    /// Its home directory.
     pub home: PathBuf,
 }
 
 impl Account {
-    /// The user of that name.
+    /// Looks up a user by name.
     ///
     /// # Errors
-    /// When there is none, or the machine's list cannot be read.
+    /// The user does not exist, or the lookup fails.
     pub fn named(name: &str) -> io::Result<Account> {
         let found = User::from_name(name).map_err(|error| told(name, error))?;
         let user = found.ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! [`Children`]: the children of a process with one thread that waits for whichever ends first, and for a descriptor.
+//! Lets a single-threaded process wait for any child or for a descriptor.
 
 use std::{
     io,
@@ -29,28 +29,28 @@ pub struct Children {
 /// A child that ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndedChild {
-    /// Its number, which may be given away again from now on.
+    /// Its pid, which may now be reused.
     pub pid: i32,
-    /// It ended by itself, and said that all is well.
+    /// Whether it exited with status 0.
     pub well: bool,
 }
 
 impl Children {
-    /// Holds back the signal of a child's end from this thread, which must be the only one. What it starts has the signal as
-    /// usual. Nobody else of this process may wait for children.
+    /// Blocks SIGCHLD in this thread, which must be the only one. Children do not inherit the mask. No other code in the
+    /// process may wait for children.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// The system call fails.
     pub fn watch() -> io::Result<Children> {
         let ended = SigSet::from(Signal::SIGCHLD);
         ended.thread_block()?;
         Ok(Children { signals: SignalFd::with_flags(&ended, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)? })
     }
 
-    /// Waits until a child has ended, or until there is something to read in `other`, or that is closed: true then.
+    /// Waits for a child to exit, or for `other` to become readable or closed. Returns true in the latter case.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// The system call fails.
     pub fn wait(&self, other: Option<BorrowedFd<'_>>) -> io::Result<bool> {
         let mut waits = vec![PollFd::new(self.signals.as_fd(), PollFlags::POLLIN)];
         waits.extend(other.map(|other| PollFd::new(other, PollFlags::POLLIN)));
@@ -61,10 +61,10 @@ impl Children {
         }
     }
 
-    /// Those that have ended since the last call.
+    /// Reaps the children that have exited.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// The system call fails.
     pub fn take_ended(&self) -> io::Result<Vec<EndedChild>> {
         // One signal may stand for many ends, and several for the same: read away before looking.
         while self.signals.read_signal()?.is_some() {}
@@ -83,16 +83,15 @@ impl Children {
         }
     }
 
-    /// Whether there is none, not even one that ended.
+    /// Whether there are no children, including zombies.
     pub fn are_none(&self) -> bool {
         !super::tree::has_children()
     }
 
-    /// Kills all children that `kept` does not hold, with all that is below them, and those that become children of this
-    /// process by that. How many were killed.
+    /// Kills all children except `kept`, with their descendants and resulting orphans. Returns the number killed.
     ///
     /// # Errors
-    /// When some may not be signalled, or are left after `patience`; the others are killed.
+    /// Some could not be signalled or outlived the timeout. The others are still killed.
     pub fn kill_others(&self, kept: impl Fn(i32) -> bool, patience: Duration) -> io::Result<usize> {
         let own = std::process::id() as i32;
         let (mut killed, mut failed) = (0, None);

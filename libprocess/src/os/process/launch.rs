@@ -30,10 +30,10 @@ use super::{
 /// Where the output of a process goes.
 #[derive(Debug, Default)]
 pub enum Output {
-    /// Nowhere.
+    /// Discard it.
     #[default]
     Null,
-    /// Where this process' own goes.
+    /// Inherit this process's stream.
     Inherit,
     /// Appended to this file, which is made if it is missing and then belongs to the user of the process. A symbolic link
     /// at this place is refused.
@@ -42,8 +42,8 @@ pub enum Output {
     Descriptor(OwnedFd),
 }
 
-/// A process about to start. Without further words it has an empty environment, no input, no output, a session and process
-/// group of its own, and inherits no descriptor.
+/// A process builder. By default the process has an empty environment, null standard streams, its own session and process
+/// group, and no inherited descriptors.
 #[derive(Debug)]
 #[must_use = "call spawn"]
 pub struct Launch {
@@ -62,7 +62,7 @@ pub struct Launch {
 }
 
 impl Launch {
-    /// Of this program: a path, or a name that is looked up in `PATH` of the given environment.
+    /// Sets the program: a path, or a name to look up in the child's `PATH`.
     pub fn new(program: impl Into<OsString>) -> Launch {
         Launch {
             program: program.into(),
@@ -80,31 +80,31 @@ impl Launch {
         }
     }
 
-    /// Name under which it sees itself.
+    /// Sets `argv[0]`.
     pub fn argv0(mut self, name: impl Into<OsString>) -> Launch {
         self.argv0 = Some(name.into());
         self
     }
 
-    /// One more argument.
+    /// Adds an argument.
     pub fn arg(mut self, arg: impl Into<OsString>) -> Launch {
         self.args.push(arg.into());
         self
     }
 
-    /// More arguments.
+    /// Adds arguments.
     pub fn args(mut self, args: impl IntoIterator<Item = impl Into<OsString>>) -> Launch {
         self.args.extend(args.into_iter().map(Into::into));
         self
     }
 
-    /// A variable of its environment; nothing is inherited.
+    /// Sets an environment variable. None are inherited.
     pub fn env(mut self, key: impl Into<OsString>, value: impl Into<OsString>) -> Launch {
         self.env.push((key.into(), value.into()));
         self
     }
 
-    /// Variables of its environment.
+    /// Sets environment variables.
     pub fn envs<K: Into<OsString>, V: Into<OsString>>(mut self, all: impl IntoIterator<Item = (K, V)>) -> Launch {
         self.env.extend(all.into_iter().map(|(key, value)| (key.into(), value.into())));
         self
@@ -140,14 +140,14 @@ impl Launch {
         self
     }
 
-    /// Lets it inherit this descriptor, under the returned number. This process' own copy closes with the start.
+    /// Passes a descriptor to the child, and returns its number there. The parent's copy is closed at spawn.
     pub fn inherit(&mut self, descriptor: OwnedFd) -> RawFd {
         let number = descriptor.as_raw_fd();
         self.inherited.push(descriptor);
         number
     }
 
-    /// The kernel sends it this signal when this process ends, however that comes.
+    /// Sends the child this signal when this process exits.
     pub fn dies_with_parent(mut self, with: Signal) -> Launch {
         self.parent_death = Some(with);
         self
@@ -159,10 +159,10 @@ impl Launch {
         self
     }
 
-    /// Starts it. Blocks for as long as fork and exec take.
+    /// Starts the process, blocking for fork and exec.
     ///
     /// # Errors
-    /// A sentence that says which program, user, folder or file it was.
+    /// Names the program, user, directory or file that failed.
     pub fn spawn(self) -> io::Result<Child> {
         wait::prepare()?;
         // The kernel sends the parent-death signal when the *thread* ends that started the child, so all children are
@@ -172,15 +172,14 @@ impl Launch {
         started.recv().map_err(|_| io::Error::other("the thread that starts processes is gone"))?
     }
 
-    /// Starts it as a copy of this process that lives `life` instead of the program; what the program is called becomes the
-    /// name of the copy, as far as there is room for it. That costs a fraction of what a program costs that is loaded anew,
-    /// and what `life` holds needs no way through an environment or a file. Blocks until the copy is what was asked for.
+    /// Forks and runs `life` in the child, without exec. The program name, possibly truncated, becomes the process name.
+    /// This is cheaper than loading a program, and `life` can capture secrets. Blocks until the child is set up.
     ///
-    /// Its environment is not changed. A signal for this process' death is sent when the calling thread ends.
+    /// The environment is unchanged. A parent-death signal is sent when the calling thread exits.
     ///
     /// # Errors
-    /// This process has more than one thread: locks that others hold would stay closed in the copy for ever. Or a sentence
-    /// that says which user, folder or file it was.
+    /// This process has several threads, whose locks would stay held in the child, or a user, directory or file is
+    /// unusable.
     pub fn copy(self, life: impl FnOnce() -> u8) -> io::Result<Copied> {
         let name = self.program.clone();
         let told =
@@ -318,7 +317,7 @@ fn starter() -> io::Result<&'static Mutex<Sender<Order>>> {
     Ok(STARTER.get_or_init(|| Mutex::new(sender)))
 }
 
-/// A process that was started. Dropping this neither ends it nor leaves it unreaped.
+/// A child process. If the handle is dropped, the child keeps running and is still reaped.
 pub struct Child {
     id: ProcessId,
     ended: Answer<io::Result<ExitStatus>>,
@@ -331,15 +330,15 @@ impl std::fmt::Debug for Child {
 }
 
 impl Child {
-    /// Which process.
+    /// The process's identity.
     pub fn id(&self) -> ProcessId {
         self.id
     }
 
-    /// Waits until it ends.
+    /// Waits for the exit status.
     ///
     /// # Errors
-    /// When somebody else took its exit status.
+    /// Other code has reaped the process.
     pub async fn wait(self) -> io::Result<ExitStatus> {
         self.ended.await.unwrap_or_else(|error| Err(io::Error::other(error)))
     }

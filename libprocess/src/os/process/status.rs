@@ -1,4 +1,4 @@
-//! How processes end, in words.
+//! Descriptions of signals and exit statuses.
 
 use std::{os::unix::process::ExitStatusExt, process::ExitStatus};
 
@@ -43,7 +43,7 @@ pub fn describe_signal(signal: i32) -> String {
     known.map_or_else(|| format!("Unknown signal {signal}"), |name| (*name).to_owned())
 }
 
-/// An end in words: `exited with status 3`, `terminated with signal Killed`, `terminated with signal Aborted (core dumped)`.
+/// Describes an exit status: `exited with status 3`, `terminated with signal Aborted (core dumped)`.
 pub fn describe_status(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exited with status {code}"),

@@ -107,7 +107,7 @@ pub(super) enum Forked {
 pub(super) fn fork_alone() -> io::Result<Forked> {
     let threads = std::fs::read_dir("/proc/self/task")?.count();
     if threads != 1 {
-        let why = format!("only a process with one thread can be copied, and this one has {threads}");
+        let why = format!("cannot fork a process with {threads} threads; it must have one thread");
         return Err(io::Error::other(why));
     }
     // SAFETY: there is no other thread, so nothing is held by one that is missing in the child, which may go on as it likes.

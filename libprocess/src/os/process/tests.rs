@@ -241,7 +241,7 @@ fn parent_to_be_killed() {
 fn a_process_with_threads_is_not_copied() {
     // The thread that runs this test is not the first one.
     let error = Launch::new("never").copy(|| 0).unwrap_err().to_string();
-    assert!(error.starts_with("never was not started") && error.contains("with one thread can be copied"), "{error}");
+    assert!(error.starts_with("never was not started") && error.contains("it must have one thread"), "{error}");
 }
 
 #[test]

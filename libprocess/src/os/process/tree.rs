@@ -20,10 +20,10 @@ use serde::{Deserialize, Serialize};
 
 use super::sys;
 
-/// A process: its number, and when it started, so that a reused number is another process.
+/// A pid with its start time, which guards against pid reuse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ProcessId {
-    /// Its number.
+    /// The pid.
     pub pid: i32,
     /// Its start, in clock ticks since the machine started.
     pub started: u64,
@@ -35,12 +35,12 @@ impl fmt::Display for ProcessId {
     }
 }
 
-/// What `/proc` tells of a process.
+/// A process's entry in `/proc`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProcessInfo {
-    /// Which process.
+    /// The process's identity.
     pub id: ProcessId,
-    /// Number of its parent.
+    /// The parent's pid.
     pub parent: i32,
     /// Its process group.
     pub group: i32,
@@ -59,10 +59,10 @@ impl ProcessInfo {
     }
 }
 
-/// What is known of the process with that number; none if there is none.
+/// Looks up a pid. Returns `None` if no such process exists.
 ///
 /// # Errors
-/// When `/proc` cannot be read.
+/// `/proc` cannot be read.
 pub fn look(pid: i32) -> io::Result<Option<ProcessInfo>> {
     match fs::read(format!("/proc/{pid}/stat")) {
         Ok(stat) => parse(&String::from_utf8_lossy(&stat)).map(Some),
@@ -74,7 +74,7 @@ pub fn look(pid: i32) -> io::Result<Option<ProcessInfo>> {
 
 /// Reads a line of `/proc/PID/stat`: `pid (name) state ppid pgrp session … starttime`, where the name may hold anything.
 fn parse(stat: &str) -> io::Result<ProcessInfo> {
-    let bad = || io::Error::new(io::ErrorKind::InvalidData, format!("a line of /proc is not understood: {stat:?}"));
+    let bad = || io::Error::new(io::ErrorKind::InvalidData, format!("cannot parse a line of /proc: {stat:?}"));
     let (head, tail) = stat.rsplit_once(')').ok_or_else(bad)?;
     let (pid, name) = head.split_once(" (").ok_or_else(bad)?;
     let fields: Vec<&str> = tail.split_whitespace().collect();
@@ -104,14 +104,13 @@ pub fn me() -> io::Result<ProcessId> {
     own.map(|info| info.id).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "this process is not in /proc"))
 }
 
-/// All processes that can be seen, by number.
+/// All visible processes, by pid.
 ///
-/// The kernel lists them before they can be looked at: one that was listed may have started another and ended meanwhile. So
-/// those that were started since are looked at too, until none was: whoever lives at the end and is not found was started by
-/// somebody who is.
+/// A process can fork and exit during the scan, so new pids are scanned until none appear. Any live process that is still
+/// missed was started by one that is listed.
 ///
 /// # Errors
-/// When `/proc` cannot be read.
+/// `/proc` cannot be read.
 pub fn all() -> io::Result<Vec<ProcessInfo>> {
     let mut found = Vec::new();
     let mut newest = newest()?;
@@ -144,7 +143,7 @@ pub fn all() -> io::Result<Vec<ProcessInfo>> {
 fn newest() -> io::Result<i32> {
     let load = fs::read_to_string("/proc/loadavg")?;
     let last = load.split_whitespace().next_back().and_then(|last| last.parse().ok());
-    last.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("/proc/loadavg is not understood: {load:?}")))
+    last.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("cannot parse /proc/loadavg: {load:?}")))
 }
 
 /// True for a number that a thread of a process has, not the process; `/proc` knows these too, but does not list them.
@@ -225,10 +224,10 @@ pub fn signal(id: ProcessId, signal: Signal) -> io::Result<bool> {
     }
 }
 
-/// Sends a signal once to every member of [`tree`]; how many got it.
+/// Signals every member of [`tree`] once, and returns their number.
 ///
 /// # Errors
-/// When `/proc` cannot be read, or a member may not be signalled; the others got it all the same.
+/// `/proc` cannot be read, or a member cannot be signalled. The others still get the signal.
 pub fn signal_tree(root: ProcessId, with: Signal) -> io::Result<usize> {
     signal_each(&tree(root)?, with)
 }
@@ -245,19 +244,19 @@ fn signal_each(members: &[ProcessInfo], with: Signal) -> io::Result<usize> {
     failed.map_or(Ok(sent), Err)
 }
 
-/// Kills `root` and its whole [`tree`] so that nobody gets away by forking: stops every member until no new one appears,
-/// then kills them, and waits until all have ended. How many were killed. Blocks: call it through [`super::super::blocking`].
+/// Kills `root` and its [`tree`], waits for them to exit, and returns their number. Members are stopped first, so none
+/// escapes by forking. Blocks: call it through [`super::super::blocking`].
 ///
 /// # Errors
-/// When a member may not be signalled, or some are left after `patience`.
+/// A member cannot be signalled or outlives the timeout.
 pub fn kill_tree(root: ProcessId, patience: Duration) -> io::Result<usize> {
     kill_all(|| tree(root), patience)
 }
 
-/// As [`kill_tree`], for everything below a process but not itself: what a sub-reaper does before it ends.
+/// Like [`kill_tree`], but spares the root. A subreaper calls this before it exits.
 ///
 /// # Errors
-/// As [`kill_tree`].
+/// See [`kill_tree`].
 pub fn kill_descendants(root: ProcessId, patience: Duration) -> io::Result<usize> {
     if root.pid == std::process::id() as i32 && !has_children() {
         return Ok(0);
@@ -318,11 +317,10 @@ fn peek_zombie() -> nix::Result<WaitStatus> {
     nix::sys::wait::waitid(nix::sys::wait::Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)
 }
 
-/// Takes the exit statuses of ended children that nobody here waits for: orphans that a sub-reaper inherited. Children
-/// started by [`super::Launch`] and those in `except` are left to whoever waits for them.
+/// Reaps adopted orphans. Skips children started by [`super::Launch`] and those in `except`.
 ///
 /// # Errors
-/// When `/proc` cannot be read.
+/// `/proc` cannot be read.
 pub fn reap_orphans(except: &[i32]) -> io::Result<Vec<(i32, WaitStatus)>> {
     let own = std::process::id() as i32;
     let _none_starts = super::wait::starting();

@@ -1,4 +1,4 @@
-//! Starting a copy of this process instead of a program.
+//! Fork without exec.
 
 use std::{
     ffi::CString,
@@ -30,7 +30,7 @@ const KEPT: RawFd = 3;
 /// Without process descriptors (kernels before 5.3) it is looked at so often.
 const LOOK_MS: u16 = 20;
 
-/// A copy of this process. Dropping this neither ends nor reaps it.
+/// A forked child. Dropping the handle neither kills nor reaps it.
 #[derive(Debug)]
 pub struct Copied {
     id: ProcessId,
@@ -38,15 +38,15 @@ pub struct Copied {
 }
 
 impl Copied {
-    /// Which process.
+    /// The process's identity.
     pub fn id(&self) -> ProcessId {
         self.id
     }
 
-    /// Waits until it ends, or until there is something to read in `other`, or that is closed. True if it ended.
+    /// Waits for the child to exit, or for `other` to become readable or closed. Returns true if it exited.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// The system call fails.
     pub fn ends_before(&self, other: BorrowedFd<'_>) -> io::Result<bool> {
         loop {
             if !wait::is_running(self.id.pid) {
@@ -65,10 +65,10 @@ impl Copied {
         }
     }
 
-    /// Waits until it ends, and takes its exit status.
+    /// Waits for the exit status.
     ///
     /// # Errors
-    /// When somebody else took its exit status.
+    /// Other code has reaped the process.
     pub fn wait(self) -> io::Result<ExitStatus> {
         wait::take_status(self.id.pid)
     }
