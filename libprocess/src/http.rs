@@ -23,6 +23,7 @@ mod page;
 mod pipe;
 pub(crate) mod routes;
 pub(crate) mod server;
+mod state;
 
 use std::{collections::BTreeMap, fmt};
 

@@ -108,7 +108,7 @@ fn parent(slot: &Arc<dyn AnySlot>) -> Option<Arc<dyn AnySlot>> {
 /// Bytes that an actor takes by itself.
 fn taken_by(slot: &Arc<dyn AnySlot>, core: &NodeCore) -> usize {
     let (mailbox, measured) = slot.memory();
-    mailbox + core.life_sizes.of((slot.head().kind)(), measured)
+    mailbox + core.http().life_sizes.of((slot.head().kind)(), measured)
 }
 
 fn info(slot: &Arc<dyn AnySlot>, core: &NodeCore, errors: &BTreeMap<String, String>) -> ActorInfo {
@@ -379,7 +379,7 @@ async fn values(core: &Arc<NodeCore>, request: &Request, within: Duration) -> Re
             return Err(Response::error(400, &why));
         }
     };
-    let Some(turn) = core.snapshots.next(core.settings().snapshots, core.clock.now()) else {
+    let Some(turn) = core.http().snapshots.next(core.settings().snapshots, core.clock.now()) else {
         return Err(Response::error(503, "too many metrics requests are queued; retry later"));
     };
     core.sleep_until(turn).await;

@@ -23,7 +23,7 @@ use std::{any::TypeId, fmt::Debug, future::Future, net::SocketAddr, sync::Arc, t
 use libprocess_wire::{Address, AskError, Name, NodeLife, Pid, Reply, Route, Wire};
 
 pub(crate) use self::{
-    core::{NodeCore, Options, Parts, nowhere, tell_of_nobody, tell_watcher},
+    core::{Extension, NodeCore, Options, Parts, nowhere, tell_of_nobody, tell_watcher},
     ports::Ports,
     sender::{
         AsSender, MessageFlags, converse, current_name, current_sender, current_slot, enter_worker, has_context, has_turn,

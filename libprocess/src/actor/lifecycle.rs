@@ -425,8 +425,8 @@ fn finish<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Ex
     let (serves, joins) = family.relations.as_ref().map_or((false, false), |relations| (relations.serves, relations.joins));
     let children = family.children_left();
     drop(family);
-    if serves {
-        node.routes.close(counter);
+    if serves && let Some(extension) = node.extension.get() {
+        extension.actor_exited(counter);
     }
     if joins {
         node.ending.leave(counter);

@@ -236,12 +236,12 @@ impl Node {
     /// Sets the authenticator for plain HTTP requests to a realm ([`crate::Builder::realms`]). Without one, only the
     /// endpoints' access levels apply.
     pub fn set_authenticator(&self, realm: &str, authenticator: impl Authenticator) {
-        self.core.guards.authenticators.write().insert(realm.to_owned(), Arc::new(authenticator));
+        self.core.http().guards.authenticators.write().insert(realm.to_owned(), Arc::new(authenticator));
     }
 
     /// Removes a realm's authenticator.
     pub fn unset_authenticator(&self, realm: &str) {
-        self.core.guards.authenticators.write().remove(realm);
+        self.core.http().guards.authenticators.write().remove(realm);
     }
 
     /// Calls `may` before each HTTP or QUIC request to the endpoint at this path, and responds 403 if it refuses. An HTTP
@@ -251,17 +251,17 @@ impl Node {
     /// `/inspect/deadletters`, `/inspect/deadletters/follow` and `/__processes__`. The request's `path` tells them apart.
     /// `/inspect/state` and endpoints added by actors need their own callbacks; `/help` lists them all.
     pub fn authorize(&self, path: &str, may: impl Fn(&Request) -> Deciding<bool> + Send + Sync + 'static) {
-        self.core.guards.callbacks.write().insert(trimmed(path).to_owned(), Arc::new(may));
+        self.core.http().guards.callbacks.write().insert(trimmed(path).to_owned(), Arc::new(may));
     }
 
     /// Removes all authorisation callbacks.
     pub fn unset_authorizations(&self) {
-        self.core.guards.callbacks.write().clear();
+        self.core.http().guards.callbacks.write().clear();
     }
 
     /// Replaces the rules of the firewall; without any it is open.
     pub fn install_firewall(&self, rules: Vec<Arc<dyn FirewallRule>>) {
-        *self.core.guards.firewall.write() = rules;
+        *self.core.http().guards.firewall.write() = rules;
     }
 }
 

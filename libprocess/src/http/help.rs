@@ -18,7 +18,7 @@ fn authentication(core: &NodeCore, access: Access) -> String {
     }
     let realm = core.settings().realms.of(access).map(str::to_owned);
     let Some(realm) = realm else { return "None is needed.".to_owned() };
-    match core.guards.authenticator(Some(&realm)) {
+    match core.http().guards.authenticator(Some(&realm)) {
         Some(authenticator) => format!("{} in the realm `{realm}`, or a certificate over QUIC.", authenticator.scheme()),
         None => format!("Realm `{realm}`, which has no authenticator; a certificate over QUIC, or this machine."),
     }
@@ -33,7 +33,7 @@ fn authorization(core: &NodeCore, endpoint: &Endpoint) -> String {
         Access::Write => "Write access: operators, masters and permitted local callers.",
         Access::Operate => "Operators only. Each use is logged.",
     };
-    match core.guards.callbacks(&endpoint.path).is_empty() {
+    match core.http().guards.callbacks(&endpoint.path).is_empty() {
         false => format!("{who} An authorisation callback checks each request."),
         true => who.to_owned(),
     }
@@ -87,7 +87,7 @@ fn html(core: &NodeCore, title: &str, endpoints: &[Endpoint]) -> Response {
 /// Answers `/help`, `/help/<id>` and `/help/<id>/<route>`.
 pub(crate) fn help(core: &NodeCore, request: &Request) -> Response {
     let below = request.rest.as_str();
-    let mut endpoints = core.routes.all();
+    let mut endpoints = core.http().routes.all();
     match endpoints.iter().position(|endpoint| endpoint.path == below && !below.is_empty()) {
         Some(at) if below.matches('/').count() > 1 || endpoints.iter().filter(|e| starts(&e.path, below)).count() == 1 => {
             endpoints = vec![endpoints.swap_remove(at)];

@@ -231,7 +231,7 @@ impl<A: Actor> Context<A> {
         let life = Some((self.life().counter, any));
         self.slot.head.family.lock().relations.get_or_insert_default().serves = true;
         let target = Target { access, help, takes, below: true, life, deliver };
-        self.slot.head.node.routes.add(trimmed(path).to_owned(), target);
+        self.slot.head.node.http().routes.add(trimmed(path).to_owned(), target);
     }
 }
 
@@ -305,16 +305,16 @@ impl NodeCore {
     fn put_own_route(&self, path: &str, access: Access, help: &'static str, deliver: Deliver) {
         let (path, below) = path.strip_suffix('/').map_or((path, false), |path| (path, true));
         let target = Target { access, help, takes: Takes::Nothing, below, life: None, deliver };
-        self.routes.add(path.to_owned(), target);
+        self.http().routes.add(path.to_owned(), target);
     }
 
     /// What serves the path: the longest prefix; else what serves it below the delegate.
     fn route(&self, path: &str) -> Option<Found> {
         let delegated = || {
             let delegate = self.settings().delegate.as_deref()?;
-            self.routes.find(format!("/{delegate}{path}").trim_end_matches('/'))
+            self.http().routes.find(format!("/{delegate}{path}").trim_end_matches('/'))
         };
-        self.routes.find(path).or_else(delegated)
+        self.http().routes.find(path).or_else(delegated)
     }
 
     /// Answers one request, whoever brought it.
@@ -331,7 +331,7 @@ impl NodeCore {
         if request.path.split('/').any(|element| element == "..") {
             return Err(Response::error(404, "a path must not contain `..`"));
         }
-        if let Some(objection) = self.guards.objection(&request) {
+        if let Some(objection) = self.http().guards.objection(&request) {
             return Err(objection);
         }
         let Some(Found { path, rest, target }) = self.route(&request.path) else {
@@ -342,7 +342,7 @@ impl NodeCore {
         let whole = if path == "/" { rest.clone() } else { format!("{path}{rest}") };
         if whole != request.path {
             request.path = whole;
-            if let Some(objection) = self.guards.objection(&request) {
+            if let Some(objection) = self.http().guards.objection(&request) {
                 return Err(objection);
             }
         }
@@ -353,7 +353,7 @@ impl NodeCore {
         {
             return Err(user.refuse(&format!("use {path}")));
         }
-        for may in self.guards.callbacks(&path) {
+        for may in self.http().guards.callbacks(&path) {
             if !may(&request).await {
                 return Err(Response::error(403, "the caller is not authorised for this request"));
             }
@@ -412,9 +412,10 @@ impl NodeCore {
         // Credentials for writing also give a restricted local user full read access.
         let elevates =
             access == Access::Read && request.headers.contains_key("authorization") && request.restricted_user().is_some();
-        let fallback = || self.guards.authenticator(self.settings().realms.of(Access::Write)).filter(|_| elevates);
+        let fallback = || self.http().guards.authenticator(self.settings().realms.of(Access::Write)).filter(|_| elevates);
         // A certificate is a proof already.
-        let authenticator = if request.role.is_none() { self.guards.authenticator(realm).or_else(fallback) } else { None };
+        let authenticator =
+            if request.role.is_none() { self.http().guards.authenticator(realm).or_else(fallback) } else { None };
         let Some(authenticator) = authenticator else {
             return admits(access, request.role, unproved).then_some(()).ok_or_else(|| {
                 let why = match access {
@@ -495,14 +496,14 @@ impl Node {
                 Role::Executor => super::server::Handle::silent(listener),
                 _ => super::server::start(&self.core, listener, unproved)?,
             };
-            self.core.server.get_or_init(|| server);
+            self.core.http().server.get_or_init(|| server);
         }
         Ok(())
     }
 
     /// All endpoints of this node.
     pub fn endpoints(&self) -> Vec<Endpoint> {
-        self.core.routes.all()
+        self.core.http().routes.all()
     }
 }
 

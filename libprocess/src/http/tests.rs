@@ -170,7 +170,7 @@ fn listen(node: &Node, unproved: Unproved) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let server = server::start(&node.core, listener, unproved).unwrap();
-    node.core.server.get_or_init(|| server);
+    node.core.http().server.get_or_init(|| server);
     address
 }
 

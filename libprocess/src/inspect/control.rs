@@ -43,7 +43,7 @@ impl NodeCore {
         let who = request.asked_by();
         tracing::warn!(%who, act, to, "operator action");
         let at = self.clock.since_epoch().as_secs_f64();
-        let mut acts = self.acts.0.lock();
+        let mut acts = self.http().acts.0.lock();
         if acts.len() == ACTS_MAX {
             acts.pop_front();
         }
@@ -54,7 +54,7 @@ impl NodeCore {
 impl Node {
     /// Recent operator actions on this node, oldest first.
     pub fn acts(&self) -> Vec<Act> {
-        self.core.acts.0.lock().iter().cloned().collect()
+        self.core.http().acts.0.lock().iter().cloned().collect()
     }
 }
 

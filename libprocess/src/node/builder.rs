@@ -275,7 +275,7 @@ impl Builder {
             leave,
         };
         let core: Arc<NodeCore> = NodeCore::new(parts);
-        core.http.get_or_init(|| self.http.clone());
+        core.http().settings.get_or_init(|| self.http.clone());
         let node = Node::from_core(core.clone());
         let opened = match self.prepare.take().map_or(Ok(()), |prepare| prepare(&node)) {
             Ok(()) => self.open(&node, &threads, sockets).await,

@@ -32,7 +32,15 @@ use crate::{
     transport::Transport,
 };
 
-/// What the parts of a node share.
+/// Life cycle hooks for the endpoint layer, so that the core does not depend on it.
+pub(crate) trait Extension: Any + Send + Sync {
+    /// Called when an incarnation that served routes has exited.
+    fn actor_exited(&self, counter: u64);
+    /// Called at shutdown, after the transport has closed.
+    fn stop(&self);
+}
+
+/// A node's shared state.
 pub(crate) struct NodeCore {
     pub(crate) me: Weak<NodeCore>,
     pub(crate) life: NodeLife,
@@ -42,15 +50,8 @@ pub(crate) struct NodeCore {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) registry: Registry,
     pub(crate) ports: Ports,
-    pub(crate) routes: crate::http::routes::Routes,
-    pub(crate) guards: crate::http::Guards,
-    pub(crate) acts: crate::inspect::control::Acts,
-    /// Turns of those who ask for all metrics.
-    pub(crate) snapshots: crate::http::limit::Turns,
-    /// How endpoints are served; set once, while the node is built.
-    pub(crate) http: OnceLock<crate::http::Settings>,
+    pub(crate) extension: OnceLock<Box<dyn Extension>>,
     pub(crate) dead_letters: DeadLetters,
-    pub(crate) life_sizes: crate::inspect::LifeSizes,
     pub(crate) exits: Exits,
     pub(crate) variants: VariantNames,
     pub(crate) observers: crate::inspect::observers::Observers,
@@ -68,8 +69,6 @@ pub(crate) struct NodeCore {
     pub(crate) refusals: crate::transport::refusals::Refusals,
     /// Signs for executors.
     pub(crate) issuer: OnceLock<crate::transport::tls::Issuer>,
-    /// The HTTP server, to be stopped with the node.
-    pub(crate) server: OnceLock<crate::http::server::Handle>,
     address: OnceLock<SocketAddr>,
     transport: OnceLock<Arc<dyn Transport>>,
     counter: AtomicU64,
@@ -121,14 +120,9 @@ impl NodeCore {
             role,
             registry: Registry::new(),
             ports: Ports::default(),
-            routes: crate::http::routes::Routes::default(),
-            guards: crate::http::Guards::default(),
-            acts: crate::inspect::control::Acts::default(),
-            snapshots: crate::http::limit::Turns::default(),
-            http: OnceLock::new(),
+            extension: OnceLock::new(),
             dead_letters: DeadLetters::new(me.clone(), clock.clone()),
             exits: Exits::new(clock.clone(), life),
-            life_sizes: crate::inspect::LifeSizes::default(),
             variants: VariantNames::default(),
             observers: crate::inspect::observers::Observers::new(simulated),
             remote_senders: crate::node::remote_senders::RemoteSenders::default(),
@@ -140,7 +134,6 @@ impl NodeCore {
             given_up: AtomicU64::new(0),
             refusals: crate::transport::refusals::Refusals::new(clock.clone()),
             issuer: OnceLock::new(),
-            server: OnceLock::new(),
             address: OnceLock::new(),
             transport: OnceLock::new(),
             counter: AtomicU64::new(0),
@@ -181,11 +174,6 @@ impl NodeCore {
     /// The advertised address; unspecified until the node is bound.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address.get().copied().unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 0)))
-    }
-
-    /// How endpoints are served.
-    pub(crate) fn settings(&self) -> &crate::http::Settings {
-        self.http.get_or_init(crate::http::Settings::default)
     }
 
     pub(crate) fn bind(&self, address: SocketAddr, transport: Arc<dyn Transport>) {

@@ -324,8 +324,8 @@ impl Node {
             transport.shut_down().await;
         }
         // Only now: to others a port that refuses them is the proof that nobody is there, who might still say something.
-        if let Some(server) = core.server.get() {
-            server.stop();
+        if let Some(extension) = core.extension.get() {
+            extension.stop();
         }
     }
 

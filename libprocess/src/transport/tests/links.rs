@@ -63,7 +63,7 @@ async fn the_end_of_a_node_ends_watches_and_questions_at_once() {
     a.run_beside(async move { reply.send(watching.ended(&watched).await) });
     there.ask(|reply| Word::Notes { reply }, SOON).await.unwrap();
     // As when its process is killed: no goodbye, and the kernel closes its sockets.
-    b.core.server.get().unwrap().stop();
+    b.core.http().server.get().unwrap().stop();
     b.core.vanish();
     assert_eq!(answer.await, Ok(Exit::NodeLost));
     assert_eq!(asked.await, Err(AskError::ConnectionLost));

@@ -1,0 +1,45 @@
+//! A node's endpoint state, which the core sees only as an [`Extension`].
+
+use std::{any::Any, sync::OnceLock};
+
+use super::{Guards, Settings, limit::Turns, routes::Routes, server::Handle};
+use crate::{
+    inspect::{LifeSizes, control::Acts},
+    node::{Extension, NodeCore},
+};
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) routes: Routes,
+    pub(crate) guards: Guards,
+    /// Set once, while the node is built.
+    pub(crate) settings: OnceLock<Settings>,
+    pub(crate) server: OnceLock<Handle>,
+    /// Rate limiter for metrics snapshots.
+    pub(crate) snapshots: Turns,
+    pub(crate) acts: Acts,
+    pub(crate) life_sizes: LifeSizes,
+}
+
+impl Extension for State {
+    fn actor_exited(&self, counter: u64) {
+        self.routes.close(counter);
+    }
+
+    fn stop(&self) {
+        if let Some(server) = self.server.get() {
+            server.stop();
+        }
+    }
+}
+
+impl NodeCore {
+    pub(crate) fn http(&self) -> &State {
+        let state: &dyn Any = &**self.extension.get_or_init(|| Box::new(State::default()));
+        state.downcast_ref().expect("only this function sets the extension")
+    }
+
+    pub(crate) fn settings(&self) -> &Settings {
+        self.http().settings.get_or_init(Settings::default)
+    }
+}
