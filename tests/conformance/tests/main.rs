@@ -15,6 +15,7 @@ mod journal;
 mod limits;
 mod looking;
 mod masters;
+mod manual;
 mod nodes;
 mod refusals;
 mod run;

@@ -1,0 +1,109 @@
+//! The manual matches the repository and the program.
+
+use std::{fs, os::unix::fs::symlink, path::PathBuf, time::Duration};
+
+use mesos_conformance::{Room, binary, workspace};
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+fn read(path: &str) -> String {
+    fs::read_to_string(workspace::root().join(path)).unwrap()
+}
+
+fn pages() -> Vec<PathBuf> {
+    let entries = fs::read_dir(workspace::root().join("docs")).unwrap();
+    entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|end| end == "md")).collect()
+}
+
+fn code_blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
+    page.split("```").skip(1).step_by(2).filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
+}
+
+fn prose(page: &str) -> impl Iterator<Item = &str> {
+    page.split("```").step_by(2).flat_map(str::lines)
+}
+
+fn has_anchor(page: &str, anchor: &str) -> bool {
+    prose(page).filter(|line| line.starts_with('#')).any(|heading| {
+        let mut slug = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        slug.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
+        slug == anchor
+    })
+}
+
+#[test]
+fn relative_links_resolve() {
+    let mut broken = Vec::new();
+    for path in pages().into_iter().chain(["README.md", "CHANGELOG.md"].map(|name| workspace::root().join(name))) {
+        let page = fs::read_to_string(&path).unwrap();
+        let links = prose(&page).flat_map(|line| line.split("](").skip(1)).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
+            if !(target.exists() && (anchor.is_empty() || has_anchor(&fs::read_to_string(&target).unwrap(), anchor))) {
+                broken.push(format!("{}: {link}", path.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn readme_lists_every_page() {
+    let readme = read("README.md");
+    for page in pages() {
+        let link = format!("(docs/{})", page.file_name().unwrap().display());
+        assert!(readme.contains(&link), "README.md has no link {link}");
+    }
+}
+
+#[test]
+fn readme_shows_the_tested_example() {
+    assert_eq!(code_blocks(&read("README.md"), "rust").collect::<String>(), read("frameworks/driver/examples/hello.rs"));
+}
+
+/// Runs the `sh` blocks of a page against a local cluster, and returns the output of each.
+fn follow(page: &str) -> Option<Vec<String>> {
+    let mesos = binary::with_commands(&["local"])?;
+    let room = Room::new(mesos);
+    let (_cluster, master) = room.local(1, &[]);
+    fs::create_dir(room.path("bin")).unwrap();
+    symlink(&mesos.path, room.path("bin/mesos")).unwrap();
+    let path = format!("{}:{}", room.path("bin").display(), std::env::var("PATH").unwrap());
+    let run = |block: &str| {
+        let mut shell = room.command_at("/bin/sh", &["-ec", &block.replace("127.0.0.1:5050", &master)]);
+        shell.env("PATH", &path).env("MESOS_MASTER", &master);
+        let ended = room.launch(shell).wait(TIMEOUT);
+        assert_eq!(ended.status, 0, "{block}{}", ended.stderr);
+        ended.stdout
+    };
+    Some(code_blocks(&read(page), "sh").map(run).collect())
+}
+
+#[test]
+fn getting_started_works() {
+    let Some(output) = follow("docs/getting-started.md") else { return };
+    assert_eq!(output.concat().matches("hello world").count(), 3, "{output:?}");
+}
+
+#[test]
+fn stuck_actor_is_found() {
+    let Some(output) = follow("docs/inspecting-actors.md") else { return };
+    let (top, mailbox) = (&output[1], &output[2]);
+    assert!(top.contains("allocator"), "{top}");
+    assert!(mailbox.contains("suspended"), "{mailbox}");
+}
+
+/// These pages need several machines, so their commands are compared with `--help` instead of being run.
+#[test]
+fn cluster_pages_use_existing_flags() {
+    let commands = ["master", "agent", "run"];
+    let Some(mesos) = binary::with_commands(&commands) else { return };
+    let room = Room::new(mesos);
+    let help = commands.map(|command| room.run(&[command, "--help"], TIMEOUT).stdout).concat();
+    let pages = read("docs/running-a-cluster.md") + &read("docs/allocation.md").replace("--example", "");
+    let words = pages.split(|c: char| !(c.is_alphanumeric() || c == '-' || c == '_'));
+    for flag in words.filter(|word| word.starts_with("--") && !word.ends_with('-')) {
+        assert!(help.contains(flag), "no command has {flag}");
+    }
+}
