@@ -14,8 +14,7 @@ pub(super) fn explain(needs: &Resources, slaves: &Value) -> String {
     let agents: Vec<Agent> = slaves["slaves"].as_array().into_iter().flatten().filter_map(Agent::read).collect();
     let mut text = format!("nothing runs yet: each instance asks for {needs}");
     if agents.is_empty() {
-        text +=
-            "\n  agent  no agent is registered\n  fix    start one: mesos agent --master=HOST:PORT --work_dir=/var/lib/mesos";
+        text += "\n  agent  no agent is registered\n  fix    start one: mesos agent --master=HOST:PORT --work_dir=/var/lib/mesos";
         return text;
     }
     for agent in agents.iter().take(LISTED_MAX) {
