@@ -23,7 +23,8 @@ pub(super) async fn show(cluster: &Remote, args: &ActorArgs, as_json: bool) -> R
 fn describe(answer: &Value, colours: bool) -> String {
     let actor = &answer["actor"];
     let [pid, queue, capacity] = ["pid", "queue", "capacity"].map(|field| text(actor, field));
-    let head = format!("{pid}: {}, {queue} of {capacity} queued", handles(actor));
+    let state = if actor["suspended"] == true { "suspended".to_owned() } else { handles(actor) };
+    let head = format!("{pid}: {state}, {queue} of {capacity} queued");
     let mut table = Table::new(&[">AGE", "FROM", "MESSAGE", ">BYTES", "BEGINS WITH"]);
     for message in list(answer, "messages") {
         let begins = text(message, "text").lines().next().unwrap_or_default().chars().take(80).collect();
