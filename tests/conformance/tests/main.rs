@@ -10,6 +10,7 @@ mod configuration;
 mod faults;
 mod five;
 mod flags;
+mod ha;
 mod harness;
 mod journal;
 mod limits;
