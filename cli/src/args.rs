@@ -161,7 +161,7 @@ pub(crate) struct LocalArgs {
     #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) agents: u32,
     /// Number of masters.
-    #[arg(id = "master_count", long = "masters", default_value_t = 1, value_name = "NUMBER",
+    #[arg(id = "master_count", long = "masters", env = "MESOS_LOCAL_MASTERS", default_value_t = 1, value_name = "NUMBER",
           value_parser = clap::value_parser!(u32).range(1..=9))]
     pub(crate) masters: u32,
     /// The first master's port; 0 picks a free port.

@@ -70,7 +70,7 @@ fn usable(folder: &Path) -> Result<(), Failure> {
     let tried = fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
     tried.map(drop).map_err(|error| {
         let folder = folder.display();
-        Failure::new(format!("the work folder {folder} cannot be used: {error}; set --work_dir to one that can be written"))
+        Failure::new(format!("the work folder {folder} cannot be used: {error}; set --work_dir to a writable directory"))
     })
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn lock_master_dir(folder: &Path) -> Result<FolderLock, Failure> {
     let lock = FolderLock::take(&folder.join("master.lock")).map_err(Failure::new)?;
     lock.ok_or_else(|| {
         let folder = folder.display();
-        Failure::new(format!("another master works in {folder}; give each master a --work_dir of its own"))
+        Failure::new(format!("another master is using {folder}; give each master its own --work_dir"))
     })
 }
 

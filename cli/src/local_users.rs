@@ -7,6 +7,7 @@ use libprocess::{Builder, http::LocalUsers};
 const VIEWS: &[&str] = &[
     "/containers",
     "/help",
+    "/master", // a follower's redirect, not the routes below it
     "/master/frameworks",
     "/master/masters",
     "/master/offers",

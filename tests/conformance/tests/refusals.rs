@@ -71,7 +71,7 @@ fn a_second_master_in_a_work_folder_is_refused() {
     let work = format!("--work_dir={}", room.path(&format!("master-{port}")).display());
     let second = room.run(&["master", "--ip=127.0.0.1", "--port=0", &work], SOON);
     assert_eq!(second.status, 1, "{}", second.stderr);
-    refused(&second, &["another master works in", "--work_dir"]);
+    refused(&second, &["another master is using", "--work_dir"]);
     assert!(room.json(&["agents", "--master", &address]).is_some(), "the first one goes on");
     // However it ends, the folder is free for the next one.
     first.signal(Signal::SIGKILL);
