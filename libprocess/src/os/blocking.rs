@@ -133,23 +133,25 @@ impl Pool {
     }
 }
 
-struct Unpark(std::thread::Thread);
+/// Not `thread::park`: a future that blocks on a channel while it is polled would consume the unpark token.
+struct Wakeup(std::sync::mpsc::SyncSender<()>);
 
-impl std::task::Wake for Unpark {
+impl std::task::Wake for Wakeup {
     fn wake(self: std::sync::Arc<Self>) {
-        self.0.unpark();
+        let _already_pending = self.0.try_send(());
     }
 }
 
 /// Blocks this thread until the future completes. Use it in `main`, never in an actor.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
-    let waker = std::task::Waker::from(std::sync::Arc::new(Unpark(std::thread::current())));
+    let (wakeup, woken) = std::sync::mpsc::sync_channel(1);
+    let waker = std::task::Waker::from(std::sync::Arc::new(Wakeup(wakeup)));
     let mut context = std::task::Context::from_waker(&waker);
     loop {
         match future.as_mut().poll(&mut context) {
             std::task::Poll::Ready(value) => return value,
-            std::task::Poll::Pending => std::thread::park(),
+            std::task::Poll::Pending => _ = woken.recv(),
         }
     }
 }
@@ -157,6 +159,18 @@ pub fn wait<T>(future: impl Future<Output = T>) -> T {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn wakeup_survives_parking_inside_poll() {
+        let mut polls = 0;
+        wait(std::future::poll_fn(|cx| {
+            polls += 1;
+            cx.waker().wake_by_ref();
+            std::thread::park_timeout(Duration::ZERO);
+            if polls < 3 { std::task::Poll::Pending } else { std::task::Poll::Ready(()) }
+        }));
+        assert_eq!(polls, 3);
+    }
 
     #[test]
     fn calls_come_back_with_their_value_error_or_panic() {
