@@ -59,13 +59,13 @@ impl Formation {
     }
 
     pub(crate) fn identity(&self) -> Identity {
-        let held = self.store.origin().map(|origin| origin.group);
+        let held = self.store.origin();
         Identity {
             id: self.store.id(),
             advertised: self.store.node.address(),
             schema: self.store.schema.clone(),
-            group: held.or(self.invitation.lock().map(|(_, group)| group)),
-            seed: self.seed.filter(|_| held.is_none()),
+            group: held.map(|origin| origin.group).or(self.invitation.lock().map(|(_, group)| group)),
+            seed: held.map_or(self.seed, |origin| origin.seed),
             available: false,
         }
     }
@@ -226,7 +226,8 @@ fn decide(
     let listed = members.contains_key(&me.id);
     let holders: Vec<_> = found.iter().filter(|(_, peer)| peer.group.is_some() || peer.seed.is_some()).collect();
     let groups: BTreeSet<_> = found.iter().filter_map(|(_, peer)| peer.group).collect();
-    let seeds = found.iter().filter(|(_, peer)| peer.seed.is_some()).count();
+    let adopted = |seed| found.iter().any(|(_, peer)| peer.group.is_some() && peer.seed == Some(seed));
+    let seeds = found.iter().filter_map(|(_, peer)| peer.seed).filter(|seed| !adopted(*seed)).count();
     if groups.len() + seeds > 1 || (held.is_some() && holders.len() > 1) {
         return Err(conflict(&holders.iter().map(|(address, _)| *address).collect::<Vec<_>>()));
     }
@@ -238,7 +239,7 @@ fn decide(
     if !missing.is_empty() && (held.is_some() || groups.is_empty()) {
         return Err(format!("waiting for {}; forming a group needs every listed member", missing.join(", ")));
     }
-    match holders.first().copied().or(found.iter().min_by_key(|(_, peer)| peer.advertised)) {
+    match holders.into_iter().max_by_key(|(_, peer)| peer.group).or(found.iter().min_by_key(|(_, peer)| peer.advertised)) {
         Some((address, peer)) if peer.group.is_some() && held.is_none() => Err(format!(
             "waiting to join the group of {address}; its leader readmits a former member, and a new or removed one must be added"
         )),

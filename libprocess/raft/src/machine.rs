@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::{Stream, TryStreamExt};
-use libprocess::{Wire, codec};
+use libprocess::{Wire, codec, time::millis};
 use openraft::{
     RaftSnapshotBuilder, Snapshot,
     storage::{EntryResponder, RaftStateMachine},
@@ -46,6 +46,8 @@ type Swap = Box<dyn FnOnce() -> Box<dyn Send> + Send>;
 /// A [`StateMachine`] without its types, so that openraft is compiled only once.
 pub(crate) trait Machine: Send + Sync {
     fn schema(&self) -> Schema;
+    /// Waits briefly for readers to finish. False if one is still reading.
+    fn await_readers(&self) -> bool;
     fn apply(&self, command: &[u8]) -> Result<Box<dyn Any + Send>, codec::CodecError>;
     fn snapshot(&self) -> Result<Vec<u8>, String>;
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, String>;
@@ -54,6 +56,10 @@ pub(crate) trait Machine: Send + Sync {
 impl<S: StateMachine> Machine for RwLock<S> {
     fn schema(&self) -> Schema {
         Schema { name: S::Command::NAME.to_owned(), version: S::Command::VERSION }
+    }
+
+    fn await_readers(&self) -> bool {
+        self.try_write_for(millis(10)).is_some()
     }
 
     fn apply(&self, command: &[u8]) -> Result<Box<dyn Any + Send>, codec::CodecError> {
@@ -166,6 +172,10 @@ impl RaftStateMachine<Types> for Applier {
                 Payload::Blank => {}
                 Payload::Membership(membership) => self.applied.set_membership(entry.id, membership),
                 Payload::Command(command) => {
+                    // Blocking on a long read would stop the heartbeats.
+                    while !self.machine.await_readers() {
+                        self.store.node.sleep(millis(1)).await;
+                    }
                     let result = self.machine.apply(&command.bytes).map_err(|error| {
                         let index = entry.id.index;
                         io::Error::other(format!("cannot decode log entry {index}: {error}; run the release that wrote it"))

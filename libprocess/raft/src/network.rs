@@ -28,6 +28,7 @@ use crate::{
 };
 
 const MAX_ROUTES: usize = 256;
+const WARNING_INTERVAL: Duration = secs(60);
 
 /// A connection attempt. Callers share it, so that a slow name server occupies only one thread per address.
 type Route = Shared<BoxFuture<'static, Result<Pid<Rpc>, Rejection>>>;
@@ -37,6 +38,8 @@ pub(crate) struct Network {
     name: Name,
     timeout: Duration,
     routes: Mutex<BTreeMap<String, Route>>,
+    /// When each member was last reported as unavailable.
+    warned: Mutex<BTreeMap<u64, Duration>>,
     /// The members whose last request failed.
     pub(crate) failures: Mutex<BTreeMap<u64, Rejection>>,
 }
@@ -65,7 +68,14 @@ async fn connect(node: Node, name: Name, address: String) -> Result<Pid<Rpc>, Re
 
 impl Network {
     pub(crate) fn new(store: Arc<Store>, name: Name, timeout: Duration) -> Arc<Self> {
-        Arc::new(Network { store, name, timeout, routes: Mutex::default(), failures: Mutex::default() })
+        Arc::new(Network {
+            store,
+            name,
+            timeout,
+            routes: Mutex::default(),
+            warned: Mutex::default(),
+            failures: Mutex::default(),
+        })
     }
 
     fn route(&self, address: &str) -> Route {
@@ -165,8 +175,11 @@ impl Peer {
                 if *rejection == Rejection::WrongNode {
                     network.forget(address);
                 }
-                let first = network.failures.lock().insert(*id, rejection.clone()).is_none();
-                if first && matches!(rejection, Rejection::Unavailable(_)) {
+                network.failures.lock().insert(*id, rejection.clone());
+                let (mut warned, now) = (network.warned.lock(), network.store.node.clock().now());
+                warned.retain(|_, at| now < *at + WARNING_INTERVAL);
+                if matches!(rejection, Rejection::Unavailable(_)) && !warned.contains_key(id) {
+                    warned.insert(*id, now);
                     tracing::warn!("Raft member {address} is unavailable: {rejection}");
                 }
             }

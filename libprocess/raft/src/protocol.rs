@@ -36,7 +36,7 @@ pub(crate) struct Identity {
     pub(crate) schema: Schema,
     /// The group that the node holds or is downloading.
     pub(crate) group: Option<u64>,
-    /// The checksum of its seed, until it holds a group.
+    /// The checksum of its own seed, or of the seed of the group that it holds.
     pub(crate) seed: Option<u32>,
     /// False while it is joining, shutting down or out of disk space.
     pub(crate) available: bool,

@@ -86,7 +86,7 @@ impl<S: StateMachine> Replica<S> {
         self.handle.call(Call::Barrier).await.map(drop)
     }
 
-    /// Reads the local state, which may be stale. Keep `f` short: the replica's thread blocks if it has a command to apply.
+    /// Reads the local state, which may be stale. No command is applied while `f` runs.
     pub fn read<R>(&self, f: impl FnOnce(&S) -> R) -> R {
         f(&self.state.read())
     }

@@ -2,6 +2,8 @@
 
 mod chaos;
 mod elections;
+mod example;
+mod files;
 mod formation;
 mod membership;
 mod real;

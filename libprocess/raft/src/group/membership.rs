@@ -140,6 +140,14 @@ impl Group {
         address.parse::<libprocess::membership::Seed>().map_err(|error| Error::Refused(error.to_string()))?;
         let address = self.listed_as(address).await.unwrap_or_else(|_| address.to_owned());
         let id = self.admissible(&address).await?.id;
+        if let Some(me) = self.members().iter().find(|member| member.id == self.id)
+            && self.probe(vec![me], 1).await.is_empty()
+        {
+            return refuse(format!(
+                "the leader is a member as {}, but does not answer there; if it has moved, restart it without peers",
+                me.address
+            ));
+        }
         let changing = self.begin_change().await?;
         if let Some(member) = self.members().iter().find(|member| member.id == id && member.address != address) {
             return refuse(format!("{address} is already a member as {0}; remove {0} first", member.address));

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fmt, io,
+    mem::ManuallyDrop,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::{Arc, Weak},
@@ -20,6 +21,10 @@ use crate::types::{Entry, LogId, Schema, Vote};
 /// The only table: redb writes several in hash order, which no seed controls.
 const TABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 const STATE_KEY: u64 = u64::MAX;
+
+/// In redb's file format, a byte of flags follows the magic number.
+const FLAGS_OFFSET: usize = 9;
+const RECOVERY_REQUIRED: u8 = 2;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct HardState {
@@ -88,17 +93,25 @@ impl File {
     }
 
     fn read_all(&self, formed: bool) -> Result<BTreeMap<u64, Vec<u8>>, redb::Error> {
-        // redb writes its magic number last, so a crash during creation leaves zeros there.
-        let mut magic = [0; 8];
-        if !formed && self.file.read(0, &mut magic).is_ok() && magic == [0; 8] {
+        let mut header = [0; FLAGS_OFFSET + 1];
+        if self.file.size()? > 0 {
+            self.file.read(0, &mut header)?;
+        }
+        if header.starts_with(b"redb") {
+            // redb verifies the checksum of its header only during recovery.
+            self.file.write(FLAGS_OFFSET as u64, &[header[FLAGS_OFFSET] | RECOVERY_REQUIRED])?;
+        } else if !formed && header[..FLAGS_OFFSET] == [0; FLAGS_OFFSET] {
+            // redb writes its magic number last, so a crash during creation leaves zeros there.
             self.file.resize(0)?;
         }
         let existed = self.file.size()? > 0;
-        let mut slot = self.redb.lock();
-        let redb = slot.insert(self.connect()?);
+        // A damaged database is leaked, because its destructor would write to it or panic.
+        let mut unverified = ManuallyDrop::new(self.connect()?);
         if existed {
-            redb.check_integrity()?;
+            unverified.check_integrity()?;
         }
+        let mut slot = self.redb.lock();
+        let redb = slot.insert(ManuallyDrop::into_inner(unverified));
         let table = match redb.begin_read()?.open_table(TABLE) {
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(BTreeMap::new()),
             table => table?,

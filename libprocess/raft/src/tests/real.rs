@@ -1,4 +1,4 @@
-//! Real nodes, files and processes.
+//! Groups of real nodes.
 
 use libprocess::{keys::ClusterKey, os::blocking};
 
@@ -33,4 +33,39 @@ fn three_nodes_by_host_name() {
             join_all(nodes.iter().map(|node| node.shut_down(secs(20)))).await;
         });
     }
+}
+
+#[test]
+fn large_state_reaches_a_new_member() {
+    blocking::wait(async {
+        let directory = tempfile::tempdir().unwrap();
+        let config = |name| Config::new().directory(directory.path().join(name)).election_timeout(secs(10));
+        let (a, b) = (insecure_node().await, insecure_node().await);
+        let size = if full() { 300 << 20 } else { 2 << 20 };
+        let state = List::<1> { values: vec![1], padding: vec![7; size].into() }.snapshot().unwrap();
+        let first = start(&a, config("a").seed(state)).await;
+        let second = start(&b, config("b").peers(vec![a.address().to_string()])).await;
+        first.add(&b.address().to_string()).await.unwrap();
+        let largest = crate::MAX_COMMAND_BYTES - 12;
+        first.propose(Edit::Pad(vec![7; largest].into())).await.unwrap();
+        poll(&a, || second.read(|list| list.padding.len() == size + largest).then_some(())).await.unwrap();
+        assert!(first.read(|first| second.read(|second| first.padding == second.padding)));
+        join_all([a.shut_down(secs(20)), b.shut_down(secs(20))]).await;
+    });
+}
+
+#[test]
+fn group_of_one_locks_its_directory_and_can_move() {
+    blocking::wait(async {
+        let directory = tempfile::tempdir().unwrap();
+        let config = Config::new().directory(directory.path().to_owned());
+        let (a, b) = (insecure_node().await, insecure_node().await);
+        start(&a, config.clone()).await.propose(Edit::Push(1)).await.unwrap();
+        assert_mentions(start_as::<List>(&b, config.clone()).await, "in use by another process");
+        a.shut_down(secs(20)).await;
+        let moved = start(&b, config).await;
+        assert_eq!(moved.propose(Edit::Push(2)).await, Ok(2));
+        assert_eq!(moved.status().members[0].address, b.address().to_string());
+        b.shut_down(secs(20)).await;
+    });
 }
