@@ -207,7 +207,7 @@ fn agent_without_a_master_keeps_trying_and_says_so() {
     ]);
     agent.wait_for("cannot register yet", SOON);
     assert!(agent.stderr().contains(&nobody), "{}", agent.stderr());
-    let tries = |agent: &mut Program| agent.stderr().matches("still trying").count();
+    let tries = |agent: &mut Program| agent.stderr().matches("cannot register yet").count();
     agent.wait_until("it goes on", SOON, |agent| tries(agent) >= 2);
     assert_eq!(agent.stderr().matches("node lost").count(), 1, "told once, however often it tries: {}", agent.stderr());
     assert!(agent.runs(), "{}", agent.stderr());
