@@ -31,9 +31,6 @@ use crate::{
 /// `Register` is sent again after this time until it is answered.
 pub const REGISTER_EVERY: Duration = secs(1);
 
-/// First delay before reconnecting to an agent. It grows with the outage, up to [`REGISTER_EVERY`].
-const RECONNECT_MIN: Duration = millis(100);
-
 /// Updates that the agent has not acknowledged are sent again after this time.
 pub const RESEND_EVERY: Duration = secs(5);
 
@@ -281,7 +278,8 @@ impl Executor {
         }
         ctx.cancel(LAST);
         self.disconnected_at.get_or_insert(ctx.clock().now());
-        let delay = (self.outage(ctx).unwrap_or_default() / 2).clamp(RECONNECT_MIN, REGISTER_EVERY);
+        // Hundreds of executors may wait for one agent, so they poll slowly. A restarted agent wakes them with a signal.
+        let delay = REGISTER_EVERY + self.recovery_timeout.map_or(Duration::ZERO, |_| ctx.random().duration(REGISTER_EVERY));
         ctx.after(delay, REGISTER, Message::Register);
     }
 

@@ -1,9 +1,14 @@
 //! The process of a command executor.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use libprocess::{
-    Address, Exit, Node, Role,
+    Address, Exit, Node, Pid, Role,
     keys::ExecutorCredential,
     os::{
         blocking,
@@ -17,7 +22,7 @@ use mesos_protocol::{
 use nix::sys::signal::SigSet;
 
 use crate::{
-    command::{Args, Executor},
+    command::{Args, Executor, Message},
     runner::ProcessRunner,
     supervisor,
 };
@@ -30,6 +35,11 @@ const KILL_MAX: Duration = Duration::from_secs(5);
 
 /// Ended because its parent did: 128 and the number of SIGTERM.
 const ORPHANED: i32 = 143;
+
+/// A connection attempt that began just before the agent's restart fails within this time.
+const REDIAL_AFTER: Duration = Duration::from_millis(200);
+
+static EXECUTOR: OnceLock<(Node, Pid<Message>)> = OnceLock::new();
 
 /// The whole life of a command executor's process, from its environment and the credential that proves it to its agent to
 /// its exit status.
@@ -55,21 +65,26 @@ fn run(environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Exit, 
     supervisor::connect().map_err(told)?;
     forbid_dumping().map_err(told)?;
     become_subreaper().map_err(told)?;
-    end_with_parent()?;
+    watch_signals()?;
     let identity = Identity::from_environment(|name| {
         environment.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone())
     })?;
     blocking::wait(live(identity, environment, credential))
 }
 
-/// The kernel sends SIGTERM when the parent ends: then a thread that waits for nothing else ends the task and the process.
-fn end_with_parent() -> Result<(), String> {
+/// SIGTERM, which the kernel sends when the supervisor dies, ends the task and this process. A restarted agent sends SIGURG.
+fn watch_signals() -> Result<(), String> {
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGTERM);
+    signals.add(Signal::SIGURG);
     // Threads that come later inherit this, so the signal reaches nobody but that thread.
     signals.thread_block().map_err(|error| format!("cannot block SIGTERM: {error}"))?;
     let wait = move || {
-        if signals.wait().is_ok() {
+        while let Ok(signal) = signals.wait() {
+            if signal == Signal::SIGURG {
+                reconnect();
+                continue;
+            }
             let killed = me().and_then(|me| kill_descendants(me, KILL_MAX));
             if let Err(error) = killed {
                 supervisor::save_error(&error.to_string());
@@ -79,6 +94,15 @@ fn end_with_parent() -> Result<(), String> {
     };
     let thread = std::thread::Builder::new().name("parent".into()).spawn(wait);
     thread.map(drop).map_err(|error| format!("cannot start a thread: {error}"))
+}
+
+fn reconnect() {
+    let Some((node, executor)) = EXECUTOR.get() else { return };
+    node.run_beside(async {
+        let _ = executor.tell(Message::Register);
+        node.sleep(REDIAL_AFTER).await;
+        let _ = executor.tell(Message::Register);
+    });
 }
 
 /// Who an executor is, as its environment says.
@@ -118,6 +142,7 @@ async fn live(identity: Identity, environment: Vec<(String, String)>, credential
         sandbox: identity.sandbox,
     };
     let executor = node.spawn::<Executor>("executor", args).await.map_err(|error| error.to_string())?;
+    EXECUTOR.get_or_init(|| (node.clone(), executor.clone()));
     let exit = node.ended(&executor).await;
     node.shut_down(FLUSH_MAX).await;
     Ok(exit)

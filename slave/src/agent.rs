@@ -18,6 +18,7 @@ mod ending;
 mod executors;
 mod http;
 mod kill;
+mod launch_queue;
 mod recover;
 mod register;
 mod run_task;
@@ -181,6 +182,7 @@ pub(crate) struct Agent {
     /// The last leader that was found.
     leader: Option<std::net::SocketAddr>,
     commits: commit::Commits,
+    launches: launch_queue::LaunchQueue,
     master: Outbox<Agent, ToMaster>,
     /// The master's life that is watched.
     watched: Option<(u64, Pid<ToMaster>)>,
@@ -214,6 +216,7 @@ impl Actor for Agent {
             searching: false,
             leader: None,
             commits: commit::Commits::default(),
+            launches: launch_queue::LaunchQueue::default(),
             master: Outbox::new(TO_MASTER_MAX, outbox(To::Master)),
             watched: None,
             ping_timeout: Duration::ZERO,
@@ -257,6 +260,7 @@ impl Actor for Agent {
             Message::Room(to, room) => self.on_room(&to, room, ctx),
         }
         self.commit(ctx);
+        self.launch_waiting(ctx);
         self.end_wind_down();
         Ok(())
     }

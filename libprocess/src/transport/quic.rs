@@ -62,7 +62,8 @@ const REFUSED_AFTER: Duration = Duration::from_millis(30);
 /// Pause before TCP is asked again, after a connection that was taken and closed.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
-/// TCP is asked again when a connection that was taken has stood so long without a word from QUIC.
+/// TCP is asked again when a connection that was taken has stood so long without a word from QUIC. The time triples with
+/// each probe, so that many dialling nodes do not overwhelm a peer that is merely slow.
 const ASK_AGAIN_MAX: Duration = Duration::from_millis(100);
 
 /// Handshakes in progress from which on addresses are validated first, and at which more are refused.
@@ -313,12 +314,17 @@ impl Carrier for Quic {
             let connecting = connecting.map_err(|error| DialError::Unreachable(error.to_string()))?;
             let refused = async {
                 let Some(_permit) = crate::os::limits::PROBES.acquire() else { return std::future::pending().await };
+                let mut hold = ASK_AGAIN_MAX;
                 loop {
                     let asked = Instant::now();
                     match TcpStream::connect(node).await {
                         // A process that is being killed loses its sockets one after the other: one that took the
                         // connection may be gone a moment later.
-                        Ok(mut stream) => drop(timeout(ASK_AGAIN_MAX, stream.read(&mut [0])).await),
+                        Ok(mut stream) => {
+                            if timeout(hold, stream.read(&mut [0])).await.is_err() {
+                                hold *= 3;
+                            }
+                        }
                         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                             sleep(REFUSED_AFTER.max(4 * asked.elapsed())).await;
                             return DialError::Refused;

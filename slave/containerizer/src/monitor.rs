@@ -10,7 +10,7 @@ use std::{
 use futures_util::future::{Either, select};
 use libprocess::os::{
     blocking,
-    process::{ProcessHandle, Signal},
+    process::{ProcessHandle, ProcessId, Signal},
 };
 use mesos_protocol::ids::ContainerId;
 use tokio::{
@@ -28,8 +28,8 @@ use crate::{
 
 #[derive(Default)]
 struct State {
-    /// The executor's pid, or why the launch failed.
-    launched: Option<Result<Option<i32>, LaunchError>>,
+    /// The executor's process, or why the launch failed.
+    launched: Option<Result<Option<ProcessId>, LaunchError>>,
     exited: Option<Exited>,
 }
 
@@ -54,7 +54,7 @@ impl Monitor {
         self.destroy.notify_one();
     }
 
-    pub(crate) fn set_launched(&self, outcome: Result<Option<i32>, LaunchError>) {
+    pub(crate) fn set_launched(&self, outcome: Result<Option<ProcessId>, LaunchError>) {
         self.state.send_modify(|state| state.launched = Some(outcome));
     }
 
@@ -62,11 +62,15 @@ impl Monitor {
         self.state.send_modify(|state| state.exited = Some(exited));
     }
 
+    pub(crate) fn executor(&self) -> Option<ProcessId> {
+        self.state.borrow().launched.clone()?.ok()?
+    }
+
     pub(crate) fn exited(&self) -> Option<Exited> {
         self.state.borrow().exited.clone()
     }
 
-    pub(crate) async fn launched(&self) -> Result<Option<i32>, LaunchError> {
+    pub(crate) async fn launched(&self) -> Result<Option<ProcessId>, LaunchError> {
         self.wait_for(|state| state.launched.clone()).await
     }
 

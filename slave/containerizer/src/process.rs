@@ -187,7 +187,7 @@ impl Launcher for ProcessLauncher {
         });
         Box::pin(async move {
             let mut run = run.map_err(launch_error)?;
-            run.pid = run.monitor.launched().await?;
+            run.pid = run.monitor.launched().await?.map(|executor| executor.pid);
             Ok(Box::new(run) as Box<dyn Run>)
         })
     }
@@ -286,7 +286,7 @@ impl Shared {
     /// Launches a container and follows it until it exits.
     async fn run(self: Arc<Self>, work_dir: Arc<WorkDir>, config: ContainerConfig, monitor: Arc<Monitor>) {
         let launched = self.launch(work_dir.clone(), config, monitor.detached).await.map_err(launch_error);
-        monitor.set_launched(launched.as_ref().map(|(_, processes)| Some(processes.executor.pid)).map_err(Clone::clone));
+        monitor.set_launched(launched.as_ref().map(|(_, processes)| Some(processes.executor)).map_err(Clone::clone));
         let exited = match launched {
             Ok((socket, processes)) => monitor.follow_socket(socket, processes).await,
             Err(_) => Exited::default(),

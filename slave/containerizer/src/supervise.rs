@@ -20,15 +20,17 @@ use std::{
 };
 
 use libprocess::os::process::{
-    Copied, Launch, Output, ProcessHandle, Signal, become_subreaper, kill_descendants, me, take_standard_input,
+    Copied, Launch, Output, ProcessHandle, Signal, become_subreaper, kill_descendants, me, signal, take_standard_input,
 };
 use nix::{
     errno::Errno,
     poll::{PollFd, PollFlags, PollTimeout, poll},
     sys::{
-        signal::SigSet,
+        signal::{SigSet, kill},
         signalfd::{SfdFlags, SignalFd},
+        wait::{WaitPidFlag, waitpid},
     },
+    unistd::Pid,
 };
 
 use crate::{
@@ -44,6 +46,9 @@ pub(crate) const NAME: &str = "mesos-supervise";
 const EXECUTOR: &str = "mesos-executor";
 
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Rounds of killing direct children, and the milliseconds between them.
+const KILL_ROUNDS: (usize, u16) = (50, 5);
 
 /// Interval between attempts to write output to a full disk.
 const RETRY_MILLIS: u16 = 200;
@@ -67,9 +72,8 @@ fn run(main: ExecutorMain) -> io::Result<()> {
     })?;
     // `watch` notices an agent that is gone.
     let _ = handover::write(&mut agent, &Report::Started(supervisor.processes));
-    let kill_all = || kill_descendants(me()?, KILL_TIMEOUT);
     if !supervisor.watch(&agent)? {
-        kill_all()?;
+        signal(executor.id(), Signal::SIGKILL)?;
     }
     supervisor.exited.status = Some(executor.wait()?.into_raw());
     let killed = kill_all();
@@ -81,6 +85,24 @@ fn run(main: ExecutorMain) -> io::Result<()> {
     let _ = record::append(&record, &Line::Exited(supervisor.exited.clone()));
     let _ = handover::write(&mut agent, &Report::Exited(supervisor.exited));
     Ok(())
+}
+
+/// Kills the tree level by level as its processes become children of this one, which avoids scanning all of `/proc`. A tree
+/// that keeps forking is frozen and killed afterwards.
+fn kill_all() -> io::Result<usize> {
+    for _ in 0..KILL_ROUNDS.0 {
+        while waitpid(None, Some(WaitPidFlag::WNOHANG)).is_ok_and(|status| status.pid().is_some()) {}
+        let children = std::fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
+        if children.is_empty() {
+            break;
+        }
+        // A child's pid cannot be reused before it is reaped.
+        for pid in children.split_whitespace().filter_map(|pid| pid.parse().ok()) {
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+        }
+        let _ = poll(&mut [], KILL_ROUNDS.1);
+    }
+    kill_descendants(me()?, KILL_TIMEOUT)
 }
 
 struct Supervisor {

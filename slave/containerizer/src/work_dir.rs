@@ -11,7 +11,7 @@ use std::{
 
 use libprocess::os::{
     folder_lock::FolderLock,
-    process::{Account, ProcessHandle},
+    process::{Account, ProcessHandle, Signal, signal},
 };
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
@@ -126,6 +126,10 @@ impl WorkDir {
                 skip(io::Error::other(format!("the processes in {} do not exit", self.record(&orphan.id).display())))?;
             }
         }
+        for executor in kept.iter().filter_map(|monitor| monitor.executor()) {
+            // Asks it to reconnect now rather than at its next poll. A process that does not expect SIGURG ignores it.
+            let _ = signal(executor, Signal::SIGURG);
+        }
         Ok(Recovered { containers: kept.iter().map(|monitor| monitor.id.clone()).collect(), errors })
     }
 
@@ -133,7 +137,7 @@ impl WorkDir {
         let path = self.record(id);
         let record = record::read(&path, &self.boot)?;
         let monitor = Arc::new(Monitor::new(id.clone(), record.sandbox.clone().unwrap_or_default(), true));
-        monitor.set_launched(Ok(record.executor.map(|executor| executor.pid)));
+        monitor.set_launched(Ok(record.executor));
         if let Some(processes) = record.processes
             && let Some(supervisor) =
                 ProcessHandle::open(processes.supervisor).map_err(cannot("watch the process in", &path))?

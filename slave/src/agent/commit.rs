@@ -71,9 +71,7 @@ impl Agent {
         for message in batch.to_streams {
             self.status_updates.post(message, ctx);
         }
-        for container_id in batch.launches {
-            self.launch_container(&container_id, ctx);
-        }
+        self.launches.waiting.extend(batch.launches);
     }
 
     pub(super) fn on_stalled(&mut self, cause: String) {

@@ -114,10 +114,8 @@ impl Agent {
         if let Some(entry) = self.state.task_mut(key) {
             (entry.checkpointed, entry.task.user) = (checkpointed, user.clone());
         }
-        let timeout = self.args.config.flags.executor_registration_timeout;
-        ctx.after(timeout, ("registration", &container_id), Message::NotRegistered(container_id.clone()));
         if !checkpointed {
-            return self.launch_container(&container_id, ctx);
+            return self.launches.waiting.push_back(container_id);
         }
         self.commits.next.launches.push(container_id.clone());
         let (acknowledged, pending) = Default::default();
@@ -256,6 +254,7 @@ impl Agent {
         }
         let lost = |error: AskError| Ended { message: Some(format!("the container failed: {error}")), ..Ended::default() };
         let ended = outcome.unwrap_or_else(lost);
+        self.launches.starting.remove(container_id);
         ctx.cancel(("registration", container_id));
         ctx.cancel(("shutdown", container_id));
         tracing::info!(container = %container_id, ?ended, "a container ended");
@@ -336,6 +335,10 @@ impl Agent {
         }
         executor.enter(Phase::Terminating);
         executor.destroying = true;
+        if let Some(position) = self.launches.waiting.iter().position(|waiting| waiting == container_id) {
+            self.launches.waiting.remove(position);
+            return self.on_ended(container_id, Ok(Ended::default()), ctx);
+        }
         self.containerizer.post(containerizer::Message::Destroy(container_id.clone()), ctx);
     }
 }

@@ -84,6 +84,7 @@ impl Agent {
         if !terminating {
             executor.enter(Phase::Running);
         }
+        self.launches.starting.remove(&container_id);
         ctx.cancel(("registration", &container_id));
         let grace = executor.info.shutdown_grace_period.unwrap_or(self.args.config.flags.executor_shutdown_grace_period);
         let registered = ToExecutor::Registered {

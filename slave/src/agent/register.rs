@@ -62,6 +62,7 @@ impl Agent {
         self.membership = Membership::default();
         self.state.clear();
         self.commits.reset();
+        self.launches = Default::default();
         self.over.clear();
         self.pings = super::run_task::Pings::default();
         ctx.cancel(SILENCE);
@@ -148,7 +149,7 @@ impl Agent {
                 self.attempts.sent = 0;
                 self.attempts.failed_searches += 1;
                 if self.attempts.failed_searches.is_power_of_two() {
-                    tracing::warn!("cannot register yet: {error}");
+                    tracing::warn!("cannot register yet, still trying: {error}");
                 }
                 let delay = SEARCH_DELAY.start + ctx.random().duration(SEARCH_DELAY.end - SEARCH_DELAY.start);
                 return ctx.after(delay, REGISTER, Message::Register);

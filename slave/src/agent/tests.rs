@@ -659,3 +659,21 @@ fn the_actors_of_an_agent_show_their_state_in_bounded_size() {
         assert_eq!(one, serde_json::json!({ "phase": "running", "pid": 4711 }));
     });
 }
+
+#[test]
+fn launches_wait_while_many_executors_start() {
+    simulate(seeds(2), async |sim| {
+        let mut bench = Bench::registered(&sim, 100).await;
+        for n in 0..35 {
+            bench.run(&format!("t{n}"), 0, framework()).await;
+        }
+        let starting: Vec<_> = (0..32).map(|_| bench.container()).collect();
+        bench.kill("t32").await;
+        assert_eq!(bench.update(SOON).await.state, TaskState::Killed);
+        assert!(bench.nothing_launched());
+        let _executor = bench.executor(&starting[0], "executor").await;
+        starting[1].end(9);
+        sim.settle().await;
+        assert_eq!([(); 2].map(|()| bench.container().config.executor_id.to_string()), ["t33", "t34"]);
+    });
+}

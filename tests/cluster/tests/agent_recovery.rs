@@ -305,3 +305,18 @@ fn random_restarts_of_agent_and_master() {
         }
     });
 }
+
+#[test]
+fn agent_follows_an_election_promptly() {
+    for fault in [Sim::kill, Sim::pause] {
+        simulate(some_seeds(2), async |sim| {
+            let cluster = Cluster::new(&sim).masters(3).agents(1).start().await;
+            let old = cluster.leader().await.unwrap();
+            fault(&sim, &cluster.masters()[old]);
+            sim.clock().advance(secs(4)).await;
+            let returns =
+                cluster.masters().iter().map(|node| node.metrics().counter("master/slave_reregistrations").value());
+            assert!(returns.sum::<u64>() > 0);
+        });
+    }
+}

@@ -21,6 +21,11 @@ fn room() -> Option<Room> {
     binary::with_commands(&COMMANDS).map(Room::new)
 }
 
+fn agent_without_recovery(room: &Room, master: &str) -> mesos_conformance::Program {
+    let port = ports::free().to_string();
+    room.start(&["agent", "--master", master, "--port", &port, "--work_dir=agent", "--recovery_timeout=0secs"])
+}
+
 /// Bytes that no one expects, the same in every run.
 fn noise(count: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
@@ -65,10 +70,10 @@ fn task_goes_on_and_its_output_arrives_when_the_master_is_restarted() {
 }
 
 #[test]
-fn agent_that_is_killed_takes_its_tasks_with_it_within_2_s() {
+fn agent_without_recovery_takes_its_tasks_with_it_within_2_s() {
     let Some(room) = room() else { return };
     let (master, address) = room.master();
-    let agent = room.agent(&address, SMALL, 1);
+    let agent = agent_without_recovery(&room, &address);
     let mut run = room.start(&["run", "--master", &address, "setsid sleep 1000 & echo ready; sleep 1001"]);
     run.wait_for("ready", SOON);
     agent.signal(Signal::SIGKILL);
@@ -332,12 +337,12 @@ fn what_does_not_fit_waits_unless_asked_not_to() {
 fn task_that_is_lost_is_125_with_the_reason() {
     let Some(room) = room() else { return };
     let (_master, address) = room.master();
-    let mut agent = room.agent(&address, SMALL, 1);
+    let mut agent = agent_without_recovery(&room, &address);
     let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
     run.wait_for("ready", SOON);
     agent.signal(Signal::SIGKILL);
     agent.wait_until("the agent is gone", SOON, |it| !it.runs());
-    // Tasks of a killed agent are reported when it returns, with its folder and under a new id.
+    // Tasks of a killed agent are reported when it returns.
     let _again = room.start(&agent.words());
     let ended = run.wait(SOON);
     assert_eq!((ended.status, ended.stdout.as_str()), (125, "ready\n"), "{}", ended.stderr);

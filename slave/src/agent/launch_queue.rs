@@ -1,0 +1,32 @@
+//! Limits how many executors start at once. Hundreds of them would starve the agent until their handshakes time out.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use libprocess::prelude::*;
+use mesos_protocol::ids::ContainerId;
+
+use super::{Agent, Message};
+
+const STARTING_MAX: usize = 32;
+
+#[derive(Default)]
+pub(super) struct LaunchQueue {
+    /// At most one entry for each task that the agent's resources can hold.
+    pub(super) waiting: VecDeque<ContainerId>,
+    /// Launched, and neither registered nor ended.
+    pub(super) starting: BTreeSet<ContainerId>,
+}
+
+impl Agent {
+    /// Runs after every message.
+    pub(super) fn launch_waiting(&mut self, ctx: &mut Context<Self>) {
+        while self.launches.starting.len() < STARTING_MAX
+            && let Some(container_id) = self.launches.waiting.pop_front()
+        {
+            let timeout = self.args.config.flags.executor_registration_timeout;
+            ctx.after(timeout, ("registration", &container_id), Message::NotRegistered(container_id.clone()));
+            self.launch_container(&container_id, ctx);
+            self.launches.starting.insert(container_id);
+        }
+    }
+}
