@@ -24,6 +24,8 @@ const MAX_QUEUED_BYTES: usize = 32 << 20;
 /// A log entry takes no more operations once it has reached this size.
 const ENTRY_BYTES: usize = 512 << 10;
 
+const STALLED: Key = Key("stalled");
+
 #[derive(Debug)]
 pub(crate) enum Message {
     Client(Request),
@@ -31,6 +33,8 @@ pub(crate) enum Message {
     Committed(Result<Vec<Outcome>, Error>),
     /// A majority confirmed this master's leadership.
     Confirmed(Result<(), Error>),
+    /// The entry in flight is taking long.
+    Stalled,
     LeaseDue {
         namespace: String,
         renewed: u64,
@@ -88,6 +92,7 @@ impl Actor for Server {
                 Message::Client(request) => self.on_request(request, ctx),
                 Message::Committed(outcomes) => self.on_committed(outcomes, ctx),
                 Message::Confirmed(outcome) => self.on_confirmed(outcome),
+                Message::Stalled => self.on_stalled(),
                 Message::LeaseDue { namespace, renewed } => {
                     self.timed.remove(&namespace);
                     self.write(namespace, Action::Expire { renewed }, drop);
@@ -189,17 +194,27 @@ impl Server {
             operations.push(write.operation);
         }
         if !operations.is_empty() {
+            ctx.every(millis(500), STALLED, || Message::Stalled);
             let replica = self.replica.clone();
             ctx.pipe(async move { Ok(replica.propose(Command::Store(operations)).await?.store) }, Message::Committed);
         }
     }
 
     fn on_committed(&mut self, outcomes: Result<Vec<Outcome>, Error>, ctx: &mut Context<Self>) {
+        ctx.cancel(STALLED);
         let callers = std::mem::take(&mut self.committing);
         let outcomes = outcomes.unwrap_or_else(|error| vec![Err(state_error(error)); callers.len()]);
         for ((namespace, respond), outcome) in callers.into_iter().zip(outcomes) {
             self.time_lease(&namespace, ctx);
             respond(outcome);
+        }
+    }
+
+    /// An entry waits for disk space without limit, so tell the writers behind it the cause.
+    fn on_stalled(&mut self) {
+        let Some(cause) = self.replica.status().disk_full else { return };
+        while let Some(write) = self.next_write() {
+            (write.respond)(Err(StateError::Unavailable(cause.clone())));
         }
     }
 
@@ -234,7 +249,8 @@ impl Server {
 fn state_error(error: Error) -> StateError {
     match error {
         Error::Busy => StateError::Busy,
-        Error::Refused(reason) | Error::DiskFull(reason) => StateError::Invalid(reason),
+        Error::DiskFull(cause) => StateError::Unavailable(cause),
+        Error::Refused(reason) => StateError::Invalid(reason),
         _ => StateError::NotLeader,
     }
 }

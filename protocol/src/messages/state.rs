@@ -1,7 +1,8 @@
 //! Replicated framework state: a key-value store in the masters' Raft log. The leader serves it at the actor [`ACTOR`].
 //!
 //! A namespace holds versioned keys and one lease. Reads are linearizable. Every request is safe to retry, and the client
-//! does so after a timeout, a lost connection, [`StateError::NotLeader`] or [`StateError::Busy`].
+//! does so after a timeout, a lost connection, [`StateError::NotLeader`], [`StateError::Busy`] or
+//! [`StateError::Unavailable`].
 
 use std::time::Duration;
 
@@ -203,4 +204,7 @@ pub enum StateError {
     /// The request is malformed or exceeds a limit.
     #[error("{0}")]
     Invalid(String),
+    /// The leader cannot write at present, for example because its disk is full.
+    #[error("{0}")]
+    Unavailable(String),
 }

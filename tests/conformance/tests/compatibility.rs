@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use libprocess::os::blocking::wait;
 use mesos_conformance::{ports, workspace};
 use sha2::{Digest, Sha256};
 
@@ -21,10 +22,12 @@ fn copy(name: &str, to: &Path) {
 fn assert_registry(site: &Site, leader: usize) -> u64 {
     let state = site.state(leader);
     assert_eq!(state["cluster_id"], "bf90125c-afab-4c16-a190-2a180f7acbd0");
-    let agents = state["recovered_slaves"].as_array().unwrap();
-    let agent = |n| agents.iter().find(|agent| agent["id"] == format!("2ac45858-d289-4476-a47e-b05e7b1b2570-S{n}")).unwrap();
-    assert_eq!((&agent(0)["attributes"]["rack"], &agent(0)["resources"]["cpus"]), (&"r2".into(), &3.0.into()));
-    assert_eq!(agent(1)["port"], 59449);
+    assert_eq!(state["recovered_slaves"].as_array().unwrap().len(), 2);
+    // The views leave out resources, but a backup holds every field.
+    site.json(&["registry", "backup", "check"]);
+    let released = fs::read_to_string(fixture("0.1.0/master/registry")).unwrap();
+    let agents = released.split_once("\"agents\"").unwrap().1;
+    assert!(String::from_utf8_lossy(&fs::read(site.room.path("check")).unwrap()).contains(agents));
     state["term"].as_u64().unwrap()
 }
 
@@ -41,6 +44,59 @@ fn released_master_upgrades_and_then_grows() {
     assert!(assert_registry(&site, 1) > 2);
 }
 
+/// The log holds an agent that joined and left, a released lease, a deleted key, a value and a lease that is held.
+#[test]
+fn master_log_1_and_backup_2_open() {
+    for from_backup in [false, true] {
+        let site = Site::new();
+        match from_backup {
+            true => assert_eq!(site.restore(fixture("registry-2.backup").to_str().unwrap()).status, 0),
+            false => copy("master-log-1", &site.work_dir(0)),
+        }
+        let _master = site.single();
+        assert_eq!(assert_registry(&site, 0), 3);
+        assert_eq!((site.value("city").as_str(), wait(site.store().list("")).unwrap().len()), ("Zürich", 1));
+        let refused = wait(site.store().try_acquire("other", TIMEOUT)).err().unwrap();
+        assert!(refused.to_string().contains("scheduler-2"), "{refused}");
+    }
+}
+
+//TEMP
+#[test]
+#[ignore]
+fn make_fixture() {
+    let site = Site::new();
+    copy("0.1.0/master", &site.work_dir(0));
+    let master = site.single();
+    let address = site.json(&["masters"])["leader"].as_str().unwrap().to_owned();
+    let agent = site.room.start(&[
+        "agent",
+        "--master",
+        &address,
+        "--cluster-key=key",
+        "--port=0",
+        "--work_dir=a",
+        "--hostname=agent-3",
+        "--resources=cpus:1;mem:512;disk:100",
+    ]);
+    assert!(site.room.eventually(TIMEOUT, || site.state(0)["activated_slaves"] == 1));
+    std::thread::sleep(TIMEOUT / 30);
+    agent.signal(nix::sys::signal::Signal::SIGUSR1);
+    agent.wait(TIMEOUT);
+    let store = site.store();
+    wait(async {
+        store.try_acquire("scheduler-1", TIMEOUT).await.unwrap().release().await.unwrap();
+        store.put("gone", "x").await.unwrap();
+        store.delete("gone").await.unwrap();
+    });
+    let lease = wait(store.try_acquire("scheduler-2", TIMEOUT * 60)).unwrap();
+    wait(lease.store().put("city", "Zürich")).unwrap();
+    site.json(&["registry", "backup", fixture("registry-2.backup").to_str().unwrap()]);
+    master.interrupt();
+    master.wait(TIMEOUT);
+    copy(site.work_dir(0).to_str().unwrap(), &fixture("master-log-1"));
+}
+//END
 #[test]
 fn released_journal_opens() {
     let site = Site::new();

@@ -54,7 +54,7 @@ impl Site {
         self.room.run(&[words, &["--cluster-key=key", "--master", &self.addresses.join(",")]].concat(), TIMEOUT)
     }
 
-    fn json(&self, words: &[&str]) -> Value {
+    pub(crate) fn json(&self, words: &[&str]) -> Value {
         let ended = self.command(&[words, &["--json"]].concat());
         assert_eq!(ended.status, 0, "{words:?}: {}", ended.stderr);
         serde_json::from_str(&ended.stdout).unwrap()

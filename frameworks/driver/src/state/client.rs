@@ -80,6 +80,7 @@ impl Client {
         let (address, sent) = (leader.address().node, self.now());
         let reason = match until(self.replaced(address), leader.ask(request, ATTEMPT_TIMEOUT)).await {
             Some(Ok(Err(StateError::Busy)) | Err(AskError::Full)) => return Err(StateError::Busy.to_string()),
+            Some(Ok(Err(StateError::Unavailable(cause)))) => cause,
             Some(Ok(Err(StateError::NotLeader))) | None => format!("the master at {address} is no longer the leader"),
             Some(Ok(result)) => return Ok(result.map_err(Error::Rejected)),
             Some(Err(AskError::Refused)) => return Ok(Err(SearchError::Refused(address).into())),
