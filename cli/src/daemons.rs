@@ -70,7 +70,7 @@ fn usable(folder: &Path) -> Result<(), Failure> {
     let tried = fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
     tried.map(drop).map_err(|error| {
         let folder = folder.display();
-        Failure::new(format!("the work folder {folder} cannot be used: {error}; set --work_dir to a writable directory"))
+        Failure::new(format!("cannot use the work directory {folder}: {error}; set --work_dir to a writable directory"))
     })
 }
 

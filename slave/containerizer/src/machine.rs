@@ -13,7 +13,7 @@ use crate::launcher::Machine;
 pub(crate) fn look(work_dir: &Path) -> io::Result<Machine> {
     let told = |error: io::Error| {
         let why = format!(
-            "the work folder {} cannot be used: {error}; set --work_dir to one that can be written, such as /var/lib/mesos",
+            "cannot use the work directory {}: {error}; set --work_dir to one that can be written, such as /var/lib/mesos",
             work_dir.display()
         );
         io::Error::new(error.kind(), why)

@@ -61,42 +61,6 @@ fn master_log_1_and_backup_2_open() {
     }
 }
 
-//TEMP
-#[test]
-#[ignore]
-fn make_fixture() {
-    let site = Site::new();
-    copy("0.1.0/master", &site.work_dir(0));
-    let master = site.single();
-    let address = site.json(&["masters"])["leader"].as_str().unwrap().to_owned();
-    let agent = site.room.start(&[
-        "agent",
-        "--master",
-        &address,
-        "--cluster-key=key",
-        "--port=0",
-        "--work_dir=a",
-        "--hostname=agent-3",
-        "--resources=cpus:1;mem:512;disk:100",
-    ]);
-    assert!(site.room.eventually(TIMEOUT, || site.state(0)["activated_slaves"] == 1));
-    std::thread::sleep(TIMEOUT / 30);
-    agent.signal(nix::sys::signal::Signal::SIGUSR1);
-    agent.wait(TIMEOUT);
-    let store = site.store();
-    wait(async {
-        store.try_acquire("scheduler-1", TIMEOUT).await.unwrap().release().await.unwrap();
-        store.put("gone", "x").await.unwrap();
-        store.delete("gone").await.unwrap();
-    });
-    let lease = wait(store.try_acquire("scheduler-2", TIMEOUT * 60)).unwrap();
-    wait(lease.store().put("city", "Zürich")).unwrap();
-    site.json(&["registry", "backup", fixture("registry-2.backup").to_str().unwrap()]);
-    master.interrupt();
-    master.wait(TIMEOUT);
-    copy(site.work_dir(0).to_str().unwrap(), &fixture("master-log-1"));
-}
-//END
 #[test]
 fn released_journal_opens() {
     let site = Site::new();

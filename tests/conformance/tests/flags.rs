@@ -129,7 +129,7 @@ fn master(room: &Room, words: &[&str]) -> Program {
 fn log_has_the_level_and_the_form_that_were_asked_for() {
     let Some(room) = room(&["master"]) else { return };
     let mut chatty = master(&room, &["--log-level=debug", "--log-json"]);
-    chatty.wait_for("this master leads", SOON);
+    chatty.wait_for("elected as the leader", SOON);
     chatty.signal(Signal::SIGTERM);
     let ended = chatty.wait(SOON);
     let lines: Vec<serde_json::Value> =

@@ -248,10 +248,10 @@ fn unwritable_work_folder_is_named() {
     let flag = format!("--work_dir={work}");
     refused(
         &room.run(&["master", "--ip=127.0.0.1", &format!("--port={}", ports::free()), &flag], SOON),
-        &["work folder", &work],
+        &["work directory", &work],
     );
     let port = format!("--port={}", ports::free());
-    refused(&room.run(&["agent", "--master=127.0.0.1:1", "--ip=127.0.0.1", &port, &flag], SOON), &["work folder", &work]);
+    refused(&room.run(&["agent", "--master=127.0.0.1:1", "--ip=127.0.0.1", &port, &flag], SOON), &["work directory", &work]);
 }
 
 #[test]

@@ -23,7 +23,7 @@ fn a_master_that_is_told_to_end_ends_well_and_its_tasks_go_on_under_the_next() {
     let (next, _) = cluster.room.master_at(port);
     let ended = std::mem::replace(&mut cluster.master, next).wait(GONE);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
-    assert!(ended.stderr.contains("this master ends"), "in phases: {}", ended.stderr);
+    assert!(ended.stderr.contains("no more offers"), "in phases: {}", ended.stderr);
     // The next one knows the agent and the task, and has it ended.
     let task = || {
         let tasks = cluster.room.json(&["tasks", "--master", &cluster.address])?;
@@ -89,7 +89,7 @@ fn daemons_whose_peers_stand_still_end_within_their_time_and_at_once_when_told_a
     cluster.master.signal(Signal::SIGCONT);
     run.signal(Signal::SIGSTOP);
     cluster.master.signal(Signal::SIGTERM);
-    cluster.master.wait_for("this master ends", SOON);
+    cluster.master.wait_for("no more offers", SOON);
     cluster.master.signal(Signal::SIGTERM);
     let ended = cluster.master.wait(GONE);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
