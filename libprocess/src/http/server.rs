@@ -28,7 +28,7 @@ use actix_web::{
 };
 use flate2::{Compression, write::GzEncoder};
 use futures_util::{
-    StreamExt,
+    FutureExt, StreamExt,
     future::{Either, select},
     stream,
 };
@@ -107,7 +107,12 @@ pub(crate) fn start(core: &Arc<NodeCore>, listener: TcpListener, unproved: Unpro
             .shutdown_timeout(1)
             .disable_signals()
             .listen(listener)
-            .map(HttpServer::run);
+            .map(HttpServer::run)
+            // The first poll starts the workers. They must have their descriptors before the node counts as started.
+            .and_then(|mut server| match (&mut server).now_or_never() {
+                None => Ok(server),
+                Some(ended) => ended.and(Err(io::Error::other("the HTTP server stopped while starting"))),
+            });
             match server {
                 Ok(server) => {
                     let _ = sender.send(Ok(server.handle()));

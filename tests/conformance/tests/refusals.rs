@@ -170,8 +170,8 @@ fn unreachable_master_ends_run_with_125_and_others_with_1_within_5_s() {
 fn ctrl_c_does_not_wait_for_a_master_that_is_silent() {
     let Some(mesos) = binary::with_commands(&["run"]) else { return };
     let room = Room::new(mesos);
-    let silent = UdpSocket::bind(("127.0.0.1", 0)).unwrap();
-    let port = silent.local_addr().unwrap().port();
+    let port = ports::free();
+    let silent = UdpSocket::bind(("127.0.0.1", port)).unwrap();
     let _listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
     for (signal, status) in [(Signal::SIGINT, 130), (Signal::SIGTERM, 143)] {
         let run = room.start(&["run", "--master", &format!("127.0.0.1:{port}"), "true"]);

@@ -218,12 +218,6 @@ async fn without_a_free_descriptor() {
     }
     let (a, b) = pair().await;
     let here = b.spawn::<Notebook>("notebook", ()).await.unwrap();
-    // The HTTP workers start in the background and need descriptors for that.
-    for node in [&a, &b] {
-        let mut stream = std::net::TcpStream::connect(node.address()).unwrap();
-        std::io::Write::write_all(&mut stream, b"GET /health HTTP/1.0\r\n\r\n").unwrap();
-        std::io::read_to_string(stream).unwrap();
-    }
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, 256.min(most), most).unwrap();
     let held: Vec<File> = std::iter::from_fn(|| File::open("/dev/null").ok()).collect();

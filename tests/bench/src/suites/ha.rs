@@ -96,7 +96,7 @@ fn agent_recovery(quick: bool) -> Outcome<Measured> {
     Ok((median(recoveries), Some(("launching them".to_owned(), median(launches)))))
 }
 
-/// Seconds to launch the tasks, and seconds from restarting their agent until the master has it back.
+/// Seconds to launch the tasks, and seconds from restarting their agent until its master and all executors are connected.
 fn launch_and_recover() -> Outcome<(f64, f64)> {
     let cluster = Cluster::start(1)?;
     let is_active = || Some(cluster.get(0, "/master/slaves")?["slaves"][0]["active"] == true);
@@ -120,10 +120,9 @@ fn launch_and_recover() -> Outcome<(f64, f64)> {
     let started = Instant::now();
     let _agent = cluster.start_agent()?;
     wait_for("the agent to reregister", || is_active()?.then_some(()))?;
+    wait_for("the executors to reconnect", || (cluster.agent_metrics()?["slave/executors_running"] == TASKS as f64).then_some(()))?;
     let recovery = started.elapsed();
 
-    // Long enough for the agent to give up on an executor that did not reconnect.
-    sleep(secs(3));
     let alive = before.lines().all(|pid| fs::exists(format!("/proc/{pid}")).unwrap_or(false));
     if !alive || pids() != Some(before) || all_running().is_none() {
         return Err("a task ended or was restarted".into());

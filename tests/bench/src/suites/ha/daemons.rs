@@ -110,7 +110,15 @@ impl Cluster {
     }
 
     pub(super) fn get(&self, master: usize, path: &str) -> Option<Value> {
-        serde_json::from_slice(&wait(self.client.fetch(self.addresses[master], Request::get(path), secs(5))).ok()?.body).ok()
+        self.fetch(self.addresses[master], path)
+    }
+
+    pub(super) fn agent_metrics(&self) -> Option<Value> {
+        self.fetch(([127, 0, 0, 1], self.agent_port).into(), "/metrics/snapshot")
+    }
+
+    fn fetch(&self, node: SocketAddr, path: &str) -> Option<Value> {
+        serde_json::from_slice(&wait(self.client.fetch(node, Request::get(path), secs(5))).ok()?.body).ok()
     }
 
     /// Waits until every master is up to date, and returns the leader.
