@@ -30,6 +30,7 @@
 //! });
 //! ```
 
+mod lock;
 mod requests;
 mod waiters;
 
@@ -230,7 +231,7 @@ impl<M: Debug + Send + 'static> Shared<M> {
     fn refresh(&self) {
         let Source::Group(group) = &self.source else { return };
         let changes = self.core.directory.group_changes();
-        if self.targets.read_recursive().seen == changes {
+        if lock::read(&self.targets).seen == changes {
             return;
         }
         let members = self.core.directory.group(group);
@@ -289,7 +290,7 @@ impl<M: Debug + Send + 'static> Shared<M> {
     fn give(&self, message: &mut Option<M>, put: impl Put<M>) -> Result<(), AskError> {
         self.refresh();
         // Held while the message is delivered: who was taken out of the set meanwhile gets none after that.
-        let targets = self.targets.read_recursive();
+        let targets = lock::read(&self.targets);
         match self.routing {
             Routing::Broadcast(copy) => self.give_all(&targets, copy, message, put),
             _ => {
@@ -390,7 +391,7 @@ impl<M: Debug + Send + 'static> Route<M> for Shared<M> {
     }
 
     fn poll_room(&self, _life: Option<Life>, message: Option<&M>, cx: &mut TaskContext<'_>) -> Poll<()> {
-        let targets = self.targets.read_recursive();
+        let targets = lock::read(&self.targets);
         let has_room = |target: &Target<M>| target.pid.route().poll_room(target.pid.life(), message, cx).is_ready();
         let ready = match (self.routing, message) {
             // Nobody else's capacity is of use to a key.
@@ -484,7 +485,7 @@ impl<M: Debug + Send + 'static> Router<M> {
         let mut taker = None;
         let ask = self.pid().ask_by(question, timeout, |message, term| {
             // Held while the request is delivered, as for messages.
-            let targets = self.0.targets.read_recursive();
+            let targets = lock::read(&self.0.targets);
             let first = self.0.least_busy(&targets);
             let target = self.0.give_one(&targets, first, message, |route, life, message| route.ask(life, message, term))?;
             taker = Some((target.record.clone(), self.0.core.clone()));
@@ -496,7 +497,7 @@ impl<M: Debug + Send + 'static> Router<M> {
     /// How many members there are, as far as this node knows.
     pub fn len(&self) -> usize {
         self.0.refresh();
-        self.0.targets.read_recursive().all.len()
+        lock::read(&self.0.targets).all.len()
     }
 
     /// Whether there are no members.
