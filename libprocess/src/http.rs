@@ -102,6 +102,7 @@ pub struct Request {
     /// Headers, with lower-case names.
     pub headers: BTreeMap<String, String>,
     /// The body.
+    #[serde(with = "serde_bytes")]
     pub body: Vec<u8>,
     /// The path after the route's prefix: empty or starting with `/`. Set by the router.
     pub rest: String,
@@ -177,6 +178,7 @@ pub struct Response {
     /// Further headers.
     pub headers: BTreeMap<String, String>,
     /// The body.
+    #[serde(with = "serde_bytes")]
     pub body: Vec<u8>,
     /// The body, if it is streamed.
     #[serde(skip)]

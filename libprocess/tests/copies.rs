@@ -98,7 +98,7 @@ fn a_copy_that_cannot_be_what_was_asked_for_is_an_error() {
     let (stop, stopped) = std::sync::mpsc::channel::<()>();
     let other = std::thread::spawn(move || stopped.recv().is_err());
     let error = Launch::new("torn").copy(|| 0).unwrap_err().to_string();
-    assert!(error.contains("one thread") && error.contains("has 2"), "{error}");
+    assert!(error.contains("one thread") && error.contains("with 2"), "{error}");
     drop(stop);
     assert!(other.join().unwrap());
 }

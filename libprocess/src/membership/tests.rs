@@ -110,7 +110,7 @@ fn holders(nodes: &[Node], name: &str) -> Vec<Option<Address>> {
 
 #[test]
 fn nodes_that_join_know_each_other_within_two_seconds() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let nodes = cluster(&sim, 8).await;
         assert!(nodes[3].members().iter().all(|member| member.state == MemberState::Alive));
     });
@@ -118,7 +118,7 @@ fn nodes_that_join_know_each_other_within_two_seconds() {
 
 #[test]
 fn a_node_that_leaves_is_gone_at_once_and_one_that_crashed_within_its_time() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let mut nodes = cluster(&sim, 6).await;
         let leaver = nodes.remove(2);
         leaver.shut_down(secs(1)).await;
@@ -140,7 +140,7 @@ fn a_node_that_leaves_is_gone_at_once_and_one_that_crashed_within_its_time() {
 
 #[test]
 fn a_node_that_one_neighbour_cannot_reach_stays_a_member() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let nodes = cluster(&sim, 5).await;
         sim.network().cut_between(&nodes[0], &nodes[1]);
         for _ in 0..60 {
@@ -154,7 +154,7 @@ fn a_node_that_one_neighbour_cannot_reach_stays_a_member() {
 
 #[test]
 fn watchers_hear_of_members_that_come_and_go() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let nodes = cluster(&sim, 2).await;
         let mut probe = Probe::<Member>::new(&nodes[0], "probe").await;
         nodes[0].watch_members(&probe.pid(), |member| member).await.unwrap();
@@ -172,7 +172,7 @@ fn watchers_hear_of_members_that_come_and_go() {
 
 #[test]
 fn a_name_is_found_from_every_node_and_vanishes_with_its_holder() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let nodes = cluster(&sim, 5).await;
         let holder = nodes[1].spawn::<Holder>("holder", None).await.unwrap();
         take(&holder, "shop").await.unwrap();
@@ -213,7 +213,7 @@ fn a_node_shows_members_names_and_groups() {
 
 #[test]
 fn whoever_watches_a_name_is_told_each_holder() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let nodes = cluster(&sim, 3).await;
         let mut probe = Probe::<NameHeld>::new(&nodes[0], "probe").await;
         nodes[0].watch_name("shop", &probe.pid(), |held| held).await.unwrap();
@@ -230,7 +230,7 @@ fn whoever_watches_a_name_is_told_each_holder() {
 
 #[test]
 fn watches_of_members_names_and_groups_are_stacked_and_undone_one_by_one() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let nodes = cluster(&sim, 2).await;
         let mut probe = Probe::<&str>::new(&nodes[0], "probe").await;
         let (node, to) = (&nodes[0], probe.pid());
@@ -299,7 +299,7 @@ fn whoever_leaves_a_group_is_still_told_that_it_lost_a_name_of_the_same_key() {
 
 #[test]
 fn of_two_holders_in_two_halves_the_older_one_keeps_the_name_and_the_other_is_told() {
-    simulate(seeds(40), async |sim| {
+    simulate(seeds(40).quick(5), async |sim| {
         let nodes = cluster(&sim, 5).await;
         let mut lost = Probe::<NameLost>::new(&nodes[4], "lost").await;
         let (older, younger) = held_twice(&sim, &nodes, &lost).await;
@@ -316,7 +316,7 @@ fn of_two_holders_in_two_halves_the_older_one_keeps_the_name_and_the_other_is_to
 
 #[test]
 fn groups_are_the_same_everywhere_and_lose_who_ends() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let nodes = cluster(&sim, 4).await;
         let mut probe = Probe::<GroupChanged>::new(&nodes[3], "probe").await;
         nodes[3].watch_group("workers", &probe.pid(), |change| change).await.unwrap();
@@ -349,7 +349,7 @@ fn groups_are_the_same_everywhere_and_lose_who_ends() {
 
 #[test]
 fn a_watcher_without_room_is_told_later_what_is_so_then() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let node = sim.node("10.0.0.1:1").start().await;
         let watcher = node.spawn::<Probed>("watcher", ()).capacity(1).await.unwrap();
         node.watch_group("workers", &watcher, Probing::Changed).await.unwrap();
@@ -409,7 +409,7 @@ impl Actor for Probed {
 
 #[test]
 fn when_the_actor_that_speaks_for_a_node_fails_its_next_life_knows_what_is_owned_and_who_watches() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         sim.expect_panics("planted");
         let mut nodes = cluster(&sim, 5).await;
         let node = nodes[1].clone();

@@ -38,7 +38,7 @@ const SOON: Duration = Duration::from_secs(5);
 #[derive(Debug, Serialize, Deserialize)]
 enum Word {
     Note(u64),
-    Bytes(Vec<u8>),
+    Bytes(#[serde(with = "serde_bytes")] Vec<u8>),
     Echo {
         text: String,
         reply: Reply<String>,

@@ -262,7 +262,7 @@ fn what_is_not_done_is_refused_or_answered_and_never_silent() {
         shop.say(accept.clone()).await;
         let status = shop.next("OperationUpdate", operation).await;
         assert_eq!((status.state, status.operation_id.as_ref()), (OperationState::Error, Some(&operation_id)));
-        assert!(status.message.unwrap().contains("does not carry it out"));
+        assert!(status.message.unwrap().contains("does not support it"));
         let status = shop.next("Update", update).await;
         assert_eq!((status.task_id.as_str(), status.state), ("t", TaskState::Error));
         assert!(status.message.unwrap().contains("have no id"));

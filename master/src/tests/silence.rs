@@ -97,7 +97,7 @@ fn a_silent_agent_is_unreachable_after_75_to_90_seconds_and_its_tasks_are_lost()
 
 #[test]
 fn an_agent_that_answers_keeps_its_tasks_for_hours() {
-    simulate(seeds(5), async |sim| {
+    simulate(seeds(5).quick(1), async |sim| {
         let mut run = running(&sim, FrameworkInfo::named("shop")).await;
         sim.clock().advance(mins(180)).await;
         assert!(run.shop.drain().iter().all(|message| update(message).is_none()));

@@ -40,7 +40,7 @@ impl Actor for Hello {
 
 #[test]
 fn a_lost_agent_takes_its_tasks_elsewhere() {
-    simulate(seeds(100), async |sim| {
+    simulate(seeds(100).quick(4), async |sim| {
         let mut cluster = Cluster::new(&sim).agents(2).start().await;
         let hello = cluster.run::<Hello>(1).await;
         let here = hello.agent_of_task(&cluster, 0).await;

@@ -15,7 +15,7 @@ use crate::CAPACITIES;
 #[test]
 fn tasks_go_on_while_the_master_is_away_and_their_updates_arrive() {
     for capacity in CAPACITIES {
-        simulate(seeds(20), async |sim| {
+        simulate(seeds(20).quick(4), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             // Some end while there is no master, some after it is back.
@@ -54,7 +54,7 @@ fn tasks_go_on_while_the_master_is_away_and_their_updates_arrive() {
 #[test]
 fn a_task_whose_launch_went_down_with_the_master_is_reported_once() {
     for capacity in CAPACITIES {
-        simulate(seeds(40), async |sim| {
+        simulate(seeds(40).quick(4), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             shop.order((0..6).map(|_| Order::of("sleep 3"))).await;
@@ -93,7 +93,7 @@ async fn lead_with_an_old_copy(cluster: &mut Cluster, agents: u64) {
 #[test]
 fn a_registry_that_was_put_back_from_a_copy_stops_nobody() {
     for capacity in CAPACITIES {
-        simulate(seeds(20), async |sim| {
+        simulate(seeds(20).quick(4), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             shop.order([Order::of("sleep 300")]).await;
@@ -115,7 +115,7 @@ fn a_registry_that_was_put_back_from_a_copy_stops_nobody() {
 
 #[test]
 fn a_framework_alone_brings_the_term_of_an_old_registry_up_to_date() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(4), async |sim| {
         let mut cluster = Cluster::new(&sim).start().await;
         let shop = cluster.shop("shop").await;
         lead_with_an_old_copy(&mut cluster, 0).await;

@@ -13,7 +13,7 @@ mod hello;
 #[test]
 fn tasks_run_once_and_their_updates_come_in_order() {
     for capacity in CAPACITIES {
-        simulate(seeds(20), async |sim| {
+        simulate(seeds(20).quick(4), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             shop.order((0..10).map(|n| Order::of(format!("echo {n}; sleep {n}; exit {}", n % 2)))).await;
@@ -39,7 +39,7 @@ fn tasks_run_once_and_their_updates_come_in_order() {
 #[test]
 fn the_smallest_framework_runs_in_a_simulated_cluster() {
     for capacity in CAPACITIES {
-        simulate(seeds(20), async |sim| {
+        simulate(seeds(20).quick(4), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let hello = cluster.run::<hello::Hello>(5).await;
             hello.node.ended(&hello.pid).await;
@@ -50,7 +50,7 @@ fn the_smallest_framework_runs_in_a_simulated_cluster() {
 
 #[test]
 fn a_killed_task_ends_as_killed_and_a_killed_executor_as_failed() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(4), async |sim| {
         let mut cluster = Cluster::new(&sim).agents(1).start().await;
         let shop = cluster.shop("shop").await;
         shop.order([Order::of("sleep 1000"), Order::of("trap; sleep 1000")]).await;

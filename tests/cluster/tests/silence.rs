@@ -21,7 +21,7 @@ async fn running(sim: &Sim, agents: u8, capacity: usize) -> (Cluster, Running<Sh
 #[test]
 fn a_silent_agent_loses_its_offers_after_ten_seconds_and_its_tasks_after_seventy_five() {
     for capacity in CAPACITIES {
-        simulate(seeds(20), async |sim| {
+        simulate(seeds(20).quick(4), async |sim| {
             let (cluster, shop, task) = running(&sim, 2, capacity).await;
             let here = shop.agent_of_task(&cluster, 0).await;
             let id = cluster.id_of(&here).await.unwrap();
@@ -56,7 +56,7 @@ fn a_silent_agent_loses_its_offers_after_ten_seconds_and_its_tasks_after_seventy
 #[test]
 fn an_agent_that_returns_ends_the_tasks_that_were_reported_lost_and_nothing_more_is_shown_of_them() {
     for capacity in CAPACITIES {
-        simulate(seeds(20), async |sim| {
+        simulate(seeds(20).quick(4), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(1).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             // One runs on, one ends by itself while nobody can see it.
@@ -87,7 +87,7 @@ fn an_agent_that_returns_ends_the_tasks_that_were_reported_lost_and_nothing_more
 #[test]
 fn tasks_without_checkpointing_are_lost_when_their_killed_agent_returns() {
     for capacity in CAPACITIES {
-        simulate(seeds(20), async |sim| {
+        simulate(seeds(20).quick(4), async |sim| {
             let (mut cluster, shop, task) = running(&sim, 1, capacity).await;
             let before = cluster.id_of(cluster.agent(0)).await.unwrap();
             cluster.kill_agent(0);
@@ -110,7 +110,7 @@ fn tasks_without_checkpointing_are_lost_when_their_killed_agent_returns() {
 #[test]
 fn tasks_of_a_killed_agent_that_stays_away_are_lost_after_seventy_five_seconds() {
     for capacity in CAPACITIES {
-        simulate(seeds(20), async |sim| {
+        simulate(seeds(20).quick(4), async |sim| {
             let (cluster, shop, task) = running(&sim, 1, capacity).await;
             cluster.kill_agent(0);
             let killed = sim.clock().now();
@@ -126,7 +126,7 @@ fn tasks_of_a_killed_agent_that_stays_away_are_lost_after_seventy_five_seconds()
 #[test]
 fn tasks_go_on_while_their_agent_hears_nothing_of_their_executors() {
     for capacity in CAPACITIES {
-        simulate(seeds(20), async |sim| {
+        simulate(seeds(20).quick(4), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(1).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             // One ends while nobody can hear it, one later.
@@ -155,7 +155,7 @@ fn tasks_go_on_while_their_agent_hears_nothing_of_their_executors() {
 
 #[test]
 fn a_task_that_is_killed_while_its_agent_hears_nothing_of_it_ends_as_soon_as_it_does() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(4), async |sim| {
         let (cluster, shop, task) = running(&sim, 1, 1024).await;
         let agent = cluster.agent(0).clone();
         for executor in agent.machine.executors() {

@@ -84,7 +84,9 @@ mod chosen {
     /// Tries every order; with a bound, those in which threads are interrupted so often.
     pub(crate) fn model(interrupted_max: Option<usize>, f: impl Fn() + Sync + Send + 'static) {
         let mut builder = loom::model::Builder::new();
-        builder.preemption_bound = interrupted_max;
+        // Each further preemption multiplies the run time.
+        let full = std::env::var_os("MESOS_TEST_FULL").is_some();
+        builder.preemption_bound = interrupted_max.map(|bound| if full { bound } else { bound.min(2) });
         builder.check(f);
     }
 

@@ -184,7 +184,7 @@ async fn trouble_and(sim: Sim, more: impl AsyncFn(&mut Town)) {
 
 #[test]
 fn after_all_faults_each_name_has_one_holder_at_most_and_all_views_are_the_same() {
-    let report = simulate(seeds(100), trouble);
+    let report = simulate(seeds(100).quick(12), trouble);
     report.faults.expect_some();
     for kind in ["crashes", "messages lost", "messages doubled", "messages late"] {
         assert!(report.faults.of(kind) > 0, "there were no {kind}");
@@ -193,13 +193,13 @@ fn after_all_faults_each_name_has_one_holder_at_most_and_all_views_are_the_same(
 
 #[test]
 fn names_have_one_holder_and_views_are_the_same_though_dates_differ_by_hours_and_change() {
-    let report = simulate(seeds(100), async |sim| trouble_and(sim, async |town| town.set_some_date()).await);
+    let report = simulate(seeds(100).quick(12), async |sim| trouble_and(sim, async |town| town.set_some_date()).await);
     assert!(report.faults.of("clocks set") > 0, "{}", report.faults);
 }
 
 #[test]
 fn names_have_one_holder_and_views_are_the_same_after_nodes_stood_still_and_went_on() {
-    let report = simulate(seeds(100), async |sim| {
+    let report = simulate(seeds(100).quick(12), async |sim| {
         trouble_and(sim, async |town| {
             if town.sim.random().below(3) == 0 {
                 town.pause_some_node().await;
@@ -227,7 +227,7 @@ fn a_node_that_lets_itself_be_called_down_is_found() {
 
 #[test]
 fn news_arrive_within_thirty_seconds_though_one_message_in_five_is_lost() {
-    simulate(seeds(30), async |sim| {
+    simulate(seeds(30).quick(3), async |sim| {
         let nodes = cluster(&sim, 6).await;
         sim.network().lose(0.2);
         for round in 0..5 {
@@ -253,7 +253,7 @@ fn expect_members_present(nodes: &[Node]) {
 
 #[test]
 fn a_change_costs_each_node_a_few_messages_and_nobody_speaks_with_all() {
-    simulate(seeds(2), async |sim| {
+    simulate(seeds(2).quick(1), async |sim| {
         const NODES: usize = 40;
         const EVENTS: u64 = 50;
         let nodes = cluster(&sim, NODES).await;

@@ -106,7 +106,7 @@ fn an_output_file_that_is_a_link_is_refused() {
     let link = dir.path().join("stdout");
     std::os::unix::fs::symlink(dir.path().join("elsewhere"), &link).unwrap();
     let error = sh("echo x").stdout(Output::File(link)).spawn().unwrap_err();
-    assert!(error.to_string().contains("its output file"), "{error}");
+    assert!(error.to_string().contains("cannot open the output file"), "{error}");
     assert!(!dir.path().join("elsewhere").exists());
 }
 

@@ -155,7 +155,7 @@ fn a_stopped_receiver_stops_nobody_else_on_its_connection() {
 
 #[test]
 fn a_window_grows_while_its_receiver_keeps_up_and_is_seen() {
-    simulate(seeds(10), async |sim| {
+    simulate(seeds(10).quick(3), async |sim| {
         let (a, b) = two(&sim).await;
         let there = notebook(&b, &a).await;
         for _ in 0..400 {
@@ -175,7 +175,7 @@ fn a_window_grows_while_its_receiver_keeps_up_and_is_seen() {
 
 #[test]
 fn what_a_peer_does_not_have_yet_is_seen_while_it_is_cut_off() {
-    simulate(seeds(10), async |sim| {
+    simulate(seeds(10).quick(3), async |sim| {
         let (a, b) = two(&sim).await;
         let there = notebook(&b, &a).await;
         sim.network().cut_between(&a, &b);
@@ -192,7 +192,7 @@ fn what_a_peer_does_not_have_yet_is_seen_while_it_is_cut_off() {
 
 #[test]
 fn a_window_that_is_not_used_for_a_while_gives_back_what_it_grew_by() {
-    simulate(seeds(10), async |sim| {
+    simulate(seeds(10).quick(3), async |sim| {
         let (a, b) = two(&sim).await;
         let there = notebook(&b, &a).await;
         for _ in 0..100 {
@@ -212,7 +212,7 @@ fn a_window_that_is_not_used_for_a_while_gives_back_what_it_grew_by() {
 
 #[test]
 fn credit_is_neither_lost_nor_doubled_by_links_that_break() {
-    let report = simulate(seeds(100), async |sim| {
+    let report = simulate(seeds(100).quick(15), async |sim| {
         let (a, b) = two(&sim).await;
         let there = notebook(&b, &a).await;
         let sends = async {
@@ -246,7 +246,7 @@ fn room(from: &Node, to: &Node) -> (i64, i64) {
 
 #[test]
 fn a_stopped_receiver_stays_full_however_many_channels_to_others_are_opened_and_closed() {
-    let report = simulate(seeds(4), async |sim| {
+    let report = simulate(seeds(4).quick(2), async |sim| {
         let (a, b) = two(&sim).await;
         let there = notebook(&b, &a).await;
         let here = b.connect::<Word>(at("notebook", &b)).await.unwrap();
@@ -279,7 +279,7 @@ fn a_stopped_receiver_stays_full_however_many_channels_to_others_are_opened_and_
 fn channels_to_those_who_are_gone_are_closed_while_much_is_sent_and_nothing_of_it_is_lost() {
     const GONE: u64 = 400;
     const NOTES: u64 = 5_000;
-    simulate(seeds(2), async |sim| {
+    simulate(seeds(2).quick(1), async |sim| {
         let (a, b) = two(&sim).await;
         let there = notebook(&b, &a).await;
         for n in 0..GONE {
@@ -388,7 +388,7 @@ impl Wire for AtOnce {
 #[test]
 fn however_many_send_large_messages_at_once_their_node_sends_no_more_than_it_has_credit_for() {
     const MANY: usize = 16;
-    simulate(seeds(10), async |sim| {
+    simulate(seeds(10).quick(3), async |sim| {
         let (a, b) = two(&sim).await;
         let there = notebook(&b, &a).await;
         let here = b.connect::<Word>(at("notebook", &b)).await.unwrap();
@@ -425,7 +425,7 @@ async fn crowd(sim: &Sim, from: &Node, to: &Node) -> usize {
 
 #[test]
 fn new_pairs_wait_while_a_large_message_that_waits_keeps_very_many_channels_open() {
-    simulate(seeds(4), async |sim| {
+    simulate(seeds(4).quick(2), async |sim| {
         let (a, b) = two(&sim).await;
         let there = notebook(&b, &a).await;
         let here = b.connect::<Word>(at("notebook", &b)).await.unwrap();

@@ -159,7 +159,7 @@ impl Actor for Hasty {
 
 #[test]
 fn whoever_links_itself_and_ends_at_once_in_order_harms_nobody_and_is_heard_first() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let (a, b) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
         let there = notebook(&b, &a).await;
         a.spawn::<Hasty>("hasty", there.clone()).await.unwrap();
@@ -170,7 +170,7 @@ fn whoever_links_itself_and_ends_at_once_in_order_harms_nobody_and_is_heard_firs
 
 #[test]
 fn a_monitor_that_comes_too_late_learns_so_after_the_last_words() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         let (a, b) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
         let listener = b.spawn::<Listener>("listener", ()).await.unwrap();
         let part = Part { words: |bytes| vec![Word::Bytes(vec![0; bytes as usize])], fails: true };

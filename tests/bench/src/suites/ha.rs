@@ -120,7 +120,9 @@ fn launch_and_recover() -> Outcome<(f64, f64)> {
     let started = Instant::now();
     let _agent = cluster.start_agent()?;
     wait_for("the agent to reregister", || is_active()?.then_some(()))?;
-    wait_for("the executors to reconnect", || (cluster.agent_metrics()?["slave/executors_running"] == TASKS as f64).then_some(()))?;
+    wait_for("the executors to reconnect", || {
+        (cluster.agent_metrics()?["slave/executors_running"] == TASKS as f64).then_some(())
+    })?;
     let recovery = started.elapsed();
 
     let alive = before.lines().all(|pid| fs::exists(format!("/proc/{pid}")).unwrap_or(false));

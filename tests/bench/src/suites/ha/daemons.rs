@@ -82,7 +82,10 @@ impl Cluster {
     }
 
     fn spawn(&self, command: &str, arguments: &[&str]) -> Outcome<Process> {
-        Process::spawn(tasks::mesos()?.current_dir(&self.directory).args([command, "--cluster-key=key"]).args(arguments))
+        let mut mesos = tasks::mesos()?;
+        // The default of two a second is too coarse for timing.
+        mesos.env("LIBPROCESS_METRICS_SNAPSHOT_ENDPOINT_RATE_LIMIT", "");
+        Process::spawn(mesos.current_dir(&self.directory).args([command, "--cluster-key=key"]).args(arguments))
     }
 
     pub(super) fn start_master(&mut self, n: usize) -> Outcome<()> {
