@@ -9,6 +9,7 @@ mod limits;
 mod sessions;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use libprocess::prelude::*;
 use libprocess_raft::Error;
@@ -24,6 +25,11 @@ const MAX_QUEUED_BYTES: usize = 32 << 20;
 /// A log entry takes no more operations once it has reached this size.
 const ENTRY_BYTES: usize = 512 << 10;
 
+/// How long the next entry waits for the writers of the previous one. Without it, busy writers split into two groups that
+/// take turns, which doubles the number of disk syncs.
+const BATCH_DELAY: Duration = millis(1);
+
+const BATCH: Key = Key("batch");
 const STALLED: Key = Key("stalled");
 
 #[derive(Debug)]
@@ -35,6 +41,7 @@ pub(crate) enum Message {
     Confirmed(Result<(), Error>),
     /// The entry in flight is taking long.
     Stalled,
+    BatchDue,
     LeaseDue {
         namespace: String,
         renewed: u64,
@@ -56,6 +63,8 @@ pub(crate) struct Server {
     lease_writes: VecDeque<QueuedWrite>,
     commits: VecDeque<QueuedWrite>,
     commit_bytes: usize,
+    /// The number of writes that the next entry waits for, until [`BATCH_DELAY`] has passed.
+    batch_target: usize,
     /// The namespace and the caller of each operation in flight.
     committing: Vec<(String, Respond)>,
     reads: Vec<Read>,
@@ -76,6 +85,7 @@ impl Actor for Server {
             lease_writes: VecDeque::new(),
             commits: VecDeque::new(),
             commit_bytes: 0,
+            batch_target: 0,
             committing: Vec::new(),
             reads: Vec::new(),
             confirming: Vec::new(),
@@ -93,6 +103,7 @@ impl Actor for Server {
                 Message::Committed(outcomes) => self.on_committed(outcomes, ctx),
                 Message::Confirmed(outcome) => self.on_confirmed(outcome),
                 Message::Stalled => self.on_stalled(),
+                Message::BatchDue => self.batch_target = 0,
                 Message::LeaseDue { namespace, renewed } => {
                     self.timed.remove(&namespace);
                     self.write(namespace, Action::Expire { renewed }, drop);
@@ -112,7 +123,7 @@ impl Actor for Server {
             };
             state.store.namespaces().map(describe).collect()
         });
-        let queued_writes = self.commits.len() + self.lease_writes.len();
+        let queued_writes = self.queued_writes();
         Inspection(json!({ "namespaces": namespaces, "queued_writes": queued_writes, "queued_reads": self.reads.len() }))
     }
 }
@@ -177,12 +188,17 @@ impl Server {
         queue.push_back(QueuedWrite { operation, bytes, respond: Box::new(respond) });
     }
 
+    fn queued_writes(&self) -> usize {
+        self.commits.len() + self.lease_writes.len()
+    }
+
     fn next_write(&mut self) -> Option<QueuedWrite> {
         self.lease_writes.pop_front().or_else(|| self.commits.pop_front().inspect(|write| self.commit_bytes -= write.bytes))
     }
 
     fn commit_next(&mut self, ctx: &mut Context<Self>) {
-        if !self.committing.is_empty() {
+        let filling = self.queued_writes() < self.batch_target && self.commit_bytes < ENTRY_BYTES;
+        if filling || !self.committing.is_empty() {
             return;
         }
         let (mut operations, mut bytes) = (Vec::new(), 0);
@@ -203,6 +219,8 @@ impl Server {
     fn on_committed(&mut self, outcomes: Result<Vec<Outcome>, Error>, ctx: &mut Context<Self>) {
         ctx.cancel(STALLED);
         let callers = std::mem::take(&mut self.committing);
+        self.batch_target = self.queued_writes() + callers.len();
+        ctx.after(BATCH_DELAY, BATCH, Message::BatchDue);
         let outcomes = outcomes.unwrap_or_else(|error| vec![Err(state_error(error)); callers.len()]);
         for ((namespace, respond), outcome) in callers.into_iter().zip(outcomes) {
             self.time_lease(&namespace, ctx);
