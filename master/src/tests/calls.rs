@@ -270,7 +270,7 @@ fn what_is_not_done_is_refused_or_answered_and_never_silent() {
         // On an offer that is gone, too.
         shop.say(accept).await;
         let status = shop.next("OperationUpdate", operation).await;
-        assert!(status.message.unwrap().contains("not there any more"));
+        assert!(status.message.unwrap().contains("no longer valid"));
     });
 }
 

@@ -24,7 +24,7 @@ impl Site {
     pub(crate) fn new() -> Site {
         let room = Room::new(binary::with_commands(&["masters", "registry"]).unwrap());
         let key = ClusterKey::generate();
-        key.write(&room.path("key")).unwrap();
+        key.write(room.path("key")).unwrap();
         let client = wait(Node::builder().bind("127.0.0.1:0").role(Role::Framework).key(key).start()).unwrap();
         Site { room, addresses: [(); 4].map(|()| format!("127.0.0.1:{}", ports::free())), client }
     }

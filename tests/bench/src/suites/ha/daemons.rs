@@ -67,7 +67,7 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn start(masters: usize) -> Outcome<Cluster> {
         let (directory, key) = (durable::folder()?, ClusterKey::generate());
-        key.write(&directory.path().join("key"))?;
+        key.write(directory.path().join("key"))?;
         let client = wait(Node::builder().bind("127.0.0.1:0").role(Role::Operator).key(key).start())?;
         let addresses: Vec<SocketAddr> = (0..masters).map(|_| ([127, 0, 0, 1], ports::free()).into()).collect();
         let list = addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",");
