@@ -6,7 +6,7 @@ use mesos_conformance::source;
 use mesos_conformance::workspace::{self, Package};
 
 /// Which folder may use which others of ours; a folder that is not here has no room in the drawing.
-const EDGES: [(&str, &[&str]); 15] = [
+const EDGES: [(&str, &[&str]); 19] = [
     ("libprocess/wire", &[]),
     ("libprocess", &["libprocess/wire"]),
     ("libprocess/raft", &["libprocess"]),
@@ -14,13 +14,29 @@ const EDGES: [(&str, &[&str]); 15] = [
     ("protocol/detector", &["protocol", "libprocess"]),
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
-    ("slave/containerizer", &["protocol", "libprocess"]),
+    ("slave/containerizer", &["slave/fetcher", "slave/images", "protocol", "libprocess"]),
     ("executors", &["protocol", "libprocess"]),
-    ("slave", &["slave/containerizer", "protocol/detector", "protocol/v1", "protocol", "libprocess"]),
-    ("master", &["master/allocator", "libprocess/raft", "protocol/v1", "protocol", "libprocess"]),
+    (
+        "slave",
+        &[
+            "slave/fetcher",
+            "slave/images",
+            "protocol/http",
+            "slave/containerizer",
+            "protocol/detector",
+            "protocol/v1",
+            "protocol",
+            "libprocess",
+        ],
+    ),
+    ("master", &["protocol/http", "master/allocator", "libprocess/raft", "protocol/v1", "protocol", "libprocess"]),
     ("frameworks/driver", &["protocol/detector", "protocol/v1", "protocol", "libprocess"]),
     ("frameworks/marathon", &["frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("frameworks/chronos", &["frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
+    ("protocol/http", &["protocol/v1", "protocol", "libprocess"]),
+    ("slave/fetcher", &["protocol", "libprocess"]),
+    ("slave/images", &["slave/fetcher", "protocol", "libprocess"]),
+    ("frameworks/discovery", &["frameworks/driver", "protocol/detector", "protocol", "libprocess"]),
     ("cli", EVERYTHING),
 ];
 
@@ -40,6 +56,10 @@ const EVERYTHING: &[&str] = &[
     "frameworks/driver",
     "frameworks/marathon",
     "frameworks/chronos",
+    "frameworks/discovery",
+    "slave/images",
+    "slave/fetcher",
+    "protocol/http",
 ];
 
 /// Libraries that may be named in one place: their crates, the folders whose manifests name them, and the sources.

@@ -1,0 +1,1 @@
+//! Chronos: runs jobs on a schedule.

@@ -1,0 +1,1 @@
+//! Service discovery: an HAProxy load balancer and a DNS server.

@@ -1,0 +1,1 @@
+//! Marathon: keeps services running.

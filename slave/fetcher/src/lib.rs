@@ -1,0 +1,1 @@
+//! Downloads, caches and extracts the files of a task.

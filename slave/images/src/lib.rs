@@ -1,0 +1,1 @@
+//! Pulls, stores and mounts container images.
