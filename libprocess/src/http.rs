@@ -135,18 +135,38 @@ impl std::fmt::Debug for Request {
     }
 }
 
+/// Carries a query string that repeats a key. HTTP clients cannot send this header name.
+const RAW_QUERY: &str = ":query";
+
+fn percent_decode(text: &str) -> String {
+    libprocess_wire::address::unescape(text).unwrap_or_else(|_| text.into())
+}
+
+fn query_pairs(query: &str) -> impl Iterator<Item = (String, String)> {
+    query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        (percent_decode(&key.replace('+', " ")), percent_decode(&value.replace('+', " ")))
+    })
+}
+
 impl Request {
     /// A `GET` of a path with an optional query, both percent-encoded as in a URL: `/master/tasks?limit=3`.
     pub fn get(path: &str) -> Request {
-        let decode = |text: &str| libprocess_wire::address::unescape(text).unwrap_or_else(|_| text.into());
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
-        let mut request = Request { method: "GET".into(), path: decode(path), ..Request::default() };
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let word = |text: &str| decode(&text.replace('+', " "));
-            request.query.insert(word(key), word(value));
+        let mut request = Request { method: "GET".into(), path: percent_decode(path), ..Request::default() };
+        request.query.extend(query_pairs(query));
+        if request.query.len() < query_pairs(query).count() {
+            request.headers.insert(RAW_QUERY.to_owned(), query.to_owned());
         }
         request
+    }
+
+    /// All values of a query parameter that may be repeated, in order.
+    pub fn query_values(&self, key: &str) -> Vec<String> {
+        match self.headers.get(RAW_QUERY) {
+            Some(query) => query_pairs(query).filter(|(name, _)| name == key).map(|(_, value)| value).collect(),
+            None => self.query.get(key).cloned().into_iter().collect(),
+        }
     }
 
     /// A `POST` of a JSON body.

@@ -11,4 +11,4 @@ pub mod names;
 pub mod output;
 pub mod process;
 pub mod signals;
-pub(crate) mod socket_owner;
+pub mod socket_owner;

@@ -27,6 +27,9 @@ const TOGETHER_MAX: usize = 64 << 20;
 /// A body of which nothing comes for so long is given up.
 const STILL_MAX: Duration = Duration::from_secs(10);
 
+/// Time limit for a whole body.
+const TIME_MAX: Duration = Duration::from_secs(60);
+
 /// Bytes of the bodies of a node that are held at the moment.
 #[derive(Default)]
 pub(super) struct Bodies(AtomicUsize);
@@ -61,9 +64,13 @@ impl Bodies {
         mut body: impl Stream<Item = Result<P, E>> + Unpin,
     ) -> Result<(Vec<u8>, Room<'_>), Response> {
         let (mut whole, mut room) = (Vec::new(), Room { of: self, bytes: 0 });
+        let mut deadline = pin!(core.sleep(TIME_MAX));
         loop {
-            let next = match select(body.next(), pin!(core.sleep(STILL_MAX))).await {
+            let next = match select(body.next(), select(deadline.as_mut(), pin!(core.sleep(STILL_MAX)))).await {
                 Either::Left((next, _)) => next,
+                Either::Right((Either::Left(_), _)) => {
+                    return Err(Response::error(408, &format!("the request body took more than {} s", TIME_MAX.as_secs())));
+                }
                 Either::Right(_) => {
                     let why = format!("no request body data received for {} s", STILL_MAX.as_secs());
                     return Err(Response::error(408, &why));
@@ -116,6 +123,11 @@ mod tests {
             let begun = sim.clock().now();
             let refused = bodies.take_in(&node.core, slow(secs(11))).await.err().unwrap();
             assert_eq!((refused.status, sim.clock().now() - begun), (408, secs(10)));
+            let begun = sim.clock().now();
+            let refused = bodies
+                .take_in(&node.core, slow(secs(4)).chain(slow(secs(4))).chain(slow(secs(4))).chain(slow(secs(4))))
+                .await;
+            assert_eq!((refused.err().unwrap().status, sim.clock().now() - begun), (408, secs(60)));
             assert_eq!(bodies.0.load(Ordering::Relaxed), 0);
         });
     }

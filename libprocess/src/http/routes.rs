@@ -40,6 +40,9 @@ const END_WITHIN: Duration = Duration::from_millis(100);
 /// From so many actors on a look at all of them is no work for a thread on which others wait for their turn.
 const MANY: usize = 1000;
 
+/// Marks a request whose caller may write only with credentials. HTTP clients cannot send this header name.
+const UNTRUSTED: &str = ":untrusted";
+
 type Deliver = Arc<dyn Fn(Request, Reply<Response>) -> Result<(), AskError> + Send + Sync>;
 
 /// What an endpoint takes of the body of a request.
@@ -346,7 +349,13 @@ impl NodeCore {
                 return Err(objection);
             }
         }
+        let was_restricted = request.restricted_user().is_some();
         self.admit(&mut request, target.access, unproved).await?;
+        request.headers.remove(UNTRUSTED);
+        let trusted = unproved == Unproved::All && was_restricted == request.restricted_user().is_some();
+        if !trusted && !admits(Access::Write, request.role, Unproved::Nothing) {
+            request.headers.insert(UNTRUSTED.to_owned(), String::new());
+        }
         if let Some(user) = request.restricted_user()
             && target.access != Access::Open
             && self.settings().local_users.as_ref().is_some_and(|policy| !policy.allows(&path))
@@ -409,9 +418,10 @@ impl NodeCore {
             return Err(Response::error(403, "cross-site requests may not change state"));
         }
         let realm = self.settings().realms.of(access);
-        // Credentials for writing also give a restricted local user full read access.
-        let elevates =
-            access == Access::Read && request.headers.contains_key("authorization") && request.restricted_user().is_some();
+        // Credentials for writing also give full read access to a caller that lacks it.
+        let elevates = access == Access::Read
+            && request.headers.contains_key("authorization")
+            && (request.restricted_user().is_some() || !admits(access, request.role, unproved));
         let fallback = || self.http().guards.authenticator(self.settings().realms.of(Access::Write)).filter(|_| elevates);
         // A certificate is a proof already.
         let authenticator =
@@ -499,6 +509,16 @@ impl Node {
             self.core.http().server.get_or_init(|| server);
         }
         Ok(())
+    }
+
+    /// Checks a routed request as an [`Access::Write`] route would, for routes that serve both reads and writes. The handler
+    /// must still check [`Request::restricted_user`].
+    ///
+    /// # Errors
+    /// The 401 or 403 response for the caller.
+    pub async fn require_write(&self, request: &mut Request) -> Result<(), Response> {
+        let unproved = if request.headers.contains_key(UNTRUSTED) { Unproved::Nothing } else { Unproved::All };
+        self.core.admit(request, Access::Write, unproved).await
     }
 
     /// All endpoints of this node.

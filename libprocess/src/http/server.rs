@@ -9,7 +9,6 @@
 //! responses are compressed for clients that accept it.
 
 use std::{
-    collections::BTreeMap,
     io::{self, Write},
     net::TcpListener,
     pin::pin,
@@ -211,7 +210,7 @@ async fn hand_over(mut body: web::Payload, writer: Writer) {
 }
 
 fn read(request: &HttpRequest) -> Result<Request, Response> {
-    let mut headers = BTreeMap::new();
+    let Request { query, mut headers, .. } = Request::get(&request.uri().to_string());
     for (name, value) in request.headers() {
         if let Ok(value) = value.to_str() {
             headers.insert(name.as_str().to_owned(), value.to_owned());
@@ -225,10 +224,8 @@ fn read(request: &HttpRequest) -> Result<Request, Response> {
     {
         return Err(Response::error(403, "cross-site requests are refused"));
     }
-    let uri = request.uri().to_string();
     let path = libprocess_wire::address::unescape(request.path())
         .map_err(|_| Response::error(400, "the path is not percent-encoded UTF-8"))?;
-    let query = Request::get(&uri).query;
     let method = request.method().to_string();
     let asker = request.peer_addr().map(|address| address.to_string());
     Ok(Request { method, path, query, headers, asker, ..Request::default() })

@@ -19,7 +19,7 @@ const UID_AT: usize = 80;
 const INODE_AT: usize = 84;
 
 /// The uid that owns the socket connected from `client` to `server`.
-pub(crate) fn uid(client: SocketAddr, server: SocketAddr) -> io::Result<u32> {
+pub fn uid(client: SocketAddr, server: SocketAddr) -> io::Result<u32> {
     let kernel = Socket::new(Domain::from(libc::AF_NETLINK), Type::DGRAM, Some(libc::NETLINK_SOCK_DIAG.into()))?;
     // The kernel queues its reply before `send` returns.
     kernel.set_nonblocking(true)?;

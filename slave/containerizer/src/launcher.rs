@@ -16,6 +16,7 @@ use mesos_protocol::status::TaskStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::files::{Chunk, Entry, FileError};
+use crate::spec::{ContainerSpec, ExecutorProgram};
 
 /// A future that may go on beside actors.
 pub type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -41,6 +42,17 @@ pub trait Launcher: Send + Sync + 'static {
     /// # Errors
     /// A sentence for the task's framework; nothing of the container is left running.
     fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>>;
+
+    /// Like [`launch`](Launcher::launch), for any executor and container.
+    ///
+    /// # Errors
+    /// By default, any `spec` that needs more than a plain command executor.
+    fn launch_with(&self, config: ContainerConfig, spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+        if spec.executor == ExecutorProgram::Command && spec.container.is_none() {
+            return self.launch(config);
+        }
+        Box::pin(async { Err(LaunchError("this agent's launcher runs only plain command tasks".into())) })
+    }
 
     /// Reads at most `length` bytes of a file from `offset` on; without an offset only the file's size is told.
     ///

@@ -34,6 +34,7 @@ mod output;
 pub mod process;
 mod record;
 mod sandbox;
+mod spec;
 pub mod starter;
 pub mod supervise;
 mod work_dir;
@@ -48,5 +49,6 @@ pub use launcher::{
     SandboxPath,
 };
 pub use process::ProcessLauncher;
+pub use spec::{ContainerSpec, ExecutorProgram};
 pub use starter::start_containers;
 pub use supervise::ExecutorMain;

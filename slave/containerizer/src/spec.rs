@@ -1,0 +1,34 @@
+//! What runs in a container, and with which resources.
+
+use mesos_protocol::container::ContainerInfo;
+use mesos_protocol::resources::{ResourceLimits, Resources};
+use mesos_protocol::task::{CommandInfo, Uri};
+
+/// The contents of a container. The default is a command executor without limits.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ContainerSpec {
+    /// The container's first process.
+    pub executor: ExecutorProgram,
+    /// Files to fetch into the sandbox before the executor starts.
+    pub uris: Vec<Uri>,
+    /// The task's container settings for a command task, otherwise the executor's.
+    pub container: Option<ContainerInfo>,
+    /// The resources of the executor and its tasks, including persistent volumes.
+    pub resources: Resources,
+    /// Upper limits, where they differ from `resources`.
+    pub limits: ResourceLimits,
+}
+
+/// The program that runs as a container's executor.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub enum ExecutorProgram {
+    /// The built-in executor for one command task.
+    #[default]
+    Command,
+    /// The built-in executor for task groups.
+    Default,
+    /// A framework's own program.
+    Custom(CommandInfo),
+}
