@@ -52,6 +52,8 @@ pub(super) enum Takes {
     Whole,
     /// As it comes.
     Pieces,
+    /// Streamed if it has this content type, otherwise whole.
+    PiecesOf(&'static str),
 }
 
 #[derive(Clone)]
@@ -91,7 +93,11 @@ pub(super) struct Admitted {
 
 impl Admitted {
     pub(super) fn takes(&self) -> Takes {
-        self.target.takes
+        let content_type = self.request.headers.get("content-type").and_then(|value| value.split(';').next());
+        match (self.target.takes, content_type) {
+            (Takes::PiecesOf(streamed), Some(sent)) if sent.trim().eq_ignore_ascii_case(streamed) => Takes::Pieces,
+            (takes, _) => takes,
+        }
     }
 }
 
@@ -194,6 +200,19 @@ impl<A: Actor> Context<A> {
         make: impl Fn(Request, Reply<Response>) -> A::Message + Send + Sync + 'static,
     ) {
         self.add_route(path, access, help, Takes::Pieces, make);
+    }
+
+    /// Like [`Context::route`], but without a time limit for the response. HTTP request bodies with the content type
+    /// `streamed` arrive in [`Request::stream`].
+    pub fn route_long_running(
+        &mut self,
+        path: &str,
+        access: Access,
+        help: &'static str,
+        streamed: &'static str,
+        make: impl Fn(Request, Reply<Response>) -> A::Message + Send + Sync + 'static,
+    ) {
+        self.add_route(path, access, help, Takes::PiecesOf(streamed), make);
     }
 
     fn add_route(
@@ -379,6 +398,7 @@ impl NodeCore {
             return failed(error);
         }
         let answered = match target.life {
+            Some(_) if matches!(target.takes, Takes::PiecesOf(_)) => answer.await,
             Some(_) => self.answer_in_time(answer, progress).await,
             // What the node answers itself bounds its own time.
             None => answer.await,

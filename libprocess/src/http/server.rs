@@ -184,7 +184,7 @@ async fn respond(core: &Arc<NodeCore>, mut admitted: Admitted, mut body: web::Pa
             actix_rt::spawn(hand_over(body, writer));
             core.respond(admitted).await
         }
-        Takes::Whole => match bodies.take_in(core, &mut body).await {
+        Takes::Whole | Takes::PiecesOf(_) => match bodies.take_in(core, &mut body).await {
             Ok((whole, _room)) => {
                 admitted.request.body = whole;
                 core.respond(admitted).await
