@@ -138,6 +138,9 @@ impl std::fmt::Debug for Request {
 /// Carries a query string that repeats a key. HTTP clients cannot send this header name.
 const RAW_QUERY: &str = ":query";
 
+/// Carries the path as it was before an alias or the delegate replaced it.
+const ORIGINAL_PATH: &str = ":original-path";
+
 fn percent_decode(text: &str) -> String {
     libprocess_wire::address::unescape(text).unwrap_or_else(|_| text.into())
 }
@@ -167,6 +170,11 @@ impl Request {
             Some(query) => query_pairs(query).filter(|(name, _)| name == key).map(|(_, value)| value).collect(),
             None => self.query.get(key).cloned().into_iter().collect(),
         }
+    }
+
+    /// The path as the client spelled it. It differs from `path` if an alias or the delegate routed the request.
+    pub fn original_path(&self) -> &str {
+        self.headers.get(ORIGINAL_PATH).unwrap_or(&self.path)
     }
 
     /// A `POST` of a JSON body.

@@ -330,13 +330,20 @@ impl NodeCore {
         self.http().routes.add(path.to_owned(), target);
     }
 
-    /// What serves the path: the longest prefix; else what serves it below the delegate.
+    /// What serves the path: the route or alias with the longest prefix, or else the delegate.
     fn route(&self, path: &str) -> Option<Found> {
         let delegated = || {
             let delegate = self.settings().delegate.as_deref()?;
             self.http().routes.find(format!("/{delegate}{path}").trim_end_matches('/'))
         };
-        self.http().routes.find(path).or_else(delegated)
+        let direct = self.http().routes.find(path);
+        let matched = direct.as_ref().map_or(0, |found| found.path.len());
+        let aliases = self.http().aliases.read();
+        let ends = std::iter::once(path.len()).chain(path.rmatch_indices('/').map(|(at, _)| at));
+        let aliased = ends
+            .take_while(|end| *end > matched)
+            .find_map(|end| aliases.get(&path[..end]).map(|target| format!("{target}{}", &path[end..])));
+        aliased.and_then(|path| self.http().routes.find(&path)).or(direct).or_else(delegated)
     }
 
     /// Answers one request, whoever brought it.
@@ -363,7 +370,8 @@ impl NodeCore {
         // What is disabled stays so by whatever name it is called.
         let whole = if path == "/" { rest.clone() } else { format!("{path}{rest}") };
         if whole != request.path {
-            request.path = whole;
+            let original = std::mem::replace(&mut request.path, whole);
+            request.headers.insert(super::ORIGINAL_PATH.to_owned(), original);
             if let Some(objection) = self.http().guards.objection(&request) {
                 return Err(objection);
             }
@@ -513,6 +521,7 @@ impl Node {
         version: &'static str,
         flags: BTreeMap<String, String>,
     ) -> std::io::Result<()> {
+        self.core.http().flags.get_or_init(|| flags.clone());
         crate::inspect::serve(&self.core, version, flags);
         crate::inspect::control::serve(&self.core);
         let fetcher = self.spawn::<Fetcher>(FETCHER, ());
@@ -539,6 +548,23 @@ impl Node {
     pub async fn require_write(&self, request: &mut Request) -> Result<(), Response> {
         let unproved = if request.headers.contains_key(UNTRUSTED) { Unproved::Nothing } else { Unproved::All };
         self.core.admit(request, Access::Write, unproved).await
+    }
+
+    /// Makes `alias` another spelling of `target`, including the paths below it. The target's firewall rules and access
+    /// policy apply. A route at `alias` itself takes precedence. See [`Request::original_path`].
+    pub fn alias_route(&self, alias: &str, target: &str) {
+        self.core.http().aliases.write().insert(trimmed(alias).to_owned(), trimmed(target).to_owned());
+    }
+
+    /// Replaces the response of `/version`.
+    pub fn set_version(&self, version: &impl Serialize) {
+        let response = Response::json(version);
+        self.core.route_fn("/version", Access::Open, "version of this program", move |_| response.clone());
+    }
+
+    /// The flags that `/flags` shows.
+    pub fn flags(&self) -> BTreeMap<String, String> {
+        self.core.http().flags.get().cloned().unwrap_or_default()
     }
 
     /// All endpoints of this node.

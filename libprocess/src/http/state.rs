@@ -1,6 +1,8 @@
 //! A node's endpoint state, which the core sees only as an [`Extension`].
 
-use std::{any::Any, sync::OnceLock};
+use std::{any::Any, collections::BTreeMap, sync::OnceLock};
+
+use parking_lot::RwLock;
 
 use super::{Guards, Settings, limit::Turns, routes::Routes, server::Handle};
 use crate::{
@@ -11,6 +13,9 @@ use crate::{
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) routes: Routes,
+    /// Target paths by alias.
+    pub(crate) aliases: RwLock<BTreeMap<String, String>>,
+    pub(crate) flags: OnceLock<BTreeMap<String, String>>,
     pub(crate) guards: Guards,
     /// Set once, while the node is built.
     pub(crate) settings: OnceLock<Settings>,

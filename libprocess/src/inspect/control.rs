@@ -179,6 +179,13 @@ fn toggle(core: &Arc<NodeCore>, request: &Request) -> Response {
             false => Response::text(format!("{}\n", now())),
         };
     };
+    // Mesos clients send glog's verbosity.
+    let word = match word.parse::<u32>() {
+        Ok(0) => "info",
+        Ok(1) => "debug",
+        Ok(_) => "trace",
+        Err(_) => word.as_str(),
+    };
     let asked = logging::parse(word).map_err(|why| Response::error(400, &why));
     let (level, time) = match asked.and_then(|level| Ok((level, duration_in(request)?))) {
         Ok((level, Some(time))) => (level, time),

@@ -119,6 +119,12 @@ pub(super) fn wrote_constraints(constraints: &OfferConstraints) -> Option<schedu
     (!constraints.is_empty()).then(written)
 }
 
+impl From<&OfferConstraints> for scheduler::OfferConstraints {
+    fn from(constraints: &OfferConstraints) -> Self {
+        wrote_constraints(constraints).unwrap_or_default()
+    }
+}
+
 impl From<&Constraint> for AttributeConstraint {
     fn from(constraint: &Constraint) -> Self {
         Self { selector: Some((&constraint.selector).into()), predicate: Some(Box::new((&constraint.predicate).into())) }
