@@ -12,6 +12,7 @@ pub mod executors;
 pub mod leadership;
 pub mod master_agent;
 pub mod master_scheduler;
+pub mod operations;
 pub mod state;
 
 #[cfg(test)]
