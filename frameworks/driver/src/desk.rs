@@ -27,6 +27,7 @@ const CALLS_MAX: usize = 100_000;
 pub(crate) enum Call {
     Accept { offer_ids: Vec<OfferId>, operations: Vec<Tracked>, filters: Filters },
     Decline { offer_id: OfferId, filters: Filters },
+    AnswerInverse { offer_id: OfferId, accept: bool, filters: Filters },
     Kill { task_id: TaskId, kill_policy: Option<KillPolicy> },
     Reconcile { tasks: Vec<(TaskId, Option<AgentId>)> },
     Revive { roles: Vec<Role> },

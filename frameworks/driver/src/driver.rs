@@ -10,7 +10,7 @@ use mesos_protocol::{
     constraints::OfferConstraints,
     framework::FrameworkInfo,
     ids::{AgentId, ExecutorId, TaskId},
-    offer::{Filters, Offer, ResourceRequest},
+    offer::{Filters, InverseOffer, Offer, ResourceRequest},
     operation::{AskedOperation, Operation, Tracked},
     roles::Role,
     task::{KillPolicy, TaskDraft},
@@ -121,6 +121,16 @@ impl Driver {
     /// Declines an offer. The filters set how long its resources are withheld from this framework.
     pub fn decline(&self, offer: Offer, filters: Filters) {
         self.desk.call(Call::Decline { offer_id: offer.id, filters });
+    }
+
+    /// Agrees to vacate an agent before its maintenance. The filters set when the master may ask again.
+    pub fn accept_inverse(&self, offer: InverseOffer, filters: Filters) {
+        self.desk.call(Call::AnswerInverse { offer_id: offer.id, accept: true, filters });
+    }
+
+    /// Tells operators that the framework cannot vacate an agent in time. The filters set when the master may ask again.
+    pub fn decline_inverse(&self, offer: InverseOffer, filters: Filters) {
+        self.desk.call(Call::AnswerInverse { offer_id: offer.id, accept: false, filters });
     }
 
     /// Kills a task with its own kill policy. The driver retries until the task ends.

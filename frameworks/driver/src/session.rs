@@ -439,6 +439,10 @@ impl Session {
         match call {
             Call::Accept { offer_ids, operations, filters } => self.on_accept(offer_ids, operations, filters),
             Call::Decline { offer_id, filters } => self.on_decline(offer_id, filters),
+            Call::AnswerInverse { offer_id, accept, filters } => self.say(|framework_id| match accept {
+                true => ToMaster::AcceptInverseOffers { framework_id, offer_ids: vec![offer_id], filters },
+                false => ToMaster::DeclineInverseOffers { framework_id, offer_ids: vec![offer_id], filters },
+            }),
             Call::Kill { task_id, kill_policy } => self.on_kill(task_id, kill_policy),
             Call::Reconcile { tasks } => self.on_reconcile(tasks),
             Call::Revive { roles } => self.on_revive(roles),
