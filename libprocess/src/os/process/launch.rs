@@ -59,6 +59,7 @@ pub struct Launch {
     inherited: Vec<OwnedFd>,
     parent_death: Option<Signal>,
     own_session: bool,
+    rlimits: Vec<(u32, u64, u64)>,
 }
 
 impl Launch {
@@ -77,6 +78,7 @@ impl Launch {
             inherited: Vec::new(),
             parent_death: None,
             own_session: true,
+            rlimits: Vec::new(),
         }
     }
 
@@ -159,6 +161,12 @@ impl Launch {
         self
     }
 
+    /// Sets a resource limit for [`spawn`](Self::spawn). `resource` is one of the C library's `RLIMIT_*` numbers.
+    pub fn rlimit(mut self, resource: u32, soft: u64, hard: u64) -> Launch {
+        self.rlimits.push((resource, soft, hard));
+        self
+    }
+
     /// Starts the process, blocking for fork and exec.
     ///
     /// # Errors
@@ -203,6 +211,7 @@ impl Launch {
         command.stdout(open(self.stdout, place.user()).map_err(told)?.map_or_else(Stdio::inherit, Stdio::from));
         command.stderr(open(self.stderr, place.user()).map_err(told)?.map_or_else(Stdio::inherit, Stdio::from));
         let inherited: Vec<RawFd> = self.inherited.iter().map(AsRawFd::as_raw_fd).collect();
+        let rlimits = self.rlimits;
         sys::before_exec(&mut command, move || {
             place.enter()?;
             if !sys::are_huge_pages_allowed() {
@@ -212,7 +221,8 @@ impl Launch {
             for fd in &inherited {
                 sys::set_inherited(*fd, true);
             }
-            crate::os::limits::restore_open_files()
+            crate::os::limits::restore_open_files()?;
+            rlimits.iter().try_for_each(|&(resource, soft, hard)| sys::set_rlimit(resource, soft, hard))
         });
         let starting = wait::starting();
         let child = command.spawn().map_err(told)?;

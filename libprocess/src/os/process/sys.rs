@@ -59,6 +59,13 @@ fn open_files_max() -> io::Result<RawFd> {
     Ok(limit.rlim_cur.min(1 << 20) as RawFd)
 }
 
+/// setrlimit, safe between fork and exec.
+pub(super) fn set_rlimit(resource: u32, soft: u64, hard: u64) -> io::Result<()> {
+    let limit = libc::rlimit { rlim_cur: soft, rlim_max: hard };
+    // SAFETY: `limit` lives for the call.
+    checked(unsafe { libc::setrlimit(resource as _, &limit) }.into()).map(drop)
+}
+
 /// Marks a descriptor as inherited or not; a number that is no descriptor is left alone.
 pub(super) fn set_inherited(fd: RawFd, inherited: bool) {
     // SAFETY: plain numbers in; safe between fork and exec.
