@@ -141,6 +141,9 @@ const RAW_QUERY: &str = ":query";
 /// Carries the path as it was before an alias or the delegate replaced it.
 const ORIGINAL_PATH: &str = ":original-path";
 
+/// Carries the uid of a caller on this host. HTTP clients cannot send this header name.
+const SOCKET_OWNER: &str = ":uid";
+
 fn percent_decode(text: &str) -> String {
     libprocess_wire::address::unescape(text).unwrap_or_else(|_| text.into())
 }
@@ -183,6 +186,12 @@ impl Request {
         let mut request = Request { method: "POST".into(), body, ..Request::get(path) };
         request.headers.insert("content-type".into(), "application/json".into());
         request
+    }
+
+    /// The uid that owns the caller's socket, for a plain HTTP request from this host to any of its addresses.
+    pub fn socket_owner(&self) -> Option<u32> {
+        // A QUIC caller has a role, and chooses its own headers.
+        self.headers.get(SOCKET_OWNER).filter(|_| self.role.is_none())?.parse().ok()
     }
 
     /// Describes the caller's identity and address, for logs.

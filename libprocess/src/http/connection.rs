@@ -31,7 +31,9 @@ impl Connection {
     /// Returns `None` if there are too many connections.
     pub(super) fn accept(stream: &TcpStream, identify: bool) -> Option<Connection> {
         let permit = limits::HTTP.acquire()?;
-        let uid = if identify { client_uid(stream) } else { None };
+        let ends = stream.peer_addr().ok().zip(stream.local_addr().ok());
+        let same_host = ends.is_some_and(|(peer, local)| peer.ip() == local.ip() || peer.ip().is_loopback());
+        let uid = if identify || same_host { client_uid(stream) } else { None };
         Some(Connection { uid, socket: Socket(stream.as_raw_fd()), _permit: permit })
     }
 }

@@ -155,6 +155,7 @@ async fn answer(
             core.let_in(request, Unproved::Nothing).await
         }
         Ok(mut request) => {
+            request.headers.extend(connection.uid.map(|uid| (super::SOCKET_OWNER.to_owned(), uid.to_string())));
             if let Some(policy) = core.settings().local_users.as_ref().filter(|_| unproved == Unproved::All)
                 && let Some(user) = policy.restrict(connection.uid).await
             {
