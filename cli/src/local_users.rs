@@ -27,6 +27,9 @@ const VIEWS: &[&str] = &[
 /// Routes whose handlers check that the task belongs to the caller.
 const OWN_TASKS: &[&str] = &["/files/browse", "/files/read", "/master/kill"];
 
+/// Their handler lets a caller run tasks only as itself.
+const OWN_FRAMEWORKS: &[&str] = &["/api/v1/scheduler", "/master/api/v1/scheduler"];
+
 const ADVICE: &str = "for full access, join the group mesos, send credentials (see --authenticate_http_readwrite), or start the \
                       daemon with --trust_loopback";
 
@@ -42,6 +45,8 @@ impl LoopbackFlags {
         if self.trust_loopback {
             return builder;
         }
-        builder.local_users(LocalUsers::new("mesos", ADVICE).allow(VIEWS.iter().chain(OWN_TASKS).copied()))
+        builder.local_users(
+            LocalUsers::new("mesos", ADVICE).allow(VIEWS.iter().chain(OWN_TASKS).chain(OWN_FRAMEWORKS).copied()),
+        )
     }
 }

@@ -6,6 +6,7 @@
 //! Waits     for nobody: what has no room waits in a bounded line. A peer whose line is full is treated as disconnected.
 //! Fails     when the registry cannot be written; the next life recovers from it.
 
+mod http_schedulers;
 mod links;
 mod observers;
 
@@ -29,6 +30,7 @@ use crate::registrar::{
     registry::{Change, Refused},
 };
 use crate::replicated::Replica;
+pub(crate) use http_schedulers::HttpCall;
 use links::Links;
 use observers::Observers;
 
@@ -37,12 +39,6 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// Longest time that recovery from the registry may take.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// Longest time for which the master waits for frameworks that take nothing of what waits for them, before it goes on
-/// without them.
-const CROWD_PATIENCE: Duration = Duration::from_secs(10);
-
-const CROWD: Key = Key("crowd");
 
 /// How often levels are shown as metrics.
 const LEVELS_EVERY: Duration = Duration::from_secs(1);
@@ -74,6 +70,8 @@ pub(crate) enum Message {
         /// What it says.
         message: master_scheduler::ToMaster,
     },
+    /// From a scheduler that uses the HTTP API.
+    HttpScheduler(Box<HttpCall>, Reply<Response>),
     /// A life of the allocator begins, knowing nothing.
     AllocatorStarted {
         /// Where it is told everything.
@@ -129,8 +127,6 @@ pub(crate) enum Message {
     HeartbeatDue,
     /// Absent agents that need not be remembered are to be forgotten.
     RegistryGcDue,
-    /// A framework has taken nothing of what waits for it for too long.
-    CrowdStands,
     /// Levels are to be shown.
     LevelsDue,
     /// A view of all there is, for those who look.
@@ -175,13 +171,8 @@ pub(crate) struct Leader {
     changes: VecDeque<Change>,
     /// The registrar has a question.
     writing: bool,
-    /// What the registrar answered and the master does not know yet, oldest first: the loss of many agents is told to
-    /// frameworks in pieces, as their lines have room.
-    applied: VecDeque<(Change, Result<(), Refused>)>,
     /// Frameworks with questions whose lines may have room for answers.
     asking: BTreeSet<FrameworkId>,
-    /// A timer runs since a line had no room for such a piece, and none has had any since.
-    crowd_since_room: bool,
     /// The node ends: used once all that was accepted is done.
     drained: Option<Reply<()>>,
     started_at: Duration,
@@ -229,9 +220,7 @@ impl Actor for Leader {
             told_taken: 0,
             changes: VecDeque::new(),
             writing: false,
-            applied: VecDeque::new(),
             asking: BTreeSet::new(),
-            crowd_since_room: false,
             drained: None,
             started_at: ctx.clock().since_epoch(),
         };
@@ -244,10 +233,11 @@ impl Actor for Leader {
         match message {
             Message::Agent { sender, message } => self.on_agent(&sender, message),
             Message::Scheduler { sender, message } => self.on_scheduler(&sender, message),
+            Message::HttpScheduler(call, reply) => reply.send(self.on_http_scheduler(*call, ctx)),
             Message::AllocatorStarted { allocator } => self.on_allocator_started(allocator),
             Message::Allocated(allocation) => self.master.on_allocated(allocation),
             Message::FactsTaken { generation, understood } => self.on_facts_taken(generation, understood),
-            Message::Applied { changes, outcomes } => self.on_applied(changes, outcomes)?,
+            Message::Applied { changes, outcomes } => self.on_applied(changes, outcomes, ctx)?,
             Message::PingDue { agent } => self.master.on_ping_due(&agent),
             Message::AgentSilent { agent } => self.master.on_agent_silent(&agent),
             Message::Observing { agent, observer } => self.on_observing(agent, observer, ctx),
@@ -255,16 +245,14 @@ impl Actor for Leader {
             Message::AgentRoom(id, room) => self.links.agent_has_room(&id, room, ctx),
             Message::FrameworkRoom(id, room) => {
                 self.links.framework_has_room(&id, room, ctx);
-                self.crowd_since_room = false;
                 if self.master.has_questions(&id) {
                     self.asking.insert(id);
                 }
             }
             Message::ObserverRoom(id, room) => self.observers.go_on(&id, room, ctx),
             Message::Due(timer) => self.master.on_timer(timer),
-            Message::HeartbeatDue => self.master.on_heartbeat_due(),
+            Message::HeartbeatDue => self.on_heartbeat_due(),
             Message::RegistryGcDue => self.master.on_registry_gc_due(),
-            Message::CrowdStands => self.on_crowd_stands(),
             Message::LevelsDue => self.master.metrics.show(&self.master.state),
             Message::Look { reply } => reply.send(self.snapshot(ctx)),
             Message::StopAccepting { done } => self.on_stop_accepting(done),
@@ -300,7 +288,7 @@ impl Actor for Leader {
             "tasks": state.frameworks.values().map(|framework| framework.tasks.len()).sum::<usize>(),
             "offers": state.offers.len(),
             "facts_waiting": self.feed.len(),
-            "changes_waiting": self.changes.len() + self.applied.len(),
+            "changes_waiting": self.changes.len(),
         }))
     }
 }
@@ -349,21 +337,25 @@ impl Leader {
         &mut self,
         changes: Vec<Change>,
         outcomes: Result<Vec<Result<(), Refused>>, AskError>,
+        ctx: &mut Context<Self>,
     ) -> Result<(), Exit> {
         self.writing = false;
         let outcomes = outcomes.map_err(|why| Exit::failed(format_args!("cannot write the registry: {why}")))?;
-        self.applied.extend(changes.into_iter().zip(outcomes));
+        self.links.bursting = true;
+        for (change, outcome) in changes.into_iter().zip(outcomes) {
+            self.master.on_applied(change, outcome);
+            self.do_all(ctx);
+        }
+        self.links.bursting = false;
         Ok(())
     }
 
-    /// Those that read nothing are disconnected; the others go on.
-    fn on_crowd_stands(&mut self) {
-        // Else somebody has read something since the timer was set.
-        if std::mem::take(&mut self.crowd_since_room) {
-            for (id, address) in self.links.crowded() {
-                self.master.on_framework_lost(&id, &address);
-            }
+    fn on_heartbeat_due(&mut self) {
+        for (id, address) in self.links.stalled() {
+            tracing::warn!(framework = %id, "disconnecting a scheduler that does not read its events");
+            self.master.on_framework_lost(&id, &address);
         }
+        self.master.on_heartbeat_due();
     }
 
     fn on_stop_accepting(&mut self, done: Reply<()>) {
@@ -372,16 +364,10 @@ impl Leader {
         done.send(());
     }
 
-    /// Does what was decided, and what follows from it and from what the registry has, until nothing is left to do.
+    /// Does what was decided, and what follows from it, until nothing is left to do.
     fn carry_out(&mut self, ctx: &mut Context<Self>) {
         self.do_all(ctx);
         self.answer_questions(ctx);
-        while !self.applied.is_empty() && !self.waits_for_room(ctx) {
-            if let Some((change, outcome)) = self.applied.pop_front() {
-                self.master.on_applied(change, outcome);
-                self.do_all(ctx);
-            }
-        }
         self.tell_allocator(ctx);
         self.ask_registrar(ctx);
         self.end_drain();
@@ -390,7 +376,7 @@ impl Leader {
     /// While the node ends: whether agents have been told of all that was accepted, and the registry has it. What frameworks
     /// are not told yet they are told again by the next master.
     fn end_drain(&mut self) {
-        let written = self.changes.is_empty() && !self.writing && self.applied.is_empty();
+        let written = self.changes.is_empty() && !self.writing;
         if self.drained.is_some() && written && self.links.agents_have_all() {
             self.drained.take().into_iter().for_each(|done| done.send(()));
         }
@@ -414,15 +400,6 @@ impl Leader {
             }
             self.do_all(ctx);
         }
-    }
-
-    /// Whether a framework has so much waiting that what comes next might not fit; when it has room, this is asked again.
-    fn waits_for_room(&mut self, ctx: &mut Context<Self>) -> bool {
-        let crowded = self.links.is_crowded();
-        if !std::mem::replace(&mut self.crowd_since_room, crowded) && crowded {
-            ctx.after(CROWD_PATIENCE, CROWD, Message::CrowdStands);
-        }
-        crowded
     }
 
     fn do_one(&mut self, effect: Effect, ctx: &mut Context<Self>) {
@@ -470,7 +447,7 @@ impl Leader {
 
     /// Sends the registrar what is not durable, unless it has a question.
     fn ask_registrar(&mut self, ctx: &mut Context<Self>) {
-        if self.writing || self.changes.is_empty() || !self.applied.is_empty() {
+        if self.writing || self.changes.is_empty() {
             return;
         }
         self.writing = true;

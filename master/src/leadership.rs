@@ -10,6 +10,7 @@ use mesos_protocol::messages::{leadership, state};
 use crate::http::{Views, redirect};
 use crate::metrics::Metrics;
 use crate::replicated::Replica;
+use crate::scheduler_api::SchedulerApi;
 use crate::work_dir::WorkDir;
 use crate::{Flags, allocator, leader, registrar, start_failure, store};
 
@@ -217,6 +218,7 @@ async fn start_leader(node: Node, leader: Supervisor, Args { flags, replica, .. 
     };
     let args = leader::Args { flags, registrar, replica: replica.clone() };
     let master = leader.child::<leader::Leader>("master", args).start().await.map_err(start_failure)?;
+    leader.child::<SchedulerApi>("schedulers", master.clone()).spread().start().await.map_err(start_failure)?;
     // Before the allocator, so that the views stay up when it crashes.
     leader.child::<Views>("views", master.clone()).spread().start().await.map_err(start_failure)?;
     let args = allocator::Args { master, options, forgets_filters: planted.forgets_filters };

@@ -8,6 +8,7 @@
 //!     └─ leader (rest_for_one), only while this master leads
 //!        ├─ registrar   commits registry changes
 //!        ├─ master      talks to agents and schedulers; has one observer per agent
+//!        ├─ schedulers  /api/v1/scheduler; has one child per event stream
 //!        ├─ views       /master/state, /master/tasks, ...
 //!        ├─ allocator   decides on offers
 //!        └─ state       serves framework state
@@ -41,6 +42,7 @@ mod metrics;
 mod observer;
 mod registrar;
 mod replicated;
+mod scheduler_api;
 mod state;
 mod store;
 mod validation;

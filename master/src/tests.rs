@@ -9,5 +9,6 @@ mod kit;
 mod migration;
 mod path;
 mod restarts;
+mod scheduler_api;
 mod silence;
 mod state;

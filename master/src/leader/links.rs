@@ -1,6 +1,6 @@
 //! The lines to agents and frameworks, what comes over them, and when they end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use libprocess::prelude::*;
 use libprocess::{Outbox, Room};
@@ -19,13 +19,27 @@ const WAITING_MAX: usize = 10_000;
 /// From so many on a line has no room for more than what comes of itself: the other half is kept for that.
 const CROWDED: usize = WAITING_MAX / 2;
 
+/// Queue limit for a framework during a burst. The loss of many agents causes one event per agent and task at once.
+const BURST_MAX: usize = 2_000_000;
+
+/// A framework's queue above [`CROWDED`].
+#[derive(Default)]
+struct Backlog {
+    /// Events queued in bursts, which do not count towards [`WAITING_MAX`].
+    burst: usize,
+    /// Nothing was read since the last heartbeat.
+    stalled: bool,
+}
+
 /// The lines to all connected peers.
 #[derive(Default)]
 pub(super) struct Links {
     agents: BTreeMap<AgentId, Link<master_agent::ToAgent>>,
     frameworks: BTreeMap<FrameworkId, Link<master_scheduler::ToScheduler>>,
     /// The frameworks whose lines have no room, kept with each message that joins or leaves such a line.
-    crowded: BTreeSet<FrameworkId>,
+    crowded: BTreeMap<FrameworkId, Backlog>,
+    /// Set while registry results are applied, which never wait for a framework.
+    pub(super) bursting: bool,
     /// Who is meant by the number of a monitor.
     monitors: BTreeMap<u64, Peer>,
 }
@@ -43,10 +57,15 @@ struct Link<M: 'static> {
 }
 
 impl<M: Wire + std::fmt::Debug + Send> Link<M> {
-    fn new(address: Address, room: impl Fn(Room) -> Message + Send + Sync + 'static, ctx: &mut Context<Leader>) -> Link<M> {
+    fn new(
+        address: Address,
+        bound: usize,
+        room: impl Fn(Room) -> Message + Send + Sync + 'static,
+        ctx: &mut Context<Leader>,
+    ) -> Link<M> {
         let pid: Pid<M> = ctx.node().pid(&address);
         let monitor = ctx.monitor(&pid);
-        Link { address, monitor, outbox: Outbox::new(WAITING_MAX, room).to(pid) }
+        Link { address, monitor, outbox: Outbox::new(bound, room).to(pid) }
     }
 
     fn end(self, ctx: &mut Context<Leader>) -> u64 {
@@ -73,7 +92,7 @@ impl Links {
         }
         self.disconnect_agent(&id, ctx);
         let room = id.clone();
-        let link = Link::new(address.clone(), move |answer| Message::AgentRoom(room.clone(), answer), ctx);
+        let link = Link::new(address.clone(), WAITING_MAX, move |answer| Message::AgentRoom(room.clone(), answer), ctx);
         self.monitors.insert(link.monitor, Peer::Agent(id.clone(), address));
         self.agents.insert(id, link);
     }
@@ -90,7 +109,7 @@ impl Links {
         }
         self.disconnect_framework(&id, ctx);
         let room = id.clone();
-        let link = Link::new(address.clone(), move |answer| Message::FrameworkRoom(room.clone(), answer), ctx);
+        let link = Link::new(address.clone(), BURST_MAX, move |answer| Message::FrameworkRoom(room.clone(), answer), ctx);
         self.monitors.insert(link.monitor, Peer::Framework(id.clone(), address));
         self.frameworks.insert(id, link);
     }
@@ -121,26 +140,26 @@ impl Links {
     ) -> Option<Address> {
         let link = self.frameworks.get_mut(id)?;
         let dropped = link.tell(message, ctx);
-        if link.is_crowded() && !self.crowded.contains(id) {
-            self.crowded.insert(id.clone());
+        if link.is_crowded() {
+            let backlog = self.crowded.entry(id.clone()).or_default();
+            backlog.burst += usize::from(self.bursting);
+            if link.outbox.waiting().len() > WAITING_MAX + backlog.burst {
+                return Some(link.address.clone());
+            }
         }
         dropped
     }
 
     /// Whether a framework's line has room for more than what comes of itself. One without a line is told nothing anyway.
     pub(super) fn takes_more(&self, id: &FrameworkId) -> bool {
-        !self.crowded.contains(id)
+        !self.crowded.contains_key(id)
     }
 
-    /// Whether any framework has many messages that wait.
-    pub(super) fn is_crowded(&self) -> bool {
-        !self.crowded.is_empty()
-    }
-
-    /// The frameworks with many messages that wait, and where they are.
-    pub(super) fn crowded(&self) -> Vec<(FrameworkId, Address)> {
-        let crowded = self.crowded.iter().filter_map(|id| Some((id.clone(), self.frameworks.get(id)?.address.clone())));
-        crowded.collect()
+    /// The frameworks that have read nothing of their backlog since the last call.
+    pub(super) fn stalled(&mut self) -> Vec<(FrameworkId, Address)> {
+        let ids =
+            self.crowded.iter_mut().filter_map(|(id, backlog)| std::mem::replace(&mut backlog.stalled, true).then_some(id));
+        ids.filter_map(|id| Some((id.clone(), self.frameworks.get(id)?.address.clone()))).collect()
     }
 
     /// Whether no agent has to be told anything more. Looks at all of them: asked while the node ends only.
@@ -159,6 +178,8 @@ impl Links {
             link.outbox.go_on(room, ctx);
             if !link.is_crowded() {
                 self.crowded.remove(id);
+            } else if let Some(backlog) = self.crowded.get_mut(id) {
+                backlog.stalled = false;
             }
         }
     }
@@ -204,8 +225,13 @@ impl Leader {
 
     /// A scheduler speaks.
     pub(super) fn on_scheduler(&mut self, sender: &Sender, message: master_scheduler::ToMaster) {
+        if let Some(pid) = &sender.pid {
+            self.on_scheduler_at(pid.address(), message);
+        }
+    }
+
+    pub(super) fn on_scheduler_at(&mut self, from: Address, message: master_scheduler::ToMaster) {
         use master_scheduler::ToMaster;
-        let Some(from) = sender.pid.as_ref().map(Pid::address) else { return };
         let master = &mut self.master;
         match message {
             // As agents, they try again and find the next master.

@@ -97,7 +97,7 @@ fn the_loss_of_more_agents_than_fit_on_a_line_is_told_completely_and_disconnects
 }
 
 #[test]
-fn a_framework_that_reads_nothing_holds_the_others_up_for_seconds_only() {
+fn a_stalled_framework_delays_nobody() {
     simulate(seeds(1), async |sim| {
         let stage = successor(&sim).await;
         let master = stage.node.connect(format!("master@{}", stage.node.address())).await.unwrap();
@@ -105,10 +105,11 @@ fn a_framework_that_reads_nothing_holds_the_others_up_for_seconds_only() {
         let (mut shop, _) = stage.subscribed(FrameworkInfo::named("shop")).await;
         shop.within(mins(11), "Failure", lost).await;
         for _ in 1..AGENTS {
-            shop.within(Duration::from_secs(15), "Failure", lost).await;
+            shop.within(millis(500), "Failure", lost).await;
         }
         // Whoever comes afterwards is admitted as ever.
         stage.admitted("db-7").await;
+        sim.clock().advance(secs(31)).await;
         let connected = |name: &str, state: &serde_json::Value| {
             let all =
                 state["frameworks"].as_array().unwrap().iter().chain(state["completed_frameworks"].as_array().unwrap());

@@ -5,3 +5,7 @@ mod records;
 
 pub use call::{accepted, accepts, decode, empty, form, invalid, reply, require_method};
 pub use records::{RecordStream, StreamError, record};
+
+/// The label that the master adds to a framework of a local user without full access. Agents run the tasks of such a framework
+/// as its user, or not at all.
+pub const RESTRICTED_LABEL: &str = "mesos.restricted_user";
