@@ -8,7 +8,7 @@ use mesos_protocol::task::TaskInfo;
 use mesos_v1::offer::Operation;
 use mesos_v1::scheduler::{Call, call};
 use mesos_v1::task_status::{Reason, Source};
-use mesos_v1::{Error, TaskState, TaskStatus};
+use mesos_v1::{Error, Message as _, TaskState, TaskStatus};
 
 pub(super) struct Decoded {
     /// Missing only in a first SUBSCRIBE.
@@ -19,7 +19,7 @@ pub(super) struct Decoded {
 }
 
 pub(super) fn call(request: &Request) -> Result<Decoded, Response> {
-    let call: Call = mesos_http::decode(request)?;
+    let call: Call = mesos_http::parse(request)?;
     let kind = call.r#type.ok_or_else(|| mesos_http::invalid("Expecting 'type' to be present"))?;
     if kind == call::Type::Unknown {
         return Err(Response::error(501, "The call type UNKNOWN is not implemented"));
@@ -29,7 +29,7 @@ pub(super) fn call(request: &Request) -> Result<Decoded, Response> {
     let message = match ToMaster::try_from(call) {
         // Schedulers expect TASK_ERROR for an invalid task, and many ignore the response to ACCEPT.
         Err(_) if kind == call::Type::Accept => {
-            let mut call: Call = mesos_http::decode(request)?;
+            let mut call: Call = mesos_http::parse(request)?;
             if let Some(accept) = &mut call.accept {
                 accept.operations.retain_mut(|operation| remove_invalid_tasks(operation, &mut invalid_tasks));
             }
@@ -42,7 +42,11 @@ pub(super) fn call(request: &Request) -> Result<Decoded, Response> {
 
 /// Returns whether anything is left of the operation.
 fn remove_invalid_tasks(operation: &mut Operation, statuses: &mut Vec<TaskStatus>) -> bool {
-    let error_of = |task: &mesos_v1::TaskInfo| TaskInfo::try_from(task.clone()).err();
+    let error_of = |task: &mesos_v1::TaskInfo| {
+        // Without an id there can be no status update, so the whole call fails.
+        task.task_id.as_ref()?.value.as_ref()?;
+        task.check().and_then(|()| TaskInfo::try_from(task.clone())).err()
+    };
     if let Some(launch) = &mut operation.launch {
         launch.task_infos.retain(|task| {
             let error = error_of(task);
@@ -53,7 +57,8 @@ fn remove_invalid_tasks(operation: &mut Operation, statuses: &mut Vec<TaskStatus
     }
     let Some(launch) = &operation.launch_group else { return true };
     let tasks = || launch.task_group.iter().flat_map(|group| &group.tasks);
-    let executor = launch.executor.clone().and_then(|executor| ExecutorInfo::try_from(*executor).err());
+    let executor =
+        launch.executor.clone().and_then(|executor| executor.check().and_then(|()| ExecutorInfo::try_from(*executor)).err());
     let Some(error) = executor.map(|error| error.within("executor")).or_else(|| tasks().find_map(error_of)) else {
         return true;
     };

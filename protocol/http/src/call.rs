@@ -6,6 +6,9 @@ use std::fmt::Display;
 use libprocess::http::{Request, Response};
 use mesos_v1::{Encoding, Message};
 
+/// Memory limit for a decoded call.
+const DECODED_MAX: usize = 64 << 20;
+
 /// Refuses other methods than `allowed` with 405.
 pub fn require_method(request: &Request, allowed: &[&str]) -> Result<(), Response> {
     if allowed.contains(&request.method.as_str()) {
@@ -19,6 +22,13 @@ pub fn require_method(request: &Request, allowed: &[&str]) -> Result<(), Respons
 
 /// Decodes a POSTed call and checks its required fields. Fails with 400, 404, 405 or 415.
 pub fn decode<M: Message + Default>(request: &Request) -> Result<M, Response> {
+    let call: M = parse(request)?;
+    call.check().map_err(invalid)?;
+    Ok(call)
+}
+
+/// Like [`decode`], without checking the fields.
+pub fn parse<M: Message + Default>(request: &Request) -> Result<M, Response> {
     if !request.rest.is_empty() {
         return Err(Response::error(404, &format!("no endpoint at {}; /help lists the endpoints", request.path)));
     }
@@ -31,9 +41,9 @@ pub fn decode<M: Message + Default>(request: &Request) -> Result<M, Response> {
         Encoding::Json => request.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&request.body),
         Encoding::Protobuf => &request.body,
     };
-    let call: M = encoding.decode(body).map_err(|error| Response::error(400, &format!("Failed to parse body: {error}")))?;
-    call.check().map_err(invalid)?;
-    Ok(call)
+    encoding
+        .decode_within(body, DECODED_MAX)
+        .map_err(|error| Response::error(400, &format!("Failed to parse body: {error}")))
 }
 
 /// The 400 response for a call that is well-formed but invalid.

@@ -3,7 +3,7 @@
 mod call;
 mod records;
 
-pub use call::{accepted, accepts, decode, empty, form, invalid, reply, require_method};
+pub use call::{accepted, accepts, decode, empty, form, invalid, parse, reply, require_method};
 pub use records::{RecordStream, StreamError, record};
 
 /// The label that the master adds to a framework of a local user without full access. Agents run the tasks of such a framework

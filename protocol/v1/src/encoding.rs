@@ -1,5 +1,6 @@
 //! The two encodings that the API offers, by media type.
 
+use crate::budget::Budget;
 use crate::error::Error;
 use crate::field::Message;
 use crate::{json, pb};
@@ -50,11 +51,36 @@ impl Encoding {
             Self::Protobuf => pb::decode(bytes),
         }
     }
+
+    /// Like [`decode`](Self::decode), for untrusted input.
+    ///
+    /// # Errors
+    /// Also if the structs of the nested messages take more than `limit` bytes.
+    pub fn decode_within<M: Message + Default>(self, bytes: &[u8], limit: usize) -> Result<M, Error> {
+        let mut message = M::default();
+        match self {
+            Self::Json => json::decode_within(bytes, &mut message, Budget::new(limit))?,
+            Self::Protobuf => pb::decode_within(bytes, &mut message, Budget::new(limit))?,
+        }
+        Ok(message)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_limit_counts_all_nested_messages() {
+        let task = crate::TaskInfo { resources: vec![crate::Resource::default(); 10], ..Default::default() };
+        let group = crate::TaskGroupInfo { tasks: vec![task; 10] };
+        let resources = 100 * size_of::<crate::Resource>();
+        for encoding in [Encoding::Json, Encoding::Protobuf] {
+            let decode = |limit| encoding.decode_within::<crate::TaskGroupInfo>(&encoding.encode(&group), limit);
+            assert!(decode(resources).unwrap_err().reason().contains("split the call"));
+            assert_eq!(decode(2 * resources).unwrap(), group);
+        }
+    }
 
     #[test]
     fn media_type_is_recognised_with_parameters_and_in_any_case() {

@@ -18,6 +18,7 @@ pub use reader::Reader;
 pub use writer::Writer;
 pub(crate) use writer::debug;
 
+use crate::budget::Budget;
 use crate::error::Error;
 use crate::field::Message;
 
@@ -47,8 +48,13 @@ pub fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Error> {
 /// # Errors
 /// As [`decode`]. What was read before the fault stays in the message.
 pub fn decode_into(bytes: &[u8], message: &mut dyn Message) -> Result<(), Error> {
+    decode_within(bytes, message, Budget::UNLIMITED)
+}
+
+pub(crate) fn decode_within(bytes: &[u8], message: &mut dyn Message, budget: Budget) -> Result<(), Error> {
     let text = std::str::from_utf8(bytes).map_err(|error| Error::at_byte(error.valid_up_to(), "is not valid UTF-8"))?;
     let mut reader = Reader::new(text);
+    reader.budget = budget;
     reader.message(message)?;
     reader.end()
 }

@@ -7,6 +7,7 @@ use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 use super::{DEPTH_MAX, number};
+use crate::budget::Budget;
 use crate::error::Error;
 use crate::field::Message;
 
@@ -22,6 +23,7 @@ pub struct Reader<'a> {
     text: &'a str,
     at: usize,
     depth: u32,
+    pub(super) budget: Budget,
 }
 
 /// What kind of value comes next.
@@ -50,7 +52,7 @@ impl Kind {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        Self { text, at: 0, depth: 0 }
+        Self { text, at: 0, depth: 0, budget: Budget::UNLIMITED }
     }
 
     /// Nothing but white space may follow the message.
@@ -196,6 +198,7 @@ impl<'a> Reader<'a> {
 
     /// Reads an object into `message`.
     pub(crate) fn message(&mut self, message: &mut dyn Message) -> Result<(), Error> {
+        self.budget.charge(message)?;
         if let Some(field) = message.table().bare
             && self.peek_byte() != Some(b'{')
         {

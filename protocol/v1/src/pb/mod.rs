@@ -9,6 +9,7 @@ mod writer;
 pub use reader::Reader;
 pub use writer::Writer;
 
+use crate::budget::Budget;
 use crate::error::Error;
 use crate::field::Message;
 
@@ -70,7 +71,13 @@ pub fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Error> {
 /// # Errors
 /// As [`decode`]. What was read before the fault stays in the message.
 pub fn decode_into(bytes: &[u8], message: &mut dyn Message) -> Result<(), Error> {
-    Reader::new(bytes).fields(message)
+    decode_within(bytes, message, Budget::UNLIMITED)
+}
+
+pub(crate) fn decode_within(bytes: &[u8], message: &mut dyn Message, budget: Budget) -> Result<(), Error> {
+    let mut reader = Reader::new(bytes);
+    reader.budget = budget;
+    reader.fields(message)
 }
 
 #[cfg(test)]

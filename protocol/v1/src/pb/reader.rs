@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use super::{DEPTH_MAX, Wire};
+use crate::budget::Budget;
 use crate::error::Error;
 use crate::field::Message;
 
@@ -11,11 +12,12 @@ use crate::field::Message;
 pub struct Reader<'a> {
     left: &'a [u8],
     depth: u32,
+    pub(super) budget: Budget,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {
-        Self { left: bytes, depth: 0 }
+        Self { left: bytes, depth: 0, budget: Budget::UNLIMITED }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -100,7 +102,7 @@ impl<'a> Reader<'a> {
     #[inline]
     pub(crate) fn nested(&mut self) -> Result<Reader<'a>, Error> {
         let left = self.bytes()?;
-        Ok(Reader { left, depth: self.deeper()? })
+        Ok(Reader { left, depth: self.deeper()?, budget: self.budget })
     }
 
     fn deeper(&self) -> Result<u32, Error> {
@@ -113,7 +115,11 @@ impl<'a> Reader<'a> {
     /// A length and the fields of `message`.
     #[inline]
     pub(crate) fn message(&mut self, message: &mut dyn Message) -> Result<(), Error> {
-        self.nested()?.fields(message)
+        self.budget.charge(message)?;
+        let mut nested = self.nested()?;
+        nested.fields(message)?;
+        self.budget = nested.budget;
+        Ok(())
     }
 
     /// Passes over a field whose number or layout means nothing to us.
