@@ -1,6 +1,9 @@
 //! What the HTTP APIs of masters and agents share: decoding calls, content negotiation and RecordIO streams.
 
 mod call;
+pub mod daemon;
+pub mod legacy;
+pub mod model;
 mod records;
 
 pub use call::{accepted, accepts, decode, empty, form, invalid, parse, reply, require_method};
