@@ -44,6 +44,11 @@ fn main() -> ExitCode {
     if let Err(error) = libprocess::os::limits::raise_open_files() {
         eprintln!("warning: cannot raise the open files limit: {error}");
     }
+    match first.as_ref().and_then(|word| word.to_str()) {
+        Some("fetcher") => return mesos_fetcher::main(),
+        Some("puller") => return mesos_images::main(),
+        _ => {}
+    }
     let mut line: Vec<OsString> = vec!["mesos".into()];
     line.extend(daemon(&program_name()).map(OsString::from));
     line.extend(first);

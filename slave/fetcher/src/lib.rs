@@ -1,1 +1,174 @@
 //! Downloads, caches and extracts the files of a task.
+//!
+//! The agent's [`Fetcher`] owns the cache. It starts one worker process per URI, which switches to the task's user before it
+//! reads the source or writes to the sandbox. The image provisioner shares [`subprocess`], [`paths`] and [`SingleFlight`].
+
+mod cache;
+mod extract;
+mod flags;
+pub mod paths;
+mod single_flight;
+mod source;
+pub mod subprocess;
+mod worker;
+
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use libprocess::os::{
+    blocking,
+    process::{Account, Launch},
+};
+use mesos_protocol::task::Uri;
+use tokio::sync::Semaphore;
+
+use cache::Cache;
+pub use flags::FetcherFlags;
+pub use single_flight::SingleFlight;
+use source::Sources;
+pub use worker::main;
+use worker::{CacheFile, Request};
+
+/// Concurrent worker processes.
+const WORKERS_MAX: usize = 64;
+
+/// Prefixes of the agent's environment variables that workers inherit, besides the proxy settings.
+const INHERITED: [&str; 6] = ["PATH", "LANG", "SSL_CERT_", "JAVA_HOME", "HADOOP_", "KRB5"];
+
+/// Fetches URIs for the containers of one agent.
+pub struct Fetcher {
+    program: PathBuf,
+    sources: Sources,
+    cache: Arc<Cache>,
+    downloads: SingleFlight<cache::Key, ()>,
+    workers: Semaphore,
+    succeeded: AtomicU64,
+    failed: AtomicU64,
+}
+
+impl Fetcher {
+    /// Empties the cache. `program` must call [`main`] if its first argument is `fetcher`. Blocks.
+    ///
+    /// # Errors
+    /// The cache directory is unusable.
+    pub fn open(program: &Path, flags: &FetcherFlags, work_dir: &Path) -> io::Result<Fetcher> {
+        Ok(Fetcher {
+            program: program.to_owned(),
+            sources: Sources::new(flags)?,
+            cache: Arc::new(Cache::open(flags.fetcher_cache_dir.as_deref(), work_dir, flags.fetcher_cache_size)?),
+            downloads: SingleFlight::default(),
+            workers: Semaphore::new(WORKERS_MAX),
+            succeeded: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
+        })
+    }
+
+    /// Fetches `uris` in order into an existing sandbox, as `user`. Dropping the future kills the download.
+    ///
+    /// # Errors
+    /// Names the first URI that failed, without its password or query.
+    pub async fn fetch(&self, uris: &[Uri], sandbox: &Path, user: Option<&Account>) -> io::Result<()> {
+        for uri in uris {
+            let (sandbox, sources) = (std::path::absolute(sandbox)?, self.sources.clone());
+            let request = Request { uri: uri.clone(), sandbox, user: user.cloned(), sources, cache: None };
+            if let Err(error) = self.fetch_one(&request).await {
+                self.failed.fetch_add(1, Relaxed);
+                let message = format!("Failed to fetch all URIs: {}: {error}", uri.value);
+                return Err(io::Error::other(source::redact(&message, &uri.value)));
+            }
+        }
+        self.succeeded.fetch_add(u64::from(!uris.is_empty()), Relaxed);
+        Ok(())
+    }
+
+    /// The `containerizer/fetcher/*` metrics.
+    pub fn metrics(&self) -> [(&'static str, f64); 4] {
+        [
+            ("containerizer/fetcher/cache_size_total_bytes", self.cache.capacity as f64),
+            ("containerizer/fetcher/cache_size_used_bytes", self.cache.used() as f64),
+            ("containerizer/fetcher/task_fetches_succeeded", self.succeeded.load(Relaxed) as f64),
+            ("containerizer/fetcher/task_fetches_failed", self.failed.load(Relaxed) as f64),
+        ]
+    }
+
+    /// The program that runs workers.
+    pub fn program(&self) -> &Path {
+        &self.program
+    }
+
+    /// `--fetcher_stall_timeout`, or `None` if it is zero.
+    pub fn stall_timeout(&self) -> Option<Duration> {
+        self.sources.stall_timeout
+    }
+
+    async fn fetch_one(&self, request: &Request) -> io::Result<()> {
+        if !request.uri.cache || self.cache.capacity == 0 {
+            return self.run(request, None).await;
+        }
+        let key = (request.user.as_ref().map(|user| user.uid), request.uri.value.clone());
+        let mut own_result = None;
+        let fill = async {
+            if self.cached(&key).await.is_none() {
+                own_result = Some(self.fetch_and_cache(request, key.clone()).await);
+            }
+        };
+        self.downloads.run(key.clone(), fill).await;
+        match own_result {
+            Some(result) => result,
+            // If the shared download failed or did not fit, each task fetches for itself.
+            None => self.run(request, self.cached(&key).await.map(|file| (file, true))).await,
+        }
+    }
+
+    async fn cached(&self, key: &cache::Key) -> Option<File> {
+        let (cache, key) = (self.cache.clone(), key.clone());
+        blocking::run(move || Ok(cache.get(&key))).await.ok()?
+    }
+
+    /// Downloads into the sandbox first, so the cache stays within its limit even if the server announces no size.
+    async fn fetch_and_cache(&self, request: &Request, key: cache::Key) -> io::Result<()> {
+        let (sandbox, cache) = (request.sandbox.clone(), self.cache.clone());
+        let file = blocking::run(move || tempfile::tempfile_in(sandbox)).await?;
+        self.run(request, Some((file.try_clone()?, false))).await?;
+        if let Err(error) = blocking::run(move || cache.insert(key, &file)).await {
+            tracing::warn!(%error, "cannot cache a download");
+        }
+        Ok(())
+    }
+
+    async fn run(&self, request: &Request, cache: Option<(File, bool)>) -> io::Result<()> {
+        let _permit = self.workers.acquire().await;
+        let mut launch = worker(&self.program, "fetcher");
+        let cache = cache.map(|(file, is_filled)| CacheFile { path: subprocess::share(&mut launch, file), is_filled });
+        subprocess::run(launch, serde_json::to_vec(&Request { cache, ..request.clone() })?).await.map(drop)
+    }
+}
+
+/// Prepares `program command` as a worker that inherits the agent's proxy, TLS and Hadoop settings.
+pub fn worker(program: &Path, command: &str) -> Launch {
+    let is_inherited =
+        |name: &str| name.to_lowercase().ends_with("_proxy") || INHERITED.iter().any(|prefix| name.starts_with(prefix));
+    let environment = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_inherited));
+    Launch::new(program).argv0(format!("mesos-{command}")).arg(command).envs(environment)
+}
+
+/// Returns a function that puts `what` before an error and all its causes.
+pub fn context<E: std::error::Error>(what: impl std::fmt::Display) -> impl FnOnce(E) -> io::Error {
+    move |error| {
+        let mut message = format!("{what}: {error}");
+        for cause in std::iter::successors(error.source(), |&cause| cause.source()).map(ToString::to_string) {
+            if !message.contains(&cause) {
+                message = format!("{message}: {cause}");
+            }
+        }
+        io::Error::other(message)
+    }
+}

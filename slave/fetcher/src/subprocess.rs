@@ -1,0 +1,94 @@
+//! Runs a short-lived process for its output, without a thread or a reactor.
+
+use std::{
+    fs::File,
+    io::{self, Write},
+    os::unix::fs::FileExt,
+    path::PathBuf,
+    process::ExitCode,
+};
+
+use libprocess::os::{
+    blocking,
+    process::{Launch, Output, ProcessId, Signal, describe_status, look},
+};
+use nix::{
+    sys::{
+        memfd::{MFdFlags, memfd_create},
+        signal::killpg,
+        stat::{Mode, umask},
+    },
+    unistd::Pid,
+};
+use serde::de::DeserializeOwned;
+
+const STDOUT_MAX: u64 = 16 << 20;
+
+/// Keeps error messages small enough for a status update.
+const STDERR_MAX: usize = 2000;
+
+/// Kills a process group when dropped.
+struct Group(ProcessId);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if look(self.0.pid).is_ok_and(|leader| leader.is_some_and(|leader| leader.id == self.0)) {
+            let _ = killpg(Pid::from_raw(self.0.pid), Signal::SIGKILL);
+        }
+    }
+}
+
+/// Runs a process with `input` as stdin, and returns its stdout. Dropping the future kills its process group.
+///
+/// # Errors
+/// The end of its stderr, if it fails.
+pub async fn run(launch: Launch, input: Vec<u8>) -> io::Result<Vec<u8>> {
+    let (stdout, stderr) = (memory_file(&[])?, memory_file(&[])?);
+    let launch = launch
+        .stdin(memory_file(&input)?.into())
+        .stdout(Output::Descriptor(stdout.try_clone()?.into()))
+        .stderr(Output::Descriptor(stderr.try_clone()?.into()))
+        .dies_with_parent(Signal::SIGKILL);
+    let (_group, child) = blocking::run(move || launch.spawn().map(|child| (Group(child.id()), child))).await?;
+    let status = child.wait().await?;
+    if status.success() {
+        return tail(&stdout, STDOUT_MAX);
+    }
+    Err(io::Error::other(match String::from_utf8_lossy(&tail(&stderr, STDERR_MAX as u64)?).trim() {
+        "" => format!("the process {}", describe_status(status)),
+        message => message.to_owned(),
+    }))
+}
+
+/// The main function of a worker: handles the JSON request on stdin, and reports an error the way [`run`] expects it.
+pub fn serve<R: DeserializeOwned>(handle: impl FnOnce(R) -> io::Result<()>) -> ExitCode {
+    // If a download exhausts memory, the kernel should kill this process and no task.
+    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    umask(Mode::from_bits_truncate(0o022));
+    let request = serde_json::from_reader(io::stdin().lock());
+    let Err(error) = request.map_err(crate::context("this command is internal to the agent")).and_then(handle) else {
+        return ExitCode::SUCCESS;
+    };
+    let message = error.to_string().replace(char::is_control, " ");
+    let _ = io::stderr().write_all(&message.as_bytes()[..message.len().min(STDERR_MAX)]);
+    ExitCode::FAILURE
+}
+
+/// Passes a file to a process, and returns the path under which that process can open it.
+pub fn share(launch: &mut Launch, file: File) -> PathBuf {
+    format!("/proc/self/fd/{}", launch.inherit(file.into())).into()
+}
+
+fn memory_file(content: &[u8]) -> io::Result<File> {
+    let file = File::from(memfd_create(c"mesos", MFdFlags::MFD_CLOEXEC)?);
+    file.write_all_at(content, 0)?;
+    Ok(file)
+}
+
+fn tail(file: &File, limit: u64) -> io::Result<Vec<u8>> {
+    let size = file.metadata()?.len();
+    let mut bytes = vec![0; size.min(limit) as usize];
+    file.read_exact_at(&mut bytes, size.saturating_sub(limit))?;
+    Ok(bytes)
+}
