@@ -9,10 +9,14 @@
 #![allow(clippy::disallowed_methods)] // the real program runs on the real clock, in real processes
 
 pub mod binary;
+pub mod docker;
 pub mod http;
+pub mod image;
+pub mod mock_server;
 pub mod ports;
 pub mod processes;
 pub mod program;
+pub mod registry;
 pub mod room;
 pub mod skip;
 pub mod source;

@@ -17,7 +17,7 @@ pub fn skip(reason: &str) {
 }
 
 /// The harness names the thread after the test; if it runs a single one on its main thread, the name is an argument.
-fn running_test() -> String {
+pub(crate) fn running_test() -> String {
     let thread = thread::current();
     match thread.name() {
         Some(name) if name != "main" => name.to_owned(),
@@ -32,4 +32,16 @@ pub fn needs_root() -> bool {
         skip("needs root, to start tasks as another user");
     }
     root
+}
+
+/// Distribution packages come first.
+pub(crate) const SYSTEM_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin";
+
+/// Finds an installed program, or notes the test as skipped.
+pub fn needs_program(name: &str) -> Option<std::path::PathBuf> {
+    let found = std::env::split_paths(SYSTEM_PATH).map(|directory| directory.join(name)).find(|path| path.exists());
+    if found.is_none() {
+        skip(&format!("needs the program {name}"));
+    }
+    found
 }

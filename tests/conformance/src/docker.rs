@@ -1,0 +1,150 @@
+//! A private Docker engine. It always runs in a network namespace without a route out, so it can reach no public registry
+//! and changes no interface or firewall rule of the machine.
+//!
+//! ```no_run
+//! # use mesos_conformance::{Room, binary, docker, image::Image};
+//! if !docker::isolate() { return }
+//! let room = Room::new(binary::with_commands(&["agent"]).unwrap());
+//! let (Some(engine), Some(image)) = (docker::Engine::with_bridge(&room), Image::busybox()) else { return };
+//! engine.load("busybox", &image);
+//! let flags = engine.agent_flags();
+//! ```
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use nix::sys::signal::Signal;
+
+use crate::{Program, Room, image::Image, skip};
+
+/// Set in the copy of a test that [`isolate`] starts.
+const ISOLATED: &str = "CONFORMANCE_ISOLATED";
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Runs the current test again, in new network and mount namespaces that have only loopback. Returns true in that copy. In
+/// the original, it returns false once the copy has passed or if the test is skipped.
+pub fn isolate() -> bool {
+    if std::env::var_os(ISOLATED).is_some() {
+        return true;
+    }
+    let Some(ip) = skip::needs_program("ip").filter(|_| has_namespaces()) else { return false };
+    let mut copy = Command::new("unshare");
+    copy.args(["--net", "--mount", "sh", "-c", r#""$0" link set lo up && exec "$@""#]).arg(ip);
+    copy.arg(std::env::current_exe().unwrap()).args([&skip::running_test(), "--exact", "--include-ignored"]);
+    let output = copy.env(ISOLATED, "1").output().unwrap();
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}{stderr}");
+    for line in stdout.lines().filter(|line| line.contains("SKIPPED")) {
+        let _ = std::io::Write::write_all(&mut std::io::stdout(), format!("{line}\n").as_bytes());
+    }
+    false
+}
+
+fn has_namespaces() -> bool {
+    let works = Command::new("unshare").args(["--net", "--mount", "true"]).output().is_ok_and(|run| run.status.success());
+    if !works {
+        skip::skip("needs root, to create network and mount namespaces");
+    }
+    works
+}
+
+/// A running `dockerd`. Drop it before its room. Its host network is the test's only after [`isolate`].
+pub struct Engine {
+    daemon: Program,
+    client: PathBuf,
+    directory: PathBuf,
+}
+
+impl Engine {
+    /// Starts an engine with the networks `host` and `none`, or skips the test.
+    pub fn start(room: &Room) -> Option<Engine> {
+        Engine::in_directory(&room.path("docker"), false)
+    }
+
+    /// Like [`start`](Self::start), with bridge networks and port mappings. Docker's proxy serves them, without iptables.
+    pub fn with_bridge(room: &Room) -> Option<Engine> {
+        Engine::in_directory(&room.path("docker"), true)
+    }
+
+    /// Starts an engine that keeps its socket and data in `directory`.
+    pub fn in_directory(directory: &Path, bridge: bool) -> Option<Engine> {
+        let (daemon, client) = (skip::needs_program("dockerd")?, skip::needs_program("docker")?);
+        has_namespaces().then_some(())?;
+        fs::create_dir_all(directory).unwrap();
+        // Fresh /run and /etc/docker keep it apart from any engine and containerd of the machine.
+        let script = r#"for d in /run /etc/docker; do [ ! -d $d ] || mount -t tmpfs none $d || exit; done; exec "$0" "$@""#;
+        let mut command = Command::new("unshare");
+        command.args(std::env::var_os(ISOLATED).is_none().then_some("--net")).args(["--mount", "sh", "-c", script]);
+        command.arg(daemon).args(["--iptables=false", "--ip-masq=false", "--group=0", "--shutdown-timeout=1"]);
+        command.args((!bridge).then_some("--bridge=none")).arg("--data-root").arg(directory.join("data"));
+        command.arg(format!("--host=unix://{}/socket", directory.display()));
+        command.env_clear().env("PATH", skip::SYSTEM_PATH).current_dir(directory);
+        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut daemon = Program::new(child, "dockerd".into());
+        daemon.wait_for("API listen on", TIMEOUT);
+        Some(Engine { daemon, client, directory: directory.into() })
+    }
+
+    /// The flags with which an agent uses this engine.
+    pub fn agent_flags(&self) -> [String; 3] {
+        [
+            "--containerizers=docker,mesos".into(),
+            format!("--docker={}", self.client.display()),
+            format!("--docker_socket={}/socket", self.directory.display()),
+        ]
+    }
+
+    /// The `docker` client for this engine.
+    pub fn command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new(&self.client);
+        command.env_clear().env("HOME", &self.directory).stdin(Stdio::null());
+        command.arg(format!("--host=unix://{}/socket", self.directory.display())).args(words);
+        command
+    }
+
+    /// Runs the client, which must succeed, and returns its trimmed output.
+    pub fn docker(&self, words: &[&str]) -> String {
+        let output = self.command(words).output().unwrap();
+        assert!(output.status.success(), "docker {words:?}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
+    }
+
+    /// Adds an image.
+    pub fn load(&self, name: &str, image: &Image) {
+        image.save(&self.directory, name);
+        self.docker(&["load", &format!("--input={}/{name}.tar", self.directory.display())]);
+    }
+
+    /// The names of all containers, including stopped ones.
+    pub fn containers(&self) -> Vec<String> {
+        self.docker(&["ps", "--all", "--format={{.Names}}"]).lines().map(String::from).collect()
+    }
+
+    /// Shuts the engine down, which stops its containers. Another engine can then start on its data.
+    pub fn stop(&mut self) {
+        let deadline = Instant::now() + TIMEOUT;
+        if self.daemon.runs() {
+            self.daemon.signal(Signal::SIGTERM);
+        }
+        while self.daemon.runs() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        if self.daemon.runs()
+            && let Ok(running) = self.command(&["ps", "--quiet"]).output()
+            && !running.stdout.is_empty()
+        {
+            let _ = self.command(&["kill"]).args(String::from_utf8_lossy(&running.stdout).lines()).output();
+        }
+        self.stop();
+    }
+}
