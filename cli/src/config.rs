@@ -3,6 +3,7 @@
 
 mod command_line;
 mod etc;
+mod frameworks;
 mod names;
 pub(crate) mod reference;
 mod unsupported;
@@ -103,8 +104,12 @@ impl Loader<'_> {
             let name = name.into_string().ok()?;
             Some(Entry { name: self.scope.flag_of_variable(&name)?, value: Some(value), source: Source::Variable(name) })
         });
-        let variables: Vec<_> = variables.collect();
-        let mut added = self.apply(&variables)?;
+        // A framework's own variables override those that it shares with the other daemons.
+        let is_own =
+            |entry: &Entry| matches!(&entry.source, Source::Variable(name) if self.scope.own_variable(name).is_some());
+        let (own, variables): (Vec<_>, Vec<_>) = variables.partition(is_own);
+        let mut added = self.apply(&own)?;
+        added.extend(self.apply(&variables)?);
         if self.scope.is_run() && !self.chosen.contains_key("master") {
             self.check_embedded_agent(&variables)?;
         }
@@ -152,6 +157,8 @@ impl Loader<'_> {
     ) -> Result<Option<OsString>, String> {
         let name = target.name();
         let failed = |why: String| format!("--{name} ({source}): {why}");
+        // Marathon and Chronos turn a switch on with an empty variable.
+        let raw = raw.filter(|raw| !(raw.is_empty() && target.is_boolean() && self.scope.framework().is_some()));
         let value = values::resolve(target, negated, raw, self.scope.daemon.is_some()).map_err(failed)?;
         let is_first = self.chosen.insert(name.to_owned(), (value.clone(), source.clone())).is_none();
         let from_file =

@@ -33,6 +33,9 @@ const OWN_FRAMEWORKS: &[&str] = &["/api/v1/scheduler", "/master/api/v1/scheduler
 const ADVICE: &str = "for full access, join the group mesos, send credentials (see --authenticate_http_readwrite), or start the \
                       daemon with --trust_loopback";
 
+/// The APIs of Marathon and Chronos, which refuse these users' writes themselves.
+const FRAMEWORK_APIS: &[&str] = &["/scheduler", "/v1/scheduler", "/v2"];
+
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub(crate) struct LoopbackFlags {
     /// Give every local user full HTTP access on loopback. By default only root, the daemon's user and the group mesos have it.
@@ -41,6 +44,14 @@ pub(crate) struct LoopbackFlags {
 }
 
 impl LoopbackFlags {
+    pub(crate) fn apply_to_framework(self, builder: Builder) -> Builder {
+        if self.trust_loopback {
+            return builder;
+        }
+        let advice = ADVICE.replace("--authenticate_http_readwrite", "--http_credentials");
+        builder.local_users(LocalUsers::new("mesos", advice).allow(VIEWS.iter().chain(FRAMEWORK_APIS).copied()))
+    }
+
     pub(crate) fn apply(self, builder: Builder) -> Builder {
         if self.trust_loopback {
             return builder;

@@ -35,6 +35,7 @@ pub(crate) struct LogFlags {
 #[value(rename_all = "UPPER")]
 enum Severity {
     Info,
+    #[value(alias = "WARN")]
     Warning,
     Error,
 }
@@ -50,6 +51,7 @@ pub(crate) fn start(cli: &Cli) -> Result<(), String> {
     };
     let default = match (flags.logging_level, &cli.command) {
         (Some(Severity::Info), _) | (None, Command::Master(_) | Command::Agent(_)) => "info,actix_server=warn",
+        (None, _) if !program.starts_with("mesos") => "info,actix_server=warn",
         (Some(Severity::Warning), _) | (None, Command::Config(_)) => "warn",
         (Some(Severity::Error), _) => "error",
         // A node that shuts down breaks connections, which is logged but means nothing to the user of a command.

@@ -17,6 +17,7 @@ mod config;
 mod daemons;
 mod embedded;
 mod failure;
+mod framework_daemon;
 mod http_flags;
 mod local_users;
 mod logging;
@@ -24,6 +25,7 @@ mod memory;
 mod node_flags;
 mod output;
 mod remote;
+mod rest;
 mod run;
 mod signals;
 mod spelling;
@@ -75,6 +77,8 @@ fn daemon(name: &str) -> Option<&'static str> {
         "mesos-master" => Some("master"),
         "mesos-agent" | "mesos-slave" => Some("agent"),
         "mesos-local" => Some("local"),
+        "marathon" => Some("marathon"),
+        "chronos" => Some("chronos"),
         _ => None,
     }
 }

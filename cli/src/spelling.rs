@@ -7,15 +7,19 @@ use clap::{Arg, ArgAction, Command, builder::BoolishValueParser};
 /// Flags that are no settings.
 const NO_SETTINGS: [&str; 2] = ["help", "version"];
 
+/// Subcommands whose variables start with their own name, as in `MARATHON_HTTP_PORT`.
+pub(crate) const FRAMEWORKS: [&str; 2] = ["marathon", "chronos"];
+
 /// A command, and those below it, with these spellings of its flags.
 pub(crate) fn as_in_mesos(command: Command) -> Command {
-    command.mut_args(|flag| with_variable(with_booleans(flag)).hide_env_values(true)).mut_subcommands(as_in_mesos)
+    let prefix = FRAMEWORKS.into_iter().find(|name| *name == command.get_name()).unwrap_or("mesos").to_uppercase();
+    command.mut_args(|flag| with_variable(with_booleans(flag), &prefix).hide_env_values(true)).mut_subcommands(as_in_mesos)
 }
 
-fn with_variable(flag: Arg) -> Arg {
+fn with_variable(flag: Arg, prefix: &str) -> Arg {
     match flag.get_long() {
         Some(name) if flag.get_env().is_none() && !NO_SETTINGS.contains(&name) => {
-            let variable = variable(name);
+            let variable = variable(name).replacen("MESOS", prefix, 1);
             flag.env(variable)
         }
         _ => flag,
@@ -83,7 +87,9 @@ mod tests {
             {
                 let (name, of) = (flag.get_id(), command.get_name());
                 let variable = flag.get_env().and_then(|name| name.to_str()).unwrap_or_default();
-                assert!(variable.starts_with("MESOS_"), "--{name} of {of} has no variable");
+                let is_own = FRAMEWORKS.contains(&of)
+                    && [of.to_uppercase().as_str(), "MESOSPHERE"].iter().any(|own| variable.starts_with(own));
+                assert!(is_own || variable.starts_with("MESOS_"), "--{name} of {of} has no variable");
                 assert!(flag.get_help().is_some_and(|help| help.to_string().len() > 10), "--{name} of {of} has no help");
                 let default = flag.get_default_values().first().and_then(|value| value.to_str()).unwrap_or_default();
                 let takes_time = ["ns", "us", "ms", "secs", "mins", "hrs"]

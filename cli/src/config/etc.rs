@@ -26,9 +26,10 @@ const SHORT_NAMES: [(&str, &str); 8] = [
 
 /// The entries of all files, in layers of falling precedence.
 pub(super) fn layers(root: &Path, scope: &Scope<'_>) -> Result<Vec<Vec<Entry>>, String> {
-    let (programs, zk_flag): (&[&str], _) = match scope.daemon {
+    let (programs, zk_flag): (&[&str], _) = match &scope.daemon {
         Some(Daemon::Master) => (&["mesos-master"], "zk"),
         Some(Daemon::Agent) => (&["mesos-slave", "mesos-agent"], "master"),
+        Some(Daemon::Framework(name)) => (std::slice::from_ref(name), "master"),
         Some(Daemon::Local) | None => return Ok(Vec::new()),
     };
     if root != Path::new(ROOT) && !root.is_dir() {
@@ -44,15 +45,13 @@ pub(super) fn layers(root: &Path, scope: &Scope<'_>) -> Result<Vec<Vec<Entry>>, 
         }]);
     }
     let mut variables = BTreeMap::new();
-    for program in ["mesos"].iter().chain(programs) {
+    for program in ["mesos"].iter().filter(|_| scope.framework().is_none()).chain(programs) {
         layers.push(script(&root.join("default").join(program), &mut variables, scope)?);
     }
     for program in programs {
+        let directory = if scope.framework().is_some() { root.join(program).join("conf") } else { root.join(program) };
         layers.push(
-            list(&root.join(program))?
-                .into_iter()
-                .map(|(name, path)| flag_file(&name, path, scope))
-                .collect::<Result<_, _>>()?,
+            list(&directory)?.into_iter().map(|(name, path)| flag_file(&name, path, scope)).collect::<Result<_, _>>()?,
         );
     }
     layers.reverse();

@@ -26,6 +26,8 @@ pub(super) enum Daemon {
     Agent,
     /// `mesos local`, which is both.
     Local,
+    /// Marathon or Chronos.
+    Framework(&'static str),
 }
 
 /// What a name refers to.
@@ -70,9 +72,18 @@ impl<'a> Scope<'a> {
             "master" => Some(Daemon::Master),
             "agent" => Some(Daemon::Agent),
             "local" => Some(Daemon::Local),
-            _ => None,
+            name => crate::spelling::FRAMEWORKS.into_iter().find(|known| *known == name).map(Daemon::Framework),
         };
         true
+    }
+
+    pub(super) fn framework(&self) -> Option<&'static str> {
+        if let Some(Daemon::Framework(name)) = self.daemon { Some(name) } else { None }
+    }
+
+    /// The flag name in a variable such as `MARATHON_HTTP_PORT`.
+    pub(super) fn own_variable(&self, variable: &str) -> Option<String> {
+        Some(variable.strip_prefix(&self.framework()?.to_uppercase())?.strip_prefix('_')?.to_lowercase())
     }
 
     pub(super) fn is_run(&self) -> bool {
@@ -91,7 +102,8 @@ impl<'a> Scope<'a> {
             defined.or_else(|| unsupported::find(self.daemon?, &name).map(|(name, group)| Target::Unsupported(name, group)))
         };
         exact(name).map(|target| (target, false)).or_else(|| {
-            let target = exact(name.strip_prefix("no")?.strip_prefix(['-', '_'])?)?;
+            let negated = name.strip_prefix("no").or_else(|| self.framework().and(name.strip_prefix("disable")))?;
+            let target = exact(negated.strip_prefix(['-', '_'])?)?;
             (target.is_boolean() || matches!(target, Target::Unsupported(..))).then_some((target, true))
         })
     }
@@ -103,6 +115,11 @@ impl<'a> Scope<'a> {
         }
         if variable == "LIBPROCESS_SSL_ENABLED" {
             return Some(variable.to_lowercase());
+        }
+        if self.framework().is_some() {
+            // Tasks get `MARATHON_APP_*`, `CHRONOS_JOB_*` and `CHRONOS_RESOURCE_*`, and a framework may run as a task.
+            let is_for_tasks = |name: &str| ["app_", "job_", "resource_"].iter().any(|prefix| name.starts_with(prefix));
+            return self.own_variable(variable).filter(|name| self.find(name).is_some() || !is_for_tasks(name));
         }
         let name = variable.strip_prefix("MESOS_")?.to_lowercase();
         // A flag that declares an unusual variable does not read the usual one.

@@ -49,7 +49,9 @@ impl Group {
 
 pub(super) fn groups(daemon: Daemon) -> impl Iterator<Item = &'static Group> {
     let master = MASTER.iter().filter(move |_| daemon != Daemon::Agent);
-    BOTH.iter().chain(master).chain(AGENT.iter().filter(move |_| daemon != Daemon::Master))
+    let mesos = BOTH.iter().chain(master).chain(AGENT.iter().filter(move |_| daemon != Daemon::Master));
+    let is_framework = matches!(daemon, Daemon::Framework(_));
+    mesos.filter(move |_| !is_framework).chain(super::frameworks::UNSUPPORTED.iter().filter(move |_| is_framework))
 }
 
 pub(super) fn find(daemon: Daemon, name: &str) -> Option<(&'static str, &'static Group)> {
@@ -57,7 +59,7 @@ pub(super) fn find(daemon: Daemon, name: &str) -> Option<(&'static str, &'static
     groups(daemon).find_map(|group| Some((group.names.split(' ').find(matches)?, group)))
 }
 
-const fn group(policy: Policy, reason: &'static str, names: &'static str) -> Group {
+pub(super) const fn group(policy: Policy, reason: &'static str, names: &'static str) -> Group {
     Group { policy, reason, names }
 }
 

@@ -109,7 +109,8 @@ fn normalize(text: &str) -> String {
 pub(super) fn redact(name: &str, value: String) -> String {
     let is_secret = match name {
         "executor_environment_variables" => true,
-        "http_credentials" => value.starts_with('{'),
+        "http_notification_credentials" | "http_notification_url" | "mail_password" | "mattermost_url" | "slack_url" => true,
+        "http_credentials" => value.starts_with('{') || value.contains(':'),
         _ => value.contains("://") && value.contains('@'),
     };
     if is_secret { "(hidden)".to_owned() } else { value }

@@ -53,6 +53,7 @@ pub(crate) enum Handled {
 pub(crate) struct Work {
     pub(crate) calls: VecDeque<Call>,
     pub(crate) handled: Vec<Handled>,
+    pub(crate) abandoned: Vec<Handled>,
 }
 
 /// A desk between one framework life and its driver.
@@ -80,6 +81,10 @@ impl Desk {
 
     pub(crate) fn handled(&self, handled: Handled) {
         self.put(|work| work.handled.push(handled));
+    }
+
+    pub(crate) fn abandoned(&self, status: Handled) {
+        self.put(|work| work.abandoned.push(status));
     }
 
     pub(crate) fn take(&self) -> Work {

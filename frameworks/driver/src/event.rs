@@ -72,12 +72,66 @@ pub enum Event {
 /// receives it again. Keeping the value delays the acknowledgement, and so the task's next update.
 pub struct Update {
     status: Box<TaskStatus>,
-    _receipt: Option<Receipt>,
+    receipt: Option<Receipt>,
 }
 
 impl Update {
     pub(crate) fn new(status: Box<TaskStatus>, receipt: Option<Receipt>) -> Update {
-        Update { status, _receipt: receipt }
+        Update { status, receipt }
+    }
+
+    /// Switches to explicit acknowledgement, so that another actor can commit the update first.
+    pub fn defer(mut self) -> DeferredUpdate {
+        let receipt = self.receipt.take();
+        DeferredUpdate { update: self, receipt }
+    }
+}
+
+impl Drop for Update {
+    fn drop(&mut self) {
+        if let Some(Receipt { status, framework, desk }) = self.receipt.take() {
+            after_success(framework, move || desk.handled(status));
+        }
+    }
+}
+
+/// A status update that any actor can acknowledge. Dereferences to [`TaskStatus`].
+///
+/// If it is dropped unacknowledged, as when its actor fails, the framework receives it again.
+#[must_use = "acknowledge it once its effect is committed"]
+pub struct DeferredUpdate {
+    update: Update,
+    receipt: Option<Receipt>,
+}
+
+impl DeferredUpdate {
+    /// Acknowledges the update, which releases the task's next one.
+    pub fn acknowledge(mut self) {
+        if let Some(receipt) = self.receipt.take() {
+            receipt.desk.handled(receipt.status);
+        }
+    }
+}
+
+impl Drop for DeferredUpdate {
+    fn drop(&mut self) {
+        if let Some(receipt) = self.receipt.take() {
+            receipt.desk.abandoned(receipt.status);
+        }
+    }
+}
+
+impl Deref for DeferredUpdate {
+    type Target = TaskStatus;
+
+    fn deref(&self) -> &TaskStatus {
+        &self.update
+    }
+}
+
+impl fmt::Debug for DeferredUpdate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.update, f)
     }
 }
 
@@ -99,16 +153,9 @@ impl fmt::Debug for Update {
     }
 }
 
-/// Tells the driver that an update was handled, when the handler of the framework's life that drops it has succeeded.
+/// What is needed to tell the driver that an update was handled.
 pub(crate) struct Receipt {
     pub(crate) status: Handled,
     pub(crate) framework: Life,
     pub(crate) desk: Arc<Desk>,
-}
-
-impl Drop for Receipt {
-    fn drop(&mut self) {
-        let (status, desk) = (self.status.clone(), self.desk.clone());
-        after_success(self.framework, move || desk.handled(status));
-    }
 }

@@ -8,26 +8,32 @@
 //! - repeats a kill until the task ends;
 //! - rejects deposed masters and masters of another cluster.
 //!
-//! [`state`] keeps a framework's own data in the masters' replicated log.
+//! [`state`] keeps a framework's own data in the masters' replicated log, [`leader`] runs standbys behind one HTTP API,
+//! [`placement`] matches tasks to offers, and [`json`] reads users' definitions.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/hello.rs")]
 //! ```
 
+mod backoff;
 mod cluster;
 mod desk;
 mod driver;
 mod event;
 mod flags;
+pub mod json;
+pub mod leader;
 pub mod logging;
+pub mod placement;
 mod program;
 mod scheduler;
 mod session;
 pub mod state;
 
+pub use backoff::Backoff;
 pub use cluster::join;
 pub use driver::Driver;
-pub use event::{Event, Update};
+pub use event::{DeferredUpdate, Event, Update};
 #[doc(hidden)]
 pub use flags::Planted;
 pub use flags::{Flags, masters, same_dashes};

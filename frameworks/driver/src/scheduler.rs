@@ -364,6 +364,12 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
                 Handled::End(task_id) => self.session.on_end_handled(task_id),
             }
         }
+        for abandoned in work.abandoned {
+            match abandoned {
+                Handled::Update(uuid) => self.session.on_not_shown(uuid),
+                Handled::End(task_id) => self.session.on_end_abandoned(task_id),
+            }
+        }
         work.calls.into_iter().for_each(|call| self.session.on_call(call));
     }
 

@@ -422,6 +422,13 @@ impl Session {
         }
     }
 
+    /// The framework dropped a terminal status without a uuid. The master is asked for it again.
+    pub(crate) fn on_end_abandoned(&mut self, task_id: TaskId) {
+        self.unhandled_ends.remove(&task_id);
+        self.over.remove(&task_id);
+        self.expect_answer(task_id, None);
+    }
+
     /// An update did not reach the framework: it counts as never shown, and comes again.
     pub(crate) fn on_not_shown(&mut self, uuid: UpdateUuid) {
         let Some((task_id, agent_id)) = self.shown.remove(&uuid) else { return };

@@ -20,6 +20,7 @@ pub use mesos_protocol::messages::state::{Entry, StateError, Write};
 
 use crate::cluster;
 use client::Client;
+pub(crate) use client::until;
 pub use lease::Lease;
 use sequence::Sequencer;
 

@@ -1,0 +1,43 @@
+//! Flags of the original Marathon and Chronos that are not implemented. A flag that a daemon defines takes precedence.
+
+use super::unsupported::{
+    Group,
+    Policy::{Ignored, Off, Refused},
+    group,
+};
+
+const TLS: &str = "HTTP is served without TLS; terminate TLS in a reverse proxy";
+const KEY: &str = "frameworks authenticate with the cluster key";
+
+pub(super) const UNSUPPORTED: &[Group] = &[
+    group(Refused, TLS, "ssl_keystore_path ssl_keystore_password"),
+    group(Off, TLS, "disable_http libprocess_ssl_enabled"),
+    group(Ignored, TLS, "https_address https_port"),
+    group(Ignored, KEY, "mesos_authentication mesos_authentication_secret mesos_authentication_secret_file"),
+    group(Refused, "plugins cannot be loaded", "plugin_conf plugin_dir"),
+    group(Refused, "there is no artifact store; serve the files over HTTP", "artifact_store"),
+    group(Ignored, "cross-site requests are refused", "access_control_allow_origin"),
+    group(
+        Ignored,
+        "state and leadership are kept by the Mesos masters",
+        "backup_location cassandra_* ha leader_max_idle_time leader_proxy_* on_elected_prepare_timeout store_cache zk_*",
+    ),
+    group(
+        Ignored,
+        "metrics and errors are not pushed; scrape /metrics",
+        "graphite_* metrics metrics_* raven_dsn reporter_*",
+    ),
+    group(
+        Ignored,
+        "the driver reconciles tasks, repeats kills and watches the master",
+        "kill_chunk_size kill_retry_timeout mesos_heartbeat_* reconciliation_*",
+    ),
+    group(
+        Ignored,
+        "scheduling is driven by events and needs no tuning",
+        "launch_token* min_revive_offers_interval offer_matching_timeout revive_offers_* scale_apps_* schedule_horizon \
+         suppress_offers task_lost_expunge_*",
+    ),
+    group(Ignored, "only the epsilon in a job's definition limits lateness", "task_epsilon"),
+    group(Ignored, "the HTTP server sets its own limits and compression", "http_compression http_max_concurrent_requests"),
+];

@@ -1,0 +1,91 @@
+//! Runs a framework as a daemon: `mesos marathon` and `mesos chronos`.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use clap::Args;
+use libprocess::{Exit, Node, Pid, Role, http::Basic, os::blocking};
+use mesos_detector::local_ip_towards;
+
+use crate::{
+    args::ShownFlags, config::ConfigFlags, daemons::announce, embedded::PATIENCE, failure::Failure,
+    local_users::LoopbackFlags, logging::LogFlags, node_flags::KeyFlags, remote::node_at, signals,
+};
+
+/// Flags of a framework daemon's node.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct DaemonFlags {
+    /// The Mesos masters, separated by commas, or any one of them [default port: 5050].
+    #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT", default_value = "127.0.0.1:5050")]
+    master: String,
+    /// IP address to listen on [default: the local address that routes to the master].
+    #[arg(long = "http_address", alias = "ip", value_name = "IP")]
+    http_address: Option<IpAddr>,
+    /// Port for HTTP (TCP) and QUIC (UDP); 0 picks a free port [default: 8080 for Marathon, 4400 for Chronos].
+    #[arg(long = "http_port", value_name = "PORT")]
+    http_port: Option<u16>,
+    /// Require HTTP basic authentication, except for /ping. Use file://PATH to keep the password off the command line.
+    #[arg(long = "http_credentials", env = "MESOSPHERE_HTTP_CREDENTIALS", value_name = "USER:PASSWORD")]
+    http_credentials: Option<String>,
+    /// Realm of HTTP basic authentication.
+    #[arg(long = "http_realm", value_name = "NAME", default_value = "Mesosphere")]
+    http_realm: String,
+    #[command(flatten)]
+    key: KeyFlags,
+    #[command(flatten)]
+    loopback: LoopbackFlags,
+    #[command(flatten)]
+    pub(crate) log: LogFlags,
+    #[command(flatten)]
+    config: ConfigFlags,
+}
+
+impl DaemonFlags {
+    /// Starts a node, and runs a framework on it until a signal arrives or the actor that `start` returns exits.
+    ///
+    /// `start` gets the node and the master list, and calls `mesos_driver::join` itself.
+    pub(crate) fn run(
+        &self,
+        name: &str,
+        default_port: u16,
+        shown: ShownFlags,
+        as_json: bool,
+        start: impl AsyncFnOnce(&Node, &str) -> Result<Pid, Exit>,
+    ) -> Result<(), Failure> {
+        signals::hold_back()?;
+        let node = blocking::wait(self.start_node(default_port, shown))?;
+        let top = blocking::wait(start(&node, &self.master))?;
+        announce(as_json, name, &node)?;
+        run_until_stopped(name, &node, &top)
+    }
+
+    async fn start_node(&self, default_port: u16, shown: ShownFlags) -> Result<Node, Failure> {
+        let master = node_at(&self.master)?;
+        let routed = if master.ip().is_loopback() && master.is_ipv4() {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            local_ip_towards(master)
+        };
+        let bind = SocketAddr::new(self.http_address.unwrap_or(routed), self.http_port.unwrap_or(default_port));
+        let mut builder = self.loopback.apply_to_framework(self.key.builder(bind, Role::Framework)).flags(shown);
+        if let Some(credentials) = &self.http_credentials {
+            let (user, password) = credentials
+                .split_once(':')
+                .filter(|(user, password)| !user.is_empty() && !password.is_empty())
+                .ok_or_else(|| Failure::new("--http_credentials must have the form user:password"))?;
+            let (realm, basic) = (self.http_realm.clone(), Basic::new(&self.http_realm, [(user.into(), password.into())]));
+            builder = builder.realms(&realm, &realm).prepare(move |node| {
+                node.set_authenticator(&realm, basic);
+                Ok(())
+            });
+        }
+        builder.start().await.map_err(|error| Failure::new(error.to_string().replace("--port", "--http_port")))
+    }
+}
+
+/// Waits for a signal, or for `top` to exit, and shuts the node down. The signals must be held back already.
+pub(crate) fn run_until_stopped(name: &str, node: &Node, top: &Pid) -> Result<(), Failure> {
+    match blocking::wait(node.run_until_told(PATIENCE, async { Err(node.ended(top).await) })) {
+        Ok(()) | Err(Exit::Normal | Exit::Shutdown) => Ok(()),
+        Err(why) => Err(Failure::new(format!("{name} gave up: {}", Failure::from(why).why))),
+    }
+}

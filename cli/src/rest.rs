@@ -1,0 +1,135 @@
+//! A client for the REST API of Marathon or Chronos. It calls over QUIC with the cluster key, so it needs no password.
+
+use std::{fs::File, io::Read, net::SocketAddr, path::Path, time::Duration};
+
+use libprocess::{
+    AskError, Node,
+    http::{Request, Response},
+    os::blocking,
+    time::{millis, secs},
+};
+use serde_json::Value;
+
+use crate::{
+    commands::{list, text},
+    failure::Failure,
+    node_flags::KeyFlags,
+    remote::{ANSWER_MAX, node_at},
+};
+
+const TIMEOUT: Duration = secs(35);
+/// The servers' limit for a request body.
+const MAX_FILE_BYTES: u64 = 4 << 20;
+
+/// A connection to any instance of a framework.
+pub(crate) struct Rest {
+    pub(crate) node: Node,
+    /// The name of the daemon, and of the flag that locates it.
+    name: &'static str,
+    instances: Vec<SocketAddr>,
+    key: KeyFlags,
+}
+
+impl Rest {
+    /// Runs `act` with a client. `instances` is a comma-separated list of `[http://]host[:port]`.
+    pub(crate) fn with<T>(
+        name: &'static str,
+        instances: &str,
+        default_port: u16,
+        key: &KeyFlags,
+        act: impl AsyncFnOnce(&Rest) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let instances = resolve(name, instances, default_port)?;
+        blocking::wait(async {
+            let rest = Rest { node: key.operator(instances[0]).await?, name, instances, key: key.clone() };
+            let done = act(&rest).await;
+            rest.node.shut_down(secs(1)).await;
+            done
+        })
+    }
+
+    /// A `GET` of a percent-encoded path and query.
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, Failure> {
+        self.call("GET", path, None).await
+    }
+
+    /// Returns the JSON of a successful response, or null if it has none. Other responses become the server's message.
+    pub(crate) async fn call(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
+        let request = body.map_or_else(|| Request::get(path), |body| Request::post(path, body));
+        let response = self.send(Request { method: method.to_owned(), ..request }).await?;
+        let body = serde_json::from_slice(&response.body).unwrap_or(Value::Null);
+        if response.is_success() {
+            return Ok(body);
+        }
+        let mut why = body["message"].as_str().unwrap_or(String::from_utf8_lossy(&response.body).trim()).to_owned();
+        for detail in list(&body, "details") {
+            let errors: Vec<_> = list(detail, "errors").filter_map(Value::as_str).collect();
+            why += &format!("\n  {}: {}", text(detail, "path"), errors.join("; "));
+        }
+        Err(Failure::new(why))
+    }
+
+    /// Returns the response whatever its status. A `GET` is retried during a leader change.
+    pub(crate) async fn send(&self, request: Request) -> Result<Response, Failure> {
+        let deadline = self.node.clock().now() + TIMEOUT;
+        loop {
+            let at = self.live_instance().await?;
+            let response = self.node.fetch(at, request.clone(), TIMEOUT).await;
+            let is_final = response.as_ref().is_ok_and(|response| response.status != 503);
+            if is_final || request.method != "GET" || self.node.clock().now() > deadline {
+                return response.map_err(|error| self.unreachable(at, error));
+            }
+            self.node.sleep(millis(250)).await;
+        }
+    }
+
+    async fn live_instance(&self) -> Result<SocketAddr, Failure> {
+        let ping = |&at: &SocketAddr| {
+            Box::pin(async move {
+                match self.node.fetch(at, Request::get("/health"), ANSWER_MAX).await {
+                    Ok(_) => Ok(at),
+                    Err(error) => Err(self.unreachable(at, error)),
+                }
+            })
+        };
+        Ok(futures_util::future::select_ok(self.instances.iter().map(ping)).await?.0)
+    }
+
+    fn unreachable(&self, at: SocketAddr, error: AskError) -> Failure {
+        let name = self.name;
+        Failure::new(match error {
+            AskError::Refused => format!("{name} at {at} refused the connection: {}", self.key.advice()),
+            _ => format!("nothing answers at {at}: {error}; check --{name} and that `mesos {name}` is running"),
+        })
+    }
+}
+
+/// Resolves the value of the flag `name` to at least one address.
+pub(crate) fn resolve(name: &str, instances: &str, default_port: u16) -> Result<Vec<SocketAddr>, Failure> {
+    let one = |instance: &str| {
+        let host = instance.trim().trim_start_matches("http://").trim_end_matches('/');
+        let has_port = host.contains(':') && !host.ends_with(']');
+        node_at(&if has_port { host.to_owned() } else { format!("{host}:{default_port}") }).ok()
+    };
+    let found: Vec<_> = instances.split(',').filter_map(one).collect();
+    if found.is_empty() {
+        return Err(Failure::new(format!("--{name}: cannot resolve {instances:?}; write HOST:PORT or http://HOST:PORT")));
+    }
+    Ok(found)
+}
+
+/// Reads a JSON definition from a file, or from stdin for `-`.
+pub(crate) fn read_definition(file: &Path) -> Result<Value, Failure> {
+    let failed = |why: String| Failure::new(format!("{}: {why}", file.display()));
+    let source: Box<dyn Read> = match file.to_str() {
+        Some("-") => Box::new(std::io::stdin()),
+        _ => Box::new(File::open(file).map_err(|error| failed(error.to_string()))?),
+    };
+    let mut bytes = Vec::new();
+    if source.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(|error| failed(error.to_string()))? as u64
+        > MAX_FILE_BYTES
+    {
+        return Err(failed("the file is larger than 4 MiB".into()));
+    }
+    mesos_driver::json::parse(&bytes).map_err(|error| failed(error.to_string()))
+}

@@ -1,0 +1,216 @@
+//! The actor that competes for the lease, supervises the leading actor and routes requests to it.
+
+use std::{collections::VecDeque, net::SocketAddr, time::Duration};
+
+use libprocess::{
+    Actor, Context, Exit, ExitNotice, Inspection, Key, Pid, SpawnError,
+    http::Access,
+    time::{millis, secs},
+};
+use serde_json::json;
+
+use super::{Election, HttpCall, Leadership, proxy};
+use crate::{
+    Backoff, cluster,
+    state::{Error, Lease, StateError, Store, until},
+};
+
+const CAMPAIGN: Key = Key("campaign");
+const CAMPAIGN_INTERVAL: Duration = millis(250);
+/// Gives the other nodes time to take the lease.
+const ABDICATION_PAUSE: Duration = secs(2);
+const MAX_FAILURES: u32 = 8;
+const MAX_WAITING: usize = 256;
+const MAX_WAIT: Duration = secs(15);
+
+#[derive(Debug)]
+pub(super) enum Message {
+    Campaign,
+    Outcome(Result<Lease, Error>),
+    LeaseLost { token: u64 },
+    Request(HttpCall),
+    Forwarded(HttpCall),
+    Ping(HttpCall),
+    ExpireWaiting,
+}
+
+enum State<M: 'static> {
+    NoLeader,
+    Following(SocketAddr),
+    Leading { lease: Lease, actor: Pid<M> },
+}
+
+pub(super) struct Candidate<A: Actor, C> {
+    election: Election,
+    store: Store,
+    config: C,
+    state: State<A::Message>,
+    restarts: Backoff,
+    /// Requests that wait for a leader, with their deadlines.
+    waiting: VecDeque<(Duration, HttpCall)>,
+}
+
+impl<A, C> Actor for Candidate<A, C>
+where
+    A: Actor<Args = (C, Leadership)>,
+    A::Message: From<HttpCall>,
+    C: Clone + Send + 'static,
+{
+    type Args = (Election, Store, C);
+    type Message = Message;
+
+    async fn start((election, store, config): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        let mut route = |path: &str, access, help, wrap: fn(HttpCall) -> Message| {
+            ctx.route(path, access, help, move |request, reply| wrap(HttpCall { request, reply }));
+        };
+        for (path, help) in &election.routes {
+            route(path, Access::Read, *help, Message::Request);
+        }
+        route("/ping", Access::Open, "Answers pong, on followers too.", Message::Ping);
+        route(proxy::ROUTE, Access::Open, "Takes requests from followers; needs a node certificate.", Message::Forwarded);
+        ctx.after(Duration::ZERO, CAMPAIGN, Message::Campaign);
+        ctx.every(secs(1), Key("expire"), || Message::ExpireWaiting);
+        let restarts = Backoff::new(millis(100), 2.0, secs(5));
+        Ok(Candidate { election, store, config, state: State::NoLeader, restarts, waiting: VecDeque::new() })
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Campaign => {
+                let (store, holder, ttl) = (self.store.clone(), ctx.node().address().to_string(), self.election.ttl);
+                ctx.pipe(async move { store.try_acquire(&holder, ttl).await }, Message::Outcome);
+            }
+            Message::Outcome(Ok(lease)) => self.lead(lease, ctx).await?,
+            Message::Outcome(Err(error)) => self.follow(error, ctx)?,
+            Message::LeaseLost { token } => match &self.state {
+                State::Leading { lease, actor } if lease.token() == token => ctx.node().kill(actor),
+                _ => {}
+            },
+            Message::Request(mut call) => match proxy::authorize(&ctx.node(), &mut call.request).await {
+                Ok(()) => self.enqueue(call, ctx),
+                Err(refusal) => call.reply.send(refusal),
+            },
+            Message::Forwarded(mut call) => match proxy::unwrap(&ctx.node(), &mut call.request) {
+                Ok(()) if matches!(self.state, State::Leading { .. }) => self.enqueue(call, ctx),
+                Ok(()) => call.reply.send(proxy::error(503, "the leader is changing; retry shortly")),
+                Err(refusal) => call.reply.send(refusal),
+            },
+            Message::Ping(call) => call.reply.send(proxy::pong(&call.request)),
+            Message::ExpireWaiting => {
+                while let Some((_, call)) = self.waiting.pop_front_if(|(deadline, _)| *deadline <= ctx.clock().now()) {
+                    call.reply.send(proxy::error(503, "no leader is elected; check that the Mesos masters are reachable"));
+                }
+            }
+        }
+        self.dispatch(ctx);
+        Ok(())
+    }
+
+    async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match &self.state {
+            State::Leading { actor, .. } if actor.life().is_none() || actor.life() == notice.pid.life() => {
+                self.step_down(notice.reason, ctx)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn stop(&mut self, _why: &Exit, ctx: &mut Context<Self>) {
+        if let State::Leading { lease, actor } = std::mem::replace(&mut self.state, State::NoLeader) {
+            let node = ctx.node();
+            node.stop(&actor, secs(1)).await;
+            until(node.sleep(secs(1)), lease.release()).await;
+        }
+    }
+
+    fn inspect(&self) -> Inspection {
+        let state = match &self.state {
+            State::NoLeader => "no leader".to_owned(),
+            State::Following(leader) => format!("following {leader}"),
+            State::Leading { .. } => "leading".to_owned(),
+        };
+        Inspection(json!({ "namespace": self.election.namespace, "state": state, "waiting": self.waiting.len() }))
+    }
+}
+
+impl<A, C> Candidate<A, C>
+where
+    A: Actor<Args = (C, Leadership)>,
+    A::Message: From<HttpCall>,
+    C: Clone + Send + 'static,
+{
+    async fn lead(&mut self, lease: Lease, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let (name, token) = (self.election.name.clone(), lease.token());
+        tracing::info!(framework = %name, token, "elected as the leader");
+        // The stored framework id counts, not the one that this node remembers from an earlier term.
+        if let Some(cluster) = ctx.node().find::<cluster::Message>(cluster::NAME) {
+            cluster.tell(cluster::Message::Left { framework: name.clone().into() })?;
+        }
+        let starting = ctx.spawn::<A>(name.clone(), (self.config.clone(), Leadership { store: lease.store().clone() }));
+        match until(lease.lost(), starting.into_future()).await {
+            Some(Ok(actor)) => {
+                ctx.pipe(lease.lost(), move |()| Message::LeaseLost { token });
+                self.state = State::Leading { lease, actor: actor.pin() };
+                Ok(())
+            }
+            Some(Err(SpawnError::Failed(why))) => self.step_down(why, ctx),
+            Some(Err(error)) => self.step_down(error.into(), ctx),
+            None => {
+                if let Some(actor) = ctx.node().find::<A::Message>(&name) {
+                    ctx.node().kill(&actor);
+                }
+                self.step_down(Exit::Killed, ctx)
+            }
+        }
+    }
+
+    fn follow(&mut self, error: Error, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        self.state = match error {
+            // This node's own address stands for an earlier process, whose lease has yet to expire.
+            Error::Rejected(StateError::LeaseHeld { holder }) => holder
+                .parse()
+                .ok()
+                .filter(|leader| *leader != ctx.node().address())
+                .map_or(State::NoLeader, State::Following),
+            Error::TimedOut(cause) => {
+                tracing::warn!(%cause, "cannot reach the Mesos masters; retrying");
+                State::NoLeader
+            }
+            fatal => return Err(Exit::failed(fatal)),
+        };
+        ctx.after(CAMPAIGN_INTERVAL, CAMPAIGN, Message::Campaign);
+        Ok(())
+    }
+
+    fn step_down(&mut self, why: Exit, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        tracing::warn!(framework = %self.election.name, %why, "no longer the leader");
+        self.state = State::NoLeader;
+        let pause = match why {
+            Exit::Normal => return Err(why),
+            Exit::Shutdown => ABDICATION_PAUSE,
+            Exit::Killed => CAMPAIGN_INTERVAL,
+            _ => self.restarts.fail(ctx.clock().now()),
+        };
+        if self.restarts.failures() >= MAX_FAILURES {
+            return Err(why);
+        }
+        ctx.after(pause, CAMPAIGN, Message::Campaign);
+        Ok(())
+    }
+
+    fn enqueue(&mut self, call: HttpCall, ctx: &Context<Self>) {
+        if self.waiting.len() >= MAX_WAITING {
+            return call.reply.send(proxy::error(503, "too many requests are waiting for a leader; retry later"));
+        }
+        self.waiting.push_back((ctx.clock().now() + MAX_WAIT, call));
+    }
+
+    fn dispatch(&mut self, ctx: &Context<Self>) {
+        let node = ctx.node();
+        match &self.state {
+            State::NoLeader => {}
+            State::Following(leader) => self.waiting.drain(..).for_each(|(_, call)| proxy::forward(&node, *leader, call)),
+            State::Leading { actor, .. } => self.waiting.drain(..).for_each(|(_, call)| proxy::deliver(&node, actor, call)),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Authorises requests at the first node, and carries them to the leader over QUIC.
+
+use std::net::SocketAddr;
+
+use libprocess::{
+    Node, Pid, Reply, Role,
+    http::{Principal, Request, Response},
+    time::secs,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::HttpCall;
+
+pub(super) const ROUTE: &str = "/election/forwarded";
+
+/// Carries the [`Origin`]. HTTP clients cannot send this header name.
+const ORIGIN: &str = ":origin";
+
+/// The fields of a request that forwarding overwrites.
+#[derive(Serialize, Deserialize)]
+struct Origin {
+    path: String,
+    rest: String,
+    asker: Option<String>,
+    role: Option<Role>,
+    principal: Option<String>,
+}
+
+pub(super) fn error(status: u16, message: &str) -> Response {
+    Response { status, ..Response::json(&json!({ "message": message })) }
+}
+
+pub(super) fn pong(request: &Request) -> Response {
+    let wants_json = request.headers.get("accept").is_some_and(|accept| accept.starts_with("application/json"));
+    if wants_json { Response::json(&"pong") } else { Response::text("pong") }
+}
+
+pub(super) async fn authorize(node: &Node, request: &mut Request) -> Result<(), Response> {
+    if matches!(request.method.as_str(), "GET" | "HEAD") {
+        return Ok(());
+    }
+    node.require_write(request).await?;
+    request.restricted_user().map_or(Ok(()), |user| Err(user.refuse(&format!("{} {}", request.method, request.path))))
+}
+
+/// Hands a request to the leading actor on this node.
+pub(super) fn deliver<M: From<HttpCall> + Send + 'static>(node: &Node, actor: &Pid<M>, call: HttpCall) {
+    let (HttpCall { request, reply: caller }, (reply, response)) = (call, Reply::pair());
+    if actor.tell(HttpCall { request, reply }.into()).is_err() {
+        return caller.send(error(503, "the leader is overloaded or restarting; retry shortly"));
+    }
+    node.run_beside(async move {
+        if let Some(response) = caller.while_wanted(response).await {
+            caller.send(response.unwrap_or_else(|_| error(503, "the leader did not finish the request; check its effect")));
+        }
+    });
+}
+
+/// Sends a request to the leader's node, once: a write may not be safe to repeat.
+pub(super) fn forward(node: &Node, leader: SocketAddr, HttpCall { mut request, reply }: HttpCall) {
+    let origin = Origin {
+        path: std::mem::replace(&mut request.path, ROUTE.to_owned()),
+        rest: std::mem::take(&mut request.rest),
+        asker: request.asker.take(),
+        role: request.role,
+        principal: request.principal.take().map(|principal| principal.to_string()),
+    };
+    request.headers.remove("authorization");
+    request.headers.insert(ORIGIN.to_owned(), json!(origin).to_string());
+    let sender = node.clone();
+    node.run_beside(async move {
+        let failed = |cause| error(503, &format!("the leader at {leader} did not respond: {cause}; retry shortly"));
+        if let Some(response) = reply.while_wanted(sender.fetch_stream(leader, request, secs(25))).await {
+            reply.send(response.unwrap_or_else(failed));
+        }
+    });
+}
+
+/// Restores a forwarded request, if it comes from a framework's node.
+pub(super) fn unwrap(node: &Node, request: &mut Request) -> Result<(), Response> {
+    // With --insecure, every node has the role `Anyone`.
+    let is_peer = request.role == Some(node.role());
+    let origin = request.headers.remove(ORIGIN).filter(|_| is_peer).and_then(|text| serde_json::from_str(&text).ok());
+    let Origin { path, rest, asker, role, principal } =
+        origin.ok_or_else(|| error(403, "only followers may forward requests"))?;
+    (request.path, request.rest, request.asker, request.role) = (path, rest, asker, role);
+    request.principal = principal.map(|name| Principal { value: Some(name), ..Principal::default() });
+    Ok(())
+}
