@@ -7,13 +7,15 @@ use libprocess::{Builder, http::LocalUsers};
 const VIEWS: &[&str] = &[
     "/containers",
     "/help",
-    "/master", // a follower's redirect, not the routes below it
+    "/master",        // a follower's redirect, not the routes below it
+    "/master/api/v1", // its handler refuses writes, flags and the log
     "/master/frameworks",
     "/master/masters",
     "/master/offers",
     "/master/redirect",
     "/master/slaves",
     "/master/state",
+    "/master/state-summary",
     "/master/tasks",
     "/metrics",
     "/metrics/snapshot",
@@ -28,7 +30,7 @@ const VIEWS: &[&str] = &[
 const OWN_TASKS: &[&str] = &["/files/browse", "/files/read", "/master/kill"];
 
 /// Their handler lets a caller run tasks only as itself.
-const OWN_FRAMEWORKS: &[&str] = &["/api/v1/scheduler", "/master/api/v1/scheduler"];
+const OWN_FRAMEWORKS: &[&str] = &["/master/api/v1/scheduler"];
 
 const ADVICE: &str = "for full access, join the group mesos, send credentials (see --authenticate_http_readwrite), or start the \
                       daemon with --trust_loopback";

@@ -30,11 +30,15 @@ pub struct Config {
     /// How long a leader may be silent before the other masters replace it. A leader whose process exits is replaced at once.
     #[arg(long, env = "MESOS_ELECTION_TIMEOUT", value_name = "DURATION", value_parser = parse_duration)]
     election_timeout: Option<Duration>,
+
+    /// Maximum number of operator event streams. One more closes the oldest [default: 1000].
+    #[arg(long, env = "MESOS_MAX_OPERATOR_EVENT_STREAM_SUBSCRIBERS", value_name = "NUMBER")]
+    max_operator_event_stream_subscribers: Option<usize>,
 }
 
 impl From<Flags> for Config {
     fn from(flags: Flags) -> Config {
-        Config { flags, masters: None, quorum: None, election_timeout: None }
+        Config { flags, masters: None, quorum: None, election_timeout: None, max_operator_event_stream_subscribers: None }
     }
 }
 
@@ -87,6 +91,10 @@ impl Config {
             true => Err("--masters is empty; list every master, or omit the flag for a single master".to_owned()),
             false => Ok(peers),
         }
+    }
+
+    pub(crate) fn max_subscribers(&self) -> usize {
+        self.max_operator_event_stream_subscribers.unwrap_or(1000)
     }
 
     pub(crate) fn has_peers(&self) -> bool {

@@ -1,150 +1,213 @@
-//! What people and tools see and steer: `/master/...`.
+//! The master's HTTP endpoints. The actor `views` serves the operator API and the legacy read endpoints.
 //!
-//! Reads are answered by the actor [`Views`] from a [`Snapshot`] that the master hands out between two messages. Taking one
-//! costs a pointer per framework and task, and per agent the sum of its tasks and offers; writing JSON of it happens on
-//! another thread. While one is asked for, those who ask wait for the same one, and what many look at is written once, so a
-//! crowd costs the master no more than a single reader.
+//! A read takes a [`Snapshot`](crate::view::Snapshot) from the master and is rendered on a background thread. Identical
+//! reads that wait together share one rendering. Reads of the whole cluster have their own queue, so they delay no page.
 
 pub(crate) mod admin;
+mod api;
+mod body;
+pub(crate) mod events;
+pub(crate) mod files;
 mod json;
 pub(crate) mod kill;
+pub(crate) mod paths;
+mod query;
 pub(crate) mod redirect;
-mod snapshot;
+mod registry;
+mod v1;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
 
 use libprocess::http::{Access, Request, Response};
+use libprocess::metrics::Counter;
 use libprocess::prelude::*;
+use mesos_http::model::Detail;
 
-pub(crate) use snapshot::Snapshot;
+use crate::{Flags, leader, view};
+use body::{Body, Budget};
+use paths::Endpoint;
+use query::{Process, Query};
 
-use crate::leader;
+/// Requests in progress. More are refused.
+const REQUESTS_MAX: usize = 1_000;
 
-/// Readers that wait for a snapshot at most; more are refused.
-const READERS_MAX: usize = 1_000;
-
-/// Answers reads.
-pub(crate) struct Views {
-    master: Pid<leader::Message>,
-    /// For the snapshot that is being taken.
-    waiting: Vec<Reader>,
-    /// For the one after it: they asked after it was begun.
-    next: Vec<Reader>,
-    asked: bool,
+#[derive(Clone)]
+pub(crate) struct Args {
+    pub(crate) master: Pid<leader::Message>,
+    pub(crate) events: Pid<events::Message>,
+    pub(crate) flags: Flags,
 }
 
-struct Reader {
-    view: View,
-    request: Request,
-    reply: Reply<Response>,
-}
+/// A rendered read, and the sequence number of the first event after it.
+type Rendered = Result<(Arc<Body>, u64), Response>;
 
-/// What is looked at.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum View {
-    State,
-    Tasks,
-    Slaves,
-    Frameworks,
-    Offers,
-}
-
-/// What it can be told.
 #[derive(Debug)]
 pub(crate) enum Message {
-    /// Somebody wants to see.
-    Read { view: View, request: Request, reply: Reply<Response> },
-    /// The master has handed out what there is.
-    Taken(Result<Snapshot, AskError>),
+    Legacy(Endpoint, Request, Reply<Response>),
+    Api(Request, Reply<Response>),
+    Responded,
+    Render(Query, Detail, Reply<Rendered>),
+    /// The queue with this index has finished a read.
+    Rendered(usize),
 }
 
-pub(crate) const KILL_PATH: &str = "/master/kill";
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<((Query, Detail), Vec<Reply<Rendered>>)>,
+    busy: bool,
+}
 
-const VIEWS: [(&str, View, &str); 5] = [
-    ("/master/state", View::State, "everything: agents, frameworks, tasks, offers"),
-    ("/master/tasks", View::Tasks, "tasks; ?limit=&offset=&order=&framework_id=&task_id="),
-    ("/master/slaves", View::Slaves, "agents; ?slave_id="),
-    ("/master/frameworks", View::Frameworks, "frameworks; ?framework_id="),
-    ("/master/offers", View::Offers, "outstanding offers"),
-];
+pub(crate) struct Views {
+    services: Services,
+    process: Arc<Process>,
+    /// For small and for large reads.
+    queues: [Queue; 2],
+    budget: Budget,
+    requests: usize,
+    shared_reads: Counter,
+}
+
+/// What a request in progress calls on.
+#[derive(Clone)]
+struct Services {
+    node: Node,
+    views: Pid<Message>,
+    master: Pid<leader::Message>,
+    events: Pid<events::Message>,
+}
+
+impl Services {
+    async fn read(&self, query: Query, request: &Request) -> Result<Response, Response> {
+        let (body, _) = call(&self.views, |reply| Message::Render(query, Detail::of(request), reply)).await??;
+        Ok(body.respond(&self.node, request).await)
+    }
+}
+
+/// Sends a request to another actor of the leader. The HTTP server limits the time.
+async fn call<M: Send + 'static, T: Send + 'static>(to: &Pid<M>, make: impl FnOnce(Reply<T>) -> M) -> Result<T, Response> {
+    let (reply, answer) = Reply::pair();
+    to.send(make(reply)).await.map_err(|_| interrupted())?;
+    answer.await.map_err(|_| interrupted())
+}
+
+fn interrupted() -> Response {
+    Response::error(503, "the master restarted or lost its leadership during this request; retry")
+}
+
+/// Responds with 503 if the actor stops first.
+struct Responder(Option<Reply<Response>>);
+
+impl Drop for Responder {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(|reply| reply.send(interrupted()));
+    }
+}
+
+impl Responder {
+    async fn run(mut self, work: impl Future<Output = Result<Response, Response>>) {
+        let Some(work) = self.0.as_ref().map(|reply| reply.while_wanted(work)) else { return };
+        if let Some(Ok(response) | Err(response)) = work.await
+            && let Some(reply) = self.0.take()
+        {
+            reply.send(response);
+        }
+    }
+}
 
 impl Actor for Views {
-    type Args = Pid<leader::Message>;
+    type Args = Args;
     type Message = Message;
 
-    async fn start(master: Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        for (path, view, help) in VIEWS {
-            ctx.route(path, Access::Read, help, move |request, reply| Message::Read { view, request, reply });
+    async fn start(Args { master, events, flags }: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        for (path, endpoint, help) in paths::READS {
+            ctx.route(path, Access::Read, help, move |request, reply| Message::Legacy(endpoint, request, reply));
         }
-        Ok(Views { master, waiting: Vec::new(), next: Vec::new(), asked: false })
+        ctx.route(paths::API, Access::Read, "POST: the v1 operator API; calls that write need write access", Message::Api);
+        let node = ctx.node();
+        Ok(Views {
+            process: Arc::new(Process::new(&node, flags)),
+            queues: Default::default(),
+            budget: Budget::default(),
+            requests: 0,
+            shared_reads: node.metrics().counter("master/http_cache_hits"),
+            services: Services { node, views: ctx.me(), master, events },
+        })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let services = self.services.clone();
         match message {
-            Message::Read { view, request, reply } => self.on_read(Reader { view, request, reply }, ctx),
-            Message::Taken(outcome) => self.on_taken(outcome, ctx),
+            Message::Legacy(endpoint, request, reply) => {
+                self.serve(reply, ctx, async move { services.read(Query::parse(endpoint, &request)?, &request).await });
+            }
+            Message::Api(request, reply) => self.serve(reply, ctx, api::serve(services, request)),
+            Message::Responded => self.requests -= 1,
+            Message::Render(query, detail, reply) => self.enqueue((query, detail), reply, ctx),
+            Message::Rendered(queue) => {
+                self.queues[queue].busy = false;
+                self.render_next(queue, ctx);
+            }
         }
         Ok(())
     }
 
     fn inspect(&self) -> Inspection {
         Inspection(serde_json::json!({
-            "asks_the_master": self.asked,
-            "readers_of_what_is_asked_for": self.waiting.len(),
-            "readers_after_them": self.next.len(),
+            "requests": self.requests,
+            "queued_small_reads": self.queues[0].waiting.len(),
+            "queued_large_reads": self.queues[1].waiting.len(),
+            "unsent_bytes": self.budget.used(),
         }))
     }
 }
 
 impl Views {
-    fn on_read(&mut self, reader: Reader, ctx: &mut Context<Self>) {
-        if self.next.len() >= READERS_MAX {
-            return reader.reply.send(Response::error(503, "too many pending read requests; retry later"));
+    fn serve(
+        &mut self,
+        reply: Reply<Response>,
+        ctx: &mut Context<Self>,
+        work: impl Future<Output = Result<Response, Response>> + Send + 'static,
+    ) {
+        if self.requests >= REQUESTS_MAX {
+            return reply.send(Response::error(503, &format!("{REQUESTS_MAX} requests are in progress; retry later")));
         }
-        self.next.push(reader);
-        self.ask(ctx);
+        self.requests += 1;
+        ctx.pipe(Responder(Some(reply)).run(work), |()| Message::Responded);
     }
 
-    fn ask(&mut self, ctx: &mut Context<Self>) {
-        if self.asked || self.next.is_empty() {
-            return;
-        }
-        self.asked = true;
-        self.waiting = std::mem::take(&mut self.next);
-        let (reply, answer) = Reply::pair();
-        let master = self.master.clone();
-        let taken = async move {
-            master.send(leader::Message::Look { reply }).await.map_err(|error| error.cause())?;
-            answer.await
-        };
-        ctx.pipe(taken, Message::Taken);
-    }
-
-    fn on_taken(&mut self, outcome: Result<Snapshot, AskError>, ctx: &mut Context<Self>) {
-        self.asked = false;
-        match outcome {
-            Ok(snapshot) => answer_all(&snapshot, self.waiting.drain(..)),
-            Err(why) => {
-                let why = Response::error(503, &format!("cannot read the master's state: {why}"));
-                self.waiting.drain(..).for_each(|reader| reader.reply.send(why.clone()));
+    fn enqueue(&mut self, read: (Query, Detail), reply: Reply<Rendered>, ctx: &mut Context<Self>) {
+        let queue = usize::from(read.0.is_large());
+        let waiting = &mut self.queues[queue].waiting;
+        waiting.retain_mut(|(_, replies)| {
+            replies.retain(Reply::is_wanted);
+            !replies.is_empty()
+        });
+        match waiting.iter_mut().find(|(queued, _)| *queued == read) {
+            Some((_, replies)) => {
+                self.shared_reads.increment();
+                replies.push(reply);
             }
+            None => waiting.push_back((read, vec![reply])),
         }
-        self.ask(ctx);
+        self.render_next(queue, ctx);
     }
-}
 
-/// Answers those who waited; whoever asks the same as one before gets what that one got.
-fn answer_all(snapshot: &Snapshot, readers: impl Iterator<Item = Reader>) {
-    let mut last: Vec<(View, Request, Response)> = Vec::new();
-    for Reader { view, request, reply } in readers {
-        let same = last.iter().position(|(known, asked, _)| *known == view && asked.query == request.query);
-        let response = match same {
-            Some(at) => last[at].2.clone(),
-            None => {
-                let response = json::answer(snapshot, view, &request);
-                last.retain(|(known, ..)| *known != view);
-                last.push((view, request, response.clone()));
-                response
-            }
+    fn render_next(&mut self, index: usize, ctx: &mut Context<Self>) {
+        let queue = &mut self.queues[index];
+        let Some(((query, detail), replies)) = queue.waiting.pop_front_if(|_| !queue.busy) else { return };
+        queue.busy = true;
+        let (Services { node, master, .. }, process, budget) =
+            (self.services.clone(), self.process.clone(), self.budget.clone());
+        let render = async move {
+            let snapshot = call(&master, |reply| leader::Message::View(view::Request::Snapshot(reply))).await?;
+            let work = move || Ok((budget.admit(query.render(&process, &snapshot, detail))?, snapshot.next_event));
+            node.offload(work).await.map_err(|error| Response::error(503, &error.to_string()))?
         };
-        reply.send(response);
+        let render_and_reply = async move {
+            let rendered: Rendered = render.await;
+            replies.into_iter().for_each(|reply| reply.send(rendered.clone()));
+        };
+        ctx.on_own_time(|ctx| ctx.pipe(render_and_reply, move |()| Message::Rendered(index)));
     }
 }

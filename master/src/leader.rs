@@ -21,7 +21,7 @@ use mesos_protocol::messages::{master_agent, master_scheduler};
 
 use crate::allocator::{self, Allocation, Feed};
 use crate::flags::Flags;
-use crate::http::{self, Snapshot};
+use crate::http;
 use crate::master::{Effect, Master, Moment, Settings, Timer};
 use crate::metrics::Metrics;
 use crate::observer;
@@ -30,6 +30,7 @@ use crate::registrar::{
     registry::{Change, Refused},
 };
 use crate::replicated::Replica;
+use crate::view::{self, Publisher};
 pub(crate) use http_schedulers::HttpCall;
 use links::Links;
 use observers::Observers;
@@ -129,11 +130,8 @@ pub(crate) enum Message {
     RegistryGcDue,
     /// Levels are to be shown.
     LevelsDue,
-    /// A view of all there is, for those who look.
-    Look {
-        /// Where it goes.
-        reply: Reply<Snapshot>,
-    },
+    /// A reader wants a snapshot or events.
+    View(view::Request),
     /// The node ends: nothing new is begun.
     StopAccepting {
         /// Used at once.
@@ -175,7 +173,7 @@ pub(crate) struct Leader {
     asking: BTreeSet<FrameworkId>,
     /// The node ends: used once all that was accepted is done.
     drained: Option<Reply<()>>,
-    started_at: Duration,
+    publisher: Publisher,
 }
 
 impl Actor for Leader {
@@ -198,7 +196,7 @@ impl Actor for Leader {
             message,
         });
         ctx.route(
-            http::KILL_PATH,
+            http::paths::KILL,
             Access::Write,
             "POST {\"task_id\", \"framework_id\"?}: kills a task",
             |request, reply| Message::Http { request, reply },
@@ -222,7 +220,7 @@ impl Actor for Leader {
             writing: false,
             asking: BTreeSet::new(),
             drained: None,
-            started_at: ctx.clock().since_epoch(),
+            publisher: Publisher::new(ctx.clock().since_epoch()),
         };
         leader.carry_out(ctx);
         Ok(leader)
@@ -253,8 +251,8 @@ impl Actor for Leader {
             Message::Due(timer) => self.master.on_timer(timer),
             Message::HeartbeatDue => self.on_heartbeat_due(),
             Message::RegistryGcDue => self.master.on_registry_gc_due(),
-            Message::LevelsDue => self.master.metrics.show(&self.master.state),
-            Message::Look { reply } => reply.send(self.snapshot(ctx)),
+            Message::LevelsDue => self.master.metrics.show(&self.publisher.view),
+            Message::View(request) => self.publisher.handle(request, &self.master),
             Message::StopAccepting { done } => self.on_stop_accepting(done),
             Message::Drain { done } => self.drained = Some(done),
             Message::Http { request, reply } => reply.send(http::kill::answer(&mut self.master, &request)),
@@ -371,6 +369,7 @@ impl Leader {
         self.tell_allocator(ctx);
         self.ask_registrar(ctx);
         self.end_drain();
+        self.publisher.update(&mut self.master.state);
     }
 
     /// While the node ends: whether agents have been told of all that was accepted, and the registry has it. What frameworks
@@ -460,10 +459,6 @@ impl Leader {
             answer.await
         };
         ctx.pipe(applied, move |outcomes| Message::Applied { changes, outcomes });
-    }
-
-    fn snapshot(&self, ctx: &Context<Self>) -> Snapshot {
-        Snapshot::of(&self.master, &self.args.flags, ctx.node().address(), self.started_at)
     }
 
     /// In debug builds and tests the parts of the state must agree after each message.

@@ -7,7 +7,7 @@ use libprocess::prelude::*;
 use libprocess_raft::Status;
 use mesos_protocol::messages::{leadership, state};
 
-use crate::http::{Views, redirect};
+use crate::http::{self, Views, events::Events, redirect};
 use crate::metrics::Metrics;
 use crate::replicated::Replica;
 use crate::scheduler_api::SchedulerApi;
@@ -19,6 +19,7 @@ pub(crate) struct Args {
     pub(crate) flags: Flags,
     pub(crate) replica: Replica,
     pub(crate) work_dir: Option<WorkDir>,
+    pub(crate) max_subscribers: usize,
 }
 
 #[derive(Debug)]
@@ -80,6 +81,8 @@ impl Actor for Leadership {
         ctx.route("/master", Access::Read, "on a follower, redirects to the same path on the leader", Message::Unrouted);
         ctx.join_shutdown(Phase::StopAccepting, Message::ShuttingDown);
         clear_gauges(&ctx.node());
+        let clock = ctx.clock();
+        ctx.node().metrics().pull("master/uptime_secs", move || clock.now().as_secs_f64());
         let (status, elected) = (args.replica.status(), ctx.node().metrics().gauge("master/elected"));
         ctx.pipe(std::future::ready(status.clone()), Message::RaftChanged);
         Ok(Leadership { args, status, tenure: None, ready: None, shutting_down: false, elected })
@@ -200,10 +203,14 @@ fn leads_in(status: &Status, raft_term: u64) -> bool {
 
 /// A follower reports no agents, frameworks or tasks.
 fn clear_gauges(node: &Node) {
-    Metrics::of(node.metrics()).show(&crate::state::State::default());
+    Metrics::of(node.metrics()).show(&crate::view::View::default());
 }
 
-async fn start_leader(node: Node, leader: Supervisor, Args { flags, replica, .. }: Args) -> Result<(), Exit> {
+async fn start_leader(
+    node: Node,
+    leader: Supervisor,
+    Args { flags, replica, max_subscribers, .. }: Args,
+) -> Result<(), Exit> {
     let planted = flags.planted;
     let args = registrar::Args {
         writer: registrar::Writer::new(&node, replica.clone(), &flags),
@@ -216,11 +223,13 @@ async fn start_leader(node: Node, leader: Supervisor, Args { flags, replica, .. 
         allocation_interval: flags.allocation_interval,
         ..mesos_allocator::Options::default()
     };
-    let args = leader::Args { flags, registrar, replica: replica.clone() };
+    let args = leader::Args { flags: flags.clone(), registrar, replica: replica.clone() };
     let master = leader.child::<leader::Leader>("master", args).start().await.map_err(start_failure)?;
     leader.child::<SchedulerApi>("schedulers", master.clone()).spread().start().await.map_err(start_failure)?;
     // Before the allocator, so that the views stay up when it crashes.
-    leader.child::<Views>("views", master.clone()).spread().start().await.map_err(start_failure)?;
+    let events = leader.child::<Events>("events", (master.clone(), max_subscribers)).spread();
+    let args = http::Args { master: master.clone(), events: events.start().await.map_err(start_failure)?, flags };
+    leader.child::<Views>("views", args).spread().start().await.map_err(start_failure)?;
     let args = allocator::Args { master, options, forgets_filters: planted.forgets_filters };
     leader.child::<allocator::Allocator>("allocator", args).spread().start().await.map_err(start_failure)?;
     leader.child::<store::Server>(state::ACTOR, replica).start().await.map_err(start_failure)?;

@@ -4,12 +4,14 @@
 //!  control (one_for_one), on every master
 //!  ├─ raft          replicates the registry and framework state
 //!  ├─ admin         /master/masters, /master/registry/backup
+//!  ├─ files         /files
 //!  └─ leadership    leader discovery and redirects
 //!     └─ leader (rest_for_one), only while this master leads
 //!        ├─ registrar   commits registry changes
 //!        ├─ master      talks to agents and schedulers; has one observer per agent
 //!        ├─ schedulers  /api/v1/scheduler; has one child per event stream
-//!        ├─ views       /master/state, /master/tasks, ...
+//!        ├─ events      has one actor per operator event stream
+//!        ├─ views       /api/v1, /state, /tasks, ...
 //!        ├─ allocator   decides on offers
 //!        └─ state       serves framework state
 //! ```
@@ -46,6 +48,7 @@ mod scheduler_api;
 mod state;
 mod store;
 mod validation;
+mod view;
 mod work_dir;
 
 use libprocess::prelude::*;
@@ -95,7 +98,10 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     let replica = Replica::start(node, control, "raft", raft).await?;
     // Encoding a backup blocks its thread.
     control.child::<http::admin::Admin>("admin", replica.clone()).blocking().start().await.map_err(start_failure)?;
-    let args = leadership::Args { flags, replica, work_dir };
+    control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
+    http::paths::add_aliases(node);
+    mesos_http::daemon::serve_version(node);
+    let args = leadership::Args { max_subscribers: config.max_subscribers(), flags, replica, work_dir };
     let leadership = control.child::<leadership::Leadership>(mesos_protocol::messages::leadership::ACTOR, args);
     let leadership = leadership.start().await.map_err(start_failure)?;
     if config.has_peers() {

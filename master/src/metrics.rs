@@ -3,7 +3,7 @@
 use libprocess::metrics::{Counter, Gauge, Metrics as Registered};
 use mesos_protocol::status::{TaskState, TaskStatus};
 
-use crate::state::State;
+use crate::view::{SCALARS, View};
 
 macro_rules! counters {
     ($($field:ident => $name:literal,)+) => {
@@ -14,7 +14,8 @@ macro_rules! counters {
             $(pub(crate) $field: Counter,)+
             /// Ends of tasks, by state.
             ended: Vec<(TaskState, Counter)>,
-            levels: Levels,
+            /// In the order of [`levels`].
+            gauges: Vec<Gauge>,
         }
 
         impl Metrics {
@@ -22,10 +23,11 @@ macro_rules! counters {
             pub(crate) fn of(metrics: &Registered) -> Metrics {
                 let ended = TaskState::ALL.iter().filter(|state| state.is_terminal());
                 let ended = ended.map(|state| (*state, metrics.counter(&counted("master/tasks_", *state))));
+                let gauge = |name: String| metrics.gauge(&format!("master/{name}"));
                 Metrics {
                     $($field: metrics.counter(concat!("master/", $name)),)+
                     ended: ended.collect(),
-                    levels: Levels::of(metrics),
+                    gauges: levels(&View::default()).map(|(name, _)| gauge(name.concat())).collect(),
                 }
             }
         }
@@ -87,55 +89,37 @@ impl Metrics {
         }
     }
 
-    /// Shows how many there are of each. Tasks are counted as they change, so this costs no look at them.
-    pub(crate) fn show(&self, state: &State) {
-        let Levels { outstanding_offers, slaves, frameworks, tasks } = &self.levels;
-        outstanding_offers.set(state.offers.len() as f64);
-        let connected = state.agents.values().filter(|agent| agent.connected).count();
-        set(slaves, [connected, state.agents.len() - connected, state.unreachable.len()]);
-        let connected = state.frameworks.values().filter(|framework| framework.connected).count();
-        set(frameworks, [connected, state.frameworks.len() - connected]);
-        let count = |state_of_task| state.frameworks.values().map(|framework| framework.tasks.count(state_of_task)).sum();
-        set(tasks, SHOWN.map(count));
+    /// Sets the gauges from the view's running totals.
+    pub(crate) fn show(&self, view: &View) {
+        self.gauges.iter().zip(levels(view)).for_each(|(gauge, (_, value))| gauge.set(value));
     }
 }
 
-fn set<const N: usize>(gauges: &[Vec<Gauge>], counts: [usize; N]) {
-    for (gauges, count) in gauges.iter().zip(counts) {
-        gauges.iter().for_each(|gauge| gauge.set(count as f64));
-    }
-}
-
-/// States of tasks that are shown as levels.
-const SHOWN: [TaskState; 4] = [TaskState::Staging, TaskState::Starting, TaskState::Running, TaskState::Killing];
-
-/// How many there are at present.
-#[derive(Clone, Default)]
-struct Levels {
-    outstanding_offers: Gauge,
-    /// Connected, disconnected, unreachable: each under one or two names.
-    slaves: Vec<Vec<Gauge>>,
-    /// Connected, disconnected.
-    frameworks: Vec<Vec<Gauge>>,
-    /// As in [`SHOWN`].
-    tasks: Vec<Vec<Gauge>>,
-}
-
-impl Levels {
-    fn of(metrics: &Registered) -> Levels {
-        let gauges = |names: &[&str]| names.iter().map(|name| metrics.gauge(&format!("master/{name}"))).collect();
-        Levels {
-            outstanding_offers: metrics.gauge("master/outstanding_offers"),
-            slaves: vec![
-                gauges(&["slaves_connected", "slaves_active"]),
-                gauges(&["slaves_disconnected", "slaves_inactive"]),
-                gauges(&["slaves_unreachable"]),
-            ],
-            frameworks: vec![
-                gauges(&["frameworks_connected", "frameworks_active"]),
-                gauges(&["frameworks_disconnected", "frameworks_inactive"]),
-            ],
-            tasks: SHOWN.iter().map(|state| vec![metrics.gauge(&counted("master/tasks_", *state))]).collect(),
-        }
-    }
+/// The name and value of each gauge, always in the same order.
+fn levels(view: &View) -> impl Iterator<Item = ([&'static str; 3], f64)> {
+    let totals = &view.totals;
+    let counts = [
+        ("outstanding_offers", view.offers.len() as i32),
+        ("slaves_connected", totals.connected_agents),
+        ("slaves_disconnected", totals.agents - totals.connected_agents),
+        ("slaves_active", totals.active_agents),
+        ("slaves_inactive", totals.agents - totals.active_agents),
+        ("slaves_unreachable", totals.unreachable_agents as i32),
+        ("frameworks_connected", totals.connected_frameworks),
+        ("frameworks_disconnected", totals.frameworks - totals.connected_frameworks),
+        ("frameworks_active", totals.connected_frameworks),
+        ("frameworks_inactive", totals.frameworks - totals.connected_frameworks),
+        ("tasks_staging", totals.tasks.get(TaskState::Staging)),
+        ("tasks_starting", totals.tasks.get(TaskState::Starting)),
+        ("tasks_running", totals.tasks.get(TaskState::Running)),
+        ("tasks_killing", totals.tasks.get(TaskState::Killing)),
+        ("tasks_unreachable", totals.tasks.get(TaskState::Unreachable)),
+    ];
+    let resources = (0..SCALARS.len()).flat_map(|index| [(index, false), (index, true)]).flat_map(|(index, revocable)| {
+        let (total, used) = (totals.capacity.get(index, revocable), totals.used.get(index, revocable));
+        let name = |suffix| [SCALARS[index].as_str(), if revocable { "_revocable" } else { "" }, suffix];
+        // As in Mesos, `percent` is a fraction of 1.
+        [(name("_total"), total), (name("_used"), used), (name("_percent"), if total > 0.0 { used / total } else { 0.0 })]
+    });
+    counts.into_iter().map(|(name, count)| ([name, "", ""], f64::from(count))).chain(resources)
 }

@@ -20,8 +20,6 @@ use crate::leader::{self, HttpCall};
 use access::Caller;
 use stream::Stream;
 
-pub(crate) const PATHS: [&str; 2] = ["/api/v1/scheduler", "/master/api/v1/scheduler"];
-
 const STREAM_ID: &str = "mesos-stream-id";
 
 const STREAMS_MAX: usize = 10_000;
@@ -53,9 +51,7 @@ impl Actor for SchedulerApi {
     type Message = Message;
 
     async fn start(master: Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        for path in PATHS {
-            ctx.route(path, Access::Write, "POST: the v1 scheduler API", Message::Call);
-        }
+        ctx.route("/master/api/v1/scheduler", Access::Write, "POST: the v1 scheduler API", Message::Call);
         Ok(SchedulerApi { master, subscriptions: BTreeMap::new(), ids: BTreeMap::new(), opened: 0 })
     }
 

@@ -5,24 +5,23 @@
 mod agent;
 mod check;
 mod framework;
-mod tasks;
+mod tracked;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use indexmap::{IndexMap, IndexSet};
+use indexmap::IndexSet;
 use libprocess::Address;
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use mesos_protocol::resources::Resources;
 use mesos_protocol::roles::Role;
-use mesos_protocol::task::Task;
 
 pub(crate) use agent::{Agent, Ghost, TaskKey};
-pub(crate) use framework::{Active, Framework, Wants, keep};
-pub(crate) use tasks::Tasks;
+pub(crate) use framework::{Active, Framework, Wants};
+pub(crate) use tracked::{History, TrackedMap, keep};
 
 /// Ids of removed agents that are remembered.
 const REMOVED_MAX: usize = 100_000;
@@ -31,9 +30,9 @@ const REMOVED_MAX: usize = 100_000;
 #[derive(Debug, Default)]
 pub(crate) struct State {
     /// Agents that registered since this master leads; connected or not.
-    pub(crate) agents: BTreeMap<AgentId, Agent>,
+    pub(crate) agents: TrackedMap<AgentId, Agent>,
     /// Agents of the registry that did not come back yet since this master leads.
-    pub(crate) recovered: BTreeMap<AgentId, Arc<AgentInfo>>,
+    pub(crate) recovered: TrackedMap<AgentId, Arc<AgentInfo>>,
     /// Agents that did not answer for too long.
     pub(crate) unreachable: BTreeMap<AgentId, Unreachable>,
     /// Agents that an operator gave up, by the registry: since when, since the Unix epoch.
@@ -43,13 +42,13 @@ pub(crate) struct State {
     /// Who was last seen at an address (without a life), or joins from there.
     pub(crate) places: BTreeMap<Address, AgentId>,
     /// Frameworks that take part, or may come back.
-    pub(crate) frameworks: BTreeMap<FrameworkId, Framework>,
+    pub(crate) frameworks: TrackedMap<FrameworkId, Framework>,
     /// Frameworks that can not come back, oldest first.
     pub(crate) completed: VecDeque<Completed>,
     /// Tasks of completed frameworks that still hold resources, counted: the allocator keeps their frameworks so long.
     pub(crate) leaving: BTreeMap<FrameworkId, usize>,
     /// Offers that are neither answered nor taken back.
-    pub(crate) offers: BTreeMap<OfferId, Offer>,
+    pub(crate) offers: TrackedMap<OfferId, Offer>,
 }
 
 /// An agent that did not answer for too long.
@@ -67,9 +66,8 @@ pub(crate) struct Completed {
     pub(crate) id: FrameworkId,
     pub(crate) info: Arc<FrameworkInfo>,
     /// Since the Unix epoch.
-    pub(crate) registered_at: Duration,
     pub(crate) unregistered_at: Duration,
-    pub(crate) tasks: IndexMap<TaskId, Arc<Task>>,
+    pub(crate) tasks: History,
 }
 
 /// Resources of one agent, set aside for one role of one framework.

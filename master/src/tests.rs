@@ -12,3 +12,4 @@ mod restarts;
 mod scheduler_api;
 mod silence;
 mod state;
+mod views;

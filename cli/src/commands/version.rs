@@ -28,5 +28,6 @@ async fn of_cluster(flags: RemoteFlags) -> Result<String, Failure> {
     let cluster = flags.connect().await?;
     let answer = cluster.json(cluster.master, "/version").await;
     cluster.close().await;
-    answer.map(|answer| text(&answer, "version"))
+    // Release 0.1.0 reports its own version as `version`.
+    answer.map(|answer| text(&answer, if answer["product_version"].is_null() { "version" } else { "product_version" }))
 }

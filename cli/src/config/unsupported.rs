@@ -118,7 +118,7 @@ const MASTER: &[Group] = &[
     group(
         Ignored,
         "the web UI, operator event stream and per-framework metrics are not implemented",
-        "max_operator_event_stream_subscribers publish_per_framework_metrics webui_dir",
+        "publish_per_framework_metrics webui_dir",
     ),
 ];
 

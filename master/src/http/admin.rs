@@ -40,6 +40,7 @@ const ACTIONS: [(&str, Action, &str); 4] = [
 pub(crate) enum Message {
     List(Request, Reply<Response>),
     Run(Action, Request, Reply<Response>),
+    Registry(Request, Reply<Response>),
     Finished,
 }
 
@@ -54,6 +55,7 @@ impl Actor for Admin {
 
     async fn start(replica: Replica, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.route("/master/masters", Access::Read, "the masters, with their role and replication lag", Message::List);
+        ctx.route("/registrar(1)/registry", Access::Read, "this master's replica of the registry", Message::Registry);
         for (path, action, help) in ACTIONS {
             ctx.route(path, Access::Write, help, move |request, reply| Message::Run(action, request, reply));
         }
@@ -71,6 +73,11 @@ impl Actor for Admin {
             Message::Run(action, request, reply) if status.leading => self.run(action, request, reply, ctx),
             Message::List(request, reply) | Message::Run(_, request, reply) => {
                 reply.send(redirect::to_leader(&status, &request))
+            }
+            Message::Registry(request, reply) => {
+                let registry = self.replica.read(|state| state.registry.clone());
+                let json = registry.as_ref().map_or_else(|| json!({}), super::registry::render);
+                reply.send(mesos_http::legacy::jsonp(&request, Response::json(&json)));
             }
             Message::Finished => self.running -= 1,
         }

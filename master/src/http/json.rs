@@ -1,290 +1,277 @@
-//! Snapshots as JSON, in the shapes of Mesos' endpoints; `agent_address` (`ip:port`) is added, so that tools find sandboxes.
+//! The JSON of the legacy read endpoints. Lists are serialised one element at a time.
 
-use std::collections::BTreeMap;
+#![allow(non_camel_case_types, reason = "`with_lists!` names its type parameters after the members")]
 
-use libprocess::http::{Request, Response};
-use mesos_protocol::agent::Domain;
-use mesos_protocol::attributes::{Attribute, AttributeValue};
-use mesos_protocol::ids::FrameworkId;
-use mesos_protocol::resources::{Amount, Name, Resources};
-use mesos_protocol::status::TaskStatus;
+use std::cell::Cell;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use libprocess::http::Response;
+use mesos_http::daemon::{self, API_VERSION};
+use mesos_http::legacy::{self, TaskJson, merge};
+use mesos_http::model::Detail;
+use mesos_protocol::agent::AgentInfo;
+use mesos_protocol::ids::{AgentId, OfferId, TaskId};
+use mesos_protocol::status::TaskState;
 use mesos_protocol::task::Task;
-use serde_json::{Map, Value, json};
+use mesos_v1::Enumeration;
+use serde::{Serialize, Serializer};
+use serde_json::{Value, json};
 
-use super::View;
-use super::snapshot::{AgentView, FrameworkView, OfferView, Snapshot};
+use super::paths::Endpoint;
+use super::query::{Legacy, Process};
+use super::v1::CAPABILITIES;
+use crate::state::Offer;
+use crate::view::{AgentView, FrameworkView, List, RankedSet, Snapshot, Sums, TaskCounts, TaskEntry, View};
 
-/// Tasks in one answer unless `limit` says otherwise.
-const TASKS_DEFAULT: usize = 100;
+/// Serialises an iterator as a list, once.
+struct Lazy<I>(Cell<Option<I>>);
 
-/// Answers one read.
-pub(super) fn answer(snapshot: &Snapshot, view: View, request: &Request) -> Response {
-    match view {
-        View::State => Response::json(&state(snapshot)),
-        View::Tasks => match tasks(snapshot, request) {
-            Ok(tasks) => Response::json(&tasks),
-            Err(why) => Response::error(400, &why),
-        },
-        View::Slaves => Response::json(&slaves(snapshot, request.query.get("slave_id"))),
-        View::Frameworks => Response::json(&frameworks(snapshot, request.query.get("framework_id"))),
-        View::Offers => {
-            let offers: Vec<Value> = snapshot.offers.iter().map(offer).collect();
-            Response::json(&json!({ "offers": offers }))
-        }
+impl<I: Iterator<Item: Serialize>> Serialize for Lazy<I> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.take().into_iter().flatten())
     }
 }
 
-fn state(snapshot: &Snapshot) -> Value {
-    let settings = &snapshot.settings;
-    let pid = format!("master@{}", snapshot.address);
-    let hostname = snapshot.hostname.clone().unwrap_or_else(|| snapshot.address.ip().to_string());
-    let connected = snapshot.agents.values().filter(|agent| agent.connected).count();
-    let mut state = json!({
-        "version": env!("CARGO_PKG_VERSION"),
-        "start_time": snapshot.started_at.as_secs_f64(),
-        "elected_time": snapshot.started_at.as_secs_f64(),
-        "id": settings.master_id,
-        "cluster_id": settings.cluster_id,
-        "term": settings.term,
-        "pid": pid,
-        "hostname": hostname,
-        "leader": pid,
-        "leader_info": { "id": settings.master_id, "pid": pid, "port": snapshot.address.port(), "hostname": hostname },
-        "activated_slaves": connected,
-        "deactivated_slaves": snapshot.agents.len() - connected,
-        "unreachable_slaves": snapshot.unreachable,
-        "orphan_tasks": [],
-    });
-    let parts = [slaves(snapshot, None), frameworks(snapshot, None)];
-    if let Some(fields) = state.as_object_mut() {
-        for part in parts {
-            if let Value::Object(part) = part {
-                fields.extend(part);
+/// An object with the members of `$base`, followed by one list for each iterator.
+macro_rules! with_lists {
+    ($base:expr, $($name:ident: $items:expr),+ $(,)?) => {{
+        #[derive(Serialize)]
+        struct Object<Base, $($name),+> {
+            #[serde(flatten)]
+            base: Base,
+            $($name: $name),+
+        }
+        Object { base: $base, $($name: Lazy(Cell::new(Some($items)))),+ }
+    }};
+}
+
+#[derive(Clone, Copy)]
+struct Renderer<'a> {
+    query: &'a Legacy,
+    view: &'a View,
+    detail: Detail,
+}
+
+pub(super) fn render(query: &Legacy, process: &Process, snapshot: &Snapshot, detail: Detail) -> Response {
+    let view = &snapshot.view;
+    let renderer = Renderer { query, view, detail };
+    match query.endpoint {
+        Endpoint::State => Response::json(&renderer.frameworks(renderer.agents(renderer.master(process, snapshot)))),
+        Endpoint::StateSummary => Response::json(&with_lists!(
+            merge(json!({ "hostname": process.hostname }), json!({ "cluster": process.cluster })),
+            slaves: view.agents.values().map(|agent| renderer.agent(agent)),
+            frameworks: view.live_frameworks().map(|framework| renderer.framework_with_counts(framework)),
+        )),
+        Endpoint::Tasks => {
+            let tasks = renderer.matching_tasks();
+            let page = tasks.page(query.offset, query.limit, query.ascending);
+            Response::json(&with_lists!((), tasks: page.map(|entry| renderer.task(&entry.task))))
+        }
+        Endpoint::Slaves => Response::json(&renderer.agents(())),
+        Endpoint::Frameworks => Response::json(&renderer.frameworks(())),
+        Endpoint::Offers => Response::json(&with_lists!((), offers: view.offers.iter().map(|(id, known)| offer(id, known)))),
+    }
+}
+
+/// The entry with this id, or all entries if no id is given.
+fn select<'a, K: Ord + std::str::FromStr, V>(map: &'a OrdMap<K, V>, id: Option<&str>) -> Vec<(&'a K, &'a V)> {
+    match id {
+        Some(id) => id.parse::<K>().ok().and_then(|id| map.get_key_value(&id)).into_iter().collect(),
+        None => map.iter().collect(),
+    }
+}
+
+impl<'a> Renderer<'a> {
+    fn master(self, process: &Process, snapshot: &Snapshot) -> Value {
+        let (pid, totals, extended) = (format!("master@{}", process.address), &self.view.totals, self.query.extended);
+        let flags = (self.detail == Detail::Full).then_some(&process.flags);
+        let started_at = if extended { snapshot.elected_at } else { process.started_at };
+        let (id, hostname) = (&snapshot.master_id, &process.hostname);
+        let members = json!({
+            "start_time": started_at.as_secs_f64(),
+            "elected_time": snapshot.elected_at.as_secs_f64(),
+            "id": id,
+            "pid": pid,
+            "hostname": hostname,
+            "capabilities": CAPABILITIES.map(Enumeration::name),
+            "leader": pid,
+            "leader_info": { "id": id, "pid": pid, "port": process.address.port(), "hostname": hostname },
+            "activated_slaves": totals.active_agents,
+            "deactivated_slaves": totals.agents - totals.active_agents,
+            "unreachable_slaves": totals.unreachable_agents,
+            "cluster": process.cluster,
+            "log_dir": flags.and_then(|flags| flags.get("log_dir")),
+            "flags": flags,
+            "orphan_tasks": [],
+            "cluster_id": extended.then_some(&snapshot.cluster_id),
+            "term": extended.then_some(snapshot.term),
+        });
+        merge(legacy::message(&daemon::version()), members)
+    }
+
+    fn agents(self, base: impl Serialize) -> impl Serialize {
+        let id = self.query.agent.as_deref();
+        with_lists!(
+            base,
+            slaves: select(&self.view.agents, id).into_iter().map(move |(_, agent)| self.agent(agent)),
+            recovered_slaves: select(&self.view.recovered, id).into_iter().map(|(id, info)| agent_info(id, info)),
+        )
+    }
+
+    fn agent(self, agent: &AgentView) -> Value {
+        let usage = self.view.usage_on(&agent.id);
+        let (Sums { used, offered, tasks }, unreserved) = (agent.sums(&usage), agent.total.unreserved());
+        let common = json!({
+            "pid": agent.mesos_pid(),
+            "registered_time": agent.registered_at.as_secs_f64(),
+            "reregistered_time": agent.reregistered_at.map(|time| time.as_secs_f64()),
+            "resources": legacy::resources(&agent.total),
+            "used_resources": legacy::resources(&used),
+            "offered_resources": legacy::resources(&offered),
+            "reserved_resources": legacy::reserved(&agent.total),
+            "unreserved_resources": legacy::resources(&unreserved),
+            "active": agent.is_active(),
+            "deactivated": false,
+            "version": API_VERSION,
+            "capabilities": agent.info.capabilities.iter().map(|capability| capability.name()).collect::<Value>(),
+        });
+        let of_endpoint = match self.query.endpoint {
+            Endpoint::StateSummary => {
+                let is_live = |id| self.view.frameworks.get(id).is_some_and(|framework| !framework.is_completed());
+                let frameworks = usage.iter().filter(|&(id, usage)| !usage.tasks.is_empty() && is_live(id));
+                merge(counts(&tasks), json!({ "framework_ids": frameworks.map(|(id, _)| id.as_str()).collect::<Value>() }))
+            }
+            Endpoint::Slaves => json!({
+                "reserved_resources_full": legacy::reserved_full(&agent.total),
+                "unreserved_resources_full": legacy::resources_full(&unreserved),
+                "used_resources_full": legacy::resources_full(&used),
+                "offered_resources_full": legacy::resources_full(&offered),
+            }),
+            _ => Value::Null,
+        };
+        let extended = self.query.extended.then(|| {
+            json!({
+                "pid": agent.address.clone().with_life(None).to_string(),
+                "agent_address": agent.address.node,
+                "connected": agent.connected,
+                "product_version": &*agent.version,
+            })
+        });
+        [common, of_endpoint].into_iter().chain(extended).fold(agent_info(&agent.id, &agent.info), merge)
+    }
+
+    fn frameworks(self, base: impl Serialize) -> impl Serialize {
+        let selected = select(&self.view.frameworks, self.query.framework.as_deref()).into_iter();
+        let (mut completed, live): (Vec<&FrameworkView>, _) =
+            selected.map(|(_, framework)| Arc::as_ref(framework)).partition(|framework| framework.is_completed());
+        completed.sort_by_key(|framework| framework.unregistered_at);
+        with_lists!(
+            base,
+            frameworks: live.into_iter().map(move |framework| self.framework(framework)),
+            completed_frameworks: completed.into_iter().map(move |framework| self.framework(framework)),
+            unregistered_frameworks: std::iter::empty::<()>(),
+        )
+    }
+
+    fn framework_summary(self, framework: &FrameworkView) -> (Value, Sums) {
+        let (info, sums): (_, Sums) = (&framework.info, self.view.usage_of(framework).map(|(_, usage)| usage).collect());
+        let members = json!({
+            "name": info.name,
+            "pid": framework.address.clone().map(|address| address.with_life(None).to_string()),
+            "used_resources": legacy::resources(&sums.used),
+            "offered_resources": legacy::resources(&sums.offered),
+            "capabilities": info.capabilities.iter().map(|capability| capability.name()).collect::<Value>(),
+            "hostname": info.hostname.as_deref().unwrap_or(""),
+            "webui_url": info.webui_url.as_deref().unwrap_or(""),
+            "active": framework.connected,
+            "connected": framework.connected,
+            "recovered": framework.is_recovered(),
+        });
+        (merge(json!({ "id": framework.id }), members), sums)
+    }
+
+    fn framework_with_counts(self, framework: &FrameworkView) -> Value {
+        let (mut summary, sums) = self.framework_summary(framework);
+        let agents = self.view.usage_of(framework).filter(|(_, usage)| !usage.tasks.is_empty());
+        summary["slave_ids"] = agents.map(|(id, _)| id.as_str()).collect();
+        merge(summary, counts(&sums.tasks))
+    }
+
+    fn matching_tasks(self) -> RankedSet<TaskEntry> {
+        let frameworks = || select(&self.view.frameworks, self.query.framework.as_deref());
+        match (&self.query.framework, self.query.task.as_deref().map(str::parse::<TaskId>)) {
+            (None, None) => self.view.tasks.clone(),
+            (Some(_), None) => frameworks().first().map(|(_, framework)| framework.tasks.clone()).unwrap_or_default(),
+            (_, Some(Err(_))) => RankedSet::default(),
+            (_, Some(Ok(id))) => {
+                let mut found = RankedSet::default();
+                for (_, framework) in frameworks() {
+                    let entry = |list| Some(TaskEntry::new(list, framework.task(list, &id)?.clone()));
+                    List::ALL.into_iter().filter_map(entry).for_each(|entry| found.insert(entry));
+                }
+                found
             }
         }
-        fields.extend(snapshot.cluster.iter().map(|cluster| ("cluster".to_owned(), json!(cluster))));
     }
-    state
-}
 
-fn slaves(snapshot: &Snapshot, only: Option<&String>) -> Value {
-    let wanted = |id: &str| only.is_none_or(|only| only == id);
-    let slaves = snapshot.agents.iter().filter(|(id, _)| wanted(id.as_str()));
-    let recovered = snapshot.recovered.iter().filter(|(id, _)| wanted(id.as_str()));
-    let recovered = recovered.map(|(id, info)| {
-        let attributes = attributes(info.attributes.iter());
-        let mut fields = json!({ "id": id, "hostname": info.hostname, "port": info.port, "attributes": attributes });
-        if let Some(domain) = &info.domain {
-            fields["domain"] = self::domain(domain);
+    fn task(self, task: &Task) -> TaskJson<'_> {
+        let json = legacy::task(task, self.detail);
+        match self.query.extended {
+            true => json.extended(&task.labels, self.view.agents.get(&task.agent_id).map(|agent| agent.address.node)),
+            false => json,
         }
-        fields
-    });
-    json!({
-        "slaves": slaves.map(|(id, agent)| slave(id.as_str(), agent)).collect::<Vec<_>>(),
-        "recovered_slaves": recovered.collect::<Vec<_>>(),
-    })
+    }
+
+    fn framework(self, framework: &'a FrameworkView) -> impl Serialize {
+        let (info, (summary, sums)) = (&framework.info, self.framework_summary(framework));
+        let constraints = mesos_v1::scheduler::OfferConstraints::from(&*framework.constraints);
+        let members = json!({
+            "registered_time": framework.registered_at.as_secs_f64(),
+            "reregistered_time": framework.reregistered_at.map(|time| time.as_secs_f64()),
+            "unregistered_time": framework.unregistered_at.unwrap_or_default().as_secs_f64(),
+            "resources": legacy::resources(&(sums.used + &sums.offered)),
+            "labels": legacy::labels(&info.labels),
+            "offer_constraints": legacy::message(&constraints),
+        });
+        let extended = self.query.extended.then(|| json!({ "roles": info.roles, "labels": info.labels.iter().as_slice() }));
+        let tasks = |list| framework.list(list).map(move |task| self.task(task));
+        let executors = self.view.usage_of(framework).flat_map(move |(agent, usage)| {
+            usage
+                .executors
+                .values()
+                .map(move |info| merge(legacy::executor(info, self.detail), json!({ "slave_id": agent })))
+        });
+        with_lists!(
+            [summary, members].into_iter().chain(extended).fold(legacy::framework(info), merge),
+            tasks: tasks(List::Active),
+            unreachable_tasks: tasks(List::Unreachable),
+            completed_tasks: tasks(List::Completed),
+            offers: self.view.usage_of(framework).flat_map(|(_, usage)| &usage.offers).map(|(id, known)| offer(id, known)),
+            executors: executors,
+        )
+    }
 }
 
-fn slave(id: &str, agent: &AgentView) -> Value {
-    let AgentView { info, used, offered, .. } = agent;
-    let reserved: Map<String, Value> =
-        info.resources.reservations().into_iter().map(|(role, part)| (role.to_string(), resources(&part))).collect();
-    let mut fields = json!({
+fn agent_info(id: &AgentId, info: &AgentInfo) -> Value {
+    merge(
+        json!({ "id": id, "hostname": info.hostname, "port": info.port, "attributes": legacy::attributes(&info.attributes) }),
+        json!({ "domain": info.domain.as_ref().map(legacy::domain) }),
+    )
+}
+
+fn counts(tasks: &TaskCounts) -> Value {
+    use TaskState::*;
+    let states = [Staging, Starting, Running, Killing, Finished, Killed, Failed, Lost, Error, Unreachable];
+    states.into_iter().map(|state| (state.name(), tasks.get(state))).collect()
+}
+
+fn offer(id: &OfferId, offer: &Offer) -> Value {
+    json!({
         "id": id,
-        "hostname": info.hostname,
-        "port": info.port,
-        "pid": agent.address.clone().with_life(None).to_string(),
-        "agent_address": agent.address.node.to_string(),
-        "attributes": attributes(info.attributes.iter()),
-        "registered_time": agent.registered_at.as_secs_f64(),
-        "resources": resources(&info.resources),
-        "used_resources": resources(used),
-        "offered_resources": resources(offered),
-        "reserved_resources": reserved,
-        "unreserved_resources": resources(&info.resources.unreserved()),
-        "active": agent.connected,
-        "connected": agent.connected,
-        "deactivated": false,
-        "version": &*agent.version,
-        "capabilities": info.capabilities.iter().map(|capability| capability.name()).collect::<Vec<_>>(),
-    });
-    if let Some(at) = agent.reregistered_at {
-        fields["reregistered_time"] = json!(at.as_secs_f64());
-    }
-    if let Some(domain) = &info.domain {
-        fields["domain"] = self::domain(domain);
-    }
-    fields
-}
-
-fn domain(domain: &Domain) -> Value {
-    json!({ "fault_domain": { "region": { "name": domain.region }, "zone": { "name": domain.zone } } })
-}
-
-fn frameworks(snapshot: &Snapshot, only: Option<&String>) -> Value {
-    let mut offers: BTreeMap<&FrameworkId, Vec<&OfferView>> = BTreeMap::new();
-    snapshot.offers.iter().for_each(|offer| offers.entry(&offer.framework).or_default().push(offer));
-    let shown = |views: &[FrameworkView]| -> Vec<Value> {
-        let wanted = views.iter().filter(|view| only.is_none_or(|only| view.id.as_str() == only));
-        wanted.map(|view| framework(snapshot, view, offers.get(&view.id).map_or(&[], Vec::as_slice))).collect()
-    };
-    json!({
-        "frameworks": shown(&snapshot.frameworks),
-        "completed_frameworks": shown(&snapshot.completed),
-        "unregistered_frameworks": [],
-    })
-}
-
-fn framework(snapshot: &Snapshot, view: &FrameworkView, offers: &[&OfferView]) -> Value {
-    let info = &view.info;
-    let mut used = Resources::none();
-    view.tasks.iter().filter(|task| !task.state.is_terminal()).for_each(|task| used.add(&task.resources));
-    let mut offered = Resources::none();
-    offers.iter().for_each(|offer| offered.add(&offer.resources));
-    let shown = |tasks: &[std::sync::Arc<Task>]| tasks.iter().map(|each| task(snapshot, each)).collect::<Vec<_>>();
-    let mut fields = json!({
-        "id": view.id,
-        "name": info.name,
-        "user": info.user,
-        "hostname": info.hostname.as_deref().unwrap_or(""),
-        "webui_url": info.webui_url.as_deref().unwrap_or(""),
-        "active": view.connected,
-        "connected": view.connected,
-        "recovered": view.address.is_none() && view.unregistered_at.is_none(),
-        "failover_timeout": info.failover_timeout.as_secs_f64(),
-        "checkpoint": info.checkpoint,
-        "capabilities": info.capabilities.iter().map(|capability| capability.name()).collect::<Vec<_>>(),
-        "roles": info.roles,
-        "labels": labels(&info.labels),
-        "registered_time": view.registered_at.as_secs_f64(),
-        "unregistered_time": view.unregistered_at.unwrap_or_default().as_secs_f64(),
-        "used_resources": resources(&used),
-        "offered_resources": resources(&offered),
-        "resources": resources(&(used + &offered)),
-        "tasks": shown(&view.tasks),
-        "unreachable_tasks": shown(&view.unreachable),
-        "completed_tasks": shown(&view.completed),
-        "offers": offers.iter().copied().map(offer).collect::<Vec<_>>(),
-        "executors": [],
-    });
-    if let Some(at) = view.reregistered_at {
-        fields["reregistered_time"] = json!(at.as_secs_f64());
-    }
-    if let Some(address) = &view.address {
-        fields["pid"] = json!(address.clone().with_life(None).to_string());
-    }
-    if let Some(principal) = &info.principal {
-        fields["principal"] = json!(principal);
-    }
-    fields
-}
-
-fn tasks(snapshot: &Snapshot, request: &Request) -> Result<Value, String> {
-    let number = |name: &str, default: usize| match request.query.get(name) {
-        None => Ok(default),
-        Some(text) => text.parse().map_err(|_| format!("{name}={text} is no number; write for instance {name}=100")),
-    };
-    let (limit, offset) = (number("limit", TASKS_DEFAULT)?, number("offset", 0)?);
-    let ascending = match request.query.get("order").map(String::as_str) {
-        None | Some("des") => false,
-        Some("asc") => true,
-        Some(other) => return Err(format!("order={other} is unknown; write order=asc or order=des")),
-    };
-    let (framework, id) = (request.query.get("framework_id"), request.query.get("task_id"));
-    let all = snapshot.frameworks.iter().chain(&snapshot.completed);
-    let all = all.filter(|view| framework.is_none_or(|wanted| view.id.as_str() == wanted));
-    let all = all.flat_map(FrameworkView::all_tasks);
-    let mut wanted: Vec<_> = all.filter(|task| id.is_none_or(|wanted| task.task_id.as_str() == wanted)).collect();
-    let begun = |task: &Task| task.statuses.first().and_then(|status| status.timestamp);
-    wanted.sort_by_key(|task| begun(task));
-    if !ascending {
-        wanted.reverse();
-    }
-    let shown: Vec<_> = wanted.into_iter().skip(offset).take(limit).map(|each| task(snapshot, each)).collect();
-    Ok(json!({ "tasks": shown }))
-}
-
-fn task(snapshot: &Snapshot, task: &Task) -> Value {
-    let role = task.resources.iter().find_map(|resource| resource.allocated_to());
-    let mut fields = json!({
-        "id": task.task_id,
-        "name": task.name,
-        "framework_id": task.framework_id,
-        // The executor of a plain command has the id of its task.
-        "executor_id": task.executor_id.as_ref().map_or(task.task_id.as_str(), |id| id.as_str()),
-        "slave_id": task.agent_id,
-        "state": task.state.name(),
-        "resources": resources(&task.resources),
-        "role": role.map_or("*", |role| role.as_str()),
-        "statuses": task.statuses.iter().map(status).collect::<Vec<_>>(),
-        "labels": labels(&task.labels),
-    });
-    if let Some(address) = snapshot.agent_address(&task.agent_id) {
-        fields["agent_address"] = json!(address);
-    }
-    if let Some(user) = &task.user {
-        fields["user"] = json!(user);
-    }
-    fields
-}
-
-fn status(status: &TaskStatus) -> Value {
-    let mut fields = json!({
-        "state": status.state.name(),
-        "timestamp": status.timestamp.unwrap_or_default().as_secs_f64(),
-    });
-    if let Some(reason) = status.reason {
-        fields["reason"] = json!(reason.name());
-    }
-    if let Some(source) = status.source {
-        fields["source"] = json!(source.name());
-    }
-    if let Some(message) = &status.message {
-        fields["message"] = json!(message);
-    }
-    if let Some(healthy) = status.healthy {
-        fields["healthy"] = json!(healthy);
-    }
-    fields
-}
-
-fn offer(offer: &OfferView) -> Value {
-    json!({
-        "id": offer.id,
         "framework_id": offer.framework,
         "slave_id": offer.agent,
         "allocation_info": { "role": offer.role },
-        "resources": resources(&offer.resources),
+        "resources": legacy::resources(&offer.resources),
     })
-}
-
-fn labels(labels: &mesos_protocol::values::Labels) -> Vec<Value> {
-    labels.iter().map(|label| json!({ "key": label.key, "value": label.value })).collect()
-}
-
-fn attributes<'a>(attributes: impl Iterator<Item = &'a Attribute>) -> Map<String, Value> {
-    let value = |attribute: &Attribute| match attribute.value() {
-        AttributeValue::Scalar(scalar) => json!(scalar.as_f64()),
-        AttributeValue::Ranges(ranges) => json!(ranges.to_string()),
-        AttributeValue::Text(text) => json!(&**text),
-    };
-    attributes.map(|attribute| (attribute.name().to_owned(), value(attribute))).collect()
-}
-
-/// Sums by name: numbers, or texts for ranges and sets. The four scalars that every reader expects are always there.
-fn resources(resources: &Resources) -> Value {
-    let mut sums = Map::new();
-    for name in [Name::CPUS, Name::GPUS, Name::MEM, Name::DISK] {
-        sums.insert(name.to_string(), json!(resources.scalar(&name).map_or(0.0, |scalar| scalar.as_f64())));
-    }
-    for resource in resources {
-        let name = resource.name();
-        let sum = match resource.amount() {
-            Amount::Scalar(_) => json!(resources.scalar(name).unwrap_or_default().as_f64()),
-            Amount::Ranges(_) => json!(resources.ranges(name).to_string()),
-            Amount::Set(_) => json!(resources.items(name).to_string()),
-        };
-        sums.insert(name.to_string(), sum);
-    }
-    Value::Object(sums)
 }

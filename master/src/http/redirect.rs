@@ -27,9 +27,9 @@ pub(crate) fn to_leader(status: &Status, request: &Request) -> Response {
 
 /// The leader's response for a path without an actor: the path is unknown, or its actor is restarting.
 pub(crate) fn unserved(request: &Request) -> Response {
-    match request.path == super::KILL_PATH || super::VIEWS.iter().any(|(path, ..)| *path == request.path) {
+    match super::paths::is_known(&request.path) {
         true => recovering(),
-        false => Response::error(404, &format!("no endpoint at {}; /help lists the endpoints", request.path)),
+        false => Response::error(404, &format!("no endpoint at {}; /help lists the endpoints", request.original_path())),
     }
 }
 
@@ -46,7 +46,7 @@ fn redirect(leader: SocketAddr, target: &str) -> Response {
 
 /// The request's path and query, percent-encoded again.
 fn target(request: &Request) -> String {
-    let path: Vec<String> = request.path.split('/').map(|segment| escape(segment).to_string()).collect();
+    let path: Vec<String> = request.original_path().split('/').map(|segment| escape(segment).to_string()).collect();
     let query: Vec<String> = request.query.iter().map(|(key, value)| format!("{}={}", escape(key), escape(value))).collect();
     format!("{}{}{}", path.join("/"), if query.is_empty() { "" } else { "?" }, query.join("&"))
 }

@@ -110,7 +110,7 @@ impl Leader {
             id: self.master.settings.master_id.clone(),
             address,
             hostname: Some(self.args.flags.hostname.clone().unwrap_or_else(|| address.ip().to_string())),
-            version: "1.11.0".to_owned(),
+            version: mesos_http::daemon::API_VERSION.to_owned(),
             domain: None,
         }
     }

@@ -56,8 +56,9 @@ impl Master {
         constraints: &OfferConstraints,
     ) -> Result<Wants, String> {
         validation::framework(info, &suppressed, self.settings.root_submissions)?;
+        let declared = std::sync::Arc::new(constraints.clone());
         let constraints = validation::constraints(info, constraints, self.settings.pattern_limits)?;
-        Ok(Wants { suppressed: suppressed.into_iter().collect(), constraints })
+        Ok(Wants { suppressed: suppressed.into_iter().collect(), constraints, declared })
     }
 
     /// Says that a call is not carried out.
@@ -208,7 +209,7 @@ fn may_update(known: &FrameworkInfo, info: &FrameworkInfo) -> Result<(), String>
 impl Framework {
     /// As the allocator hears of it.
     pub(crate) fn subscription(&self) -> mesos_allocator::Subscription {
-        let Wants { suppressed, constraints } = &self.wants;
+        let Wants { suppressed, constraints, .. } = &self.wants;
         mesos_allocator::Subscription::of(&self.info, suppressed.iter().cloned()).constrained(constraints.clone())
     }
 }

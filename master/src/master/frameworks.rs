@@ -198,7 +198,7 @@ impl Master {
         let mut agents = BTreeSet::new();
         let mut kept = std::mem::take(&mut framework.completed);
         let most = self.settings.completed_tasks_max;
-        for (task_id, mut task) in std::mem::take(&mut framework.unreachable) {
+        for (task_id, mut task) in framework.unreachable.take() {
             if !task.state.is_terminal() {
                 self.end_task(&mut task, TaskState::Killed, Reason::FrameworkRemoved, "its framework was removed");
             }
@@ -227,7 +227,6 @@ impl Master {
         self.state.completed.push_back(Completed {
             id: id.clone(),
             info: framework.info,
-            registered_at: framework.registered_at,
             unregistered_at: epoch,
             tasks: kept,
         });

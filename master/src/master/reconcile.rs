@@ -9,7 +9,7 @@ use mesos_protocol::status::{Reason, Source, TaskState, TaskStatus};
 use mesos_protocol::task::Task;
 
 use super::{Effect, Master};
-use crate::state::{Framework, State, keep};
+use crate::state::{Framework, State};
 
 /// Answers that are remembered per framework.
 const ANSWERED_MAX: usize = 10_000;
@@ -104,7 +104,10 @@ impl Master {
                 if state.is_terminal()
                     && let Some(framework) = self.state.frameworks.get_mut(id)
                 {
-                    keep(&mut framework.answered, task.clone(), (state, now), ANSWERED_MAX);
+                    framework.answered.insert(task.clone(), (state, now));
+                    if framework.answered.len() > ANSWERED_MAX {
+                        framework.answered.shift_remove_index(0);
+                    }
                 }
                 (state, agent, None)
             }

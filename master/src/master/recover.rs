@@ -15,7 +15,7 @@ impl Master {
     /// A master that has just read the registry: its agents are known, and not back yet.
     pub(crate) fn new(settings: Settings, registry: Registry, metrics: Metrics) -> Master {
         let state = State {
-            recovered: registry.agents,
+            recovered: registry.agents.into(),
             unreachable: registry.unreachable.into_iter().map(|(id, absent)| (id, seen_by_another(&absent))).collect(),
             gone: registry.gone.into_iter().map(|(id, absent)| (id, absent.since)).collect(),
             ..State::default()

@@ -54,6 +54,7 @@ enum Step {
 /// The parts without actors, and what is under way between them.
 struct World {
     master: Master,
+    publisher: crate::view::Publisher,
     registry: Registry,
     changes: VecDeque<Change>,
     feed: Feed,
@@ -111,6 +112,7 @@ impl World {
         };
         let mut world = World {
             master: Master::new(settings, registry.clone(), Metrics::default()),
+            publisher: Default::default(),
             registry,
             changes: VecDeque::new(),
             feed: Feed::default(),
@@ -146,6 +148,8 @@ impl World {
         self.happen(step);
         self.carry_out();
         self.master.state.check().unwrap();
+        self.publisher.update(&mut self.master.state);
+        self.publisher.view.assert_matches(&self.master.state);
     }
 
     fn happen(&mut self, step: Step) {

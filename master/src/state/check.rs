@@ -38,7 +38,6 @@ impl State {
         let mut tasks = 0;
         for (framework_id, framework) in &self.frameworks {
             tasks += framework.tasks.len();
-            ensure(framework.tasks.are_counted(), || format!("tasks of framework {framework_id} are counted wrongly"))?;
             for (id, active) in framework.tasks.iter() {
                 let agent = self.agents.get(&active.task.agent_id);
                 let key = (framework_id.clone(), id.clone());

@@ -7,13 +7,14 @@ use std::time::Duration;
 use indexmap::IndexMap;
 use libprocess::Address;
 use mesos_allocator::constraints::Constraints;
+use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{OfferId, TaskId, UpdateUuid};
 use mesos_protocol::roles::Role;
 use mesos_protocol::status::TaskState;
 use mesos_protocol::task::Task;
 
-use super::Tasks;
+use super::{History, TrackedMap};
 
 /// A framework that takes part, or may come back.
 #[derive(Debug)]
@@ -32,11 +33,11 @@ pub(crate) struct Framework {
     pub(crate) fed_at: u64,
     pub(crate) offers: BTreeSet<OfferId>,
     /// Tasks that are not over, or whose end is not acknowledged.
-    pub(crate) tasks: Tasks,
+    pub(crate) tasks: TrackedMap<TaskId, Active>,
     /// Tasks on agents that did not answer for too long, oldest first; among them those that were reported as lost.
-    pub(crate) unreachable: IndexMap<TaskId, Arc<Task>>,
+    pub(crate) unreachable: History,
     /// Tasks that are over, oldest first.
-    pub(crate) completed: IndexMap<TaskId, Arc<Task>>,
+    pub(crate) completed: History,
     /// Tasks that the framework asked about, that nobody knew and that were reported as over, oldest first: when that was,
     /// on the node's clock. A launch on an offer made before may be older than the report.
     pub(crate) answered: IndexMap<TaskId, (TaskState, Duration)>,
@@ -49,6 +50,8 @@ pub(crate) struct Wants {
     pub(crate) suppressed: BTreeSet<Role>,
     /// By role, only from agents that fit.
     pub(crate) constraints: BTreeMap<Role, Constraints>,
+    /// The constraints as the framework sent them.
+    pub(crate) declared: Arc<OfferConstraints>,
 }
 
 /// A task that is not over, or whose end is not acknowledged.
@@ -75,9 +78,9 @@ impl Framework {
             reregistered_at: None,
             fed_at: 0,
             offers: BTreeSet::new(),
-            tasks: Tasks::default(),
-            unreachable: IndexMap::new(),
-            completed: IndexMap::new(),
+            tasks: TrackedMap::default(),
+            unreachable: History::default(),
+            completed: History::default(),
             answered: IndexMap::new(),
         }
     }
@@ -91,14 +94,5 @@ impl Framework {
     pub(crate) fn ended(&self, task: &TaskId) -> Option<&Arc<Task>> {
         let lost = self.unreachable.get(task).filter(|task| task.state.is_terminal());
         self.completed.get(task).or(lost)
-    }
-}
-
-/// Appends, and drops the oldest beyond `most`.
-pub(crate) fn keep<V>(kept: &mut IndexMap<TaskId, V>, id: TaskId, value: V, most: usize) {
-    kept.shift_remove(&id);
-    kept.insert(id, value);
-    while kept.len() > most {
-        kept.shift_remove_index(0);
     }
 }

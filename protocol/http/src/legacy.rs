@@ -20,16 +20,29 @@ use crate::model::{self, Detail};
 
 /// Wraps a JSON response in the function that `?jsonp=` names, if any.
 pub fn jsonp(request: &Request, response: Response) -> Response {
-    let wraps = response.status == 200 && response.content_type == "application/json" && response.stream.is_none();
-    let Some(function) = request.query.get("jsonp").filter(|name| wraps && !name.is_empty()) else { return response };
+    jsonp_function(request).map_or_else(|refusal| refusal, |function| wrap_jsonp(function, response))
+}
+
+/// The function that `?jsonp=` names. Fails with 400 or 403.
+pub fn jsonp_function(request: &Request) -> Result<Option<&str>, Response> {
+    let Some(function) = request.query.get("jsonp").filter(|name| !name.is_empty()) else { return Ok(None) };
     if !function.chars().all(|c| c.is_ascii_alphanumeric() || "_$.".contains(c)) {
-        return Response::error(400, "jsonp must be a function name");
+        return Err(Response::error(400, "jsonp must be a function name"));
     }
     // Otherwise any web page could read the cluster's state through its visitor's browser.
     if request.headers.get("sec-fetch-site").is_some_and(|site| !matches!(site.as_str(), "same-origin" | "none")) {
-        return Response::error(403, "jsonp is refused for pages of another origin; serve both through one proxy");
+        return Err(Response::error(403, "jsonp is refused for pages of another origin; serve both through one proxy"));
     }
-    Response::bytes("text/javascript", [function.as_bytes(), b"(", &response.body, b");"].concat())
+    Ok(Some(function))
+}
+
+/// Wraps a successful JSON response in a call of the result of [`jsonp_function`].
+pub fn wrap_jsonp(function: Option<&str>, response: Response) -> Response {
+    let is_json = response.status == 200 && response.content_type == "application/json" && response.stream.is_none();
+    match function.filter(|_| is_json) {
+        Some(function) => Response::bytes("text/javascript", [function.as_bytes(), b"(", &response.body, b");"].concat()),
+        None => response,
+    }
 }
 
 /// A v1 message as a JSON value.

@@ -2,6 +2,7 @@
 
 mod call;
 pub mod daemon;
+pub mod files;
 pub mod legacy;
 pub mod model;
 mod records;

@@ -79,7 +79,7 @@ fn all_routes_but_views_and_metrics_are_closed() {
     let (_master, master) = room.master();
     let port = ports::free();
     let _agent = room.agent_at(port, &master, "cpus:1;mem:64", 1);
-    let open = "/api/v1/scheduler /master/api/v1/scheduler \
+    let open = "/master/api/v1 /master/state-summary /master/api/v1/scheduler \
                 /containers /files/browse /files/read /health /help /master /master/frameworks /master/kill /master/masters \
                 /master/offers /master/redirect /master/slaves /master/state /master/tasks /metrics /metrics/snapshot /redirect \
                 /slave(1)/containers /slave(1)/state /state /system/stats.json /version";

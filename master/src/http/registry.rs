@@ -1,0 +1,28 @@
+//! `/registrar(1)/registry`: this master's replica of the registry, in the JSON of Apache Mesos.
+
+use std::collections::BTreeMap;
+
+use mesos_http::legacy::message;
+use mesos_http::model;
+use mesos_protocol::ids::AgentId;
+use mesos_v1::TimeInfo;
+use serde_json::{Value, json};
+
+use crate::registrar::registry::{Absent, Registry};
+
+pub(super) fn render(registry: &Registry) -> Value {
+    let admitted: Value =
+        registry.agents.values().map(|info| json!({ "info": message(&model::agent_info(info)) })).collect();
+    json!({
+        "slaves": { "slaves": admitted },
+        "unreachable": { "slaves": absent(&registry.unreachable) },
+        "gone": { "slaves": absent(&registry.gone) },
+    })
+}
+
+fn absent(agents: &BTreeMap<AgentId, Absent>) -> Value {
+    agents
+        .iter()
+        .map(|(id, agent)| json!({ "id": { "value": id }, "timestamp": message(&TimeInfo::from(&agent.since)) }))
+        .collect()
+}

@@ -1,0 +1,126 @@
+//! The master actor's end of the view: hands out snapshots, and buffers events until the `events` actor polls for them.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use libprocess::Reply;
+use mesos_protocol::framework::FrameworkInfo;
+use mesos_protocol::ids::{AgentId, ClusterId, Term};
+use mesos_protocol::task::Task;
+
+use super::{AgentUsage, AgentView, FrameworkView, View};
+use crate::master::Master;
+use crate::state::State;
+
+/// Buffered events. Beyond this they are discarded, and subscribers disconnect when they see the gap.
+const EVENTS_MAX: usize = 200_000;
+
+#[derive(Debug)]
+pub(crate) enum Request {
+    Snapshot(Reply<Snapshot>),
+    /// Replies once there are events. They are recorded only while `wanted` is set.
+    Poll {
+        wanted: Arc<AtomicBool>,
+        reply: Reply<Batch>,
+    },
+}
+
+/// The cluster between two messages of the master.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) view: View,
+    /// The sequence number of the first event that the view does not include.
+    pub(crate) next_event: u64,
+    pub(crate) master_id: String,
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) term: Term,
+    /// Since the Unix epoch.
+    pub(crate) elected_at: Duration,
+}
+
+pub(crate) enum Event {
+    TaskAdded(Arc<Task>),
+    TaskUpdated(Arc<Task>),
+    AgentAdded(Arc<AgentView>, Arc<AgentUsage>),
+    AgentRemoved(AgentId),
+    FrameworkAdded(Arc<FrameworkView>, Box<View>),
+    FrameworkUpdated(Arc<FrameworkView>, Box<View>),
+    FrameworkRemoved(Arc<FrameworkInfo>),
+}
+
+/// Consecutive events.
+#[derive(Default)]
+pub(crate) struct Batch {
+    /// The sequence number of the first.
+    pub(crate) first: u64,
+    pub(crate) events: Vec<Event>,
+}
+
+impl fmt::Debug for Batch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Batch({}..{})", self.first, self.end())
+    }
+}
+
+impl Batch {
+    fn end(&self) -> u64 {
+        self.first + self.events.len() as u64
+    }
+
+    fn take(&mut self) -> Batch {
+        let first = self.end();
+        std::mem::replace(self, Batch { first, events: Vec::new() })
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Publisher {
+    pub(crate) view: View,
+    elected_at: Duration,
+    wanted: Arc<AtomicBool>,
+    buffered: Batch,
+    poll: Option<Reply<Batch>>,
+}
+
+impl Publisher {
+    pub(crate) fn new(elected_at: Duration) -> Publisher {
+        Publisher { elected_at, ..Publisher::default() }
+    }
+
+    /// Brings the view up to date. The cost depends on the number of changes since the last call.
+    pub(crate) fn update(&mut self, state: &mut State) {
+        let changes = self.view.update(state);
+        if self.wanted.load(Ordering::SeqCst) {
+            for event in changes.into_events(&self.view) {
+                if self.buffered.events.len() == EVENTS_MAX {
+                    self.buffered.take();
+                }
+                self.buffered.events.push(event);
+            }
+        }
+        if let Some(poll) = self.poll.take_if(|_| !self.buffered.events.is_empty()) {
+            poll.send(self.buffered.take());
+        }
+    }
+
+    pub(crate) fn handle(&mut self, request: Request, master: &Master) {
+        match request {
+            Request::Poll { wanted, reply } => (self.wanted, self.poll) = (wanted, Some(reply)),
+            Request::Snapshot(reply) => {
+                if cfg!(debug_assertions) {
+                    self.view.assert_matches(&master.state);
+                }
+                reply.send(Snapshot {
+                    view: self.view.clone(),
+                    next_event: self.buffered.end(),
+                    master_id: master.settings.master_id.clone(),
+                    cluster_id: master.settings.cluster_id.clone(),
+                    term: master.settings.term,
+                    elected_at: self.elected_at,
+                });
+            }
+        }
+    }
+}
