@@ -38,7 +38,12 @@ pub(crate) fn master(args: MasterArgs, shown: ShownFlags, as_json: bool) -> Resu
 pub(crate) fn agent(args: AgentArgs, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
     check_agent(&args, &shown)?;
     hold_back_all()?;
-    let launcher = Arc::new(ProcessLauncher::recoverable("/proc/self/exe", args.agent.runtime_dir()).map_err(Failure::new)?);
+    if !args.agent.containers().enforces_limits() {
+        tracing::info!("CPU and memory limits are not enforced; set --isolation=cgroups/cpu,cgroups/mem to enforce them");
+    }
+    let launcher =
+        ProcessLauncher::recoverable_with("/proc/self/exe", args.agent.runtime_dir(), args.agent.containers().clone());
+    let launcher = Arc::new(launcher.map_err(Failure::new)?);
     let machine = launcher.clone();
     let wind_down: WindDown = |node| Box::pin(async move { mesos_slave::wind_down(&node).await });
     let lived = live(as_json, "agent", Some(wind_down), async {
@@ -53,6 +58,7 @@ pub(crate) fn agent(args: AgentArgs, shown: ShownFlags, as_json: bool) -> Result
 /// Validates an agent's flags, and that its MOUNT disks exist on this host.
 pub(crate) fn check_agent(args: &AgentArgs, shown: &ShownFlags) -> Result<(), Failure> {
     args.agent.flags().check().map_err(Failure::new)?;
+    args.agent.containers().check().map_err(Failure::new)?;
     let resources: Resources = shown.get("resources").map_or("", String::as_str).parse().map_err(Failure::new)?;
     let sources = resources.iter().filter_map(|resource| resource.disk()?.source.as_ref());
     let mut roots = sources.filter(|source| source.kind == DiskSourceKind::Mount).filter_map(|source| source.root.as_ref());

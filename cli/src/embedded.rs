@@ -4,7 +4,7 @@
 use std::{fs, net::SocketAddr, os::unix::fs::PermissionsExt, sync::Arc, time::Duration};
 
 use libprocess::{Node, Role, keys::ClusterKey, time::secs};
-use mesos_containerizer::ProcessLauncher;
+use mesos_containerizer::{ContainerFlags, ProcessLauncher};
 use tempfile::TempDir;
 
 use crate::{failure::Failure, local_users::LoopbackFlags};
@@ -20,6 +20,7 @@ pub(crate) struct Plan {
     pub(crate) key: Option<ClusterKey>,
     pub(crate) master: mesos_master::Flags,
     pub(crate) agent: mesos_slave::Flags,
+    pub(crate) containers: ContainerFlags,
     pub(crate) masters: u32,
     pub(crate) agents: u32,
     pub(crate) loopback: LoopbackFlags,
@@ -90,7 +91,7 @@ impl Embedded {
 
     async fn fill(&mut self, plan: Plan) -> Result<(), Failure> {
         self.start_masters(&plan).await?;
-        let launcher = Arc::new(ProcessLauncher::new("/proc/self/exe").map_err(Failure::new)?);
+        let launcher = Arc::new(ProcessLauncher::new_with("/proc/self/exe", plan.containers.clone()).map_err(Failure::new)?);
         self.launcher = Some(launcher.clone());
         for number in 1..=plan.agents {
             let bind = SocketAddr::new(plan.bind.ip(), 0);

@@ -218,6 +218,7 @@ async fn here(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
         masters: 1,
         master: args.daemons.master.clone(),
         agent: args.daemons.agent.clone(),
+        containers: args.daemons.containers.clone(),
         agents: 1,
         loopback: Default::default(),
     };

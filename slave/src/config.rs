@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::{ArgAction, ValueEnum};
+use mesos_containerizer::ContainerFlags;
 use mesos_protocol::units::parse_duration;
 
 use crate::Flags;
@@ -15,6 +16,8 @@ use crate::Flags;
 pub struct Config {
     #[command(flatten)]
     pub(crate) flags: Flags,
+    #[command(flatten)]
+    containers: ContainerFlags,
     #[command(flatten)]
     pub(crate) recovery: RecoveryFlags,
     #[command(flatten)]
@@ -114,6 +117,11 @@ impl Config {
         &mut self.flags
     }
 
+    /// The flags for the agent's [`ProcessLauncher`](mesos_containerizer::ProcessLauncher).
+    pub fn containers(&self) -> &ContainerFlags {
+        &self.containers
+    }
+
     /// `--runtime_dir`, for [`ProcessLauncher::recoverable`](mesos_containerizer::ProcessLauncher::recoverable).
     pub fn runtime_dir(&self) -> Option<&Path> {
         self.recovery.runtime_dir.as_deref()
@@ -123,7 +131,7 @@ impl Config {
 /// All other settings have their defaults, whatever the environment says.
 impl From<Flags> for Config {
     fn from(flags: Flags) -> Config {
-        Config { flags, recovery: defaults(), gc: defaults() }
+        Config { flags, containers: defaults(), recovery: defaults(), gc: defaults() }
     }
 }
 

@@ -23,6 +23,7 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
         key: ClusterKey::resolve(None, true).map_err(Failure::new)?,
         master: args.daemons.master,
         agent: args.daemons.agent,
+        containers: args.daemons.containers,
         masters: args.masters,
         agents: args.agents,
         loopback: args.loopback,

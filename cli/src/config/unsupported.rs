@@ -64,7 +64,7 @@ pub(super) const fn group(policy: Policy, reason: &'static str, names: &'static 
 }
 
 const KEY: &str = "nodes authenticate with the cluster key, not with per-principal credentials";
-const ISOLATION: &str = "tasks run as plain processes, without cgroups, namespaces or enforced limits";
+const ISOLATION: &str = "this isolation feature is not implemented";
 const IMAGES: &str = "Docker and container images are not implemented";
 const ACLS: &str = "access control lists, allow lists and rate limits are not enforced";
 const MODULES: &str = "modules cannot be loaded";
@@ -128,39 +128,30 @@ const AGENT: &[Group] = &[
     group(Ignored, KEY, "authentication_backoff_factor authentication_timeout_max authentication_timeout_min"),
     group(Only(&["local"]), ACLS, "authorizer"),
     group(Refused, MODULES, "secret_resolver"),
-    group(Ignored, MODULES, "container_logger disk_profile_adaptor qos_controller resource_estimator"),
-    group(Only(&["posix/cpu", "posix/mem", "filesystem/posix", "process"]), ISOLATION, "isolation"),
-    group(Only(&["posix"]), ISOLATION, "launcher"),
+    group(Ignored, MODULES, "disk_profile_adaptor qos_controller resource_estimator"),
+    group(Ignored, "modules cannot be loaded; --container_log_max_size rotates logs", "container_logger"),
     group(
         Refused,
         ISOLATION,
-        "agent_subsystems allowed_devices bounding_capabilities cgroups_net_cls_primary_handle \
-         cgroups_net_cls_secondary_handles default_container_info default_container_shm_size effective_capabilities \
-         nvidia_gpu_devices seccomp_config_dir seccomp_profile_name volume_gid_range",
+        "agent_subsystems cgroups_net_cls_primary_handle cgroups_net_cls_secondary_handles default_container_info \
+         nvidia_gpu_devices volume_gid_range",
     ),
-    group(
-        Off,
-        ISOLATION,
-        "cgroups_enable_cfs cgroups_limit_swap disallow_sharing_agent_ipc_namespace \
-         disallow_sharing_agent_pid_namespace enforce_container_disk_quota xfs_kill_containers",
-    ),
+    group(Off, ISOLATION, "xfs_kill_containers"),
+    group(Ignored, "processes and threads are always counted", "cgroups_cpu_enable_pids_and_tids_count"),
     group(
         Ignored,
         ISOLATION,
-        "cgroups_cpu_enable_pids_and_tids_count cgroups_destroy_timeout cgroups_hierarchy cgroups_root \
-         container_disk_watch_interval host_path_volume_force_creation perf_duration perf_events perf_interval \
-         revocable_cpu_low_priority systemd_enable_support systemd_runtime_directory xfs_project_range \
-         xfs_quota_headroom",
+        "cgroups_destroy_timeout perf_duration perf_events perf_interval systemd_enable_support \
+         systemd_runtime_directory xfs_project_range xfs_quota_headroom",
     ),
     group(Only(&["mesos"]), "the Docker and external containerizers are not implemented", "containerizers"),
     group(Refused, "the external containerizer was removed from Mesos", "containerizer_path default_container_image"),
-    group(Refused, IMAGES, "image_providers"),
     group(
         Ignored,
         IMAGES,
-        "appc_simple_discovery_uri_prefix appc_store_dir docker docker_config docker_ignore_runtime docker_kill_orphans \
-         docker_mesos_image docker_registry docker_remove_delay docker_socket docker_stop_timeout docker_store_dir \
-         docker_volume_checkpoint_dir docker_volume_chown image_gc_config image_provisioner_backend sandbox_directory",
+        "appc_simple_discovery_uri_prefix appc_store_dir docker docker_kill_orphans \
+         docker_mesos_image docker_remove_delay docker_socket docker_stop_timeout \
+         docker_volume_checkpoint_dir docker_volume_chown",
     ),
     group(
         Refused,
@@ -183,11 +174,6 @@ const AGENT: &[Group] = &[
         "the executor is built in, and reconnects by itself over QUIC",
         "domain_socket_location executor_reregistration_retry_interval \
          http_command_executor http_executor_domain_sockets http_heartbeat_interval launcher_dir",
-    ),
-    group(
-        Ignored,
-        "the fetcher is not implemented",
-        "fetcher_cache_dir fetcher_cache_size fetcher_stall_timeout frameworks_home hadoop_home",
     ),
     group(
         Ignored,

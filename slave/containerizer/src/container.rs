@@ -4,11 +4,15 @@
 //! Answers   `Begin` twice: when the container runs or was not started, and when it ended.
 //! Fails     never by itself; when it does, dropping what it holds destroys the container, unless the launcher keeps it.
 
-use std::sync::Arc;
+use std::{fmt::Debug, marker::PhantomData, sync::Arc};
 
 use libprocess::prelude::*;
+use mesos_protocol::resources::{ResourceLimits, Resources};
 
-use crate::launcher::{Boxed, ContainerConfig, Ended, LaunchError, Launcher, Run};
+use crate::{
+    launcher::{ContainerConfig, Ended, LaunchError, Launcher, Run, Sandbox},
+    spec::ContainerSpec,
+};
 
 /// The executor's process, once it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +52,29 @@ impl std::fmt::Debug for Message {
     }
 }
 
+/// What the containerizer sends to its containers.
+#[derive(Debug)]
+pub(crate) enum Command {
+    Basic(Message),
+    Begin {
+        config: Box<ContainerConfig>,
+        spec: Box<ContainerSpec>,
+        launched: Reply<Result<Launched, LaunchError>>,
+        ended: Reply<Ended>,
+    },
+    Update {
+        resources: Resources,
+        limits: ResourceLimits,
+        done: Reply<Result<(), LaunchError>>,
+    },
+}
+
+impl From<Message> for Command {
+    fn from(message: Message) -> Command {
+        Command::Basic(message)
+    }
+}
+
 /// Where a container stands.
 enum Phase {
     /// Not begun.
@@ -59,26 +86,37 @@ enum Phase {
 }
 
 /// One container.
-pub struct Container {
+pub struct Container<M = Message> {
+    messages: PhantomData<fn(M)>,
+    sandbox: Option<Sandbox>,
     launcher: Arc<dyn Launcher>,
     phase: Phase,
     checkpointed: bool,
 }
 
-impl Actor for Container {
+impl<M: From<Message> + Into<Command> + Debug + Send + 'static> Actor for Container<M> {
     type Args = Arc<dyn Launcher>;
-    type Message = Message;
+    type Message = M;
 
     async fn start(launcher: Arc<dyn Launcher>, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Container { launcher, phase: Phase::New, checkpointed: false })
+        Ok(Container { messages: PhantomData, sandbox: None, launcher, phase: Phase::New, checkpointed: false })
     }
 
-    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        match message {
-            Message::Begin { config, launched, ended } => self.on_begin(*config, launched, ended, ctx),
-            Message::Destroy => self.on_destroy(),
-            Message::Launched(outcome) => self.on_launched(outcome, ctx),
-            Message::Ended(how) => self.on_ended(how, ctx),
+    async fn handle(&mut self, message: M, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message.into() {
+            Command::Begin { config, spec, launched, ended } => self.on_begin(*config, *spec, launched, ended, ctx),
+            Command::Update { resources, limits, done } => {
+                if let Some(sandbox) = &self.sandbox {
+                    let updated = self.launcher.update(sandbox, resources, limits);
+                    ctx.node().run_beside(async move { done.send(updated.await) });
+                }
+            }
+            Command::Basic(Message::Begin { config, launched, ended }) => {
+                self.on_begin(*config, ContainerSpec::default(), launched, ended, ctx);
+            }
+            Command::Basic(Message::Destroy) => self.on_destroy(),
+            Command::Basic(Message::Launched(outcome)) => self.on_launched(outcome, ctx),
+            Command::Basic(Message::Ended(how)) => self.on_ended(how, ctx),
         }
         Ok(())
     }
@@ -105,24 +143,31 @@ impl Actor for Container {
     }
 }
 
-impl Container {
+impl<M: From<Message> + Send + 'static> Container<M>
+where
+    Self: Actor<Message = M>,
+{
     fn on_begin(
         &mut self,
         config: ContainerConfig,
+        spec: ContainerSpec,
         launched: Reply<Result<Launched, LaunchError>>,
         ended: Reply<Ended>,
         ctx: &mut Context<Self>,
     ) {
         self.phase = Phase::Launching { destroy: false, launched, ended };
         self.checkpointed = config.is_checkpointed();
-        let launch: Boxed<_> = self.launcher.launch(config);
-        ctx.pipe(launch, Message::Launched);
+        self.sandbox = Some(config.sandbox.clone());
+        ctx.pipe(self.launcher.launch_with(config, spec), |outcome| M::from(Message::Launched(outcome)));
     }
 
     fn on_destroy(&mut self) {
         match &mut self.phase {
             Phase::New => {}
-            Phase::Launching { destroy, .. } => *destroy = true,
+            Phase::Launching { destroy, .. } => {
+                *destroy = true;
+                self.sandbox.iter().for_each(|sandbox| self.launcher.cancel_launch(sandbox));
+            }
             Phase::Running { run, .. } => run.destroy(),
         }
     }
@@ -132,7 +177,7 @@ impl Container {
         match outcome {
             Ok(mut run) => {
                 launched.send(Ok(Launched { pid: run.pid() }));
-                ctx.pipe(run.ended(), Message::Ended);
+                ctx.pipe(run.ended(), |how| M::from(Message::Ended(how)));
                 if destroy {
                     run.destroy();
                 }

@@ -5,14 +5,18 @@
 //!           container failed: its processes are gone, or are on their way.
 //! Fails     with the agent's supervision; containers end with it, unless the launcher keeps them.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt::Debug, marker::PhantomData, sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
-use mesos_protocol::ids::ContainerId;
+use mesos_protocol::{
+    ids::ContainerId,
+    resources::{ResourceLimits, Resources},
+};
 
 use crate::{
-    container::{self, Container, Launched},
+    container::{self, Command, Container, Launched},
     launcher::{ContainerConfig, Ended, LaunchError, Launcher},
+    spec::ContainerSpec,
 };
 
 /// So long a container may take to end with its containerizer.
@@ -44,28 +48,72 @@ pub enum Message {
     Told,
 }
 
-/// All containers of an agent.
-pub struct Containerizer {
+/// The messages of a `Containerizer<Request>`, which runs every kind of executor.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Request {
+    /// Any [`Message`].
+    Basic(Message),
+    /// Starts a container, or attaches to it if the launcher has it already.
+    Launch {
+        /// Its identity, user and environment.
+        config: Box<ContainerConfig>,
+        /// Its contents.
+        spec: Box<ContainerSpec>,
+        /// Answered when it runs. An error means `REASON_CONTAINER_LAUNCH_FAILED`.
+        launched: Reply<Result<Launched, LaunchError>>,
+        /// Answered when nothing of it is left. [`Launcher::limitation`] then tells whether it exceeded a limit.
+        ended: Reply<Ended>,
+    },
+    /// Changes a container's resources. It may follow `Launch` at once, and succeeds for a container that has ended.
+    Update {
+        /// The executor's container.
+        container_id: ContainerId,
+        /// The total of the executor and its tasks.
+        resources: Resources,
+        /// Upper limits, where they differ from `resources`.
+        limits: ResourceLimits,
+        /// Answered when limits and volumes are in place. An error means `REASON_CONTAINER_UPDATE_FAILED`.
+        done: Reply<Result<(), LaunchError>>,
+    },
+}
+
+impl From<Message> for Request {
+    fn from(message: Message) -> Request {
+        Request::Basic(message)
+    }
+}
+
+/// All containers of an agent. `M` is [`Message`] or [`Request`].
+pub struct Containerizer<M = Message> {
+    messages: PhantomData<fn(M)>,
     launcher: Arc<dyn Launcher>,
-    containers: BTreeMap<ContainerId, Pid<container::Message>>,
+    containers: BTreeMap<ContainerId, Pid<Command>>,
     /// Wait until there is no container left.
     emptied: Vec<Reply<()>>,
 }
 
-impl Actor for Containerizer {
+impl<M: From<Message> + Into<Request> + Debug + Send + 'static> Actor for Containerizer<M> {
     type Args = Arc<dyn Launcher>;
-    type Message = Message;
+    type Message = M;
 
     async fn start(launcher: Arc<dyn Launcher>, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Containerizer { launcher, containers: BTreeMap::new(), emptied: Vec::new() })
+        Ok(Containerizer { messages: PhantomData, launcher, containers: BTreeMap::new(), emptied: Vec::new() })
     }
 
-    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        match message {
-            Message::Launch { config, launched, ended } => self.on_launch(config, launched, ended, ctx).await,
-            Message::Destroy(container_id) => self.on_destroy(&container_id, ctx),
-            Message::DestroyAll { done } => self.on_destroy_all(done, ctx),
-            Message::Told => {}
+    async fn handle(&mut self, message: M, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message.into() {
+            Request::Launch { config, spec, launched, ended } => self.on_launch(config, spec, launched, ended, ctx).await,
+            Request::Update { container_id, resources, limits, done } => match self.containers.get(&container_id) {
+                Some(container) => Self::post(container.clone(), Command::Update { resources, limits, done }, ctx),
+                None => done.send(Ok(())),
+            },
+            Request::Basic(Message::Launch { config, launched, ended }) => {
+                self.on_launch(config, Box::default(), launched, ended, ctx).await;
+            }
+            Request::Basic(Message::Destroy(container_id)) => self.on_destroy(&container_id, ctx),
+            Request::Basic(Message::DestroyAll { done }) => self.on_destroy_all(done, ctx),
+            Request::Basic(Message::Told) => {}
         }
         Ok(())
     }
@@ -99,19 +147,20 @@ impl Actor for Containerizer {
     }
 }
 
-impl Containerizer {
+impl<M: From<Message> + Into<Request> + Debug + Send + 'static> Containerizer<M> {
     async fn on_launch(
         &mut self,
         config: Box<ContainerConfig>,
+        spec: Box<ContainerSpec>,
         launched: Reply<Result<Launched, LaunchError>>,
         ended: Reply<Ended>,
         ctx: &mut Context<Self>,
     ) {
         let container_id = config.container_id.clone();
         // A container's start only takes its arguments, on this very thread: nobody is waited for.
-        let started = ctx.spawn::<Container>(format!("container({container_id})"), self.launcher.clone()).await;
+        let started = ctx.spawn::<Container<Command>>(format!("container({container_id})"), self.launcher.clone()).await;
         let begun = started.map_err(|error| error.to_string()).and_then(|container| {
-            let begin = container::Message::Begin { config, launched, ended };
+            let begin = Command::Begin { config, spec, launched, ended };
             container.tell(begin).map_err(|error| error.to_string())?;
             Ok(container)
         });
@@ -124,7 +173,7 @@ impl Containerizer {
 
     fn on_destroy(&mut self, container_id: &ContainerId, ctx: &mut Context<Self>) {
         if let Some(container) = self.containers.get(container_id).cloned() {
-            destroy(container, ctx);
+            Self::post(container, container::Message::Destroy.into(), ctx);
         }
     }
 
@@ -133,13 +182,16 @@ impl Containerizer {
             return done.send(());
         }
         self.emptied.push(done);
-        self.containers.values().cloned().for_each(|container| destroy(container, ctx));
+        self.containers
+            .values()
+            .cloned()
+            .for_each(|container| Self::post(container, container::Message::Destroy.into(), ctx));
     }
-}
 
-/// Tells a container to end, as soon as it has room for that.
-fn destroy(container: Pid<container::Message>, ctx: &mut Context<Containerizer>) {
-    if let Err(TellError::Full(message)) = container.tell(container::Message::Destroy) {
-        ctx.pipe(async move { drop(container.send(message).await) }, |()| Message::Told);
+    /// Sends a command without blocking on a full mailbox.
+    fn post(container: Pid<Command>, command: Command, ctx: &mut Context<Self>) {
+        if let Err(TellError::Full(command)) = container.tell(command) {
+            ctx.pipe(async move { drop(container.send(command).await) }, |()| M::from(Message::Told));
+        }
     }
 }

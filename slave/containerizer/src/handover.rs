@@ -3,16 +3,17 @@
 
 use std::io::{self, Read, Write};
 
-use libprocess::os::process::Account;
+use mesos_protocol::ids::ContainerId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     launcher::Credential,
+    plan::Plan,
     record::{Exited, Processes},
 };
 
 /// Version of [`Handover`] and all that follows on the socket.
-pub(crate) const VERSION: u32 = 2;
+pub(crate) const VERSION: u32 = 3;
 
 /// A byte from the agent: the container is recorded, and keeps running when the socket closes.
 pub(crate) const DETACH: u8 = b'D';
@@ -23,21 +24,29 @@ pub(crate) const DESTROY: u8 = b'K';
 /// Longest value, in bytes: environments may be large.
 pub(crate) const LENGTH_MAX: usize = 8 << 20;
 
-/// The first and only value from the agent. Only [`DETACH`] and [`DESTROY`] follow.
-#[derive(Debug, Serialize, Deserialize)]
+/// The first and only value from the agent. A session's three standard streams follow, then [`DETACH`] and [`DESTROY`].
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Handover {
     pub(crate) version: u32,
     /// The container record, to which the supervisor appends the exit status.
     pub(crate) record: std::path::PathBuf,
-    /// All of its environment.
-    pub(crate) environment: Vec<(String, String)>,
-    /// Its working folder, where its output goes to `stdout` and `stderr`.
-    pub(crate) sandbox: String,
-    /// As whom it runs; as `supervise` itself if absent. Looked up by the agent, which has read the machine's libraries for
-    /// that: they would take this process more time than all else.
-    pub(crate) user: Option<Account>,
-    /// What the executor proves itself with to the agent.
-    pub(crate) credential: Credential,
+    /// See `sockets.rs`.
+    pub(crate) sockets: std::path::PathBuf,
+    /// The container's id, if its executor may run nested containers.
+    pub(crate) nests_as: Option<ContainerId>,
+    /// The size at which output files are rotated, and the number of old ones to keep.
+    pub(crate) rotation: Option<(u64, u8)>,
+    pub(crate) plan: Plan,
+    pub(crate) program: Program,
+}
+
+/// What a container's first process runs.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Program {
+    /// A built-in executor. It needs no exec, so it works in any image.
+    BuiltIn { environment: Vec<(String, String)>, credential: Credential },
+    /// With `graceful`, SIGTERM reaches all processes, and the container then lasts until all have exited.
+    Exec { path: String, arguments: Vec<String>, graceful: bool },
 }
 
 /// What `supervise` tells the agent.
@@ -114,8 +123,9 @@ mod tests {
 
     #[test]
     fn mutated_orders_are_read_or_refused() {
-        let orders = r#"{"version":2,"record":"/r","environment":[["PATH","/bin"]],"sandbox":"/w/run-1","credential":[1,2,3],
-            "user":{"name":"www","uid":33,"gid":33,"groups":[33,7],"home":"/srv"}}"#;
+        let orders = r#"{"version":3,"record":"/r","sockets":"/s",
+            "program":{"BuiltIn":{"environment":[["PATH","/bin"]],"credential":[1,2,3]}},
+            "plan":{"layout":{"sandbox":"/w/run-1","user":{"name":"www","uid":33,"gid":33,"groups":[33,7],"home":"/srv"}}}}"#;
         mutations::mutate(&[orders], |bytes| value::<Handover>(bytes).is_ok());
     }
 

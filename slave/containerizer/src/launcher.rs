@@ -5,16 +5,20 @@ use std::{
     fmt,
     future::Future,
     net::{IpAddr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::Pin,
+    sync::Arc,
     time::Duration,
 };
 
 use libprocess::wire::Answer;
+use mesos_protocol::container::Image;
 use mesos_protocol::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
+use mesos_protocol::resources::{ResourceLimits, Resources};
 use mesos_protocol::status::TaskStatus;
 use serde::{Deserialize, Serialize};
 
+use crate::control::{ContainerError, ContainerIo, ContainerLaunch, ContainerSummary, Limitation, Termination, Usage};
 use crate::files::{Chunk, Entry, FileError};
 use crate::spec::{ContainerSpec, ExecutorProgram};
 
@@ -115,6 +119,69 @@ pub trait Launcher: Send + Sync + 'static {
     fn collect_garbage(&self, _work_dir: PathBuf, _max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected> {
         Box::pin(async { Collected::default() })
     }
+
+    /// Makes a launch that is still fetching files or pulling an image fail at once.
+    fn cancel_launch(&self, _sandbox: &Sandbox) {}
+
+    /// Applies new totals to an executor's container once it runs: cgroup limits, disk quota and persistent volumes.
+    fn update(&self, _sandbox: &Sandbox, _resources: Resources, _limits: ResourceLimits) -> Boxed<Result<(), LaunchError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// The limit that an exited container exceeded. It is kept until [`release`](Launcher::release).
+    fn limitation(&self, _sandbox: &Sandbox) -> Option<Limitation> {
+        None
+    }
+
+    /// The running containers of every kind.
+    fn containers(&self, _work_dir: &Path) -> Vec<ContainerSummary> {
+        Vec::new()
+    }
+
+    /// Measures a running container.
+    fn usage(&self, _work_dir: &Path, _id: &ContainerId) -> Boxed<Result<Usage, ContainerError>> {
+        unsupported()
+    }
+
+    /// Starts a nested or standalone container. The caller must authorize its user and host volumes.
+    fn launch_container(&self, _work_dir: &Path, _launch: ContainerLaunch) -> Boxed<Result<(), ContainerError>> {
+        unsupported()
+    }
+
+    /// Waits for a container's end. The result is kept until the container is removed or its parent is released.
+    fn wait_container(&self, _work_dir: &Path, _id: &ContainerId) -> Boxed<Result<Termination, ContainerError>> {
+        unsupported()
+    }
+
+    /// Signals a container's command. SIGKILL destroys the container, as does any signal before the command runs.
+    fn signal_container(&self, _work_dir: &Path, _id: &ContainerId, _signal: i32) -> Boxed<Result<(), ContainerError>> {
+        unsupported()
+    }
+
+    /// Deletes the sandbox and exit status of an exited nested or standalone container. An unknown id is not an error.
+    fn remove_container(&self, _work_dir: &Path, _id: &ContainerId) -> Boxed<Result<(), ContainerError>> {
+        unsupported()
+    }
+
+    /// Removes the cached images that no container uses, except `excluded`.
+    fn prune_images(&self, _work_dir: &Path, _excluded: Vec<Image>) -> Boxed<Result<(), ContainerError>> {
+        unsupported()
+    }
+
+    /// The `containerizer/*` metrics.
+    fn metrics(&self, _work_dir: &Path) -> Vec<(&'static str, f64)> {
+        Vec::new()
+    }
+
+    /// Connects to a container's standard streams. The handles of a session share one output, which starts at its first
+    /// byte. For other containers, each handle gets the output from now on.
+    fn attach(&self, _work_dir: &Path, _id: &ContainerId) -> Boxed<Result<Arc<dyn ContainerIo>, ContainerError>> {
+        unsupported()
+    }
+}
+
+fn unsupported<T: 'static>() -> Boxed<Result<T, ContainerError>> {
+    Box::pin(async { Err(ContainerError::Unsupported) })
 }
 
 /// The result of [`Launcher::recover`].
@@ -275,7 +342,7 @@ impl Sandbox {
 /// The folder of agents below the work folder.
 pub(crate) const AGENTS: &str = "slaves";
 
-fn runs_of(work_dir: &std::path::Path, agent: &AgentId, framework: &FrameworkId, executor: &ExecutorId) -> PathBuf {
+fn runs_of(work_dir: &Path, agent: &AgentId, framework: &FrameworkId, executor: &ExecutorId) -> PathBuf {
     let mut path = work_dir.to_owned();
     // Ids hold no separators and are neither `.` nor `..`.
     path.extend([AGENTS, agent.as_str(), "frameworks", framework.as_str(), "executors", executor.as_str(), "runs"]);

@@ -14,36 +14,59 @@
 //! record. A detached container outlives the agent, and the next agent finds it by that record. Any other container is
 //! destroyed when its socket to the agent closes.
 //!
+//! The agent plans a container (`prepare.rs`, `isolator.rs`), and its first process applies the plan (`init.rs`). The
+//! supervisor stays outside the container's cgroups and namespaces. Nested containers have supervisors of their own.
+//!
 //! If the supervisor dies, the executor kills the tree. If both die, the starter does. If all three die, the agent finds the
 //! orphans. A container's exit is reported only after its last process is gone.
 
+mod attach;
+mod cgroup;
 pub mod container;
 pub mod containerizer;
+mod control;
+mod dir;
 mod files;
+mod flags;
 mod gc;
+mod group_service;
 mod handover;
+mod init;
+mod isolator;
 pub mod launcher;
+mod lifecycle;
 mod machine;
 mod monitor;
+mod mounts;
 #[cfg(test)]
 #[path = "../../../libprocess/wire/src/mutations.rs"]
 #[allow(dead_code, reason = "the packages that share it use a part each")]
 mod mutations;
+mod nested;
+mod oom;
 mod orphans;
 mod output;
+mod plan;
+mod prepare;
 pub mod process;
 mod record;
 mod sandbox;
+mod sockets;
 mod spec;
 pub mod starter;
 pub mod supervise;
+mod sys;
 mod work_dir;
 
 #[cfg(test)]
 use libprocess::codec; // where `mutations` looks for it
 
-pub use containerizer::{Containerizer, Message};
+pub use containerizer::{Containerizer, Message, Request};
+pub use control::{
+    ContainerError, ContainerIo, ContainerLaunch, ContainerOutput, ContainerSummary, Limitation, Termination, Usage,
+};
 pub use files::{Chunk, Entry, FileError, READ_MAX};
+pub use flags::ContainerFlags;
 pub use launcher::{
     Boxed, Collected, ContainerConfig, Credential, Ended, Ending, LaunchError, Launcher, Machine, Recovered, Run, Sandbox,
     SandboxPath,

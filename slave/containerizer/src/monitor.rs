@@ -4,7 +4,10 @@ use std::{
     io,
     path::PathBuf,
     pin::pin,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use futures_util::future::{Either, select};
@@ -13,6 +16,7 @@ use libprocess::os::{
     process::{ProcessHandle, ProcessId, Signal},
 };
 use mesos_protocol::ids::ContainerId;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt, unix::AsyncFd},
     net::UnixStream,
@@ -20,9 +24,12 @@ use tokio::{
 };
 
 use crate::{
+    attach::Streams,
+    control::{Limitation, Termination, Usage},
     handover::{self, Report},
     launcher::{Ended, LaunchError},
     orphans,
+    plan::{Allocation, Kind, Layout},
     record::{self, Exited, Processes, Record},
 };
 
@@ -38,15 +45,66 @@ pub(crate) struct Monitor {
     pub(crate) sandbox: PathBuf,
     /// The container outlives the agent.
     pub(crate) detached: bool,
+    pub(crate) kind: Kind,
+    pub(crate) layout: OnceLock<Layout>,
+    /// The resources that were last asked for.
+    pub(crate) allocation: Mutex<Allocation>,
+    /// The resources that were last applied. The lock serializes updates.
+    pub(crate) applied: Mutex<Allocation>,
+    /// The last result of the periodic measurements.
+    pub(crate) watched: Mutex<Usage>,
+    /// Set if the agent has destroyed the container for exceeding a limit.
+    pub(crate) limitation: OnceLock<Limitation>,
+    pub(crate) session: OnceLock<Arc<Streams>>,
+    /// Its processes are gone, so it takes no more children.
+    ending: AtomicBool,
     state: watch::Sender<State>,
     destroy: Notify,
     destroyed: AtomicBool,
 }
 
 impl Monitor {
-    pub(crate) fn new(id: ContainerId, sandbox: PathBuf, detached: bool) -> Monitor {
+    pub(crate) fn new(id: ContainerId, kind: Kind, sandbox: PathBuf, detached: bool) -> Monitor {
+        let (layout, allocation, applied, watched, limitation, session, ending, destroy, destroyed) = Default::default();
         let state = watch::Sender::new(State::default());
-        Monitor { id, sandbox, detached, state, destroy: Notify::new(), destroyed: AtomicBool::new(false) }
+        Monitor {
+            id,
+            sandbox,
+            detached,
+            kind,
+            layout,
+            allocation,
+            applied,
+            watched,
+            limitation,
+            session,
+            ending,
+            state,
+            destroy,
+            destroyed,
+        }
+    }
+
+    pub(crate) fn set_layout(&self, layout: Layout) -> &Layout {
+        *self.applied.lock() = layout.allocation.clone();
+        self.layout.get_or_init(|| layout)
+    }
+
+    pub(crate) fn set_ending(&self) {
+        self.ending.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_ending(&self) -> bool {
+        self.ending.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        !self.is_ending() && self.executor().is_some()
+    }
+
+    /// Asks the kernel, which knows of an exit before the supervisor has reported it.
+    pub(crate) fn has_process(&self) -> bool {
+        self.executor().is_some_and(|process| !matches!(ProcessHandle::open(process), Ok(None)))
     }
 
     pub(crate) fn destroy(&self) {
@@ -58,7 +116,9 @@ impl Monitor {
         self.state.send_modify(|state| state.launched = Some(outcome));
     }
 
-    pub(crate) fn set_exited(&self, exited: Exited) {
+    pub(crate) fn set_exited(&self, mut exited: Exited) {
+        self.set_ending();
+        exited.limitation = exited.limitation.or_else(|| self.limitation.get().cloned());
         self.state.send_modify(|state| state.exited = Some(exited));
     }
 
@@ -77,6 +137,19 @@ impl Monitor {
     pub(crate) async fn ended(&self) -> Ended {
         let Exited { status, message, .. } = self.wait_for(|state| state.exited.clone()).await;
         Ended { status, message, destroyed: self.destroyed.load(Ordering::Relaxed) }
+    }
+
+    pub(crate) async fn termination(&self) -> Termination {
+        let Exited { status, message, limitation, .. } = self.wait_for(|state| state.exited.clone()).await;
+        Termination { status, message, limitation }
+    }
+
+    /// Runs a step of the launch, and drops it if the container is destroyed meanwhile.
+    pub(crate) async fn unless_destroyed<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        match select(pin!(step), pin!(self.destroy.notified())).await {
+            Either::Left((outcome, _)) => outcome,
+            Either::Right(_) => Err(io::Error::other("the container was destroyed while launching")),
+        }
     }
 
     async fn wait_for<T>(&self, get: fn(&State) -> Option<T>) -> T {

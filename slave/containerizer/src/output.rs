@@ -3,19 +3,19 @@
 //! The container writes to a pipe, because `echo > /dev/stdout` would reopen and truncate a file.
 
 use std::{
-    fs::File,
+    fs::{self, File, OpenOptions},
     io::{self, Read, Write},
     os::{
         fd::{AsFd, BorrowedFd, OwnedFd},
-        unix::fs::{MetadataExt, OpenOptionsExt, fchown},
+        unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, fchown},
     },
     path::PathBuf,
 };
 
-use libprocess::os::process::Account;
+use mesos_protocol::container::TtyInfo;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
-use crate::record::cannot;
+use crate::{dir::Dir, isolator::refuse, plan::Layout, record::cannot, sys};
 
 /// The largest pipe that an unprivileged task can set up, so one [`Pipe::copy`] covers all earlier writes.
 const COPY_MAX: u64 = 1 << 20;
@@ -24,24 +24,34 @@ pub(crate) struct Pipe {
     reader: File,
     /// Keeps the pipe from reporting end of file, which would make `poll` spin.
     writer: OwnedFd,
-    file: File,
-    path: PathBuf,
+    log: Log,
     /// Bytes that the file did not take. The pipe is not read until they are written, so the task eventually blocks.
     unwritten: Vec<u8>,
 }
 
 impl Pipe {
-    pub(crate) fn open(path: PathBuf, owner: Option<&Account>) -> io::Result<Pipe> {
-        let file = File::options().append(true).create_new(true).mode(0o644).open(&path).map_err(cannot("create", &path))?;
-        let (reader, writer) = nix::unistd::pipe2(OFlag::O_CLOEXEC)?;
+    /// With `tty`, the pipe is a terminal.
+    pub(crate) fn open(
+        layout: &Layout,
+        name: &'static str,
+        tty: Option<TtyInfo>,
+        rotation: Option<(u64, u8)>,
+    ) -> io::Result<Pipe> {
+        let owner = layout.user.as_ref().map(|user| (user.uid, user.gid)).unzip();
+        let mut log = Log { sandbox: layout.sandbox.clone(), name, owner, rotation, file: None };
+        log.file().map_err(cannot("create", &layout.sandbox.join(name)))?;
+        let (reader, writer) = match tty {
+            Some(tty) => open_terminal(tty)?,
+            None => nix::unistd::pipe2(OFlag::O_CLOEXEC)?,
+        };
         fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
-        if let Some(owner) = owner {
-            // Opening /dev/stdout checks the owner of the pipe.
-            for fd in [file.as_fd(), writer.as_fd()] {
-                fchown(fd, Some(owner.uid), Some(owner.gid)).map_err(cannot("change the owner of", &path))?;
-            }
-        }
-        Ok(Pipe { reader: reader.into(), writer, file, path, unwritten: Vec::new() })
+        // Opening /dev/stdout checks the owner of the pipe.
+        fchown(&writer, owner.0, owner.1)?;
+        Ok(Pipe { reader: reader.into(), writer, log, unwritten: Vec::new() })
+    }
+
+    pub(crate) fn reader(&self) -> BorrowedFd<'_> {
+        self.reader.as_fd()
     }
 
     pub(crate) fn writer(&self) -> io::Result<OwnedFd> {
@@ -49,7 +59,8 @@ impl Pipe {
     }
 
     pub(crate) fn inode(&self) -> io::Result<u64> {
-        Ok(self.reader.metadata()?.ino())
+        let metadata = self.reader.metadata()?;
+        Ok(if metadata.file_type().is_fifo() { metadata.ino() } else { 0 })
     }
 
     /// The descriptor to poll, or `None` while a failed write must be retried.
@@ -68,9 +79,68 @@ impl Pipe {
 
     fn write(&mut self) -> io::Result<()> {
         while !self.unwritten.is_empty() {
-            let written = self.file.write(&self.unwritten).map_err(cannot("write", &self.path))?;
+            let written = self.log.write(&self.unwritten).map_err(cannot("write", &self.log.sandbox.join(self.log.name)))?;
             self.unwritten.drain(..written);
         }
         Ok(())
     }
+}
+
+struct Log {
+    sandbox: PathBuf,
+    name: &'static str,
+    owner: (Option<u32>, Option<u32>),
+    rotation: Option<(u64, u8)>,
+    file: Option<File>,
+}
+
+impl Log {
+    fn file(&mut self) -> io::Result<&mut File> {
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => {
+                let file = open_regular(&Dir::open(&self.sandbox)?, self.name, File::options().append(true).create(true))?;
+                fchown(&file, self.owner.0, self.owner.1).map(|()| file)?
+            }
+        };
+        Ok(self.file.insert(file))
+    }
+
+    /// Returns the number of bytes written, which is 0 after a rotation.
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let Some((size, kept)) = self.rotation else { return self.file()?.write(data) };
+        match size.saturating_sub(self.file()?.metadata()?.len()) {
+            0 => self.rotate(kept).map(|()| 0),
+            free => self.file()?.write(&data[..data.len().min(free as usize)]),
+        }
+    }
+
+    fn rotate(&mut self, kept: u8) -> io::Result<()> {
+        let sandbox = Dir::open(&self.sandbox)?;
+        let path = |age: u8| sandbox.entry(if age == 0 { self.name.to_owned() } else { format!("{}.{age}", self.name) });
+        for age in (0..=kept).rev() {
+            match if age == kept { fs::remove_file(path(age)) } else { fs::rename(path(age), path(age + 1)) } {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                moved => moved?,
+            }
+        }
+        self.file = None;
+        Ok(())
+    }
+}
+
+/// Opens an output file, unless the task has replaced it by a link or a special file.
+pub(crate) fn open_regular(sandbox: &Dir, name: &str, options: &mut OpenOptions) -> io::Result<File> {
+    let file =
+        options.mode(0o644).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK | libc::O_NOCTTY).open(sandbox.entry(name))?;
+    let metadata = file.metadata()?;
+    if metadata.is_file() && metadata.nlink() == 1 { Ok(file) } else { refuse(format!("{name} is not a regular file")) }
+}
+
+/// Returns the master and the slave of a new pseudo-terminal.
+pub(crate) fn open_terminal(tty: TtyInfo) -> io::Result<(OwnedFd, OwnedFd)> {
+    let pty = nix::pty::openpty(None, None).or_else(|error| refuse(format!("cannot open a terminal: {error}")))?;
+    tty.window.map_or(Ok(()), |(rows, columns)| sys::resize_terminal(&pty.master, rows, columns))?;
+    // The copies are close-on-exec.
+    Ok((pty.master.try_clone()?, pty.slave.try_clone()?))
 }

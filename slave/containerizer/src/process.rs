@@ -14,30 +14,37 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::{
-    blocking, names,
-    process::{Account, become_subreaper},
+use libprocess::os::{blocking, names, process::become_subreaper};
+use mesos_protocol::{
+    container::Image,
+    ids::ContainerId,
+    resources::{ResourceLimits, Resources},
+    status::TaskStatus,
 };
-use mesos_protocol::{ids::ContainerId, status::TaskStatus};
 use nix::unistd::{Uid, User};
 use parking_lot::Mutex;
 use tokio::{
-    io::AsyncWriteExt,
-    net::UnixStream,
     runtime::Handle,
     sync::{Semaphore, oneshot},
 };
 
 use crate::{
+    attach::Streams,
+    control::{ContainerError, ContainerIo, ContainerLaunch, ContainerSummary, Limitation, Termination, Usage},
     files::{Chunk, Entry, FileError},
-    handover::{self, Handover, Report},
+    flags::ContainerFlags,
+    group_service,
+    isolator::Isolation,
     launcher::{
         Boxed, Collected, ContainerConfig, Ended, LaunchError, Launcher, Machine, Recovered, Run, Sandbox, SandboxPath,
     },
     machine,
-    monitor::{Monitor, read_report},
-    record::{self, Exited, Line, Processes},
-    sandbox,
+    monitor::Monitor,
+    nested,
+    plan::{Allocation, Kind},
+    prepare::Order,
+    record, sandbox,
+    spec::{ContainerSpec, ExecutorProgram},
     starter::Starter,
     work_dir::{WorkDir, destroy_all},
 };
@@ -45,8 +52,8 @@ use crate::{
 /// The environment variable that holds the container id. The agent recognises orphans by it.
 pub const CONTAINER_ID: &str = "MESOS_CONTAINER_ID";
 
-/// Concurrent launches. More would fill the blocking pool, which the journal needs too.
-const LAUNCHES_MAX: usize = 8;
+/// Concurrent blocking calls for containers. More would fill the blocking pool, which the journal needs too.
+const BLOCKING_CALLS_MAX: usize = 8;
 
 /// Timeout for destroying the remaining containers when the launcher ends.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,13 +65,16 @@ pub struct ProcessLauncher {
     _stop: oneshot::Sender<()>,
 }
 
-struct Shared {
-    starter: Starter,
-    reactor: Handle,
-    launches: Semaphore,
+pub(crate) struct Shared {
+    pub(crate) flags: ContainerFlags,
+    pub(crate) isolation: Isolation,
+    pub(crate) starter: Starter,
+    pub(crate) reactor: Handle,
+    pub(crate) blocking_calls: Semaphore,
+    program: PathBuf,
     keeps_containers: AtomicBool,
     runtime_dir: Option<PathBuf>,
-    work_dirs: Mutex<BTreeMap<PathBuf, Arc<WorkDir>>>,
+    pub(crate) work_dirs: Mutex<BTreeMap<PathBuf, Arc<WorkDir>>>,
     user: OnceLock<String>,
 }
 
@@ -75,7 +85,15 @@ impl ProcessLauncher {
     /// # Errors
     /// The program or a thread cannot be started.
     pub fn new(program: impl Into<PathBuf>) -> io::Result<ProcessLauncher> {
-        ProcessLauncher::start(program.into(), false, None)
+        ProcessLauncher::new_with(program, ContainerFlags::default())
+    }
+
+    /// Like [`new`](Self::new), with isolation, fetcher and image settings.
+    ///
+    /// # Errors
+    /// Also flags that conflict, or that need root or a kernel feature that is missing.
+    pub fn new_with(program: impl Into<PathBuf>, flags: ContainerFlags) -> io::Result<ProcessLauncher> {
+        ProcessLauncher::start(program.into(), false, None, flags)
     }
 
     /// Like [`new`](Self::new), but checkpointed containers outlive this process, and the next agent recovers them. Their
@@ -84,23 +102,48 @@ impl ProcessLauncher {
     /// # Errors
     /// As for [`new`](Self::new).
     pub fn recoverable(program: impl Into<PathBuf>, runtime_dir: Option<&Path>) -> io::Result<ProcessLauncher> {
-        ProcessLauncher::start(program.into(), true, runtime_dir.map(Path::to_owned))
+        ProcessLauncher::recoverable_with(program, runtime_dir, ContainerFlags::default())
     }
 
-    fn start(program: PathBuf, keeps_containers: bool, runtime_dir: Option<PathBuf>) -> io::Result<ProcessLauncher> {
+    /// Like [`recoverable`](Self::recoverable), with isolation, fetcher and image settings.
+    ///
+    /// # Errors
+    /// As for [`new_with`](Self::new_with).
+    pub fn recoverable_with(
+        program: impl Into<PathBuf>,
+        runtime_dir: Option<&Path>,
+        flags: ContainerFlags,
+    ) -> io::Result<ProcessLauncher> {
+        ProcessLauncher::start(program.into(), true, runtime_dir.map(Path::to_owned), flags)
+    }
+
+    fn start(
+        program: PathBuf,
+        keeps_containers: bool,
+        runtime_dir: Option<PathBuf>,
+        flags: ContainerFlags,
+    ) -> io::Result<ProcessLauncher> {
+        let isolation = Isolation::new(&flags)?;
         become_subreaper()?;
-        let starter = Starter::new(program, vec!["starter".into()])?;
+        let starter = Starter::new(program.clone(), vec!["starter".into()])?;
         let (reactor, stop) = start_reactor()?;
         let shared = Shared {
             starter,
             reactor,
-            launches: Semaphore::new(LAUNCHES_MAX),
+            program,
+            flags,
+            isolation,
+            blocking_calls: Semaphore::new(BLOCKING_CALLS_MAX),
             keeps_containers: keeps_containers.into(),
             runtime_dir,
             work_dirs: Mutex::default(),
             user: OnceLock::new(),
         };
-        Ok(ProcessLauncher { shared: Arc::new(shared), _stop: stop })
+        let shared = Arc::new(shared);
+        if shared.isolation.has("disk/du") {
+            shared.reactor.spawn(shared.clone().watch());
+        }
+        Ok(ProcessLauncher { shared, _stop: stop })
     }
 
     /// Destroys the containers that it does not keep, and stops the starter process. A later launch starts another one.
@@ -114,9 +157,40 @@ impl ProcessLauncher {
     }
 
     fn find(&self, sandbox: &Sandbox) -> Option<(Arc<WorkDir>, Arc<Monitor>)> {
-        let work_dir = self.shared.work_dirs.lock().get(&sandbox.work_dir)?.clone();
-        let monitor = work_dir.containers.lock().get(&sandbox.container_id)?.clone();
-        Some((work_dir, monitor))
+        self.lookup(&sandbox.work_dir, &sandbox.container_id).ok()
+    }
+
+    fn opened(&self, work_dir: &Path) -> Option<Arc<WorkDir>> {
+        self.shared.work_dirs.lock().get(work_dir).cloned()
+    }
+
+    fn lookup(&self, work_dir: &Path, id: &ContainerId) -> Result<(Arc<WorkDir>, Arc<Monitor>), ContainerError> {
+        let work_dir = self.opened(work_dir).ok_or_else(|| ContainerError::NotFound(id.clone()))?;
+        work_dir.find(id).map(|monitor| (work_dir, monitor))
+    }
+
+    /// Starts the launch of an executor's container, unless that exists.
+    fn start_executor(&self, config: ContainerConfig, spec: ContainerSpec) -> io::Result<ProcessRun> {
+        let (shared, work_dir) = (self.shared.clone(), self.shared.work_dir(&config.sandbox.work_dir)?);
+        if spec.executor == ExecutorProgram::Default {
+            group_service::start(&shared, &work_dir)?;
+        }
+        let allocation = Allocation { resources: spec.resources.clone(), limits: spec.limits.clone() };
+        let mut containers = work_dir.containers.lock();
+        let monitor = containers.entry(config.container_id.clone()).or_insert_with_key(|id| {
+            let detached = config.is_checkpointed() && self.keeps_containers();
+            let monitor = Arc::new(Monitor::new(id.clone(), Kind::Executor, config.sandbox.path(), detached));
+            let ContainerConfig { sandbox, user, environment, credential, .. } = config;
+            let order = Order { spec, sandbox: Some(sandbox), user, environment, credential, ..Order::default() };
+            shared.reactor.spawn(shared.clone().run(work_dir.clone(), Box::new(order), monitor.clone()));
+            monitor
+        });
+        // A recovered container may have gained volumes since its launch, which a later update must remove.
+        if let Some(mut applied) = monitor.applied.try_lock() {
+            applied.resources.add(&allocation.resources.persistent_volumes());
+        }
+        *monitor.allocation.lock() = allocation;
+        Ok(ProcessRun { monitor: monitor.clone(), shared, pid: None })
     }
 
     fn blocking<T: Send + 'static>(
@@ -136,13 +210,13 @@ impl Drop for ProcessLauncher {
 }
 
 pub(crate) fn start_reactor() -> io::Result<(Handle, oneshot::Sender<()>)> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
     std::thread::Builder::new().name("containers".into()).spawn(move || drop(runtime.block_on(stopped)))?;
     Ok((handle, stop))
 }
 
-fn launch_error(error: io::Error) -> LaunchError {
+pub(crate) fn launch_error(error: io::Error) -> LaunchError {
     LaunchError(error.to_string())
 }
 
@@ -174,17 +248,11 @@ impl Launcher for ProcessLauncher {
     }
 
     fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
-        let shared = self.shared.clone();
-        let run = shared.work_dir(&config.sandbox.work_dir).map(|work_dir| {
-            let mut containers = work_dir.containers.lock();
-            let monitor = containers.entry(config.container_id.clone()).or_insert_with_key(|id| {
-                let detached = config.is_checkpointed() && self.keeps_containers();
-                let monitor = Arc::new(Monitor::new(id.clone(), config.sandbox.path(), detached));
-                shared.reactor.spawn(shared.clone().run(work_dir.clone(), config, monitor.clone()));
-                monitor
-            });
-            ProcessRun { monitor: monitor.clone(), shared, pid: None }
-        });
+        self.launch_with(config, ContainerSpec::default())
+    }
+
+    fn launch_with(&self, config: ContainerConfig, spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+        let run = self.start_executor(config, spec);
         Box::pin(async move {
             let mut run = run.map_err(launch_error)?;
             run.pid = run.monitor.launched().await?.map(|executor| executor.pid);
@@ -219,7 +287,7 @@ impl Launcher for ProcessLauncher {
     }
 
     fn keeps_containers(&self) -> bool {
-        self.shared.keeps_containers.load(Ordering::Relaxed)
+        self.shared.keeps_containers()
     }
 
     fn stop_keeping_containers(&self) {
@@ -240,6 +308,9 @@ impl Launcher for ProcessLauncher {
     }
 
     fn release(&self, sandbox: &Sandbox) {
+        if let Some(work_dir) = self.opened(&sandbox.work_dir) {
+            work_dir.limitations.lock().remove(&sandbox.container_id);
+        }
         let Some((work_dir, monitor)) = self.find(sandbox).filter(|(_, monitor)| monitor.detached) else { return };
         monitor.destroy();
         self.shared.reactor.spawn(async move {
@@ -257,6 +328,91 @@ impl Launcher for ProcessLauncher {
                 .unwrap_or_default()
         })
     }
+
+    fn cancel_launch(&self, sandbox: &Sandbox) {
+        self.find(sandbox).iter().for_each(|(_, monitor)| monitor.destroy());
+    }
+
+    fn update(&self, sandbox: &Sandbox, resources: Resources, limits: ResourceLimits) -> Boxed<Result<(), LaunchError>> {
+        let Some((work_dir, monitor)) = self.find(sandbox) else { return Box::pin(async { Ok(()) }) };
+        *monitor.allocation.lock() = Allocation { resources, limits };
+        let shared = self.shared.clone();
+        Box::pin(async move {
+            if monitor.launched().await.is_err() || monitor.is_ending() {
+                return Ok(());
+            }
+            shared.offload(&work_dir, &monitor, Shared::update).await.map_err(launch_error)
+        })
+    }
+
+    fn limitation(&self, sandbox: &Sandbox) -> Option<Limitation> {
+        let released = self.opened(&sandbox.work_dir)?.limitations.lock().get(&sandbox.container_id).cloned();
+        released.or_else(|| self.find(sandbox)?.1.exited()?.limitation)
+    }
+
+    fn containers(&self, work_dir: &Path) -> Vec<ContainerSummary> {
+        let summary = |monitor: Arc<Monitor>| ContainerSummary {
+            id: monitor.id.clone(),
+            pid: monitor.executor().map(|process| process.pid),
+            sandbox: monitor.sandbox.clone(),
+            standalone: monitor.kind == Kind::Standalone,
+        };
+        self.opened(work_dir).iter().flat_map(|work_dir| work_dir.running()).map(summary).collect()
+    }
+
+    fn usage(&self, work_dir: &Path, id: &ContainerId) -> Boxed<Result<Usage, ContainerError>> {
+        let (shared, found) = (self.shared.clone(), self.lookup(work_dir, id));
+        Box::pin(async move {
+            let (work_dir, monitor) = found?;
+            if !monitor.is_running() {
+                return Err(ContainerError::NotFound(monitor.id.clone()));
+            }
+            Ok(shared.offload(&work_dir, &monitor, Shared::usage).await?)
+        })
+    }
+
+    fn launch_container(&self, work_dir: &Path, launch: ContainerLaunch) -> Boxed<Result<(), ContainerError>> {
+        let started = self.shared.work_dir(work_dir).map(|work_dir| self.shared.start_container(&work_dir, launch, false));
+        Box::pin(async move { nested::started(&*started??).await })
+    }
+
+    fn wait_container(&self, work_dir: &Path, id: &ContainerId) -> Boxed<Result<Termination, ContainerError>> {
+        let found = self.lookup(work_dir, id).map(|(_, monitor)| monitor);
+        Box::pin(async move { Ok(found?.termination().await) })
+    }
+
+    fn signal_container(&self, work_dir: &Path, id: &ContainerId, signal: i32) -> Boxed<Result<(), ContainerError>> {
+        Box::pin(std::future::ready(
+            self.lookup(work_dir, id).and_then(|(_, monitor)| nested::send_signal(&monitor, signal)),
+        ))
+    }
+
+    fn remove_container(&self, work_dir: &Path, id: &ContainerId) -> Boxed<Result<(), ContainerError>> {
+        let (work_dir, id) = (self.shared.work_dir(work_dir), id.clone());
+        Box::pin(async move { nested::remove(work_dir?, id).await })
+    }
+
+    fn prune_images(&self, work_dir: &Path, excluded: Vec<Image>) -> Boxed<Result<(), ContainerError>> {
+        let work_dir = self.shared.work_dir(work_dir);
+        Box::pin(async move { Ok(blocking::run(move || work_dir?.provisioner.prune(&excluded)).await?) })
+    }
+
+    fn metrics(&self, work_dir: &Path) -> Vec<(&'static str, f64)> {
+        self.opened(work_dir).iter().flat_map(|work_dir| work_dir.fetcher.metrics()).collect()
+    }
+
+    fn attach(&self, work_dir: &Path, id: &ContainerId) -> Boxed<Result<Arc<dyn ContainerIo>, ContainerError>> {
+        let (reactor, found) = (self.shared.reactor.clone(), self.lookup(work_dir, id));
+        Box::pin(async move {
+            let (work_dir, monitor) = found?;
+            nested::started(&monitor).await?;
+            let streams = match monitor.session.get().cloned() {
+                Some(streams) => streams,
+                None => Arc::new(blocking::run(move || Streams::for_container(&work_dir, monitor, reactor)).await?),
+            };
+            Ok(streams as Arc<dyn ContainerIo>)
+        })
+    }
 }
 
 async fn release(work_dir: Arc<WorkDir>, monitor: Arc<Monitor>) {
@@ -271,77 +427,21 @@ async fn release(work_dir: Arc<WorkDir>, monitor: Arc<Monitor>) {
 
 impl Shared {
     fn keeps(&self, monitor: &Monitor) -> bool {
-        monitor.detached && self.keeps_containers.load(Ordering::Relaxed)
+        monitor.detached && self.keeps_containers()
+    }
+
+    pub(crate) fn keeps_containers(&self) -> bool {
+        self.keeps_containers.load(Ordering::Relaxed)
     }
 
     /// Blocks on the first call for a path, which `Launcher::machine` makes.
     fn work_dir(&self, path: &Path) -> io::Result<Arc<WorkDir>> {
         let mut work_dirs = self.work_dirs.lock();
         if !work_dirs.contains_key(path) {
-            work_dirs.insert(path.to_owned(), Arc::new(WorkDir::open(path, self.runtime_dir.as_deref())?));
+            let work_dir = WorkDir::open(path, self.runtime_dir.as_deref(), &self.program, &self.flags)?;
+            work_dirs.insert(path.to_owned(), Arc::new(work_dir));
         }
         Ok(work_dirs[path].clone())
-    }
-
-    /// Launches a container and follows it until it exits.
-    async fn run(self: Arc<Self>, work_dir: Arc<WorkDir>, config: ContainerConfig, monitor: Arc<Monitor>) {
-        let launched = self.launch(work_dir.clone(), config, monitor.detached).await.map_err(launch_error);
-        monitor.set_launched(launched.as_ref().map(|(_, processes)| Some(processes.executor)).map_err(Clone::clone));
-        let exited = match launched {
-            Ok((socket, processes)) => monitor.follow_socket(socket, processes).await,
-            Err(_) => Exited::default(),
-        };
-        // A detached container's record stays until the agent has delivered the task's terminal update.
-        if !monitor.detached {
-            release(work_dir, monitor.clone()).await;
-        }
-        monitor.set_exited(exited);
-    }
-
-    /// An error closes the socket before the supervisor is detached, which destroys the container.
-    async fn launch(
-        self: Arc<Self>,
-        work_dir: Arc<WorkDir>,
-        config: ContainerConfig,
-        detach: bool,
-    ) -> io::Result<(UnixStream, Processes)> {
-        let _permit = self.launches.acquire().await;
-        let (shared, record) = (self.clone(), work_dir.record(&config.container_id));
-        let mut socket = UnixStream::from_std(blocking::run(move || shared.hand_over(&work_dir, config)).await?)?;
-        let processes = match read_report(&mut socket).await {
-            Ok(Report::Started(processes)) => processes,
-            Ok(Report::Failed(cause)) => return Err(io::Error::other(cause)),
-            Ok(Report::Exited(_)) | Err(_) => {
-                return Err(io::Error::other("the container's supervisor exited unexpectedly"));
-            }
-        };
-        blocking::run(move || record::append(&record, &Line::Running(processes))).await?;
-        if detach {
-            // If the container has exited already, its report is waiting.
-            let _ = socket.write_u8(handover::DETACH).await;
-        }
-        Ok((socket, processes))
-    }
-
-    fn hand_over(&self, work_dir: &WorkDir, config: ContainerConfig) -> io::Result<std::os::unix::net::UnixStream> {
-        let user = config.user.as_deref().filter(|_| Uid::effective().is_root()).map(Account::named).transpose()?;
-        let path = config.sandbox.path();
-        let sandbox = path.to_str().ok_or_else(|| io::Error::other(format!("the path {} is not UTF-8", path.display())))?;
-        work_dir.create(&config.sandbox, user.as_ref())?;
-        let handover = Handover {
-            version: handover::VERSION,
-            record: work_dir.record(&config.container_id),
-            environment: config.environment,
-            sandbox: sandbox.to_owned(),
-            user,
-            credential: config.credential,
-        };
-        let frame = handover::frame(&handover)?;
-        let mut socket = self.starter.start()?;
-        // If the supervisor could not start, the starter's report has the cause.
-        let _ = io::Write::write_all(&mut socket, &frame);
-        socket.set_nonblocking(true)?;
-        Ok(socket)
     }
 }
 

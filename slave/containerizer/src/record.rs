@@ -13,13 +13,19 @@ use libprocess::os::process::ProcessId;
 use mesos_protocol::status::TaskStatus;
 use serde::{Deserialize, Serialize};
 
+use crate::{control::Limitation, plan::Layout};
+
 /// Release 0.1.0 wrote version 1, which has no version field.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Line {
     /// Written by the agent before any process starts.
     Begun { version: Option<u32>, boot: String, sandbox: PathBuf },
+    /// Since version 3. Written by the agent before it creates the cgroup.
+    Planned(Box<Layout>),
+    /// Since version 3. Written by the agent before it destroys the container for this reason.
+    Limited(Limitation),
     /// Version 1 only: the executor.
     Started(ProcessId),
     /// Written by the agent before it detaches the supervisor.
@@ -45,6 +51,7 @@ pub(crate) struct Exited {
     pub(crate) message: Option<String>,
     /// The task's terminal status update.
     pub(crate) task: Option<Box<TaskStatus>>,
+    pub(crate) limitation: Option<Limitation>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,6 +62,8 @@ pub(crate) struct Record {
     pub(crate) executor: Option<ProcessId>,
     pub(crate) processes: Option<Processes>,
     pub(crate) exited: Option<Exited>,
+    pub(crate) layout: Option<Layout>,
+    pub(crate) limitation: Option<Limitation>,
 }
 
 pub(crate) fn boot_id() -> io::Result<String> {
@@ -99,6 +108,8 @@ fn parse(text: &str, current_boot: &str) -> io::Result<Record> {
             Line::Started(_) | Line::Running(_) if record.rebooted => {}
             Line::Started(executor) => record.executor = Some(executor),
             Line::Running(processes) => (record.executor, record.processes) = (Some(processes.executor), Some(processes)),
+            Line::Planned(layout) => record.layout = Some(*layout),
+            Line::Limited(limitation) => record.limitation = Some(limitation),
             Line::Exited(exited) => record.exited = Some(exited),
         }
     }
@@ -133,7 +144,7 @@ mod tests {
             assert_eq!(parse(&V2[..end], "boot-1").unwrap().exited, None);
         }
         assert!(parse("junk\n", "boot-1").unwrap_err().to_string().contains("damaged"));
-        let newer = V2.replace("\"version\":2", "\"version\":3");
+        let newer = V2.replace("\"version\":2", "\"version\":4");
         assert!(parse(&newer, "boot-1").unwrap_err().to_string().contains("newer agent"));
         crate::mutations::mutate_text(&[V1, V2], |text| parse(text, "boot-1").is_ok());
     }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Owner: everything; group: look; others: nothing. The folder belongs to the task's user.
-const MODE: u32 = 0o750;
+pub(crate) const MODE: u32 = 0o750;
 
 /// Link to the newest run of an executor, and to the newest agent of a work folder.
 pub(crate) const LATEST: &str = "latest";

@@ -10,6 +10,8 @@ use mesos_protocol::task::{CommandInfo, Uri};
 pub struct ContainerSpec {
     /// The container's first process.
     pub executor: ExecutorProgram,
+    /// The command of a command task. An image's entry point and user apply where it names none.
+    pub command: Option<CommandInfo>,
     /// Files to fetch into the sandbox before the executor starts.
     pub uris: Vec<Uri>,
     /// The task's container settings for a command task, otherwise the executor's.

@@ -1,30 +1,40 @@
 //! The supervisor: the subreaper at the root of a container. It runs as the agent's user.
 //!
-//! It destroys the container when the executor exits, when the agent asks, on SIGTERM, and, unless it was detached, when its
-//! socket to the agent closes.
+//! It destroys the container when the executor exits, when the agent asks, on SIGTERM, when memory runs out, when the parent
+//! container exits, and, unless it was detached, when its socket to the agent closes.
 //!
 //! The executor's standard input is a socket to the supervisor, on which it may send lines:
 //!
 //! - An empty line asks for the output so far to be written to the sandbox. The reply is a line with the error, if any.
+//! - `connect` asks for a connection to `group_service.rs`. The reply is a socket, which is closed if the agent is down.
+//! - A number is the wait status of init's program.
 //! - A `TaskStatus` in JSON is recorded with the exit status.
 //! - Any other line is recorded as the cause of the executor's failure.
 
 use std::{
+    fs::{self, File},
     io::{self, Read, Write},
     os::{
-        fd::AsFd,
-        unix::{net::UnixStream, process::ExitStatusExt},
+        fd::{AsFd, OwnedFd},
+        unix::{
+            net::{UnixListener, UnixStream},
+            process::ExitStatusExt,
+        },
     },
-    path::Path,
+    path::PathBuf,
     time::Duration,
 };
 
+use libprocess::os::descriptors;
 use libprocess::os::process::{
     Copied, Launch, Output, ProcessHandle, Signal, become_subreaper, kill_descendants, me, signal, take_standard_input,
 };
+use mesos_protocol::ids::ContainerId;
 use nix::{
     errno::Errno,
+    mount::{MntFlags, umount2},
     poll::{PollFd, PollFlags, PollTimeout, poll},
+    sched::{CloneFlags, setns, unshare},
     sys::{
         signal::{SigSet, kill},
         signalfd::{SfdFlags, SignalFd},
@@ -34,9 +44,14 @@ use nix::{
 };
 
 use crate::{
-    handover::{self, Handover, Report},
+    handover::{self, Handover, Program, Report},
+    init,
+    isolator::refuse,
+    oom::OomWatch,
     output::Pipe,
+    plan::{Kind, Layout, Namespace},
     record::{self, Exited, Line, Processes},
+    sockets,
 };
 
 /// An executor's main function. Takes its environment and credential, and returns its exit code.
@@ -44,6 +59,8 @@ pub type ExecutorMain = fn(Vec<(String, String)>, Vec<u8>) -> u8;
 
 pub(crate) const NAME: &str = "mesos-supervise";
 const EXECUTOR: &str = "mesos-executor";
+
+const INIT: &str = "mesos-init";
 
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -66,19 +83,27 @@ fn run(main: ExecutorMain) -> io::Result<()> {
     (Signal::SIGTERM | Signal::SIGPIPE | Signal::SIGXFSZ).thread_block()?;
     let mut agent = UnixStream::from(take_standard_input()?);
     let handover: Handover = handover::read(&mut agent)?;
-    let record = handover.record.clone();
-    let (mut supervisor, executor) = Supervisor::start(handover, main).inspect_err(|error| {
+    let (record, layout) = (handover.record.clone(), handover.plan.layout.clone());
+    let (mut supervisor, executor) = Supervisor::start(handover, &agent, main).inspect_err(|error| {
+        let _ = kill_all().and(clean_up(&layout));
         let _ = handover::write(&mut agent, &Report::Failed(error.to_string()));
     })?;
     // `watch` notices an agent that is gone.
     let _ = handover::write(&mut agent, &Report::Started(supervisor.processes));
     if !supervisor.watch(&agent)? {
+        if layout.namespaces.pid == Namespace::Parent {
+            // Orphans would pass to the parent container, so the tree is frozen first.
+            kill_descendants(me()?, KILL_TIMEOUT)?;
+        }
         signal(executor.id(), Signal::SIGKILL)?;
     }
-    supervisor.exited.status = Some(executor.wait()?.into_raw());
+    supervisor.exited.status.get_or_insert(executor.wait()?.into_raw());
     let killed = kill_all();
     while supervisor.serve_executor() {}
-    if let Err(error) = killed.and(supervisor.copy_output()) {
+    if supervisor.terminal.is_some() {
+        let _ = fs::remove_file(supervisor.sockets.join(sockets::terminal(supervisor.processes.executor)));
+    }
+    if let Err(error) = killed.and(supervisor.copy_output()).and(clean_up(&layout)) {
         supervisor.exited.message.get_or_insert(error.to_string());
     }
     // Either copy is enough, and there is nobody to tell if both fail.
@@ -87,12 +112,35 @@ fn run(main: ExecutorMain) -> io::Result<()> {
     Ok(())
 }
 
+/// Leaves no mount or cgroup even if the agent never returns. The agent repeats this, and deletes the images' files.
+fn clean_up(layout: &Layout) -> io::Result<()> {
+    for rootfs in &layout.images {
+        let _ = umount2(rootfs, MntFlags::MNT_DETACH);
+    }
+    layout.own_cgroup().map_or(Ok(()), |cgroup| cgroup.destroy())
+}
+
+/// Returns the pipes to copy from, and the container's stdin, stdout and stderr.
+fn open_streams(handover: &Handover, agent: &UnixStream) -> io::Result<(Vec<Pipe>, [OwnedFd; 3])> {
+    let layout = &handover.plan.layout;
+    if layout.kind == Kind::Session {
+        return Ok((Vec::new(), [init::receive(agent)?, init::receive(agent)?, init::receive(agent)?]));
+    }
+    let stdout = Pipe::open(layout, "stdout", layout.tty, handover.rotation)?;
+    let stderr = Pipe::open(layout, "stderr", None, handover.rotation)?;
+    let streams = match layout.tty {
+        Some(_) => [stdout.writer()?, stdout.writer()?, stdout.writer()?],
+        None => [File::open("/dev/null")?.into(), stdout.writer()?, stderr.writer()?],
+    };
+    Ok((vec![stdout, stderr], streams))
+}
+
 /// Kills the tree level by level as its processes become children of this one, which avoids scanning all of `/proc`. A tree
 /// that keeps forking is frozen and killed afterwards.
-fn kill_all() -> io::Result<usize> {
+pub(crate) fn kill_all() -> io::Result<usize> {
     for _ in 0..KILL_ROUNDS.0 {
         while waitpid(None, Some(WaitPidFlag::WNOHANG)).is_ok_and(|status| status.pid().is_some()) {}
-        let children = std::fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
+        let children = fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
         if children.is_empty() {
             break;
         }
@@ -107,64 +155,89 @@ fn kill_all() -> io::Result<usize> {
 
 struct Supervisor {
     processes: Processes,
-    output: [Pipe; 2],
+    /// stdout and stderr. A session has neither.
+    output: Vec<Pipe>,
     /// The socket to the executor, until it closes.
     control: Option<UnixStream>,
     line: Vec<u8>,
     exited: Exited,
+    parent: Option<ProcessHandle>,
+    oom: Option<OomWatch>,
+    /// Hands the container's terminal to an agent that connects.
+    terminal: Option<UnixListener>,
+    sockets: PathBuf,
+    nests_as: Option<ContainerId>,
 }
 
 impl Supervisor {
-    fn start(handover: Handover, main: ExecutorMain) -> io::Result<(Supervisor, Copied)> {
-        let Handover { version, environment, sandbox, user, credential, .. } = handover;
-        if version != handover::VERSION {
-            return Err(io::Error::other("the agent and its container starter have different versions; restart the agent"));
+    fn start(handover: Handover, agent: &UnixStream, main: ExecutorMain) -> io::Result<(Supervisor, Copied)> {
+        if handover.version != handover::VERSION {
+            return refuse("the agent and its container starter have different versions; restart the agent");
         }
         become_subreaper()?;
-        let pipe = |name| Pipe::open(Path::new(&sandbox).join(name), user.as_ref());
-        let (stdout, stderr) = (pipe("stdout")?, pipe("stderr")?);
-        let (control, theirs) = UnixStream::pair()?;
-        control.set_nonblocking(true)?;
-        let mut launch = Launch::new(EXECUTOR)
-            .dir(&sandbox)
-            .stdin(theirs.into())
-            .stdout(Output::Descriptor(stdout.writer()?))
-            .stderr(Output::Descriptor(stderr.writer()?))
-            .dies_with_parent(Signal::SIGTERM);
-        if let Some(user) = user {
-            launch = launch.user(user);
+        let (output, [stdin, stdout, stderr]) = open_streams(&handover, agent)?;
+        let Handover { plan, program, sockets, nests_as, .. } = handover;
+        let oom = plan.layout.cgroup.as_ref().filter(|cgroup| cgroup.has("memory")).map(OomWatch::open).transpose()?;
+        let open_parent = |id| ProcessHandle::open(id)?.map_or_else(|| refuse("the parent container has exited"), Ok);
+        let parent = plan.parent.map(open_parent).transpose()?;
+        // This applies only to the children of this process.
+        let entered = match (plan.layout.namespaces.pid, &parent) {
+            (Namespace::Own, _) => unshare(CloneFlags::CLONE_NEWPID),
+            (Namespace::Parent, Some(parent)) => setns(parent, CloneFlags::CLONE_NEWPID),
+            _ => Ok(()),
+        };
+        entered.or_else(|error| refuse(format!("cannot enter a pid namespace: {error}")))?;
+        let (mut control, theirs) = UnixStream::pair()?;
+        parent.iter().try_for_each(|parent| descriptors::send(&control, parent))?;
+        let name = match program {
+            Program::BuiltIn { .. } => EXECUTOR,
+            Program::Exec { .. } => descriptors::send(&control, stdin).map(|()| INIT)?,
+        };
+        let launch = Launch::new(name).stdin(theirs.into()).stdout(Output::Descriptor(stdout));
+        let executor = launch.stderr(Output::Descriptor(stderr)).copy(|| init::main(&plan, program, main).unwrap_or(1))?;
+        // Without a report, the process was killed, perhaps by its own program. `watch` then finds its exit.
+        if let Ok(Some(cause)) = handover::read::<Option<String>>(&mut control) {
+            return refuse(cause);
         }
-        let executor =
-            launch.copy(move || main(environment, credential.bytes().to_vec())).map_err(|error| match error.kind() {
-                io::ErrorKind::PermissionDenied => {
-                    io::Error::other(format!("{error}; the task's user needs access to every directory above {sandbox}"))
-                }
-                _ => error,
-            })?;
-        let processes = Processes { supervisor: me()?, executor: executor.id(), pipes: [stdout.inode()?, stderr.inode()?] };
-        let (output, control) = ([stdout, stderr], Some(control));
-        Ok((Supervisor { processes, output, control, line: Vec::new(), exited: Exited::default() }, executor))
+        control.set_nonblocking(true)?;
+        let has_terminal = plan.layout.tty.is_some() && !output.is_empty();
+        let terminal = has_terminal.then(|| sockets::listen(&sockets, &sockets::terminal(executor.id()))).transpose()?;
+        let inode = |index: usize| output.get(index).map_or(Ok(0), Pipe::inode);
+        let processes = Processes { supervisor: me()?, executor: executor.id(), pipes: [inode(0)?, inode(1)?] };
+        let (control, line, exited) = (Some(control), Vec::new(), Exited::default());
+        Ok((Supervisor { processes, output, control, line, exited, parent, oom, terminal, sockets, nests_as }, executor))
     }
 
     /// Returns true when the executor has exited, and false when the container must be destroyed.
     fn watch(&mut self, agent: &UnixStream) -> io::Result<bool> {
-        let Some(executor) = ProcessHandle::open(self.processes.executor)? else { return Ok(true) };
+        let Some(executor) = ProcessHandle::open(self.processes.executor)? else { return Ok(!self.is_out_of_memory()) };
         let sigterm = SignalFd::with_flags(&SigSet::from(Signal::SIGTERM), SfdFlags::SFD_CLOEXEC)?;
         let (mut agent, mut detached) = (Some(agent), false);
         loop {
-            let [stdout, stderr] = self.output.each_ref().map(Pipe::pollable);
-            let timeout = if stdout.and(stderr).is_some() { PollTimeout::NONE } else { RETRY_MILLIS.into() };
-            let control = self.control.as_ref().map(AsFd::as_fd);
-            let sources = [Some(executor.as_fd()), Some(sigterm.as_fd()), agent.map(AsFd::as_fd), control, stdout, stderr];
-            let mut fds: Vec<_> = sources.iter().flatten().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
+            let pipes: Vec<_> = self.output.iter().filter_map(Pipe::pollable).collect();
+            let timeout = if pipes.len() == self.output.len() { PollTimeout::NONE } else { RETRY_MILLIS.into() };
+            let sources = [
+                Some(executor.as_fd()),
+                Some(sigterm.as_fd()),
+                self.parent.as_ref().map(AsFd::as_fd),
+                agent.map(AsFd::as_fd),
+                self.control.as_ref().map(AsFd::as_fd),
+                self.terminal.as_ref().map(AsFd::as_fd),
+            ];
+            let readable = sources.iter().flatten().chain(&pipes).map(|fd| PollFd::new(*fd, PollFlags::POLLIN));
+            let mut fds: Vec<_> = readable.chain(self.oom.as_ref().map(OomWatch::pollable)).collect();
             match poll(&mut fds, timeout) {
                 Err(Errno::EINTR) => continue,
                 polled => polled?,
             };
             let mut ready = fds.iter().map(|fd| fd.any() == Some(true));
-            let [exited, terminated, from_agent, from_executor, ..] =
+            let [exited, terminated, orphaned, from_agent, from_executor, attached] =
                 sources.map(|fd| fd.is_some() && ready.next() == Some(true));
-            if exited || terminated {
+            // First, because the executor waits for a flush before it reports its task's death without this reason.
+            if self.is_out_of_memory() {
+                return Ok(false);
+            }
+            if exited || terminated || orphaned {
                 return Ok(exited);
             }
             if let Some(mut socket) = agent.filter(|_| from_agent) {
@@ -178,14 +251,27 @@ impl Supervisor {
             if from_executor {
                 self.serve_executor();
             }
+            if let Some(listener) = self.terminal.as_ref().filter(|_| attached) {
+                let _ = listener.accept().and_then(|(agent, _)| descriptors::send(&agent, self.output[0].reader()));
+            }
             // A failed write is retried in the next round.
             let _ = self.copy_output();
         }
     }
 
     fn copy_output(&mut self) -> io::Result<()> {
-        let [stdout, stderr] = self.output.each_mut().map(Pipe::copy);
-        stdout.and(stderr)
+        self.output.iter_mut().map(Pipe::copy).fold(Ok(()), Result::and)
+    }
+
+    fn is_out_of_memory(&mut self) -> bool {
+        self.exited.limitation = self.oom.as_ref().and_then(OomWatch::check);
+        self.exited.limitation.is_some()
+    }
+
+    fn connect(&self) -> io::Result<UnixStream> {
+        let id = self.nests_as.as_ref().ok_or(io::ErrorKind::PermissionDenied)?;
+        let mut socket = sockets::connect(&self.sockets, sockets::GROUPS)?;
+        writeln!(socket, "{id}").map(|()| socket)
     }
 
     /// Handles input from the executor. Returns whether there was any.
@@ -204,9 +290,15 @@ impl Supervisor {
                     let _ = writeln!(control, "{}", error.unwrap_or_default());
                 }
                 b'\n' => {
-                    match serde_json::from_slice(&self.line) {
-                        Ok(status) => self.exited.task = Some(status),
-                        Err(_) => self.exited.message = Some(String::from_utf8_lossy(&self.line).into_owned()),
+                    if self.line == b"connect" {
+                        let socket = self.connect().or_else(|_| UnixStream::pair().map(|(closed, _)| closed));
+                        let _ = socket.and_then(|socket| descriptors::send(&control, socket));
+                    } else if let Ok(status) = serde_json::from_slice(&self.line) {
+                        self.exited.status = Some(status);
+                    } else if let Ok(status) = serde_json::from_slice(&self.line) {
+                        self.exited.task = Some(status);
+                    } else {
+                        self.exited.message = Some(String::from_utf8_lossy(&self.line).into_owned());
                     }
                     self.line.clear();
                 }

@@ -10,29 +10,52 @@ use std::{
 };
 
 use libprocess::os::{
+    blocking,
     folder_lock::FolderLock,
     process::{Account, ProcessHandle, Signal, signal},
 };
+use mesos_fetcher::Fetcher;
+use mesos_images::Provisioner;
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
 use tokio::{
     io::{Interest, unix::AsyncFd},
     runtime::Handle,
+    sync::Semaphore,
 };
 
 use crate::{
+    control::{ContainerError, Limitation},
+    dir::{Dir, Node},
+    flags::ContainerFlags,
     gc::Collector,
     launcher::{AGENTS, Collected, Recovered, Sandbox},
     monitor::Monitor,
     orphans,
-    record::{self, Record, cannot},
+    plan::{Kind, Layout},
+    record::{self, Exited, Record, cannot},
     sandbox,
 };
 
 /// Timeout for destroying the containers that recovery does not keep.
 const DESTROY_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Concurrent cleanups. More would fill the blocking pool, which the journal needs too.
+const CLEANUPS_MAX: usize = 8;
+
+/// Holds the sandboxes of standalone containers in the work directory, and those of nested ones in their parent's sandbox.
+pub(crate) const CONTAINERS: &str = "containers";
+
 pub(crate) struct WorkDir {
+    /// Without symbolic links.
+    pub(crate) path: PathBuf,
+    pub(crate) sockets: PathBuf,
+    pub(crate) fetcher: Fetcher,
+    pub(crate) provisioner: Provisioner,
+    pub(crate) serves_groups: Mutex<bool>,
+    /// Of the executors' containers that were released before the agent could ask.
+    pub(crate) limitations: Mutex<BTreeMap<ContainerId, Limitation>>,
+    cleanups: Semaphore,
     /// `meta/containers`. With a runtime directory, it holds symbolic links to the records there.
     records: PathBuf,
     runtime_dir: Option<PathBuf>,
@@ -45,7 +68,12 @@ pub(crate) struct WorkDir {
 
 impl WorkDir {
     /// Locks the directory. Two agents in one directory would destroy each other's containers.
-    pub(crate) fn open(path: &Path, runtime_dir: Option<&Path>) -> io::Result<WorkDir> {
+    pub(crate) fn open(
+        path: &Path,
+        runtime_dir: Option<&Path>,
+        program: &Path,
+        flags: &ContainerFlags,
+    ) -> io::Result<WorkDir> {
         let sandboxes = path.join(AGENTS);
         let created = sandbox::create_dirs(&sandboxes).and_then(|()| sandboxes.canonicalize());
         let gc = Collector::new(created.map_err(cannot("create", &sandboxes))?);
@@ -58,28 +86,123 @@ impl WorkDir {
             let cause = format!("another agent is using {}; give each agent its own --work_dir", path.display());
             io::Error::new(io::ErrorKind::ResourceBusy, cause)
         })?;
-        Ok(WorkDir { records, runtime_dir, boot: record::boot_id()?, gc, containers: Mutex::default(), _lock: lock })
+        let path = path.canonicalize()?;
+        let fetcher = Fetcher::open(program, &flags.fetcher, &path)?;
+        Ok(WorkDir {
+            provisioner: Provisioner::open(&flags.images, &fetcher, &path)?,
+            fetcher,
+            sockets: private_dir(&path.join("meta/sockets"))?,
+            path,
+            serves_groups: Mutex::default(),
+            limitations: Mutex::default(),
+            cleanups: Semaphore::new(CLEANUPS_MAX),
+            records,
+            runtime_dir,
+            boot: record::boot_id()?,
+            gc,
+            containers: Mutex::default(),
+            _lock: lock,
+        })
     }
 
     pub(crate) fn record(&self, id: &ContainerId) -> PathBuf {
         self.records.join(id.as_str())
     }
 
-    /// Creates the record and then the sandbox, so that the garbage collector never finds a new sandbox unrecorded.
-    pub(crate) fn create(&self, sandbox: &Sandbox, owner: Option<&Account>) -> io::Result<()> {
-        let mut path = self.record(&sandbox.container_id);
+    pub(crate) fn find(&self, id: &ContainerId) -> Result<Arc<Monitor>, ContainerError> {
+        self.containers.lock().get(id).cloned().ok_or_else(|| ContainerError::NotFound(id.clone()))
+    }
+
+    pub(crate) fn running(&self) -> Vec<Arc<Monitor>> {
+        self.containers.lock().values().filter(|monitor| monitor.is_running()).cloned().collect()
+    }
+
+    pub(crate) fn descendants(&self, id: &ContainerId) -> Vec<Arc<Monitor>> {
+        use std::ops::Bound::Excluded;
+        // `/` follows `.` in ASCII.
+        let (first, last) = (format!("{id}."), format!("{id}/"));
+        let containers = self.containers.lock();
+        containers.range::<str, _>((Excluded(&*first), Excluded(&*last))).map(|(_, monitor)| monitor.clone()).collect()
+    }
+
+    /// The record precedes the sandbox, so that the garbage collector never finds a new sandbox unrecorded.
+    pub(crate) fn create_record(&self, id: &ContainerId, sandbox: &Path) -> io::Result<()> {
+        let mut path = self.record(id);
         if let Some(runtime_dir) = &self.runtime_dir {
-            let target = runtime_dir.join(sandbox.container_id.as_str());
+            let target = runtime_dir.join(id.as_str());
+            if target.exists() {
+                return Err(io::Error::other(format!("another agent with this --runtime_dir has a container {id}")));
+            }
             symlink(&target, &path).map_err(cannot("create", &path))?;
             path = target;
         }
-        record::create(&path, self.boot.clone(), sandbox.path())?;
-        let _parents = self.gc.lock_parents();
-        sandbox::make(sandbox, owner)
+        record::create(&path, self.boot.clone(), sandbox.to_owned())
     }
 
+    /// Returns the path without symbolic links.
+    pub(crate) fn create_sandbox(&self, sandbox: &Sandbox, owner: Option<&Account>) -> io::Result<PathBuf> {
+        let _parents = self.gc.lock_parents();
+        sandbox::make(sandbox, owner).and_then(|()| sandbox.path().canonicalize())
+    }
+
+    /// Creates the sandbox of a nested or standalone container, unless it exists.
+    pub(crate) fn create_other_sandbox(
+        &self,
+        id: &ContainerId,
+        parent: Option<&Layout>,
+        owner: Option<&Account>,
+    ) -> io::Result<PathBuf> {
+        let (base, below) = (parent.map_or(&self.path, |parent| &parent.sandbox), Path::new(CONTAINERS).join(id.name()));
+        let (directory, path) = (Dir::open(base)?, base.join(&below));
+        let created = directory.create(CONTAINERS.as_ref(), Node::Directory(0o755), None);
+        created
+            .and_then(|_| directory.create(&below, Node::Directory(sandbox::MODE), owner))
+            .map_err(cannot("create", &path))?;
+        Ok(path)
+    }
+
+    /// Ends the children of an exited container, removes what is left of it, and then publishes its exit.
+    pub(crate) async fn finish(self: Arc<Self>, monitor: Arc<Monitor>, exited: Exited, release: bool) {
+        monitor.set_ending();
+        let children = self.descendants(&monitor.id);
+        children.iter().for_each(|child| child.destroy());
+        for child in children {
+            child.ended().await;
+        }
+        if let Some(limitation) = exited.limitation.as_ref().or(monitor.limitation.get()).filter(|_| release) {
+            self.limitations.lock().insert(monitor.id.clone(), limitation.clone());
+        }
+        let _permit = self.cleanups.acquire().await;
+        let (work_dir, ended) = (self.clone(), monitor.clone());
+        let cleaned = blocking::run(move || {
+            let dismantled = work_dir.dismantle(&ended.id, ended.layout.get());
+            if release {
+                work_dir.release(&ended.id, &ended.sandbox);
+            }
+            dismantled
+        });
+        if let Err(error) = cleaned.await {
+            tracing::warn!(container = %monitor.id, %error, "cannot clean up a container");
+        }
+        monitor.set_exited(exited);
+    }
+
+    /// Removes a container's cgroup and root file systems, if it still has them.
+    fn dismantle(&self, id: &ContainerId, layout: Option<&Layout>) -> io::Result<()> {
+        let removed = layout.and_then(Layout::own_cgroup).map_or(Ok(()), |cgroup| cgroup.destroy());
+        removed.and(self.provisioner.destroy(id.as_str()))
+    }
+
+    /// Forgets a container and its exited descendants.
     pub(crate) fn release(&self, id: &ContainerId, sandbox: &Path) {
-        self.gc.schedule(sandbox);
+        if id.parent().is_none() {
+            self.gc.schedule(sandbox);
+        }
+        self.descendants(id).iter().filter(|child| child.is_ending()).for_each(|child| self.forget(&child.id));
+        self.forget(id);
+    }
+
+    fn forget(&self, id: &ContainerId) {
         let record = self.record(id);
         for path in fs::read_link(&record).into_iter().chain([record]) {
             if let Err(error) = fs::remove_file(&path)
@@ -93,11 +216,19 @@ impl WorkDir {
 
     pub(crate) fn collect_garbage(&self, max_age: impl FnOnce(f64) -> Duration) -> io::Result<Collected> {
         let in_use = |path: &Path| path.file_name().is_some_and(|id| self.records.join(id).symlink_metadata().is_ok());
+        if let Err(error) = self.provisioner.collect_garbage() {
+            tracing::warn!(%error, "image garbage collection failed");
+        }
         self.gc.collect(max_age, &in_use)
     }
 
     /// See [`Launcher::recover`](crate::Launcher::recover).
-    pub(crate) fn recover(&self, wanted: &BTreeSet<ContainerId>, strict: bool, reactor: &Handle) -> io::Result<Recovered> {
+    pub(crate) fn recover(
+        self: &Arc<Self>,
+        wanted: &BTreeSet<ContainerId>,
+        strict: bool,
+        reactor: &Handle,
+    ) -> io::Result<Recovered> {
         let mut errors = 0;
         let mut skip = |error: io::Error| {
             if strict {
@@ -115,8 +246,18 @@ impl WorkDir {
                 self.clean_up(&id, &Record::default()).or_else(&mut skip)?;
             }
         }
-        let (kept, orphans): (Vec<_>, Vec<_>) =
-            self.containers.lock().values().cloned().partition(|monitor| wanted.contains(&monitor.id));
+        // A parent's id sorts before those of its children.
+        let mut kept_ids = BTreeSet::new();
+        let (mut kept, orphans): (Vec<_>, Vec<_>) = self.containers.lock().values().cloned().partition(|monitor| {
+            let keep = match monitor.kind {
+                Kind::Executor => wanted.contains(&monitor.id),
+                Kind::Standalone => true,
+                Kind::Nested => monitor.id.parent().is_some_and(|parent| kept_ids.contains(&parent)),
+                Kind::Session => false,
+            };
+            keep && kept_ids.insert(monitor.id.clone())
+        });
+        kept.retain(|monitor| monitor.kind == Kind::Executor);
         destroy_all(&orphans, DESTROY_TIMEOUT, reactor);
         for orphan in orphans {
             if orphan.exited().is_some() {
@@ -126,6 +267,7 @@ impl WorkDir {
                 skip(io::Error::other(format!("the processes in {} do not exit", self.record(&orphan.id).display())))?;
             }
         }
+        self.provisioner.recover(|id| self.containers.lock().contains_key(id)).or_else(&mut skip)?;
         for executor in kept.iter().filter_map(|monitor| monitor.executor()) {
             // Asks it to reconnect now rather than at its next poll. A process that does not expect SIGURG ignores it.
             let _ = signal(executor, Signal::SIGURG);
@@ -133,10 +275,21 @@ impl WorkDir {
         Ok(Recovered { containers: kept.iter().map(|monitor| monitor.id.clone()).collect(), errors })
     }
 
-    fn attach(&self, id: &ContainerId, reactor: &Handle) -> io::Result<()> {
+    fn attach(self: &Arc<Self>, id: &ContainerId, reactor: &Handle) -> io::Result<()> {
         let path = self.record(id);
         let record = record::read(&path, &self.boot)?;
-        let monitor = Arc::new(Monitor::new(id.clone(), record.sandbox.clone().unwrap_or_default(), true));
+        let kind = record.layout.as_ref().map_or(Kind::Executor, |layout| layout.kind);
+        let monitor = Arc::new(Monitor::new(id.clone(), kind, record.sandbox.clone().unwrap_or_default(), true));
+        // An executor's resources may have changed since its launch. The agent passes them when it attaches.
+        if let Some(layout) = record.layout.clone().map(|layout| monitor.set_layout(layout))
+            && kind != Kind::Executor
+        {
+            *monitor.allocation.lock() = layout.allocation.clone();
+        }
+        if let Some(limitation) = &record.limitation {
+            monitor.limitation.get_or_init(|| limitation.clone());
+            monitor.destroy();
+        }
         monitor.set_launched(Ok(record.executor));
         if let Some(processes) = record.processes
             && let Some(supervisor) =
@@ -148,11 +301,15 @@ impl WorkDir {
                 reason = "sound because the handle owns its descriptor; the replacement is an unsafe function"
             )]
             let supervisor = AsyncFd::with_interest(supervisor, Interest::READABLE)?;
-            let monitor = monitor.clone();
-            reactor.spawn(async move { monitor.set_exited(monitor.follow_process(supervisor, processes, path).await) });
+            let (work_dir, monitor) = (self.clone(), monitor.clone());
+            reactor.spawn(async move {
+                let exited = monitor.follow_process(supervisor, processes, path).await;
+                work_dir.finish(monitor, exited, false).await;
+            });
         } else {
             // The supervisor may have exited since the first read.
             let Some(exited) = record::read(&path, &self.boot)?.exited else { return self.clean_up(id, &record) };
+            self.dismantle(id, record.layout.as_ref())?;
             monitor.set_exited(exited);
         }
         self.containers.lock().insert(id.clone(), monitor);
@@ -164,6 +321,7 @@ impl WorkDir {
         if !record.rebooted {
             orphans::kill(id, record).map_err(cannot("kill the processes in", &self.record(id)))?;
         }
+        self.dismantle(id, record.layout.as_ref())?;
         self.release(id, &record.sandbox.clone().unwrap_or_default());
         Ok(())
     }
@@ -199,6 +357,10 @@ mod tests {
         record::{Line, Processes},
     };
 
+    fn open(path: &Path) -> io::Result<Arc<WorkDir>> {
+        WorkDir::open(path, None, Path::new("mesos"), &ContainerFlags::default()).map(Arc::new)
+    }
+
     struct Sleeper(Child);
 
     impl Sleeper {
@@ -226,7 +388,7 @@ mod tests {
     #[test]
     fn recovery_kills_only_the_containers_processes() {
         let directory = tempfile::tempdir().unwrap();
-        let work_dir = WorkDir::open(directory.path(), None).unwrap();
+        let work_dir = open(directory.path()).unwrap();
         let record = |name: &str, boot: &str, line: Line| {
             let id = ContainerId::new(format!("{name}-{}", std::process::id())).unwrap();
             record::create(&work_dir.record(&id), boot.to_owned(), directory.path().into()).unwrap();
@@ -253,7 +415,7 @@ mod tests {
     #[test]
     fn one_agent_per_directory() {
         let directory = tempfile::tempdir().unwrap();
-        let _first = WorkDir::open(directory.path(), None).unwrap();
-        assert!(WorkDir::open(directory.path(), None).err().unwrap().to_string().contains("--work_dir"));
+        let _first = open(directory.path()).unwrap();
+        assert!(open(directory.path()).err().unwrap().to_string().contains("--work_dir"));
     }
 }

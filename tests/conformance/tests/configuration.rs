@@ -122,7 +122,7 @@ fn agent_configured_by_files_runs_a_task() {
     assert_eq!((seen["resources"]["cpus"].as_f64(), seen["resources"]["ports"].as_str()), (Some(3.0), Some("[7-9]")));
     let [info, warnings] =
         ["INFO", "WARNING"].map(|level| fs::read_to_string(room.path(&format!("logs/mesos-agent.{level}"))).unwrap());
-    assert!(info.contains(" INFO ") && info.contains("--launcher"), "{info}");
+    assert!(info.contains(" INFO ") && info.contains("--perf_events"), "{info}");
     assert!(!warnings.contains(" INFO ") && warnings.contains("--launcher"), "{warnings}");
     assert_eq!(agent.stderr(), "");
 }
@@ -150,7 +150,8 @@ fn full_log_file_is_rotated() {
 #[test]
 fn settings_without_effect_warn_once() {
     let Some(room) = room() else { return };
-    let flags = "--no-systemd_enable_support MESOS_LAUNCHER=linux --launcher=posix --docker_sock /s MESOS_WORKDIR=/w MESOS_CLUSTER=c";
+    let flags =
+        "--no-systemd_enable_support MESOS_PERF_EVENTS=a --perf_events=b --docker_sock /s MESOS_WORKDIR=/w MESOS_CLUSTER=c";
     let stderr = succeeds(&room, &format!("config {AGENT} {flags}")).stderr;
     for name in ["--systemd_enable_support", "--launcher", "--docker_socket", "unknown variable MESOS_WORKDIR"] {
         assert_eq!(stderr.matches(name).count(), 1, "{name}: {stderr}");
@@ -170,15 +171,16 @@ fn unenforced_security_is_refused() {
         ("master MESOS_AUTHENTICATE_HTTP_READ_ONLY=1", "security setting"),
         ("master LIBPROCESS_SSL_ENABLED=true", "without TLS"),
         ("master --registry_strict", "only false"),
-        ("agent --isolation=posix/cpu,cgroups/mem", "\"cgroups/mem\" is not supported"),
+        ("agent --isolation=posix/cpu,gpu/nvidia", "\"gpu/nvidia\" is not supported"),
+        ("run true MESOS_CGROUPS_ENABLE_CFS=1", "without cgroups/cpu"),
         ("agent --containerizers=external", "not implemented"),
-        ("run true MESOS_ISOLATION=cgroups/mem", "variable MESOS_ISOLATION"),
+        ("run true MESOS_ISOLATION=network/cni", "variable MESOS_ISOLATION"),
         ("local --port=0 MESOS_AUTHENTICATE_HTTP=true", "no HTTP authentication"),
     ] {
         refuses(&room, line, cause);
     }
-    write(&room, "etc/mesos-slave/?cgroups_enable_cfs", "");
-    refuses(&room, AGENT, "etc/mesos-slave/?cgroups_enable_cfs");
+    write(&room, "etc/mesos-slave/?xfs_kill_containers", "");
+    refuses(&room, AGENT, "etc/mesos-slave/?xfs_kill_containers");
     succeeds(&room, "agent --help");
 }
 

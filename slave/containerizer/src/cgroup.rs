@@ -1,0 +1,192 @@
+//! Control groups, v1 and v2.
+//!
+//! A container has `<root>/<id>`, and a nested one with its own limits `<parent>/mesos/<name>`. In v2 that directory holds
+//! the limits and its child `leaf` the processes, because a cgroup that passes controllers on cannot have processes.
+
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    fs::{self, File},
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::record::cannot;
+
+const LEAF: &str = "leaf";
+
+/// Attempts to remove a busy cgroup, and the milliseconds between them.
+const DESTROY_ROUNDS: (usize, u16) = (2000, 5);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Cgroup {
+    /// Whether this is cgroup v2.
+    pub(crate) unified: bool,
+    hierarchy: PathBuf,
+    controllers: BTreeSet<String>,
+    /// Relative to each controller's mount point.
+    path: PathBuf,
+}
+
+impl Cgroup {
+    /// Creates the parent of all containers' cgroups. `controllers` are v1 names.
+    pub(crate) fn root(hierarchy: &Path, path: &Path, controllers: &[&str]) -> io::Result<Cgroup> {
+        let available = fs::read_to_string(hierarchy.join("cgroup.controllers")).ok();
+        let unified = available.is_some();
+        let needed = controllers.iter().filter(|name| !(unified && ["cpuacct", "devices", "freezer"].contains(name)));
+        let controllers: BTreeSet<_> = needed.map(|name| (*name).to_owned()).collect();
+        let exists = |name: &str| match &available {
+            Some(available) => available.split_whitespace().any(|known| known == name),
+            None => hierarchy.join(name).join("cgroup.procs").exists(),
+        };
+        if let Some(name) = controllers.iter().find(|name| !exists(name)) {
+            return Err(io::Error::other(format!(
+                "the cgroup controller {name} is not available in {}; check --cgroups_hierarchy, or change --isolation",
+                hierarchy.display()
+            )));
+        }
+        let root = Cgroup { unified, hierarchy: std::path::absolute(hierarchy)?, controllers, path: path.to_owned() };
+        root.create_directories()?;
+        Ok(root)
+    }
+
+    pub(crate) fn child(&self, name: &str) -> Cgroup {
+        Cgroup { path: self.path.join(name), ..self.clone() }
+    }
+
+    /// Whether limits of this controller can be set. An agent with other isolators may have created the cgroup.
+    pub(crate) fn has(&self, controller: &str) -> bool {
+        self.controllers.contains(controller)
+    }
+
+    pub(crate) fn directory(&self, controller: &str) -> PathBuf {
+        self.hierarchy.join(if self.unified { "" } else { controller }).join(&self.path)
+    }
+
+    /// The directories by controller. In v2 there is one, with an empty name.
+    pub(crate) fn directories(&self) -> Vec<(&str, PathBuf)> {
+        let names = if self.unified { vec![""] } else { self.controllers.iter().map(String::as_str).collect() };
+        names.into_iter().map(|name| (name, self.directory(name))).collect()
+    }
+
+    /// A control file, whose name starts with that of its controller.
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.directory(name.split('.').next().unwrap_or_default()).join(name)
+    }
+
+    pub(crate) fn set(&self, file: &str, value: impl Display) -> io::Result<()> {
+        write(&self.file(file), &value.to_string())
+    }
+
+    /// Sets a limit, where `None` is unlimited.
+    pub(crate) fn set_limit(&self, file: &str, limit: Option<u64>) -> io::Result<()> {
+        match limit {
+            Some(limit) => self.set(file, limit),
+            None => self.set(file, if self.unified { "max" } else { "-1" }),
+        }
+    }
+
+    pub(crate) fn number(&self, file: &str) -> Option<u64> {
+        fs::read_to_string(self.file(file)).ok()?.trim().parse().ok()
+    }
+
+    pub(crate) fn table(&self, file: &str) -> Table {
+        Table(fs::read_to_string(self.file(file)).unwrap_or_default())
+    }
+
+    /// Picks the value for this cgroup's version.
+    pub(crate) fn by_version<T>(&self, v1: T, v2: T) -> T {
+        if self.unified { v2 } else { v1 }
+    }
+
+    pub(crate) fn create(&self) -> io::Result<()> {
+        self.create_directories()?;
+        let leaf = self.directory("").join(LEAF);
+        if self.unified { fs::create_dir(&leaf).map_err(cannot("create the cgroup", &leaf)) } else { Ok(()) }
+    }
+
+    fn create_directories(&self) -> io::Result<()> {
+        for (_, directory) in self.directories() {
+            fs::create_dir_all(&directory).map_err(cannot("create the cgroup", &directory))?;
+        }
+        let mut ancestor = self.hierarchy.clone();
+        for name in self.path.iter().filter(|_| self.unified) {
+            let file = ancestor.join("cgroup.subtree_control");
+            // Reading avoids the kernel's global cgroup lock.
+            let enabled = fs::read_to_string(&file).map_err(cannot("read", &file))?;
+            for controller in self.controllers.iter().filter(|name| !enabled.split_whitespace().any(|on| on == *name)) {
+                write(&file, &format!("+{controller}")).map_err(|error| {
+                    io::Error::other(format!("{error}; --cgroups_root and the cgroups above it must have no processes"))
+                })?;
+            }
+            ancestor.push(name);
+        }
+        Ok(())
+    }
+
+    /// Moves this process, which must have one thread, into the cgroup.
+    pub(crate) fn join(&self) -> io::Result<()> {
+        // In v1, moving just the calling thread skips a lock that waits for an RCU grace period.
+        let file = self.by_version("tasks".into(), Path::new(LEAF).join("cgroup.procs"));
+        self.directories().iter().try_for_each(|(_, directory)| write(&directory.join(&file), "0"))
+    }
+
+    /// Kills all members, and removes the cgroup with its descendants if it exists. Blocks.
+    pub(crate) fn destroy(&self) -> io::Result<()> {
+        let attempt = || self.directories().iter().map(|(_, directory)| remove(directory)).fold(Ok(()), Result::and);
+        for _ in 0..DESTROY_ROUNDS.0 {
+            match attempt() {
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => nix::poll::poll(&mut [], DESTROY_ROUNDS.1).ok(),
+                done => return done,
+            };
+        }
+        attempt()
+    }
+}
+
+/// Removes a cgroup tree. If it has processes, they are killed and the call must be repeated.
+fn remove(directory: &Path) -> io::Result<()> {
+    let rmdir = || match fs::remove_dir(directory) {
+        // ENODEV: somebody else is removing it.
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENODEV)) => Ok(()),
+        removed => removed.map_err(cannot("remove the cgroup", directory)),
+    };
+    if rmdir().is_ok() {
+        return Ok(());
+    }
+    // The final rmdir reports whatever fails here.
+    if write(&directory.join("cgroup.kill"), "1").is_err() {
+        let _ = write(&directory.join("freezer.state"), "FROZEN");
+        let members = fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
+        for pid in members.lines().filter_map(|pid| pid.parse::<i32>().ok()).filter(|pid| *pid > 0) {
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+        }
+        let _ = write(&directory.join("freezer.state"), "THAWED");
+    }
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            let _ = remove(&entry.path());
+        }
+    }
+    rmdir()
+}
+
+pub(crate) fn write(path: &Path, value: &str) -> io::Result<()> {
+    let written = File::options().write(true).open(path).and_then(|mut file| file.write_all(value.as_bytes()));
+    written.map_err(|error| cannot(&format!("write {value:?} to"), path)(error))
+}
+
+/// Lines of a key and a number.
+pub(crate) struct Table(pub(crate) String);
+
+impl Table {
+    pub(crate) fn get(&self, key: &str) -> Option<u64> {
+        self.0.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' ')?.parse().ok())
+    }
+}

@@ -1,0 +1,328 @@
+//! Isolators: the parts of a container that `--isolation` turns on. Each has a file in `isolator/`.
+//!
+//! They keep no state. What they decide goes into the container's [`Plan`], so that it is cleaned up even if the agent
+//! restarts with other isolators.
+
+pub(crate) mod capabilities;
+mod cgroups_cpu;
+pub(crate) mod cgroups_devices;
+mod cgroups_mem;
+mod cgroups_pids;
+mod disk_du;
+mod filesystem_linux;
+mod namespaces_ipc;
+mod namespaces_pid;
+mod nnp;
+mod posix;
+pub(crate) mod rlimits;
+pub(crate) mod seccomp;
+mod volume_host_path;
+mod volume_image;
+pub(crate) mod volume_persistent;
+mod volume_sandbox_path;
+mod volume_secret;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::{Path, PathBuf},
+};
+
+use libprocess::os::process::ProcessId;
+use mesos_protocol::{
+    container::{ContainerInfo, IpcMode, LinuxInfo, Seccomp, Secret, Volume, VolumeMode, VolumeSource},
+    ids::ContainerId,
+    resources::Name,
+};
+
+use crate::{
+    cgroup::Cgroup,
+    control::{Limitation, Usage},
+    flags::{ContainerFlags, LauncherKind},
+    mounts::{Mount, Source},
+    plan::{Allocation, Kind, Layout, Plan},
+};
+
+/// All methods may block.
+pub(crate) trait Isolator: Sync {
+    /// The cgroup controllers that it needs, by their v1 names.
+    fn controllers(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// Verifies, when the agent starts, that it can work on this host.
+    fn check(&self, _flags: &ContainerFlags) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Adds to the plan of a new container, whose sandbox exists.
+    fn prepare(&self, _new: &NewContainer, _plan: &mut Plan) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Applies a container's resources: once before its first process starts, without `previous`, and at every change.
+    fn update(&self, _container: &Container, _previous: Option<&Allocation>) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn usage(&self, _container: &Container, _usage: &mut Usage) {}
+
+    /// Takes the measurements that are too slow for `usage`, periodically. A limitation destroys the container.
+    fn watch(&self, _container: &Container, _usage: &mut Usage) -> Option<Limitation> {
+        None
+    }
+}
+
+/// What is asked of a container.
+pub(crate) struct NewContainer<'a> {
+    pub(crate) flags: &'a ContainerFlags,
+    pub(crate) work_dir: &'a Path,
+    pub(crate) id: &'a ContainerId,
+    pub(crate) info: &'a ContainerInfo,
+    pub(crate) parent: Option<&'a Layout>,
+    /// The provisioned image volumes, by container path.
+    pub(crate) image_volumes: &'a BTreeMap<String, PathBuf>,
+}
+
+impl NewContainer<'_> {
+    fn linux(&self) -> Option<&LinuxInfo> {
+        self.info.linux.as_deref()
+    }
+}
+
+/// A container that is planned or running.
+pub(crate) struct Container<'a> {
+    pub(crate) flags: &'a ContainerFlags,
+    pub(crate) work_dir: &'a Path,
+    pub(crate) layout: &'a Layout,
+    pub(crate) allocation: &'a Allocation,
+    /// Its first process, followed by those of its nested containers.
+    pub(crate) processes: &'a [ProcessId],
+}
+
+impl Container<'_> {
+    fn cgroup(&self, controller: &str) -> Option<&Cgroup> {
+        self.layout.own_cgroup().filter(|cgroup| cgroup.has(controller))
+    }
+}
+
+/// The isolators in the order in which they run, by the name that turns each on. An empty name is always on.
+static ISOLATORS: [(&str, &dyn Isolator); 18] = [
+    ("", &posix::Posix),
+    ("filesystem/linux", &filesystem_linux::Filesystem),
+    ("cgroups/cpu", &cgroups_cpu::Cpu),
+    ("cgroups/mem", &cgroups_mem::Memory),
+    ("cgroups/pids", &cgroups_pids::Pids),
+    ("cgroups/devices", &cgroups_devices::Devices),
+    ("disk/du", &disk_du::Disk),
+    ("namespaces/pid", &namespaces_pid::PidNamespace),
+    ("namespaces/ipc", &namespaces_ipc::IpcNamespace),
+    ("", &volume_persistent::PersistentVolumes),
+    ("", &volume_sandbox_path::SandboxVolumes),
+    ("filesystem/linux", &volume_host_path::HostVolumes),
+    ("filesystem/linux", &volume_image::ImageVolumes),
+    ("filesystem/linux", &volume_secret::SecretVolumes),
+    ("posix/rlimits", &rlimits::Rlimits),
+    ("linux/capabilities", &capabilities::CapabilityIsolator),
+    ("linux/seccomp", &seccomp::SeccompIsolator),
+    ("linux/nnp", &nnp::NoNewPrivileges),
+];
+
+/// Resolves the names of `--isolation` to those in [`ISOLATORS`].
+pub(crate) fn parse(list: &str) -> Result<BTreeSet<&'static str>, String> {
+    let known: BTreeSet<_> = ISOLATORS.iter().map(|(name, _)| *name).filter(|name| !name.is_empty()).collect();
+    let mut names = BTreeSet::new();
+    for name in list.split([',', '\n']).map(str::trim) {
+        match name {
+            "" | "posix/cpu" | "posix/mem" | "process" | "environment_secret" | "docker/runtime" | "volume/sandbox_path" => {
+            }
+            "filesystem/posix" => names.extend(["filesystem/posix"]),
+            "posix/disk" => names.extend(["disk/du"]),
+            "cgroups" => names.extend(["cgroups/cpu", "cgroups/mem"]),
+            "cgroups/all" => names.extend(known.iter().filter(|name| name.starts_with("cgroups/"))),
+            "volume/host_path" | "volume/image" | "volume/secret" | "linux/devices" => names.extend(["filesystem/linux"]),
+            _ => names.extend([*known.get(name).ok_or_else(|| {
+                let known = Vec::from_iter(known.iter().copied()).join(", ");
+                format!("the isolator {name:?} is not supported; use posix/cpu, posix/mem, {known}")
+            })?]),
+        }
+    }
+    Ok(names)
+}
+
+/// The isolators that the flags ask for, with those that they depend on.
+pub(crate) fn select(flags: &ContainerFlags) -> Result<BTreeSet<&'static str>, String> {
+    let mut names = parse(&flags.isolation)?;
+    if flags.images.is_enabled() || names.iter().any(|name| name.starts_with("namespaces/")) {
+        names.insert("filesystem/linux");
+    }
+    if names.remove("filesystem/posix") && names.contains("filesystem/linux") {
+        return Err(
+            "--isolation: images, namespaces and mounted volumes need filesystem/linux; remove filesystem/posix".into()
+        );
+    }
+    if flags.launcher == Some(LauncherKind::Posix) && names.contains("filesystem/linux") {
+        return Err("--launcher=posix cannot create the namespaces of filesystem/linux; use --launcher=linux".into());
+    }
+    // Ignoring one of these would leave the operator unprotected.
+    let dependent = [
+        ("cgroups_enable_cfs", flags.cgroups_enable_cfs, "cgroups/cpu"),
+        ("cgroups_limit_swap", flags.cgroups_limit_swap, "cgroups/mem"),
+        ("cgroups_pids_limit", flags.cgroups_pids_limit.is_some(), "cgroups/pids"),
+        ("enforce_container_disk_quota", flags.enforce_container_disk_quota, "disk/du"),
+        ("effective_capabilities", flags.effective_capabilities.is_some(), "linux/capabilities"),
+        ("bounding_capabilities", flags.bounding_capabilities.is_some(), "linux/capabilities"),
+        ("seccomp_profile_name", flags.seccomp_profile_name.is_some(), "linux/seccomp"),
+        ("disallow_sharing_agent_pid_namespace", flags.disallow_sharing_agent_pid_namespace, "namespaces/pid"),
+        ("disallow_sharing_agent_ipc_namespace", flags.disallow_sharing_agent_ipc_namespace, "namespaces/ipc"),
+    ];
+    match dependent.iter().find(|(_, set, isolator)| *set && !names.contains(isolator)) {
+        Some((flag, _, isolator)) => Err(format!("--{flag} has no effect without {isolator}; add that to --isolation")),
+        None => Ok(names),
+    }
+}
+
+/// The isolators of one launcher.
+pub(crate) struct Isolation {
+    names: BTreeSet<&'static str>,
+    cgroups: Option<Cgroup>,
+}
+
+impl Isolation {
+    pub(crate) fn new(flags: &ContainerFlags) -> io::Result<Isolation> {
+        let mut isolation = Isolation { names: select(flags).map_err(io::Error::other)?, cgroups: None };
+        let linux = flags.launcher == Some(LauncherKind::Linux);
+        let unprivileged = ["disk/du", "posix/rlimits", "linux/seccomp", "linux/nnp"];
+        let isolator = isolation.names.iter().find(|name| !unprivileged.contains(name));
+        let privileged = match isolator {
+            _ if flags.images.is_enabled() => Some("running images".to_owned()),
+            Some(name) => Some(format!("the isolator {name}")),
+            None => linux.then(|| "--launcher=linux".to_owned()),
+        };
+        if let Some(what) = privileged.filter(|_| !nix::unistd::geteuid().is_root()) {
+            return refuse(format!("{what} needs root; run as root, or turn it off"));
+        }
+        isolation.all().try_for_each(|isolator| isolator.check(flags))?;
+        let mut controllers: Vec<_> = isolation.all().flat_map(|isolator| isolator.controllers()).copied().collect();
+        controllers.extend(linux.then_some("freezer"));
+        if !controllers.is_empty() {
+            isolation.cgroups = Some(Cgroup::root(&flags.cgroups_hierarchy, flags.cgroups_root.as_ref(), &controllers)?);
+        }
+        Ok(isolation)
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.names.contains(name)
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &'static dyn Isolator> {
+        ISOLATORS.iter().filter(|(name, _)| name.is_empty() || self.has(name)).map(|(_, isolator)| *isolator)
+    }
+
+    /// Refuses a container that asks for something that these isolators would not provide.
+    pub(crate) fn admit(&self, info: &ContainerInfo, allocation: &Allocation) -> io::Result<()> {
+        if let Some(name) = info.networks.iter().find_map(|network| network.name.as_ref()) {
+            return refuse(format!(
+                "cannot join the network {name:?}: CNI is not supported; use the host network or Docker"
+            ));
+        }
+        if allocation.request(&Name::GPUS).is_some() && (info.image.is_some() || self.has("cgroups/devices")) {
+            return refuse("GPUs are not supported in containers with an image or with the isolator cgroups/devices");
+        }
+        if info.volumes.iter().any(|volume| matches!(volume.source, Some(VolumeSource::Docker { .. }))) {
+            return refuse("Docker volume drivers are supported only in containers of type DOCKER");
+        }
+        let linux = |asks: fn(&LinuxInfo) -> bool| info.linux.as_deref().is_some_and(asks);
+        let needs = [
+            ("mounted volumes", !info.volumes.iter().all(volume_sandbox_path::can_link), "filesystem/linux"),
+            ("rlimits", !info.rlimits.is_empty(), "posix/rlimits"),
+            ("capabilities", linux(capabilities::are_requested), "linux/capabilities"),
+            ("a seccomp profile", linux(|linux| matches!(linux.seccomp, Some(Seccomp::Profile(_)))), "linux/seccomp"),
+            ("private IPC", linux(|linux| linux.ipc_mode == Some(IpcMode::Private)), "namespaces/ipc"),
+        ];
+        match needs.iter().find(|(_, asked, isolator)| *asked && !self.has(isolator)) {
+            Some((what, _, name)) => refuse(format!("the container asks for {what}; add {name} to the agent's --isolation")),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn prepare(&self, new: &NewContainer, plan: &mut Plan) -> io::Result<()> {
+        self.choose_cgroup(new, &mut plan.layout)?;
+        self.all().try_for_each(|isolator| isolator.prepare(new, plan))?;
+        // Otherwise a user could put their own /etc/passwd before a setuid program, or bring such a program along.
+        let covers_host = |mount: &Mount| mount.target.is_absolute() && mount.target != Path::new(namespaces_ipc::SHM);
+        let controls_files = !plan.layout.images.is_empty() || plan.mounts.iter().any(covers_host);
+        plan.layout.no_new_privileges |= controls_files && plan.layout.is_unprivileged();
+        if let Some(parent) = new.parent {
+            plan.layout.no_new_privileges |= parent.no_new_privileges;
+            if plan.layout.kind == Kind::Session {
+                plan.layout.namespaces = parent.namespaces.shared();
+                plan.layout.rlimits.clone_from(&parent.rlimits);
+            }
+        }
+        Ok(())
+    }
+
+    fn choose_cgroup(&self, new: &NewContainer, layout: &mut Layout) -> io::Result<()> {
+        layout.cgroup = match new.parent {
+            None => self.cgroups.as_ref().map(|root| root.child(new.id.name())),
+            Some(parent) if layout.kind == Kind::Session || new.linux().is_none_or(|linux| linux.share_cgroups) => {
+                layout.shares_cgroup = true;
+                parent.cgroup.clone()
+            }
+            Some(parent) => parent.cgroup.as_ref().map(|cgroup| cgroup.child("mesos").child(new.id.name())),
+        };
+        match layout.own_cgroup().into_iter().flat_map(Cgroup::directories).find(|(_, directory)| directory.exists()) {
+            Some((_, path)) => refuse(format!("the cgroup {} exists; choose another container id", path.display())),
+            None => Ok(()),
+        }
+    }
+}
+
+pub(crate) fn refuse<T>(cause: impl Into<String>) -> io::Result<T> {
+    Err(io::Error::other(cause.into()))
+}
+
+pub(crate) fn reveal(secret: &Secret) -> io::Result<&[u8]> {
+    match secret {
+        Secret::Value(value) => Ok(&value[..]),
+        Secret::Reference { name, .. } => {
+            refuse(format!("cannot resolve the secret {name:?}: there is no secret store; use a secret of type VALUE"))
+        }
+    }
+}
+
+fn mount_of(volume: &Volume, source: Source) -> Mount {
+    Mount { source, target: volume.container_path.clone().into(), read_only: volume.mode == VolumeMode::ReadOnly }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected(arguments: &[&str]) -> Result<Vec<&'static str>, String> {
+        select(&ContainerFlags::from_arguments(arguments).map_err(|error| error.to_string())?).map(Vec::from_iter)
+    }
+
+    #[test]
+    fn resolves_aliases_and_dependencies() {
+        assert!(selected(&[]).unwrap().is_empty());
+        assert_eq!(selected(&["--isolation=cgroups, posix/disk"]).unwrap(), ["cgroups/cpu", "cgroups/mem", "disk/du"]);
+        assert_eq!(selected(&["--isolation=namespaces/pid"]).unwrap(), ["filesystem/linux", "namespaces/pid"]);
+    }
+
+    #[test]
+    fn refuses_conflicting_flags() {
+        for (arguments, cause) in [
+            (&["--isolation=network/cni"][..], "\"network/cni\" is not supported"),
+            (&["--isolation=filesystem/posix,namespaces/ipc"], "remove filesystem/posix"),
+            (&["--isolation=filesystem/linux", "--launcher=posix"], "--launcher=linux"),
+            (&["--cgroups_enable_cfs"], "without cgroups/cpu"),
+            (&["--cgroups_root=../x"], "name of a cgroup"),
+            (&[r#"--effective_capabilities={"capabilities":["FLY"]}"#], "unknown capability"),
+        ] {
+            let error = selected(arguments).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! `cgroups/cpu`: a CPU weight in proportion to the request, and a quota at the limit.
+
+use std::io;
+
+use mesos_protocol::resources::Name;
+
+use super::{Container, Isolator, posix::ticks_per_second};
+use crate::{control::Usage, plan::Allocation};
+
+/// The kernel's default period.
+const PERIOD_MICROS: f64 = 100_000.0;
+
+pub(super) struct Cpu;
+
+impl Isolator for Cpu {
+    fn controllers(&self) -> &'static [&'static str] {
+        &["cpu", "cpuacct"]
+    }
+
+    fn update(&self, container: &Container, previous: Option<&Allocation>) -> io::Result<()> {
+        let Some(cgroup) = container.cgroup("cpu") else { return Ok(()) };
+        let Container { allocation, flags, .. } = container;
+        let mut cpus = allocation.request(&Name::CPUS).map_or(0.0, |cpus| cpus.as_f64());
+        if flags.revocable_cpu_low_priority && allocation.resources.revocable().scalar(&Name::CPUS).is_some() {
+            cpus /= 100.0;
+        }
+        match cgroup.unified {
+            true => cgroup.set("cpu.weight", ((cpus * 100.0).round() as u64).clamp(1, 10_000))?,
+            false => cgroup.set("cpu.shares", ((cpus * 1024.0) as u64).max(2))?,
+        }
+        let capped = flags.cgroups_enable_cfs || allocation.limits.get(&Name::CPUS).is_some();
+        let limit = allocation.limit(&Name::CPUS).filter(|_| capped);
+        let quota = limit.map(|cpus| ((cpus.as_f64() * PERIOD_MICROS).round() as u64).clamp(1000, 1 << 40));
+        if quota.is_none() && previous.is_none() {
+            return Ok(());
+        }
+        match cgroup.set_limit(cgroup.by_version("cpu.cfs_quota_us", "cpu.max"), quota) {
+            // v1 refuses a quota below that of a child, even for a moment after the child is removed.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput && previous.is_some() => {
+                tracing::warn!(%error, "keeping a container's previous CPU quota");
+                Ok(())
+            }
+            set => set,
+        }
+    }
+
+    fn usage(&self, container: &Container, usage: &mut Usage) {
+        let Some(cgroup) = container.cgroup("cpu") else { return };
+        let stat = cgroup.table("cpu.stat");
+        let (user, system, unit) = if cgroup.unified {
+            (stat.get("user_usec"), stat.get("system_usec"), 1e6)
+        } else {
+            let ticks = cgroup.table("cpuacct.stat");
+            (ticks.get("user"), ticks.get("system"), ticks_per_second())
+        };
+        usage.cpus_user_time_secs = user.unwrap_or(0) as f64 / unit;
+        usage.cpus_system_time_secs = system.unwrap_or(0) as f64 / unit;
+        usage.cpus_nr_periods = stat.get("nr_periods").map(|count| count as u32);
+        usage.cpus_nr_throttled = stat.get("nr_throttled").map(|count| count as u32);
+        let (key, unit) = cgroup.by_version(("throttled_time", 1e9), ("throttled_usec", 1e6));
+        usage.cpus_throttled_time_secs = stat.get(key).map(|time| time as f64 / unit);
+    }
+}

@@ -1,0 +1,54 @@
+//! `volume/sandbox_path`: a directory of the container's sandbox or of its parent's. It is mounted if the container has a
+//! mount namespace, and linked otherwise.
+
+use std::{io, path::Path};
+
+use mesos_protocol::container::{SandboxOwner, Volume, VolumeSource};
+
+use super::{Isolator, NewContainer, mount_of, refuse};
+use crate::{
+    dir::{Dir, Node},
+    mounts::Source,
+    plan::{Namespace, Plan},
+    record::cannot,
+};
+
+fn source(volume: &Volume) -> Option<(SandboxOwner, &Path)> {
+    match (&volume.source, &volume.host_path) {
+        (Some(VolumeSource::SandboxPath { whose, path }), _) => Some((whose.unwrap_or(SandboxOwner::This), Path::new(path))),
+        (None, Some(path)) if !path.starts_with('/') => Some((SandboxOwner::This, Path::new(path))),
+        _ => None,
+    }
+}
+
+/// Whether a volume works without a mount. One without a source only names the place of a persistent volume.
+pub(super) fn can_link(volume: &Volume) -> bool {
+    let sourceless = volume.source.is_none() && volume.host_path.is_none() && volume.image.is_none();
+    (sourceless || source(volume).is_some()) && !volume.container_path.starts_with('/')
+}
+
+pub(super) struct SandboxVolumes;
+
+impl Isolator for SandboxVolumes {
+    fn prepare(&self, new: &NewContainer, plan: &mut Plan) -> io::Result<()> {
+        let (layout, user) = (&plan.layout, plan.layout.user.as_ref());
+        for volume in &new.info.volumes {
+            let Some((whose, path)) = source(volume) else { continue };
+            let (owner, source) = match (whose, new.parent) {
+                (SandboxOwner::This, _) => (layout, Source::Sandbox(path.into())),
+                (SandboxOwner::Parent, Some(parent)) => (parent, Source::Parent(parent.inner_sandbox.clone(), path.into())),
+                (SandboxOwner::Parent, None) => return refuse("only a nested container can use a PARENT sandbox volume"),
+            };
+            if layout.namespaces.mount == Namespace::Own {
+                plan.mounts.push(mount_of(volume, source));
+                continue;
+            }
+            match Dir::open(&owner.sandbox)?.create(path, Node::Directory(0o755), user) {
+                // A link, such as a persistent volume, is left for the task to follow.
+                Err(error) if error.raw_os_error() != Some(libc::ELOOP) => return Err(cannot("create", path)(error)),
+                _ => Dir::open(&layout.sandbox)?.link(volume.container_path.as_ref(), &owner.sandbox.join(path), user)?,
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,144 @@
+//! How a container is set up. The agent's isolators fill in a [`Plan`], and the container's first process applies it.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use libprocess::os::process::{Account, ProcessId};
+use mesos_protocol::{
+    container::{LinuxInfo, TtyInfo},
+    resources::{Name, ResourceLimits, Resources},
+    values::Scalar,
+};
+use nix::sched::CloneFlags;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    cgroup::Cgroup,
+    isolator::{capabilities::Capabilities, rlimits::Rlimit, seccomp::Filter},
+    mounts::Mount,
+};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Kind {
+    #[default]
+    Executor,
+    Standalone,
+    Nested,
+    /// A debug container.
+    Session,
+}
+
+/// Whose namespace a container uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Namespace {
+    #[default]
+    Host,
+    Own,
+    Parent,
+}
+
+impl Namespace {
+    /// What a child that shares this namespace uses.
+    pub(crate) fn shared(self) -> Namespace {
+        if self == Namespace::Host { Namespace::Host } else { Namespace::Parent }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Namespaces {
+    pub(crate) mount: Namespace,
+    pub(crate) pid: Namespace,
+    pub(crate) ipc: Namespace,
+    pub(crate) uts: Namespace,
+}
+
+impl Namespaces {
+    pub(crate) fn shared(self) -> Namespaces {
+        Namespaces { mount: self.mount.shared(), pid: self.pid.shared(), ipc: self.ipc.shared(), uts: self.uts.shared() }
+    }
+
+    pub(crate) fn flags(self, whose: Namespace) -> CloneFlags {
+        let all = [
+            (self.mount, CloneFlags::CLONE_NEWNS),
+            (self.pid, CloneFlags::CLONE_NEWPID),
+            (self.ipc, CloneFlags::CLONE_NEWIPC),
+            (self.uts, CloneFlags::CLONE_NEWUTS),
+        ];
+        all.into_iter().filter(|(namespace, _)| *namespace == whose).map(|(_, flag)| flag).collect()
+    }
+}
+
+/// A container's resource requests and limits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Allocation {
+    pub(crate) resources: Resources,
+    pub(crate) limits: ResourceLimits,
+}
+
+impl Allocation {
+    pub(crate) fn request(&self, name: &Name) -> Option<Scalar> {
+        self.resources.scalar(name)
+    }
+
+    /// The limit, which defaults to the request. `None` is unlimited.
+    pub(crate) fn limit(&self, name: &Name) -> Option<Scalar> {
+        self.limits.get(name).or(self.request(name)).filter(|limit| *limit != Scalar::MAX)
+    }
+}
+
+pub(crate) fn bytes(megabytes: Scalar) -> u64 {
+    (megabytes.as_f64() * f64::from(1 << 20)) as u64
+}
+
+/// The part of a plan that is stored in the container's record: what updates, nested containers and cleanup need.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Layout {
+    pub(crate) kind: Kind,
+    /// The sandbox on the host, without symbolic links.
+    pub(crate) sandbox: PathBuf,
+    /// The sandbox as the container sees it.
+    pub(crate) inner_sandbox: PathBuf,
+    pub(crate) working_dir: PathBuf,
+    /// The agent's own user if absent.
+    pub(crate) user: Option<Account>,
+    /// The command's environment.
+    pub(crate) environment: BTreeMap<String, String>,
+    pub(crate) namespaces: Namespaces,
+    pub(crate) cgroup: Option<Cgroup>,
+    /// The cgroup belongs to an ancestor.
+    pub(crate) shares_cgroup: bool,
+    pub(crate) linux: Option<Box<LinuxInfo>>,
+    pub(crate) rlimits: Vec<Rlimit>,
+    pub(crate) no_new_privileges: bool,
+    pub(crate) tty: Option<TtyInfo>,
+    /// The provisioned root file system and image volumes.
+    pub(crate) images: Vec<PathBuf>,
+    /// At launch.
+    pub(crate) allocation: Allocation,
+}
+
+impl Layout {
+    pub(crate) fn own_cgroup(&self) -> Option<&Cgroup> {
+        self.cgroup.as_ref().filter(|_| !self.shares_cgroup)
+    }
+
+    pub(crate) fn is_unprivileged(&self) -> bool {
+        self.user.as_ref().is_some_and(|user| user.uid != 0)
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Plan {
+    pub(crate) layout: Layout,
+    /// The first process of the parent container.
+    pub(crate) parent: Option<ProcessId>,
+    pub(crate) rootfs: Option<PathBuf>,
+    pub(crate) mounts: Vec<Mount>,
+    /// Host devices to create in `rootfs`, besides the standard ones.
+    pub(crate) devices: Vec<PathBuf>,
+    pub(crate) hostname: Option<String>,
+    pub(crate) oom_score_adj: Option<u64>,
+    pub(crate) capabilities: Option<Capabilities>,
+    pub(crate) seccomp: Vec<Filter>,
+}

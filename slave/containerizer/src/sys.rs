@@ -1,0 +1,113 @@
+//! System calls that have no safe wrapper.
+
+#![allow(unsafe_code)]
+
+use std::{
+    fs::File,
+    io,
+    os::{
+        fd::{AsFd, AsRawFd, FromRawFd, RawFd},
+        unix::process::CommandExt,
+    },
+    process::Command,
+};
+
+use nix::{errno::Errno, sys::signal::SigSet, unistd::Pid};
+
+use crate::isolator::rlimits::{self, Rlimit};
+
+/// Makes a detached bind mount of `source` and all mounts below it.
+pub(crate) fn clone_tree(source: &File) -> io::Result<File> {
+    let flags = libc::OPEN_TREE_CLONE | (libc::O_CLOEXEC | libc::AT_EMPTY_PATH | libc::AT_RECURSIVE) as u32;
+    // SAFETY: the arguments live for the call, and the returned descriptor is new.
+    unsafe {
+        let tree = Errno::result(libc::syscall(libc::SYS_open_tree, source.as_raw_fd(), c"".as_ptr(), flags))?;
+        Ok(File::from_raw_fd(tree as RawFd))
+    }
+}
+
+/// Adds `MOUNT_ATTR_*` attributes to a mount tree, and sets its propagation unless that is 0.
+pub(crate) fn set_mount_attributes(tree: &File, attributes: u64, propagation: u64) -> io::Result<()> {
+    let mount_attr = [attributes, 0, propagation, 0];
+    let (flags, size) = (libc::AT_EMPTY_PATH | libc::AT_RECURSIVE, size_of_val(&mount_attr));
+    // SAFETY: the array has the layout of `struct mount_attr`.
+    Errno::result(unsafe {
+        libc::syscall(libc::SYS_mount_setattr, tree.as_raw_fd(), c"".as_ptr(), flags, mount_attr.as_ptr(), size)
+    })?;
+    Ok(())
+}
+
+pub(crate) fn attach_tree(tree: &File, target: &File) -> io::Result<()> {
+    let flags = libc::MOVE_MOUNT_F_EMPTY_PATH | libc::MOVE_MOUNT_T_EMPTY_PATH;
+    // SAFETY: the arguments live for the call.
+    Errno::result(unsafe {
+        libc::syscall(libc::SYS_move_mount, tree.as_raw_fd(), c"".as_ptr(), target.as_raw_fd(), c"".as_ptr(), flags)
+    })?;
+    Ok(())
+}
+
+pub(crate) fn resize_terminal(terminal: impl AsFd, rows: u16, columns: u16) -> io::Result<()> {
+    let size = libc::winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
+    // SAFETY: `size` lives for the call.
+    Errno::result(unsafe { libc::ioctl(terminal.as_fd().as_raw_fd(), libc::TIOCSWINSZ, &raw const size) })?;
+    Ok(())
+}
+
+/// Gives a command its own session, unblocked signals and its rlimits. With `terminal`, stdin becomes its controlling
+/// terminal. The calling process must have one thread.
+pub(crate) fn prepare_exec(command: &mut Command, terminal: bool, limits: Vec<Rlimit>) {
+    // SAFETY: no other thread can hold a lock at the fork, and the ioctl takes a plain number.
+    unsafe {
+        command.pre_exec(move || {
+            nix::unistd::setsid()?;
+            if terminal {
+                Errno::result(libc::ioctl(0, libc::TIOCSCTTY, 0))?;
+            }
+            SigSet::empty().thread_set_mask()?;
+            rlimits::apply(&limits)
+        });
+    }
+}
+
+/// Reaps an exited child, if any. nix's `waitpid` loses the raw status, and fails for real-time signals.
+pub(crate) fn reap() -> Option<(Pid, i32)> {
+    let mut status = 0;
+    // SAFETY: `status` lives for the call.
+    let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) };
+    (pid > 0).then(|| (Pid::from_raw(pid), status))
+}
+
+/// An eBPF instruction: opcode, registers (source in the high half), jump offset and operand.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub(crate) struct Instruction(pub(crate) u8, pub(crate) u8, pub(crate) i16, pub(crate) i32);
+
+/// Attaches a device filter to a cgroup v2 directory. It stays until the cgroup is removed.
+pub(crate) fn attach_device_filter(cgroup: &File, program: &[Instruction]) -> io::Result<()> {
+    const PROG_LOAD: i32 = 5;
+    const PROG_ATTACH: i32 = 8;
+    const PROG_TYPE_CGROUP_DEVICE: u32 = 15;
+    const ATTACH_CGROUP_DEVICE: u32 = 6;
+    const ALLOW_MULTI: u32 = 2;
+    #[repr(C)]
+    struct Load {
+        kind: u32,
+        count: u32,
+        instructions: u64,
+        license: u64,
+    }
+    let load = Load {
+        kind: PROG_TYPE_CGROUP_DEVICE,
+        count: program.len() as u32,
+        instructions: program.as_ptr() as u64,
+        license: c"Apache-2.0".as_ptr() as u64,
+    };
+    // SAFETY: both values are prefixes of `union bpf_attr`, their pointers live for the call, and the descriptor is new.
+    unsafe {
+        let loaded = Errno::result(libc::syscall(libc::SYS_bpf, PROG_LOAD, &raw const load, size_of::<Load>()))?;
+        let loaded = File::from_raw_fd(loaded as RawFd);
+        let attach = [cgroup.as_raw_fd() as u32, loaded.as_raw_fd() as u32, ATTACH_CGROUP_DEVICE, ALLOW_MULTI];
+        Errno::result(libc::syscall(libc::SYS_bpf, PROG_ATTACH, attach.as_ptr(), size_of_val(&attach)))?;
+    }
+    Ok(())
+}
