@@ -7,13 +7,18 @@
 //! Fails     when a fact does not fit what it knows: then the two views differ, and its next life is told everything anew.
 
 mod facts;
+pub(crate) mod whitelist;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use libprocess::metrics::Timer;
 use libprocess::prelude::*;
-use mesos_allocator::{Allocated, Draws, Options};
+use mesos_allocator::{Allocated, Draws, InverseOffer, Options, Victim};
+use mesos_protocol::ids::AgentId;
+use mesos_protocol::resources::{ResourceQuantities, Resources};
+use mesos_protocol::roles::Role;
 use serde_json::json;
 
 pub(crate) use facts::{Fact, Feed};
@@ -29,6 +34,32 @@ pub(crate) struct Args {
     pub(crate) options: Options,
     /// A mistake for tests to find: filters of declined offers are forgotten.
     pub(crate) forgets_filters: bool,
+    pub(crate) whitelist: Option<PathBuf>,
+    pub(crate) revocation: bool,
+}
+
+type Read = dyn FnOnce(&mesos_allocator::Allocator, Duration) + Send;
+
+/// A read of the allocator's state at the current time.
+pub(crate) struct Query(Box<Read>);
+
+impl Query {
+    pub(crate) fn new<T: Send + 'static>(
+        reply: Reply<T>,
+        read: impl FnOnce(&mesos_allocator::Allocator, Duration) -> T + Send + 'static,
+    ) -> Query {
+        Query(Box::new(move |allocator, now| {
+            if reply.is_wanted() {
+                reply.send(read(allocator, now));
+            }
+        }))
+    }
+}
+
+impl std::fmt::Debug for Query {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Query")
+    }
 }
 
 /// What it can be told.
@@ -46,11 +77,19 @@ pub(crate) enum Message {
         taken: u64,
         /// In this order.
         facts: Vec<Fact>,
+        /// Answered after the facts.
+        queries: Vec<Query>,
         /// Sent when they are understood.
         reply: Reply<()>,
     },
     /// The allocation interval is over: look at all agents.
     Batch,
+    /// It is time to offer what ended tasks have freed.
+    Freed,
+    /// It is time to read the whitelist.
+    WhitelistDue,
+    /// The whitelist was read.
+    Whitelist(Result<BTreeSet<String>, String>),
     /// What waited for room in the master's mailbox is there; false if there is no master.
     Told(bool),
     /// Somebody looks at its metrics.
@@ -71,6 +110,11 @@ pub(crate) struct Allocation {
     pub(crate) seen: u64,
     /// What is to be offered.
     pub(crate) allocated: Vec<Allocated>,
+    pub(crate) inverse_offers: Vec<InverseOffer>,
+    /// What frameworks must give back for quota.
+    pub(crate) victims: Vec<Victim>,
+    /// The consumed quota of the victims' top-level roles.
+    pub(crate) consumed: BTreeMap<Role, ResourceQuantities>,
 }
 
 /// Owns totals, allocations, filters and suppressions.
@@ -84,6 +128,11 @@ pub(crate) struct Allocator {
 
 /// Times of runs are shown of so long, as in Mesos.
 const TIMES_WINDOW: Duration = mins(60);
+
+/// Resources that are freed within this time share one allocation run.
+const DEBOUNCE: Duration = millis(10);
+
+const WHITELIST_INTERVAL: Duration = secs(5);
 
 /// Most roles that the actor shows of itself.
 const SHOWN_MAX: usize = 20;
@@ -103,6 +152,11 @@ pub(crate) struct Known {
     batch_due: bool,
     /// Since when a run is wanted.
     wanted_since: Option<Duration>,
+    /// Agents with freed resources. The debounce timer runs while there are any.
+    freed: BTreeSet<AgentId>,
+    /// Roles whose new quota may conflict with outstanding offers.
+    changed_quotas: BTreeSet<Role>,
+    revocation: bool,
     allocator: mesos_allocator::Allocator,
 }
 
@@ -126,17 +180,28 @@ impl Actor for Allocator {
                 values.map_err(|error| error.to_string())
             }
         });
+        read_whitelist(&args, ctx);
         Ok(Allocator { args, known: None, run_times, run_latencies })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Facts { generation, all, upto, taken, facts, reply } => {
+            Message::Facts { generation, all, upto, taken, facts, queries, reply } => {
                 let facts = if self.args.forgets_filters { without_filters(facts) } else { facts };
                 let news = News { generation, upto, taken, facts };
                 self.on_facts(all, news, ctx)?;
+                if let Some(known) = &self.known {
+                    queries.into_iter().for_each(|Query(read)| read(&known.allocator, ctx.clock().now()));
+                }
                 reply.send(());
             }
+            Message::Freed => {
+                if let Some(known) = &mut self.known {
+                    std::mem::take(&mut known.freed).iter().for_each(|agent| known.allocator.request_run(agent));
+                }
+            }
+            Message::WhitelistDue => read_whitelist(&self.args, ctx),
+            Message::Whitelist(hostnames) => self.on_whitelist(hostnames, ctx),
             Message::Batch => {
                 if let Some(known) = &mut self.known {
                     known.batch_due = true;
@@ -190,16 +255,38 @@ struct News {
     facts: Vec<Fact>,
 }
 
+fn read_whitelist(args: &Args, ctx: &mut Context<Allocator>) {
+    if let Some(path) = args.whitelist.clone() {
+        ctx.pipe(whitelist::read(ctx.node(), path), Message::Whitelist);
+    }
+}
+
 impl Allocator {
+    fn on_whitelist(&mut self, hostnames: Result<BTreeSet<String>, String>, ctx: &mut Context<Self>) {
+        ctx.after(WHITELIST_INTERVAL, Key("whitelist"), Message::WhitelistDue);
+        match hostnames {
+            Ok(hostnames) => self.args.options.whitelist = Some(hostnames),
+            Err(error) => tracing::warn!("{error}; keeping the previous list"),
+        }
+        if let Some(known) = &mut self.known {
+            known.allocator.update_whitelist(self.args.options.whitelist.clone());
+        }
+    }
+
     fn on_facts(&mut self, all: bool, news: News, ctx: &mut Context<Self>) -> Result<(), Exit> {
         if all {
-            self.known = Some(Known::new(self.args.options.clone(), news.generation));
+            self.known =
+                Some(Known { revocation: self.args.revocation, ..Known::new(self.args.options.clone(), news.generation) });
         }
         // What was meant for an earlier life says nothing to this one.
         let Some(known) = self.known.as_mut().filter(|known| known.generation == news.generation) else { return Ok(()) };
+        let is_debouncing = !known.freed.is_empty();
         known
             .hear(news.upto, news.taken, news.facts, ctx.clock().now())
             .map_err(|why| Exit::failed(format_args!("the master's update conflicts with the allocator's state: {why}")))?;
+        if !is_debouncing && !known.freed.is_empty() {
+            ctx.after(DEBOUNCE, Key("freed"), Message::Freed);
+        }
         match cfg!(debug_assertions) {
             true => known.check().map_err(|why| Exit::failed(format_args!("allocator invariant violated: {why}"))),
             false => Ok(()),
@@ -245,7 +332,18 @@ impl Known {
     /// What a life knows that is told everything.
     pub(crate) fn new(options: Options, generation: u64) -> Known {
         let allocator = mesos_allocator::Allocator::new(options);
-        Known { generation, seen: 0, sent: 0, taken: 0, batch_due: true, wanted_since: None, allocator }
+        Known {
+            generation,
+            seen: 0,
+            sent: 0,
+            taken: 0,
+            batch_due: true,
+            wanted_since: None,
+            freed: BTreeSet::new(),
+            changed_quotas: BTreeSet::new(),
+            revocation: false,
+            allocator,
+        }
     }
 
     /// Takes in one message of facts.
@@ -262,13 +360,35 @@ impl Known {
 
     /// Decides what is to be offered; nothing if there is nothing.
     pub(crate) fn decide(&mut self, now: Duration, batch: bool, draws: &mut dyn Draws) -> Option<Allocation> {
+        let victims = if batch { self.victims(now) } else { Vec::new() };
+        let top_level = victims.iter().filter_map(|victim| Role::new(victim.role.top_level()).ok());
+        let consumed = top_level.map(|role| (role.clone(), self.allocator.consumed_quota(&role))).collect();
         let run = if batch { self.allocator.run_all(now, draws) } else { self.allocator.run(now, draws) };
-        if run.allocated.is_empty() {
+        if run.allocated.is_empty() && run.inverse_offers.is_empty() && victims.is_empty() {
             return None;
         }
         self.sent += 1;
         let Known { generation, sent: number, seen, .. } = *self;
-        Some(Allocation { generation, number, seen, allocated: run.allocated })
+        Some(Allocation {
+            generation,
+            number,
+            seen,
+            allocated: run.allocated,
+            inverse_offers: run.inverse_offers,
+            victims,
+            consumed,
+        })
+    }
+
+    fn victims(&mut self, now: Duration) -> Vec<Victim> {
+        let changed = Vec::from_iter(std::mem::take(&mut self.changed_quotas));
+        if !changed.is_empty() {
+            self.allocator.offers_against_quota(&changed)
+        } else if self.revocation && !self.allocator.is_paused(now) {
+            self.allocator.plan_revocation_on_demand()
+        } else {
+            Vec::new()
+        }
     }
 
     /// Whether what it knows agrees with itself.
@@ -302,7 +422,34 @@ impl Known {
                 allocator.transition_offered_to_allocated(&framework, &agent, &resources)
             }
             Fact::Recovered { framework, agent, resources, filters, used } => {
+                // Declined resources wait for the next batch, or a framework could keep the allocator spinning.
+                if used && filters.is_none() {
+                    self.freed.insert(agent.clone());
+                }
                 allocator.recover_resources(&framework, &agent, &resources, filters, used, now)
+            }
+            Fact::Converted { framework, agent, before, after } => {
+                allocator.recover_resources(&framework, &agent, &before, None, true, now)?;
+                // Adds usage without changing the total.
+                allocator.add_resource_provider(
+                    &agent,
+                    &Resources::none(),
+                    (!after.is_empty()).then_some((framework, after)),
+                )
+            }
+            Fact::Unavailability { id, unavailability } => allocator.update_unavailability(&id, unavailability),
+            Fact::InverseOfferEnded { framework, agent, refuse } => {
+                // It fails only if the agent, the framework or the maintenance is gone.
+                allocator.update_inverse_offer(&agent, &framework, None, refuse, now).or(Ok(()))
+            }
+            Fact::Recovery { agents, quotas } => allocator.recover(agents, quotas, now),
+            Fact::Quota { role, quota } => {
+                self.batch_due = true;
+                self.changed_quotas.insert(role.clone());
+                allocator.update_quota(&role, &quota)
+            }
+            Fact::Weights(weights) => {
+                allocator.update_weights(weights.iter().map(|(role, weight)| (role.as_str(), *weight)))
             }
         }
     }

@@ -1,5 +1,7 @@
 //! The master's full configuration: [`Flags`] and the settings of its group.
 
+mod policy;
+
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -10,6 +12,7 @@ use mesos_protocol::messages::MASTER_PORT;
 use mesos_protocol::units::parse_duration;
 
 use crate::Flags;
+pub(crate) use policy::PolicyFlags;
 
 /// Configuration of a master. Its address and keys belong to its node.
 #[derive(clap::Args, Clone, Debug)]
@@ -17,6 +20,9 @@ use crate::Flags;
 pub struct Config {
     #[command(flatten)]
     flags: Flags,
+
+    #[command(flatten)]
+    pub(crate) policy: PolicyFlags,
 
     /// All masters of the group, including this one, separated by commas. The list forms the group; afterwards, change it
     /// with `mesos masters add` and `mesos masters remove`.
@@ -38,7 +44,14 @@ pub struct Config {
 
 impl From<Flags> for Config {
     fn from(flags: Flags) -> Config {
-        Config { flags, masters: None, quorum: None, election_timeout: None, max_operator_event_stream_subscribers: None }
+        Config {
+            flags,
+            policy: PolicyFlags::default(),
+            masters: None,
+            quorum: None,
+            election_timeout: None,
+            max_operator_event_stream_subscribers: None,
+        }
     }
 }
 

@@ -6,9 +6,11 @@
 //! Waits     for nobody: what has no room waits in a bounded line. A peer whose line is full is treated as disconnected.
 //! Fails     when the registry cannot be written; the next life recovers from it.
 
+mod agent_link;
 mod http_schedulers;
 mod links;
 mod observers;
+mod operator;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -17,7 +19,7 @@ use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
 use libprocess::{Phase, Room};
 use mesos_protocol::ids::{AgentId, FrameworkId, UpdateUuid};
-use mesos_protocol::messages::{master_agent, master_scheduler};
+use mesos_protocol::messages::{master_agent, master_scheduler, operations};
 
 use crate::allocator::{self, Allocation, Feed};
 use crate::flags::Flags;
@@ -31,6 +33,7 @@ use crate::registrar::{
 };
 use crate::replicated::Replica;
 use crate::view::{self, Publisher};
+use agent_link::Outgoing;
 pub(crate) use http_schedulers::HttpCall;
 use links::Links;
 use observers::Observers;
@@ -49,6 +52,7 @@ const LEVELS_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct Args {
     /// The settings of the operator.
     pub(crate) flags: Flags,
+    pub(crate) policy: crate::config::PolicyFlags,
     /// Who writes the registry.
     pub(crate) registrar: Pid<registrar::Message>,
     pub(crate) replica: Replica,
@@ -73,6 +77,12 @@ pub(crate) enum Message {
     },
     /// From a scheduler that uses the HTTP API.
     HttpScheduler(Box<HttpCall>, Reply<Response>),
+    /// An agent's resources and operations.
+    Report(Sender, operations::Report),
+    /// A call of the operator API that writes, or that reads roles, quota, weights, operations or maintenance.
+    Operator { call: Box<mesos_v1::master::Call>, request: Request, reply: Reply<Response> },
+    /// A step of an operator's request.
+    OperatorEvent(operator::Event),
     /// A life of the allocator begins, knowing nothing.
     AllocatorStarted {
         /// Where it is told everything.
@@ -156,6 +166,7 @@ pub(crate) struct Leader {
     args: Args,
     master: Master,
     links: Links,
+    requests: operator::Requests,
     observers: Observers,
     allocator: Option<Pid<allocator::Message>>,
     feed: Feed,
@@ -191,6 +202,7 @@ impl Actor for Leader {
         let master = Master::new(settings, registry, metrics);
         // The nodes of an embedded cluster are masters; whoever may steer the cluster may bring tasks too.
         ctx.port_for(&[Role::Master, Role::Agent], |sender, message| Message::Agent { sender, message });
+        ctx.port_for(&[Role::Master, Role::Agent], Message::Report);
         ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], |sender, message| Message::Scheduler {
             sender,
             message,
@@ -210,6 +222,7 @@ impl Actor for Leader {
             args,
             master,
             links: Links::default(),
+            requests: operator::Requests::default(),
             observers: Observers::default(),
             allocator: None,
             feed: Feed::default(),
@@ -222,6 +235,7 @@ impl Actor for Leader {
             drained: None,
             publisher: Publisher::new(ctx.clock().since_epoch()),
         };
+        leader.start_operator(ctx);
         leader.carry_out(ctx);
         Ok(leader)
     }
@@ -232,6 +246,13 @@ impl Actor for Leader {
             Message::Agent { sender, message } => self.on_agent(&sender, message),
             Message::Scheduler { sender, message } => self.on_scheduler(&sender, message),
             Message::HttpScheduler(call, reply) => reply.send(self.on_http_scheduler(*call, ctx)),
+            Message::Report(sender, report) => {
+                if let Some(from) = sender.pid {
+                    self.master.on_report(&from.address(), report);
+                }
+            }
+            Message::Operator { call, request, reply } => self.on_operator(*call, &request, reply, ctx),
+            Message::OperatorEvent(event) => self.on_operator_event(event, ctx),
             Message::AllocatorStarted { allocator } => self.on_allocator_started(allocator),
             Message::Allocated(allocation) => self.master.on_allocated(allocation),
             Message::FactsTaken { generation, understood } => self.on_facts_taken(generation, understood),
@@ -403,10 +424,14 @@ impl Leader {
 
     fn do_one(&mut self, effect: Effect, ctx: &mut Context<Self>) {
         match effect {
-            Effect::ToAgent(id, message) => {
-                if let Some(address) = self.links.tell_agent(&id, message, ctx) {
-                    self.master.on_agent_lost(&id, &address);
-                }
+            Effect::ToAgent(id, message) => self.tell_agent(&id, Outgoing::Base(message), ctx),
+            Effect::Command(id, command) => self.tell_agent(&id, Outgoing::Operations(command), ctx),
+            Effect::CommandAt(address, command) => drop(ctx.node().pid(&address).tell(command)),
+            Effect::Reply(ticket, outcome) => self.requests.finish(ticket, outcome, ctx),
+            Effect::Abort(why) => {
+                tracing::error!("exiting: {why}");
+                let node = ctx.node();
+                node.kill(&node.untyped(&Address::new("control", node.address())));
             }
             Effect::ToFramework(id, message) => {
                 if let Some(address) = self.links.tell_framework(&id, message, ctx) {
@@ -431,14 +456,21 @@ impl Leader {
         }
     }
 
+    fn tell_agent(&mut self, id: &AgentId, message: Outgoing, ctx: &mut Context<Self>) {
+        if let Some(address) = self.links.tell_agent(id, message, ctx) {
+            self.master.on_agent_lost(id, &address);
+        }
+    }
+
     /// Sends the allocator what it does not know, unless a message is under way.
     fn tell_allocator(&mut self, ctx: &mut Context<Self>) {
         let (generation, taken) = self.master.allocator_life();
-        let nothing = self.feed.len() == 0 && taken == self.told_taken && !self.tell_all;
+        let nothing = self.feed.len() == 0 && taken == self.told_taken && !self.tell_all && self.requests.queries.is_empty();
         let Some(allocator) = self.allocator.clone().filter(|_| !self.telling && !nothing) else { return };
         let (all, upto, facts) = (std::mem::take(&mut self.tell_all), self.master.facts(), self.feed.take());
         let (reply, answer) = Reply::pair();
-        let message = allocator::Message::Facts { generation, all, upto, taken, facts, reply };
+        let queries = std::mem::take(&mut self.requests.queries);
+        let message = allocator::Message::Facts { generation, all, upto, taken, facts, queries, reply };
         (self.telling, self.told_taken) = (true, taken);
         let told = async move { allocator.send(message).await.is_ok() && answer.await.is_ok() };
         ctx.pipe(told, move |understood| Message::FactsTaken { generation, understood });

@@ -17,6 +17,7 @@ use crate::{Flags, allocator, leader, registrar, start_failure, store};
 #[derive(Clone)]
 pub(crate) struct Args {
     pub(crate) flags: Flags,
+    pub(crate) policy: crate::config::PolicyFlags,
     pub(crate) replica: Replica,
     pub(crate) work_dir: Option<WorkDir>,
     pub(crate) max_subscribers: usize,
@@ -209,7 +210,7 @@ fn clear_gauges(node: &Node) {
 async fn start_leader(
     node: Node,
     leader: Supervisor,
-    Args { flags, replica, max_subscribers, .. }: Args,
+    Args { flags, policy, replica, max_subscribers, .. }: Args,
 ) -> Result<(), Exit> {
     let planted = flags.planted;
     let args = registrar::Args {
@@ -221,16 +222,22 @@ async fn start_leader(
     let options = mesos_allocator::Options {
         policy: flags.policy().map_err(Exit::failed)?,
         allocation_interval: flags.allocation_interval,
-        ..mesos_allocator::Options::default()
+        ..policy.options()
     };
-    let args = leader::Args { flags: flags.clone(), registrar, replica: replica.clone() };
+    let args = leader::Args { flags: flags.clone(), policy: policy.clone(), registrar, replica: replica.clone() };
     let master = leader.child::<leader::Leader>("master", args).start().await.map_err(start_failure)?;
     leader.child::<SchedulerApi>("schedulers", master.clone()).spread().start().await.map_err(start_failure)?;
     // Before the allocator, so that the views stay up when it crashes.
     let events = leader.child::<Events>("events", (master.clone(), max_subscribers)).spread();
     let args = http::Args { master: master.clone(), events: events.start().await.map_err(start_failure)?, flags };
     leader.child::<Views>("views", args).spread().start().await.map_err(start_failure)?;
-    let args = allocator::Args { master, options, forgets_filters: planted.forgets_filters };
+    let args = allocator::Args {
+        master,
+        options,
+        forgets_filters: planted.forgets_filters,
+        whitelist: policy.whitelist(),
+        revocation: policy.revocation,
+    };
     leader.child::<allocator::Allocator>("allocator", args).spread().start().await.map_err(start_failure)?;
     leader.child::<store::Server>(state::ACTOR, replica).start().await.map_err(start_failure)?;
     Ok(())

@@ -20,6 +20,8 @@
 //! |---|---|
 //! | Where are offers rescinded? | `master/offers.rs` |
 //! | What is checked on ACCEPT? | `master/accept.rs`, `validation.rs` |
+//! | How do reservations and volumes reach an agent? | `master/reservations.rs`, `master/operations.rs` |
+//! | What does an operator's call do? | `leader/operator.rs`, `master/policy.rs` |
 //! | What survives a failover? | `replicated.rs` |
 //! | How is a registry migrated or restored? | `work_dir.rs`, `master/terms.rs` |
 //! | When is an agent unreachable? | `observer.rs`, `master/agents.rs` |
@@ -42,6 +44,7 @@ mod leadership;
 mod master;
 mod metrics;
 mod observer;
+mod operator;
 mod registrar;
 mod replicated;
 mod scheduler_api;
@@ -77,6 +80,9 @@ pub async fn start(node: &Node, flags: Flags) -> Result<Supervisor, Exit> {
 /// Conflicting flags, an unreadable work directory, or an actor name that is taken.
 pub async fn start_with(node: &Node, config: Config) -> Result<Supervisor, Exit> {
     config.check().map_err(Exit::failed)?;
+    if let Some(path) = config.policy.whitelist() {
+        allocator::whitelist::read(node.clone(), path).await.map_err(Exit::failed)?;
+    }
     let control = node.supervisor("control").backoff(millis(100)..=secs(5)).start().await?;
     if let Err(error) = start_children(node, &control, config).await {
         node.stop(&control.pid(), secs(5)).await;
@@ -101,7 +107,13 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
     http::paths::add_aliases(node);
     mesos_http::daemon::serve_version(node);
-    let args = leadership::Args { max_subscribers: config.max_subscribers(), flags, replica, work_dir };
+    let args = leadership::Args {
+        max_subscribers: config.max_subscribers(),
+        flags,
+        policy: config.policy.clone(),
+        replica,
+        work_dir,
+    };
     let leadership = control.child::<leadership::Leadership>(mesos_protocol::messages::leadership::ACTOR, args);
     let leadership = leadership.start().await.map_err(start_failure)?;
     if config.has_peers() {

@@ -10,32 +10,40 @@
 mod accept;
 mod agents;
 mod calls;
+mod drain;
 mod frameworks;
+mod maintenance;
 mod offers;
+mod operations;
+mod policy;
 mod reconcile;
 mod recover;
+mod removals;
+mod reservations;
 mod returns;
+mod revocation;
 mod tasks;
 mod terms;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
 use libprocess::Address;
 use mesos_allocator::AgentFacts;
 use mesos_allocator::constraints::PatternLimits;
-use mesos_protocol::ids::{AgentId, ClusterId, FrameworkId, InvalidId, OfferId, Term};
+use mesos_protocol::ids::{AgentId, ClusterId, FrameworkId, InvalidId, OfferId, OperationId, Term, UpdateUuid};
+use mesos_protocol::messages::operations::ToAgent as Command;
 use mesos_protocol::messages::{master_agent, master_scheduler};
 
-pub(crate) use calls::InverseCall;
 pub(crate) use offers::Rescind;
 pub(crate) use returns::Returning;
 
 use crate::allocator::Fact;
 use crate::metrics::Metrics;
+use crate::operator::Refusal;
 use crate::registrar::registry::Change;
-use crate::state::{Agent, State};
+use crate::state::{Agent, State, TaskKey};
 
 /// What is fixed for as long as this master leads; its term may rise.
 #[derive(Clone, Debug)]
@@ -104,6 +112,14 @@ pub(crate) enum Effect {
     After(Timer, Duration),
     /// Do not come back.
     Cancel(Timer),
+    /// Send a command to a connected agent.
+    Command(AgentId, Command),
+    /// Send a command once to an agent without a link.
+    CommandAt(Address, Command),
+    /// Answer the operator request with this ticket.
+    Reply(u64, Result<(), Refusal>),
+    /// Stop the master process, for this reason.
+    Abort(String),
 }
 
 /// Names a timer.
@@ -117,6 +133,12 @@ pub(crate) enum Timer {
     Reregister(AgentId),
     /// This master leads for `--agent_reregister_timeout`.
     Recovery,
+    /// An inverse offer reaches `--offer_timeout`.
+    InverseOffer(FrameworkId, OfferId),
+    /// The grace period of a revoked or drained task is over.
+    Eviction(TaskKey),
+    /// `--agent_removal_rate_limit` allows the next removal.
+    RemovalPermit,
 }
 
 impl fmt::Display for Timer {
@@ -126,6 +148,9 @@ impl fmt::Display for Timer {
             Timer::Failover(id) => write!(f, "fail-over of {id}"),
             Timer::Reregister(id) => write!(f, "re-registration of {id}"),
             Timer::Recovery => f.write_str("recovery"),
+            Timer::InverseOffer(_, id) => write!(f, "inverse offer {id}"),
+            Timer::Eviction((framework, task)) => write!(f, "eviction of {framework}/{task}"),
+            Timer::RemovalPermit => f.write_str("removal permit"),
         }
     }
 }
@@ -168,6 +193,18 @@ pub(crate) struct Master {
     heard_term: Term,
     /// This master ends: it makes no offers any more.
     pub(crate) closing: bool,
+    commands_sent: u64,
+    /// Locates the unacknowledged operations that have an id.
+    operation_ids: BTreeMap<FrameworkId, BTreeMap<OperationId, (AgentId, UpdateUuid)>>,
+    /// One entry for each policy edit and `MarkGone` that is being stored, with the operator request behind it.
+    tickets: VecDeque<Option<u64>>,
+    /// Agents that are being stored as drained.
+    finishing_drains: BTreeSet<AgentId>,
+    /// Tasks that are being killed for a guarantee.
+    revoking: BTreeSet<TaskKey>,
+    /// Revocation plans from before this fact are stale.
+    replan_at: u64,
+    pub(crate) removals: removals::Removals,
 }
 
 impl Master {
@@ -183,6 +220,9 @@ impl Master {
             Timer::Failover(id) => self.on_failover_timeout(&id),
             Timer::Reregister(id) => self.give_up_later(&id),
             Timer::Recovery => self.on_recovery_timeout(),
+            Timer::InverseOffer(framework, id) => self.rescind_inverse(&framework, id),
+            Timer::Eviction(task) => self.on_eviction_due(task),
+            Timer::RemovalPermit => self.on_removal_permit(),
         }
     }
 
@@ -219,13 +259,16 @@ impl Master {
         for offer in agent.offers.iter().filter_map(|id| self.state.offers.get(id)) {
             used.entry(offer.framework.clone()).or_default().add(&offer.resources);
         }
-        let (connected, fact) = (agent.connected, added(id, agent, used.into_iter().collect()));
-        self.fact(fact);
+        let (active, unavailability) = (agent.is_active(), agent.unavailability);
+        self.fact(added(id, agent, used.into_iter().collect()));
         let fed_at = self.facts;
         if let Some(agent) = self.state.agents.get_mut(id) {
             agent.fed_at = fed_at;
         }
-        if !connected {
+        if unavailability.is_some() {
+            self.fact(Fact::Unavailability { id: id.clone(), unavailability });
+        }
+        if !active {
             self.fact(Fact::AgentActive { id: id.clone(), active: false });
         }
     }

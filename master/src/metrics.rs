@@ -73,6 +73,12 @@ counters! {
     recovery_slave_removals => "recovery_slave_removals",
     offers_sent => "offers_sent",
     offers_rescinded => "offers_rescinded",
+    operations_total => "operations/total",
+    operations_finished => "operations/finished",
+    operations_failed => "operations/failed",
+    valid_operation_status_update_acknowledgements => "valid_operation_status_update_acknowledgements",
+    slave_unreachable_canceled => "slave_unreachable_canceled",
+    tasks_revoked => "tasks_revoked",
     operations_dropped => "operations/dropped",
     tasks_launched => "tasks_launched",
 }

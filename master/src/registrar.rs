@@ -3,6 +3,7 @@
 //! It replies to each request, in order, once a majority has stored it. It fails when the outcome of a write is unknown,
 //! which restarts the master from the committed registry.
 
+pub(crate) mod policy;
 pub(crate) mod registry;
 mod writer;
 

@@ -17,6 +17,9 @@ use envelope::Damaged;
 /// Format of snapshots and backup files.
 const FORMAT: u32 = 2;
 
+/// Format of a snapshot whose registry has a policy, which an older master would silently drop.
+const POLICY_FORMAT: u32 = 3;
+
 pub(crate) type Replica = libprocess_raft::Replica<Replicated>;
 
 /// Everything that survives a failover.
@@ -72,7 +75,8 @@ impl StateMachine for Replicated {
     }
 
     fn snapshot(&self) -> Result<Vec<u8>, String> {
-        let mut bytes = FORMAT.to_le_bytes().to_vec();
+        let has_policy = self.registry.as_ref().is_some_and(|registry| !registry.policy.is_empty());
+        let mut bytes = if has_policy { POLICY_FORMAT } else { FORMAT }.to_le_bytes().to_vec();
         let registry = self.registry.as_ref().map(serde_json::to_vec).transpose().map_err(|error| error.to_string())?;
         write_frame(&mut bytes, &registry.unwrap_or_default())?;
         for record in self.store.records() {
@@ -99,7 +103,7 @@ impl Replicated {
 
     fn from_snapshot(mut bytes: &[u8]) -> Result<Replicated, Damaged> {
         let format = read_u32(&mut bytes)?;
-        if format != FORMAT {
+        if !matches!(format, FORMAT | POLICY_FORMAT) {
             return Err(Damaged::Format(format));
         }
         let registry = Some(read_frame(&mut bytes)?).filter(|json| !json.is_empty()).map(Registry::from_json).transpose()?;

@@ -5,6 +5,7 @@
 mod agent;
 mod check;
 mod framework;
+mod operations;
 mod tracked;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,14 +14,17 @@ use std::time::Duration;
 
 use indexmap::IndexSet;
 use libprocess::Address;
-use mesos_protocol::agent::AgentInfo;
+use mesos_protocol::agent::{AgentInfo, Unavailability};
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use mesos_protocol::resources::Resources;
 use mesos_protocol::roles::Role;
 
+use crate::registrar::policy::{Machine, Policy};
+
 pub(crate) use agent::{Agent, Ghost, TaskKey};
 pub(crate) use framework::{Active, Framework, Wants};
+pub(crate) use operations::{Stage, TrackedOperation, supports_operations};
 pub(crate) use tracked::{History, TrackedMap, keep};
 
 /// Ids of removed agents that are remembered.
@@ -37,6 +41,10 @@ pub(crate) struct State {
     pub(crate) unreachable: BTreeMap<AgentId, Unreachable>,
     /// Agents that an operator gave up, by the registry: since when, since the Unix epoch.
     pub(crate) gone: BTreeMap<AgentId, Duration>,
+    /// The registry's committed policy.
+    pub(crate) policy: Policy,
+    /// The policy's maintenance schedule, by machine.
+    pub(crate) machines: BTreeMap<Machine, Unavailability>,
     /// Agents that left or were replaced, newest last.
     pub(crate) removed: IndexSet<AgentId>,
     /// Who was last seen at an address (without a life), or joins from there.
@@ -144,6 +152,21 @@ impl State {
             used.entry(framework.clone()).or_default().add(&ghost.resources);
         }
         used
+    }
+
+    /// What all frameworks use on an agent, without allocation roles.
+    pub(crate) fn used_total(&self, agent: &Agent) -> Resources {
+        let mut used = self.used_on(agent).values().fold(Resources::none(), |sum, part| sum + part);
+        used.unallocate();
+        used
+    }
+
+    /// What is neither used nor offered on an agent. Shared volumes are always free.
+    pub(crate) fn free_on(&self, agent: &Agent) -> Resources {
+        let (mut free, mut held) = (agent.info.resources.clone(), self.offered_on(agent) + &self.used_total(agent));
+        held.unallocate();
+        free.subtract_what_is_there(&held.non_shared());
+        free
     }
 
     /// What of an agent is offered.

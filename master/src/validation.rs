@@ -1,5 +1,7 @@
 //! What agents and frameworks may say. Pure; every refusal is a sentence for people.
 
+pub(crate) mod operation;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_allocator::constraints::{Constraints, PatternLimits};

@@ -18,11 +18,12 @@ use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet, Vector};
 use libprocess::Address;
-use mesos_protocol::agent::AgentInfo;
+use mesos_protocol::agent::{AgentInfo, Unavailability};
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId};
+use mesos_protocol::offer::InverseOffer;
 use mesos_protocol::resources::Resources;
 use mesos_protocol::status::TaskState;
 use mesos_protocol::task::Task;
@@ -31,6 +32,7 @@ pub(crate) use publisher::{Batch, Event, Publisher, Request, Snapshot};
 pub(crate) use ranked::RankedSet;
 pub(crate) use totals::{SCALARS, TaskCounts, Totals};
 
+use crate::registrar::policy::Drain;
 use crate::state::Offer;
 
 #[derive(Clone, Default)]
@@ -65,6 +67,10 @@ pub(crate) struct AgentView {
     pub(crate) registered_at: Duration,
     pub(crate) reregistered_at: Option<Duration>,
     pub(crate) total: Resources,
+    pub(crate) deactivated: bool,
+    pub(crate) drain: Option<Drain>,
+    pub(crate) unavailability: Option<Unavailability>,
+    pub(crate) inverse_offers: Vec<InverseOffer>,
     /// Held by tasks that were reported as terminal but have not exited yet.
     terminating: Resources,
 }
@@ -154,7 +160,7 @@ impl View {
 
 impl AgentView {
     pub(crate) fn is_active(&self) -> bool {
-        self.connected
+        self.connected && !self.deactivated
     }
 
     /// Tools build the agent's URLs from this.

@@ -19,6 +19,7 @@ mod executors;
 mod http;
 mod kill;
 mod launch_queue;
+mod operations;
 mod recover;
 mod register;
 mod run_task;
@@ -43,6 +44,7 @@ use mesos_protocol::{
     messages::{
         agent_executor,
         master_agent::{ToAgent, ToMaster},
+        operations::{Position, Report, ToAgent as Command},
     },
 };
 
@@ -110,6 +112,12 @@ pub(crate) enum Message {
     Stalled(String),
     /// A checkpointed container needs a new actor.
     Reattach(ContainerId),
+    /// An operation or another command from the master.
+    Command(Sender, Command),
+    /// The operations up to this position, received under this id, are on disk.
+    Applied(AgentId, Position, Box<crate::reservations::Reservations>),
+    /// Replaces a message that `hold_back` has taken.
+    Held,
     /// It is time to register (again).
     Register,
     /// The master did not ping for too long.
@@ -147,6 +155,8 @@ pub(crate) enum To {
     Containerizer,
     /// The keeper of updates.
     StatusUpdates,
+    /// The master's port for operations.
+    Reports,
     /// The executor in this container.
     Executor(ContainerId),
 }
@@ -194,6 +204,8 @@ pub(crate) struct Agent {
     /// Tasks that were over before, so that a launch that comes late does not start them.
     over: BTreeMap<TaskKey, u64>,
     ending: ending::Ending,
+    operations: operations::Operations,
+    reports: Outbox<Agent, Report>,
     metrics: Metrics,
 }
 
@@ -202,12 +214,14 @@ impl Actor for Agent {
     type Message = Message;
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.port(Message::Command);
         ctx.port(Message::Master);
         ctx.port_for(&[Role::Executor], Message::Executor);
         http::route(ctx);
         ctx.join_shutdown(Phases::StopAccepting, Message::StopAccepting);
         ctx.join_shutdown(Phases::Drain, Message::Drain);
         ctx.every(RESEND_EVERY, RESEND, || Message::Resend);
+        let operations = operations::Operations::load(&args, ctx.node()).await?;
         let outbox = |to: To| move |room| Message::Room(to.clone(), room);
         let mut agent = Agent {
             phase: Phase::Recovering,
@@ -226,6 +240,8 @@ impl Actor for Agent {
             state: State::counted_at(Levels::new(&ctx.node())),
             over: BTreeMap::new(),
             ending: ending::Ending::default(),
+            operations,
+            reports: Outbox::new(1, outbox(To::Reports)),
             metrics: Metrics::new(&ctx.node()),
             args,
         };
@@ -234,7 +250,7 @@ impl Actor for Agent {
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        match message {
+        match self.hold_back(message, ctx).unwrap_or(Message::Held) {
             Message::Master(sender, message) => self.on_master(&sender, message, ctx),
             Message::Executor(sender, message) => self.on_executor(&sender, message, ctx),
             Message::Updates(news) => self.on_news(news, ctx),
@@ -245,6 +261,9 @@ impl Actor for Agent {
             Message::Stalled(cause) => self.on_stalled(cause),
             Message::Reattach(container_id) => self.launch_container(&container_id, ctx),
             Message::Found(found) => self.on_found(found, ctx),
+            Message::Command(sender, command) => self.on_command(&sender, command, ctx),
+            Message::Applied(agent_id, position, next) => self.on_applied(agent_id, position, *next, ctx),
+            Message::Held => {}
             Message::Register => self.on_register(ctx),
             Message::Silence => self.disconnect("no ping from the master", ctx),
             Message::Resend => self.on_resend(ctx),
@@ -307,6 +326,7 @@ impl Agent {
             To::Master => self.master.go_on(room, ctx),
             To::Containerizer => self.containerizer.go_on(room, ctx),
             To::StatusUpdates => self.status_updates.go_on(room, ctx),
+            To::Reports => self.reports.go_on(room, ctx),
             To::Executor(container_id) => {
                 if let Some(executor) = self.state.executor_mut(container_id) {
                     executor.outbox.go_on(room, ctx);

@@ -22,6 +22,10 @@ pub struct Config {
     pub(crate) recovery: RecoveryFlags,
     #[command(flatten)]
     pub(crate) gc: GcFlags,
+    /// Extra resources to offer as revocable, such as cpus:4. Only frameworks with REVOCABLE_RESOURCES get them.
+    #[arg(long = "oversubscribed_resources", env = "MESOS_OVERSUBSCRIBED_RESOURCES", value_name = "RESOURCES",
+          value_parser = crate::resources::oversubscribed)]
+    pub(crate) oversubscribed_resources: Option<mesos_protocol::resources::Resources>,
 }
 
 #[derive(clap::Args, Clone, Debug)]
@@ -131,7 +135,7 @@ impl Config {
 /// All other settings have their defaults, whatever the environment says.
 impl From<Flags> for Config {
     fn from(flags: Flags) -> Config {
-        Config { flags, containers: defaults(), recovery: defaults(), gc: defaults() }
+        Config { flags, containers: defaults(), recovery: defaults(), gc: defaults(), oversubscribed_resources: None }
     }
 }
 

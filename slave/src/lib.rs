@@ -34,6 +34,7 @@ mod environment;
 mod flags;
 mod gc;
 mod metrics;
+mod reservations;
 mod resources;
 mod state;
 mod status_updates;

@@ -43,6 +43,15 @@ pub(crate) fn check(flag: &str, default_role: &Role) -> Result<(), String> {
     Ok(())
 }
 
+/// Parses `--oversubscribed_resources`.
+pub(crate) fn oversubscribed(flag: &str) -> Result<Resources, String> {
+    let resources = Resources::parse(flag, &Role::any()).map_err(|error| error.to_string())?;
+    resources.try_map(|one| match one.scalar().is_some() && one.is_unreserved() && one.disk().is_none() {
+        true => Ok(one.revocable(true)),
+        false => Err(format!("{one} is not an unreserved scalar, such as cpus:4")),
+    })
+}
+
 /// The resources that the agent offers.
 ///
 /// # Errors

@@ -93,7 +93,6 @@ const BOTH: &[Group] = &[
 const MASTER: &[Group] = &[
     group(Refused, "ZooKeeper is not used; list the masters in --masters", "zk"),
     group(Refused, ACLS, "rate_limits roles"),
-    group(Only(&["*"]), ACLS, "whitelist"),
     group(Only(&["local"]), ACLS, "authorizers"),
     group(Refused, MODULES, "master_contender"),
     group(Off, KEY, "authenticate_agents authenticate_frameworks authenticate_http_frameworks"),
@@ -103,17 +102,7 @@ const MASTER: &[Group] = &[
     group(Off, "the strict registry was removed from Mesos", "registry_strict"),
     group(Off, "fault domains are not implemented", "require_agent_domain"),
     group(Ignored, "the registry initializes and recovers by itself", "log_auto_initialize registry_fetch_timeout"),
-    group(
-        Ignored,
-        "the removal of unreachable agents is not limited",
-        "agent_removal_rate_limit recovery_agent_removal_limit",
-    ),
-    group(
-        Ignored,
-        "this allocator setting is not configurable",
-        "allocator_agent_recovery_factor allocator_recovery_timeout filter_gpu_resources max_executors_per_agent \
-         min_allocatable_resources weights",
-    ),
+    group(Ignored, "this allocator setting is not configurable", "max_executors_per_agent"),
     group(Ignored, "the master reports --hostname, or else its IP address", "hostname_lookup"),
     group(
         Ignored,
@@ -177,7 +166,7 @@ const AGENT: &[Group] = &[
     ),
     group(
         Ignored,
-        "oversubscription and resource providers are not implemented",
+        "oversubscription is fixed by --oversubscribed_resources, and there are no resource providers",
         "csi_plugin_config_dir oversubscribed_resources_interval qos_correction_interval_min \
          resource_provider_config_dir",
     ),

@@ -139,6 +139,13 @@ impl Allocator {
         self.pending.all || !self.pending.some.is_empty()
     }
 
+    /// Includes an agent in the next [`run`](Allocator::run). An unknown agent is ignored.
+    pub fn request_run(&mut self, agent: &AgentId) {
+        if let Some(&slot) = self.agent_slots.get(agent) {
+            self.ask_for(slot);
+        }
+    }
+
     pub(crate) fn ask_for_all(&mut self) {
         self.pending.all = !self.pause.asked && self.pause.recovery.is_none();
     }

@@ -44,6 +44,7 @@ mod revocation;
 mod run;
 mod slots;
 mod sorter;
+mod summary;
 
 pub use agent::AgentFacts;
 pub use allocator::{Allocator, QuotaConfig};
@@ -55,6 +56,7 @@ pub use maintenance::{InverseAnswer, InverseStatus};
 pub use options::{InvalidMinimum, Minimum, Options};
 pub use revocation::Victim;
 pub use run::{Allocated, InverseOffer, Run};
+pub use summary::RoleSummary;
 
 // The examples are also run as tests; there the library has its public name.
 #[cfg(test)]

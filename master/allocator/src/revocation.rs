@@ -49,7 +49,22 @@ impl Allocator {
     /// Cost: everything that is held, sorted.
     pub fn plan_revocation(&self) -> Vec<Victim> {
         let headroom = Headroom::of(self);
-        let mut needed = headroom.required().excess_over(headroom.available());
+        self.victims_for(headroom.required().excess_over(headroom.available()))
+    }
+
+    /// Like [`plan_revocation`](Allocator::plan_revocation), but only for roles in which a framework wants offers.
+    pub fn plan_revocation_on_demand(&self) -> Vec<Victim> {
+        let mut required = Amounts::default();
+        for node in self.quota_roles.iter().map(|slot| &self.ledger.sorter.roles[*slot]) {
+            let unmet = node.quota.guarantees.excess_over(&node.usage.consumed());
+            if !unmet.is_empty() && self.frameworks.iter().any(|(_, framework)| framework.takes_part_within(&node.path)) {
+                required.add_all(&unmet);
+            }
+        }
+        self.victims_for(required.excess_over(Headroom::of(self).available()))
+    }
+
+    fn victims_for(&self, mut needed: Amounts) -> Vec<Victim> {
         if needed.is_empty() {
             return Vec::new();
         }

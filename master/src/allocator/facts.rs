@@ -4,8 +4,10 @@
 //! framework, so that its length is bounded by what there is, not by how often it changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use mesos_allocator::{AgentFacts, Subscription};
+use mesos_allocator::{AgentFacts, QuotaConfig, Subscription};
+use mesos_protocol::agent::Unavailability;
 use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::offer::{Filters, ResourceRequest};
 use mesos_protocol::resources::Resources;
@@ -117,6 +119,18 @@ pub(crate) enum Fact {
         /// What.
         requests: Vec<ResourceRequest>,
     },
+    /// An operation replaced part of what a framework uses.
+    Converted { framework: FrameworkId, agent: AgentId, before: Resources, after: Resources },
+    /// An agent's maintenance was scheduled, moved or cancelled.
+    Unavailability { id: AgentId, unavailability: Option<Unavailability> },
+    /// An inverse offer was answered or rescinded. The next one waits for `refuse`.
+    InverseOfferEnded { framework: FrameworkId, agent: AgentId, refuse: Option<Duration> },
+    /// The registry's quotas and its number of agents, for a new allocator.
+    Recovery { agents: usize, quotas: Vec<(Role, QuotaConfig)> },
+    /// A role's quota changed.
+    Quota { role: Role, quota: QuotaConfig },
+    /// The weights of all roles.
+    Weights(BTreeMap<Role, f64>),
 }
 
 /// Whom a fact is about. What is held on an agent is about that agent.
@@ -124,6 +138,8 @@ pub(crate) enum Fact {
 enum Subject {
     Agent(AgentId),
     Framework(FrameworkId),
+    Role(Role),
+    Cluster,
 }
 
 impl Fact {
@@ -134,6 +150,9 @@ impl Fact {
             | Fact::AgentActive { id, .. }
             | Fact::AgentRemoved { id }
             | Fact::Accepted { agent: id, .. }
+            | Fact::Converted { agent: id, .. }
+            | Fact::Unavailability { id, .. }
+            | Fact::InverseOfferEnded { agent: id, .. }
             | Fact::Recovered { agent: id, .. } => Subject::Agent(id.clone()),
             Fact::FrameworkAdded { id, .. }
             | Fact::FrameworkUpdated { id, .. }
@@ -142,6 +161,8 @@ impl Fact {
             | Fact::Suppressed { id, .. }
             | Fact::Revived { id, .. }
             | Fact::Requested { id, .. } => Subject::Framework(id.clone()),
+            Fact::Quota { role, .. } => Subject::Role(role.clone()),
+            Fact::Recovery { .. } | Fact::Weights(_) => Subject::Cluster,
         }
     }
 
@@ -153,6 +174,9 @@ impl Fact {
             | (Fact::AgentActive { .. }, Fact::AgentActive { .. })
             | (Fact::FrameworkUpdated { .. }, Fact::FrameworkUpdated { .. } | Fact::Suppressed { .. })
             | (Fact::FrameworkActive { .. }, Fact::FrameworkActive { .. })
+            | (Fact::Unavailability { .. }, Fact::Unavailability { .. })
+            | (Fact::Quota { .. }, Fact::Quota { .. })
+            | (Fact::Weights(_), Fact::Weights(_))
             | (Fact::Requested { .. }, Fact::Requested { .. }) => true,
             (Fact::Suppressed { role, .. }, Fact::Suppressed { role: known, .. })
             | (Fact::Revived { role, .. }, Fact::Suppressed { role: known, .. } | Fact::Revived { role: known, .. }) => {

@@ -60,7 +60,6 @@ pub(super) async fn serve(services: Services, mut request: Request) -> Result<Re
     Ok(mesos_http::reply(encoding, &reply))
 }
 
-async fn forward(_services: &Services, _call: Box<Call>, _request: Request) -> Result<Response, Response> {
-    // To be: super::call(&services.master, |reply| crate::leader::Message::Operator { call, request, reply }).await
-    Err(Response::error(501, "this call is not implemented"))
+async fn forward(services: &Services, call: Box<Call>, request: Request) -> Result<Response, Response> {
+    super::call(&services.master, |reply| crate::leader::Message::Operator { call, request, reply }).await
 }

@@ -132,7 +132,9 @@ impl<'a> Renderer<'a> {
             "reserved_resources": legacy::reserved(&agent.total),
             "unreserved_resources": legacy::resources(&unreserved),
             "active": agent.is_active(),
-            "deactivated": false,
+            "deactivated": agent.deactivated,
+            "drain_info": agent.drain.map(|drain| legacy::message(&crate::operator::reads::drain_info(drain))),
+            "estimated_drain_start_time_seconds": agent.drain.map(|drain| drain.started_at.as_secs_f64()),
             "version": API_VERSION,
             "capabilities": agent.info.capabilities.iter().map(|capability| capability.name()).collect::<Value>(),
         });

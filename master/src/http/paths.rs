@@ -46,6 +46,7 @@ const OTHERS: &[&str] = &[
     "/teardown",
     "/unreserve",
     "/weights",
+    "/why",
 ];
 
 pub(crate) fn add_aliases(node: &Node) {

@@ -8,15 +8,21 @@ use mesos_protocol::ids::AgentId;
 use mesos_v1::TimeInfo;
 use serde_json::{Value, json};
 
+use crate::operator::reads;
 use crate::registrar::registry::{Absent, Registry};
 
 pub(super) fn render(registry: &Registry) -> Value {
     let admitted: Value =
         registry.agents.values().map(|info| json!({ "info": message(&model::agent_info(info)) })).collect();
+    let policy = &registry.policy;
+    let weights = policy.weights.iter().map(|(role, weight)| json!({ "info": { "role": role, "weight": weight } }));
     json!({
         "slaves": { "slaves": admitted },
         "unreachable": { "slaves": absent(&registry.unreachable) },
         "gone": { "slaves": absent(&registry.gone) },
+        "schedules": Vec::from_iter((!policy.schedule.is_empty()).then(|| message(&reads::schedule(policy)))),
+        "quota_configs": reads::quota(policy).configs.iter().map(|config| message(config)).collect::<Value>(),
+        "weights": weights.collect::<Value>(),
     })
 }
 

@@ -12,6 +12,7 @@ use mesos_v1::master_info::{Capability, capability};
 
 use super::events::HEARTBEAT;
 use super::query::Process;
+use crate::operator::reads::drain_info;
 use crate::state;
 use crate::view::{AgentUsage, AgentView, Event, FrameworkView, List, Snapshot, Sums, View};
 
@@ -137,7 +138,9 @@ fn agent(agent: &AgentView, usage: &AgentUsage) -> get_agents::Agent {
     get_agents::Agent {
         agent_info: Some(Box::new(model::agent_info(&agent.info))),
         active: Some(agent.is_active()),
-        deactivated: Some(false),
+        deactivated: Some(agent.deactivated),
+        drain_info: agent.drain.map(drain_info),
+        estimated_drain_start_time: agent.drain.map(|drain| (&drain.started_at).into()),
         version: Some(API_VERSION.to_owned()),
         pid: Some(agent.mesos_pid()),
         registered_time: Some((&agent.registered_at).into()),
@@ -161,6 +164,8 @@ fn frameworks(view: &View) -> Box<response::GetFrameworks> {
 fn framework(view: &View, framework: &FrameworkView) -> get_frameworks::Framework {
     let usage = || view.usage_of(framework).map(|(_, usage)| usage);
     let sums: Sums = usage().collect();
+    let inverse_offers =
+        view.usage_of(framework).filter_map(|(id, _)| view.agents.get(id)).flat_map(|agent| &agent.inverse_offers);
     get_frameworks::Framework {
         framework_info: Some(Box::new((&*framework.info).into())),
         active: Some(framework.connected),
@@ -170,7 +175,7 @@ fn framework(view: &View, framework: &FrameworkView) -> get_frameworks::Framewor
         reregistered_time: framework.reregistered_at.as_ref().map(Into::into),
         unregistered_time: framework.unregistered_at.as_ref().map(Into::into),
         offers: usage().flat_map(|usage| &usage.offers).filter_map(|(id, known)| offer(view, id, known)).collect(),
-        inverse_offers: Vec::new(),
+        inverse_offers: inverse_offers.filter(|offer| offer.framework_id == framework.id).map(Into::into).collect(),
         allocated_resources: model::resources(&sums.used),
         offered_resources: model::resources(&sums.offered),
         offer_constraints: Some((&*framework.constraints).into()),
@@ -190,6 +195,6 @@ fn offer(view: &View, id: &OfferId, offer: &state::Offer) -> Option<mesos_v1::Of
         role: offer.role.clone(),
         executor_ids: view.usage_on(&offer.agent).get(&offer.framework)?.executors.keys().cloned().collect(),
         domain: agent.info.domain.clone(),
-        unavailability: None,
+        unavailability: agent.unavailability,
     }))
 }

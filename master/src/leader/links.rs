@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use libprocess::prelude::*;
 use libprocess::{Outbox, Room};
+use mesos_allocator::InverseAnswer;
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::messages::{master_agent, master_scheduler};
 use mesos_protocol::operation::Tracked;
 
+use super::agent_link::{AgentLink, Outgoing};
 use super::{Leader, Message};
-use crate::master::{InverseCall, Returning};
+use crate::master::Returning;
 
 /// Messages that wait for one peer. A peer that lets more wait is treated as disconnected: it hears nothing more, and
 /// finds out by itself.
@@ -34,7 +36,7 @@ struct Backlog {
 /// The lines to all connected peers.
 #[derive(Default)]
 pub(super) struct Links {
-    agents: BTreeMap<AgentId, Link<master_agent::ToAgent>>,
+    agents: BTreeMap<AgentId, AgentLink>,
     frameworks: BTreeMap<FrameworkId, Link<master_scheduler::ToScheduler>>,
     /// The frameworks whose lines have no room, kept with each message that joins or leaves such a line.
     crowded: BTreeMap<FrameworkId, Backlog>,
@@ -91,8 +93,7 @@ impl Links {
             return;
         }
         self.disconnect_agent(&id, ctx);
-        let room = id.clone();
-        let link = Link::new(address.clone(), WAITING_MAX, move |answer| Message::AgentRoom(room.clone(), answer), ctx);
+        let link = AgentLink::new(id.clone(), address.clone(), ctx);
         self.monitors.insert(link.monitor, Peer::Agent(id.clone(), address));
         self.agents.insert(id, link);
     }
@@ -122,12 +123,7 @@ impl Links {
     }
 
     /// Tells an agent; its address comes back if the message was dropped, so that it is treated as disconnected.
-    pub(super) fn tell_agent(
-        &mut self,
-        id: &AgentId,
-        message: master_agent::ToAgent,
-        ctx: &mut Context<Leader>,
-    ) -> Option<Address> {
+    pub(super) fn tell_agent(&mut self, id: &AgentId, message: Outgoing, ctx: &mut Context<Leader>) -> Option<Address> {
         self.agents.get_mut(id)?.tell(message, ctx)
     }
 
@@ -164,12 +160,12 @@ impl Links {
 
     /// Whether no agent has to be told anything more. Looks at all of them: asked while the node ends only.
     pub(super) fn agents_have_all(&self) -> bool {
-        self.agents.values().all(|link| link.outbox.is_empty())
+        self.agents.values().all(AgentLink::is_idle)
     }
 
     pub(super) fn agent_has_room(&mut self, id: &AgentId, room: Room, ctx: &mut Context<Leader>) {
         if let Some(link) = self.agents.get_mut(id) {
-            link.outbox.go_on(room, ctx);
+            link.resume(room, ctx);
         }
     }
 
@@ -274,14 +270,14 @@ impl Leader {
                 master.on_framework_message(&from, framework_id, &agent_id, executor_id, data);
             }
             ToMaster::Request { framework_id, requests } => master.on_request(&from, &framework_id, requests),
-            ToMaster::AcceptInverseOffers { framework_id, .. } => {
-                master.on_inverse_answer(&from, &framework_id, InverseCall::Accept);
+            ToMaster::AcceptInverseOffers { framework_id, offer_ids, filters } => {
+                master.on_inverse_answer(&from, &framework_id, &offer_ids, InverseAnswer::Accept, filters);
             }
-            ToMaster::DeclineInverseOffers { framework_id, .. } => {
-                master.on_inverse_answer(&from, &framework_id, InverseCall::Decline);
+            ToMaster::DeclineInverseOffers { framework_id, offer_ids, filters } => {
+                master.on_inverse_answer(&from, &framework_id, &offer_ids, InverseAnswer::Decline, filters);
             }
-            ToMaster::AcknowledgeOperation { framework_id, operation_id, .. } => {
-                master.on_acknowledge_operation(&from, &framework_id, &operation_id);
+            ToMaster::AcknowledgeOperation { framework_id, agent_id, operation_id, uuid, .. } => {
+                master.on_acknowledge_operation(&from, &framework_id, &agent_id, &operation_id, uuid);
             }
             ToMaster::ReconcileOperations { framework_id, operations } => {
                 master.on_reconcile_operations(&from, &framework_id, operations);

@@ -35,10 +35,10 @@ impl Refusal {
 }
 
 /// What the offers of one call give together.
-struct Pool {
-    agent: AgentId,
-    role: Role,
-    left: Resources,
+pub(super) struct Pool {
+    pub(super) agent: AgentId,
+    pub(super) role: Role,
+    pub(super) left: Resources,
     /// When the oldest of them was made.
     made_at: std::time::Duration,
 }
@@ -67,10 +67,16 @@ impl Master {
                 self.fact(Fact::Accepted { framework, agent, resources });
             }
         }
-        let left = self.carry_out(id, pool, operations);
-        if !left.left.is_empty() {
-            let (framework, agent, filters) = (id.clone(), left.agent, Some(filters));
-            self.fact(Fact::Recovered { framework, agent, resources: left.left, filters, used: true });
+        let offered = pool.left.clone();
+        let Pool { agent, mut left, .. } = self.carry_out(id, pool, operations);
+        // The filters do not apply to new reservations and volumes, which the framework wants to be offered next.
+        let mut converted = left.filter(|resource| !resource.is_shared() || !offered.contains_one(resource));
+        converted.subtract_what_is_there(&offered);
+        left.subtract_what_is_there(&converted);
+        for (resources, filters) in [(left, Some(filters)), (converted, None)] {
+            if !resources.is_empty() {
+                self.fact(Fact::Recovered { framework: id.clone(), agent: agent.clone(), resources, filters, used: true });
+            }
         }
     }
 
@@ -106,6 +112,7 @@ impl Master {
     /// Does one operation after the other; the failure of one does not stop the rest.
     fn carry_out(&mut self, id: &FrameworkId, mut pool: Pool, operations: Vec<Tracked>) -> Pool {
         for Tracked { id: operation_id, operation } in operations {
+            self.copy_shared(id, &operation, &mut pool);
             match operation {
                 Operation::Launch { tasks } | Operation::LaunchGroup { tasks, .. } if operation_id.is_some() => {
                     for task in tasks {
@@ -125,7 +132,11 @@ impl Master {
                         self.refuse_task(id, task, refusal);
                     }
                 }
-                other => self.drop_operation(id, operation_id, &other, "this release does not support it"),
+                other => {
+                    if let Err(why) = self.convert_offered(id, operation_id.clone(), other.clone(), &mut pool) {
+                        self.drop_operation(id, operation_id, &other, &why);
+                    }
+                }
             }
         }
         pool

@@ -8,6 +8,7 @@ use libprocess::Address;
 use mesos_protocol::ids::{AgentId, FrameworkId, TaskId};
 use mesos_protocol::messages::master_agent::ToAgent;
 use mesos_protocol::messages::master_scheduler::ToScheduler;
+use mesos_protocol::operation::OperationState;
 use mesos_protocol::status::{Reason, TaskState};
 use mesos_protocol::task::Task;
 
@@ -20,6 +21,7 @@ use crate::state::{Agent, Unreachable, keep};
 pub(super) type Loss = (TaskState, Reason, &'static str);
 
 const AGENT_REMOVED: Loss = (TaskState::Lost, Reason::AgentRemoved, "its agent is gone");
+const AGENT_GONE: Loss = (TaskState::GoneByOperator, Reason::AgentRemovedByOperator, "an operator marked its agent gone");
 
 impl Master {
     /// The observer of an agent wants it pinged.
@@ -57,6 +59,9 @@ impl Master {
         ended.iter().for_each(|key| self.ghost_ends(id, key));
         lost.into_iter().for_each(|(framework, task)| self.launch_was_lost(&framework, &task));
         self.end_what_should_not_run(id, named);
+        self.cancel_removal(id);
+        self.retry_operations(id);
+        self.check_drained(id);
     }
 
     fn heard_of(&mut self, id: &AgentId) {
@@ -119,9 +124,11 @@ impl Master {
     /// Takes back all offers of an agent.
     pub(super) fn rescind_agent(&mut self, id: &AgentId) {
         let Some(agent) = self.state.agents.get(id) else { return };
+        let inverse_offers = agent.inverse_offers.clone();
         for offer in agent.offers.clone() {
             self.rescind(&offer, Rescind::AgentLost);
         }
+        inverse_offers.into_iter().for_each(|(framework, offer)| self.rescind_inverse(&framework, offer.id));
     }
 
     /// The observer of an agent has not heard of it for too long.
@@ -131,16 +138,6 @@ impl Master {
         if self.moment.now.saturating_sub(agent.heard_at) >= self.settings.ping_timeout {
             self.give_up_later(id);
         }
-    }
-
-    /// Marks an agent unreachable as soon as the registry has it.
-    pub(super) fn give_up_later(&mut self, id: &AgentId) {
-        if self.waiting.contains_key(id) {
-            return;
-        }
-        self.metrics.slave_unreachable_scheduled.increment();
-        self.waiting.insert(id.clone(), Waiting::Leaving);
-        self.change(Change::MarkUnreachable { id: id.clone(), since: self.moment.epoch });
     }
 
     /// An agent leaves for good.
@@ -170,8 +167,11 @@ impl Master {
 
     /// The registry has a change, or refused it.
     pub(crate) fn on_applied(&mut self, change: Change, outcome: Result<(), Refused>) {
-        if let Change::Outdo { term } = change {
-            return self.on_outdone(term);
+        match change {
+            Change::Outdo { term } => return self.on_outdone(term),
+            Change::Policy(edit) => return self.on_edited(edit, outcome),
+            Change::MarkGone { .. } => self.reply_stored(&outcome),
+            _ => {}
         }
         let Some(id) = change.agent().cloned() else { return };
         let waiting = self.waiting.remove(&id);
@@ -184,7 +184,8 @@ impl Master {
             return tracing::warn!(%why, "a change of the registry was refused");
         }
         match (change, waiting) {
-            (Change::Remove { id }, _) => return self.agent_is_removed(&id),
+            (Change::Remove { id }, _) => return self.agent_is_removed(&id, None),
+            (Change::MarkGone { id, since }, _) => return self.agent_is_removed(&id, Some(since)),
             (Change::Forget { id }, _) => return self.agent_is_forgotten(&id),
             (Change::MarkUnreachable { id, since }, _) => self.agent_is_unreachable(&id, since),
             // The life that comes back is over by now.
@@ -199,7 +200,8 @@ impl Master {
     }
 
     /// Takes an agent out of all that refers to it; its tasks are the caller's.
-    fn take_agent(&mut self, id: &AgentId) -> Option<Agent> {
+    fn take_agent(&mut self, id: &AgentId, pending: OperationState) -> Option<Agent> {
+        self.cancel_removal(id);
         self.rescind_agent(id);
         let agent = self.state.agents.remove(id)?;
         self.effect(Effect::Cancel(Timer::Reregister(id.clone())));
@@ -209,6 +211,8 @@ impl Master {
         for (framework, _) in agent.ghosts.keys() {
             self.ghost_left(framework);
         }
+        self.abandon_operations(id, agent.operations.tracked.values().cloned(), pending, "the agent was lost");
+        agent.evictions.keys().for_each(|task| self.end_eviction(task));
         Some(agent)
     }
 
@@ -216,7 +220,7 @@ impl Master {
         self.metrics.slave_unreachable_completed.increment();
         self.metrics.slave_removals.increment();
         self.metrics.slave_removals_unhealthy.increment();
-        let agent = self.take_agent(id);
+        let agent = self.take_agent(id, OperationState::Unreachable);
         self.state.recovered.remove(id);
         let place = agent.as_ref().map(Agent::place);
         self.state.unreachable.insert(id.clone(), Unreachable { since, place });
@@ -240,19 +244,28 @@ impl Master {
         self.tell_failure(id);
     }
 
-    fn agent_is_removed(&mut self, id: &AgentId) {
+    fn agent_is_removed(&mut self, id: &AgentId, gone_since: Option<Duration>) {
+        let (loss, pending) = match gone_since {
+            Some(_) => (AGENT_GONE, OperationState::GoneByOperator),
+            None => (AGENT_REMOVED, OperationState::Unknown),
+        };
         self.metrics.slave_removals.increment();
-        let agent = self.take_agent(id);
+        let agent = self.take_agent(id, pending);
+        self.state.policy.deactivated.remove(id);
         self.state.recovered.remove(id);
         let place = self.state.unreachable.remove(id).and_then(|agent| agent.place);
         if let Some(place) = agent.as_ref().map(Agent::place).or(place) {
             self.state.leave_place(&place, id);
         }
         self.state.forget_agent(id.clone());
-        for (framework, task) in agent.into_iter().flat_map(|agent| agent.tasks) {
-            self.lose_task(&framework, &task);
+        if let Some(since) = gone_since {
+            self.state.gone.insert(id.clone(), since);
+            agent.iter().for_each(|agent| self.terminate_agent(agent.address.clone(), &agent.version));
         }
-        self.lose_unreachable_tasks(id, AGENT_REMOVED);
+        for (framework, task) in agent.into_iter().flat_map(|agent| agent.tasks) {
+            self.lose_task(&framework, &task, loss);
+        }
+        self.lose_unreachable_tasks(id, loss);
         self.tell_failure(id);
     }
 
@@ -284,17 +297,18 @@ impl Master {
 
     fn agent_is_forgotten(&mut self, id: &AgentId) {
         self.state.gone.remove(id);
+        self.state.policy.deactivated.remove(id);
         if let Some(place) = self.state.unreachable.remove(id).and_then(|agent| agent.place) {
             self.state.leave_place(&place, id);
         }
     }
 
     /// A task's agent is gone for good: so is the task, unless it is over already.
-    fn lose_task(&mut self, framework_id: &FrameworkId, task_id: &TaskId) {
+    fn lose_task(&mut self, framework_id: &FrameworkId, task_id: &TaskId, loss: Loss) {
         let most = self.settings.completed_tasks_max;
         let Some(framework) = self.state.frameworks.get_mut(framework_id) else { return };
         let Some(active) = framework.tasks.remove(task_id) else { return };
-        self.lose(framework_id, active.task, most, AGENT_REMOVED);
+        self.lose(framework_id, active.task, most, loss);
     }
 
     /// Tasks that might have come back with their agent will not.

@@ -1,27 +1,18 @@
-//! The rarer words of a framework: a new description, messages to and from executors, the end of an executor, requests,
-//! inverse offers and operations. What this master does not do is refused with a sentence, never passed over in silence.
+//! Less common scheduler calls: UPDATE_FRAMEWORK, MESSAGE, SHUTDOWN and REQUEST.
 
 use libprocess::Address;
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::framework::FrameworkInfo;
-use mesos_protocol::ids::{AgentId, ExecutorId, FrameworkId, OperationId};
+use mesos_protocol::ids::{AgentId, ExecutorId, FrameworkId};
 use mesos_protocol::messages::{master_agent::ToAgent, master_scheduler::ToScheduler};
 use mesos_protocol::offer::ResourceRequest;
-use mesos_protocol::operation::{AskedOperation, OperationState, OperationStatus};
 use mesos_protocol::roles::Role;
 use mesos_protocol::values::Blob;
 
 use super::Master;
 use crate::allocator::Fact;
-use crate::state::{Framework, State, Wants};
+use crate::state::{Framework, Wants};
 use crate::validation;
-
-/// A call that asks about inverse offers, as it is named in the public API.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum InverseCall {
-    Accept,
-    Decline,
-}
 
 impl Master {
     /// A framework says of itself something new. Either all of it counts, or nothing.
@@ -137,59 +128,6 @@ impl Master {
         self.metrics.messages_resource_request.increment();
         tracing::info!(framework = %id, ?requests, "ignoring a resource request");
         self.fact(Fact::Requested { id: id.clone(), requests });
-    }
-
-    /// A framework answers inverse offers, of which this master makes none.
-    pub(crate) fn on_inverse_answer(&mut self, from: &Address, id: &FrameworkId, call: InverseCall) {
-        if self.state.framework_at(id, from).is_none() {
-            return self.drop_message("answer to inverse offers", id);
-        }
-        let call = match call {
-            InverseCall::Accept => "ACCEPT_INVERSE_OFFERS",
-            InverseCall::Decline => "DECLINE_INVERSE_OFFERS",
-        };
-        self.refuse_call(id, call, "this release makes no inverse offers".to_owned());
-    }
-
-    /// A framework has seen news of an operation. What the master says itself has no uuid, so nothing waits for this.
-    pub(crate) fn on_acknowledge_operation(&mut self, from: &Address, id: &FrameworkId, operation: &OperationId) {
-        if self.state.framework_at(id, from).is_none() {
-            return self.drop_message("acknowledge operation", id);
-        }
-        self.metrics.messages_operation_status_update_acknowledgement.increment();
-        self.metrics.invalid_operation_status_update_acknowledgements.increment();
-        let why = format!("operation {operation} has no unacknowledged status update; acknowledge only updates with a uuid");
-        self.refuse_call(id, "ACKNOWLEDGE_OPERATION_STATUS", why);
-    }
-
-    /// A framework asks where operations stand. This master knows of none under way, so without any named there is nothing to
-    /// answer.
-    pub(crate) fn on_reconcile_operations(&mut self, from: &Address, id: &FrameworkId, operations: Vec<AskedOperation>) {
-        if self.state.framework_at(id, from).is_none() {
-            return self.drop_message("reconcile operations", id);
-        }
-        self.metrics.messages_reconcile_operations.increment();
-        for AskedOperation { id: operation, agent_id, provider_id } in operations {
-            let state = standing(&self.state, agent_id.as_ref());
-            let status = OperationStatus::new(operation, state).message("as the framework asked");
-            self.tell_operation(id, OperationStatus { agent_id, provider_id, ..status });
-        }
-    }
-
-    /// Says where an operation stands.
-    pub(super) fn tell_operation(&mut self, id: &FrameworkId, status: OperationStatus) {
-        let term = self.settings.term;
-        self.tell_framework(id, ToScheduler::OperationUpdate { term, status: Box::new(status) });
-    }
-}
-
-/// Where an operation stands that the master does not know, by its agent.
-fn standing(state: &State, agent: Option<&AgentId>) -> OperationState {
-    match agent {
-        Some(agent) if state.recovered.contains_key(agent) => OperationState::Recovering,
-        Some(agent) if state.unreachable.contains_key(agent) => OperationState::Unreachable,
-        Some(agent) if state.gone.contains_key(agent) => OperationState::GoneByOperator,
-        _ => OperationState::Unknown,
     }
 }
 

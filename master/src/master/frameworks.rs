@@ -97,6 +97,9 @@ impl Master {
 
     /// Takes back offers of a framework: those of roles that it left, or all.
     pub(super) fn rescind_of(&mut self, id: &FrameworkId, why: Rescind) {
+        if why != Rescind::RoleLeft {
+            self.discard_inverse_offers(id);
+        }
         let Some(framework) = self.state.frameworks.get(id) else { return };
         let roles = &framework.info.roles;
         let stays = |offer: &OfferId| {

@@ -6,6 +6,7 @@ use libprocess::Address;
 use mesos_protocol::ids::{FrameworkId, OfferId};
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::offer::{Filters, Offer};
+use mesos_protocol::resources::Resource;
 use mesos_protocol::roles::Role;
 
 use super::{Effect, Master, Timer, given};
@@ -32,12 +33,14 @@ pub(crate) enum Rescind {
     InvalidAccept,
     /// Its framework does not have it: it was lost on its way, or its answer was.
     NotThere,
+    /// An operation, a quota or a weight needs its resources.
+    Reallocation,
 }
 
 impl Rescind {
     /// Whether the framework may still think that it has the offer.
     fn is_told(self) -> bool {
-        matches!(self, Rescind::AgentLost | Rescind::RoleLeft | Rescind::Timeout | Rescind::NotThere)
+        matches!(self, Rescind::AgentLost | Rescind::RoleLeft | Rescind::Timeout | Rescind::NotThere | Rescind::Reallocation)
     }
 }
 
@@ -48,6 +51,7 @@ impl Master {
             return;
         }
         self.taken = allocation.number;
+        self.revoke(allocation.victims, allocation.consumed, allocation.seen);
         let mut made: BTreeMap<FrameworkId, Vec<Offer>> = BTreeMap::new();
         for allocated in allocation.allocated {
             let (framework, agent) =
@@ -58,7 +62,11 @@ impl Master {
                 // Decided about a former framework or agent of that id; the allocator has forgotten it with that one.
                 continue;
             }
-            match self.make_offer(&allocated) {
+            // An operation may have converted the resources since the allocator chose them.
+            let changed = agent.filter(|agent| agent.operations.changed_at > allocation.seen);
+            let is_free = changed
+                .is_none_or(|agent| self.state.free_on(agent).contains(&allocated.resources.map(Resource::unallocated)));
+            match is_free.then(|| self.make_offer(&allocated)).flatten() {
                 Some(offer) => made.entry(allocated.framework).or_default().push(offer),
                 None => self.fact(Fact::Recovered {
                     framework: allocated.framework,
@@ -72,12 +80,13 @@ impl Master {
         for (framework, offers) in made {
             self.send_offers(&framework, offers);
         }
+        allocation.inverse_offers.into_iter().for_each(|offer| self.make_inverse_offer(offer.framework, offer.agent));
     }
 
     fn make_offer(&mut self, allocated: &mesos_allocator::Allocated) -> Option<Offer> {
         let connected = self.state.frameworks.get(&allocated.framework).filter(|framework| framework.connected);
         connected.filter(|framework| framework.info.roles.contains(&allocated.role))?;
-        let agent = self.state.agents.get_mut(&allocated.agent).filter(|agent| agent.connected)?;
+        let agent = self.state.agents.get_mut(&allocated.agent).filter(|agent| agent.is_active())?;
         let id: OfferId = given(format!("{}-O{}", self.settings.master_id, self.offers_made))?;
         self.offers_made += 1;
         agent.offers.insert(id.clone());
@@ -94,7 +103,7 @@ impl Master {
             role: allocated.role.clone(),
             executor_ids,
             domain: agent.info.domain.clone(),
-            unavailability: None,
+            unavailability: agent.unavailability,
         };
         if let Some(framework) = self.state.frameworks.get_mut(&allocated.framework) {
             framework.offers.insert(id.clone());

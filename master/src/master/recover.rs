@@ -8,6 +8,7 @@ use mesos_protocol::ids::{AgentId, Term};
 use super::{Effect, Master, Settings, Timer};
 use crate::allocator::Fact;
 use crate::metrics::Metrics;
+use crate::registrar::policy;
 use crate::registrar::registry::{Absent, Registry};
 use crate::state::{State, Unreachable};
 
@@ -18,6 +19,8 @@ impl Master {
             recovered: registry.agents.into(),
             unreachable: registry.unreachable.into_iter().map(|(id, absent)| (id, seen_by_another(&absent))).collect(),
             gone: registry.gone.into_iter().map(|(id, absent)| (id, absent.since)).collect(),
+            machines: policy::index(&registry.policy.schedule),
+            policy: registry.policy,
             ..State::default()
         };
         let mut master = Master {
@@ -37,6 +40,13 @@ impl Master {
             offers_made: 0,
             heard_term: Term::default(),
             closing: false,
+            commands_sent: 0,
+            operation_ids: BTreeMap::new(),
+            tickets: Default::default(),
+            finishing_drains: BTreeSet::new(),
+            revoking: BTreeSet::new(),
+            replan_at: 0,
+            removals: Default::default(),
         };
         if !master.state.recovered.is_empty() {
             master.effect(Effect::After(Timer::Recovery, master.settings.agent_reregister_timeout));
@@ -44,19 +54,11 @@ impl Master {
         master
     }
 
-    /// Agents that did not come back since this master leads are given up.
-    pub(super) fn on_recovery_timeout(&mut self) {
-        let absent: Vec<AgentId> = self.state.recovered.keys().cloned().collect();
-        for id in absent {
-            self.metrics.recovery_slave_removals.increment();
-            self.give_up_later(&id);
-        }
-    }
-
     /// A life of the allocator begins, knowing nothing. What is offered stays offered: the new life counts it as used.
     pub(crate) fn on_allocator_started(&mut self) {
         self.generation += 1;
         self.taken = 0;
+        self.feed_policy();
         for offer in self.state.offers.values_mut() {
             offer.adopted = true;
         }

@@ -16,7 +16,7 @@ use mesos_protocol::task::Task;
 use super::{Effect, Master, Moment, Timer, Waiting, given};
 use crate::allocator::Fact;
 use crate::registrar::registry::Change;
-use crate::state::{Active, Agent, Ghost, TaskKey, Wants, keep};
+use crate::state::{Active, Agent, Ghost, TaskKey, Wants, keep, supports_operations};
 use crate::validation;
 
 /// An agent that comes, or comes back, with all that it says.
@@ -44,7 +44,7 @@ impl Master {
     /// A new agent wants to join.
     pub(crate) fn on_register(&mut self, from: Address, info: AgentInfo, version: String) {
         self.metrics.messages_register_slave.increment();
-        if let Err(reason) = validation::agent(&info) {
+        if let Err(reason) = validation::agent(&info).and_then(|()| self.require_machine_up(&info.hostname, &from)) {
             return self.turn_away(from, reason, false);
         }
         let place = from.clone().with_life(None);
@@ -89,6 +89,7 @@ impl Master {
         self.appear(&id, from);
         self.feed_agent(&id);
         self.greet(&id);
+        self.on_agent_admitted(&id);
     }
 
     /// An agent speaks from there from now on.
@@ -114,9 +115,10 @@ impl Master {
         if let Err(reason) = validation::returning(&agent) {
             return self.turn_away(agent.from, reason, false);
         }
-        let over = if self.state.gone.contains_key(&id) {
-            Some("Agent has been marked gone; start it as a new agent")
-        } else if self.state.removed.contains(&id) {
+        if self.state.gone.contains_key(&id) {
+            return self.terminate_agent(agent.from, &agent.version);
+        }
+        let over = if self.state.removed.contains(&id) {
             Some("Agent was removed, and its tasks were reported as lost; it may join as a new agent")
         } else if self.state.agents.get(&id).is_some_and(|known| known.info.hostname != agent.info.hostname) {
             Some("Agent attempted to reregister with different IP / hostname")
@@ -183,6 +185,7 @@ impl Master {
         let (cluster_id, agent_id) = (self.settings.cluster_id.clone(), id.clone());
         self.tell_agent(&id, ToAgent::Reregistered { term, cluster_id, agent_id, ping_timeout, reconcile });
         self.end_again(&id, ends);
+        self.on_agent_admitted(&id);
     }
 
     /// Frameworks that only agents told of so far are known from now on, without being connected.
@@ -200,13 +203,17 @@ impl Master {
     }
 
     /// Takes over what an agent says of itself; says whether the allocator must hear of it.
-    fn take_description(&mut self, id: &AgentId, from: &Address, info: Arc<AgentInfo>, version: Arc<str>) -> bool {
+    fn take_description(&mut self, id: &AgentId, from: &Address, mut info: Arc<AgentInfo>, version: Arc<str>) -> bool {
         let Moment { now, epoch } = self.moment;
         let Some(known) = self.state.agents.get(id) else {
             let agent = Agent { reregistered_at: Some(epoch), ..Agent::new(info, version, from.clone(), self.moment) };
             self.state.agents.insert(id.clone(), agent);
             return true;
         };
+        if known.address == *from && supports_operations(&version) {
+            // This registration may predate operations. The agent's next report settles them.
+            Arc::make_mut(&mut info).resources = known.info.resources.clone();
+        }
         let (changed, moved) = (known.info != info, known.address != *from);
         let place = known.place();
         self.state.leave_place(&place, id);
@@ -214,6 +221,9 @@ impl Master {
             self.rescind_agent(id);
         }
         if let Some(known) = self.state.agents.get_mut(id) {
+            if changed {
+                (known.operations.changed_at, known.operations.corrected) = (self.facts + 1, true);
+            }
             (known.info, known.version, known.address) = (info, version, from.clone());
             (known.reregistered_at, known.heard_at) = (Some(epoch), now);
         }

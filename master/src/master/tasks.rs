@@ -43,6 +43,7 @@ impl Master {
         self.metrics.valid_status_updates.increment();
         let StatusUpdate { mut status, latest_state, .. } = update;
         status.agent_id = Some(agent.clone());
+        self.explain_eviction(agent, &key, &mut status);
         let state = latest_state.filter(|_| !status.state.is_terminal()).unwrap_or(status.state);
         let connected = self.state.frameworks.get(&key.0).is_some_and(|framework| framework.connected);
         if self.take_over(&key, &status, state, connected) {
@@ -257,7 +258,9 @@ impl Master {
             agent.tasks.remove(key);
             agent.kills.remove(key);
         }
+        let agent = active.task.agent_id.clone();
         keep(&mut framework.completed, key.1.clone(), active.task, most);
+        self.on_task_removed(&agent, key);
     }
 
     // --- ghosts -----------------------------------------------------------------------------------------------------
@@ -269,8 +272,9 @@ impl Master {
         agent.tasks.remove(&key);
         agent.kills.remove(&key);
         if runs {
-            agent.ghosts.insert(key, Ghost { resources: task.resources.clone(), after_ping: agent.pings });
+            agent.ghosts.insert(key.clone(), Ghost { resources: task.resources.clone(), after_ping: agent.pings });
         }
+        self.on_task_removed(&task.agent_id, &key);
     }
 
     /// A task that was over for its framework has ended for its agent too.
@@ -280,6 +284,7 @@ impl Master {
         let (framework, agent) = (key.0.clone(), id.clone());
         self.fact(Fact::Recovered { framework, agent, resources: ghost.resources, filters: None, used: true });
         self.ghost_left(&key.0);
+        self.check_drained(id);
     }
 
     /// With the last task of a removed framework the allocator forgets it.

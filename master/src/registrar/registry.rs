@@ -8,6 +8,7 @@ use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::ids::{AgentId, ClusterId, Term};
 use serde::{Deserialize, Serialize};
 
+use super::policy::{Edit, Policy};
 use crate::replicated::envelope::Damaged;
 
 /// The file format that holds a registry alone, as JSON.
@@ -16,7 +17,7 @@ pub(crate) const FORMAT: u32 = 1;
 /// What a master must know of its cluster that nobody else could tell it after a fail-over.
 ///
 /// Frameworks, tasks and offers are not among it: they come back from agents and schedulers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Registry {
     /// Drawn when the registry was made; terms can be compared only under the same one.
     pub(crate) cluster_id: ClusterId,
@@ -28,6 +29,8 @@ pub(crate) struct Registry {
     pub(crate) unreachable: BTreeMap<AgentId, Absent>,
     /// Agents that an operator gave up; they can never come back.
     pub(crate) gone: BTreeMap<AgentId, Absent>,
+    #[serde(default, skip_serializing_if = "Policy::is_empty")]
+    pub(crate) policy: Policy,
 }
 
 /// An agent that is not there.
@@ -40,7 +43,7 @@ pub(crate) struct Absent {
 }
 
 /// One change of the registry. It is stored in the Raft log by position: add variants at the end, and change none.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Change {
     /// A new agent belongs to the cluster.
     Admit {
@@ -85,6 +88,10 @@ pub(crate) enum Change {
         /// The one that was heard.
         term: Term,
     },
+    /// An operator gave up an admitted or unreachable agent.
+    MarkGone { id: AgentId, since: Duration },
+    /// An operator changed the policy.
+    Policy(Edit),
 }
 
 impl Change {
@@ -96,8 +103,10 @@ impl Change {
             | Change::MarkUnreachable { id, .. }
             | Change::MarkReachable { id, .. }
             | Change::Remove { id }
+            | Change::MarkGone { id, .. }
             | Change::Forget { id } => Some(id),
             Change::Outdo { .. } => None,
+            Change::Policy(edit) => edit.agent(),
         }
     }
 }
@@ -113,8 +122,10 @@ pub(crate) enum Refused {
     Gone(AgentId),
     #[error("agent {0} is neither unreachable nor gone")]
     NotAbsent(AgentId),
-    #[error("the agent's description exceeds 1 MiB; shorten its --resources and --attributes")]
+    #[error("the change exceeds 1 MiB; shorten the call, or the agent's --resources and --attributes")]
     TooLarge,
+    #[error("{0}")]
+    Invalid(String),
 }
 
 impl Registry {
@@ -126,6 +137,7 @@ impl Registry {
             agents: BTreeMap::new(),
             unreachable: BTreeMap::new(),
             gone: BTreeMap::new(),
+            policy: Policy::default(),
         }
     }
 
@@ -175,6 +187,22 @@ impl Registry {
             }
             Change::Outdo { term } if self.term > *term => return Ok(false),
             Change::Outdo { term } => self.term = term.next(),
+            Change::MarkGone { id, since } => {
+                let info = self.agents.remove(id).or_else(|| self.unreachable.remove(id).map(|absent| absent.info));
+                let info = info.ok_or_else(|| Refused::NotAdmitted(id.clone()))?;
+                self.gone.insert(id.clone(), Absent { info, since: *since });
+            }
+            Change::Policy(edit) => {
+                if let Some(id) =
+                    edit.agent().filter(|id| !self.agents.contains_key(*id) && !self.unreachable.contains_key(*id))
+                {
+                    return Err(Refused::NotAdmitted(id.clone()));
+                }
+                self.policy.apply(edit).map_err(Refused::Invalid)?;
+            }
+        }
+        if let Change::Remove { id } | Change::Forget { id } | Change::MarkGone { id, .. } = change {
+            self.policy.deactivated.remove(id);
         }
         Ok(true)
     }

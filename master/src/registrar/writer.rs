@@ -107,7 +107,11 @@ impl Writer {
         let size = || self.read(|registry| agents.iter().map(|id| registry.entry_bytes(id)).sum()).unwrap_or(0usize) as f64;
         let size_before = size();
         // An entry is committed even if it is empty: that proves that this master still leads.
-        let logged = changes.iter().filter(|change| self.volatile.is_none() || change.agent().is_none()).cloned().collect();
+        let logged = changes
+            .iter()
+            .filter(|change| self.volatile.is_none() || matches!(change, Change::Outdo { .. }))
+            .cloned()
+            .collect();
         let mut outcomes = self.commit(Command::Registry(logged)).await?.registry;
         if let Some(Some(registry)) = self.volatile().as_deref_mut() {
             outcomes = changes.iter().map(|change| registry.apply(change).map(drop)).collect();

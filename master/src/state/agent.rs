@@ -5,12 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libprocess::Address;
-use mesos_protocol::agent::AgentInfo;
+use mesos_allocator::InverseStatus;
+use mesos_protocol::agent::{AgentInfo, Unavailability};
 use mesos_protocol::ids::{FrameworkId, OfferId, TaskId};
+use mesos_protocol::offer::InverseOffer;
 use mesos_protocol::resources::Resources;
+use mesos_protocol::status::Reason;
 use mesos_protocol::task::KillPolicy;
 
+use super::operations::Operations;
 use crate::master::Moment;
+use crate::registrar::policy::{Drain, Machine};
 
 /// Names a task among all.
 pub(crate) type TaskKey = (FrameworkId, TaskId);
@@ -42,6 +47,16 @@ pub(crate) struct Agent {
     /// Tasks that are to be killed.
     pub(crate) kills: BTreeMap<TaskKey, Option<KillPolicy>>,
     pub(crate) offers: BTreeSet<OfferId>,
+    pub(crate) operations: Operations,
+    /// Copied from the policy, like `drain` and `unavailability`.
+    pub(crate) deactivated: bool,
+    pub(crate) drain: Option<Drain>,
+    pub(crate) unavailability: Option<Unavailability>,
+    pub(crate) inverse_offers: BTreeMap<FrameworkId, InverseOffer>,
+    /// Each framework's last response for the current window.
+    pub(crate) inverse_answers: BTreeMap<FrameworkId, InverseStatus>,
+    /// Tasks that the master is killing, and why.
+    pub(crate) evictions: BTreeMap<TaskKey, Reason>,
 }
 
 /// A task that is over for its framework and not for its agent.
@@ -70,7 +85,24 @@ impl Agent {
             ghosts: BTreeMap::new(),
             kills: BTreeMap::new(),
             offers: BTreeSet::new(),
+            operations: Operations::default(),
+            deactivated: false,
+            drain: None,
+            unavailability: None,
+            inverse_offers: BTreeMap::new(),
+            inverse_answers: BTreeMap::new(),
+            evictions: BTreeMap::new(),
         }
+    }
+
+    /// Whether its resources may be offered.
+    pub(crate) fn is_active(&self) -> bool {
+        self.connected && !self.deactivated
+    }
+
+    /// The machine ids that match it, the most specific first.
+    pub(crate) fn machines(&self) -> [Machine; 3] {
+        Machine::matching(&self.info.hostname, self.address.node.ip())
     }
 
     /// Its address without a life.

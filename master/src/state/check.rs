@@ -1,7 +1,5 @@
 //! Whether the parts of the state agree. Called after each message in tests and debug builds.
 
-use mesos_protocol::resources::Resources;
-
 use super::State;
 
 impl State {
@@ -60,10 +58,14 @@ impl State {
             if agent.offers.is_empty() {
                 continue;
             }
-            let mut held: Resources = self.used_on(agent).values().flat_map(Resources::iter).cloned().collect();
-            held.add(&self.offered_on(agent));
+            let used = self.used_total(agent);
+            let mut held = self.offered_on(agent) + &used;
             held.unallocate();
-            ensure(agent.info.resources.contains(&held), || {
+            // Tasks may outlive an undone operation, or a cut in revocable resources.
+            let mut missing = if agent.operations.corrected { used } else { used.revocable() };
+            missing.subtract_what_is_there(&agent.info.resources);
+            held.subtract_what_is_there(&missing);
+            ensure(held.iter().all(|resource| agent.info.resources.contains_one(resource)), || {
                 format!("agent {id} has {}, of which {held} are offered or used", agent.info.resources)
             })?;
         }

@@ -9,7 +9,7 @@ use libprocess::Address;
 use mesos_allocator::constraints::Constraints;
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::framework::FrameworkInfo;
-use mesos_protocol::ids::{OfferId, TaskId, UpdateUuid};
+use mesos_protocol::ids::{AgentId, OfferId, TaskId, UpdateUuid};
 use mesos_protocol::roles::Role;
 use mesos_protocol::status::TaskState;
 use mesos_protocol::task::Task;
@@ -32,6 +32,7 @@ pub(crate) struct Framework {
     /// Number of the fact with which the allocator got to know it.
     pub(crate) fed_at: u64,
     pub(crate) offers: BTreeSet<OfferId>,
+    pub(crate) inverse_offers: BTreeMap<OfferId, AgentId>,
     /// Tasks that are not over, or whose end is not acknowledged.
     pub(crate) tasks: TrackedMap<TaskId, Active>,
     /// Tasks on agents that did not answer for too long, oldest first; among them those that were reported as lost.
@@ -78,6 +79,7 @@ impl Framework {
             reregistered_at: None,
             fed_at: 0,
             offers: BTreeSet::new(),
+            inverse_offers: BTreeMap::new(),
             tasks: TrackedMap::default(),
             unreachable: History::default(),
             completed: History::default(),

@@ -208,20 +208,8 @@ fn what_is_not_done_is_refused_or_answered_and_never_silent() {
         let offer = shop.next("Offers", offers).await.remove(0);
         let id = || framework_id.clone();
         let (operation_id, filters) = (OperationId::new("op").unwrap(), Filters::none());
-        let offer_ids = vec![OfferId::new("O").unwrap()];
-        let inverse = "no inverse offers";
         let foreign = || Role::new("other").unwrap();
         for (said, call, part) in [
-            (
-                FromScheduler::AcceptInverseOffers { framework_id: id(), offer_ids: offer_ids.clone(), filters },
-                "ACCEPT_INVERSE_OFFERS",
-                inverse,
-            ),
-            (
-                FromScheduler::DeclineInverseOffers { framework_id: id(), offer_ids, filters },
-                "DECLINE_INVERSE_OFFERS",
-                inverse,
-            ),
             (
                 FromScheduler::AcknowledgeOperation {
                     framework_id: id(),
@@ -262,7 +250,7 @@ fn what_is_not_done_is_refused_or_answered_and_never_silent() {
         shop.say(accept.clone()).await;
         let status = shop.next("OperationUpdate", operation).await;
         assert_eq!((status.state, status.operation_id.as_ref()), (OperationState::Error, Some(&operation_id)));
-        assert!(status.message.unwrap().contains("does not support it"));
+        assert!(status.message.unwrap().contains("has no dynamic reservation"));
         let status = shop.next("Update", update).await;
         assert_eq!((status.task_id.as_str(), status.state), ("t", TaskState::Error));
         assert!(status.message.unwrap().contains("have no id"));

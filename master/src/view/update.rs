@@ -231,6 +231,10 @@ impl AgentView {
             registered_at: agent.registered_at,
             reregistered_at: agent.reregistered_at,
             total: agent.info.resources.clone(),
+            deactivated: agent.deactivated,
+            drain: agent.drain,
+            unavailability: agent.unavailability,
+            inverse_offers: agent.inverse_offers.values().cloned().collect(),
             terminating: agent.ghosts.values().fold(Resources::none(), |sum, ghost| sum + &ghost.resources),
         }
     }

@@ -17,6 +17,9 @@ use crate::{
     status_updates::{self, TaskKey},
 };
 
+/// The Mesos API level. Masters recognise older agents by the version that they register with.
+const API_VERSION: &str = "1.11.0";
+
 /// Most that a try to register may wait: 1 min, as in Mesos.
 pub(crate) const REGISTER_RETRY_MAX: Duration = secs(60);
 
@@ -64,6 +67,7 @@ impl Agent {
         self.commits.reset();
         self.launches = Default::default();
         self.over.clear();
+        self.operations.reset();
         self.pings = super::run_task::Pings::default();
         ctx.cancel(SILENCE);
         ctx.cancel(REGISTER);
@@ -158,6 +162,7 @@ impl Agent {
         if self.leader.replace(address) != Some(address) {
             self.master.point_at(Some(ctx.node().pid(&Address::new("master", address))));
             self.attempts = Attempts::default();
+            self.reports.point_at(Some(ctx.node().pid(&Address::new("master", address))));
         }
         let Attempts { sent, refused, .. } = self.attempts;
         if sent > 1 && sent.is_power_of_two() && !refused {
@@ -175,7 +180,8 @@ impl Agent {
 
     /// What it says to a master that does not count on it yet.
     fn introduction(&self) -> ToMaster {
-        let (info, version) = (Box::new(AgentInfo::clone(&self.args.info)), env!("CARGO_PKG_VERSION").to_owned());
+        let info = AgentInfo { resources: self.total_resources().clone(), ..AgentInfo::clone(&self.args.info) };
+        let (info, version) = (Box::new(info), API_VERSION.to_owned());
         let (Some(agent_id), Some(cluster_id)) = (self.membership.agent_id.clone(), self.membership.cluster_id.clone())
         else {
             return ToMaster::Register { info, version };
@@ -244,7 +250,7 @@ impl Agent {
     }
 
     /// The life of the master that speaks, if it is the one that this agent looks for.
-    fn master_behind(&self, sender: &Sender) -> Option<Pid<ToMaster>> {
+    pub(super) fn master_behind(&self, sender: &Sender) -> Option<Pid<ToMaster>> {
         let pid = sender.as_pid::<ToMaster>().filter(|_| matches!(sender.role, Role::Master | Role::Anyone))?;
         let known = self.master.receiver()?;
         (pid.with_life(None) == known.with_life(None)).then_some(pid)
@@ -333,7 +339,8 @@ impl Agent {
         let answered = self.pings.answered;
         self.over.retain(|_, since| answered < *since + super::run_task::LATE_PINGS);
         self.master.waiting().retain(|waiting| !matches!(waiting, ToMaster::Pong { .. }));
-        self.master.post(ToMaster::Pong { agent_id, seq, tasks: self.state.report() }, ctx);
+        let tasks = self.state.report().into_iter().chain(self.operations.held_tasks()).collect();
+        self.master.post(ToMaster::Pong { agent_id, seq, tasks }, ctx);
         if self.phase == Phase::Running {
             ctx.after(self.ping_timeout, SILENCE, Message::Silence);
             let other = self.watched.as_ref().is_some_and(|(_, watched)| watched != from);
@@ -349,6 +356,7 @@ impl Agent {
             return;
         }
         tracing::warn!(why, "disconnected from the master; tasks keep running");
+        self.operations.drop_held();
         self.enter(Phase::Disconnected);
         ctx.cancel(SILENCE);
         if let Some((monitor, former)) = self.watched.take() {

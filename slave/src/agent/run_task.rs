@@ -42,7 +42,7 @@ impl Pings {
     }
 
     /// Whether a launch that was sent after ping `after` may still take effect.
-    fn admits(&self, after: u64) -> bool {
+    pub(super) fn admits(&self, after: u64) -> bool {
         after >= self.seq || self.fresh
     }
 }

@@ -1,0 +1,204 @@
+//! The agent's dynamic reservations and persistent volumes, in `meta/resources.json`.
+//!
+//! They belong to the machine, so they outlive the agent's id. A volume's directory is created before the file lists the
+//! volume, and removed after the file says that it is destroyed.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use libprocess::os::files::Disk;
+use mesos_protocol::{
+    ids::{AgentId, UpdateUuid},
+    messages::operations::Record,
+    operation::Operation,
+    resources::{DiskInfo, DiskSourceKind, Resource, Resources},
+};
+use serde::{Deserialize, Serialize};
+
+const FILE: &str = "meta/resources.json";
+const VERSION: u64 = 1;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Stored {
+    version: u64,
+    /// Dynamic reservations and persistent volumes.
+    resources: Resources,
+    /// Destroyed volumes whose data may still exist.
+    destroyed: BTreeSet<Directory>,
+    /// The id under which the operations ran.
+    agent_id: Option<AgentId>,
+    operations: Vec<Record>,
+}
+
+/// Where a volume's data is.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Directory {
+    /// Absolute, or relative to the work directory.
+    path: PathBuf,
+    /// The root of a MOUNT disk is emptied, not removed.
+    is_mount: bool,
+}
+
+impl Directory {
+    fn of(volume: &Resource) -> io::Result<Directory> {
+        let invalid = || io::Error::other(format!("{volume} is not a valid persistent volume"));
+        let (disk, role) = volume.disk().zip(volume.reserved_for()).ok_or_else(invalid)?;
+        let id = disk.persistence.as_ref().map(|persistence| persistence.id.as_str());
+        let id = id.filter(|id| !matches!(*id, "" | "." | "..") && !id.contains('/')).ok_or_else(invalid)?;
+        let mut path = PathBuf::from(disk.source.as_ref().and_then(|source| source.root.as_deref()).unwrap_or_default());
+        let is_mount = disk.source.as_ref().is_some_and(|source| source.kind == DiskSourceKind::Mount);
+        if !is_mount {
+            // As in Mesos, so that a nested role's directory is not inside a volume of its parent.
+            path.extend(["volumes/roles", &role.as_str().replace('/', " "), id]);
+        }
+        Ok(Directory { path, is_mount })
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Reservations {
+    disk: Arc<dyn Disk>,
+    work_dir: PathBuf,
+    total: Resources,
+    stored: Stored,
+}
+
+impl std::fmt::Debug for Reservations {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Reservations({})", self.stored.resources)
+    }
+}
+
+pub(crate) fn is_checkpointed(resource: &Resource) -> bool {
+    resource.is_dynamically_reserved() || resource.is_persistent_volume()
+}
+
+/// The part of `--resources` that a reservation or volume was made from.
+fn origin(resource: &Resource) -> Option<Resource> {
+    let mut origin = resource.clone().without_disk();
+    while origin.is_dynamically_reserved() {
+        origin = origin.pop_reservation().ok()?;
+    }
+    match resource.disk().and_then(|disk| disk.source.clone()) {
+        Some(source) => origin.with_disk(DiskInfo::from_source(source)).ok(),
+        None => Some(origin),
+    }
+}
+
+fn decode(bytes: &[u8]) -> Result<Stored, String> {
+    let json: serde_json::Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    match json["version"].as_u64() {
+        Some(version) if version > VERSION => Err(format!("its version {version} needs a newer agent")),
+        _ => serde_json::from_slice(bytes).map_err(|error| error.to_string()),
+    }
+}
+
+impl Reservations {
+    /// Applies the stored reservations and volumes to the configured resources.
+    pub(crate) async fn load(disk: Arc<dyn Disk>, work_dir: &Path, mut total: Resources) -> Result<Reservations, String> {
+        let path = work_dir.join(FILE);
+        let unusable = |why: String| {
+            let path = path.display();
+            format!("cannot recover {path}: {why}. Removing the file releases all reservations, and keeps the volumes' data")
+        };
+        let stored = match disk.read(&path).await {
+            Ok(bytes) => decode(&bytes).map_err(unusable)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Stored { version: VERSION, ..Stored::default() },
+            Err(error) => return Err(error.to_string()),
+        };
+        for resource in &stored.resources {
+            if origin(resource).is_none_or(|origin| total.subtract(&origin.into()).is_err()) {
+                return Err(unusable(format!("{resource} no longer fits; restore the previous --resources")));
+            }
+        }
+        total.add(&stored.resources);
+        Ok(Reservations { disk, work_dir: work_dir.to_owned(), total, stored })
+    }
+
+    pub(crate) fn total(&self) -> &Resources {
+        &self.total
+    }
+
+    pub(crate) fn operations(&self) -> &[Record] {
+        &self.stored.operations
+    }
+
+    /// Forgets the operations of a previous agent id.
+    pub(crate) fn set_agent_id(&mut self, id: &AgentId) {
+        if self.stored.agent_id.replace(id.clone()).as_ref() != Some(id) {
+            self.stored.operations.clear();
+        }
+    }
+
+    /// Applies an operation durably, or records why it failed.
+    pub(crate) async fn apply(&mut self, mut record: Record) {
+        let mut next = self.clone();
+        next.stored.operations.push(record.clone());
+        match next.convert(&record.operation).await {
+            Ok(()) => *self = next,
+            Err(error) => {
+                tracing::warn!(operation = record.operation.name(), %error, "an operation failed");
+                record.error = Some(error.to_string());
+                self.stored.operations.push(record);
+            }
+        }
+    }
+
+    async fn convert(&mut self, operation: &Operation) -> io::Result<()> {
+        self.total.apply(operation).map_err(io::Error::other)?;
+        self.stored.resources = self.total.filter(is_checkpointed);
+        if let Operation::Create { volumes } = operation {
+            for volume in volumes {
+                let directory = Directory::of(volume)?;
+                self.purge(&directory).await?;
+                self.disk.create_dir_all(&self.work_dir.join(directory.path)).await?;
+            }
+        } else if let Operation::Destroy { volumes } = operation {
+            for volume in volumes {
+                self.stored.destroyed.insert(Directory::of(volume)?);
+            }
+        }
+        self.save().await
+    }
+
+    /// Deletes the data of destroyed volumes, and forgets acknowledged operations. Failures leave work for the next call.
+    pub(crate) async fn clean_up(&mut self, acknowledged: &BTreeSet<UpdateUuid>) {
+        let before = (self.stored.destroyed.len(), self.stored.operations.len());
+        self.stored.operations.retain(|record| !acknowledged.contains(&record.uuid));
+        for directory in self.stored.destroyed.clone() {
+            if let Err(error) = self.purge(&directory).await {
+                tracing::error!(%error, "cannot delete a destroyed volume; retrying after the next operation");
+            }
+        }
+        if before != (self.stored.destroyed.len(), self.stored.operations.len())
+            && let Err(error) = self.save().await
+        {
+            tracing::warn!(%error, "cannot checkpoint acknowledged operations");
+        }
+    }
+
+    async fn purge(&mut self, directory: &Directory) -> io::Result<()> {
+        if !self.stored.destroyed.contains(directory) {
+            return Ok(());
+        }
+        let path = self.work_dir.join(&directory.path);
+        if directory.is_mount {
+            for entry in self.disk.list(&path).await? {
+                self.disk.remove(&path.join(&entry.name)).await?;
+            }
+        } else {
+            self.disk.remove(&path).await?;
+        }
+        self.stored.destroyed.remove(directory);
+        Ok(())
+    }
+
+    async fn save(&self) -> io::Result<()> {
+        self.disk.create_dir_all(&self.work_dir.join("meta")).await?;
+        self.disk.write_atomic(&self.work_dir.join(FILE), serde_json::to_vec(&self.stored)?).await
+    }
+}
