@@ -85,6 +85,18 @@ pub(crate) enum Command {
     /// List tasks.
     #[command(after_help = "Examples:\n  mesos tasks\n  mesos tasks --all --json")]
     Tasks(TasksArgs),
+    /// Run Chronos, which starts jobs on a schedule. Further instances are standbys.
+    #[command(after_help = "Example:\n  mesos chronos --master m1,m2,m3")]
+    Chronos(ChronosArgs),
+    /// Manage the scheduled jobs of Chronos.
+    #[command(subcommand)]
+    Job(crate::commands::job::JobCommand),
+    /// Run HAProxy as a load balancer for Marathon's apps.
+    #[command(after_help = "Example:\n  mesos lb --marathon 127.0.0.1:8080 --group external")]
+    Lb(crate::commands::discovery::LbArgs),
+    /// Run a DNS server with records for the cluster's tasks.
+    #[command(after_help = "Example:\n  mesos dns --master m1,m2,m3 --port 8053")]
+    Dns(crate::commands::discovery::DnsArgs),
     /// List agents with their total and used resources.
     #[command(after_help = "Example:\n  mesos agents --master 10.0.0.1:5050")]
     Agents(RemoteFlags),
@@ -167,6 +179,15 @@ pub(crate) struct LocalArgs {
     /// The first master's port; 0 picks a free port.
     #[arg(long, env = "MESOS_PORT", default_value_t = mesos_driver::MASTER_PORT)]
     pub(crate) port: u16,
+    /// Directory that keeps apps, jobs and sandboxes between runs [default: a temporary one].
+    #[arg(long = "work_dir", env = "MESOS_LOCAL_WORK_DIR", value_name = "DIR")]
+    pub(crate) work_dir: Option<std::path::PathBuf>,
+    /// Also run Chronos.
+    #[arg(long, env = "MESOS_LOCAL_CHRONOS")]
+    pub(crate) chronos: bool,
+    /// Chronos' port; 0 picks a free port.
+    #[arg(long = "chronos_port", value_name = "PORT", default_value_t = mesos_chronos::PORT)]
+    pub(crate) chronos_port: u16,
     #[command(flatten)]
     pub(crate) log: LogFlags,
     #[command(flatten)]
@@ -203,6 +224,14 @@ pub(crate) enum ConfigCommand {
     Agent(AgentArgs),
     /// Print the reference of all daemon flags as Markdown.
     Reference,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ChronosArgs {
+    #[command(flatten)]
+    pub(crate) daemon: crate::framework_daemon::DaemonFlags,
+    #[command(flatten)]
+    pub(crate) config: mesos_chronos::Config,
 }
 
 /// Which tasks.

@@ -6,8 +6,10 @@ mod cluster;
 mod config;
 pub(crate) mod connections;
 mod dead_letters;
+pub(crate) mod discovery;
 mod exits;
 mod frameworks;
+pub(crate) mod job;
 mod journal;
 mod kill;
 mod local;
@@ -75,6 +77,12 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Agent(args) => daemons::agent(args, shown, as_json),
         Command::Tasks(args) => on(&args.remote.clone(), async |cluster| tasks::list(cluster, &args, as_json).await),
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
+        Command::Chronos(args) => args.daemon.run("chronos", mesos_chronos::PORT, shown, as_json, async |node, masters| {
+            mesos_chronos::start(node, masters, args.config.clone()).await
+        }),
+        Command::Job(command) => job::run(command, as_json),
+        Command::Lb(args) => discovery::lb(args, as_json),
+        Command::Dns(args) => discovery::dns(args, as_json),
         Command::Masters(args) => masters::run(args, as_json),
         Command::Registry(command) => registry::run(&command, as_json),
         Command::Frameworks(remote) => on(&remote, async |cluster| frameworks::list(cluster, as_json).await),

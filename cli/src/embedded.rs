@@ -1,7 +1,7 @@
 //! A cluster inside this process: a master and agents as nodes of their own that talk over QUIC on loopback; executors are
-//! processes. All of it ends with this process, and its folder is removed.
+//! processes. All of it ends with this process. Its files are removed, unless it was given a work directory.
 
-use std::{fs, net::SocketAddr, os::unix::fs::PermissionsExt, sync::Arc, time::Duration};
+use std::{fs, net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{Node, Role, keys::ClusterKey, time::secs};
 use mesos_containerizer::{ContainerFlags, ProcessLauncher};
@@ -24,6 +24,8 @@ pub(crate) struct Plan {
     pub(crate) masters: u32,
     pub(crate) agents: u32,
     pub(crate) loopback: LoopbackFlags,
+    /// Keeps framework state and sandboxes. Several masters then listen on consecutive ports.
+    pub(crate) work_dir: Option<PathBuf>,
 }
 
 /// A running cluster.
@@ -72,18 +74,23 @@ impl Embedded {
 
     async fn start_masters(&mut self, plan: &Plan) -> Result<(), Failure> {
         use mesos_master::{Config, Flags, RegistryKind};
+        // The agents and their tasks end with this process, so a later run must not wait for them.
+        let registry =
+            if plan.masters == 1 || plan.work_dir.is_some() { RegistryKind::InMemory } else { RegistryKind::ReplicatedLog };
         if plan.masters == 1 {
-            let flags = Flags { registry: RegistryKind::InMemory, work_dir: None, ..plan.master.clone() };
+            let work_dir = plan.work_dir.as_ref().map(|directory| directory.join("master-1"));
+            let flags = Flags { registry, work_dir, ..plan.master.clone() };
             mesos_master::start(&self.master, flags).await?;
             return Ok(());
         }
-        for _ in 1..plan.masters {
-            let bind = SocketAddr::new(plan.bind.ip(), 0);
+        for offset in 1..plan.masters as u16 {
+            let port = if plan.work_dir.is_some() { plan.bind.port().saturating_add(offset) } else { 0 };
+            let bind = SocketAddr::new(plan.bind.ip(), port);
             self.other_masters.push(node(bind, Role::Master, plan.key.as_ref(), plan.loopback).await?);
         }
         for (master, number) in self.masters().zip(1..) {
-            let work_dir = Some(self.folder.path().join(format!("master-{number}")));
-            let flags = Flags { registry: RegistryKind::ReplicatedLog, work_dir, ..plan.master.clone() };
+            let work_dir = Some(plan.work_dir.as_deref().unwrap_or(self.folder.path()).join(format!("master-{number}")));
+            let flags = Flags { registry, work_dir, ..plan.master.clone() };
             mesos_master::start_with(master, Config::from(flags).masters(self.master_list())).await?;
         }
         Ok(())
@@ -99,7 +106,7 @@ impl Embedded {
             self.agents.push(node.clone());
             let flags = mesos_slave::Flags {
                 master: Some(self.master_list()),
-                work_dir: Some(self.folder.path().join(format!("agent-{number}"))),
+                work_dir: Some(plan.work_dir.as_deref().unwrap_or(self.folder.path()).join(format!("agent-{number}"))),
                 registration_backoff_factor: Duration::ZERO,
                 ..plan.agent.clone()
             };

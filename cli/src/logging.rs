@@ -43,6 +43,9 @@ enum Severity {
 /// Starts logging, and logs the warnings of the configuration loader.
 pub(crate) fn start(cli: &Cli) -> Result<(), String> {
     let (flags, program) = match &cli.command {
+        Command::Chronos(args) => (&args.daemon.log, "chronos"),
+        Command::Lb(args) => (&args.log, "lb"),
+        Command::Dns(args) => (&args.log, "dns"),
         Command::Master(args) => (&args.bind.log, "mesos-master"),
         Command::Agent(args) if crate::program_name() == "mesos-slave" => (&args.bind.log, "mesos-slave"),
         Command::Agent(args) => (&args.bind.log, "mesos-agent"),
@@ -51,7 +54,7 @@ pub(crate) fn start(cli: &Cli) -> Result<(), String> {
     };
     let default = match (flags.logging_level, &cli.command) {
         (Some(Severity::Info), _) | (None, Command::Master(_) | Command::Agent(_)) => "info,actix_server=warn",
-        (None, _) if !program.starts_with("mesos") => "info,actix_server=warn",
+        (None, _) if !program.starts_with("mesos") => "info,actix_server=warn,hickory_server=error",
         (Some(Severity::Warning), _) | (None, Command::Config(_)) => "warn",
         (Some(Severity::Error), _) => "error",
         // A node that shuts down breaks connections, which is logged but means nothing to the user of a command.

@@ -11,10 +11,10 @@ use libprocess::{
 use serde_json::Value;
 
 use crate::{
-    commands::{list, text},
+    commands::{list, on, text},
     failure::Failure,
     node_flags::KeyFlags,
-    remote::{ANSWER_MAX, node_at},
+    remote::{ANSWER_MAX, RemoteFlags, node_at},
 };
 
 const TIMEOUT: Duration = secs(35);
@@ -57,16 +57,7 @@ impl Rest {
     pub(crate) async fn call(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
         let request = body.map_or_else(|| Request::get(path), |body| Request::post(path, body));
         let response = self.send(Request { method: method.to_owned(), ..request }).await?;
-        let body = serde_json::from_slice(&response.body).unwrap_or(Value::Null);
-        if response.is_success() {
-            return Ok(body);
-        }
-        let mut why = body["message"].as_str().unwrap_or(String::from_utf8_lossy(&response.body).trim()).to_owned();
-        for detail in list(&body, "details") {
-            let errors: Vec<_> = list(detail, "errors").filter_map(Value::as_str).collect();
-            why += &format!("\n  {}: {}", text(detail, "path"), errors.join("; "));
-        }
-        Err(Failure::new(why))
+        json_of(&response)
     }
 
     /// Returns the response whatever its status. A `GET` is retried during a leader change.
@@ -104,8 +95,43 @@ impl Rest {
     }
 }
 
+/// The result of [`Rest::call`] for this response.
+pub(crate) fn json_of(response: &Response) -> Result<Value, Failure> {
+    let body = serde_json::from_slice(&response.body).unwrap_or(Value::Null);
+    if response.is_success() {
+        return Ok(body);
+    }
+    let mut why = body["message"].as_str().unwrap_or(String::from_utf8_lossy(&response.body).trim()).to_owned();
+    for detail in list(&body, "details") {
+        let errors: Vec<_> = list(detail, "errors").filter_map(Value::as_str).collect();
+        why += &format!("\n  {}: {}", text(detail, "path"), errors.join("; "));
+    }
+    Err(Failure::new(why))
+}
+
+/// Asks the master for the address of the framework `name`.
+pub(crate) fn locate(name: &str, remote: &RemoteFlags) -> Result<String, Failure> {
+    let mut found = None;
+    on(remote, async |cluster| {
+        // A framework that has just started, or lost its leader, subscribes shortly.
+        let started = cluster.node.clock().now();
+        loop {
+            let state = cluster.json(cluster.master, "/master/frameworks").await?;
+            let named: Vec<_> = list(&state, "frameworks").filter(|framework| framework["name"] == name).collect();
+            let active = named.iter().filter(|framework| framework["active"] == true);
+            found = active.filter_map(|framework| Some(framework["pid"].as_str()?.rsplit_once('@')?.1.to_owned())).next();
+            if found.is_some() || cluster.node.clock().now() - started > secs(if named.is_empty() { 2 } else { 15 }) {
+                return Ok(());
+            }
+            cluster.node.sleep(millis(250)).await;
+        }
+    })?;
+    let master = &remote.master;
+    found.ok_or_else(|| Failure::new(format!("{name} is not subscribed at {master}; start `mesos {name}`, or set --{name}")))
+}
+
 /// Resolves the value of the flag `name` to at least one address.
-pub(crate) fn resolve(name: &str, instances: &str, default_port: u16) -> Result<Vec<SocketAddr>, Failure> {
+fn resolve(name: &str, instances: &str, default_port: u16) -> Result<Vec<SocketAddr>, Failure> {
     let one = |instance: &str| {
         let host = instance.trim().trim_start_matches("http://").trim_end_matches('/');
         let has_port = host.contains(':') && !host.ends_with(']');

@@ -221,6 +221,7 @@ async fn here(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
         containers: args.daemons.containers.clone(),
         agents: 1,
         loopback: Default::default(),
+        work_dir: None,
     };
     let cluster = Embedded::start(plan).await?;
     let remote = args.remote(cluster.master.address().to_string()).on_node(cluster.master.clone());

@@ -12,7 +12,12 @@ pub(crate) const FRAMEWORKS: [&str; 2] = ["marathon", "chronos"];
 
 /// A command, and those below it, with these spellings of its flags.
 pub(crate) fn as_in_mesos(command: Command) -> Command {
-    let prefix = FRAMEWORKS.into_iter().find(|name| *name == command.get_name()).unwrap_or("mesos").to_uppercase();
+    let prefix = match command.get_name() {
+        name if FRAMEWORKS.contains(&name) => name.to_uppercase(),
+        // `MESOS_PORT` and `MESOS_DOMAIN` mean something else.
+        name @ ("dns" | "lb") => variable(name),
+        _ => "MESOS".to_owned(),
+    };
     command.mut_args(|flag| with_variable(with_booleans(flag), &prefix).hide_env_values(true)).mut_subcommands(as_in_mesos)
 }
 

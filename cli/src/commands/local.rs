@@ -1,46 +1,114 @@
 //! `mesos local`: a cluster on this machine, until a signal comes.
 
 use std::{
+    fs,
     future::pending,
     net::{Ipv4Addr, SocketAddr},
+    path::Path,
 };
 
-use libprocess::{Node, keys::ClusterKey, os::blocking, run_all_until_told};
+use futures_util::future::try_join_all;
+use libprocess::{
+    Node, Pid, Role,
+    http::Request,
+    keys::ClusterKey,
+    os::{blocking, folder_lock::FolderLock},
+    run_all_until_told,
+};
 
 use crate::{
     args::LocalArgs,
-    daemons::announce,
+    daemons::{announce, lock_master_dir},
     embedded::{Embedded, PATIENCE, Plan},
     failure::Failure,
+    node_flags::KeyFlags,
     output, signals,
 };
 
 pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
+    let _lock = args.work_dir.as_deref().map(|directory| claim(directory, &args)).transpose()?;
     signals::hold_back()?;
     let plan = Plan {
         bind: SocketAddr::from((Ipv4Addr::LOCALHOST, args.port)),
         // That of this user, so that other commands of theirs reach it.
         key: ClusterKey::resolve(None, true).map_err(Failure::new)?,
-        master: args.daemons.master,
-        agent: args.daemons.agent,
-        containers: args.daemons.containers,
+        master: args.daemons.master.clone(),
+        agent: args.daemons.agent.clone(),
+        containers: args.daemons.containers.clone(),
         masters: args.masters,
         agents: args.agents,
         loopback: args.loopback,
+        work_dir: args.work_dir.clone(),
     };
     let cluster = blocking::wait(Embedded::start(plan))?;
-    let nodes: Vec<Node> = cluster.agents.iter().chain(cluster.masters()).cloned().collect();
-    let ended = blocking::wait(run_all_until_told(&nodes, PATIENCE, async {
-        tell(&cluster, as_json)?;
-        pending().await
-    }));
+    let ended = blocking::wait(serve(&cluster, &args, as_json));
     blocking::wait(cluster.end());
     ended
 }
 
-fn tell(cluster: &Embedded, as_json: bool) -> Result<(), Failure> {
+/// Locks the directory, and refuses a group of masters other than the one whose log it holds.
+fn claim(directory: &Path, args: &LocalArgs) -> Result<FolderLock, Failure> {
+    let (lock, file) = (lock_master_dir(directory)?, directory.join("local-masters"));
+    let group = match (args.masters, args.port) {
+        (1, _) => "--masters 1".to_owned(),
+        (_, 0) => return Err(Failure::new("several masters with a --work_dir need a fixed --port")),
+        (masters, port) => format!("--masters {masters} --port {port}"),
+    };
+    match fs::read_to_string(&file) {
+        Ok(stored) if stored == group => Ok(lock),
+        Ok(stored) if directory.join("master-1").exists() => Err(Failure::new(format!(
+            "{} was created with {stored}; repeat that, or set another --work_dir",
+            directory.display()
+        ))),
+        _ => fs::write(&file, group)
+            .map(|()| lock)
+            .map_err(|error| Failure::new(format!("cannot write {}: {error}", file.display()))),
+    }
+}
+
+struct Framework {
+    name: &'static str,
+    node: Node,
+    top: Pid,
+}
+
+async fn framework_node(name: &str, port: u16, args: &LocalArgs) -> Result<Node, Failure> {
+    let builder = KeyFlags::default().builder((Ipv4Addr::LOCALHOST, port).into(), Role::Framework);
+    let started = args.loopback.apply_to_framework(builder).start().await;
+    started
+        .map_err(|error| Failure::new(format!("cannot start {name}: {error}").replace("--port", &format!("--{name}_port"))))
+}
+
+async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<(), Failure> {
+    let (masters, mut frameworks) = (cluster.master_list(), Vec::new());
+    if args.chronos {
+        let node = framework_node("chronos", args.chronos_port, args).await?;
+        frameworks.push(Framework {
+            name: "chronos",
+            top: mesos_chronos::start(&node, &masters, Default::default()).await?,
+            node,
+        });
+    }
+    let nodes = frameworks.iter().map(|framework| &framework.node).chain(&cluster.agents).chain(cluster.masters());
+    run_all_until_told(&Vec::from_iter(nodes.cloned()), PATIENCE, async {
+        for framework in &frameworks {
+            // The request waits until the framework leads. After a crash, its old lease has to expire first.
+            framework.node.serve(Request::get("/v2/leader")).await;
+        }
+        tell(cluster, &frameworks, as_json)?;
+        let failures = frameworks.iter().map(|Framework { name, node, top }| async move {
+            Err::<(), _>(Failure::new(format!("{name} gave up: {}", node.ended(top).await)))
+        });
+        try_join_all(failures).await?;
+        pending().await
+    })
+    .await
+}
+
+fn tell(cluster: &Embedded, frameworks: &[Framework], as_json: bool) -> Result<(), Failure> {
     cluster.masters().try_for_each(|master| announce(as_json, "master", master))?;
     cluster.agents.iter().try_for_each(|agent| announce(as_json, "agent", agent))?;
+    frameworks.iter().try_for_each(|framework| announce(as_json, framework.name, &framework.node))?;
     if as_json {
         return Ok(());
     }

@@ -1,1 +1,50 @@
-//! Chronos: runs jobs on a schedule.
+//! Chronos: runs jobs on a schedule, or after other jobs. It uses only the driver's public API.
+//!
+//! ```text
+//!   election               every instance: competes for the lease, and forwards requests to the leader
+//!   └ chronos              the leader: applies requests, offers, updates and timers to the jobs ◀──▶ driver
+//!     └ notifiers
+//!       └ mail, webhook, slack, mattermost
+//! ```
+//!
+//! Start reading at `scheduler.rs`. `job.rs` and `jobs.rs` hold the decisions, and do no I/O.
+
+mod api;
+mod config;
+mod definition;
+mod history;
+mod job;
+mod jobs;
+mod notify;
+mod schedule;
+mod scheduler;
+mod storage;
+mod time;
+
+use libprocess::{Exit, Node, Pid, time::millis};
+use mesos_driver::{Flags, leader::Election};
+
+pub use config::Config;
+
+/// The default HTTP port.
+pub const PORT: u16 = 4400;
+
+/// The response header that says why a manual run was skipped.
+pub const SKIPPED_HEADER: &str = "x-chronos-skipped";
+
+/// Starts an instance on `node`, and returns its top actor. `masters` has the syntax of `--master`.
+///
+/// # Errors
+/// A flag is invalid, or the node already runs a framework.
+pub async fn start(node: &Node, masters: &str, config: Config) -> Result<Pid, Exit> {
+    config.notify.channels().map_err(Exit::failed)?;
+    mesos_driver::join(node, Flags { user: config.user.clone(), ..Flags::of_master(masters) }).await?;
+    Election::new("chronos", config.namespace.trim_matches('/'))
+        .ttl(millis(config.lease_ttl))
+        .route("/", "The jobs with their state and next run.")
+        .route("/metrics", "Queue sizes, and each job's results and run times.")
+        .route("/scheduler", "The REST API of Chronos 2.")
+        .route("/v1/scheduler", "The REST API of Chronos 3.")
+        .start::<scheduler::Scheduler, _>(node, config)
+        .await
+}

@@ -1,0 +1,64 @@
+//! `mesos lb` and `mesos dns`.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use clap::Args;
+use libprocess::{Role, os::blocking};
+use mesos_detector::local_ip_towards;
+use mesos_discovery::{dns, lb};
+
+use crate::{
+    daemons::announce, embedded::PATIENCE, failure::Failure, framework_daemon::run_until_stopped,
+    local_users::LoopbackFlags, logging::LogFlags, node_flags::KeyFlags, output, remote::node_at, signals,
+};
+
+#[derive(Args, Debug)]
+pub(crate) struct LbArgs {
+    #[command(flatten)]
+    config: lb::Config,
+    /// Print the HAProxy configuration and exit.
+    #[arg(long)]
+    dry: bool,
+    #[command(flatten)]
+    key: KeyFlags,
+    #[command(flatten)]
+    pub(crate) log: LogFlags,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DnsArgs {
+    #[command(flatten)]
+    flags: dns::Flags,
+    #[command(flatten)]
+    key: KeyFlags,
+    #[command(flatten)]
+    pub(crate) log: LogFlags,
+}
+
+pub(super) fn lb(args: LbArgs, as_json: bool) -> Result<(), Failure> {
+    if !args.dry {
+        signals::hold_back()?;
+    }
+    // Plain HTTP needs no cluster key, so the node then stays on loopback.
+    let node = blocking::wait(args.key.operator(args.config.marathon_node().unwrap_or((Ipv4Addr::LOCALHOST, 0).into())))?;
+    if args.dry {
+        let rendered = blocking::wait(lb::preview(&node, &args.config));
+        blocking::wait(node.shut_down(PATIENCE));
+        return output::line(rendered?.trim_end());
+    }
+    let top = blocking::wait(lb::start(&node, args.config))?;
+    announce(as_json, "lb", &node)?;
+    run_until_stopped("lb", &node, &top)
+}
+
+pub(super) fn dns(args: DnsArgs, as_json: bool) -> Result<(), Failure> {
+    let config = args.flags.load()?;
+    signals::hold_back()?;
+    let bind = SocketAddr::new(local_ip_towards(node_at(&config.masters())?), config.http_port());
+    let builder = LoopbackFlags::default().apply(args.key.builder(bind, Role::Operator));
+    let node =
+        blocking::wait(builder.start()).map_err(|error| Failure::new(error.to_string().replace("--port", "--http_port")))?;
+    let top = blocking::wait(dns::start(&node, config))?;
+    announce(as_json, "dns", &node)?;
+    run_until_stopped("dns", &node, &top)
+}

@@ -1,0 +1,96 @@
+//! Builds the Mesos task for one run of a job.
+
+use mesos_driver::{
+    placement::{Matched, Needs},
+    prelude::*,
+};
+use mesos_protocol::task::{TaskDraft, Uri};
+
+use super::Definition;
+use crate::job::{Run, Task};
+
+impl Definition {
+    pub(crate) fn needs(&self) -> Needs {
+        Needs::new(self.cpus, self.mem, self.disk).ports(self.container.iter().flat_map(|container| container.host_ports()))
+    }
+
+    pub(crate) fn task(&self, run: &Run, task: &Task, matched: Matched) -> TaskDraft {
+        let built_in = [
+            ("mesos_task_id", task.id.to_string()),
+            ("MESOS_TASK_ID", task.id.to_string()),
+            ("HOST", task.host.clone()),
+            ("CHRONOS_JOB_NAME", self.name.clone()),
+            ("CHRONOS_JOB_OWNER", self.owner.clone()),
+            ("CHRONOS_JOB_RUN_TIME", run.due.to_string()),
+            ("CHRONOS_JOB_RUN_ATTEMPT", run.attempt.to_string()),
+            ("CHRONOS_RESOURCE_CPU", format!("{:?}", self.cpus)),
+            ("CHRONOS_RESOURCE_MEM", format!("{:?}", self.mem)),
+            ("CHRONOS_RESOURCE_DISK", format!("{:?}", self.disk)),
+        ];
+        let own = self.environment_variables.iter().map(|variable| (variable.name.as_str(), &variable.value));
+        let own = own.filter(|(name, _)| built_in.iter().all(|(reserved, _)| reserved != name));
+        let variables = own.chain(built_in.iter().map(|(name, value)| (*name, value)));
+        let command = variables.fold(self.command_info(&run.arguments), |command, (name, value)| command.env(name, value));
+        let mut draft = TaskDraft::new(command).id(task.id.clone()).name(format!("ChronosTask:{}", self.name));
+        if let Some(container) = &self.container {
+            draft = draft.container(container.to_mesos(&matched.ports));
+        }
+        if self.max_completion_time > 0 {
+            draft = draft.max_completion_time(secs(self.max_completion_time.into()));
+        }
+        draft.resources(matched.resources)
+    }
+
+    /// `extra` holds the arguments of a manual run.
+    fn command_info(&self, extra: &str) -> CommandInfo {
+        let mut info = CommandInfo::shell("");
+        info.user = Some(self.run_as_user.clone()).filter(|user| !user.is_empty());
+        info.uris.extend(self.fetch.iter().map(|fetch| Uri {
+            value: fetch.uri.clone(),
+            executable: fetch.executable,
+            extract: fetch.extract,
+            cache: fetch.cache,
+            output_file: Some(fetch.output_file.clone()).filter(|file| !file.is_empty()),
+        }));
+        let mut program = self.command.trim().to_owned();
+        if ["http://", "https://", "ftp://", "ftps://"].iter().any(|scheme| program.starts_with(scheme)) {
+            let file = program.split('?').next().and_then(|url| url.rsplit('/').next()).unwrap_or_default();
+            let file = file.replace(|c: char| !c.is_ascii_alphanumeric() && !".-".contains(c), "_");
+            let value = std::mem::replace(&mut program, format!("./{file}"));
+            info.uris.push(Uri { value, executable: true, extract: false, cache: false, output_file: Some(file) });
+        }
+        if self.shell && !program.is_empty() {
+            let arguments = if extra.is_empty() { self.arguments.join(" ") } else { extra.to_owned() };
+            return CommandInfo { value: Some(format!("{program} {arguments}").trim_end().to_owned()), ..info };
+        }
+        let mut arguments = self.arguments.clone();
+        if arguments.is_empty() && self.container.is_none() {
+            arguments.push(program.clone());
+        }
+        arguments.extend(extra.split_whitespace().map(str::to_owned));
+        CommandInfo { shell: false, value: Some(program).filter(|program| !program.is_empty()), arguments, ..info }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn commands_and_arguments() {
+        let info = |job, extra| mesos_driver::json::from_value::<Definition>(&job).unwrap().command_info(extra);
+        let job = json!({"command": "httpd", "arguments": ["-v"]});
+        assert_eq!(info(job.clone(), ""), CommandInfo::shell("httpd -v"));
+        assert_eq!(info(job, "-debug"), CommandInfo::shell("httpd -debug"));
+        assert_eq!(
+            info(json!({"command": "/bin/ls", "shell": false}), "-l /"),
+            CommandInfo::program("/bin/ls", ["-l", "/"])
+        );
+        let fetched = info(json!({"command": "http://localhost/a;b.sh?v=1"}), "");
+        assert_eq!((fetched.value.unwrap(), fetched.uris[0].executable), ("./a_b.sh".to_owned(), true));
+        let entry_point = info(json!({"container": {"image": "app"}}), "");
+        assert_eq!((entry_point.shell, entry_point.value), (false, None));
+    }
+}

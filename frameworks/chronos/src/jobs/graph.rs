@@ -1,0 +1,165 @@
+//! Adds, replaces and deletes jobs, keeping their dependency graph complete and acyclic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesos_driver::{json::Error, state::Write};
+use serde_json::Value;
+
+use super::Jobs;
+use crate::{
+    definition::{Counters, Definition},
+    job::{Job, State},
+    notify::Notification,
+    schedule::{Cursor, Schedule},
+    storage,
+    time::{Millis, iso},
+};
+
+const MAX_JOBS: usize = 10_000;
+const MAX_DEFINITION_BYTES: usize = 16 << 20;
+
+pub(super) fn stored_size(definition: &Definition) -> usize {
+    storage::size(&storage::put(String::new(), definition))
+}
+
+impl Jobs {
+    /// Creates or replaces a job. Its running tasks continue.
+    pub(crate) fn put(&mut self, document: &Value) -> Result<(), Error> {
+        let previous = document["name"].as_str().and_then(|name| self.get(name));
+        let definition = Definition::read(document, previous.map(|job| &job.definition), &self.config)?;
+        let (counters, name) = (Counters::read(document)?, definition.name.clone());
+        let parse = || Schedule::parse(&definition.schedule, &definition.schedule_time_zone, self.now);
+        let schedule = definition.parents.is_empty().then(parse).transpose()?;
+        self.check_parents(&definition)?;
+        self.check_capacity(&definition)?;
+        if !self.jobs.contains_key(&name) {
+            let mut definition = Definition::default();
+            definition.name.clone_from(&name);
+            self.definition_bytes += stored_size(&definition);
+            let state = State { last_run_id: self.now - 1, ..State::default() };
+            self.insert(Job { definition, schedule: None, state, waiting_for: None });
+        }
+        let consumed = self.consumed(&name, &definition.parents);
+        self.change(&name, |job, step| {
+            job.redefine(definition, schedule, step.now);
+            (job.state.counters, job.state.consumed) = (counters, consumed);
+            if job.definition.disabled {
+                job.drop_waiting("the job was disabled", step);
+            }
+            job.on_time(step);
+        });
+        self.trigger(&name);
+        Ok(())
+    }
+
+    /// Deletes a job and kills its tasks. A child with no other parent inherits its parents or its schedule.
+    pub(crate) fn delete(&mut self, name: &str) -> Option<()> {
+        let deleted = self.take(name)?;
+        // One batch, unless there are hundreds of children. They go first, so that no stored job ever lacks a parent.
+        self.writes.seal();
+        for child in self.children(name) {
+            let mut parents = self.jobs[&child].definition.parents.clone();
+            parents.remove(name);
+            let inherits = parents.is_empty();
+            let parents = if inherits { deleted.definition.parents.clone() } else { parents };
+            let consumed = self.consumed(&child, &parents);
+            self.change(&child, |job, _| {
+                (job.definition.parents, job.state.consumed) = (parents, consumed);
+                if inherits {
+                    job.definition.schedule.clone_from(&deleted.definition.schedule);
+                    job.definition.schedule_time_zone.clone_from(&deleted.definition.schedule_time_zone);
+                    job.definition.disabled |= deleted.definition.disabled;
+                    (job.schedule, job.state.cursor) = (deleted.schedule.clone(), deleted.state.cursor);
+                }
+            });
+            self.trigger(&child);
+        }
+        let mut writes = vec![Write::delete(storage::job_key(name)), Write::delete(storage::state_key(name))];
+        self.history.remove(name, &mut writes);
+        self.writes.push(writes);
+        self.definition_bytes -= stored_size(&deleted.definition);
+        self.effects.kills.extend(deleted.tasks().map(|task| task.id.clone()));
+        let (subject, text) = (format!("Your job '{name}' was deleted!"), format!("Deleted at {}.", iso(self.now)));
+        self.effects.notifications.push(Notification::new(&deleted, subject, text));
+        Some(())
+    }
+
+    pub(super) fn children(&self, name: &str) -> Vec<String> {
+        let edges = self.edges.range((name.to_owned(), String::new())..).take_while(|(parent, _)| parent == name);
+        edges.map(|(_, child)| child.clone()).collect()
+    }
+
+    /// Runs a dependent job if each of its parents has completed since it was last triggered.
+    pub(super) fn trigger(&mut self, name: &str) {
+        let consumed = &self.jobs[name].state.consumed;
+        if consumed.is_empty() || consumed.iter().any(|(parent, seen)| self.completions(parent) <= *seen) {
+            return;
+        }
+        let consumed = consumed.keys().map(|parent| (parent.clone(), self.completions(parent))).collect();
+        self.change(name, |job, step| {
+            job.state.consumed = consumed;
+            if !job.definition.disabled {
+                job.run_now("", step);
+            }
+        });
+    }
+
+    fn completions(&self, name: &str) -> u64 {
+        self.get(name).map_or(0, |job| job.state.completions)
+    }
+
+    /// Parents that the job already has keep their count. New ones count from now.
+    fn consumed(&self, name: &str, parents: &BTreeSet<String>) -> BTreeMap<String, u64> {
+        let kept = &self.jobs[name].state.consumed;
+        parents
+            .iter()
+            .map(|parent| (parent.clone(), kept.get(parent).copied().unwrap_or(self.completions(parent))))
+            .collect()
+    }
+
+    fn check_parents(&self, job: &Definition) -> Result<(), Error> {
+        let (mut seen, mut open) = (BTreeSet::new(), Vec::from_iter(job.parents.iter().map(|parent| (parent, parent))));
+        while let Some((parent, ancestor)) = open.pop() {
+            if *ancestor == job.name {
+                return Err(Error::at("/parents", format!("depending on '{parent}' would form a cycle")));
+            }
+            let unknown = || Error::at("/parents", format!("there is no job '{ancestor}'; add it first"));
+            let above = &self.get(ancestor).ok_or_else(unknown)?.definition.parents;
+            open.extend(above.iter().filter(|next| seen.insert(*next)).map(|next| (parent, next)));
+        }
+        Ok(())
+    }
+
+    fn check_capacity(&self, job: &Definition) -> Result<(), Error> {
+        let replaced = self.get(&job.name).map(|old| stored_size(&old.definition));
+        if stored_size(job) > 256 << 10 {
+            return Err(Error::at("/", "with its defaults filled in, the definition is larger than 256 KiB"));
+        }
+        let bytes = self.definition_bytes + stored_size(job) - replaced.unwrap_or(0);
+        if bytes > MAX_DEFINITION_BYTES || (replaced.is_none() && self.jobs.len() >= MAX_JOBS) {
+            return Err(Error::at("/", "Chronos holds at most 10,000 jobs and 16 MiB of definitions; delete unused jobs"));
+        }
+        Ok(())
+    }
+}
+
+impl Job {
+    /// Sending the same schedule again, as written or as read, neither repeats nor shifts a run.
+    fn redefine(&mut self, mut definition: Definition, schedule: Option<Schedule>, now: Millis) {
+        let is_same = [&self.definition.schedule, &self.shown_schedule()].contains(&&definition.schedule)
+            && self.definition.schedule_time_zone == definition.schedule_time_zone
+            && self.state.cursor.due().is_some();
+        if is_same {
+            definition.schedule.clone_from(&self.definition.schedule);
+        } else {
+            self.state.cursor = schedule.as_ref().map_or_else(Cursor::default, |schedule| schedule.start(now));
+            self.schedule = schedule;
+        }
+        // Runs that fell due while the job was disabled are not made up for.
+        let done_until = if is_same && self.definition.disabled { Some(now) } else { self.state.last_due };
+        if let (Some(schedule), Some(done_until), None) = (&self.schedule, done_until, self.state.cursor.remaining) {
+            self.state.cursor.next = self.state.cursor.next.max(schedule.after(done_until));
+        }
+        self.definition = definition;
+    }
+}

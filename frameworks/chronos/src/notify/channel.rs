@@ -1,0 +1,140 @@
+//! Mail, webhooks and chat messages.
+
+use std::{error::Error, net::IpAddr, time::Duration};
+
+use clap::Args;
+use lettre::{
+    Message, SmtpTransport, Transport,
+    message::{Mailbox, header::ContentType},
+};
+use reqwest::{Url, blocking::Client, redirect::Policy};
+use serde_json::{Value, json};
+
+use super::Notification;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct NotifyFlags {
+    /// Name of the cluster, put before the subject of notifications.
+    #[arg(long = "cluster_name", value_name = "NAME")]
+    cluster_name: Option<String>,
+    /// SMTP server for mail to the jobs' owners [default port: 25, or 465 with --mail_ssl].
+    #[arg(long = "mail_server", value_name = "HOST:PORT", requires = "mail_from")]
+    mail_server: Option<String>,
+    /// Sender address of the mail.
+    #[arg(long = "mail_from", value_name = "ADDRESS")]
+    mail_from: Option<Mailbox>,
+    /// SMTP user. Off loopback the server must then offer STARTTLS, unless --mail_ssl is set.
+    #[arg(long = "mail_user", value_name = "NAME", requires = "mail_password")]
+    mail_user: Option<String>,
+    /// Password of the SMTP user.
+    #[arg(long = "mail_password", value_name = "PASSWORD")]
+    mail_password: Option<String>,
+    /// Connect to the SMTP server with TLS.
+    #[arg(long = "mail_ssl")]
+    mail_ssl: bool,
+    /// Webhook that receives each notification as JSON.
+    #[arg(long = "http_notification_url", value_name = "URL", value_parser = http_url)]
+    http_notification_url: Option<Url>,
+    /// Basic authentication for the webhook.
+    #[arg(long = "http_notification_credentials", value_name = "USER:PASSWORD")]
+    http_notification_credentials: Option<String>,
+    /// Incoming webhook of a Slack channel.
+    #[arg(long = "slack_url", value_name = "URL", value_parser = http_url)]
+    slack_url: Option<Url>,
+    /// Incoming webhook of a Mattermost channel.
+    #[arg(long = "mattermost_url", value_name = "URL", value_parser = http_url)]
+    mattermost_url: Option<Url>,
+}
+
+fn http_url(text: &str) -> Result<Url, &'static str> {
+    Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https")).ok_or("expected an http:// or https:// URL")
+}
+
+pub(crate) enum Channel {
+    Mail { transport: SmtpTransport, from: Mailbox },
+    Webhook { url: Url, credentials: Option<String> },
+    Chat(Url),
+}
+
+impl NotifyFlags {
+    pub(super) fn subject_prefix(&self) -> String {
+        self.cluster_name.as_ref().map_or("[Chronos] ".to_owned(), |cluster| format!("[{cluster}] [Chronos] "))
+    }
+
+    /// The configured channels, with the names of their actors.
+    pub(crate) fn channels(&self) -> Result<Vec<(&'static str, Channel)>, String> {
+        // Fails only if a provider is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let mut channels = Vec::new();
+        if let (Some(server), Some(from)) = (&self.mail_server, self.mail_from.clone()) {
+            let transport = self.smtp(server).map_err(|why| format!("--mail_server {server:?}: {why}"))?;
+            channels.push(("mail", Channel::Mail { transport, from }));
+        }
+        let credentials = self.http_notification_credentials.clone();
+        channels.extend(self.http_notification_url.clone().map(|url| ("webhook", Channel::Webhook { url, credentials })));
+        channels.extend(self.slack_url.clone().map(|url| ("slack", Channel::Chat(url))));
+        channels.extend(self.mattermost_url.clone().map(|url| ("mattermost", Channel::Chat(url))));
+        Ok(channels)
+    }
+
+    fn smtp(&self, server: &str) -> Result<SmtpTransport, Box<dyn Error>> {
+        let url = Url::parse(&format!("smtp://{server}"))?;
+        let host = url.host_str().filter(|_| url.path().is_empty()).ok_or("expected HOST:PORT")?.trim_matches(['[', ']']);
+        let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        let (mut builder, default_port) = match &self.mail_user {
+            _ if self.mail_ssl => (SmtpTransport::relay(host)?, 465),
+            Some(_) if !is_local => (SmtpTransport::starttls_relay(host)?, 25),
+            _ => (SmtpTransport::builder_dangerous(host), 25),
+        };
+        if let Some(credentials) = self.mail_user.clone().zip(self.mail_password.clone()) {
+            builder = builder.credentials(credentials.into());
+        }
+        Ok(builder.port(url.port().unwrap_or(default_port)).timeout(Some(TIMEOUT)).build())
+    }
+}
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+impl Channel {
+    /// Mail and webhooks get one message per owner. An owner need not be a mail address.
+    pub(super) fn recipients(&self, Notification { owners, .. }: &Notification) -> Vec<String> {
+        match self {
+            Channel::Mail { .. } => owners.iter().filter(|owner| owner.contains('@')).cloned().collect(),
+            Channel::Webhook { .. } if !owners.is_empty() => owners.clone(),
+            _ => vec![String::new()],
+        }
+    }
+
+    /// Blocks until the server has answered.
+    pub(super) fn deliver(&self, notification: Notification, to: String) -> Result<(), Failure> {
+        let Notification { subject, message, mut fields, .. } = notification;
+        match self {
+            Channel::Mail { transport, from } => {
+                let mail = Message::builder().from(from.clone()).to(to.parse()?).subject(subject).message_id(None);
+                transport.send(&mail.header(ContentType::TEXT_PLAIN).body(message)?)?;
+                Ok(())
+            }
+            Channel::Webhook { url, credentials } => {
+                fields.extend([("subject", subject), ("message", message), ("to", to)]);
+                post(url, credentials.as_deref(), &json!(fields))
+            }
+            Channel::Chat(url) => {
+                let text = format!("{subject}: {message}").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+                post(url, None, &json!({ "text": text }))
+            }
+        }
+    }
+}
+
+fn post(url: &Url, credentials: Option<&str>, body: &Value) -> Result<(), Failure> {
+    let mut request = Client::builder().timeout(TIMEOUT).redirect(Policy::none()).build()?.post(url.clone()).json(body);
+    if let Some(credentials) = credentials {
+        let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+        request = request.basic_auth(user, Some(password));
+    }
+    // A webhook's URL is a secret.
+    let status = request.send().map_err(|error| libprocess::Exit::from(error.without_url()).to_string())?.status();
+    if status.is_success() { Ok(()) } else { Err(format!("the server answered {status}").into()) }
+}

@@ -1,0 +1,42 @@
+//! A DNS server with the records of Mesos-DNS: A, AAAA and SRV records for tasks, frameworks, agents and masters.
+
+mod config;
+mod records;
+mod server;
+mod zone;
+
+use std::{
+    net::{SocketAddr, TcpListener, UdpSocket},
+    sync::Arc,
+};
+
+use libprocess::prelude::*;
+use mesos_detector::Detector;
+use tokio::sync::watch;
+
+use crate::{
+    upstream::Upstream,
+    watcher::{self, Watcher},
+};
+pub use config::{Config, Flags};
+
+/// Starts the server on a node with the operator role, and returns its supervisor. The node serves the HTTP API.
+pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
+    let (detector, config, zone) = (Detector::new(&config.masters())?, Arc::new(config), watch::Sender::new(None));
+    let mut supervisor = node.supervisor("dns").strategy(Strategy::RestForOne);
+    if config.dnson {
+        let address = SocketAddr::new(config.listener, config.port);
+        let sockets = UdpSocket::bind(address).and_then(|udp| Ok((udp, TcpListener::bind(address)?)));
+        let sockets = sockets
+            .map_err(|error| Exit::failed(format!("cannot listen on {address}: {error}; set --listener or --port")))?;
+        let handler = server::Handler::new(node.clone(), config.clone(), zone.subscribe());
+        supervisor = supervisor.with::<server::Listener>("listener", (handler, Arc::new(sockets)), |policy| policy.pinned());
+        tracing::info!(%address, domain = %config.domain, "serving DNS");
+    }
+    let (upstream, period) = (Upstream::Masters(detector.clone()), secs(config.refresh_seconds.max(1).into()));
+    let watch = watcher::Args { upstream, consumer: "records", period, delay: millis(250) };
+    let supervisor = supervisor
+        .with::<records::Records>("records", records::Records { config, detector, zone }, |policy| policy)
+        .with::<Watcher<records::Message>>("watcher", watch, |policy| policy);
+    Ok(supervisor.start().await?.pid())
+}

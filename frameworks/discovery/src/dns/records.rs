@@ -1,0 +1,127 @@
+//! The actor that rebuilds the zone from each snapshot, and serves Mesos-DNS' HTTP API.
+
+use std::{collections::BTreeMap, net::ToSocketAddrs, sync::Arc};
+
+use libprocess::{
+    http::{Access, Request, Response},
+    os::blocking,
+    prelude::*,
+};
+use mesos_detector::Detector;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use super::{
+    Config,
+    zone::{Data, Zone},
+};
+use crate::watcher::Snapshot;
+
+#[derive(Debug)]
+pub(super) enum Message {
+    Snapshot(Snapshot),
+    Http(Request, Reply<Response>),
+}
+
+impl From<Snapshot> for Message {
+    fn from(snapshot: Snapshot) -> Message {
+        Message::Snapshot(snapshot)
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Records {
+    pub(super) config: Arc<Config>,
+    pub(super) detector: Detector,
+    /// `None` until the first snapshot.
+    pub(super) zone: watch::Sender<Option<Arc<Zone>>>,
+}
+
+impl Actor for Records {
+    type Args = Records;
+    type Message = Message;
+
+    async fn start(records: Records, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        if records.config.httpon {
+            ctx.route("/v1/hosts", Access::Open, "The addresses of /v1/hosts/NAME.", Message::Http);
+            ctx.route("/v1/services", Access::Open, "The SRV records of /v1/services/NAME.", Message::Http);
+            ctx.route("/v1", Access::Read, "/v1/version, /v1/config, /v1/axfr and /v1/enumerate.", Message::Http);
+        }
+        Ok(records)
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let current = self.zone.borrow().clone();
+        match (message, current) {
+            (Message::Snapshot(Snapshot(state, reply)), current) => {
+                let (config, members, serial) =
+                    (self.config.clone(), self.detector.members(), ctx.clock().since_epoch().as_secs());
+                let own_ip = if config.listener.is_unspecified() { ctx.node().address().ip() } else { config.listener };
+                let zone = blocking::run(move || {
+                    let masters: Vec<_> = members.iter().flat_map(|member| member.to_socket_addrs()).flatten().collect();
+                    Ok(Zone::build(&state, &masters, own_ip, &current.unwrap_or_default().tasks, &config))
+                });
+                let zone = Zone { serial: serial as u32, ..zone.await? };
+                self.zone.send_replace(Some(Arc::new(zone)));
+                reply.send(());
+            }
+            (Message::Http(request, reply), Some(zone)) => reply.send(respond(&request.path, &zone, &self.config)),
+            (Message::Http(_, reply), None) => {
+                reply.send(Response::error(503, "no master has answered yet; check --master"))
+            }
+        }
+        Ok(())
+    }
+}
+
+fn respond(path: &str, zone: &Zone, config: &Config) -> Response {
+    let mut segments = path.splitn(4, '/').skip(2);
+    let (endpoint, name) = (segments.next().unwrap_or_default(), segments.next().unwrap_or_default());
+    let host = format!("{}.", name.trim_end_matches('.').to_lowercase());
+    let service = |data: &Data| match data {
+        Data::Service { target, port } => {
+            Some(json!({ "service": name, "host": target, "ip": zone.addresses(target).next(), "port": port.to_string() }))
+        }
+        Data::Address(_) => None,
+    };
+    Response::json(&match endpoint {
+        "version" => json!({ "Service": "Mesos-DNS", "Version": env!("CARGO_PKG_VERSION") }),
+        "config" => json!(config),
+        "hosts" => zone.addresses(&host).map(|ip| json!({ "host": host, "ip": ip })).collect(),
+        "services" => zone.get(&host).filter_map(service).collect(),
+        "axfr" => transfer(zone, config),
+        "enumerate" => enumerate(zone),
+        _ => return Response::error(404, "no such endpoint; /help lists them"),
+    })
+}
+
+fn type_and_value(data: &Data) -> (&'static str, String) {
+    match data {
+        Data::Address(ip) => (if ip.is_ipv4() { "A" } else { "AAAA" }, ip.to_string()),
+        Data::Service { target, port } => ("SRV", format!("{target}:{port}")),
+    }
+}
+
+fn transfer(zone: &Zone, config: &Config) -> Value {
+    let mut records: BTreeMap<String, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
+    for (name, all) in &zone.names {
+        for (kind, value) in all.iter().map(type_and_value) {
+            records.entry(format!("{kind}s")).or_default().entry(name).or_default().push(value);
+        }
+    }
+    json!({
+        "TTL": config.ttl, "Serial": zone.serial, "RefreshSeconds": config.refresh_seconds,
+        "Mname": config.soamname, "Rname": config.soarname, "Domain": config.domain, "Records": records,
+    })
+}
+
+fn enumerate(zone: &Zone) -> Value {
+    let mut frameworks: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
+    for task in &zone.tasks {
+        let records = task.records.iter().map(|(name, data)| (name, type_and_value(data)));
+        let records: Value =
+            records.map(|(name, (kind, value))| json!({ "name": name, "host": value, "rtype": kind })).collect();
+        frameworks.entry(&task.framework).or_default().push(json!({ "id": task.id, "name": task.name, "records": records }));
+    }
+    json!({ "frameworks": frameworks.iter().map(|(name, tasks)| json!({ "name": name, "tasks": tasks })).collect::<Value>() })
+}

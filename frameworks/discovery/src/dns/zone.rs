@@ -1,0 +1,234 @@
+//! Derives the records from the master's state. Names are in lower case and end with a dot.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+};
+
+use serde_json::Value;
+
+use super::config::{Config, IpSource};
+use crate::{items, port, text};
+
+/// Limits the SRV records of a task that holds a large port range.
+const MAX_PORTS: usize = 128;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Data {
+    Address(IpAddr),
+    Service { target: String, port: u16 },
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Task {
+    pub(super) framework: String,
+    pub(super) id: String,
+    pub(super) name: String,
+    agent_id: String,
+    pub(super) records: Vec<(String, Data)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Zone {
+    pub(super) serial: u32,
+    /// The parents of a name are present too, if only without records, because NXDOMAIN would deny all names below them.
+    pub(super) names: BTreeMap<String, BTreeSet<Data>>,
+    pub(super) tasks: Vec<Task>,
+}
+
+/// The address in a PID such as `slave(1)@10.0.0.7:5051`.
+fn address(pid: &Value) -> Option<SocketAddr> {
+    text(pid).rsplit('@').next()?.parse().ok()
+}
+
+impl Zone {
+    /// A new leader knows no tasks of agents that have yet to reregister, so those are taken from `previous`.
+    pub(super) fn build(state: &Value, masters: &[SocketAddr], own_ip: IpAddr, previous: &[Task], config: &Config) -> Zone {
+        let (mut zone, domain) = (Zone::default(), &config.domain);
+        zone.insert(format!("{}.", config.soamname.to_lowercase()), Data::Address(own_ip));
+        let agents = items(&state["slaves"]).iter().filter_map(|agent| Some((text(&agent["id"]), address(&agent["pid"])?)));
+        let agents: BTreeMap<&str, SocketAddr> = agents.collect();
+        let leader = Vec::from_iter(address(&state["leader"]));
+        let masters = BTreeSet::from_iter(masters.iter().chain(&leader).copied());
+        for (number, master) in masters.iter().enumerate() {
+            zone.insert(format!("master{number}.{domain}."), Data::Address(master.ip()));
+        }
+        for (role, nodes) in
+            [("leader", leader), ("master", Vec::from_iter(masters)), ("slave", agents.values().copied().collect())]
+        {
+            nodes.into_iter().for_each(|node| zone.insert_node(&format!("{role}.{domain}."), role, domain, node));
+        }
+        for framework in items(&state["frameworks"]) {
+            let labels = text(&framework["name"]).split('.').map(|part| label(part, config)).filter(|part| !part.is_empty());
+            let name = labels.collect::<Vec<_>>().join(".");
+            // A framework's name must not add addresses to the cluster's own records.
+            if ["", "leader", "master", "slave", "ns"].contains(&name.trim_end_matches(|c: char| c.is_ascii_digit())) {
+                continue;
+            }
+            if let Some(node) = address(&framework["pid"]) {
+                zone.insert_node(&format!("{name}.{domain}."), "framework", &format!("{name}.{domain}"), node);
+            }
+            let running = items(&framework["tasks"]).iter().filter(|task| task["state"] == "TASK_RUNNING");
+            zone.tasks
+                .extend(running.filter_map(|task| Task::of(task, &name, agents.get(text(&task["slave_id"]))?.ip(), config)));
+        }
+        let recovering: BTreeSet<_> = items(&state["recovered_slaves"]).iter().map(|agent| text(&agent["id"])).collect();
+        zone.tasks.extend(previous.iter().filter(|task| recovering.contains(task.agent_id.as_str())).cloned());
+        for (name, data) in zone.tasks.iter().flat_map(|task| task.records.clone()).collect::<Vec<_>>() {
+            zone.insert(name, data);
+        }
+        zone
+    }
+
+    fn insert_node(&mut self, host: &str, service: &str, domain: &str, node: SocketAddr) {
+        self.insert(host.to_owned(), Data::Address(node.ip()));
+        for protocol in ["tcp", "udp"] {
+            self.insert(
+                format!("_{service}._{protocol}.{domain}."),
+                Data::Service { target: host.to_owned(), port: node.port() },
+            );
+        }
+    }
+
+    fn insert(&mut self, name: String, data: Data) {
+        for (dot, _) in name.match_indices('.') {
+            self.names.entry(name[dot + 1..].to_owned()).or_default();
+        }
+        self.names.entry(name).or_default().insert(data);
+    }
+
+    pub(super) fn get<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Data> + use<'a> {
+        self.names.get(name).into_iter().flatten()
+    }
+
+    pub(super) fn addresses<'a>(&'a self, name: &str) -> impl Iterator<Item = IpAddr> + use<'a> {
+        self.get(name).filter_map(|data| if let Data::Address(ip) = data { Some(*ip) } else { None })
+    }
+}
+
+impl Task {
+    fn of(task: &Value, framework: &str, agent: IpAddr, config: &Config) -> Option<Task> {
+        let name = [&task["discovery"]["name"], &task["name"]].map(|name| label(text(name), config));
+        let name = name.into_iter().find(|name| !name.is_empty())?;
+        let (id, agent_id) = (text(&task["id"]), text(&task["slave_id"]));
+        let agent_number = label(agent_id.rsplit('-').next()?, config);
+        let unique = format!("{name:.42}-{:08x}-{agent_number:.10}", crc32fast::hash(id.as_bytes()));
+        let host_ports: Vec<_> =
+            host_ports(task).flat_map(|port| ["tcp", "udp"].map(|protocol| (port, protocol, ""))).collect();
+        let declared: Vec<_> = declared_ports(task).collect();
+        let views = [
+            (
+                format!("{framework}.{}.", config.domain),
+                task_ips(task, agent, config),
+                if declared.is_empty() { &host_ports } else { &declared },
+            ),
+            (format!("{framework}.slave.{}.", config.domain), vec![agent], &host_ports),
+        ];
+        let mut records = Vec::new();
+        for (domain, ips, ports) in views {
+            let target = format!("{unique}.{domain}");
+            for ip in ips {
+                records.extend([format!("{name}.{domain}"), target.clone()].map(|host| (host, Data::Address(ip))));
+            }
+            for &(port, protocol, port_name) in ports {
+                let (service, data) =
+                    (format!("_{name:.62}._{protocol}.{domain}"), Data::Service { target: target.clone(), port });
+                if !port_name.is_empty() {
+                    records.push((format!("_{:.62}.{service}", label(port_name, config)), data.clone()));
+                }
+                records.push((service, data));
+            }
+        }
+        Some(Task { framework: framework.to_owned(), id: id.to_owned(), name, agent_id: agent_id.to_owned(), records })
+    }
+}
+
+/// Reads `[31000-31001, 31005-31005]`.
+fn host_ports(task: &Value) -> impl Iterator<Item = u16> {
+    let ranges = text(&task["resources"]["ports"]).trim_matches(['[', ']']).split(',');
+    let bounds = ranges.filter_map(|range| range.trim().split_once('-'));
+    bounds.filter_map(|(first, last)| Some(first.parse::<u16>().ok()?..=last.parse().ok()?)).flatten().take(MAX_PORTS)
+}
+
+/// Number, protocol and name.
+fn declared_ports(task: &Value) -> impl Iterator<Item = (u16, &str, &str)> {
+    items(&task["discovery"]["ports"]["ports"]).iter().take(MAX_PORTS).flat_map(|declared| {
+        let protocols = text(&declared["protocol"]).to_lowercase();
+        let protocols = ["tcp", "udp"].into_iter().filter(move |one| protocols.is_empty() || protocols.contains(one));
+        protocols.filter_map(move |protocol| Some((port(&declared["number"])?, protocol, text(&declared["name"]))))
+    })
+}
+
+fn task_ips(task: &Value, agent: IpAddr, config: &Config) -> Vec<IpAddr> {
+    let networks = items(&task["statuses"]).iter().rev().map(|status| items(&status["container_status"]["network_infos"]));
+    let addresses = networks
+        .filter(|networks| !networks.is_empty())
+        .take(1)
+        .flatten()
+        .flat_map(|network| items(&network["ip_addresses"]));
+    let container: Vec<IpAddr> = addresses.filter_map(|address| text(&address["ip_address"]).parse().ok()).collect();
+    // An address on Docker's bridge is reachable only from its own host, and does not match the task's host ports.
+    let is_routable = !container.is_empty() && task["container"]["docker"]["network"] != "BRIDGE";
+    if is_routable && config.ip_sources.first().is_some_and(|source| *source != IpSource::Host) {
+        container
+    } else {
+        vec![agent]
+    }
+}
+
+fn label(name: &str, config: &Config) -> String {
+    let mut label = name.to_ascii_lowercase().replace(['_', '.'], "-");
+    label.retain(|c| c.is_ascii_alphanumeric() || c == '-');
+    let label = label.trim_start_matches(|c: char| c == '-' || (config.enforce_rfc952 && c.is_ascii_digit()));
+    label[..label.len().min(if config.enforce_rfc952 { 24 } else { 63 })].trim_end_matches('-').to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn answers(zone: &Zone, name: &str) -> String {
+        let answer = |data: &Data| match data {
+            Data::Address(ip) => ip.to_string(),
+            Data::Service { target, port } => format!("{}:{port}", answers(zone, target)),
+        };
+        zone.get(name).map(answer).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn records_follow_mesos_dns_and_survive_a_failover() {
+        let state = json!({
+            "leader": "master@10.0.0.1:5050",
+            "slaves": [{"id": "c-S1", "pid": "slave(1)@10.0.1.1:5051"}],
+            "frameworks": [{"name": "leader", "pid": "a@10.9.9.9:1"}, {"name": "marathon", "pid": "a@10.0.2.1:8080", "tasks": [
+                {"id": "1", "name": "web.Prod", "slave_id": "c-S1", "state": "TASK_RUNNING", "resources": {"ports": "[31000-31001]"},
+                 "discovery": {"ports": {"ports": [{"number": 80, "protocol": "tcp", "name": "http"}]}},
+                 "statuses": [{"container_status": {"network_infos": [{"ip_addresses": [{"ip_address": "10.5.0.2"}]}]}}]},
+                {"id": "2", "name": "new", "slave_id": "c-S1", "state": "TASK_STAGING"},
+            ]}],
+        });
+        let masters = ["10.0.0.2:5050".parse().unwrap()];
+        let build = |state: &Value, previous: &[Task]| {
+            Zone::build(state, &masters, [127, 0, 0, 1].into(), previous, &Config::default())
+        };
+        let zone = build(&state, &[]);
+        for (name, expected) in [
+            ("web-prod.marathon.mesos.", "10.5.0.2"),
+            ("_http._web-prod._tcp.marathon.mesos.", "10.5.0.2:80"),
+            ("_web-prod._udp.marathon.mesos.", ""),
+            ("_web-prod._tcp.marathon.slave.mesos.", "10.0.1.1:31000 10.0.1.1:31001"),
+            ("new.marathon.mesos.", ""),
+            ("_leader._tcp.mesos.", "10.0.0.1:5050"),
+            ("master.mesos.", "10.0.0.1 10.0.0.2"),
+            ("slave.mesos.", "10.0.1.1"),
+            ("_framework._tcp.marathon.mesos.", "10.0.2.1:8080"),
+        ] {
+            assert_eq!(answers(&zone, name), expected, "{name}");
+        }
+        let recovering = build(&json!({"recovered_slaves": [{"id": "c-S1"}]}), &zone.tasks);
+        assert_eq!(answers(&recovering, "web-prod.marathon.mesos."), "10.5.0.2");
+        assert!(build(&json!({}), &zone.tasks).tasks.is_empty());
+    }
+}

@@ -1,0 +1,133 @@
+//! A load balancer for Marathon's apps: configures and reloads HAProxy, following marathon-lb's labels.
+
+mod balancer;
+mod haproxy;
+mod render;
+mod services;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+};
+
+use clap::Args;
+use libprocess::prelude::*;
+
+use crate::{
+    upstream::{Instance, Upstream},
+    watcher::{self, Watcher},
+};
+
+/// The load balancer's settings, under marathon-lb's flag names.
+#[derive(Args, Clone, Debug)]
+pub struct Config {
+    /// The Marathon instances, separated by commas. HOST:PORT uses the cluster key, and a URL uses HTTP.
+    #[arg(
+        long,
+        short,
+        env = "MESOS_MARATHON",
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:8080"
+    )]
+    marathon: Vec<Instance>,
+    /// Basic authentication for a Marathon URL.
+    #[arg(long, value_name = "USER:PASSWORD")]
+    auth_credentials: Option<String>,
+    /// File that holds USER:PASSWORD.
+    #[arg(long, value_name = "FILE", conflicts_with = "auth_credentials")]
+    marathon_auth_credential_file: Option<PathBuf>,
+    /// Expose the apps whose label HAPROXY_GROUP names one of these groups; * exposes all apps.
+    #[arg(long, required = true, value_name = "NAME", value_delimiter = ',')]
+    group: Vec<String>,
+    /// The configuration file to write. An existing file of another origin is first copied to FILE.orig.
+    #[arg(long, value_name = "FILE", default_value = "/etc/haproxy/haproxy.cfg")]
+    haproxy_config: PathBuf,
+    /// Shell command that reloads HAProxy, such as `systemctl reload haproxy` [default: start and reload HAProxy directly].
+    #[arg(long, short, value_name = "COMMAND")]
+    command: Option<String>,
+    /// Do not run `haproxy -c` before --command.
+    #[arg(long)]
+    skip_validation: bool,
+    /// Never use an instance before Marathon reports it healthy, not even when all others are down.
+    #[arg(long, short = 'H')]
+    health_check: bool,
+    /// Let labels such as HAPROXY_0_BACKEND_HEAD insert raw configuration. Whoever can define an app then controls HAProxy.
+    #[arg(long)]
+    allow_template_overrides: bool,
+    /// Do not listen on --http-port and --https-port.
+    #[arg(long)]
+    dont_bind_http_https: bool,
+    /// Certificates for --https-port, as PEM files with their keys, separated by commas.
+    #[arg(long, value_name = "FILE", value_delimiter = ',')]
+    ssl_certs: Vec<String>,
+    /// IP address that HAProxy listens on, unless an app sets BIND_ADDR.
+    #[arg(long, value_name = "IP", default_value = "0.0.0.0")]
+    bind_addr: IpAddr,
+    /// Port for virtual hosts.
+    #[arg(long, value_name = "PORT", default_value_t = 80)]
+    http_port: u16,
+    /// Port for virtual hosts with TLS.
+    #[arg(long, value_name = "PORT", default_value_t = 443)]
+    https_port: u16,
+    /// Port for /haproxy?stats and /_haproxy_health_check.
+    #[arg(long, value_name = "PORT", default_value_t = 9090)]
+    stats_port: u16,
+    /// Port that selects an HTTP app by the header X-Marathon-App-Id.
+    #[arg(long, value_name = "PORT", default_value_t = 9091)]
+    app_id_port: u16,
+    /// No effect: the event stream is always followed.
+    #[arg(long = "sse", hide = true)]
+    _sse: bool,
+    /// No effect: virtual hosts are matched by ACLs.
+    #[arg(long = "haproxy-map", hide = true)]
+    _haproxy_map: bool,
+}
+
+impl Config {
+    /// An instance that the node must be able to reach over QUIC, if there is one.
+    pub fn marathon_node(&self) -> Option<SocketAddr> {
+        self.marathon.iter().find_map(|instance| if let Instance::Node(address) = instance { Some(*address) } else { None })
+    }
+
+    fn upstream(&self) -> Result<Upstream, Exit> {
+        let from_file = self.marathon_auth_credential_file.as_ref().map(std::fs::read_to_string).transpose();
+        let from_file = from_file.map_err(|error| Exit::failed(format!("--marathon-auth-credential-file: {error}")))?;
+        let credentials = from_file.as_ref().or(self.auth_credentials.as_ref()).map(|text| {
+            let pair = text.trim_start_matches('\u{feff}').trim().split_once(':');
+            pair.map(|(user, password)| (user.into(), password.into()))
+                .ok_or("the credentials must have the form user:password")
+        });
+        Upstream::marathon(self.marathon.clone(), credentials.transpose().map_err(Exit::failed)?)
+    }
+
+    /// HAProxy's control socket, through which a new process takes over the listeners.
+    fn socket(&self) -> PathBuf {
+        let path = self.haproxy_config.with_added_extension("sock");
+        std::path::absolute(&path).unwrap_or(path)
+    }
+}
+
+/// Returns the HAProxy configuration for Marathon's current apps, without applying it.
+pub async fn preview(node: &Node, config: &Config) -> Result<String, Exit> {
+    // The HTTP client has to run on one of the node's threads.
+    let ((reply, snapshot), upstream, caller) = (Reply::pair(), config.upstream()?, node.clone());
+    node.run_beside(async move { reply.send(upstream.snapshot(&caller).await) });
+    let (services, warnings) = services::select(&snapshot.await??, config);
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    Ok(render::render(&services, config))
+}
+
+/// Starts the load balancer on a node with the operator role, and returns its supervisor.
+pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
+    haproxy::check_setup(&config).map_err(Exit::failed)?;
+    let watch = watcher::Args { upstream: config.upstream()?, consumer: "balancer", period: secs(30), delay: millis(10) };
+    let supervisor = node
+        .supervisor("lb")
+        .strategy(Strategy::RestForOne)
+        .with::<balancer::Balancer>("balancer", config, |policy| policy.blocking())
+        .with::<Watcher<balancer::Message>>("watcher", watch, |policy| policy);
+    Ok(supervisor.start().await?.pid())
+}

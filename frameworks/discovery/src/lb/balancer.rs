@@ -1,0 +1,105 @@
+//! The actor that keeps HAProxy in step with the snapshots. It has its own thread, and blocks while HAProxy starts.
+
+use std::collections::BTreeSet;
+
+use libprocess::prelude::*;
+use serde_json::json;
+
+use super::{
+    Config, haproxy, render,
+    services::{self, Service},
+};
+use crate::watcher::Snapshot;
+
+#[derive(Debug)]
+pub(super) enum Message {
+    Snapshot(Snapshot),
+    CheckProcess,
+}
+
+impl From<Snapshot> for Message {
+    fn from(snapshot: Snapshot) -> Message {
+        Message::Snapshot(snapshot)
+    }
+}
+
+pub(super) struct Balancer {
+    config: Config,
+    /// The configuration that HAProxy runs with.
+    active: Option<String>,
+    warnings: BTreeSet<String>,
+}
+
+impl Actor for Balancer {
+    type Args = Config;
+    type Message = Message;
+
+    async fn start(config: Config, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        if config.command.is_none() {
+            ctx.every(secs(1), Key("check"), || Message::CheckProcess);
+        }
+        Ok(Balancer { config, active: None, warnings: BTreeSet::new() })
+    }
+
+    async fn handle(&mut self, message: Message, _ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Snapshot(Snapshot(apps, reply)) => {
+                let (services, mut warnings) = services::select(&apps, &self.config);
+                let applied = self.apply(services, &mut warnings);
+                warnings.difference(&self.warnings).for_each(|warning| tracing::warn!("{warning}"));
+                self.warnings = warnings;
+                if let Err(why) = applied {
+                    tracing::error!("cannot configure HAProxy: {why}");
+                }
+                reply.send(());
+            }
+            Message::CheckProcess => {
+                if let (Some(text), Ok(None)) = (&self.active, haproxy::running(&self.config)) {
+                    let result = haproxy::load(&self.config, text);
+                    tracing::warn!(?result, "HAProxy had exited; starting it again");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn stop(&mut self, why: &Exit, _ctx: &mut Context<Self>) {
+        if *why == Exit::Shutdown
+            && self.config.command.is_none()
+            && let Ok(Some(process)) = haproxy::running(&self.config)
+        {
+            haproxy::drain(process);
+        }
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection(json!({ "configured": self.active.is_some(), "warnings": self.warnings }))
+    }
+}
+
+impl Balancer {
+    /// Leaves out each section that HAProxy rejects, so that one app's taken port cannot hold up the others.
+    fn apply(&mut self, mut services: Vec<Service>, warnings: &mut BTreeSet<String>) -> Result<(), String> {
+        let mut config = self.config.clone();
+        loop {
+            let text = render::render(&services, &config);
+            if self.active.as_ref() == Some(&text) {
+                return Ok(());
+            }
+            let Err(why) = haproxy::load(&config, &text) else {
+                tracing::info!(services = services.len(), "reloaded HAProxy");
+                self.active = Some(text);
+                return Ok(());
+            };
+            let section = haproxy::rejected_line(&why).and_then(|line| render::section_at(&text, line)).unwrap_or_default();
+            match services.iter().position(|service| service.name == section) {
+                Some(index) => drop(services.remove(index)),
+                None if section == render::VIRTUAL_HOSTS && !config.dont_bind_http_https => {
+                    config.dont_bind_http_https = true
+                }
+                None => return Err(why),
+            }
+            warnings.insert(format!("not exposing {section}: {why}"));
+        }
+    }
+}

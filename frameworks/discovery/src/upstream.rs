@@ -1,0 +1,181 @@
+//! Requests to Marathon or to the leading master.
+
+use std::{
+    fmt,
+    net::{SocketAddr, ToSocketAddrs},
+    pin::pin,
+    str::FromStr,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use futures_util::future::{Either, select};
+use libprocess::{
+    Exit, Node,
+    http::{Reader, Request},
+    time::secs,
+};
+use mesos_detector::Detector;
+use reqwest::{Client, Url};
+use serde_json::Value;
+
+const TIMEOUT: Duration = secs(20);
+const MAX_SNAPSHOT_BYTES: usize = 512 << 20;
+
+/// One instance of Marathon.
+#[derive(Clone, Debug)]
+pub(crate) enum Instance {
+    Http(Url),
+    /// Reached over QUIC, with the cluster key.
+    Node(SocketAddr),
+}
+
+impl FromStr for Instance {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Instance, String> {
+        if text.starts_with("http://") || text.starts_with("https://") {
+            return text.parse().map(Instance::Http).map_err(|error| format!("{error}"));
+        }
+        let addresses = text.to_socket_addrs().map_err(|error| format!("{error}; write HOST:PORT or http://HOST:PORT"))?;
+        addresses.min_by_key(SocketAddr::is_ipv6).map(Instance::Node).ok_or_else(|| "the host has no address".into())
+    }
+}
+
+#[derive(Clone)]
+pub(crate) enum Upstream {
+    Masters(Detector),
+    /// `current` moves on to the next instance after a failure.
+    Marathon {
+        instances: Vec<Instance>,
+        current: Arc<AtomicUsize>,
+        client: Client,
+        credentials: Option<(String, String)>,
+    },
+}
+
+pub(crate) enum Body {
+    Whole(Option<Vec<u8>>),
+    Pipe(Reader),
+    Http(reqwest::Response),
+}
+
+impl fmt::Debug for Body {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Body")
+    }
+}
+
+impl Body {
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>, Exit> {
+        match self {
+            Body::Whole(bytes) => Ok(bytes.take()),
+            Body::Pipe(reader) => reader.read().await.map_err(Exit::failed),
+            Body::Http(response) => Ok(response.chunk().await?.map(Vec::from)),
+        }
+    }
+}
+
+pub(crate) async fn within<T>(node: &Node, limit: Duration, work: impl Future<Output = Result<T, Exit>>) -> Result<T, Exit> {
+    match select(pin!(work), pin!(node.sleep(limit))).await {
+        Either::Left((result, _)) => result,
+        Either::Right(_) => Err(Exit::failed(format!("no response within {limit:?}"))),
+    }
+}
+
+impl Upstream {
+    pub(crate) fn marathon(instances: Vec<Instance>, credentials: Option<(String, String)>) -> Result<Upstream, Exit> {
+        // Fails only if a provider is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let client = Client::builder().no_proxy().connect_timeout(secs(3)).build()?;
+        Ok(Upstream::Marathon { instances, current: Arc::default(), client, credentials })
+    }
+
+    /// Opens a stream that has data whenever the snapshot may have changed.
+    pub(crate) async fn subscribe(&self, node: &Node) -> Result<Body, Exit> {
+        let request = match self {
+            Upstream::Masters(_) => {
+                accepting("application/json", Request::post("/api/v1", &serde_json::json!({"type": "SUBSCRIBE"})))
+            }
+            Upstream::Marathon { .. } => accepting("text/event-stream", Request::get("/v2/events")),
+        };
+        self.open(node, request).await
+    }
+
+    pub(crate) async fn snapshot(&self, node: &Node) -> Result<Value, Exit> {
+        let (path, member) = match self {
+            Upstream::Masters(_) => ("/master/state", "slaves"),
+            Upstream::Marathon { .. } => ("/v2/apps?embed=apps.tasks", "apps"),
+        };
+        let (mut body, mut bytes) = (self.open(node, accepting("application/json", Request::get(path))).await?, Vec::new());
+        while let Some(chunk) = within(node, TIMEOUT, body.next()).await? {
+            bytes.extend(chunk);
+            if bytes.len() > MAX_SNAPSHOT_BYTES {
+                return Err(Exit::failed(format!("{path} is larger than 512 MiB")));
+            }
+        }
+        let snapshot = serde_json::from_slice::<Value>(&bytes).ok().filter(|snapshot| snapshot[member].is_array());
+        snapshot.ok_or_else(|| Exit::failed(format!("{path} did not return a list of {member}; check the address")))
+    }
+
+    async fn open(&self, node: &Node, request: Request) -> Result<Body, Exit> {
+        match self {
+            Upstream::Masters(detector) => over_quic(node, detector.find(node).await?, request).await,
+            Upstream::Marathon { instances, current, client, credentials } => {
+                let (first, mut result) = (current.load(Ordering::Relaxed), Err(Exit::failed("--marathon is empty")));
+                for index in (first..instances.len()).chain(0..first) {
+                    result = match &instances[index] {
+                        Instance::Node(address) => over_quic(node, *address, request.clone()).await,
+                        Instance::Http(url) => {
+                            within(node, TIMEOUT, over_http(client, url, credentials.as_ref(), &request)).await
+                        }
+                    };
+                    if result.is_ok() {
+                        current.store(index, Ordering::Relaxed);
+                        break;
+                    }
+                }
+                result
+            }
+        }
+    }
+}
+
+fn accepting(media_type: &str, mut request: Request) -> Request {
+    request.headers.insert("accept".into(), media_type.into());
+    request
+}
+
+async fn over_quic(node: &Node, address: SocketAddr, request: Request) -> Result<Body, Exit> {
+    let response = node.fetch_stream(address, request, TIMEOUT).await;
+    let response = response.map_err(|error| Exit::failed(format!("cannot reach {address}: {error}")))?;
+    if !response.is_success() {
+        return Err(Exit::failed(format!(
+            "{address} answered {}: {}",
+            response.status,
+            String::from_utf8_lossy(&response.body).trim()
+        )));
+    }
+    Ok(response.stream.map_or(Body::Whole(Some(response.body)), Body::Pipe))
+}
+
+async fn over_http(
+    client: &Client,
+    url: &Url,
+    credentials: Option<&(String, String)>,
+    request: &Request,
+) -> Result<Body, Exit> {
+    let target = format!("{}{}", url.as_str().trim_end_matches('/'), request.path);
+    let mut call = client.get(target).query(&request.query).header("accept", &request.headers["accept"]);
+    if let Some((user, password)) = credentials {
+        call = call.basic_auth(user, Some(password));
+    }
+    let response = call.send().await?;
+    if matches!(response.status().as_u16(), 401 | 403) {
+        return Err(Exit::failed("Marathon denied access; set --auth-credentials, or omit http:// to use the cluster key"));
+    }
+    Ok(Body::Http(response.error_for_status()?))
+}
