@@ -244,6 +244,6 @@ impl Loader<'_> {
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ConfigFlags {
     /// Directory that holds the configuration files: mesos-master/, mesos-slave/, mesos/zk and default/mesos*.
-    #[arg(long = "config_root", value_name = "DIR", default_value = etc::ROOT)]
+    #[arg(long = "config_root", env = "MESOS_CONFIG_ROOT", value_name = "DIR", default_value = etc::ROOT)]
     config_root: PathBuf,
 }

@@ -135,7 +135,7 @@ fn add(file: &Path, chronos: &ChronosFlags, as_json: bool) -> Result<(), Failure
         api.call("POST", "/v1/scheduler/iso8601", Some(&definition)).await?;
         api.get(&format!("/v1/scheduler/job/{}", escaped(&name))).await
     })?;
-    if as_json { output::json(&job) } else { output::line(format!("added {name}: {}", trigger(&job))) }
+    if as_json { output::json(&job) } else { output::line(format!("added {name}: {}", trigger(&definition))) }
 }
 
 fn run_now(job: &JobArgs, arguments: &str) -> Result<(), Failure> {
@@ -149,7 +149,11 @@ fn run_now(job: &JobArgs, arguments: &str) -> Result<(), Failure> {
 
 fn trigger(job: &Value) -> String {
     let parents: Vec<_> = list(job, "parents").filter_map(Value::as_str).collect();
-    if parents.is_empty() { text(job, "schedule") } else { format!("after {}", parents.join(", ")) }
+    match text(job, "schedule") {
+        _ if !parents.is_empty() => format!("after {}", parents.join(", ")),
+        schedule if schedule.is_empty() => "once, now".to_owned(),
+        schedule => schedule,
+    }
 }
 
 fn job_table(jobs: &Value) -> Table {

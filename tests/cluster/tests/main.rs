@@ -1,7 +1,9 @@
 //! What only a whole cluster shows: one promise per file, all nodes in one process, virtual time.
 
 mod agent_recovery;
+mod chronos;
 mod crashes;
+mod election;
 mod elsewhere;
 mod failover;
 mod foreign;

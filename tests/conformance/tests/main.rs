@@ -3,10 +3,12 @@
 
 mod agent;
 mod architecture;
+mod chronos;
 mod cluster;
 mod commands;
 mod compatibility;
 mod configuration;
+mod discovery;
 mod faults;
 mod five;
 mod flags;

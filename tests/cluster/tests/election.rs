@@ -1,0 +1,119 @@
+//! The driver's leader election, request forwarding and deferred acknowledgements.
+
+use libprocess::{
+    Node,
+    http::{Request, Response, Writer, pipe},
+    testing::{seeds, simulate},
+};
+use mesos_driver::{
+    Flags,
+    leader::{Election, HttpCall, Leadership},
+    prelude::*,
+};
+use mesos_kit::Cluster;
+
+/// Answers with a stream that names its node and the caller, and stays open. A DELETE makes it abdicate.
+struct Streamer(Vec<Writer>);
+
+impl Actor for Streamer {
+    type Args = ((), Leadership);
+    type Message = HttpCall;
+
+    async fn start(_: Self::Args, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(Streamer(Vec::new()))
+    }
+
+    async fn handle(&mut self, HttpCall { request, reply, .. }: HttpCall, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let (writer, reader) = pipe();
+        writer.write(format!("{} {} {}", ctx.node().address(), request.rest, request.asker.unwrap_or_default())).await?;
+        self.0.push(writer);
+        reply.send(Response::stream("text/plain", reader));
+        if request.method == "DELETE" { Err(Exit::Shutdown) } else { Ok(()) }
+    }
+}
+
+#[test]
+fn followers_forward_streams_and_take_over() {
+    simulate(seeds(20).quick(2), async |sim| {
+        let cluster = Cluster::new(&sim).start().await;
+        let mut nodes = Vec::new();
+        for address in ["10.0.2.1:80", "10.0.2.2:80"] {
+            let node = sim.node(address).role(libprocess::Role::Framework).start().await;
+            mesos_driver::join(&node, Flags::of_master(cluster.master_list())).await.unwrap();
+            Election::new("streamer", "test").route("/api", "Streams.").start::<Streamer, _>(&node, ()).await.unwrap();
+            nodes.push(node);
+            sim.clock().advance(secs(2)).await;
+        }
+        let open = async |node: &Node, leader: &Node| {
+            let stream =
+                node.serve(Request { asker: Some("caller".into()), ..Request::get("/api/a") }).await.stream.unwrap();
+            assert_eq!(stream.read().await.unwrap().unwrap(), format!("{} /a caller", leader.address()).as_bytes());
+            stream
+        };
+        let stream = open(&nodes[1], &nodes[0]).await;
+        assert_eq!(nodes[0].serve(Request::get("/election/forwarded")).await.status, 403);
+
+        nodes[1].serve(Request { method: "DELETE".into(), ..Request::get("/api") }).await;
+        assert!(stream.read().await.is_err(), "the stream ends with its leader");
+        open(&nodes[0], &nodes[1]).await;
+
+        sim.network().cut(&nodes[1]);
+        sim.clock().advance(secs(13)).await;
+        open(&nodes[0], &nodes[0]).await;
+        assert_eq!(nodes[1].serve(Request::get("/api")).await.status, 503);
+        assert_eq!(nodes[1].serve(Request::get("/ping")).await.body, b"pong");
+    });
+}
+
+/// Runs one task, and acknowledges only every second delivery.
+struct Forgetful {
+    driver: Driver,
+    launched: bool,
+    seen: Vec<&'static str>,
+}
+
+impl Actor for Forgetful {
+    type Args = ();
+    type Message = Event;
+
+    async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(Forgetful {
+            driver: Driver::subscribe(FrameworkInfo::named("forgetful"), ctx).await?,
+            launched: false,
+            seen: Vec::new(),
+        })
+    }
+
+    async fn handle(&mut self, event: Event, _ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match event {
+            Event::Offers(mut offers) if !std::mem::replace(&mut self.launched, true) => {
+                self.driver.launch(offers.remove(0), [TaskInfo::command("true").cpus(1).mem(MiB(64))]);
+            }
+            Event::Update(update) => {
+                let update = update.defer();
+                self.seen.push(update.state.name());
+                if self.seen.len().is_multiple_of(2) {
+                    update.acknowledge();
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection::of(&self.seen)
+    }
+}
+
+#[test]
+fn dropped_deferred_update_arrives_again() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let mut cluster = Cluster::new(&sim).agents(1).start().await;
+        let framework = cluster.run::<Forgetful>(()).await;
+        sim.clock().advance(mins(1)).await;
+        let twice = ["TASK_STARTING", "TASK_RUNNING", "TASK_FINISHED"].map(|state| [state; 2]).concat();
+        assert_eq!(framework.node.inspect(&framework.pid, secs(1)).await.unwrap(), Inspection::of(&twice));
+        assert_eq!(cluster.agent(0).unacknowledged().await, Some(0));
+    });
+}

@@ -1,0 +1,197 @@
+//! Chronos and `mesos job` as real processes.
+
+mod notifications;
+
+use std::{
+    fs,
+    os::unix::{
+        fs::{PermissionsExt, symlink},
+        process::CommandExt,
+    },
+    time::Duration,
+};
+
+use mesos_conformance::{Ended, Program, Room, binary, docker, image::Image, ports, processes, skip, workspace};
+use serde_json::{Value, json};
+
+pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const RESOURCES: &str = "--resources=cpus:4;mem:2048;disk:4096;ports:[31000-32000]";
+
+pub(crate) fn room() -> Option<Room> {
+    skip::needs_program("curl")?;
+    binary::with_commands(&["chronos", "job", "lb", "dns"]).map(Room::new)
+}
+
+pub(crate) fn read(room: &Room, file: &str) -> String {
+    fs::read_to_string(room.path(file)).unwrap_or_default()
+}
+
+/// Returns the response with its headers.
+pub(crate) fn curl(room: &Room, words: &[&str]) -> String {
+    room.launch(room.command_at("curl", &[&["-si", "--noproxy", "*"], words].concat())).wait(SOON).stdout
+}
+
+/// Runs the `sh` blocks of a page of the manual, with `/tmp` in the room. They use the default ports, so isolate first.
+pub(crate) fn follow(room: &Room, page: &str) -> String {
+    let page = fs::read_to_string(workspace::root().join(page)).unwrap();
+    let blocks: String = page.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect();
+    let script = format!("mesos() {{ \"$0\" \"$@\"; }}\n{}", blocks.replace("/tmp/", &room.path("").to_string_lossy()));
+    let mut shell = room.command_at("/bin/sh", &["-ec", &script, &room.mesos()]);
+    shell.env("no_proxy", "*");
+    let ended = room.launch(shell).wait(SOON * 2);
+    assert_eq!(ended.status, 0, "{ended:?}");
+    ended.stdout
+}
+
+struct Chronos<'a> {
+    room: &'a Room,
+    process: Program,
+    master: String,
+    address: String,
+}
+
+impl<'a> Chronos<'a> {
+    fn start(room: &'a Room, master: &str, flags: &[&str]) -> Chronos<'a> {
+        let port = ports::free().to_string();
+        let mut command = room.command(&[&["chronos", "--master", master, "--http_port", &port], flags].concat());
+        command.env("NO_PROXY", "127.0.0.1");
+        let mut process = room.launch(command);
+        process.wait_for("chronos at", SOON);
+        Chronos { room, process, master: master.to_owned(), address: format!("127.0.0.1:{port}") }
+    }
+
+    fn job(&self, words: &[&str]) -> Ended {
+        self.room.run(&[&["job"], words, &["--chronos", &self.address, "--master", &self.master]].concat(), SOON)
+    }
+
+    fn add(&self, job: Value) {
+        fs::write(self.room.path("job.json"), job.to_string()).unwrap();
+        let added = self.job(&["add", "job.json"]);
+        assert_eq!(added.status, 0, "{added:?}");
+    }
+
+    fn await_status(&self, job: &str, status: &str) {
+        let path = format!("/scheduler/job/{job}/history");
+        let history = || mesos_conformance::http::get(&self.address, &path, SOON).unwrap().body;
+        let reached = || serde_json::from_str::<Value>(&history()).unwrap()["runs"][0]["status"] == status;
+        assert!(self.room.eventually(SOON, reached), "{job} is not {status}: {}", history());
+    }
+}
+
+#[test]
+fn manual_works_with_the_packaged_link_and_configuration() {
+    let Some(room) = room().filter(|_| docker::isolate()) else { return };
+    let _cluster = room.start(&["local", RESOURCES]);
+    fs::create_dir_all(room.path("etc/chronos/conf")).unwrap();
+    fs::write(room.path("etc/chronos/conf/mesos_task_mem"), "48\n").unwrap();
+    symlink(room.mesos(), room.path("chronos")).unwrap();
+    let mut link = room.command_at(room.path("chronos"), &["--zk_hosts", "localhost:2181", "--revive_offers_for_new_jobs"]);
+    link.envs([("CHRONOS_MASTER", "localhost"), ("CHRONOS_MESOS_TASK_CPU", "0.3"), ("MESOS_PORT", "1")]);
+    let mut chronos = room.launch(link);
+    chronos.wait_for("subscribed", SOON);
+    assert!(chronos.stderr().contains("has no effect"));
+
+    assert!(follow(&room, "docs/chronos.md").contains("queued report"));
+    chronos.wait_until("the date is written", SOON, |_| !read(&room, "test2.txt").is_empty());
+    chronos.wait_until("the output is shown", SOON, |_| room.run(&["job", "logs", "report"], SOON).stdout == "done\n");
+    let job = curl(&room, &["localhost:4400/v1/scheduler/job/date"]);
+    assert!(job.contains(r#""cpus":0.3"#) && job.contains(r#""mem":48.0"#), "{job}");
+    assert!(curl(&room, &["-H", "Accept: text/html", "localhost:4400"]).contains("report"));
+    assert!(curl(&room, &["localhost:4400/metrics"]).contains("jobs.run.success.report"));
+}
+
+#[test]
+fn kill_ends_the_process_tree() {
+    let Some(room) = room() else { return };
+    let (_cluster, master) = room.local(1, &[RESOURCES]);
+    let (chronos, marker) = (Chronos::start(&room, &master, &[]), format!("{}-child", room.tag()));
+    chronos.add(json!({"name": "long", "command": format!("sh -c 'sleep 600; true' {marker} & wait")}));
+    assert!(room.eventually(SOON, || processes::with(&marker).len() >= 2));
+    let again = chronos.job(&["run", "long"]);
+    assert!(again.status == 1 && again.stderr.contains("still running"), "{again:?}");
+    assert_eq!(chronos.job(&["kill", "long"]).status, 0);
+    chronos.await_status("long", "killed");
+    assert!(room.eventually(SOON, || processes::with(&marker).is_empty()));
+    assert!(chronos.job(&["list"]).stdout.contains("idle"));
+    assert_eq!(chronos.job(&["remove", "long"]).stdout, "removed long\n");
+    assert_eq!(chronos.job(&["history", "long"]).stderr, "mesos: Job 'long' not found\n");
+}
+
+#[test]
+fn jobs_survive_kill_9_of_every_process() {
+    let Some(room) = room() else { return };
+    let ports = [ports::free(), ports::free()];
+    let start = || {
+        let (master, address) = room.master_at(ports[0]);
+        let agent = room.agent_at(ports[1], &address, "cpus:1;mem:512;disk:1024", 1);
+        (Chronos::start(&room, &address, &["--zk_timeout=4000", "--failure_retry=0"]), master, agent)
+    };
+    let first = start();
+    let command =
+        format!("echo $CHRONOS_JOB_RUN_ATTEMPT >> {0}; grep -q 1 {0} || sleep 600", room.path("attempts").display());
+    first.0.add(json!({"name": "parent", "command": command}));
+    assert!(room.eventually(SOON, || read(&room, "attempts") == "0\n"));
+    first.0.add(json!({"name": "child", "parents": ["parent"], "command": "true"}));
+    drop(first);
+    room.processes().iter().for_each(processes::Process::kill);
+    room.is_quiet(SOON, &[]);
+
+    let (chronos, _master, _agent) = start();
+    chronos.await_status("child", "success");
+    assert_eq!(read(&room, "attempts"), "0\n1\n");
+}
+
+#[test]
+fn first_instance_authorises_a_request() {
+    let Some(room) = room().filter(|_| skip::needs_root()) else { return };
+    fs::set_permissions(room.path(""), fs::Permissions::from_mode(0o711)).unwrap();
+    let (_master, master) = room.master();
+    let mut leader = Chronos::start(&room, &master, &[]);
+    leader.process.wait_for("subscribed", SOON);
+    let (open, locked) =
+        (Chronos::start(&room, &master, &[]), Chronos::start(&room, &master, &["--http_credentials=ada:s3cret"]));
+    let as_nobody = |at: &Chronos, path: &str, words: &[&str]| {
+        let mut curl = room.command_at("curl", &["-si", "--noproxy", "*", &format!("{}{path}", at.address)]);
+        curl.args(words).uid(65534).gid(65534);
+        room.launch(curl).wait(SOON).stdout
+    };
+    let (job, login) = (r#"-d{"name": "a", "command": "true"}"#, "-uada:s3cret");
+    for (at, path, words, expected) in [
+        (&leader, "/scheduler/iso8601", &[job][..], "--trust_loopback"),
+        (&open, "/scheduler/iso8601", &[job], "HTTP/1.1 403"),
+        (&locked, "/scheduler/iso8601", &[job], "HTTP/1.1 401"),
+        (&locked, "/scheduler/jobs", &[], "HTTP/1.1 401"),
+        (&open, "/scheduler/jobs", &[], "\r\n[]"),
+        (&locked, "/ping", &[], "pong"),
+        (&locked, "/flags", &[login], "(hidden)"),
+        (&locked, "/scheduler/iso8601", &[job, login], "HTTP/1.1 204"),
+    ] {
+        let response = as_nobody(at, path, words);
+        assert!(response.contains(expected), "{path} {words:?}: {response}");
+    }
+    assert!(locked.job(&["list"]).stdout.contains("queued"), "the cluster key needs no password");
+}
+
+#[test]
+fn image_runs_in_both_containerizers() {
+    let Some(room) = room().filter(|_| docker::isolate()) else { return };
+    let (Some(engine), Some(image)) = (docker::Engine::start(&room), Image::busybox()) else { return };
+    engine.load("busybox", &image);
+    image.save(&room.path("images"), "busybox");
+    let (_master, master) = room.master();
+    let mut agent = room.command(&["agent", "--master", &master, "--work_dir=agent", RESOURCES, "--image_providers=docker"]);
+    agent.args(engine.agent_flags()).arg("--docker_registry").arg(room.path("images"));
+    agent.arg("--isolation=filesystem/linux,docker/runtime");
+    let (_agent, chronos) = (room.launch(agent), Chronos::start(&room, &master, &[]));
+    fs::create_dir(room.path("out")).unwrap();
+    fs::write(room.path("input"), "fetched\n").unwrap();
+    for kind in ["docker", "MESOS"] {
+        let volumes = json!([{"containerPath": "/out", "hostPath": room.path("out"), "mode": "rw"}]);
+        chronos.add(json!({
+            "name": kind, "command": "(id -u web; cat $MESOS_SANDBOX/input) > /out/$CHRONOS_JOB_NAME", "uris": [room.path("input")],
+            "container": {"type": kind, "image": "busybox", "volumes": volumes},
+        }));
+        chronos.await_status(kind, "success");
+        assert_eq!(read(&room, &format!("out/{kind}")), "33\nfetched\n");
+    }
+}

@@ -1,0 +1,4 @@
+//! `mesos lb` with a real HAProxy, and `mesos dns`.
+
+mod dns;
+mod haproxy;

@@ -1,0 +1,86 @@
+use std::{
+    fs,
+    io::{Read, Write},
+    net::UdpSocket,
+};
+
+use hickory_server::proto::{
+    op::{Message, MessageType, OpCode, Query, ResponseCode},
+    rr::{Name, RecordType},
+};
+use mesos_conformance::{http, ports};
+use serde_json::json;
+
+use crate::chronos::{RESOURCES, SOON, room};
+
+fn query(name: &str, kind: RecordType) -> Vec<u8> {
+    Message::new(7, MessageType::Query, OpCode::Query)
+        .add_query(Query::query(Name::from_ascii(name).unwrap(), kind))
+        .to_vec()
+        .unwrap()
+}
+
+pub(super) fn over_udp(port: u16, name: &str, kind: RecordType) -> Message {
+    let (socket, mut answer) = (UdpSocket::bind("127.0.0.1:0").unwrap(), [0; 512]);
+    socket.set_read_timeout(Some(SOON)).unwrap();
+    socket.send_to(&query(name, kind), ("127.0.0.1", port)).unwrap();
+    let length = socket.recv(&mut answer).unwrap();
+    Message::from_vec(&answer[..length]).unwrap()
+}
+
+fn over_tcp(port: u16, name: &str, kind: RecordType) -> Message {
+    let (mut stream, query, mut length) =
+        (http::connect(&format!("127.0.0.1:{port}"), SOON).unwrap(), query(name, kind), [0; 2]);
+    stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).unwrap();
+    stream.read_exact(&mut length).unwrap();
+    let mut answer = vec![0; u16::from_be_bytes(length).into()];
+    stream.read_exact(&mut answer).unwrap();
+    Message::from_vec(&answer).unwrap()
+}
+
+pub(super) fn values(message: &Message) -> Vec<String> {
+    message.answers.iter().map(|record| record.data.to_string()).collect()
+}
+
+#[test]
+fn records_follow_tasks_and_other_domains_are_relayed() {
+    let Some(room) = room() else { return };
+    let (cluster, master) = room.local(1, &[RESOURCES, "--chronos", "--chronos_port=0"]);
+    let [port, resolver, api] = [(); 3].map(|()| ports::free());
+    let config = json!({"masters": [master], "port": port, "HTTPPort": api, "refreshSeconds": 3600, "resolvers": [format!("127.0.0.1:{resolver}")]});
+    fs::write(room.path("config.json"), config.to_string()).unwrap();
+    let mut server = room.start(&["dns", "--config=config.json"]);
+    let mut upstream =
+        room.start(&["dns", "--master", &master, "--domain=test", "--http_port=0", &format!("--port={resolver}")]);
+    for (process, port, name) in [(&mut server, port, "leader.mesos."), (&mut upstream, resolver, "leader.test.")] {
+        process.wait_for("dns at", SOON);
+        process.wait_until("the zone is loaded", SOON, |_| !over_udp(port, name, RecordType::A).answers.is_empty());
+    }
+    for ask in [over_udp, over_tcp] {
+        let leader = ask(port, "_Leader._tcp.MESOS.", RecordType::SRV);
+        assert_eq!(values(&leader), [format!("0 1 {} leader.mesos.", master.split_once(':').unwrap().1)]);
+        assert_eq!(leader.additionals[0].data.to_string(), "127.0.0.1");
+        assert_eq!(values(&ask(port, "leader.test.", RecordType::A)), ["127.0.0.1"]);
+    }
+    let code = |port, name| over_udp(port, name, RecordType::AAAA).metadata.response_code;
+    assert_eq!(code(resolver, "leader.mesos."), ResponseCode::Refused);
+    assert_eq!([code(port, "leader.mesos."), code(port, "_tcp.mesos.")], [ResponseCode::NoError; 2]);
+    assert_eq!(values(&over_udp(port, "mesos.", RecordType::NS)), ["ns1.mesos."]);
+
+    let task = "chronostaskmy-job.chronos.mesos.";
+    fs::write(room.path("job.json"), r#"{"name": "my_job", "command": "sleep 600"}"#).unwrap();
+    room.json(&["job", "add", "job.json", "--master", &master]).unwrap();
+    assert!(room.eventually(SOON, || values(&over_udp(port, task, RecordType::A)) == ["127.0.0.1"]));
+    for path in [&format!("hosts/{task}"), "services/_leader._tcp.mesos", "axfr", "enumerate", "config"] {
+        assert!(
+            http::get(&format!("127.0.0.1:{api}"), &format!("/v1/{path}"), SOON).unwrap().body.contains("127.0.0.1"),
+            "{path}"
+        );
+    }
+    room.json(&["job", "kill", "my_job", "--master", &master]).unwrap();
+    assert!(room.eventually(SOON, || code(port, task) == ResponseCode::NXDomain));
+
+    drop(cluster);
+    server.wait_for("no event stream", SOON);
+    assert_eq!(values(&over_udp(port, "slave.mesos.", RecordType::A)), ["127.0.0.1"]);
+}

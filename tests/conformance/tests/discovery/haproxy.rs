@@ -1,0 +1,110 @@
+//! Labels and HAProxy's life cycle, with a mock in place of Marathon.
+
+use std::{fs, net::TcpStream, sync::Arc};
+
+use mesos_conformance::{Program, Room, mock_server::MockServer, ports, processes, skip};
+use nix::sys::signal::Signal;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use crate::chronos::{SOON, curl, read, room};
+
+/// Starts a load balancer that listens only on free ports of loopback.
+pub(super) fn start_lb(room: &Room, marathon: &str, flags: &[&str]) -> Program {
+    let mut command =
+        room.command(&["lb", "--marathon", marathon, "--group=*", "--bind-addr=127.0.0.1", "--haproxy-config"]);
+    command.arg(room.path("haproxy.cfg")).args(flags);
+    let unset =
+        ["--stats-port", "--app-id-port", "--http-port", "--https-port"].into_iter().filter(|flag| !flags.contains(flag));
+    command.args(unset.map(|flag| format!("{flag}={}", ports::free())));
+    room.launch(command)
+}
+
+/// Its event stream ends after one event, so the load balancer keeps refreshing.
+fn marathon(apps: Arc<Mutex<Vec<Value>>>) -> MockServer {
+    MockServer::start(move |exchange| match exchange.path.as_str() {
+        _ if !exchange.head.contains("authorization: Basic YTpi") => exchange.reply("401 Unauthorized", ""),
+        "/v2/apps?embed=apps.tasks" => exchange.reply("200 OK", json!({"apps": *apps.lock()}).to_string()),
+        _ => exchange.reply("200 OK", "event: api_post_event\r\ndata: {}\r\n\r\n"),
+    })
+}
+
+fn port_of(address: &str) -> u16 {
+    address.split_once(':').unwrap().1.parse().unwrap()
+}
+
+fn app(id: &str, port: u16, instance: &MockServer, labels: &[(&str, &str)]) -> Value {
+    let labels: Value = labels.iter().map(|(name, value)| (format!("HAPROXY_0_{name}"), *value)).collect();
+    let task = json!({"host": "127.0.0.1", "ports": [port_of(&instance.address)], "state": "TASK_RUNNING"});
+    json!({"id": id, "labels": labels, "portDefinitions": [{"port": port}], "tasks": [task]})
+}
+
+#[test]
+fn labels_route_requests_and_haproxy_outlives_faults() {
+    let Some((room, _)) = room().zip(skip::needs_program("haproxy").and(skip::needs_program("openssl"))) else { return };
+    let certificate = "req -x509 -newkey ed25519 -nodes -subj /CN=localhost -out cert.pem -keyout cert.pem.key";
+    assert_eq!(room.launch(room.command_at("openssl", &Vec::from_iter(certificate.split(' ')))).wait(SOON).status, 0);
+    let hash = room.launch(room.command_at("openssl", &["passwd", "-5", "s3cret"])).wait(SOON).stdout;
+    let [site, api] = ["the site", "the api"].map(|body| MockServer::start(move |exchange| exchange.reply("200 OK", body)));
+    let apps = Arc::new(Mutex::new(vec![
+        app("/a/site", ports::free(), &site, &[("VHOST", "shop.test,www.shop.test"), ("STICKY", "true")]),
+        app("/api", ports::free(), &api, &[("VHOST", "shop.test"), ("PATH", "/api"), ("AUTH", &format!("ada:{hash}"))]),
+        app(
+            "/secure",
+            ports::free(),
+            &site,
+            &[("VHOST", "secure.test"), ("REDIRECT_TO_HTTPS", "true"), ("USE_HSTS", "true")],
+        ),
+    ]));
+    let (marathon, [http, https, by_id, stats]) = (marathon(apps.clone()), [(); 4].map(|()| ports::free()));
+    let flags = format!(
+        "--auth-credentials a:b --ssl-certs cert.pem --http-port {http} --https-port {https} --app-id-port {by_id} --stats-port {stats}"
+    );
+    let start = || {
+        let mut lb = start_lb(&room, &format!("http://{}", marathon.address), &Vec::from_iter(flags.split(' ')));
+        lb.wait_for("reloaded HAProxy", SOON);
+        lb
+    };
+    let mut lb = start();
+    for (request, expected) in [
+        (format!("-HHost:www.shop.test:80 127.0.0.1:{http}"), "mesosphere_server_id="),
+        (format!("-HHost:shop.test 127.0.0.1:{http}/api/x"), "HTTP/1.1 401"),
+        (format!("-HHost:shop.test -uada:s3cret 127.0.0.1:{http}/api/x"), "the api"),
+        (format!("-HHost:secure.test 127.0.0.1:{http}"), "location: https://secure.test/"),
+        (format!("-HHost:secure.test -k https://127.0.0.1:{https}"), "strict-transport-security"),
+        (format!("-HX-Marathon-App-Id:/a/site 127.0.0.1:{by_id}"), "the site"),
+        (format!("127.0.0.1:{stats}/_haproxy_health_check"), "HTTP/1.1 200"),
+    ] {
+        let response = curl(&room, &Vec::from_iter(request.split(' ')));
+        assert!(response.contains(expected), "{request}: {response}");
+    }
+
+    let port = ports::free();
+    let serves = || curl(&room, &[&format!("127.0.0.1:{port}")]).contains("the api");
+    apps.lock().extend([app("/taken", port_of(&site.address), &api, &[]), app("/tcp", port, &api, &[])]);
+    lb.wait_for("not exposing taken_", SOON);
+    assert!(serves());
+
+    let haproxies = || processes::with(&room.path("haproxy.cfg.new").to_string_lossy());
+    haproxies().iter().for_each(processes::Process::kill);
+    assert!(room.eventually(SOON, serves), "HAProxy is started again");
+    drop(lb);
+    assert!(serves(), "HAProxy survives a crash of mesos lb");
+    let lb = start();
+    lb.signal(Signal::SIGTERM);
+    assert_eq!(lb.wait(SOON).status, 0);
+    assert!(room.eventually(SOON, || haproxies().is_empty() && TcpStream::connect(("127.0.0.1", port)).is_err()));
+}
+
+#[test]
+fn reload_command_runs_only_after_a_change() {
+    let Some((room, _)) = room().zip(skip::needs_program("haproxy")) else { return };
+    let marathon = marathon(Arc::default());
+    let url = format!("http://127.0.0.1:{},http://{}", ports::free(), marathon.address);
+    fs::write(room.path("haproxy.cfg"), "handwritten").unwrap();
+    assert!(start_lb(&room, &url, &["--dry"]).wait(SOON).stderr.contains("--auth-credentials"));
+    assert!(start_lb(&room, &url, &["--dry", "--auth-credentials=a:b"]).wait(SOON).stdout.contains("listen stats"));
+    let mut lb = start_lb(&room, &url, &["--auth-credentials=a:b", "--command", "echo reloaded >> reloads"]);
+    lb.wait_until("it has refreshed repeatedly", SOON, |_| marathon.requests("/v2/apps") >= 5);
+    assert_eq!([read(&room, "reloads"), read(&room, "haproxy.cfg.orig")], ["reloaded\n", "handwritten"]);
+}
