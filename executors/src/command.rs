@@ -7,25 +7,25 @@
 //! Fails     when the agent has exited, and the task ends with it. A checkpointing executor reconnects instead, until its
 //!           recovery timeout expires.
 
+mod checks;
 mod task;
 #[cfg(test)]
 mod tests;
 
 use std::{path::PathBuf, process::ExitStatus, sync::Arc, time::Duration};
 
-use libprocess::{Outbox, Room, prelude::*};
+use libprocess::{Room, prelude::*};
 use mesos_protocol::{
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
     messages::agent_executor::{ToAgent, ToExecutor},
     status::{Reason, Source, TaskState, TaskStatus},
     task::TaskInfo,
-    units::parse_duration,
 };
 
 use crate::{
     command::task::Task,
     runner::{Runner, Started},
-    updates::Updates,
+    session::{Session, variable},
 };
 
 /// `Register` is sent again after this time until it is answered.
@@ -40,10 +40,6 @@ const TIDY_EVERY: Duration = secs(10);
 /// The executor ends when an agent that is there does not acknowledge its final update within this time.
 pub const ACKNOWLEDGE_MAX: Duration = secs(60);
 
-/// Messages to the agent that wait for room; updates beyond it are sent again anyway.
-const WAITING_MAX: usize = 256;
-
-const REGISTER: Key = Key("register");
 const RESEND: Key = Key("resend");
 const TIDY: Key = Key("tidy");
 const GRACE: Key = Key("grace");
@@ -92,7 +88,7 @@ pub enum Message {
     TooLong,
     /// The final update was not acknowledged in time.
     NeverAcknowledged,
-    /// Something was done of which nothing follows.
+    /// Background work has finished, such as a check's probe.
     Done,
     /// There is room for messages to the agent.
     Room(Room),
@@ -100,24 +96,14 @@ pub enum Message {
 
 /// Runs one task.
 pub struct Executor {
-    framework_id: FrameworkId,
-    executor_id: ExecutorId,
-    container_id: ContainerId,
+    session: Session<Executor>,
     runner: Arc<dyn Runner>,
     environment: Vec<(String, String)>,
     sandbox: PathBuf,
-    agent: Outbox<Executor, ToAgent>,
-    /// The agent's end would be told.
-    watches: bool,
-    /// The agent has answered, and was not silent since.
-    registered: bool,
-    /// So long the agent waits when it says `Shutdown`.
+    /// How long the agent waits after `Shutdown`.
     shutdown_grace_period: Duration,
     task: Option<Task>,
-    updates: Updates,
-    /// How long to wait for a restarted agent. `None` without checkpointing.
-    recovery_timeout: Option<Duration>,
-    disconnected_at: Option<Duration>,
+    checks: checks::Checks,
     /// The recovery timeout has expired: the executor exits as soon as its task has ended.
     abandoned: bool,
     span: tracing::Span,
@@ -131,26 +117,20 @@ impl Actor for Executor {
         ctx.port(Message::Agent);
         ctx.every(RESEND_EVERY, RESEND, || Message::Resend);
         ctx.every(TIDY_EVERY, TIDY, || Message::Tidy);
-        let variable = |name: &str| args.environment.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
-        let recovery_timeout = variable("MESOS_RECOVERY_TIMEOUT").filter(|_| variable("MESOS_CHECKPOINT") == Some("1"));
+        let agent_id = variable(&args.environment, "MESOS_SLAVE_ID");
+        // A command executor has the id of its task.
+        let span = tracing::info_span!("executor", task_id = %args.executor_id, framework_id = %args.framework_id, agent_id);
+        let ids = (args.framework_id, args.executor_id, args.container_id);
         let mut executor = Executor {
-            recovery_timeout: recovery_timeout.map(parse_duration).transpose().map_err(Exit::failed)?,
-            disconnected_at: None,
+            session: Session::<Self>::new(ids, &args.environment, args.agent, || Message::Register, Message::Room)?,
             abandoned: false,
-            // A command executor has the id of its task.
-            span: tracing::info_span!("executor", task_id = %args.executor_id, framework_id = %args.framework_id, agent_id = variable("MESOS_SLAVE_ID")),
-            framework_id: args.framework_id,
-            executor_id: args.executor_id,
-            container_id: args.container_id,
+            span,
             runner: args.runner,
             environment: args.environment,
             sandbox: args.sandbox,
-            agent: Outbox::new(WAITING_MAX, Message::Room).to(args.agent),
-            watches: false,
-            registered: false,
             shutdown_grace_period: Duration::ZERO,
             task: None,
-            updates: Updates::default(),
+            checks: checks::Checks::default(),
         };
         executor.on_register(ctx);
         Ok(executor)
@@ -161,7 +141,7 @@ impl Actor for Executor {
         match message {
             Message::Agent(sender, message) => return self.on_agent(&sender, message, ctx),
             Message::Register => self.on_register(ctx),
-            Message::Resend => self.on_resend(ctx),
+            Message::Resend => self.session.resend(ctx),
             Message::Tidy => ctx.pipe(self.runner.tidy(), |()| Message::Done),
             Message::Started(outcome) => self.on_started(outcome, ctx),
             Message::Ended(outcome) => self.on_ended(outcome, ctx),
@@ -169,19 +149,18 @@ impl Actor for Executor {
             Message::GraceOver => self.on_grace_over(ctx),
             Message::TooLong => self.on_too_long(ctx),
             Message::NeverAcknowledged => return Err(Exit::failed("the agent did not acknowledge the final update")),
-            Message::Done => {}
-            Message::Room(room) => self.agent.go_on(room, ctx),
+            Message::Done => self.on_probes_finished(ctx),
+            Message::Room(room) => self.session.agent.go_on(room, ctx),
         }
         Ok(())
     }
 
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match notice.relation {
-            Relation::Monitor(_) if notice.reason == Exit::NodeLost || self.recovery_timeout.is_some() => {
-                self.on_silence(ctx);
-                Ok(())
+            Relation::Monitor(_) => {
+                ctx.cancel(LAST);
+                self.session.on_agent_down(&notice.reason, ctx)
             }
-            Relation::Monitor(_) => Err(Exit::failed(format!("the agent is gone: {}", notice.reason))),
             Relation::Link | Relation::Child => Ok(()),
         }
     }
@@ -194,13 +173,13 @@ impl Actor for Executor {
 
     fn inspect(&self) -> Inspection {
         let task = self.task.as_ref().map(|task| format!("{} {:?}", task.info.task_id, task.phase));
-        Inspection::of(&(task, self.updates.iter().map(|status| status.state).collect::<Vec<_>>()))
+        Inspection::of(&(task, self.session.updates.iter().map(|status| status.state).collect::<Vec<_>>()))
     }
 }
 
 impl Executor {
     fn on_agent(&mut self, sender: &Sender, message: ToExecutor, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        if !matches!(sender.role, Role::Agent | Role::Anyone) {
+        if !self.session.is_agent(sender) {
             tracing::warn!(?sender, "ignoring a message that is not from an agent");
             return Ok(());
         }
@@ -235,61 +214,19 @@ impl Executor {
     }
 
     fn on_register(&mut self, ctx: &mut Context<Self>) {
-        if self.registered {
-            return;
-        }
-        if self.recovery_timeout.zip(self.outage(ctx)).is_some_and(|(timeout, outage)| outage >= timeout) {
-            return self.abandon(ctx);
-        }
-        if let Some(agent) = self.agent.receiver().filter(|_| !self.watches) {
-            ctx.monitor(agent);
-            self.watches = true;
-        }
-        let never_heard_of = self.task.as_ref().filter(|_| !self.updates.any_acknowledged());
-        let register = ToAgent::Register {
-            framework_id: self.framework_id.clone(),
-            executor_id: self.executor_id.clone(),
-            container_id: self.container_id.clone(),
-            unacknowledged_tasks: never_heard_of.map(|task| task.info.task_id.clone()).into_iter().collect(),
-            unacknowledged_updates: self.updates.iter().cloned().collect(),
-        };
-        // One that waits for room says the same.
-        self.agent.waiting().retain(|waiting| !matches!(waiting, ToAgent::Register { .. }));
-        self.agent.post(register, ctx);
-        ctx.after(REGISTER_EVERY, REGISTER, Message::Register);
+        if self.session.is_abandoned(ctx) { self.abandon(ctx) } else { self.session.register(ctx) }
     }
 
     fn on_registered(&mut self, run: &ContainerId, grace: Duration, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        if *run != self.container_id {
-            return Err(Exit::failed(format!("the agent registered container {run}, but this is {}", self.container_id)));
-        }
-        (self.registered, self.shutdown_grace_period) = (true, grace);
-        self.disconnected_at = None;
-        ctx.cancel(REGISTER);
+        self.session.on_registered(run, ctx)?;
+        self.shutdown_grace_period = grace;
         self.expect_last(ctx);
         Ok(())
     }
 
-    /// The agent's process stands still, or nothing gets through. It may be back at any time, and then knows this run.
-    fn on_silence(&mut self, ctx: &mut Context<Self>) {
-        self.watches = false;
-        if std::mem::take(&mut self.registered) {
-            tracing::warn!("lost the connection to the agent; the task keeps running");
-        }
-        ctx.cancel(LAST);
-        self.disconnected_at.get_or_insert(ctx.clock().now());
-        // Hundreds of executors may wait for one agent, so they poll slowly. A restarted agent wakes them with a signal.
-        let delay = REGISTER_EVERY + self.recovery_timeout.map_or(Duration::ZERO, |_| ctx.random().duration(REGISTER_EVERY));
-        ctx.after(delay, REGISTER, Message::Register);
-    }
-
-    fn outage(&self, ctx: &Context<Self>) -> Option<Duration> {
-        Some(ctx.clock().now().saturating_sub(self.disconnected_at?))
-    }
-
     /// When all is over, an agent that is there has so long to take the last update.
     fn expect_last(&mut self, ctx: &mut Context<Self>) {
-        if self.registered && self.task.as_ref().is_some_and(Task::is_over) {
+        if self.session.registered && self.task.as_ref().is_some_and(Task::is_over) {
             ctx.after(ACKNOWLEDGE_MAX, LAST, Message::NeverAcknowledged);
         }
     }
@@ -303,29 +240,10 @@ impl Executor {
     }
 
     fn on_acknowledged(&mut self, task_id: &TaskId, uuid: UpdateUuid, ctx: &mut Context<Self>) {
-        if self.updates.acknowledged(task_id, uuid).is_none() {
-            return;
-        }
-        if !self.updates.is_empty() {
-            self.send_oldest(ctx);
-        } else if self.task.as_ref().is_some_and(Task::is_over) {
-            self.agent.post(ToAgent::Exiting, ctx);
+        let acknowledged = self.session.on_acknowledged(task_id, uuid, ctx).is_some();
+        if acknowledged && self.session.updates.is_empty() && self.task.as_ref().is_some_and(Task::is_over) {
+            self.session.agent.post(ToAgent::Exiting, ctx);
             ctx.exit(Exit::Normal);
-        }
-    }
-
-    fn on_resend(&mut self, ctx: &mut Context<Self>) {
-        if self.registered {
-            self.send_oldest(ctx);
-        }
-    }
-
-    /// Sends the oldest update that the agent does not have; the next one follows when it has this one.
-    fn send_oldest(&mut self, ctx: &mut Context<Self>) {
-        // One that still waits for room says the same, or is known to the agent.
-        self.agent.waiting().retain(|waiting| !matches!(waiting, ToAgent::Update { .. }));
-        if let Some(status) = self.updates.iter().next() {
-            self.agent.post(ToAgent::Update { status: Box::new(status.clone()) }, ctx);
         }
     }
 
@@ -338,22 +256,16 @@ impl Executor {
         message: Option<String>,
         ctx: &mut Context<Self>,
     ) {
-        let status = TaskStatus {
-            reason,
-            message,
-            ..TaskStatus::new(task_id, state, Source::Executor)
-                .executor(self.executor_id.clone())
-                .at(ctx.clock().since_epoch())
-                .uuid(UpdateUuid::from_random(ctx.random().bytes()))
-        };
+        let status = TaskStatus { reason, message, ..TaskStatus::new(task_id, state, Source::Executor) };
+        let mut status = self.session.stamp(status, ctx);
         tracing::debug!(%state, "sending a status update");
-        if self.task.as_ref().is_some_and(|task| task.is_over() && task.info.task_id == status.task_id) {
-            self.runner.save_status(&status);
+        if let Some(task) = self.task.as_ref().filter(|task| task.info.task_id == status.task_id) {
+            self.checks.annotate(&task.info, &mut status);
+            self.runner.annotate(&mut status);
+            if task.is_over() {
+                self.runner.save_status(&status);
+            }
         }
-        let first = self.updates.is_empty();
-        self.updates.keep(status);
-        if first {
-            self.send_oldest(ctx);
-        }
+        self.session.update(status, ctx);
     }
 }

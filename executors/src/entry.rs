@@ -1,4 +1,4 @@
-//! The process of a command executor.
+//! The process of a built-in executor.
 
 use std::{
     net::SocketAddr,
@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::{
-    Address, Exit, Node, Pid, Role,
+    Address, Exit, Node, Role,
     keys::ExecutorCredential,
     os::{
         blocking,
@@ -23,7 +23,9 @@ use nix::sys::signal::SigSet;
 
 use crate::{
     command::{Args, Executor, Message},
-    runner::ProcessRunner,
+    driver, group,
+    runner::{ProcessRunner, ProcessTrees},
+    session::variable,
     supervisor,
 };
 
@@ -39,7 +41,7 @@ const ORPHANED: i32 = 143;
 /// A connection attempt that began just before the agent's restart fails within this time.
 const REDIAL_AFTER: Duration = Duration::from_millis(200);
 
-static EXECUTOR: OnceLock<(Node, Pid<Message>)> = OnceLock::new();
+static NODE: OnceLock<Node> = OnceLock::new();
 
 /// The whole life of a command executor's process, from its environment and the credential that proves it to its agent to
 /// its exit status.
@@ -66,9 +68,7 @@ fn run(environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Exit, 
     forbid_dumping().map_err(told)?;
     become_subreaper().map_err(told)?;
     watch_signals()?;
-    let identity = Identity::from_environment(|name| {
-        environment.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone())
-    })?;
+    let identity = Identity::of(&environment)?;
     blocking::wait(live(identity, environment, credential))
 }
 
@@ -97,25 +97,36 @@ fn watch_signals() -> Result<(), String> {
 }
 
 fn reconnect() {
-    let Some((node, executor)) = EXECUTOR.get() else { return };
-    node.run_beside(async {
-        let _ = executor.tell(Message::Register);
+    let Some(node) = NODE.get() else { return };
+    let register = move || {
+        if let Some(driver) = node.find(driver::NAME) {
+            let _ = driver.tell(driver::Message::Register);
+        } else if let Some(executor) = node.find("executor") {
+            let _ = executor.tell(Message::Register);
+        }
+    };
+    node.run_beside(async move {
+        register();
         node.sleep(REDIAL_AFTER).await;
-        let _ = executor.tell(Message::Register);
+        register();
     });
 }
 
 /// Who an executor is, as its environment says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Identity {
-    framework_id: FrameworkId,
-    executor_id: ExecutorId,
-    container_id: ContainerId,
-    agent: SocketAddr,
-    sandbox: PathBuf,
+pub(crate) struct Identity {
+    pub(crate) framework_id: FrameworkId,
+    pub(crate) executor_id: ExecutorId,
+    pub(crate) container_id: ContainerId,
+    pub(crate) agent: SocketAddr,
+    pub(crate) sandbox: PathBuf,
 }
 
 impl Identity {
+    pub(crate) fn of(environment: &[(String, String)]) -> Result<Identity, String> {
+        Identity::from_environment(|name| variable(environment, name).map(str::to_owned))
+    }
+
     fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Result<Identity, String> {
         let read = |name: &str| variable(name).ok_or_else(|| format!("the variable {name} is not set"));
         let endpoint = read("MESOS_AGENT_ENDPOINT")?;
@@ -132,6 +143,12 @@ impl Identity {
 
 async fn live(identity: Identity, environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Exit, String> {
     let node = start_node(identity.agent, credential).await?;
+    NODE.get_or_init(|| node.clone());
+    if variable(&environment, "MESOS_EXECUTOR_TYPE") == Some("DEFAULT") {
+        let exit = group::run(&node, environment, Arc::new(ProcessTrees)).await;
+        node.shut_down(FLUSH_MAX).await;
+        return Ok(exit);
+    }
     let args = Args {
         framework_id: identity.framework_id,
         executor_id: identity.executor_id,
@@ -142,7 +159,6 @@ async fn live(identity: Identity, environment: Vec<(String, String)>, credential
         sandbox: identity.sandbox,
     };
     let executor = node.spawn::<Executor>("executor", args).await.map_err(|error| error.to_string())?;
-    EXECUTOR.get_or_init(|| (node.clone(), executor.clone()));
     let exit = node.ended(&executor).await;
     node.shut_down(FLUSH_MAX).await;
     Ok(exit)

@@ -8,16 +8,31 @@
 //! The command executor is a process and a node of its own ([`main()`]). It runs one task: TASK_STARTING, TASK_RUNNING, and
 //! one state that is final, each kept and sent again until the agent has it.
 //!
+//! The default executor ([`group`]) runs task groups. Custom executors are actors on a [`driver`].
+//!
 //! Invariants: after the final state nothing of the task is left; the credential that proves the executor to its agent
 //! stands in no environment, file or descriptor of a child; an executor whose agent is gone ends its task, at once or,
 //! with `MESOS_CHECKPOINT=1`, after `MESOS_RECOVERY_TIMEOUT`.
 
 pub mod command;
+pub mod driver;
 mod entry;
 mod exit;
+pub mod group;
 pub mod kill_policy;
 pub mod runner;
+mod session;
 mod supervisor;
-mod updates;
 
 pub use entry::main;
+
+/// The names that an executor written as an actor needs.
+pub mod prelude {
+    pub use libprocess::{
+        Actor, Context, Exit, Key, Pid,
+        time::{millis, mins, secs},
+    };
+    pub use mesos_protocol::prelude::{Source, TaskId, TaskInfo, TaskState, TaskStatus};
+
+    pub use crate::driver::{Driver, Event};
+}

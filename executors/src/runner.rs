@@ -1,14 +1,31 @@
 //! [`Runner`]: how a task's command is run. Real ones are processes, simulated ones follow a script.
 
+pub(crate) mod probes;
 mod process;
 mod scripted;
+mod tree;
 
-use std::{future::Future, path::PathBuf, pin::Pin, process::ExitStatus};
+use std::{
+    future::Future,
+    io,
+    net::{SocketAddr, TcpStream},
+    path::PathBuf,
+    pin::Pin,
+    process::ExitStatus,
+    sync::Arc,
+    time::Duration,
+};
 
-use mesos_protocol::{status::TaskStatus, task::CommandInfo};
+use libprocess::os::blocking;
+use mesos_protocol::{
+    ids::ContainerId,
+    status::TaskStatus,
+    task::{CommandInfo, TaskInfo},
+};
 
 pub use process::ProcessRunner;
 pub use scripted::{ScriptedRunner, Write};
+pub(crate) use tree::ProcessTrees;
 
 /// A future that may go on beside actors.
 pub type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -42,6 +59,43 @@ pub trait Runner: Send + Sync + 'static {
 
     /// Saves the terminal status update for an agent that returns after the executor has exited.
     fn save_status(&self, _status: &TaskStatus) {}
+
+    /// Receives the whole task, just before [`start`](Runner::start).
+    fn prepare(&self, _task: &TaskInfo) {}
+
+    /// Completes each status update of the task, for example with its container's addresses or the limit that it exceeded.
+    fn annotate(&self, _status: &mut TaskStatus) {}
+
+    /// Runs a check's command where the task runs. The future is dropped on a timeout, which must kill the command.
+    ///
+    /// # Errors
+    /// The command could not be run. The check fails, unless the error has the kind [`io::ErrorKind::Interrupted`].
+    fn check_command(&self, command: TaskCommand) -> Boxed<io::Result<ExitStatus>> {
+        Box::pin(async move {
+            probes::command(
+                process::launch(&command.command).map_err(io::Error::other)?.envs(command.environment).dir(command.sandbox),
+            )
+            .await
+        })
+    }
+
+    /// Returns the status of a GET request. `address` is a loopback address in the task's network namespace.
+    fn check_http(&self, scheme: &str, address: SocketAddr, path: &str, timeout: Duration) -> Boxed<io::Result<u16>> {
+        let url = format!("{scheme}://{address}{path}");
+        Box::pin(blocking::run(move || probes::http(&url, timeout)))
+    }
+
+    /// Connects to a loopback address in the task's network namespace.
+    fn check_tcp(&self, address: SocketAddr, timeout: Duration) -> Boxed<io::Result<()>> {
+        Box::pin(blocking::run(move || TcpStream::connect_timeout(&address, timeout).map(drop)))
+    }
+}
+
+/// Gives the default executor a runner for each task of a group.
+pub trait Runners: Send + Sync + 'static {
+    /// `container_id` is a new child of the executor's container. The runner must create the [`TaskCommand::sandbox`] that it
+    /// gets, which is `tasks/<task id>` in the executor's sandbox.
+    fn for_task(&self, task: &TaskInfo, container_id: &ContainerId) -> Arc<dyn Runner>;
 }
 
 /// What is to be run.

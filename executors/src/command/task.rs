@@ -16,12 +16,11 @@ use crate::{
     exit::{Circumstances, conclude},
     kill_policy::{self, Kill},
     runner::{Started, TaskCommand},
+    session::ABANDONED,
 };
 
 /// Interval for checking whether all processes have exited during the grace period.
 const POLL_INTERVAL: std::time::Duration = millis(20);
-
-const ABANDONED: &str = "the agent did not return within --recovery_timeout";
 
 /// Where the task stands.
 #[derive(Debug, PartialEq, Eq)]
@@ -73,10 +72,12 @@ impl Executor {
             }
             None => {}
         }
-        let Some(command) = info.command.clone().filter(|command| command.value.is_some()) else {
+        let Some(command) = info.command.clone() else {
             return Err(Exit::failed(format!("the task {task_id} has no command to run")));
         };
         let environment = task_environment(&self.environment, &command, &info);
+        self.runner.prepare(&info);
+        self.session.unacknowledged_tasks.insert(task_id.clone());
         let hears_killing = framework.has(FrameworkCapability::TaskKillingState);
         self.task =
             Some(Task { info, phase: Phase::Launching, hears_killing, kill: None, timed_out: false, abandoned: false });
@@ -102,6 +103,8 @@ impl Executor {
                     ctx.pipe(self.runner.terminate(), |()| Message::Done);
                     // Its grace may have ended when there was nothing to kill yet.
                     ctx.after(kill.left(ctx.clock().now()), GRACE, Message::GraceOver);
+                } else {
+                    self.start_checks(ctx);
                 }
             }
             Err(why) => {
@@ -115,6 +118,7 @@ impl Executor {
         let Some(task) = self.task.as_mut() else { return };
         task.phase = Phase::Ending(outcome);
         ctx.cancel(COMPLETION);
+        self.checks.stop();
         // A shell dies of SIGTERM at once, but its children get the whole grace period.
         let in_grace = task.kill.is_some_and(|kill| !kill.left(ctx.clock().now()).is_zero());
         let (runner, node) = (self.runner.clone(), ctx.node());
@@ -168,7 +172,7 @@ impl Executor {
 
     pub(super) fn on_shutdown(&mut self, ctx: &mut Context<Self>) {
         // A restarted agent that refuses the registration will not take the terminal update.
-        let refused = !self.registered && self.recovery_timeout.is_some();
+        let refused = !self.session.registered && self.session.recovery_timeout.is_some();
         if self.task.as_ref().is_none_or(|task| refused && task.is_over()) {
             return ctx.exit(Exit::Normal);
         }
@@ -180,6 +184,7 @@ impl Executor {
         // Who was asked to end before is not late.
         if task.phase == Phase::Running && task.kill.is_none() {
             task.timed_out = true;
+            self.checks.stop();
             ctx.pipe(self.runner.kill(), |()| Message::Done);
         }
     }
@@ -201,6 +206,7 @@ impl Executor {
             return;
         }
         task.kill = Some(Kill::begin(now, grace));
+        self.checks.stop();
         let running = task.phase == Phase::Running;
         let killing = task.hears_killing.then(|| task.info.task_id.clone());
         if let Some(task_id) = killing {
@@ -227,7 +233,11 @@ impl Executor {
 }
 
 /// The environment of a task: the executor's, then the role its resources were given to, then what its command says.
-fn task_environment(executor: &[(String, String)], command: &CommandInfo, task: &TaskInfo) -> Vec<(String, String)> {
+pub(super) fn task_environment(
+    executor: &[(String, String)],
+    command: &CommandInfo,
+    task: &TaskInfo,
+) -> Vec<(String, String)> {
     let mut environment: std::collections::BTreeMap<String, String> = executor.iter().cloned().collect();
     if let Some(role) = task.resources.iter().next().and_then(|resource| resource.allocated_to()) {
         environment.insert("MESOS_ALLOCATION_ROLE".into(), role.to_string());

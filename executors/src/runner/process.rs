@@ -12,7 +12,7 @@ use super::{Boxed, Runner, Started, TaskCommand};
 use crate::supervisor;
 
 /// So long it tries to kill what is left; beyond that the process above this one goes on.
-const KILL_MAX: Duration = Duration::from_secs(5);
+pub(super) const KILL_MAX: Duration = Duration::from_secs(5);
 
 /// Runs a command in a session of its own; everything below this process counts as the task.
 ///
@@ -72,7 +72,7 @@ impl Runner for ProcessRunner {
 }
 
 /// The program and its arguments.
-fn launch(command: &CommandInfo) -> Result<Launch, String> {
+pub(super) fn launch(command: &CommandInfo) -> Result<Launch, String> {
     let value = command.value.as_deref().ok_or("the task's command has no value; name a program or a command line")?;
     if command.shell {
         return Ok(Launch::new("/bin/sh").argv0("sh").arg("-c").arg(value));
@@ -85,7 +85,7 @@ fn launch(command: &CommandInfo) -> Result<Launch, String> {
 }
 
 /// Runs what blocks, and logs why it failed.
-fn told(what: &'static str, call: impl FnOnce() -> io::Result<()> + Send + 'static) -> Boxed<()> {
+pub(super) fn told(what: &'static str, call: impl FnOnce() -> io::Result<()> + Send + 'static) -> Boxed<()> {
     let done = blocking::run(call);
     Box::pin(async move {
         if let Err(error) = done.await {

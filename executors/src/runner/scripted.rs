@@ -3,8 +3,19 @@
 //! Steps are separated by `;`: `echo TEXT`, `sleep DURATION` (`5secs`, or a bare number of seconds), `exit N`, `true`,
 //! `false`, `trap` (from here on SIGTERM is ignored), `abort N` (ends by that signal). Any other step ends the script as a
 //! shell ends that does not know a command: status 127, and a line on the error output.
+//!
+//! For checks, `listen PORT [HTTP STATUS]` opens a port and `close PORT` closes it. A check's command is a script too: its
+//! `test NAME` exits with 1 unless the task has run `touch NAME`, and no `rm NAME` since.
 
-use std::{os::unix::process::ExitStatusExt, process::ExitStatus, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    net::SocketAddr,
+    os::unix::process::ExitStatusExt,
+    process::ExitStatus,
+    sync::Arc,
+    time::Duration,
+};
 
 use libprocess::{Node, Reply};
 use mesos_protocol::units::parse_duration;
@@ -27,6 +38,9 @@ struct Running {
     /// Takes the status; empty when no script runs.
     ended: Option<Reply<i32>>,
     ignores_terminate: bool,
+    files: BTreeSet<String>,
+    /// The HTTP status of each open port.
+    ports: BTreeMap<u16, u16>,
 }
 
 impl Running {
@@ -51,6 +65,11 @@ enum Step {
     Echo(String),
     Sleep(Duration),
     Trap,
+    Listen(u16, u16),
+    Close(u16),
+    Touch(String),
+    Remove(String),
+    Test(String),
     /// Ends with this status, as `wait` gives it.
     End(i32),
     Unknown(String),
@@ -71,6 +90,14 @@ fn parse(script: &str) -> Vec<Step> {
             "true" => Some(Step::Sleep(Duration::ZERO)),
             "false" => Some(Step::End(1 << 8)),
             "trap" => Some(Step::Trap),
+            "listen" => {
+                let (port, status) = rest.split_once(' ').unwrap_or((rest, "200"));
+                port.parse().ok().zip(status.parse().ok()).map(|(port, status)| Step::Listen(port, status))
+            }
+            "close" => rest.parse().ok().map(Step::Close),
+            "touch" => Some(Step::Touch(rest.to_owned())),
+            "rm" => Some(Step::Remove(rest.to_owned())),
+            "test" => Some(Step::Test(rest.to_owned())),
             _ => None,
         };
         known.unwrap_or_else(|| Step::Unknown(word.to_owned()))
@@ -84,7 +111,7 @@ impl Runner for ScriptedRunner {
             return Box::pin(async { Err("the task's command has no value; write a script".to_owned()) });
         };
         let (reply, answer) = Reply::pair();
-        *self.running.lock() = Running { ended: Some(reply), ignores_terminate: false };
+        *self.running.lock() = Running { ended: Some(reply), ..Running::default() };
         self.node.run_beside(follow(parse(&script), self.node.clone(), self.write.clone(), self.running.clone()));
         let ended = Box::pin(async move {
             let status = answer.await.map_err(|error| error.to_string())?;
@@ -106,6 +133,27 @@ impl Runner for ScriptedRunner {
         Box::pin(async {})
     }
 
+    fn check_command(&self, check: TaskCommand) -> Boxed<io::Result<ExitStatus>> {
+        let (reply, answer) = Reply::pair();
+        let running = Running { ended: Some(reply), files: self.running.lock().files.clone(), ..Running::default() };
+        let steps = parse(&check.command.value.unwrap_or_default());
+        let script = follow(steps, self.node.clone(), Arc::new(|_: &str, _: &[u8]| ()), Arc::new(Mutex::new(running)));
+        Box::pin(async move {
+            script.await;
+            answer.await.map(ExitStatus::from_raw).map_err(io::Error::other)
+        })
+    }
+
+    fn check_http(&self, _scheme: &str, address: SocketAddr, _path: &str, _timeout: Duration) -> Boxed<io::Result<u16>> {
+        let status = self.running.lock().ports.get(&address.port()).copied();
+        Box::pin(async move { status.ok_or_else(|| io::ErrorKind::ConnectionRefused.into()) })
+    }
+
+    fn check_tcp(&self, address: SocketAddr, timeout: Duration) -> Boxed<io::Result<()>> {
+        let status = self.check_http("http", address, "/", timeout);
+        Box::pin(async move { status.await.map(drop) })
+    }
+
     fn tidy(&self) -> Boxed<()> {
         Box::pin(async {})
     }
@@ -120,6 +168,12 @@ async fn follow(steps: Vec<Step>, node: Node, write: Write, running: Arc<Mutex<R
             Step::Echo(text) => write("stdout", text.as_bytes()),
             Step::Sleep(time) => node.sleep(time).await,
             Step::Trap => running.lock().ignores_terminate = true,
+            Step::Listen(port, status) => drop(running.lock().ports.insert(port, status)),
+            Step::Close(port) => drop(running.lock().ports.remove(&port)),
+            Step::Touch(name) => drop(running.lock().files.insert(name)),
+            Step::Remove(name) => drop(running.lock().files.remove(&name)),
+            Step::Test(name) if running.lock().files.contains(&name) => {}
+            Step::Test(_) => return running.lock().end(1 << 8),
             Step::End(status) => return running.lock().end(status),
             Step::Unknown(word) => {
                 write("stderr", format!("sh: 1: {word}: not found\n").as_bytes());

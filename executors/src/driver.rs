@@ -1,0 +1,140 @@
+//! Writing an executor as an actor. `examples/words.rs` is a complete one.
+//!
+//! The actor receives [`Event`]s and reports through a [`Driver`], which subscribes, retries updates and reconnects to a
+//! restarted agent.
+
+mod actor;
+mod http;
+
+use std::{process::ExitCode, time::Duration};
+
+use libprocess::{os::blocking, prelude::*};
+use mesos_protocol::{
+    executor::ExecutorInfo,
+    framework::FrameworkInfo,
+    ids::{AgentId, TaskId},
+    messages::agent_executor::ToAgent,
+    status::{Source, TaskState, TaskStatus},
+    task::{KillPolicy, TaskInfo},
+    values::Blob,
+};
+
+pub(crate) use self::actor::Message;
+use crate::entry::Identity;
+
+pub(crate) const NAME: &str = "driver";
+const EXECUTOR: &str = "executor";
+
+/// A message from the agent to an executor.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// The first event. It recurs after each [`Event::Disconnected`].
+    Subscribed(Box<Subscription>),
+    /// The agent is unreachable or restarting. Tasks should keep running; the driver queues their updates.
+    Disconnected,
+    /// Start a task.
+    Launch(Box<TaskInfo>),
+    /// Start a task group.
+    LaunchGroup(Vec<TaskInfo>),
+    /// Kill a task and report TASK_KILLED. The event may repeat until then.
+    Kill {
+        /// The task.
+        task_id: TaskId,
+        /// Overrides the task's own policy.
+        kill_policy: Option<KillPolicy>,
+    },
+    /// Opaque data from the scheduler.
+    Message(Blob),
+    /// Kill all tasks and exit within the shutdown grace period.
+    Shutdown,
+}
+
+/// What an executor learns when it subscribes.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Subscription {
+    /// The executor's framework.
+    pub framework: FrameworkInfo,
+    /// The executor as the scheduler described it, including its `data`.
+    pub executor: ExecutorInfo,
+    /// The agent's id.
+    pub agent_id: AgentId,
+    /// The agent's host name.
+    pub hostname: String,
+    /// The time between [`Event::Shutdown`] and the destruction of the container.
+    pub shutdown_grace_period: Duration,
+}
+
+/// An executor's handle to its agent. Calls do not wait for the agent, and fail only once the driver has exited.
+#[derive(Clone, Debug)]
+pub struct Driver(Pid<Message>);
+
+impl Driver {
+    /// Reports a task's new state.
+    pub async fn report(&self, task_id: &TaskId, state: TaskState) -> Result<(), Exit> {
+        self.update(TaskStatus::new(task_id.clone(), state, Source::Executor)).await
+    }
+
+    /// Sends a status update, and retries until the agent has stored it. Adds a uuid and a timestamp if they are missing.
+    pub async fn update(&self, status: TaskStatus) -> Result<(), Exit> {
+        Ok(self.0.send(Message::Update(Box::new(status))).await?)
+    }
+
+    /// Sends opaque data to the scheduler. Delivery is best-effort.
+    pub async fn send_message(&self, data: Blob) -> Result<(), Exit> {
+        Ok(self.0.send(Message::Send(data)).await?)
+    }
+}
+
+/// Runs an executor as the whole program, over the v1 executor API of the agent that started it.
+///
+/// Returns when the actor has exited and the agent has its last update. The exit status is 0 after [`Exit::Normal`].
+pub fn main<E: Actor<Args = Driver, Message: From<Event>>>() -> ExitCode {
+    let variables = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let environment: Vec<_> = variables.collect();
+    let outcome = blocking::wait(async {
+        let identity = Identity::of(&environment)
+            .map_err(|cause| Exit::failed(format!("{cause}; an executor must be started by an agent")))?;
+        let node = Node::builder().start().await.map_err(Exit::failed)?;
+        let agent = node.spawn::<http::HttpAgent>("agent", identity).await?;
+        let outcome = connect::<E>(&node, environment, Some(node.pid(&agent.address())), |driver| driver).await;
+        node.shut_down(secs(1)).await;
+        outcome
+    });
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(cause) => {
+            eprintln!("error: {cause}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Like [`main`], on a node that reaches the agent's actor directly, as in the simulator. `environment` has the variables
+/// that the agent sets for the executor.
+pub async fn run<E: Actor<Message: From<Event>>>(
+    node: &Node,
+    environment: Vec<(String, String)>,
+    args: impl FnOnce(Driver) -> E::Args,
+) -> Exit {
+    connect::<E>(node, environment, None, args).await.err().unwrap_or(Exit::Normal)
+}
+
+async fn connect<E: Actor<Message: From<Event>>>(
+    node: &Node,
+    environment: Vec<(String, String)>,
+    agent: Option<Pid<ToAgent>>,
+    args: impl FnOnce(Driver) -> E::Args,
+) -> Result<(), Exit> {
+    let identity = Identity::of(&environment).map_err(Exit::failed)?;
+    let agent = agent.unwrap_or_else(|| node.pid(&Address::new("agent", identity.agent)));
+    let driver = node.spawn::<actor::DriverActor<E::Message>>(NAME, (identity, environment, agent)).await?;
+    node.spawn::<E>(EXECUTOR, args(Driver(driver.clone()))).await?;
+    let (reply, exit) = Reply::pair();
+    driver.send(Message::Attach(reply)).await?;
+    match exit.await? {
+        Exit::Normal => Ok(()),
+        failure => Err(failure),
+    }
+}

@@ -1,0 +1,230 @@
+//! The actor between an executor and its agent. It outlives the executor until the last update is acknowledged.
+
+use std::{collections::BTreeSet, fmt::Debug, time::Duration};
+
+use libprocess::{Outbox, Room, prelude::*};
+use mesos_protocol::{
+    ids::TaskId,
+    messages::agent_executor::{ToAgent, ToExecutor},
+    status::TaskStatus,
+    task::TaskInfo,
+    values::Blob,
+};
+
+use super::{EXECUTOR, Event, Subscription};
+use crate::{
+    command::{ACKNOWLEDGE_MAX, RESEND_EVERY},
+    entry::Identity,
+    session::{ABANDONED, Session},
+};
+
+/// The limit for unhandled events, and for unacknowledged updates.
+const QUEUE_MAX: usize = 100_000;
+
+const DRAIN: Key = Key("drain");
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    /// The executor has started. The reply is the driver's exit reason.
+    Attach(Reply<Exit>),
+    Agent(Sender, ToExecutor),
+    /// The HTTP event stream has ended.
+    Disconnected(Exit),
+    Update(Box<TaskStatus>),
+    Send(Blob),
+    Register,
+    Resend,
+    GiveUp(Exit),
+    AgentRoom(Room),
+    ExecutorRoom(Room),
+}
+
+pub(super) struct DriverActor<M: From<Event> + Debug + Send + 'static> {
+    session: Session<Self>,
+    executor: Outbox<Self, M>,
+    monitor: Option<u64>,
+    /// Tasks whose terminal update is not acknowledged yet. The agent may repeat their launch.
+    tasks: BTreeSet<TaskId>,
+    shutdown_grace_period: Duration,
+    executor_exit: Option<Exit>,
+    /// Why the agent will accept no more updates.
+    abandoned: Option<Exit>,
+    done: Option<Reply<Exit>>,
+}
+
+impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
+    type Args = (Identity, Vec<(String, String)>, Pid<ToAgent>);
+    type Message = Message;
+
+    async fn start((identity, environment, agent): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.port(Message::Agent);
+        ctx.every(RESEND_EVERY, Key("resend"), || Message::Resend);
+        let ids = (identity.framework_id, identity.executor_id, identity.container_id);
+        Ok(DriverActor {
+            session: Session::<Self>::new(ids, &environment, agent, || Message::Register, Message::AgentRoom)?,
+            executor: Outbox::new(QUEUE_MAX, Message::ExecutorRoom),
+            monitor: None,
+            tasks: BTreeSet::new(),
+            shutdown_grace_period: Duration::ZERO,
+            executor_exit: None,
+            abandoned: None,
+            done: None,
+        })
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Attach(done) => {
+                self.done = Some(done);
+                let executor =
+                    ctx.node().find::<M>(EXECUTOR).ok_or_else(|| Exit::failed("the executor exited while starting"))?;
+                self.monitor = Some(ctx.monitor(&executor));
+                self.executor.point_at(Some(executor));
+                self.session.register(ctx);
+            }
+            Message::Agent(sender, message) if self.session.is_agent(&sender) => self.on_agent(message, ctx)?,
+            Message::Agent(sender, _) => tracing::warn!(?sender, "ignoring a message that is not from an agent"),
+            Message::Disconnected(cause) => self.disconnect(Session::on_disconnected, &cause, ctx),
+            Message::Update(status) => {
+                let status = self.session.stamp(*status, ctx);
+                self.session.update(status, ctx);
+            }
+            Message::Send(data) => drop(self.session.agent.post(ToAgent::Message { data }, ctx)),
+            Message::Register if self.monitor.is_none() || self.abandoned.is_some() => {}
+            Message::Register if self.session.is_abandoned(ctx) => self.abandon(Exit::failed(ABANDONED), ctx),
+            Message::Register => self.session.register(ctx),
+            Message::Resend => self.session.resend(ctx),
+            Message::GiveUp(cause) => return Err(cause),
+            Message::AgentRoom(room) => self.session.agent.go_on(room, ctx),
+            Message::ExecutorRoom(room) => self.executor.go_on(room, ctx),
+        }
+        if self.session.updates.len().max(self.executor.waiting().len()) >= QUEUE_MAX {
+            return Err(Exit::failed(format!("the executor has {QUEUE_MAX} unacknowledged updates or unhandled events")));
+        }
+        self.exit_if_done(ctx);
+        Ok(())
+    }
+
+    async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match notice.relation {
+            Relation::Monitor(monitor) if Some(monitor) == self.monitor => {
+                self.executor_exit = Some(notice.reason);
+                self.limit_drain(ctx);
+            }
+            Relation::Monitor(_) => self.disconnect(Session::on_agent_down, &notice.reason, ctx),
+            Relation::Link | Relation::Child => {}
+        }
+        self.exit_if_done(ctx);
+        Ok(())
+    }
+
+    async fn stop(&mut self, why: &Exit, _ctx: &mut Context<Self>) {
+        self.done.take().into_iter().for_each(|done| done.send(why.clone()));
+    }
+
+    fn inspect(&self) -> Inspection {
+        let (subscribed, updates) = (self.session.registered, self.session.updates.len());
+        Inspection(
+            serde_json::json!({ "subscribed": subscribed, "tasks": self.tasks.len(), "unacknowledged_updates": updates }),
+        )
+    }
+}
+
+impl<M: From<Event> + Debug + Send + 'static> DriverActor<M> {
+    fn on_agent(&mut self, message: ToExecutor, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let registered = self.session.registered;
+        let event = match message {
+            ToExecutor::Registered { .. } if registered => None,
+            ToExecutor::Registered { framework, executor, agent_id, hostname, container_id, shutdown_grace_period } => {
+                self.session.on_registered(&container_id, ctx)?;
+                self.shutdown_grace_period = shutdown_grace_period;
+                self.limit_drain(ctx);
+                let (framework, executor) = (*framework, *executor);
+                Some(Event::Subscribed(Box::new(Subscription {
+                    framework,
+                    executor,
+                    agent_id,
+                    hostname,
+                    shutdown_grace_period,
+                })))
+            }
+            // The agent repeats launches after the next registration.
+            ToExecutor::Launch { .. } | ToExecutor::LaunchGroup { .. } if !registered => None,
+            ToExecutor::Launch { task, .. } => self.add_task(&task).then_some(Event::Launch(task)),
+            ToExecutor::LaunchGroup { mut tasks, .. } => {
+                tasks.retain(|task| self.add_task(task));
+                (!tasks.is_empty()).then_some(Event::LaunchGroup(tasks))
+            }
+            ToExecutor::Kill { task_id, kill_policy } => {
+                self.tasks.contains(&task_id).then_some(Event::Kill { task_id, kill_policy })
+            }
+            ToExecutor::Acknowledged { task_id, uuid } => {
+                if self.session.on_acknowledged(&task_id, uuid, ctx).is_some_and(|status| status.state.is_terminal()) {
+                    self.tasks.remove(&task_id);
+                }
+                self.limit_drain(ctx);
+                None
+            }
+            ToExecutor::Message { data } => Some(Event::Message(data)),
+            ToExecutor::Shutdown if registered => Some(Event::Shutdown),
+            ToExecutor::Shutdown => {
+                self.abandon(Exit::Normal, ctx);
+                None
+            }
+            ToExecutor::Error { message } => return Err(Exit::failed(format!("the agent reported an error: {message}"))),
+            ToExecutor::Heartbeat => None,
+        };
+        if let Some(event) = event {
+            self.executor.post(event.into(), ctx);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the task is new.
+    fn add_task(&mut self, task: &TaskInfo) -> bool {
+        self.tasks.insert(task.task_id.clone()) && self.session.unacknowledged_tasks.insert(task.task_id.clone())
+    }
+
+    fn disconnect(
+        &mut self,
+        reconnect: impl FnOnce(&mut Session<Self>, &Exit, &mut Context<Self>) -> Result<(), Exit>,
+        cause: &Exit,
+        ctx: &mut Context<Self>,
+    ) {
+        ctx.cancel(DRAIN);
+        if self.session.registered {
+            self.executor.post(Event::Disconnected.into(), ctx);
+        }
+        if let Err(cause) = reconnect(&mut self.session, cause, ctx) {
+            self.abandon(cause, ctx);
+        }
+    }
+
+    /// Shuts the executor down without an agent to enforce the grace period.
+    fn abandon(&mut self, cause: Exit, ctx: &mut Context<Self>) {
+        if self.abandoned.is_none() {
+            self.abandoned = Some(cause.clone());
+            self.executor.post(Event::Shutdown.into(), ctx);
+            ctx.after(self.shutdown_grace_period, Key("shutdown"), Message::GiveUp(cause));
+        }
+    }
+
+    fn limit_drain(&self, ctx: &mut Context<Self>) {
+        if self.executor_exit.is_some() && self.session.registered {
+            ctx.after(
+                ACKNOWLEDGE_MAX,
+                DRAIN,
+                Message::GiveUp(Exit::failed("the agent did not acknowledge the final update")),
+            );
+        }
+    }
+
+    fn exit_if_done(&self, ctx: &mut Context<Self>) {
+        match (&self.executor_exit, &self.abandoned) {
+            (Some(_), Some(cause)) => ctx.exit(cause.clone()),
+            // The executor's last updates may still be in the mailbox.
+            (Some(exit), None) if self.session.updates.is_empty() && ctx.waiting() == 0 => ctx.exit(exit.clone()),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! A client of the v1 executor API that stands in for the agent's actor.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, Read},
+    time::Duration,
+};
+
+use libprocess::{os::blocking, prelude::*};
+use mesos_protocol::{
+    framework::FrameworkInfo,
+    ids::TaskId,
+    messages::agent_executor::{ToAgent, ToExecutor},
+    task::TaskInfo,
+};
+use mesos_v1::{Encoding, convert, executor::Event, record_io::Decoder};
+use reqwest::blocking::{Client, RequestBuilder, Response};
+
+use super::{NAME, actor};
+use crate::{entry::Identity, runner::probes::local_client};
+
+const CALL_TIMEOUT: Duration = secs(30);
+const EVENT_BYTES_MAX: usize = 64 << 20;
+
+pub(super) struct HttpAgent {
+    identity: Identity,
+    client: Client,
+    /// The event stream is open, or being opened.
+    streaming: bool,
+    framework: Option<Box<FrameworkInfo>>,
+    /// Tasks without an acknowledged update. SUBSCRIBE repeats them in full.
+    tasks: BTreeMap<TaskId, TaskInfo>,
+}
+
+#[derive(Debug)]
+pub(super) enum Message {
+    Call(ToAgent),
+    Read(io::Result<Box<Stream>>),
+}
+
+/// An event stream and its latest event.
+pub(super) struct Stream {
+    response: Response,
+    decoder: Decoder,
+    event: Event,
+}
+
+impl std::fmt::Debug for Stream {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Stream({:?})", self.event.r#type)
+    }
+}
+
+impl Stream {
+    fn open(request: RequestBuilder) -> io::Result<Box<Stream>> {
+        Box::new(Stream { response: send(request)?, decoder: Decoder::new(EVENT_BYTES_MAX), event: Event::default() })
+            .advance()
+    }
+
+    fn advance(mut self: Box<Self>) -> io::Result<Box<Stream>> {
+        let mut buffer = [0; 16 << 10];
+        loop {
+            if let Some(record) = self.decoder.next_record().map_err(io::Error::other)? {
+                self.event = Encoding::Protobuf.decode(record).map_err(io::Error::other)?;
+                return Ok(self);
+            }
+            match self.response.read(&mut buffer)? {
+                0 => return Err(io::Error::other("the event stream has ended")),
+                count => self.decoder.push(&buffer[..count]),
+            }
+        }
+    }
+}
+
+/// Blocks. The error's kind is `InvalidInput` if a retry cannot help, and `ResourceBusy` if the agent asks for one.
+fn send(request: RequestBuilder) -> io::Result<Response> {
+    let response = request.send().map_err(io::Error::other)?;
+    let kind = match response.status().as_u16() {
+        200 | 202 => return Ok(response),
+        400 | 413 => io::ErrorKind::InvalidInput,
+        503 => io::ErrorKind::ResourceBusy,
+        _ => io::ErrorKind::Other,
+    };
+    Err(io::Error::new(kind, response.text().unwrap_or_default().trim()))
+}
+
+impl Actor for HttpAgent {
+    type Args = Identity;
+    type Message = Message;
+
+    async fn start(identity: Identity, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.port(|_, call| Message::Call(call));
+        let client = blocking::run(|| local_client().timeout(None).build().map_err(io::Error::other)).await?;
+        Ok(HttpAgent { identity, client, streaming: false, framework: None, tasks: BTreeMap::new() })
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let event = match message {
+            Message::Call(call) => match self.call(&call, ctx).await {
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                    ToExecutor::Error { message: error.to_string() }
+                }
+                // The driver retries updates.
+                _ => return Ok(()),
+            },
+            Message::Read(Ok(mut stream)) => {
+                let event = convert::to_executor(std::mem::take(&mut stream.event), self.framework.as_deref());
+                ctx.pipe(blocking::run(move || stream.advance()), Message::Read);
+                event.unwrap_or_else(|error| ToExecutor::Error { message: error.to_string() })
+            }
+            Message::Read(Err(error)) if error.kind() == io::ErrorKind::InvalidInput => {
+                ToExecutor::Error { message: error.to_string() }
+            }
+            Message::Read(Err(error)) => {
+                self.streaming = false;
+                if let Some(driver) = ctx.node().find(NAME).filter(|_| error.kind() != io::ErrorKind::ResourceBusy) {
+                    let _ = driver.send(actor::Message::Disconnected(Exit::failed(error))).await;
+                }
+                return Ok(());
+            }
+        };
+        match &event {
+            ToExecutor::Registered { framework, .. } => self.framework = Some(framework.clone()),
+            ToExecutor::Launch { task, .. } => drop(self.tasks.insert(task.task_id.clone(), TaskInfo::clone(task))),
+            ToExecutor::LaunchGroup { tasks, .. } => {
+                self.tasks.extend(tasks.iter().map(|task| (task.task_id.clone(), task.clone())))
+            }
+            ToExecutor::Acknowledged { task_id, .. } => drop(self.tasks.remove(task_id)),
+            _ => {}
+        }
+        let driver = ctx.node().pid::<ToExecutor>(&Address::new(NAME, ctx.node().address()));
+        // The program ends with the driver.
+        let _ = driver.send(event).await;
+        Ok(())
+    }
+}
+
+impl HttpAgent {
+    async fn call(&mut self, message: &ToAgent, ctx: &mut Context<Self>) -> io::Result<()> {
+        let subscribes = matches!(message, ToAgent::Register { .. });
+        if subscribes == self.streaming {
+            return Ok(());
+        }
+        let Identity { framework_id, executor_id, agent, .. } = &self.identity;
+        let tasks = if subscribes { self.tasks.values().cloned().collect() } else { Vec::new() };
+        let Some(call) = convert::executor_call(message, convert::Speaker { framework_id, executor_id, tasks: &tasks })
+        else {
+            return Ok(());
+        };
+        let protobuf = Encoding::Protobuf.media_type();
+        let request = self.client.post(format!("http://{agent}/api/v1/executor")).body(Encoding::Protobuf.encode(&call));
+        let request = request.header("content-type", protobuf).header("accept", protobuf);
+        if subscribes {
+            self.streaming = true;
+            ctx.pipe(blocking::run(move || Stream::open(request)), Message::Read);
+            return Ok(());
+        }
+        blocking::run(move || send(request.timeout(CALL_TIMEOUT)).map(drop)).await
+    }
+}
