@@ -14,7 +14,10 @@ macro_rules! task_span {
 
 mod commit;
 mod containers;
+mod delivery;
 mod ending;
+mod executor_api;
+mod executor_runs;
 mod executors;
 mod http;
 mod kill;
@@ -24,6 +27,7 @@ mod recover;
 mod register;
 mod run_task;
 mod sandbox_access;
+mod spec;
 #[cfg(test)]
 mod tests;
 mod text_page;
@@ -42,7 +46,7 @@ use mesos_protocol::{
     agent::AgentInfo,
     ids::{AgentId, ClusterId, ContainerId, Term},
     messages::{
-        agent_executor,
+        self, agent_executor,
         master_agent::{ToAgent, ToMaster},
         operations::{Position, Report, ToAgent as Command},
     },
@@ -86,7 +90,7 @@ pub(crate) struct Args {
     /// Looks into sandboxes.
     pub launcher: Arc<dyn Launcher>,
     /// Starts containers.
-    pub containerizer: Pid<containerizer::Message>,
+    pub containerizer: Pid<containerizer::Request>,
     /// Keeps updates.
     pub status_updates: Pid<status_updates::Message>,
 }
@@ -98,6 +102,16 @@ pub(crate) enum Message {
     Master(Sender, ToAgent),
     /// From an executor.
     Executor(Sender, agent_executor::ToAgent),
+    /// From the master, about custom and default executors.
+    Runs(Sender, messages::executors::ToAgent),
+    /// A request to `/api/v1/executor`.
+    ExecutorCall(Request, Reply<Response>),
+    /// The uid of the executor that a request names was looked up.
+    ExecutorUid(ContainerId, Option<u32>, Request, Reply<Response>),
+    /// A container has the resources of its tasks up to this sequence number, or cannot get them.
+    ContainerUpdated(ContainerId, u64, Result<Result<(), LaunchError>, AskError>),
+    /// A slow launch no longer counts against the limit of concurrent launches.
+    SlowLaunch(ContainerId),
     /// From the keeper of updates.
     Updates(News),
     /// The containers from before the agent left its cluster are gone.
@@ -151,6 +165,8 @@ pub(crate) enum Message {
 pub(crate) enum To {
     /// The master.
     Master,
+    /// The master's port for executor runs.
+    Runs,
     /// The containerizer.
     Containerizer,
     /// The keeper of updates.
@@ -194,11 +210,12 @@ pub(crate) struct Agent {
     commits: commit::Commits,
     launches: launch_queue::LaunchQueue,
     master: Outbox<Agent, ToMaster>,
+    runs: Outbox<Agent, messages::executors::ToMaster>,
     /// The master's life that is watched.
     watched: Option<(u64, Pid<ToMaster>)>,
     ping_timeout: Duration,
     pings: run_task::Pings,
-    containerizer: Outbox<Agent, containerizer::Message>,
+    containerizer: Outbox<Agent, containerizer::Request>,
     status_updates: Outbox<Agent, status_updates::Message>,
     state: State,
     /// Tasks that were over before, so that a launch that comes late does not start them.
@@ -217,6 +234,8 @@ impl Actor for Agent {
         ctx.port(Message::Command);
         ctx.port(Message::Master);
         ctx.port_for(&[Role::Executor], Message::Executor);
+        ctx.port(Message::Runs);
+        executor_api::route(ctx);
         http::route(ctx);
         ctx.join_shutdown(Phases::StopAccepting, Message::StopAccepting);
         ctx.join_shutdown(Phases::Drain, Message::Drain);
@@ -232,6 +251,7 @@ impl Actor for Agent {
             commits: commit::Commits::default(),
             launches: launch_queue::LaunchQueue::default(),
             master: Outbox::new(TO_MASTER_MAX, outbox(To::Master)),
+            runs: Outbox::new(TO_MASTER_MAX, outbox(To::Runs)),
             watched: None,
             ping_timeout: Duration::ZERO,
             pings: run_task::Pings::default(),
@@ -253,6 +273,15 @@ impl Actor for Agent {
         match self.hold_back(message, ctx).unwrap_or(Message::Held) {
             Message::Master(sender, message) => self.on_master(&sender, message, ctx),
             Message::Executor(sender, message) => self.on_executor(&sender, message, ctx),
+            Message::Runs(sender, message) => self.on_runs(&sender, message, ctx),
+            Message::ExecutorCall(request, reply) => self.on_executor_call(request, reply, ctx).await,
+            Message::ExecutorUid(container_id, uid, request, reply) => {
+                self.on_executor_uid(&container_id, uid, request, reply, ctx).await
+            }
+            Message::ContainerUpdated(container_id, upto, outcome) => {
+                self.on_container_updated(&container_id, upto, outcome, ctx)
+            }
+            Message::SlowLaunch(container_id) => drop(self.launches.starting.remove(&container_id)),
             Message::Updates(news) => self.on_news(news, ctx),
             Message::Emptied(outcome) => outcome.map(|()| self.join(ctx))?,
             Message::CheckLeader(received) => self.check_leader(received, ctx),
@@ -324,6 +353,7 @@ impl Agent {
     fn on_room(&mut self, to: &To, room: Room, ctx: &mut Context<Self>) {
         match to {
             To::Master => self.master.go_on(room, ctx),
+            To::Runs => self.runs.go_on(room, ctx),
             To::Containerizer => self.containerizer.go_on(room, ctx),
             To::StatusUpdates => self.status_updates.go_on(room, ctx),
             To::Reports => self.reports.go_on(room, ctx),

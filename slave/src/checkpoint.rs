@@ -1,4 +1,4 @@
-//! The durable actor that holds the agent's identity, its checkpointed tasks and their status update streams.
+//! The durable actor that holds the agent's identity, its checkpointed executors and tasks, and their status update streams.
 //!
 //! They share one history, so that a crash at any write leaves them consistent. The agent keeps a working copy and never
 //! blocks on the disk; see `agent/commit.rs`.
@@ -17,8 +17,10 @@ use std::{
 use libprocess::{Durable, prelude::*};
 use mesos_protocol::{
     agent::AgentInfo,
+    executor::ExecutorInfo,
     framework::FrameworkInfo,
-    ids::{AgentId, ClusterId, ContainerId, FrameworkId, Term, UpdateUuid},
+    ids::{AgentId, ClusterId, ContainerId, FrameworkId, TaskId, Term, UpdateUuid},
+    messages::executors::RunId,
     status::TaskStatus,
     task::TaskInfo,
 };
@@ -36,6 +38,10 @@ pub(crate) enum Event {
     Acknowledged(TaskKey, UpdateUuid),
     FrameworkUpdated(FrameworkId, Arc<FrameworkInfo>),
     FrameworkRemoved(FrameworkId),
+    ExecutorLaunched(StoredExecutor),
+    ExecutorExited(ContainerId),
+    /// A launched task belongs to the group that starts with the second task.
+    Grouped(TaskKey, TaskId),
 }
 
 impl Wire for Event {
@@ -52,6 +58,15 @@ pub(crate) struct Identity {
     /// Where executors reconnect.
     pub(crate) address: SocketAddr,
     pub(crate) boot_id: Option<String>,
+}
+
+/// A custom or default executor, until it exits. A command executor is derived from its task.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StoredExecutor {
+    pub(crate) framework: Arc<FrameworkInfo>,
+    pub(crate) run: RunId,
+    pub(crate) info: Arc<ExecutorInfo>,
+    pub(crate) container_id: ContainerId,
 }
 
 /// A task, until its terminal update is acknowledged.
@@ -71,6 +86,8 @@ pub(crate) struct StoredTask {
 pub(crate) struct Checkpoint {
     pub(crate) identity: Option<Identity>,
     pub(crate) tasks: BTreeMap<TaskKey, StoredTask>,
+    pub(crate) executors: BTreeMap<ContainerId, StoredExecutor>,
+    pub(crate) groups: BTreeMap<TaskKey, TaskId>,
 }
 
 #[derive(Debug)]
@@ -96,13 +113,24 @@ impl Durable for Checkpoint {
             Event::Acknowledged(key, uuid) => self.acknowledge(&key, uuid),
             Event::FrameworkUpdated(id, info) => {
                 self.tasks.iter_mut().filter(|(key, _)| key.0 == id).for_each(|(_, task)| task.framework = info.clone());
+                let executors = self.executors.values_mut().filter(|executor| executor.run.framework_id == id);
+                executors.for_each(|executor| executor.framework = info.clone());
             }
-            Event::FrameworkRemoved(id) => self.tasks.retain(|key, _| key.0 != id),
+            Event::FrameworkRemoved(id) => {
+                self.tasks.retain(|key, _| key.0 != id);
+                self.groups.retain(|key, _| key.0 != id);
+                self.executors.retain(|_, executor| executor.run.framework_id != id);
+            }
+            Event::ExecutorLaunched(executor) => drop(self.executors.insert(executor.container_id.clone(), executor)),
+            Event::ExecutorExited(container_id) => drop(self.executors.remove(&container_id)),
+            Event::Grouped(key, first) => drop(self.groups.insert(key, first)),
         }
     }
 
     fn compact(&self) -> Option<Vec<Event>> {
         let tasks = self.tasks.iter().map(|(key, task)| Event::Launched(key.0.clone(), task.clone()));
+        let groups = self.groups.iter().map(|(key, first)| Event::Grouped(key.clone(), first.clone()));
+        let tasks = self.executors.values().cloned().map(Event::ExecutorLaunched).chain(tasks).chain(groups);
         Some([self.identity.clone().map_or(Event::Reset, Event::Registered)].into_iter().chain(tasks).collect())
     }
 }
@@ -113,8 +141,10 @@ impl Checkpoint {
         let Some(status) = task.pending.pop_front_if(|status| status.uuid == Some(uuid)) else { return };
         if status.state.is_terminal() {
             self.tasks.remove(key);
+            self.groups.remove(key);
         } else {
             task.acknowledged.pop_if(|last| last.state == status.state);
+            task.acknowledged.truncate(crate::state::HISTORY_MAX - 1);
             task.acknowledged.push(TaskStatus { data: None, ..status });
         }
     }

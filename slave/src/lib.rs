@@ -16,6 +16,8 @@
 //! |---|---|
 //! | When does it register, and with what? | `agent/register.rs` |
 //! | What is checked before a task starts? | `agent/run_task.rs` |
+//! | When does an executor get its tasks? | `agent/delivery.rs` |
+//! | Who may call the executor API? | `agent/executor_api.rs` |
 //! | What are tasks told whose executor ends? | `agent/containers.rs` |
 //! | How are status updates retried? | `status_updates/streams.rs` |
 //! | What is stored, and when? | `checkpoint.rs`, `agent/commit.rs` |
@@ -45,7 +47,7 @@ use std::{sync::Arc, time::Duration};
 use libprocess::prelude::*;
 use mesos_containerizer::{Containerizer, Launcher, Machine};
 use mesos_detector::Detector;
-use mesos_protocol::agent::AgentInfo;
+use mesos_protocol::agent::{AgentCapability, AgentInfo};
 
 pub use config::Config;
 pub use flags::Flags;
@@ -96,7 +98,8 @@ pub async fn start_with(node: &Node, config: Config, launcher: Arc<dyn Launcher>
         };
         let status_updates =
             supervisor.child::<status_updates::StatusUpdates>("status_updates", flags.planted).start().await?;
-        let containerizer = supervisor.child::<Containerizer>("containerizer", launcher.clone());
+        let containerizer =
+            supervisor.child::<Containerizer<mesos_containerizer::Request>>("containerizer", launcher.clone());
         let containerizer = containerizer.shutdown(CONTAINERS_END_WITHIN).start().await?;
         let gc = gc::GarbageCollector { launcher: launcher.clone(), work_dir: work_dir.clone(), flags: config.gc };
         // Before the agent, whose recovery may wait for disk space.
@@ -136,6 +139,8 @@ fn describe(node: &Node, flags: &Flags, machine: &Machine, name: Option<String>)
     let resources = resources::offered(machine, flags.resources.as_deref(), &flags.default_role)?;
     let address = node.address();
     let hostname = flags.hostname.clone().or(name).unwrap_or_else(|| address.ip().to_string());
-    let info = AgentInfo::named(hostname).port(address.port()).resources(resources);
+    let capabilities =
+        AgentCapability::ALL.iter().copied().filter(|capability| *capability != AgentCapability::ResourceProvider);
+    let info = AgentInfo::named(hostname).capabilities(capabilities).port(address.port()).resources(resources);
     Ok(info.attributes(flags.attributes.clone().unwrap_or_default()).build())
 }

@@ -1,7 +1,7 @@
 //! What an agent knows: frameworks, their tasks, and the executors that run them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -9,11 +9,11 @@ use libprocess::{Address, Outbox, Pid};
 use mesos_containerizer::{ContainerConfig, Sandbox};
 use mesos_protocol::{
     container::ContainerStatus,
-    executor::ExecutorInfo,
+    executor::{ExecutorInfo, ExecutorKind},
     framework::FrameworkInfo,
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
-    messages::agent_executor::ToExecutor,
-    resources::Resources,
+    messages::{agent_executor::ToExecutor, executors::RunId},
+    resources::{ResourceLimits, Resources},
     status::{Reason, TaskState, TaskStatus},
     task::{KillPolicy, Task, TaskInfo},
 };
@@ -23,6 +23,15 @@ use crate::{
     metrics::{Counted, Levels},
     status_updates::TaskKey,
 };
+
+/// Updates of one task that may wait for the scheduler. Only a terminal update is accepted beyond this.
+pub(crate) const PENDING_UPDATES_MAX: usize = 1000;
+
+/// State changes that are kept in a task's history.
+pub(crate) const HISTORY_MAX: usize = 32;
+
+/// Longer messages are cut in the history, all of which must fit into one reregistration.
+const HISTORY_MESSAGE_BYTES: usize = 4096;
 
 /// All frameworks that have something on this agent.
 #[derive(Debug, Default)]
@@ -93,6 +102,24 @@ pub(crate) struct Executor {
     pub(crate) outbox: Outbox<Agent, ToExecutor>,
     /// What its tasks are told when it ends, if that was decided before.
     pub(crate) verdict: Option<Verdict>,
+    /// The master's id for this run. `None` for a command executor.
+    pub(crate) run: Option<RunId>,
+    /// It is written to the journal, and so are its tasks.
+    pub(crate) checkpointed: bool,
+    /// It has subscribed over HTTP, so `outbox` leads to the actor of its event stream.
+    pub(crate) http: bool,
+    /// The uid of `config.user`, once it was looked up.
+    pub(crate) uid: Option<u32>,
+    /// The totals that the containerizer was last given.
+    pub(crate) applied: Option<(Resources, ResourceLimits)>,
+    /// A change of those totals is under way.
+    pub(crate) updating: bool,
+    /// The number of tasks that were assigned to it.
+    pub(crate) assigned: u64,
+    /// The container has the resources of the tasks up to this [`Entry::sequence`].
+    pub(crate) provisioned: u64,
+    /// It may have received a task.
+    pub(crate) used: bool,
 }
 
 impl std::fmt::Debug for Executor {
@@ -125,8 +152,19 @@ pub(crate) struct Entry {
     pub(crate) heard: bool,
     /// Its end was asked for, with this policy.
     pub(crate) kill: Option<Option<KillPolicy>>,
-    /// Updates that were taken into account.
-    pub(crate) seen: BTreeSet<UpdateUuid>,
+    /// Its position among its executor's tasks, from 1. It is 0 if the task was refused or its executor was replaced.
+    pub(crate) sequence: u64,
+    /// The first task of its group.
+    pub(crate) group: Option<TaskId>,
+    /// Its checkpoint is not on disk yet.
+    pub(crate) storing: bool,
+    /// The launch has to be sent, or sent again.
+    pub(crate) launch_due: bool,
+    pub(crate) kill_due: bool,
+    /// The number of updates that the scheduler has not acknowledged.
+    pub(crate) pending: usize,
+    /// Recent updates, for recognising duplicates.
+    seen: VecDeque<UpdateUuid>,
     levels: Levels,
     counted: Counted,
 }
@@ -144,7 +182,13 @@ impl Entry {
             sent: false,
             heard: false,
             kill: None,
-            seen: BTreeSet::new(),
+            sequence: 0,
+            group: None,
+            storing: false,
+            launch_due: true,
+            kill_due: false,
+            pending: 0,
+            seen: VecDeque::new(),
         }
     }
 
@@ -153,18 +197,31 @@ impl Entry {
         self.task.state.is_terminal()
     }
 
+    /// Whether the executor has to keep this update until the scheduler catches up.
+    pub(crate) fn is_backlogged(&self, status: &TaskStatus) -> bool {
+        self.pending >= PENDING_UPDATES_MAX && !status.state.is_terminal()
+    }
+
     /// Takes an update into account; false if it was before, or if the task was over already.
     pub(crate) fn take(&mut self, status: &TaskStatus) -> bool {
-        if self.is_over() || !status.uuid.is_some_and(|uuid| self.seen.insert(uuid)) {
+        if self.is_over() || status.uuid.is_none_or(|uuid| self.seen.contains(&uuid)) {
             return false;
         }
+        self.seen.extend(status.uuid);
+        if self.seen.len() > 2 * PENDING_UPDATES_MAX {
+            self.seen.pop_front();
+        }
+        self.pending += 1;
         self.task.state = status.state;
         self.counted = self.levels.task(status.state);
         // Of equal states in a row only the last, without data.
-        if self.task.statuses.last().is_some_and(|last| last.state == status.state) {
+        if self.task.statuses.len() >= HISTORY_MAX
+            || self.task.statuses.last().is_some_and(|last| last.state == status.state)
+        {
             self.task.statuses.pop();
         }
-        self.task.statuses.push(TaskStatus { data: None, ..status.clone() });
+        let message = status.message.as_ref().map(|text| text[..text.floor_char_boundary(HISTORY_MESSAGE_BYTES)].to_owned());
+        self.task.statuses.push(TaskStatus { data: None, message, ..status.clone() });
         true
     }
 }
@@ -187,7 +244,13 @@ impl Framework {
     }
 
     /// An executor whose container is being made.
-    pub(crate) fn add_executor(&mut self, info: ExecutorInfo, config: ContainerConfig, outbox: Outbox<Agent, ToExecutor>) {
+    pub(crate) fn add_executor(
+        &mut self,
+        info: ExecutorInfo,
+        run: Option<RunId>,
+        config: ContainerConfig,
+        outbox: Outbox<Agent, ToExecutor>,
+    ) {
         let executor = Executor {
             container_id: config.container_id.clone(),
             directory: config.sandbox.path().to_string_lossy().into_owned(),
@@ -199,6 +262,15 @@ impl Framework {
             process: None,
             outbox,
             verdict: None,
+            run,
+            checkpointed: false,
+            http: false,
+            uid: None,
+            applied: None,
+            updating: false,
+            assigned: 0,
+            provisioned: 0,
+            used: false,
             info,
         };
         self.executors.insert(executor.info.executor_id.clone(), executor);
@@ -215,7 +287,20 @@ impl Framework {
     }
 
     pub(crate) fn runs_tasks_in(&self, executor_id: &ExecutorId) -> bool {
-        self.tasks.values().any(|entry| entry.executor_id == *executor_id && !entry.is_over())
+        self.tasks_in(executor_id).next().is_some()
+    }
+
+    /// An executor's tasks that have not ended.
+    pub(crate) fn tasks_in(&self, executor_id: &ExecutorId) -> impl Iterator<Item = &Entry> {
+        self.tasks.values().filter(move |entry| entry.executor_id == *executor_id && !entry.is_over())
+    }
+
+    /// Queues a known task for its executor.
+    pub(crate) fn assign(&mut self, task_id: &TaskId, group: Option<TaskId>) {
+        let Some(entry) = self.tasks.get_mut(task_id) else { return };
+        let Some(executor) = self.executors.get_mut(&entry.executor_id) else { return };
+        executor.assigned += 1;
+        (entry.sequence, entry.group) = (executor.assigned, group);
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -251,6 +336,16 @@ impl State {
 
     pub(crate) fn task_mut(&mut self, key: &TaskKey) -> Option<&mut Entry> {
         self.frameworks.get_mut(&key.0)?.tasks.get_mut(&key.1)
+    }
+
+    pub(crate) fn executor_named(&self, framework_id: &FrameworkId, executor_id: &ExecutorId) -> Option<&Executor> {
+        self.frameworks.get(framework_id)?.executors.get(executor_id)
+    }
+
+    /// Whether this run has started and not exited.
+    pub(crate) fn has_run(&self, run: &RunId) -> bool {
+        let executor = self.executor_named(&run.framework_id, &run.executor_id);
+        executor.is_some_and(|executor| executor.run.as_ref() == Some(run) && executor.phase != Phase::Terminated)
     }
 
     pub(crate) fn executor_mut(&mut self, container_id: &ContainerId) -> Option<&mut Executor> {
@@ -289,10 +384,13 @@ impl State {
         self.tasks().map(|(framework_id, task_id, _)| (framework_id.clone(), task_id.clone())).collect()
     }
 
-    /// What tasks that are not over hold.
+    /// The resources of running tasks, and of the executors that the master accounts for.
     pub(crate) fn used(&self) -> Resources {
         let mut used = Resources::none();
         self.tasks().filter(|(_, _, entry)| !entry.is_over()).for_each(|(_, _, entry)| used.add(&entry.task.resources));
+        let executors =
+            self.executors().filter(|(_, _, executor)| executor.run.is_some() && executor.phase != Phase::Terminated);
+        executors.for_each(|(_, _, executor)| used.add(&executor.info.resources));
         used
     }
 
@@ -300,7 +398,8 @@ impl State {
     /// for each forgotten executor.
     pub(crate) fn tidy(&mut self, framework_id: &FrameworkId, release: impl Fn(&Sandbox)) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let busy: BTreeSet<_> = framework.tasks.values().map(|entry| &entry.executor_id).collect();
+        let busy: BTreeSet<_> =
+            framework.tasks.values().filter(|entry| entry.sequence > 0).map(|entry| &entry.executor_id).collect();
         let (containers, speakers) = (&mut self.containers, &mut self.speakers);
         framework.executors.retain(|executor_id, executor| {
             let stays = executor.phase != Phase::Terminated || busy.contains(executor_id);
@@ -318,6 +417,14 @@ impl State {
 }
 
 impl Executor {
+    pub(crate) fn is_default(&self) -> bool {
+        self.info.kind == Some(ExecutorKind::Default)
+    }
+
+    pub(crate) fn is_custom(&self) -> bool {
+        self.run.is_some() && !self.is_default()
+    }
+
     pub(crate) fn phase(&self) -> Phase {
         self.phase
     }
@@ -328,19 +435,18 @@ impl Executor {
         self.counted = self.levels.executor(phase);
     }
 
-    /// What frameworks are told of its container.
-    pub(crate) fn container_status(&self, agent_ip: std::net::IpAddr) -> ContainerStatus {
+    /// Fills in what the executor has not said about a task's container.
+    pub(crate) fn complete(&self, status: &mut ContainerStatus, agent_ip: std::net::IpAddr) {
         use mesos_protocol::{
             checks::IpProtocol,
             container::{IpAddress, NetworkInfo},
         };
         let protocol = if agent_ip.is_ipv6() { IpProtocol::V6 } else { IpProtocol::V4 };
         let address = IpAddress { protocol, ip: Some(agent_ip.to_string()) };
-        ContainerStatus {
-            container_id: Some(self.container_id.clone()),
-            networks: vec![NetworkInfo { ip_addresses: vec![address], ..NetworkInfo::default() }],
-            net_cls_classid: None,
-            executor_pid: self.process.and_then(|pid| u32::try_from(pid).ok()),
+        status.container_id.get_or_insert_with(|| self.container_id.clone());
+        if status.networks.is_empty() {
+            status.networks.push(NetworkInfo { ip_addresses: vec![address], ..NetworkInfo::default() });
         }
+        status.executor_pid = status.executor_pid.or(self.process.and_then(|pid| u32::try_from(pid).ok()));
     }
 }

@@ -6,12 +6,15 @@
 use std::collections::BTreeSet;
 
 use libprocess::prelude::*;
-use mesos_protocol::ids::{ContainerId, TaskId, UpdateUuid};
+use mesos_protocol::{
+    ids::{ContainerId, TaskId, UpdateUuid},
+    status::{Reason, TaskState},
+};
 
 use super::{Agent, Message};
 use crate::{
     checkpoint::{self, Event},
-    status_updates,
+    status_updates::{self, TaskKey},
 };
 
 /// Its size is bounded by the checkpointed tasks, each of which has one update and one acknowledgement under way.
@@ -19,6 +22,8 @@ use crate::{
 pub(super) struct Batch {
     pub(super) events: Vec<Event>,
     pub(super) launches: Vec<ContainerId>,
+    /// Tasks for executors that were launched earlier.
+    pub(super) tasks: Vec<(ContainerId, TaskKey)>,
     pub(super) to_streams: Vec<status_updates::Message>,
     pub(super) acknowledgements: BTreeSet<(ContainerId, TaskId, UpdateUuid)>,
 }
@@ -72,6 +77,12 @@ impl Agent {
             self.status_updates.post(message, ctx);
         }
         self.launches.waiting.extend(batch.launches);
+        let mut containers = BTreeSet::new();
+        for (container_id, key) in batch.tasks {
+            self.state.task_mut(&key).into_iter().for_each(|entry| entry.storing = false);
+            containers.insert(container_id);
+        }
+        containers.iter().for_each(|container_id| self.deliver(container_id, ctx));
     }
 
     pub(super) fn on_stalled(&mut self, cause: String) {
@@ -86,6 +97,16 @@ impl Agent {
         let cause = cause.clone();
         let launches: Vec<_> = writing.launches.drain(..).chain(next.launches.drain(..)).collect();
         let older = std::mem::take(&mut writing.to_streams);
+        let tasks: Vec<_> = writing.tasks.drain(..).chain(next.tasks.drain(..)).collect();
+        for (_, key) in tasks {
+            self.report(
+                &key,
+                TaskState::Failed,
+                Reason::ContainerLaunchFailed,
+                &format!("Failed to checkpoint the task: {cause}"),
+                ctx,
+            );
+        }
         for container_id in launches {
             self.fail_launch(&container_id, &cause, ctx);
         }

@@ -1,6 +1,6 @@
-//! Executors: they register, get their tasks, and are told to end.
+//! Executors: they register, exchange messages, and are told to end.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use libprocess::prelude::*;
 use mesos_protocol::{
@@ -15,12 +15,7 @@ use mesos_protocol::{
 };
 
 use super::{Agent, Message};
-use crate::{
-    checkpoint::Event,
-    credential,
-    state::{Entry, Phase},
-    status_updates,
-};
+use crate::{checkpoint::Event, credential, state::Phase, status_updates};
 
 /// What an executor says of itself when it registers.
 struct Registration {
@@ -36,6 +31,17 @@ impl Agent {
     pub(super) fn on_executor(&mut self, sender: &Sender, message: ToAgent, ctx: &mut Context<Self>) {
         let pid = sender.as_pid::<ToExecutor>().filter(|_| matches!(sender.role, Role::Executor | Role::Anyone));
         let Some(pid) = pid else { return tracing::warn!(?sender, "ignoring a message that is not from an executor") };
+        if let ToAgent::Register { executor_id, container_id, .. } = &message
+            && !credential::admits(sender, executor_id, container_id)
+        {
+            self.metrics.refused_executors.increment();
+            return tracing::warn!(?sender, executor = %executor_id, run = %container_id, "refusing an executor with another container's credential");
+        }
+        self.on_authenticated(&pid, message, ctx);
+    }
+
+    /// Handles a message from an executor's actor, or a call of the executor whose event stream is `pid`.
+    pub(super) fn on_authenticated(&mut self, pid: &Pid<ToExecutor>, message: ToAgent, ctx: &mut Context<Self>) {
         match message {
             ToAgent::Register {
                 framework_id,
@@ -44,16 +50,12 @@ impl Agent {
                 unacknowledged_tasks: tasks,
                 unacknowledged_updates: updates,
             } => {
-                if !credential::admits(sender, &executor_id, &container_id) {
-                    self.metrics.refused_executors.increment();
-                    return tracing::warn!(?sender, executor = %executor_id, run = %container_id, "refusing an executor with another container's credential");
-                }
                 let registration = Registration { framework_id, executor_id, container_id, tasks, updates };
-                self.on_register_executor(&pid, registration, ctx);
+                self.on_register_executor(pid, registration, ctx);
             }
-            ToAgent::Update { status } => self.on_update(&pid, *status, ctx),
+            ToAgent::Update { status } => self.on_update(pid, *status, ctx),
             ToAgent::Exiting | ToAgent::Heartbeat => {}
-            ToAgent::Message { data } => self.on_executor_message(&pid, data, ctx),
+            ToAgent::Message { data } => self.on_executor_message(pid, data, ctx),
         }
     }
 
@@ -103,44 +105,7 @@ impl Agent {
         for status in updates {
             self.on_update(pid, status, ctx);
         }
-        self.send_tasks(&framework_id, &executor_id, &tasks, ctx);
-    }
-
-    /// Sends an executor its tasks that it has not shown to know, and the kills that go with them.
-    fn send_tasks(
-        &mut self,
-        framework_id: &FrameworkId,
-        executor_id: &ExecutorId,
-        known: &[TaskId],
-        ctx: &mut Context<Self>,
-    ) {
-        let Some(framework) = self.state.frameworks.get_mut(framework_id) else { return };
-        let info = &framework.info;
-        let Some(executor) = framework.executors.get_mut(executor_id).filter(|run| run.phase() == Phase::Running) else {
-            return;
-        };
-        let tasks = framework.tasks.iter_mut().filter(|(_, entry)| entry.executor_id == *executor_id && !entry.is_over());
-        for (task_id, entry) in tasks {
-            if !entry.heard && !known.contains(task_id) {
-                let task = Box::new(entry.info.as_ref().clone());
-                executor.outbox.post(ToExecutor::Launch { task, framework: Box::new(info.as_ref().clone()) }, ctx);
-            }
-            entry.sent = true;
-            if let Some(kill_policy) = entry.kill {
-                executor.outbox.post(ToExecutor::Kill { task_id: task_id.clone(), kill_policy }, ctx);
-            }
-        }
-    }
-
-    /// Tasks and kills may have been lost on their way: what shows no effect is sent again.
-    pub(super) fn on_resend(&mut self, ctx: &mut Context<Self>) {
-        let waits = |entry: &Entry| entry.sent && !entry.is_over() && (!entry.heard || entry.kill.is_some());
-        let tasks = self.state.tasks().filter(|(_, _, entry)| waits(entry));
-        let executors: BTreeSet<_> =
-            tasks.map(|(framework_id, _, entry)| (framework_id.clone(), entry.executor_id.clone())).collect();
-        for (framework_id, executor_id) in executors {
-            self.send_tasks(&framework_id, &executor_id, &[], ctx);
-        }
+        self.resume_delivery(&container_id, &tasks.into_iter().collect(), ctx);
     }
 
     /// A framework tells its executor something. One that has not registered yet, or is ending, does not hear it.
@@ -220,7 +185,9 @@ impl Agent {
     pub(super) fn on_shutdown_framework(&mut self, framework_id: &FrameworkId, ctx: &mut Context<Self>) {
         self.commits.next.to_streams.push(status_updates::Message::Forget(framework_id.clone()));
         let Some(framework) = self.state.frameworks.get_mut(framework_id) else { return };
-        if !framework.terminating && framework.tasks.values().any(|entry| entry.checkpointed) {
+        let stored = framework.tasks.values().any(|entry| entry.checkpointed)
+            || framework.executors.values().any(|executor| executor.checkpointed);
+        if !framework.terminating && stored {
             self.commits.next.events.push(Event::FrameworkRemoved(framework_id.clone()));
         }
         framework.terminating = true;

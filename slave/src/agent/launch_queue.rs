@@ -9,6 +9,9 @@ use super::{Agent, Message};
 
 const STARTING_MAX: usize = 32;
 
+/// Downloads and custom executors can take minutes, and must not hold up other launches for longer than this.
+const SLOW_LAUNCH: std::time::Duration = secs(2);
+
 #[derive(Default)]
 pub(super) struct LaunchQueue {
     /// At most one entry for each task that the agent's resources can hold.
@@ -25,6 +28,13 @@ impl Agent {
         {
             let timeout = self.args.config.flags.executor_registration_timeout;
             ctx.after(timeout, ("registration", &container_id), Message::NotRegistered(container_id.clone()));
+            if let Some(executor) = self.state.executor_mut(&container_id)
+                && (executor.is_custom()
+                    || executor.info.container.is_some()
+                    || executor.info.command.iter().any(|command| !command.uris.is_empty()))
+            {
+                ctx.after(SLOW_LAUNCH, ("slow launch", &container_id), Message::SlowLaunch(container_id.clone()));
+            }
             self.launch_container(&container_id, ctx);
             self.launches.starting.insert(container_id);
         }

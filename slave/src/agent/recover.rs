@@ -8,14 +8,15 @@ use mesos_protocol::{
     agent::AgentInfo,
     attributes::{Attribute, AttributeValue},
     framework::FrameworkInfo,
+    ids::TaskId,
     status::{Reason, TaskState},
 };
 
-use super::{Agent, Membership, Message};
+use super::{Agent, Membership, spec};
 use crate::{
     checkpoint::{self, Checkpoint, Event, Identity, StoredTask},
     config::{Policy, Recover},
-    state::{Phase, Verdict},
+    state::Verdict,
     status_updates::{self, TaskKey},
 };
 
@@ -38,7 +39,7 @@ impl Agent {
         if let Some(identity) = stored.identity.as_ref().filter(|_| !cleanup)
             && let Some(change) = forbidden_change(identity, &self.args.info, ctx.node().address(), policy)
         {
-            if !rebooted && !stored.tasks.is_empty() {
+            if !rebooted && !(stored.tasks.is_empty() && stored.executors.is_empty()) {
                 return Err(Exit::failed(format!(
                     "cannot recover the tasks in {}: {change}; restore the old setting, allow added resources and attributes \
                      with --reconfiguration_policy=additive, or kill the tasks by running once with --recover=cleanup",
@@ -50,22 +51,31 @@ impl Agent {
             stored = Checkpoint::default();
         }
 
-        let wanted: BTreeSet<_> = stored.tasks.values().map(|task| task.container_id.clone()).collect();
-        let found = launcher.recover(self.args.work_dir.clone(), wanted, config.recovery.strict).await?;
+        let commands = stored.tasks.values().filter(|task| task.info.executor.is_none());
+        let wanted: BTreeSet<_> = commands.map(|task| &task.container_id).chain(stored.executors.keys()).cloned().collect();
+        let found = launcher.recover(self.args.work_dir.clone(), wanted.clone(), config.recovery.strict).await?;
         self.status_updates.post(status_updates::Message::Attach(ctx.me()), ctx);
         if let Some(Identity { agent_id, cluster_id, term, .. }) = stored.identity {
             tracing::info!(%agent_id, tasks = stored.tasks.len(), containers = found.containers.len(), rebooted, "recovered");
             self.membership = Membership { term, cluster_id: Some(cluster_id), agent_id: Some(agent_id) };
         }
-        for (key, task) in stored.tasks {
+        for (container_id, executor) in stored.executors {
+            let framework_id = executor.run.framework_id.clone();
+            self.state.framework(&framework_id, FrameworkInfo::clone(&executor.framework));
+            self.add_executor(&framework_id, executor.info.as_ref().clone(), Some(executor.run), container_id, true, ctx);
+        }
+        let mut tasks: Vec<_> = stored.tasks.into_iter().collect();
+        // The tasks of a group need consecutive sequence numbers.
+        tasks.sort_by_key(|(key, _)| stored.groups.get(key));
+        for (key, task) in tasks {
             let _span = task_span!("recover", self, key);
-            let container_id = task.container_id.clone();
-            self.restore_task(&key, task, ctx);
+            self.restore_task(&key, task, stored.groups.get(&key).cloned(), ctx);
+        }
+        for container_id in wanted {
             let Some(executor) = self.state.executor_mut(&container_id) else { continue };
+            (executor.checkpointed, executor.used) = (true, true);
             if found.containers.contains(&container_id) {
-                executor.enter(Phase::Reconnecting);
-                let timeout = config.recovery.executor_reregistration_timeout;
-                ctx.after(timeout, ("registration", &container_id), Message::NotRegistered(container_id.clone()));
+                self.await_reconnection(&container_id, ctx);
                 self.launch_container(&container_id, ctx);
             } else {
                 let message =
@@ -85,14 +95,15 @@ impl Agent {
         Ok(())
     }
 
-    fn restore_task(&mut self, key: &TaskKey, stored: StoredTask, ctx: &mut Context<Self>) {
+    fn restore_task(&mut self, key: &TaskKey, stored: StoredTask, group: Option<TaskId>, ctx: &mut Context<Self>) {
         let framework = self.state.framework(&key.0, FrameworkInfo::clone(&stored.framework));
         let entry = framework.add_task(&key.0, stored.info.clone());
         for status in stored.acknowledged.iter().chain(&stored.pending) {
             entry.take(status);
-            (entry.sent, entry.heard) = (true, true);
+            entry.heard = true;
         }
-        entry.checkpointed = true;
+        // The previous agent may have sent it.
+        (entry.checkpointed, entry.sent, entry.pending) = (true, true, stored.pending.len());
         entry.task.user = stored.user;
         entry.task.status_update_state = stored.pending.front().or(stored.acknowledged.last()).map(|status| status.state);
         entry.task.status_update_uuid = stored.pending.front().and_then(|status| status.uuid);
@@ -100,7 +111,17 @@ impl Agent {
             let update = status_updates::Message::Update { framework_id: key.0.clone(), status: Box::new(status) };
             self.status_updates.post(update, ctx);
         }
-        self.add_executor(key, &stored.info, stored.container_id, true, ctx);
+        if stored.info.executor.is_none() {
+            let executor =
+                spec::command_executor(&key.0, &stored.info, self.args.config.flags.executor_shutdown_grace_period);
+            self.add_executor(&key.0, executor, None, stored.container_id.clone(), true, ctx);
+        }
+        // Otherwise its executor has exited, and its terminal update is pending.
+        if self.state.containers.contains_key(&stored.container_id)
+            && let Some(framework) = self.state.frameworks.get_mut(&key.0)
+        {
+            framework.assign(&key.1, group);
+        }
     }
 }
 

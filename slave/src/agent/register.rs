@@ -17,9 +17,6 @@ use crate::{
     status_updates::{self, TaskKey},
 };
 
-/// The Mesos API level. Masters recognise older agents by the version that they register with.
-const API_VERSION: &str = "1.11.0";
-
 /// Most that a try to register may wait: 1 min, as in Mesos.
 pub(crate) const REGISTER_RETRY_MAX: Duration = secs(60);
 
@@ -73,7 +70,7 @@ impl Agent {
         ctx.cancel(REGISTER);
         self.status_updates.post(status_updates::Message::Attach(ctx.me()), ctx);
         let (done, emptied) = Reply::pair();
-        self.containerizer.post(containerizer::Message::DestroyAll { done }, ctx);
+        self.containerizer.post(containerizer::Message::DestroyAll { done }.into(), ctx);
         let (launcher, work_dir) = (self.args.launcher.clone(), self.args.work_dir.clone());
         let released = async move {
             emptied.await?;
@@ -161,6 +158,7 @@ impl Agent {
         };
         if self.leader.replace(address) != Some(address) {
             self.master.point_at(Some(ctx.node().pid(&Address::new("master", address))));
+            self.runs.point_at(Some(ctx.node().pid(&Address::new("master", address))));
             self.attempts = Attempts::default();
             self.reports.point_at(Some(ctx.node().pid(&Address::new("master", address))));
         }
@@ -175,7 +173,7 @@ impl Agent {
         if let ToMaster::Reregister { cluster_id, .. } = &message {
             self.master.post(ToMaster::HeardTerm { cluster_id: cluster_id.clone(), term: self.membership.term }, ctx);
         }
-        self.master.post(message, ctx);
+        self.post_registration(message, ctx);
     }
 
     /// What it says to a master that does not count on it yet.

@@ -4,14 +4,20 @@ use std::sync::Arc;
 
 use libprocess::prelude::*;
 use mesos_protocol::{
-    container::ContainerKind,
+    executor::ExecutorInfo,
     framework::FrameworkInfo,
+    ids::{ContainerId, FrameworkId, UpdateUuid},
+    messages::executors::{Launch, RunId},
     status::{Reason, TaskState},
     task::TaskInfo,
 };
 
-use super::Agent;
-use crate::{state::Framework, status_updates::TaskKey};
+use super::{Agent, spec};
+use crate::{
+    checkpoint::{Event, StoredExecutor, StoredTask},
+    state::{Framework, Phase},
+    status_updates::TaskKey,
+};
 
 /// A launch cannot arrive any more when so many later pings were answered: one may have been under way, the next was sent
 /// after it.
@@ -47,26 +53,22 @@ impl Pings {
     }
 }
 
-/// What this agent does not run: a sentence for the task's framework.
-fn unsupported(task: &TaskInfo) -> Option<&'static str> {
-    if task.executor.is_some() {
-        return Some("this agent does not support custom executors; give the task a command");
-    }
-    let Some(command) = &task.command else {
-        return Some("the task has neither command nor executor; give it a command");
+/// Why a command task cannot run.
+fn invalid(task: &TaskInfo) -> Option<&'static str> {
+    let Some(command) = task.command.as_ref().filter(|_| task.executor.is_none()) else {
+        return Some("a command task needs a command and no executor");
     };
-    if command.value.is_none() {
-        return Some("the task's command has no value; name a program or a command line");
-    }
-    if !command.uris.is_empty() {
-        return Some("this agent has no fetcher; leave out the command's uris, or fetch them in the command");
-    }
-    if task.health_check.is_some() || task.check.is_some() {
-        return Some("this agent does not support checks; leave out check and health check");
-    }
-    let container = task.container.as_ref()?;
-    let plain = container.kind == ContainerKind::Mesos && container.image.is_none() && container.volumes.is_empty();
-    (!plain).then_some("this agent does not support images or volumes; leave out the task's container")
+    // An image may have an entry point.
+    (command.value.is_none() && task.container.is_none())
+        .then_some("the task's command has no value; name a program or a command line")
+}
+
+/// Tasks that were added to the state, and start or fail together.
+struct Admitted {
+    framework_id: FrameworkId,
+    framework: Arc<FrameworkInfo>,
+    tasks: Vec<Arc<TaskInfo>>,
+    is_group: bool,
 }
 
 impl Agent {
@@ -77,38 +79,206 @@ impl Agent {
         task: TaskInfo,
         ctx: &mut Context<Self>,
     ) {
-        let Some(framework_id) = framework.id.clone() else {
-            return tracing::warn!(task = %task.task_id, "a task of a framework without an id is ignored");
-        };
-        let key: TaskKey = (framework_id, task.task_id.clone());
-        let _span = task_span!("launch", self, key);
-        if self.membership.agent_id.as_ref() != Some(&task.agent_id) {
-            return tracing::warn!(agent = %task.agent_id, "a task for another agent is ignored");
+        let Some(admitted) = self.admit(after_ping, framework, vec![task], ctx) else { return };
+        let (framework_id, task) = (&admitted.framework_id, &admitted.tasks[0]);
+        let taken = self
+            .state
+            .executor_named(framework_id, &task.executor_id())
+            .map(|_| "an executor with the task's id already exists");
+        if let Some(why) = invalid(task).or(taken) {
+            return self.refuse_tasks(&admitted, TaskState::Dropped, Reason::TaskInvalid, why, ctx);
         }
-        if !self.pings.admits(after_ping) {
-            return tracing::info!(after_ping, "ignoring a launch that the master has already reported as dropped");
+        let executor = spec::command_executor(framework_id, task, self.args.config.flags.executor_shutdown_grace_period);
+        self.launch_executor(&admitted, executor, None, ctx);
+    }
+
+    /// Launches tasks on a custom or default executor.
+    pub(super) fn on_launch(&mut self, launch: Launch, ctx: &mut Context<Self>) {
+        let Launch { after_ping, framework, run, starts_executor, executor, mut tasks, is_group } = launch;
+        tasks.iter_mut().for_each(|task| task.executor = Some(Box::new(executor.clone())));
+        if let Some(admitted) = self.admit(after_ping, framework, tasks, ctx) {
+            let admitted = Admitted { is_group, ..admitted };
+            let known = self
+                .state
+                .executor_named(&run.framework_id, &run.executor_id)
+                .filter(|known| known.phase() != Phase::Terminated);
+            match known.map(|known| (known.container_id.clone(), known.run.clone(), known.phase())) {
+                None if starts_executor => self.launch_executor(&admitted, executor, Some(run.clone()), ctx),
+                Some((container_id, Some(known), phase)) if known == run && phase != Phase::Terminating => {
+                    self.add_to_executor(&admitted, &container_id, ctx)
+                }
+                Some((container_id, known, _)) if starts_executor => {
+                    self.refuse_tasks(
+                        &admitted,
+                        TaskState::Dropped,
+                        Reason::ExecutorTerminated,
+                        "Another executor with this id is still running",
+                        ctx,
+                    );
+                    // The master no longer accounts for an earlier run.
+                    if known.is_some_and(|known| known < run) {
+                        self.shut_down_executor(&container_id, ctx);
+                    }
+                }
+                _ => self.refuse_tasks(
+                    &admitted,
+                    TaskState::Dropped,
+                    Reason::ExecutorTerminated,
+                    "Executor terminated before the task arrived",
+                    ctx,
+                ),
+            }
+        }
+        if starts_executor {
+            self.report_if_exited(run, None, ctx);
+        }
+    }
+
+    /// Adds the tasks of a launch to the state. Returns `None` if they were ignored or dropped.
+    fn admit(
+        &mut self,
+        after_ping: u64,
+        framework: FrameworkInfo,
+        mut tasks: Vec<TaskInfo>,
+        ctx: &mut Context<Self>,
+    ) -> Option<Admitted> {
+        let framework_id = framework.id.clone()?;
+        let first = (&framework_id, tasks.first()?.task_id.clone());
+        let _span = task_span!("launch", self, first);
+        let ignored = if tasks.iter().any(|task| self.membership.agent_id.as_ref() != Some(&task.agent_id)) {
+            Some("is for another agent")
+        } else if !self.pings.admits(after_ping) {
+            Some("the master has already reported as dropped")
+        } else {
+            self.state
+                .frameworks
+                .get(&framework_id)
+                .filter(|known| known.terminating)
+                .map(|_| "is for a framework that is shutting down")
+        };
+        if let Some(why) = ignored {
+            tracing::info!("ignoring a launch that {why}");
+            return None;
         }
         // Each task starts once.
-        if self.state.task(&key).is_some() || self.over.contains_key(&key) {
-            return;
-        }
-        let task = Arc::new(task);
-        let known = self.state.framework(&key.0, framework);
-        if known.terminating {
-            return tracing::info!("a task of a framework that is being shut down is ignored");
-        }
-        let (dropped, executor_id) = (known.dropped(), task.executor_id());
-        let exists = known.executors.contains_key(&executor_id);
-        known.add_task(&key.0, task.clone());
-        if self.ending.begun {
-            self.report(&key, dropped, Reason::AgentRemoved, super::ending::IS_ENDING, ctx);
-        } else if let Some(why) = unsupported(&task) {
-            self.report(&key, dropped, Reason::TaskInvalid, why, ctx);
-        } else if exists {
-            self.report(&key, dropped, Reason::TaskInvalid, "an executor with the task's id already exists", ctx);
+        let count = tasks.len();
+        tasks.retain(|task| {
+            let key = (framework_id.clone(), task.task_id.clone());
+            self.state.task(&key).is_none() && !self.over.contains_key(&key)
+        });
+        tasks.first()?;
+        let known = self.state.framework(&framework_id, framework);
+        let tasks = tasks.into_iter().map(|task| known.add_task(&framework_id, Arc::new(task)).info.clone()).collect();
+        let admitted = Admitted { framework: known.info.clone(), framework_id, tasks, is_group: false };
+        let (reason, why) = if self.ending.begun {
+            (Reason::AgentRemoved, super::ending::IS_ENDING)
+        } else if admitted.tasks.len() < count {
+            (Reason::TaskGroupInvalid, "Another task of the group has already ended")
         } else {
-            self.launch_executor(&key, &task, ctx);
+            return Some(admitted);
+        };
+        self.refuse_tasks(&admitted, TaskState::Dropped, reason, why, ctx);
+        None
+    }
+
+    fn refuse_tasks(&mut self, admitted: &Admitted, state: TaskState, reason: Reason, why: &str, ctx: &mut Context<Self>) {
+        for task in &admitted.tasks {
+            let key = (admitted.framework_id.clone(), task.task_id.clone());
+            let _span = task_span!("launch", self, key);
+            self.report(&key, state, reason, why, ctx);
         }
+    }
+
+    fn launch_executor(&mut self, admitted: &Admitted, info: ExecutorInfo, run: Option<RunId>, ctx: &mut Context<Self>) {
+        let Admitted { framework_id, framework, .. } = admitted;
+        // Hexadecimal digits and hyphens are allowed in ids.
+        let Ok(container_id) = ContainerId::new(UpdateUuid::from_random(ctx.random().bytes()).to_string()) else { return };
+        if let Some(known) =
+            self.state.frameworks.get_mut(framework_id).filter(|known| known.executors.contains_key(&info.executor_id))
+        {
+            // The previous run has exited. The updates of its tasks are delivered without it.
+            known
+                .tasks
+                .values_mut()
+                .filter(|entry| entry.executor_id == info.executor_id)
+                .for_each(|entry| entry.sequence = 0);
+            self.tidy(framework_id);
+        }
+        let recovers = self.args.checkpoint.is_some() && !self.args.config.recovery.recovery_timeout.is_zero();
+        let checkpointed = framework.checkpoint && recovers;
+        self.add_executor(framework_id, info, run, container_id.clone(), checkpointed, ctx);
+        if let Err(cause) = self.assign(admitted, &container_id, checkpointed) {
+            return self.fail_launch(&container_id, &cause, ctx);
+        }
+        let Some(executor) = self.state.executor_mut(&container_id).filter(|_| checkpointed) else {
+            return self.launches.waiting.push_back(container_id);
+        };
+        executor.checkpointed = true;
+        self.commits.next.launches.push(container_id.clone());
+        if let Some(run) = executor.run.clone() {
+            let stored =
+                StoredExecutor { framework: framework.clone(), run, info: Arc::new(executor.info.clone()), container_id };
+            self.commits.next.events.push(Event::ExecutorLaunched(stored));
+        }
+    }
+
+    fn add_to_executor(&mut self, admitted: &Admitted, container_id: &ContainerId, ctx: &mut Context<Self>) {
+        let checkpointed = self.state.executor_mut(container_id).is_some_and(|executor| executor.checkpointed);
+        if let Err(cause) = self.assign(admitted, container_id, checkpointed) {
+            return self.refuse_tasks(admitted, TaskState::Failed, Reason::ContainerLaunchFailed, &cause, ctx);
+        }
+        for task in admitted.tasks.iter().filter(|_| checkpointed) {
+            let key = (admitted.framework_id.clone(), task.task_id.clone());
+            self.state.task_mut(&key).into_iter().for_each(|entry| entry.storing = true);
+            self.commits.next.tasks.push((container_id.clone(), key));
+        }
+        self.deliver(container_id, ctx);
+    }
+
+    /// Queues tasks for their executor and for the checkpoint.
+    fn assign(&mut self, admitted: &Admitted, container_id: &ContainerId, checkpointed: bool) -> Result<(), String> {
+        let Admitted { framework_id, framework, tasks, is_group } = admitted;
+        let group = is_group.then(|| tasks[0].task_id.clone());
+        if let Some(known) = self.state.frameworks.get_mut(framework_id) {
+            tasks.iter().for_each(|task| known.assign(&task.task_id, group.clone()));
+        }
+        self.commits.stalled.clone().filter(|_| checkpointed).map_or(Ok(()), Err)?;
+        let users = tasks.iter().map(|task| self.real_user(task, framework)).collect::<Result<Vec<_>, _>>()?;
+        for (task, user) in tasks.iter().zip(users) {
+            let key = (framework_id.clone(), task.task_id.clone());
+            let _span = task_span!("launch", self, key);
+            tracing::info!(container = %container_id, user, checkpointed, "launching a task");
+            if let Some(entry) = self.state.task_mut(&key) {
+                (entry.checkpointed, entry.task.user) = (checkpointed, user.clone());
+            }
+            if checkpointed {
+                let (acknowledged, pending) = Default::default();
+                let (framework, info, container_id) = (framework.clone(), task.clone(), container_id.clone());
+                let stored = StoredTask { framework, info, container_id, user, acknowledged, pending };
+                self.commits.next.events.push(Event::Launched(framework_id.clone(), stored));
+                self.commits.next.events.extend(group.clone().map(|first| Event::Grouped(key, first)));
+            }
+        }
+        Ok(())
+    }
+
+    /// The user that a task will run as. Fails if the task names a user that the agent cannot become.
+    fn real_user(&self, task: &TaskInfo, framework: &FrameworkInfo) -> Result<Option<String>, String> {
+        let own = self.args.launcher.user();
+        let Some(requested) = spec::user(self.args.config.flags.switch_user, spec::command_of(task), framework) else {
+            return Ok(own);
+        };
+        if self.args.launcher.can_switch_user() || own.as_ref() == Some(&requested) {
+            return Ok(Some(requested));
+        }
+        if spec::command_of(task).is_some_and(|command| command.user.is_some()) {
+            return Err(format!(
+                "cannot run the task as user {requested}: the agent is not root; run the agent as root, or with \
+                 --no-switch_user to run all tasks as its own user"
+            ));
+        }
+        tracing::warn!(task_id = %task.task_id, requested, user = own, "the agent is not root, so the task does not run as its framework's user");
+        Ok(own)
     }
 
     /// The final update of a task that is not known here.
@@ -126,14 +296,6 @@ impl Agent {
 
 #[cfg(test)]
 mod tests {
-    use mesos_protocol::{
-        checks::{HealthCheck, HealthProbe},
-        container::ContainerInfo,
-        executor::ExecutorInfo,
-        ids::{AgentId, ExecutorId, TaskId},
-        task::{CommandInfo, TaskDraft},
-    };
-
     use super::*;
 
     #[test]
@@ -148,21 +310,5 @@ mod tests {
         pings.begin();
         pings.answer(1);
         assert!(pings.admits(1) && !pings.admits(0), "the master counts anew");
-    }
-
-    #[test]
-    fn what_is_not_run_is_refused_with_a_sentence() {
-        let on = |draft: TaskDraft| draft.on(AgentId::new("a").unwrap(), TaskId::new("t").unwrap());
-        let plain = || TaskInfo::command("true");
-        assert_eq!(unsupported(&on(plain())), None);
-        assert_eq!(unsupported(&on(plain().container(ContainerInfo::new(ContainerKind::Mesos)))), None);
-        let executor = ExecutorInfo::new(ExecutorId::new("e").unwrap());
-        assert!(unsupported(&on(TaskDraft::by(executor))).unwrap().contains("executors"));
-        assert!(unsupported(&on(plain().container(ContainerInfo::new(ContainerKind::Docker)))).unwrap().contains("images"));
-        let check = HealthCheck::new(HealthProbe::Command(Box::new(CommandInfo::shell("true"))));
-        assert!(unsupported(&on(plain().health_check(check))).unwrap().contains("checks"));
-        let mut valueless = on(plain());
-        valueless.command.as_mut().unwrap().value = None;
-        assert!(unsupported(&valueless).unwrap().contains("value"));
     }
 }

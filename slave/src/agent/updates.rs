@@ -13,10 +13,14 @@ use crate::{
     status_updates::{self, News, TaskKey},
 };
 
+/// Whether an executor may report this state.
+pub(super) fn is_for_executors(state: TaskState) -> bool {
+    !matches!(state, TaskState::Staging | TaskState::Unreachable | TaskState::Unknown)
+}
+
 impl Agent {
     /// An executor reports.
     pub(super) fn on_update(&mut self, pid: &Pid<ToExecutor>, mut status: TaskStatus, ctx: &mut Context<Self>) {
-        let ip = ctx.node().address().ip();
         let Some((framework_id, executor_id, executor)) = self.state.executor_at(pid) else {
             self.metrics.invalid_status_updates.increment();
             return tracing::warn!(task = %status.task_id, from = %pid, "an update of an unknown executor is ignored");
@@ -28,30 +32,35 @@ impl Agent {
             self.metrics.invalid_status_updates.increment();
             return tracing::warn!("an update without a uuid is ignored");
         };
-        if status.state == TaskState::Staging {
+        if !is_for_executors(status.state) {
             self.metrics.invalid_status_updates.increment();
-            tracing::warn!("shutting down an executor that sent TASK_STAGING");
+            tracing::warn!("shutting down an executor that sent {}", status.state);
             return self.shut_down_executor(&container_id, ctx);
         }
         status.source = Some(Source::Executor);
         status.agent_id = self.membership.agent_id.clone();
         status.executor_id = Some(executor_id.clone());
-        let container_status = executor.container_status(ip);
-        status.container_status.get_or_insert_with(|| Box::new(container_status));
         self.metrics.valid_status_updates.increment();
         let terminating = self.state.frameworks.get(&key.0).is_some_and(|framework| framework.terminating);
-        let entry = self.state.task_mut(&key).filter(|entry| entry.executor_id == executor_id);
+        let entry = self.state.task_mut(&key).filter(|entry| entry.executor_id == executor_id && entry.sent);
         let Some(entry) = entry.filter(|_| !terminating) else {
             // Nobody waits for it; its executor may forget it.
             return self.acknowledge_to_executor(&container_id, key.1, uuid, ctx);
         };
         entry.heard = true;
+        if entry.is_backlogged(&status) {
+            return tracing::debug!("leaving an update with its executor until the scheduler catches up");
+        }
         if entry.checkpointed {
-            self.commits.next.acknowledgements.insert((container_id, key.1.clone(), uuid));
+            self.commits.next.acknowledgements.insert((container_id.clone(), key.1.clone(), uuid));
         } else {
             self.acknowledge_to_executor(&container_id, key.1.clone(), uuid, ctx);
         }
+        let frees_resources = status.state.is_terminal();
         self.accept(&key, status, ctx);
+        if frees_resources {
+            self.deliver(&container_id, ctx);
+        }
     }
 
     /// Applies and forwards an update, unless it is a duplicate or follows the terminal one.
@@ -61,8 +70,16 @@ impl Agent {
         let Some(entry) = framework.tasks.get_mut(&key.1) else { return };
         status.agent_id = self.membership.agent_id.clone();
         status.executor_id = Some(entry.executor_id.clone());
+        if let Some(executor) = framework.executors.get(&entry.executor_id).filter(|_| entry.sequence > 0) {
+            // The agent's own updates name the nested container that the executor has reported.
+            let last = entry.task.statuses.last().filter(|_| status.source == Some(Source::Agent));
+            let container = status
+                .container_status
+                .get_or_insert_with(|| last.and_then(|last| last.container_status.clone()).unwrap_or_default());
+            executor.complete(container, ctx.node().address().ip());
+        }
         status.labels = status.labels.iter().filter(|label| label.key != USER_LABEL).cloned().collect();
-        let requested = super::containers::user(true, &entry.info, &framework.info);
+        let requested = super::spec::user(true, super::spec::command_of(&entry.info), &framework.info);
         if let Some(user) = entry.task.user.as_ref().filter(|_| entry.task.user != requested) {
             status.labels = status.labels.with(USER_LABEL, user);
         }
@@ -159,10 +176,9 @@ impl Agent {
     }
 
     fn on_delivered(&mut self, key: &TaskKey, uuid: UpdateUuid, last: bool) {
-        if let Some(entry) = self.state.task_mut(key)
-            && entry.task.status_update_uuid == Some(uuid)
-        {
-            entry.task.status_update_uuid = None;
+        if let Some(entry) = self.state.task_mut(key) {
+            entry.task.status_update_uuid.take_if(|sent| *sent == uuid);
+            entry.pending = entry.pending.saturating_sub(1);
         }
         if last {
             if let Some(framework) = self.state.frameworks.get_mut(&key.0) {

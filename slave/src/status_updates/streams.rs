@@ -36,7 +36,7 @@ pub(crate) enum Effect {
 struct Stream {
     /// Not acknowledged by the framework, oldest first; only the first is under way.
     pending: VecDeque<TaskStatus>,
-    /// All updates of this task so far.
+    /// Recent updates of this task.
     known: BTreeSet<UpdateUuid>,
     /// Time until the first is sent again.
     interval: Duration,
@@ -91,6 +91,9 @@ impl Streams {
         if last {
             self.streams.remove(key);
             return vec![Effect::Delivered { uuid, last }];
+        }
+        if stream.known.len() > stream.pending.len() + crate::state::PENDING_UPDATES_MAX {
+            stream.known = stream.pending.iter().filter_map(|status| status.uuid).collect();
         }
         let next = if self.paused { None } else { stream.begin() };
         [Effect::Delivered { uuid, last }].into_iter().chain(next).collect()

@@ -1,0 +1,41 @@
+//! Keeps the master's list of custom and default executors in step with the agent's.
+
+use libprocess::prelude::*;
+use mesos_protocol::messages::{
+    executors::{RunId, ToAgent, ToMaster},
+    master_agent,
+};
+
+use super::{Agent, Phase};
+
+impl Agent {
+    pub(super) fn on_runs(&mut self, sender: &Sender, message: ToAgent, ctx: &mut Context<Self>) {
+        let leads = self.phase == Phase::Running && self.master_behind(sender).is_some();
+        match message {
+            ToAgent::Launch { term, launch } if leads && term >= self.membership.term => self.on_launch(*launch, ctx),
+            ToAgent::Reconcile { term, runs } if leads && term >= self.membership.term => {
+                runs.into_iter().for_each(|run| self.report_if_exited(run, None, ctx));
+            }
+            _ => tracing::debug!(?sender, "ignoring a message that is not from the leading master"),
+        }
+    }
+
+    pub(super) fn report_if_exited(&mut self, run: RunId, status: Option<i32>, ctx: &mut Context<Self>) {
+        if let Some(agent_id) = self.membership.agent_id.clone().filter(|_| !self.state.has_run(&run)) {
+            self.runs.post(ToMaster::Exited { agent_id, run, status: status.unwrap_or(-1) }, ctx);
+        }
+    }
+
+    /// Sends a registration, together with the executors if there are any.
+    pub(super) fn post_registration(&mut self, registration: master_agent::ToMaster, ctx: &mut Context<Self>) {
+        let executors =
+            self.state.executors().filter_map(|(_, _, executor)| Some((executor.run.clone()?, executor.info.clone())));
+        let executors: Vec<_> = executors.filter(|(run, _)| self.state.has_run(run)).collect();
+        self.runs.waiting().retain(|waiting| !matches!(waiting, ToMaster::Reregister { .. }));
+        if executors.is_empty() {
+            self.master.post(registration, ctx);
+        } else {
+            self.runs.post(ToMaster::Reregister { registration: Box::new(registration), executors }, ctx);
+        }
+    }
+}
