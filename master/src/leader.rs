@@ -68,6 +68,8 @@ pub(crate) enum Message {
         /// What it says.
         message: master_agent::ToMaster,
     },
+    /// From an agent, about custom and default executors.
+    Executors(Sender, mesos_protocol::messages::executors::ToMaster),
     /// From a scheduler.
     Scheduler {
         /// Who, as the connection proved it.
@@ -203,6 +205,7 @@ impl Actor for Leader {
         // The nodes of an embedded cluster are masters; whoever may steer the cluster may bring tasks too.
         ctx.port_for(&[Role::Master, Role::Agent], |sender, message| Message::Agent { sender, message });
         ctx.port_for(&[Role::Master, Role::Agent], Message::Report);
+        ctx.port_for(&[Role::Master, Role::Agent], Message::Executors);
         ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], |sender, message| Message::Scheduler {
             sender,
             message,
@@ -243,7 +246,8 @@ impl Actor for Leader {
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         self.begin_event(ctx)?;
         match message {
-            Message::Agent { sender, message } => self.on_agent(&sender, message),
+            Message::Agent { sender, message } => self.on_agent(&sender, message, Vec::new()),
+            Message::Executors(sender, message) => self.on_executors(&sender, message),
             Message::Scheduler { sender, message } => self.on_scheduler(&sender, message),
             Message::HttpScheduler(call, reply) => reply.send(self.on_http_scheduler(*call, ctx)),
             Message::Report(sender, report) => {
@@ -442,6 +446,9 @@ impl Leader {
             Effect::AnswerAgent(address, message) => drop(ctx.node().pid(&address).tell(message)),
             Effect::AnswerFramework(address, message) => drop(ctx.node().pid(&address).tell(message)),
             Effect::AgentConnected(id, address) => self.links.connect_agent(id, address, ctx),
+            Effect::Executors(id, message) => {
+                drop(self.links.executors.get_mut(&id).map(|outbox| outbox.post(message, ctx)))
+            }
             Effect::AgentDisconnected(id) => self.links.disconnect_agent(&id, ctx),
             Effect::FrameworkConnected(id, address) => self.links.connect_framework(id, address, ctx),
             Effect::FrameworkDisconnected(id) => self.links.disconnect_framework(&id, ctx),

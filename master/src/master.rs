@@ -11,7 +11,9 @@ mod accept;
 mod agents;
 mod calls;
 mod drain;
+mod executors;
 mod frameworks;
+mod launch;
 mod maintenance;
 mod offers;
 mod operations;
@@ -82,6 +84,8 @@ pub(crate) struct Moment {
 pub(crate) enum Effect {
     /// Say this to a connected agent.
     ToAgent(AgentId, master_agent::ToAgent),
+    /// Sends this to a connected agent, in order with its other messages.
+    Executors(AgentId, mesos_protocol::messages::executors::ToAgent),
     /// Say this to a connected framework.
     ToFramework(FrameworkId, master_scheduler::ToScheduler),
     /// Say this once to an agent that has no line.
@@ -189,6 +193,7 @@ pub(crate) struct Master {
     agents_made: u64,
     frameworks_made: u64,
     offers_made: u64,
+    executors_made: u64,
     /// The highest term above its own that somebody has heard of a master of this cluster.
     heard_term: Term,
     /// This master ends: it makes no offers any more.

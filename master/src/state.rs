@@ -22,7 +22,7 @@ use mesos_protocol::roles::Role;
 
 use crate::registrar::policy::{Machine, Policy};
 
-pub(crate) use agent::{Agent, Ghost, TaskKey};
+pub(crate) use agent::{Agent, Executor, Ghost, TaskKey};
 pub(crate) use framework::{Active, Framework, Wants};
 pub(crate) use operations::{Stage, TrackedOperation, supports_operations};
 pub(crate) use tracked::{History, TrackedMap, keep};
@@ -53,7 +53,7 @@ pub(crate) struct State {
     pub(crate) frameworks: TrackedMap<FrameworkId, Framework>,
     /// Frameworks that can not come back, oldest first.
     pub(crate) completed: VecDeque<Completed>,
-    /// Tasks of completed frameworks that still hold resources, counted: the allocator keeps their frameworks so long.
+    /// Tasks and executors of completed frameworks that still hold resources, counted: the allocator keeps their frameworks so long.
     pub(crate) leaving: BTreeMap<FrameworkId, usize>,
     /// Offers that are neither answered nor taken back.
     pub(crate) offers: TrackedMap<OfferId, Offer>,
@@ -140,13 +140,17 @@ impl State {
         self.frameworks.get(framework)?.tasks.get(task)
     }
 
-    /// What the tasks on an agent use, by framework: those that are not over, and those that are being ended.
+    /// What the executors and tasks on an agent use, by framework: those that are not over, and those that are being ended.
     pub(crate) fn used_on(&self, agent: &Agent) -> BTreeMap<FrameworkId, Resources> {
         let mut used: BTreeMap<FrameworkId, Resources> = BTreeMap::new();
         for (framework, task) in &agent.tasks {
             if let Some(active) = self.task(framework, task).filter(|active| !active.task.state.is_terminal()) {
                 used.entry(framework.clone()).or_default().add(&active.task.resources);
             }
+        }
+        for ((framework, _), executor) in agent.executors.iter().filter(|(_, executor)| !executor.info.resources.is_empty())
+        {
+            used.entry(framework.clone()).or_default().add(&executor.info.resources);
         }
         for ((framework, _), ghost) in &agent.ghosts {
             used.entry(framework.clone()).or_default().add(&ghost.resources);

@@ -1,18 +1,22 @@
 //! What agents and frameworks may say. Pure; every refusal is a sentence for people.
 
+mod executor;
 pub(crate) mod operation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_allocator::constraints::{Constraints, PatternLimits};
 use mesos_protocol::agent::AgentInfo;
+use mesos_protocol::checks::{CheckProbe, HealthProbe};
 use mesos_protocol::constraints::OfferConstraints;
+use mesos_protocol::container::ContainerInfo;
+use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::framework::{FrameworkCapability, FrameworkInfo};
 use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::resources::{Resource, Resources};
 use mesos_protocol::roles::Role;
 use mesos_protocol::status::TaskState;
-use mesos_protocol::task::{TaskInfo, VariableValue};
+use mesos_protocol::task::{CommandInfo, TaskInfo, VariableValue};
 
 use crate::master::Returning;
 
@@ -40,6 +44,12 @@ pub(crate) fn returning(agent: &Returning) -> Result<(), String> {
             return Err(format!("agent {} names framework {id} twice", agent.id));
         }
         framework(info, &[], true)?;
+    }
+    for (run, info) in &agent.executors {
+        if !frameworks.contains(&run.framework_id) || info.resources.iter().any(|resource| resource.allocated_to().is_none())
+        {
+            return Err(format!("agent {} reports executor {} without its framework or role", agent.id, run.executor_id));
+        }
     }
     let mut tasks = BTreeSet::new();
     for task in &agent.tasks {
@@ -120,40 +130,91 @@ pub(crate) fn constraints(
     compiled.collect()
 }
 
-/// What a framework says of a task, apart from whether there is enough for it. Resources are allocated to the offer's role.
-pub(crate) fn task(task: &TaskInfo, on: &AgentId) -> Result<(), String> {
-    let id = &task.task_id;
+/// One task or a task group, with its executor. Whether the offers suffice is not checked here.
+pub(crate) fn launch(
+    tasks: &[TaskInfo],
+    executor: Option<&ExecutorInfo>,
+    is_group: bool,
+    framework: &FrameworkInfo,
+    on: &AgentId,
+    root_submissions: bool,
+) -> Result<(), String> {
+    if let Some(info) = executor {
+        executor::validate(info, framework, root_submissions)?;
+        if is_group { executor::group(info, tasks)? } else { executor::single(info, &tasks[0])? }
+    }
+    for info in tasks {
+        user(info, framework, root_submissions)?;
+        if info.command.is_none() && executor.is_none_or(|executor| executor.command.is_none()) {
+            return Err(format!("task {} has nothing to run; give it a command or a custom executor", info.task_id));
+        }
+        task(info, on)?;
+    }
+    Ok(())
+}
+
+fn task(task: &TaskInfo, on: &AgentId) -> Result<(), String> {
+    let owner = format!("task {}", task.task_id);
     if task.agent_id != *on {
-        return Err(format!("task {id} is meant for agent {}, but the offer is of agent {on}", task.agent_id));
+        return Err(format!("{owner} is meant for agent {}, but the offer is of agent {on}", task.agent_id));
     }
-    if task.executor.is_some() {
-        return Err(format!(
-            "task {id} brings an executor of its own, which this release does not start; give it a command"
-        ));
-    }
-    let Some(command) = &task.command else { return Err(format!("task {id} has nothing to run; give it a command")) };
-    if command.value.as_deref().is_none_or(str::is_empty) {
-        return Err(format!("the command of task {id} is empty"));
-    }
-    if command.environment.iter().any(|variable| variable.name.is_empty()) {
-        return Err(format!("task {id} has a variable without a name in its environment"));
-    }
-    if let Some(variable) = command.environment.iter().find(|variable| !is_plain(&variable.value)) {
-        return Err(format!("variable {} of task {id} is a secret, which this release does not resolve", variable.name));
-    }
-    if command.environment.iter().any(|variable| has_nul(&variable.name) || is_nul(&variable.value)) {
-        return Err(format!("task {id} has a NUL character in its environment"));
+    if let Some(info) = &task.command {
+        command(info, task.container.as_deref(), &owner)?;
     }
     if task.container.is_some() {
-        return Err(format!("task {id} asks for a container, which this release does not support; leave it out"));
-    }
-    if task.check.is_some() || task.health_check.is_some() {
-        return Err(format!("task {id} has a check, which this release does not run; leave it out"));
+        return Err(format!("{owner} asks for a container, which this release does not support; leave it out"));
     }
     if !task.limits.is_empty() {
-        return Err(format!("task {id} has limits above what it asks for, which this release does not set; leave them out"));
+        return Err(format!("{owner} has limits above what it asks for, which this release does not set; leave them out"));
     }
-    resources(&task.resources, id)
+    if task.resources.is_empty() {
+        return Err(format!("{owner} asks for no resources; give it at least cpus and mem"));
+    }
+    checks(task, &owner)?;
+    resources(&task.resources, &owner)
+}
+
+fn command(command: &CommandInfo, container: Option<&ContainerInfo>, owner: &str) -> Result<(), String> {
+    let has_entry_point = container.is_some_and(|container| container.image.is_some() || container.docker.is_some());
+    if command.value.as_deref().is_none_or(str::is_empty) && !has_entry_point {
+        return Err(format!("the command of {owner} is empty"));
+    }
+    if command.environment.iter().any(|variable| variable.name.is_empty()) {
+        return Err(format!("{owner} has a variable without a name in its environment"));
+    }
+    if let Some(variable) = command.environment.iter().find(|variable| !is_plain(&variable.value)) {
+        return Err(format!("variable {} of {owner} is a secret, which this release does not resolve", variable.name));
+    }
+    if command.environment.iter().any(|variable| has_nul(&variable.name) || is_nul(&variable.value)) {
+        return Err(format!("{owner} has a NUL character in its environment"));
+    }
+    Ok(())
+}
+
+fn checks(task: &TaskInfo, owner: &str) -> Result<(), String> {
+    let check_command = |info: &CommandInfo| command(info, None, &format!("a check of {owner}"));
+    // Any other path would become part of the URL's host.
+    let check_path = |path: &Option<String>| match path {
+        Some(path) if !path.starts_with('/') => Err(format!("the check path {path:?} of {owner} must start with '/'")),
+        _ => Ok(()),
+    };
+    match task.health_check.as_ref().map(|check| &check.probe) {
+        Some(HealthProbe::Command(info)) => check_command(info)?,
+        Some(HealthProbe::Http { scheme: Some(scheme), .. }) if scheme != "http" && scheme != "https" => {
+            return Err(format!("the health check of {owner} has the scheme {scheme:?}; use http or https"));
+        }
+        Some(HealthProbe::Http { path, .. }) => check_path(path)?,
+        Some(HealthProbe::Tcp { .. }) | None => {}
+    }
+    match task.check.as_ref().map(|check| &check.probe) {
+        Some(CheckProbe::Command(info)) => check_command(info),
+        Some(CheckProbe::Http { path, .. }) => check_path(path),
+        Some(CheckProbe::Tcp { .. }) | None => Ok(()),
+    }
+}
+
+pub(crate) fn has_secrets(command: &CommandInfo) -> bool {
+    command.environment.iter().any(|variable| !is_plain(&variable.value))
 }
 
 fn is_plain(value: &VariableValue) -> bool {
@@ -168,29 +229,25 @@ fn is_nul(value: &VariableValue) -> bool {
     matches!(value, VariableValue::Plain(text) if has_nul(text))
 }
 
-fn resources(wanted: &Resources, id: &mesos_protocol::ids::TaskId) -> Result<(), String> {
-    if wanted.is_empty() {
-        return Err(format!("task {id} asks for no resources; give it at least cpus and mem"));
-    }
+fn resources(wanted: &Resources, owner: &str) -> Result<(), String> {
     if wanted.has_fractional_gpus() {
-        return Err(format!("task {id} asks for part of a GPU; gpus are whole numbers"));
+        return Err(format!("{owner} asks for part of a GPU; gpus are whole numbers"));
     }
     if wanted.allocations().len() > 1 {
-        return Err(format!("task {id} asks for resources in several roles"));
+        return Err(format!("{owner} asks for resources in several roles"));
     }
     let revocable =
         |name: &Resource| wanted.named(name.name()).iter().any(|other| other.is_revocable() != name.is_revocable());
     match wanted.iter().find(|resource| revocable(resource)) {
-        Some(mixed) => Err(format!("task {id} asks for {} both revocable and not", mixed.name())),
+        Some(mixed) => Err(format!("{owner} asks for {} both revocable and not", mixed.name())),
         None => Ok(()),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use mesos_protocol::executor::ExecutorInfo;
-    use mesos_protocol::ids::{ExecutorId, TaskId};
-    use mesos_protocol::task::{CommandInfo, TaskDraft};
+    use mesos_protocol::ids::TaskId;
+    use mesos_protocol::task::TaskDraft;
     use mesos_protocol::values::MiB;
 
     use super::*;
@@ -220,8 +277,6 @@ mod tests {
         assert!(refused(TaskInfo::command("true")).contains("asks for no resources"));
         assert!(refused(TaskInfo::command("true").cpus(1).env("", "x")).contains("without a name"));
         assert!(refused(TaskInfo::command("true").cpus(1).env("A", "\0")).contains("NUL"));
-        let executor = TaskDraft::by(ExecutorInfo::new(ExecutorId::new("e").unwrap())).cpus(1);
-        assert!(refused(executor).contains("executor of its own"));
         let empty = CommandInfo { value: None, ..CommandInfo::shell("") };
         assert!(refused(TaskDraft::new(empty).cpus(1)).contains("is empty"));
     }

@@ -157,7 +157,11 @@ const AGENT: &[Group] = &[
          network_enable_socket_statistics network_enable_socket_statistics_details \
          network_enable_socket_statistics_summary",
     ),
-    group(Off, "executors authenticate with certificates, and do not use HTTP", "authenticate_http_executors"),
+    group(
+        Off,
+        "executors are always authenticated, by certificate or by their socket's owner",
+        "authenticate_http_executors",
+    ),
     group(
         Ignored,
         "the executor is built in, and reconnects by itself over QUIC",

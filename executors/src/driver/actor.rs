@@ -21,6 +21,9 @@ use crate::{
 /// The limit for unhandled events, and for unacknowledged updates.
 const QUEUE_MAX: usize = 100_000;
 
+/// How long a repeated launch may still be in the network.
+const LATE_LAUNCH: Duration = secs(60);
+
 const DRAIN: Key = Key("drain");
 
 #[derive(Debug)]
@@ -34,6 +37,7 @@ pub(crate) enum Message {
     Send(Blob),
     Register,
     Resend,
+    Forget(TaskId),
     GiveUp(Exit),
     AgentRoom(Room),
     ExecutorRoom(Room),
@@ -43,7 +47,7 @@ pub(super) struct DriverActor<M: From<Event> + Debug + Send + 'static> {
     session: Session<Self>,
     executor: Outbox<Self, M>,
     monitor: Option<u64>,
-    /// Tasks whose terminal update is not acknowledged yet. The agent may repeat their launch.
+    /// Tasks whose launch the agent may repeat.
     tasks: BTreeSet<TaskId>,
     shutdown_grace_period: Duration,
     executor_exit: Option<Exit>,
@@ -94,6 +98,7 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
             Message::Register if self.session.is_abandoned(ctx) => self.abandon(Exit::failed(ABANDONED), ctx),
             Message::Register => self.session.register(ctx),
             Message::Resend => self.session.resend(ctx),
+            Message::Forget(task_id) => drop(self.tasks.remove(&task_id)),
             Message::GiveUp(cause) => return Err(cause),
             Message::AgentRoom(room) => self.session.agent.go_on(room, ctx),
             Message::ExecutorRoom(room) => self.executor.go_on(room, ctx),
@@ -160,7 +165,12 @@ impl<M: From<Event> + Debug + Send + 'static> DriverActor<M> {
             }
             ToExecutor::Acknowledged { task_id, uuid } => {
                 if self.session.on_acknowledged(&task_id, uuid, ctx).is_some_and(|status| status.state.is_terminal()) {
-                    self.tasks.remove(&task_id);
+                    // The HTTP client, which is on this node, never repeats a launch.
+                    if self.session.agent.receiver().is_some_and(|agent| agent.address().node == ctx.node().address()) {
+                        self.tasks.remove(&task_id);
+                    } else {
+                        ctx.after(LATE_LAUNCH, ("forget", &task_id), Message::Forget(task_id.clone()));
+                    }
                 }
                 self.limit_drain(ctx);
                 None

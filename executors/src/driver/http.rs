@@ -28,7 +28,7 @@ pub(super) struct HttpAgent {
     /// The event stream is open, or being opened.
     streaming: bool,
     framework: Option<Box<FrameworkInfo>>,
-    /// Tasks without an acknowledged update. SUBSCRIBE repeats them in full.
+    /// Tasks without an acknowledged update. SUBSCRIBE lists them.
     tasks: BTreeMap<TaskId, TaskInfo>,
 }
 
@@ -96,7 +96,7 @@ impl Actor for HttpAgent {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let event = match message {
-            Message::Call(call) => match self.call(&call, ctx).await {
+            Message::Call(call) => match self.call(call, ctx).await {
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                     ToExecutor::Error { message: error.to_string() }
                 }
@@ -136,14 +136,19 @@ impl Actor for HttpAgent {
 }
 
 impl HttpAgent {
-    async fn call(&mut self, message: &ToAgent, ctx: &mut Context<Self>) -> io::Result<()> {
+    async fn call(&mut self, mut message: ToAgent, ctx: &mut Context<Self>) -> io::Result<()> {
         let subscribes = matches!(message, ToAgent::Register { .. });
         if subscribes == self.streaming {
             return Ok(());
         }
         let Identity { framework_id, executor_id, agent, .. } = &self.identity;
-        let tasks = if subscribes { self.tasks.values().cloned().collect() } else { Vec::new() };
-        let Some(call) = convert::executor_call(message, convert::Speaker { framework_id, executor_id, tasks: &tasks })
+        let mut tasks = Vec::new();
+        if let ToAgent::Register { unacknowledged_updates, .. } = &mut message {
+            // Updates and task data could exceed the size limit of one call. The driver resends the updates one by one.
+            unacknowledged_updates.clear();
+            tasks.extend(self.tasks.values().map(|task| TaskInfo { data: None, executor: None, ..task.clone() }));
+        }
+        let Some(call) = convert::executor_call(&message, convert::Speaker { framework_id, executor_id, tasks: &tasks })
         else {
             return Ok(());
         };

@@ -8,6 +8,7 @@ use std::sync::{
 use libprocess::{Actor, Context, Exit, Name, Node, Pid, SpawnError, time::secs};
 use mesos_protocol::{
     constraints::OfferConstraints,
+    executor::ExecutorInfo,
     framework::FrameworkInfo,
     ids::{AgentId, ExecutorId, TaskId},
     offer::{Filters, InverseOffer, Offer, ResourceRequest},
@@ -93,6 +94,21 @@ impl Driver {
         let tasks: Vec<_> = tasks.into_iter().map(|task| task.on(offer.agent_id.clone(), self.new_task_id())).collect();
         let ids = tasks.iter().map(|task| task.task_id.clone()).collect();
         self.accept([offer], [Operation::launch(tasks)], filters);
+        ids
+    }
+
+    /// Launches tasks as a group, all or none, and returns their ids. The rest of the offer is declined for 5 s.
+    ///
+    /// `executor` needs a `kind`, at least 0.01 cpus and 32 MB. Its resources come out of the offer unless it already runs.
+    pub fn launch_group(
+        &self,
+        offer: Offer,
+        executor: ExecutorInfo,
+        tasks: impl IntoIterator<Item = TaskDraft>,
+    ) -> Vec<TaskId> {
+        let tasks: Vec<_> = tasks.into_iter().map(|task| task.on(offer.agent_id.clone(), self.new_task_id())).collect();
+        let ids = tasks.iter().map(|task| task.task_id.clone()).collect();
+        self.accept([offer], [Operation::LaunchGroup { executor: Box::new(executor), tasks }], Filters::default());
         ids
     }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use libprocess::prelude::*;
 use libprocess::{Outbox, Room};
 use mesos_protocol::ids::AgentId;
-use mesos_protocol::messages::{master_agent, operations};
+use mesos_protocol::messages::{executors, master_agent, operations};
 
 use super::{Leader, Message};
 
@@ -15,6 +15,7 @@ const MAX_QUEUED: usize = 10_000;
 pub(super) enum Outgoing {
     Base(master_agent::ToAgent),
     Operations(operations::ToAgent),
+    Executors(executors::ToAgent),
 }
 
 pub(super) struct AgentLink {
@@ -24,6 +25,7 @@ pub(super) struct AgentLink {
     queue: VecDeque<Outgoing>,
     base: Outbox<Leader, master_agent::ToAgent>,
     operations: Outbox<Leader, operations::ToAgent>,
+    executors: Outbox<Leader, executors::ToAgent>,
 }
 
 impl AgentLink {
@@ -34,6 +36,7 @@ impl AgentLink {
             monitor: ctx.monitor(&pid),
             queue: VecDeque::new(),
             base: Outbox::new(0, resume.clone()).to(pid),
+            executors: Outbox::new(0, resume.clone()).to(node.pid(&address)),
             operations: Outbox::new(0, resume).to(node.pid(&address)),
             address,
         }
@@ -48,7 +51,7 @@ impl AgentLink {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.base.is_empty() && self.operations.is_empty()
+        self.base.is_empty() && self.operations.is_empty() && self.executors.is_empty()
     }
 
     /// Returns the agent's address if the message was dropped.
@@ -61,6 +64,7 @@ impl AgentLink {
             }
             Outgoing::Base(message) => self.base.post(message, ctx),
             Outgoing::Operations(message) => self.operations.post(message, ctx),
+            Outgoing::Executors(message) => self.executors.post(message, ctx),
         };
         (!accepted).then(|| self.address.clone())
     }
@@ -69,6 +73,7 @@ impl AgentLink {
         // Only one outbox is waiting.
         self.base.go_on(room, ctx);
         self.operations.go_on(room, ctx);
+        self.executors.go_on(room, ctx);
         while self.is_idle()
             && let Some(message) = self.queue.pop_front()
         {

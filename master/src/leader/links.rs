@@ -6,8 +6,9 @@ use libprocess::prelude::*;
 use libprocess::{Outbox, Room};
 use mesos_allocator::InverseAnswer;
 use mesos_protocol::constraints::OfferConstraints;
+use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId};
-use mesos_protocol::messages::{master_agent, master_scheduler};
+use mesos_protocol::messages::{executors, master_agent, master_scheduler};
 use mesos_protocol::operation::Tracked;
 
 use super::agent_link::{AgentLink, Outgoing};
@@ -192,8 +193,25 @@ impl Leader {
         }
     }
 
-    /// An agent speaks.
-    pub(super) fn on_agent(&mut self, sender: &Sender, message: master_agent::ToMaster) {
+    pub(super) fn on_executors(&mut self, sender: &Sender, message: executors::ToMaster) {
+        match (message, &sender.pid) {
+            (executors::ToMaster::Reregister { registration, executors }, _) => {
+                self.on_agent(sender, *registration, executors)
+            }
+            (executors::ToMaster::Exited { agent_id, run, status }, Some(from)) => {
+                self.master.on_run_exited(&from.address(), agent_id, run, status)
+            }
+            _ => {}
+        }
+    }
+
+    /// Handles an agent's message. `executors` come with a reregistration.
+    pub(super) fn on_agent(
+        &mut self,
+        sender: &Sender,
+        message: master_agent::ToMaster,
+        executors: Vec<(executors::RunId, ExecutorInfo)>,
+    ) {
         use master_agent::ToMaster;
         let Some(from) = sender.pid.as_ref().map(Pid::address) else { return };
         let master = &mut self.master;
@@ -203,7 +221,7 @@ impl Leader {
             ToMaster::Register { info, version } => master.on_register(from, *info, version),
             ToMaster::Reregister { agent_id, cluster_id, info, version, tasks, frameworks } => {
                 let (info, version) = (std::sync::Arc::new(*info), version.into());
-                let agent = Returning { id: agent_id, from, info, version, tasks, frameworks };
+                let agent = Returning { id: agent_id, from, info, version, tasks, frameworks, executors };
                 master.on_reregister(agent, &cluster_id);
             }
             ToMaster::Pong { agent_id, seq, tasks } => master.on_pong(&from, &agent_id, seq, tasks),

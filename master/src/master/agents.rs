@@ -62,6 +62,7 @@ impl Master {
         self.cancel_removal(id);
         self.retry_operations(id);
         self.check_drained(id);
+        self.reconcile_executors(id, seq);
     }
 
     fn heard_of(&mut self, id: &AgentId) {
@@ -208,7 +209,7 @@ impl Master {
         self.effect(Effect::AgentDisconnected(id.clone()));
         self.effect(Effect::Unwatch(id.clone()));
         self.fact(Fact::AgentRemoved { id: id.clone() });
-        for (framework, _) in agent.ghosts.keys() {
+        for framework in agent.holders() {
             self.ghost_left(framework);
         }
         self.abandon_operations(id, agent.operations.tracked.values().cloned(), pending, "the agent was lost");

@@ -198,7 +198,8 @@ impl Master {
         let (term, epoch) = (self.settings.term, self.moment.epoch);
         self.effect(Effect::Cancel(Timer::Failover(id.clone())));
         self.effect(Effect::FrameworkDisconnected(id.clone()));
-        let mut agents = BTreeSet::new();
+        let with_executors = self.state.agents.iter().filter(|(_, agent)| agent.executors.keys().any(|key| key.0 == *id));
+        let mut agents: BTreeSet<_> = with_executors.map(|(agent_id, _)| agent_id.clone()).collect();
         let mut kept = std::mem::take(&mut framework.completed);
         let most = self.settings.completed_tasks_max;
         for (task_id, mut task) in framework.unreachable.take() {
@@ -219,8 +220,8 @@ impl Master {
         for agent in agents.into_iter().filter(|agent| self.state.connected_agent(agent).is_some()) {
             self.effects.push(Effect::ToAgent(agent, ToAgent::ShutdownFramework { term, framework_id: id.clone() }));
         }
-        let ghosts = self.state.agents.values().flat_map(|agent| agent.ghosts.keys());
-        match ghosts.filter(|(framework, _)| framework == id).count() {
+        let ghosts = self.state.agents.values().flat_map(|agent| agent.holders());
+        match ghosts.filter(|framework| *framework == id).count() {
             0 => self.fact(Fact::FrameworkRemoved { id: id.clone() }),
             ghosts => {
                 self.state.leaving.insert(id.clone(), ghosts);

@@ -91,7 +91,11 @@ impl Master {
         self.offers_made += 1;
         agent.offers.insert(id.clone());
         let mine = agent.tasks.iter().filter(|(framework, _)| *framework == allocated.framework);
-        let executor_ids = mine.map(|(_, task)| task.clone().into()).collect();
+        let commands = mine.filter(|(_, task)| {
+            connected.and_then(|framework| framework.tasks.get(task)).is_some_and(|active| active.task.executor_id.is_none())
+        });
+        let executors = agent.executors.keys().filter(|key| key.0 == allocated.framework).map(|key| key.1.clone());
+        let executor_ids = commands.map(|(_, task)| task.clone().into()).chain(executors).collect();
         let offer = Offer {
             id: id.clone(),
             framework_id: allocated.framework.clone(),

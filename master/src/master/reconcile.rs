@@ -120,6 +120,11 @@ impl Master {
         let mut status = TaskStatus::new(task, framework.hears(state), Source::Master);
         status = status.reason(Reason::Reconciliation).message(message).at(self.moment.epoch);
         (status.agent_id, status.unreachable_time) = (agent, since);
+        status.executor_id = known.and_then(|task| task.executor_id.clone());
+        if let Some(last) = known.and_then(|task| task.statuses.iter().rfind(|status| status.state == state)) {
+            (status.healthy, status.check_status) = (last.healthy, last.check_status.clone());
+            (status.container_status, status.labels) = (last.container_status.clone(), last.labels.clone());
+        }
         let term = self.settings.term;
         self.tell_framework(id, ToScheduler::Update { term, status: Box::new(status) });
     }

@@ -38,6 +38,7 @@ impl Master {
             agents_made: 0,
             frameworks_made: 0,
             offers_made: 0,
+            executors_made: 0,
             heard_term: Term::default(),
             closing: false,
             commands_sent: 0,

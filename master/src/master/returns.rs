@@ -6,8 +6,10 @@ use std::sync::Arc;
 use libprocess::Address;
 use mesos_allocator::AgentFacts;
 use mesos_protocol::agent::AgentInfo;
+use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, ClusterId, FrameworkId};
+use mesos_protocol::messages::executors::RunId;
 use mesos_protocol::messages::master_agent::ToAgent;
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::status::{Reason, TaskState};
@@ -28,6 +30,7 @@ pub(crate) struct Returning {
     pub(crate) version: Arc<str>,
     pub(crate) tasks: Vec<Task>,
     pub(crate) frameworks: Vec<FrameworkInfo>,
+    pub(crate) executors: Vec<(RunId, ExecutorInfo)>,
 }
 
 /// What becomes of a reported task.
@@ -64,7 +67,8 @@ impl Master {
         self.change(Change::Admit { id: id.clone(), info: info.clone() });
         self.state.places.insert(place, id.clone());
         let (tasks, frameworks) = (Vec::new(), Vec::new());
-        let joining = Returning { id: id.clone(), from, info, version: version.into(), tasks, frameworks };
+        let joining =
+            Returning { id: id.clone(), from, info, version: version.into(), tasks, frameworks, executors: Vec::new() };
         self.waiting.insert(id, Waiting::Joining(joining));
     }
 
@@ -143,7 +147,7 @@ impl Master {
     /// An agent is back, and the registry knows it as it is.
     pub(super) fn agent_returns(&mut self, agent: Returning) {
         self.metrics.slave_reregistrations.increment();
-        let Returning { id, from, info, version, tasks, frameworks } = agent;
+        let Returning { id, from, info, version, tasks, frameworks, executors } = agent;
         tracing::info!(agent = %id, tasks = tasks.len(), %from, "an agent is back");
         self.adopt_frameworks(frameworks);
         let was_known = self.state.agents.contains_key(&id);
@@ -157,7 +161,7 @@ impl Master {
         let reported: BTreeSet<TaskKey> =
             tasks.iter().map(|task| (task.framework_id.clone(), task.task_id.clone())).collect();
         let mut ends = Vec::new();
-        let mut holds_more = false;
+        let mut holds_more = self.adopt_executors(&id, executors);
         for task in tasks {
             let key = (task.framework_id.clone(), task.task_id.clone());
             let held = self.holds(&id, &key);
@@ -186,6 +190,7 @@ impl Master {
         self.tell_agent(&id, ToAgent::Reregistered { term, cluster_id, agent_id, ping_timeout, reconcile });
         self.end_again(&id, ends);
         self.on_agent_admitted(&id);
+        self.reconcile_executors(&id, u64::MAX);
     }
 
     /// Frameworks that only agents told of so far are known from now on, without being connected.

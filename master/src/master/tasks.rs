@@ -18,6 +18,9 @@ use crate::state::{Active, Ghost, TaskKey, keep};
 /// is at most a few behind.
 const SHOWN_MAX: usize = 32;
 
+/// State changes that are kept in a task's history.
+const HISTORY_MAX: usize = 32;
+
 impl Master {
     /// An agent has news of a task.
     pub(crate) fn on_status_update(&mut self, from: &Address, agent: &AgentId, update: StatusUpdate) {
@@ -310,8 +313,9 @@ fn is_late(active: &Active, status: &TaskStatus) -> bool {
 pub(super) fn remember(task: &mut Task, status: &TaskStatus) {
     let mut status = status.clone();
     status.data = None;
+    let full = task.statuses.len() >= HISTORY_MAX;
     match task.statuses.last_mut() {
-        Some(last) if last.state == status.state => *last = status,
+        Some(last) if full || last.state == status.state => *last = status,
         _ => task.statuses.push(status),
     }
 }

@@ -313,7 +313,8 @@ impl World {
         let frameworks = frameworks.into_iter().map(|id| FrameworkInfo::named("framework").id(id)).collect();
         self.places.insert(id.clone(), from.clone());
         let cluster = self.registry.cluster_id.clone();
-        let agent = Returning { id, from, info: info(n).into(), version: "0.1.0".into(), tasks, frameworks };
+        let agent =
+            Returning { id, from, info: info(n).into(), version: "0.1.0".into(), tasks, frameworks, executors: Vec::new() };
         self.master.on_reregister(agent, &cluster);
     }
 
@@ -590,7 +591,15 @@ fn an_agent_that_moved_stays_when_another_one_takes_its_former_address() {
     let from = world.new_address("agent-9");
     let cluster = world.registry.cluster_id.clone();
     let (tasks, frameworks) = (Vec::new(), Vec::new());
-    let moved = Returning { id: id.clone(), from, info: info(0).into(), version: "0.1.0".into(), tasks, frameworks };
+    let moved = Returning {
+        id: id.clone(),
+        from,
+        info: info(0).into(),
+        version: "0.1.0".into(),
+        tasks,
+        frameworks,
+        executors: Vec::new(),
+    };
     world.master.on_reregister(moved, &cluster);
     world.carry_out();
     for step in [Step::Join(0), Step::WriteRegistry, Step::WriteRegistry] {

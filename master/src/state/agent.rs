@@ -7,7 +7,9 @@ use std::time::Duration;
 use libprocess::Address;
 use mesos_allocator::InverseStatus;
 use mesos_protocol::agent::{AgentInfo, Unavailability};
-use mesos_protocol::ids::{FrameworkId, OfferId, TaskId};
+use mesos_protocol::executor::ExecutorInfo;
+use mesos_protocol::ids::{ExecutorId, FrameworkId, OfferId, TaskId};
+use mesos_protocol::messages::executors::RunId;
 use mesos_protocol::offer::InverseOffer;
 use mesos_protocol::resources::Resources;
 use mesos_protocol::status::Reason;
@@ -44,6 +46,8 @@ pub(crate) struct Agent {
     pub(crate) tasks: BTreeSet<TaskKey>,
     /// Tasks that are over for their framework, but hold resources until the agent says that they ended.
     pub(crate) ghosts: BTreeMap<TaskKey, Ghost>,
+    /// Custom and default executors, including those of removed frameworks.
+    pub(crate) executors: BTreeMap<(FrameworkId, ExecutorId), Executor>,
     /// Tasks that are to be killed.
     pub(crate) kills: BTreeMap<TaskKey, Option<KillPolicy>>,
     pub(crate) offers: BTreeSet<OfferId>,
@@ -57,6 +61,16 @@ pub(crate) struct Agent {
     pub(crate) inverse_answers: BTreeMap<FrameworkId, InverseStatus>,
     /// Tasks that the master is killing, and why.
     pub(crate) evictions: BTreeMap<TaskKey, Reason>,
+}
+
+/// A custom or default executor that has not exited.
+#[derive(Clone, Debug)]
+pub(crate) struct Executor {
+    pub(crate) run: RunId,
+    /// Its resources are allocated to a role.
+    pub(crate) info: Arc<ExecutorInfo>,
+    /// The last ping before its launch. After a later pong, the launch is no longer in flight.
+    pub(crate) after_ping: u64,
 }
 
 /// A task that is over for its framework and not for its agent.
@@ -83,6 +97,7 @@ impl Agent {
             fed_at: 0,
             tasks: BTreeSet::new(),
             ghosts: BTreeMap::new(),
+            executors: BTreeMap::new(),
             kills: BTreeMap::new(),
             offers: BTreeSet::new(),
             operations: Operations::default(),
@@ -103,6 +118,16 @@ impl Agent {
     /// The machine ids that match it, the most specific first.
     pub(crate) fn machines(&self) -> [Machine; 3] {
         Machine::matching(&self.info.hostname, self.address.node.ip())
+    }
+
+    /// Such an agent runs only plain commands, although it advertises every capability.
+    pub(crate) fn is_release_0_1(&self) -> bool {
+        &*self.version == "0.1.0"
+    }
+
+    /// The framework of each ghost and executor. A removed framework stays in the allocator until these have ended.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = &FrameworkId> {
+        self.ghosts.keys().map(|key| &key.0).chain(self.executors.keys().map(|key| &key.0))
     }
 
     /// Its address without a life.

@@ -74,7 +74,7 @@ impl State {
             ensure(!elsewhere && !self.removed.contains(id), || format!("agent {id} is not at {place}"))?;
         }
         for (id, count) in &self.leaving {
-            let ghosts = self.agents.values().flat_map(|agent| agent.ghosts.keys()).filter(|(framework, _)| framework == id);
+            let ghosts = self.agents.values().flat_map(|agent| agent.holders()).filter(|framework| *framework == id);
             let ghosts = ghosts.count();
             ensure(ghosts == *count && ghosts > 0, || {
                 format!("framework {id} leaves with {ghosts} tasks, counted {count}")

@@ -18,7 +18,7 @@ use mesos_protocol::{
     status::{Source, TaskStatus},
 };
 use mesos_v1::{
-    Encoding, convert,
+    convert,
     executor::{Call, Event, call::Type},
 };
 
@@ -28,9 +28,6 @@ use crate::state::{Executor, PENDING_UPDATES_MAX, Phase};
 const PATH: &str = "/api/v1/executor";
 
 const HEARTBEAT_INTERVAL: Duration = mins(30);
-
-/// The largest status update or framework message, as protobuf.
-const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn route(ctx: &mut Context<Agent>) {
     // This runs before the body is read. A browser, which sends `Origin`, acts for a web page and not for its user.
@@ -66,11 +63,6 @@ fn validate(status: &TaskStatus, executor_id: &ExecutorId) -> Result<(), Respons
 
 fn decode(request: &Request) -> Result<Call, Response> {
     let call: Call = mesos_http::decode(request)?;
-    let updates = call.subscribe.iter().flat_map(|subscribe| &subscribe.unacknowledged_updates).chain(&call.update);
-    let too_large = |payload: &dyn mesos_v1::Message| Encoding::Protobuf.encode(payload).len() > PAYLOAD_BYTES_MAX;
-    if updates.into_iter().any(|update| too_large(update)) || call.message.iter().any(|message| too_large(message)) {
-        return Err(Response::error(413, &format!("an update or message may have at most {} MiB", PAYLOAD_BYTES_MAX >> 20)));
-    }
     if call.r#type == Some(Type::Unknown) {
         return Err(Response::error(501, "the call's type is UNKNOWN"));
     }

@@ -17,6 +17,9 @@ use crate::{
     status_updates::{self, TaskKey},
 };
 
+/// The Mesos API level. Masters recognise older agents by the version that they register with.
+const API_VERSION: &str = "1.11.0";
+
 /// Most that a try to register may wait: 1 min, as in Mesos.
 pub(crate) const REGISTER_RETRY_MAX: Duration = secs(60);
 

@@ -5,6 +5,7 @@ mod chronos;
 mod crashes;
 mod election;
 mod elsewhere;
+mod executors;
 mod failover;
 mod foreign;
 mod path;

@@ -1,10 +1,12 @@
-//! [`Machine`]: the launcher of a simulated agent. A container is a node of its own with the real command executor on it;
+//! [`Machine`]: the launcher of a simulated agent. A container is a node of its own with a real executor on it;
 //! the task's command is a script that takes virtual time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
+    process::ExitStatus,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU16, Ordering},
@@ -14,15 +16,21 @@ use std::{
 
 use libprocess::{prelude::*, testing::Sim};
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, Ended, Ending, Entry, FileError, LaunchError, Launcher, Recovered, Run, Sandbox,
-    SandboxPath,
+    Boxed, Chunk, ContainerConfig, ContainerSpec, Ended, Ending, Entry, ExecutorProgram, FileError, LaunchError, Launcher,
+    Recovered, Run, Sandbox, SandboxPath,
 };
 use mesos_executors::{
     command::{Args, Executor},
-    runner::{self, Runner, ScriptedRunner, Started, TaskCommand, Write},
+    driver::{self, Driver, Event},
+    group,
+    runner::{self, Runner, Runners, ScriptedRunner, Started, TaskCommand, Write},
 };
 use mesos_protocol::ids::{ContainerId, ExecutorId, FrameworkId, TaskId};
-use mesos_protocol::status::TaskStatus;
+use mesos_protocol::{
+    resources::{ResourceLimits, Resources},
+    status::TaskStatus,
+    task::TaskInfo,
+};
 use parking_lot::Mutex;
 
 use crate::ledger::{Ledger, Start};
@@ -39,6 +47,9 @@ const FLUSH_MAX: Duration = secs(1);
 /// A file of a sandbox: whose, and its name.
 type File = (FrameworkId, ExecutorId, String);
 
+/// Runs an executor on its node, with its environment.
+type Program = Arc<dyn Fn(Node, Vec<(String, String)>) -> Boxed<Exit> + Send + Sync>;
+
 struct Inner {
     sim: Sim,
     ip: IpAddr,
@@ -50,6 +61,7 @@ struct Inner {
     containers: Mutex<BTreeMap<ContainerId, Arc<Process>>>,
     keeps_containers: AtomicBool,
     boots: AtomicU16,
+    programs: Mutex<BTreeMap<String, Program>>,
 }
 
 /// The machine of an agent. Clones are the same machine.
@@ -64,6 +76,7 @@ struct Process {
     checkpointed: bool,
     ended: Mutex<Option<Ended>>,
     waiters: Mutex<Vec<Reply<Ended>>>,
+    spec: Mutex<ContainerSpec>,
     saved: SavedStatus,
 }
 
@@ -132,7 +145,21 @@ impl Machine {
             containers: Mutex::default(),
             keeps_containers: true.into(),
             boots: 0.into(),
+            programs: Mutex::default(),
         }))
+    }
+
+    /// Makes `E` the custom executor that `command` starts.
+    pub fn install<E: Actor<Args = Driver, Message: From<Event>>>(&self, command: &str) {
+        let program: Program = Arc::new(|node, environment| {
+            Box::pin(async move { driver::run::<E>(&node, environment, |driver| driver).await })
+        });
+        self.0.programs.lock().insert(command.to_owned(), program);
+    }
+
+    /// The contents and current resources of a running executor's container.
+    pub fn spec(&self, executor_id: &str) -> Option<ContainerSpec> {
+        self.running().iter().find(|process| process.task.as_str() == executor_id).map(|process| process.spec.lock().clone())
     }
 
     /// The nodes of executors that run.
@@ -175,7 +202,7 @@ impl Machine {
         self.0.containers.lock().values().filter(|process| process.runs()).cloned().collect()
     }
 
-    async fn start(self, config: ContainerConfig) -> Result<Box<dyn Run>, LaunchError> {
+    async fn start(self, config: ContainerConfig, contents: ContainerSpec) -> Result<Box<dyn Run>, LaunchError> {
         let known = self.0.containers.lock().get(&config.container_id).cloned();
         if let Some(process) = known {
             return Ok(Box::new(Container { process, machine: self }));
@@ -191,27 +218,25 @@ impl Machine {
         let node = spec.start().await;
         node.sleep(node.random().duration(START_MAX)).await;
         let task = TaskId::new(config.executor_id.as_str()).map_err(|error| LaunchError(error.to_string()))?;
-        let args = Args {
-            framework_id: config.framework_id.clone(),
-            executor_id: config.executor_id.clone(),
-            container_id: config.container_id.clone(),
-            agent: node.pid(&Address::new("agent", config.agent)),
-            runner: self.runner(&node, &config, &task, saved.clone()),
-            environment: config.environment.clone(),
-            sandbox: config.sandbox.path(),
-        };
+        let program = self.program(&node, &config, &contents.executor, self.runner(&node, &config, &task, saved.clone()));
         let (checkpointed, ended, waiters) = (config.is_checkpointed(), Mutex::default(), Mutex::default());
-        let process = Arc::new(Process { sim: sim.clone(), node: node.clone(), task, checkpointed, ended, waiters, saved });
+        let process = Arc::new(Process {
+            sim: sim.clone(),
+            node: node.clone(),
+            task,
+            checkpointed,
+            ended,
+            waiters,
+            saved,
+            spec: contents.into(),
+        });
         self.0.containers.lock().insert(config.container_id, process.clone());
         let watched = process.clone();
         sim.test_node().run_beside(async move {
             if !watched.runs() {
                 return;
             }
-            let exit = match node.spawn::<Executor>("executor", args).await {
-                Ok(executor) => node.ended(&executor).await,
-                Err(error) => error.into(),
-            };
+            let exit = program.await;
             if !watched.runs() {
                 return;
             }
@@ -222,8 +247,41 @@ impl Machine {
         Ok(Box::new(Container { process, machine: self }))
     }
 
+    fn program(
+        &self,
+        node: &Node,
+        config: &ContainerConfig,
+        program: &ExecutorProgram,
+        runner: Arc<dyn Runner>,
+    ) -> Boxed<Exit> {
+        let (node, environment) = (node.clone(), config.environment.clone());
+        match program {
+            ExecutorProgram::Default => {
+                let runners = Arc::new(GroupRunners(self.clone(), node.clone(), config.clone()));
+                Box::pin(async move { group::run(&node, environment, runners).await })
+            }
+            ExecutorProgram::Custom(command) => {
+                match self.0.programs.lock().get(command.value.as_deref().unwrap_or_default()) {
+                    Some(program) => program(node, environment),
+                    None => Box::pin(async { Exit::failed("no such program") }),
+                }
+            }
+            _ => {
+                let ContainerConfig { framework_id, executor_id, container_id, agent, sandbox, .. } = config.clone();
+                let (agent, sandbox) = (node.pid(&Address::new("agent", agent)), sandbox.path());
+                let args = Args { framework_id, executor_id, container_id, agent, runner, environment, sandbox };
+                Box::pin(async move {
+                    match node.spawn::<Executor>("executor", args).await {
+                        Ok(executor) => node.ended(&executor).await,
+                        Err(error) => error.into(),
+                    }
+                })
+            }
+        }
+    }
+
     fn runner(&self, node: &Node, config: &ContainerConfig, task: &TaskId, saved: SavedStatus) -> Arc<dyn Runner> {
-        let (machine, framework, executor) = (self.clone(), config.framework_id.clone(), config.executor_id.clone());
+        let (machine, framework, executor) = (self.clone(), config.framework_id.clone(), ExecutorId::of_task(task));
         let write: Write = Arc::new(move |file, bytes| {
             let file = (framework.clone(), executor.clone(), file.to_owned());
             machine.0.files.lock().entry(file).or_default().extend_from_slice(bytes);
@@ -237,6 +295,14 @@ impl Machine {
             ended: None,
         };
         Arc::new(Counting { scripted, saved, ledger: self.0.ledger.clone(), start, clock: node.clock() })
+    }
+}
+
+struct GroupRunners(Machine, Node, ContainerConfig);
+
+impl Runners for GroupRunners {
+    fn for_task(&self, task: &TaskInfo, _container_id: &ContainerId) -> Arc<dyn Runner> {
+        self.0.runner(&self.1, &self.2, &task.task_id, SavedStatus::default())
     }
 }
 
@@ -273,6 +339,24 @@ impl Runner for Counting {
         self.scripted.kill()
     }
 
+    fn check_command(&self, command: TaskCommand) -> runner::Boxed<io::Result<ExitStatus>> {
+        self.scripted.check_command(command)
+    }
+
+    fn check_http(
+        &self,
+        scheme: &str,
+        address: SocketAddr,
+        path: &str,
+        timeout: Duration,
+    ) -> runner::Boxed<io::Result<u16>> {
+        self.scripted.check_http(scheme, address, path, timeout)
+    }
+
+    fn check_tcp(&self, address: SocketAddr, timeout: Duration) -> runner::Boxed<io::Result<()>> {
+        self.scripted.check_tcp(address, timeout)
+    }
+
     fn save_status(&self, status: &TaskStatus) {
         *self.saved.lock() = Some(status.clone());
     }
@@ -305,7 +389,19 @@ impl Launcher for Machine {
     }
 
     fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
-        Box::pin(self.clone().start(config))
+        self.launch_with(config, ContainerSpec::default())
+    }
+
+    fn launch_with(&self, config: ContainerConfig, spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+        Box::pin(self.clone().start(config, spec))
+    }
+
+    fn update(&self, sandbox: &Sandbox, resources: Resources, limits: ResourceLimits) -> Boxed<Result<(), LaunchError>> {
+        if let Some(process) = self.0.containers.lock().get(&sandbox.container_id) {
+            let mut spec = process.spec.lock();
+            (spec.resources, spec.limits) = (resources, limits);
+        }
+        Box::pin(async { Ok(()) })
     }
 
     fn boot_id(&self) -> Option<String> {
