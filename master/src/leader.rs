@@ -447,7 +447,9 @@ impl Leader {
             Effect::AnswerFramework(address, message) => drop(ctx.node().pid(&address).tell(message)),
             Effect::AgentConnected(id, address) => self.links.connect_agent(id, address, ctx),
             Effect::Executors(id, message) => {
-                drop(self.links.executors.get_mut(&id).map(|outbox| outbox.post(message, ctx)))
+                if let Some(outbox) = self.links.executors.get_mut(&id) {
+                    outbox.post(message, ctx);
+                }
             }
             Effect::AgentDisconnected(id) => self.links.disconnect_agent(&id, ctx),
             Effect::FrameworkConnected(id, address) => self.links.connect_framework(id, address, ctx),

@@ -7,6 +7,7 @@ mod doors;
 mod ending;
 mod kit;
 mod migration;
+mod old_agents;
 mod path;
 mod restarts;
 mod scheduler_api;

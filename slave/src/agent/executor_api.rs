@@ -191,7 +191,7 @@ impl Actor for EventStream {
     async fn handle(&mut self, message: ToExecutor, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let mut event = Event::from(&message);
         if let Some(subscribed) = &mut event.subscribed {
-            subscribed.agent_info = Some(Box::new((&self.agent).into()));
+            subscribed.agent_info = Some(Box::new(mesos_http::model::agent_info(&self.agent)));
         }
         let sent = self.records.send(&ctx.node(), &event);
         sent.await.map_err(|error| if error == StreamError::Closed { Exit::Normal } else { Exit::failed(error) })

@@ -1,3 +1,4 @@
+mod executor_api;
 mod kit;
 
 use std::time::Duration;
@@ -21,6 +22,7 @@ fn an_agent_says_what_it_has_until_it_is_answered() {
         let mut bench = Bench::start(&sim, 100).await;
         let ToMaster::Register { info, .. } = bench.master.next().await else { panic!() };
         assert_eq!((info.hostname.as_str(), info.port), ("db-7", 5051));
+        assert!(!info.has(mesos_protocol::agent::AgentCapability::ResourceProvider));
         assert_eq!(info.resources.to_flag().unwrap(), "cpus:4;mem:7168;disk:60416;ports:[31000-32000]");
         assert!(matches!(bench.master.ear.next(secs(3)).await, ToMaster::Register { .. }), "the answer may be lost");
         bench.admit(1, 1).await;

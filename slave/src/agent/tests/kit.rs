@@ -9,12 +9,14 @@ use libprocess::{
     testing::{Probe, Sim},
 };
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, Ended, Ending, Entry, FileError, LaunchError, Launcher, Machine, Run, SandboxPath,
+    Boxed, Chunk, ContainerConfig, ContainerSpec, Ended, Ending, Entry, FileError, LaunchError, Launcher, Machine, Run,
+    Sandbox, SandboxPath,
 };
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{AgentId, ClusterId, ContainerId, ExecutorId, FrameworkId, TaskId, Term, UpdateUuid},
-    messages::{agent_executor, master_agent},
+    messages::{agent_executor, executors, master_agent},
+    resources::{ResourceLimits, Resources},
     status::{Source, StatusUpdate, TaskState, TaskStatus},
     task::TaskInfo,
 };
@@ -45,6 +47,7 @@ struct Peer<In: 'static, Out: 'static> {
 enum Said<In, Out> {
     Heard(In),
     Say(Out),
+    Launch(Box<executors::Launch>),
 }
 
 impl<In: Wire + Debug, Out: Wire + Debug> Actor for Peer<In, Out> {
@@ -59,6 +62,10 @@ impl<In: Wire + Debug, Out: Wire + Debug> Actor for Peer<In, Out> {
     async fn handle(&mut self, said: Self::Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match said {
             Said::Heard(message) => drop(self.ear.send(message).await),
+            Said::Launch(launch) => {
+                let agent = ctx.node().pid(&Address::new("agent", AGENT.parse().unwrap()));
+                drop(agent.send(executors::ToAgent::Launch { term: Term(1), launch }).await);
+            }
             Said::Say(message) => {
                 let agent = ctx.node().pid::<Out>(&Address::new("agent", AGENT.parse().unwrap()));
                 drop(agent.send(message).await);
@@ -84,6 +91,10 @@ impl<In: Wire + Debug, Out: Wire + Debug> Stand<In, Out> {
 
     pub(super) async fn say(&self, message: Out) {
         self.mouth.send(Said::Say(message)).await.unwrap();
+    }
+
+    pub(super) async fn launch(&self, launch: executors::Launch) {
+        self.mouth.send(Said::Launch(Box::new(launch))).await.unwrap();
     }
 
     /// The actor that speaks is gone, and another one takes its place.
@@ -123,6 +134,7 @@ impl Container {
 pub(super) struct Machines {
     launched: Mutex<VecDeque<Container>>,
     pub(super) fails: Mutex<Option<String>>,
+    pub(super) last_spec: Mutex<ContainerSpec>,
 }
 
 struct Running {
@@ -145,6 +157,15 @@ impl Launcher for Machines {
         let end = Arc::new(Mutex::new(Some(reply)));
         self.launched.lock().push_back(Container { config, end: end.clone() });
         Box::pin(async move { Ok(Box::new(Running { end, ended: Ending::told_by(answer) }) as Box<dyn Run>) })
+    }
+
+    fn launch_with(&self, config: ContainerConfig, spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+        *self.last_spec.lock() = spec;
+        self.launch(config)
+    }
+
+    fn update(&self, _: &Sandbox, _: Resources, _: ResourceLimits) -> Boxed<Result<(), LaunchError>> {
+        Box::pin(std::future::ready(self.fails.lock().clone().map(LaunchError).map_or(Ok(()), Err)))
     }
 
     fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Boxed<Result<Chunk, FileError>> {
