@@ -265,6 +265,14 @@ impl Agent {
     /// The user that a task will run as. Fails if the task names a user that the agent cannot become.
     fn real_user(&self, task: &TaskInfo, framework: &FrameworkInfo) -> Result<Option<String>, String> {
         let own = self.args.launcher.user();
+        let switches = self.args.config.flags.switch_user && self.args.launcher.can_switch_user();
+        if framework.labels.get(mesos_http::RESTRICTED_LABEL).is_some() && !switches && own.as_ref() != Some(&framework.user)
+        {
+            return Err(format!(
+                "this framework may run tasks only as user {}, and the agent cannot switch users; run it as root with --switch_user",
+                framework.user
+            ));
+        }
         let Some(requested) = spec::user(self.args.config.flags.switch_user, spec::command_of(task), framework) else {
             return Ok(own);
         };
