@@ -430,6 +430,7 @@ impl Leader {
         match effect {
             Effect::ToAgent(id, message) => self.tell_agent(&id, Outgoing::Base(message), ctx),
             Effect::Command(id, command) => self.tell_agent(&id, Outgoing::Operations(command), ctx),
+            Effect::Executors(id, message) => self.tell_agent(&id, Outgoing::Executors(message), ctx),
             Effect::CommandAt(address, command) => drop(ctx.node().pid(&address).tell(command)),
             Effect::Reply(ticket, outcome) => self.requests.finish(ticket, outcome, ctx),
             Effect::Abort(why) => {
@@ -446,11 +447,6 @@ impl Leader {
             Effect::AnswerAgent(address, message) => drop(ctx.node().pid(&address).tell(message)),
             Effect::AnswerFramework(address, message) => drop(ctx.node().pid(&address).tell(message)),
             Effect::AgentConnected(id, address) => self.links.connect_agent(id, address, ctx),
-            Effect::Executors(id, message) => {
-                if let Some(outbox) = self.links.executors.get_mut(&id) {
-                    outbox.post(message, ctx);
-                }
-            }
             Effect::AgentDisconnected(id) => self.links.disconnect_agent(&id, ctx),
             Effect::FrameworkConnected(id, address) => self.links.connect_framework(id, address, ctx),
             Effect::FrameworkDisconnected(id) => self.links.disconnect_framework(&id, ctx),

@@ -6,6 +6,7 @@ use libprocess::prelude::*;
 use mesos_protocol::{
     ids::{AgentId, UpdateUuid},
     messages::{
+        executors,
         master_agent::ToAgent,
         operations::{self, Command, Position, Record, Report},
     },
@@ -155,6 +156,11 @@ impl Agent {
                 sender,
                 ToAgent::KillTask { .. } | ToAgent::ShutdownExecutor { .. } | ToAgent::ShutdownFramework { .. },
             ) => (sender, None),
+            Message::Runs(sender, executors::ToAgent::Launch { launch, .. }) => {
+                let executors::Launch { after_ping, framework, tasks, executor, .. } = &mut **launch;
+                (sender, Some((after_ping, &*framework, tasks.as_slice(), executor.resources.clone())))
+            }
+            Message::Runs(sender, _) => (sender, None),
             _ => return Some(message),
         };
         if self.phase != Phase::Running || self.master_behind(sender).is_none() {
@@ -195,6 +201,8 @@ impl Agent {
             }
         } else if let Message::Master(sender, message) = message {
             self.on_master(&sender, message, ctx);
+        } else if let Message::Runs(sender, message) = message {
+            self.on_runs(&sender, message, ctx);
         }
     }
 
