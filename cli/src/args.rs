@@ -109,6 +109,11 @@ pub(crate) enum Command {
     /// List frameworks.
     #[command(after_help = "Example:\n  mesos frameworks --json")]
     Frameworks(RemoteFlags),
+    #[command(flatten)]
+    Operator(crate::commands::operator::Command),
+    /// Explain why something gets no offers.
+    #[command(subcommand)]
+    Why(crate::commands::why::WhyCommand),
     /// Kill a task: send SIGTERM, then SIGKILL after the grace period.
     #[command(after_help = "Example:\n  mesos kill web.1f2e3d4c.1")]
     Kill(KillArgs),

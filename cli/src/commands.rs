@@ -16,12 +16,14 @@ mod local;
 mod logs;
 mod mailbox;
 pub(crate) mod masters;
+pub(crate) mod operator;
 pub(crate) mod registry;
 mod state;
 mod tasks;
 pub(crate) mod trace;
 pub(crate) mod tree;
 mod version;
+pub(crate) mod why;
 
 use std::process::ExitCode;
 
@@ -86,6 +88,8 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Masters(args) => masters::run(args, as_json),
         Command::Registry(command) => registry::run(&command, as_json),
         Command::Frameworks(remote) => on(&remote, async |cluster| frameworks::list(cluster, as_json).await),
+        Command::Operator(command) => operator::run(command, as_json),
+        Command::Why(command) => why::run(command, as_json),
         Command::Kill(args) => on(&args.remote.clone(), async |cluster| kill::kill(cluster, &args, as_json).await),
         Command::Logs(args) => on(&args.remote.clone(), async |cluster| logs::print(cluster, &args, as_json).await),
         Command::Tree(args) => on(&args.remote(), async |cluster| tree::show(cluster, as_json).await),

@@ -1,0 +1,124 @@
+//! Commands on top of the master's operator API.
+
+mod drain;
+mod maintenance;
+mod reservations;
+mod roles;
+
+use clap::{Args, Subcommand};
+use libprocess::http::Request;
+use serde_json::{Value, json};
+
+use super::{list, on, show, text};
+use crate::{
+    failure::Failure,
+    output,
+    remote::{Remote, RemoteFlags},
+    table::Table,
+};
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum Command {
+    /// List roles with their weights, quota and resources.
+    #[command(after_help = "Example:\n  mesos roles")]
+    Roles(RemoteFlags),
+    /// List, set or remove the guarantees and limits of roles.
+    Quota(Group<roles::Quota>),
+    /// List or set the weights of roles.
+    Weights(Group<roles::Weights>),
+    /// List, add or remove reservations.
+    Reserve(Group<reservations::Reserve>),
+    /// List, create, resize or destroy persistent volumes.
+    Volumes(Group<reservations::Volumes>),
+    /// Drain, deactivate, reactivate or decommission an agent.
+    Drain(Group<drain::Drain>),
+    /// List, schedule, start or end the maintenance of machines.
+    Maintenance(Group<maintenance::Maintenance>),
+}
+
+// Subcommands that share the connection flags. Without one, the command lists.
+#[derive(Args, Debug)]
+#[command(mut_args = |flag: clap::Arg| flag.global(true))]
+pub(crate) struct Group<A: Subcommand> {
+    #[command(subcommand)]
+    action: Option<A>,
+    #[command(flatten)]
+    remote: RemoteFlags,
+}
+
+impl<A: Subcommand + Default> Group<A> {
+    fn run(self, as_json: bool, act: impl AsyncFnOnce(&Operator, A) -> Result<(), Failure>) -> Result<(), Failure> {
+        let Group { action, remote } = self;
+        on(&remote, async |cluster| act(&Operator { cluster: cluster.clone(), as_json }, action.unwrap_or_default()).await)
+    }
+}
+
+pub(super) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
+    match command {
+        Command::Roles(remote) => {
+            on(&remote, async |cluster| roles::roles(&Operator { cluster: cluster.clone(), as_json }).await)
+        }
+        Command::Quota(group) => group.run(as_json, roles::quota),
+        Command::Weights(group) => group.run(as_json, roles::weights),
+        Command::Reserve(group) => group.run(as_json, reservations::reserve),
+        Command::Volumes(group) => group.run(as_json, reservations::volumes),
+        Command::Drain(group) => group.run(as_json, drain::run),
+        Command::Maintenance(group) => group.run(as_json, maintenance::run),
+    }
+}
+
+struct Operator {
+    cluster: Remote,
+    as_json: bool,
+}
+
+impl Operator {
+    async fn get(&self, path: &str) -> Result<Value, Failure> {
+        self.cluster.json(self.cluster.master, &format!("/master/{path}")).await
+    }
+
+    /// Makes the call whose member is `name`, and prints `done`.
+    async fn call(&self, name: &str, member: Value, done: String) -> Result<(), Failure> {
+        let mut request = Request::post("/master/api/v1", &json!({ "type": name.to_uppercase(), name: member }));
+        request.headers.insert("content-type".into(), "application/json".into());
+        self.cluster.operate(request).await?;
+        if self.as_json { output::json(&json!({ "message": done })) } else { output::line(done) }
+    }
+
+    /// Finds an agent by id or host name. An unlisted name may be the id of an unreachable agent, so the master decides.
+    async fn agent(&self, name: &str) -> Result<Value, Failure> {
+        let agents = self.get("slaves").await?;
+        let all = list(&agents, "slaves").chain(list(&agents, "recovered_slaves"));
+        match all.filter(|agent| agent["id"] == name || agent["hostname"] == name).collect::<Vec<_>>()[..] {
+            [] => Ok(json!({ "id": name })),
+            [agent] => Ok(agent.clone()),
+            _ => Err(Failure::new(format!("several agents have the host name {name}; use an id from `mesos agents`"))),
+        }
+    }
+
+    /// Prints objects whose fields are the columns in lower case.
+    fn table(&self, columns: &[&'static str], rows: impl IntoIterator<Item = Value>, nothing: &str) -> Result<(), Failure> {
+        let rows: Vec<Value> = rows.into_iter().collect();
+        let mut table = Table::new(columns);
+        for row in &rows {
+            table.row(columns.iter().map(|column| cell(&row[column.trim_start_matches('>').to_lowercase()])));
+        }
+        show(self.as_json, &rows.into(), || table, nothing)
+    }
+}
+
+fn cell(value: &Value) -> String {
+    let text = match value {
+        Value::Object(fields) => {
+            fields.iter().map(|(name, value)| format!("{name}:{}", cell(value))).collect::<Vec<_>>().join(";")
+        }
+        Value::Number(number) => number.as_f64().unwrap_or_default().to_string(),
+        Value::Bool(flag) => if *flag { "yes" } else { "no" }.to_owned(),
+        other => other.as_str().unwrap_or_default().replace(char::is_control, " "),
+    };
+    if text.is_empty() { "-".to_owned() } else { text }
+}
+
+fn agent_id(agent: &Value) -> Value {
+    json!({ "value": text(agent, "id") })
+}

@@ -1,0 +1,97 @@
+//! `mesos drain`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use libprocess::time::millis;
+use mesos_protocol::units::parse_duration;
+use serde_json::{Value, json};
+
+use super::{Operator, agent_id};
+use crate::{
+    commands::{list, text},
+    failure::Failure,
+    remote::escaped,
+};
+
+#[derive(Args, Debug)]
+pub(crate) struct AgentName {
+    /// The agent's ID or host name.
+    agent: String,
+}
+
+#[derive(Subcommand, Debug, Default)]
+pub(crate) enum Drain {
+    /// List deactivated, draining and drained agents (the default).
+    #[default]
+    List,
+    /// Stop offering an agent, and kill its tasks gracefully.
+    #[command(after_help = "Example:\n  mesos drain start db-7 --max-grace-period 2mins --wait")]
+    Start {
+        #[command(flatten)]
+        name: AgentName,
+        /// Upper bound for the tasks' grace periods.
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        max_grace_period: Option<Duration>,
+        /// Mark the agent gone once it is drained.
+        #[arg(long)]
+        mark_gone: bool,
+        /// Wait until the agent is drained.
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Stop offering an agent, and leave its tasks running.
+    Deactivate(AgentName),
+    /// Offer a deactivated or drained agent again.
+    Reactivate(AgentName),
+    /// Remove an agent for good: its tasks are reported gone, it exits, and its ID cannot return.
+    MarkGone(AgentName),
+}
+
+pub(super) async fn run(operator: &Operator, action: Drain) -> Result<(), Failure> {
+    let (call, AgentName { agent: name }, state) = match &action {
+        Drain::List => return list_inactive(operator).await,
+        Drain::Start { name, .. } => ("drain_agent", name, "draining"),
+        Drain::Deactivate(name) => ("deactivate_agent", name, "deactivated"),
+        Drain::Reactivate(name) => ("reactivate_agent", name, "active"),
+        Drain::MarkGone(name) => ("mark_agent_gone", name, "gone"),
+    };
+    let agent = operator.agent(name).await?;
+    let mut member = json!({ "agent_id": agent_id(&agent) });
+    if let Drain::Start { max_grace_period, mark_gone, .. } = action {
+        member["mark_gone"] = mark_gone.into();
+        if let Some(period) = max_grace_period {
+            member["max_grace_period"] = json!({ "seconds": period.as_secs(), "nanos": period.subsec_nanos() });
+        }
+    }
+    operator.call(call, member, format!("agent {name} is {state}")).await?;
+    match action {
+        Drain::Start { wait: true, mark_gone, .. } => wait(operator, &text(&agent, "id"), mark_gone).await,
+        _ => Ok(()),
+    }
+}
+
+async fn wait(operator: &Operator, id: &str, mark_gone: bool) -> Result<(), Failure> {
+    loop {
+        let found = operator.get(&format!("slaves?slave_id={}", escaped(id))).await?;
+        match (&found["slaves"][0], &found["recovered_slaves"][0]) {
+            (Value::Null, Value::Null) => break,
+            (agent, Value::Null) if agent["drain_info"]["state"] != "DRAINING" => return Ok(()),
+            _ => operator.cluster.node.sleep(millis(200)).await,
+        }
+    }
+    let registry = operator.cluster.json(operator.cluster.require_leader().await?, "/registrar(1)/registry").await?;
+    match mark_gone && list(&registry["gone"], "slaves").any(|agent| agent["id"]["value"] == id) {
+        true => Ok(()),
+        false => Err(Failure::new(format!("agent {id} became unreachable or left before it was drained"))),
+    }
+}
+
+async fn list_inactive(operator: &Operator) -> Result<(), Failure> {
+    let agents = operator.get("slaves").await?;
+    let rows = list(&agents, "slaves").filter(|agent| agent["deactivated"] == true).map(|agent| {
+        let state = agent["drain_info"]["state"].as_str().unwrap_or("DEACTIVATED");
+        json!({ "agent": agent["id"], "host": agent["hostname"], "state": state })
+    });
+    operator.table(&["AGENT", "HOST", "STATE"], rows, "no agent is deactivated or draining")
+}

@@ -1,0 +1,43 @@
+//! `mesos why`: explains why offers are missing.
+
+use clap::{Args, Subcommand};
+
+use super::{on, text};
+use crate::{
+    failure::Failure,
+    output,
+    remote::{RemoteFlags, escaped},
+};
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum WhyCommand {
+    /// Explain why a framework gets no offers.
+    #[command(after_help = "Example:\n  mesos why framework marathon --resources 'cpus:4;mem:8192'")]
+    Framework(Subject),
+    /// Explain why the frameworks of a role get no offers.
+    #[command(after_help = "Example:\n  mesos why role prod")]
+    Role(Subject),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Subject {
+    /// The role, or the framework's name or ID.
+    name: String,
+    /// Explain why no offer has at least these resources.
+    #[arg(long, value_name = "RESOURCES")]
+    resources: Option<String>,
+    #[command(flatten)]
+    remote: RemoteFlags,
+}
+
+pub(super) fn run(command: WhyCommand, as_json: bool) -> Result<(), Failure> {
+    let (key, Subject { name, resources, remote }) = match command {
+        WhyCommand::Framework(subject) => ("framework", subject),
+        WhyCommand::Role(subject) => ("role", subject),
+    };
+    let path = format!("/master/why?{key}={}&resources={}", escaped(&name), escaped(&resources.unwrap_or_default()));
+    on(&remote, async |cluster| {
+        let explanation = cluster.json(cluster.master, &path).await?;
+        if as_json { output::json(&explanation) } else { output::line(text(&explanation, "text").trim_end()) }
+    })
+}
