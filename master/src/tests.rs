@@ -9,6 +9,7 @@ mod kit;
 mod migration;
 mod old_agents;
 mod path;
+mod policy;
 mod restarts;
 mod scheduler_api;
 mod silence;

@@ -202,3 +202,25 @@ impl Reservations {
         self.disk.write_atomic(&self.work_dir.join(FILE), serde_json::to_vec(&self.stored)?).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const V1: &str = include_str!("../fixtures/resources-v1.json");
+
+    #[test]
+    fn version_1_opens_whole() {
+        let stored = decode(V1.as_bytes()).unwrap();
+        assert_eq!(serde_json::to_string(&stored).unwrap(), V1);
+        assert_eq!((stored.resources.persistent_volumes().len(), stored.operations.len()), (2, 1));
+        let origins: Resources = stored.resources.iter().filter_map(origin).collect();
+        assert_eq!(origins, "cpus:1;mem:64;disk:45;ports:[31000-31000,31002-31005]".parse().unwrap());
+    }
+
+    #[test]
+    fn newer_and_truncated_files_are_refused() {
+        assert!(decode(br#"{"version":2}"#).unwrap_err().contains("newer agent"));
+        assert!(decode(&V1.as_bytes()[..V1.len() - 1]).is_err());
+    }
+}

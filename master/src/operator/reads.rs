@@ -214,7 +214,11 @@ pub(crate) fn why(allocator: &Allocator, question: &Question, now: Duration) -> 
         let blocked = part.standstill.map(|cause| format!("{cause:?}"));
         json!({ "role": part.role, "share": part.share, "blocked": blocked, "reasons": reasons.collect::<Value>() })
     });
-    let no_agents = if allocator.agents() == 0 { "no agent is registered\n" } else { "" };
-    let text = format!("{no_agents}{explanation}");
+    let mut text = explanation.to_string();
+    if let Some(role) = question.role.as_ref().filter(|role| allocator.role_share(role).is_none()) {
+        text = format!("no framework is subscribed to role {role}; `mesos roles` lists the roles\n");
+    } else if allocator.agents() == 0 {
+        text.push_str("no agent is registered\n");
+    }
     Response::json(&json!({ "text": text, "paused": explanation.paused, "roles": roles.collect::<Value>() }))
 }

@@ -1,5 +1,7 @@
 //! Agents and frameworks that fall silent, and come back.
 
+mod edges;
+
 use std::collections::BTreeSet;
 
 use libprocess::testing::{seeds, simulate};

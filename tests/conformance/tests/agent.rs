@@ -1,6 +1,7 @@
 //! The agent on real processes, seen by a checkpointing framework that runs in the test.
 
 mod hosts;
+mod operator;
 mod recovery;
 
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration};

@@ -24,6 +24,8 @@ pub(crate) struct Options {
     /// The addresses of the masters, separated by commas.
     pub(crate) masters: String,
     pub(crate) master: MasterFlags,
+    /// If set, this command line replaces `master`, except for the work directory.
+    pub(crate) master_args: Option<String>,
     pub(crate) agent: AgentFlags,
     pub(crate) driver: DriverFlags,
 }
@@ -42,6 +44,7 @@ impl Builder {
     pub(crate) fn new(sim: &Sim) -> Builder {
         let options = Options {
             capacity: None,
+            master_args: None,
             masters: MASTER.into(),
             master: MasterFlags { work_dir: Some("/var/lib/mesos-master".into()), ..MasterFlags::default() },
             agent: AgentFlags {
@@ -82,6 +85,12 @@ impl Builder {
     /// Changes the master's flags.
     pub fn master_flags(mut self, change: impl FnOnce(&mut MasterFlags)) -> Builder {
         change(&mut self.options.master);
+        self
+    }
+
+    /// Starts masters with this command line, in place of their flags.
+    pub fn master_args(mut self, line: &str) -> Builder {
+        self.options.master_args = Some(line.into());
         self
     }
 

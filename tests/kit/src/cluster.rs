@@ -286,6 +286,11 @@ impl Cluster {
 
     // --- the master -------------------------------------------------------------------------------------------------
 
+    /// Sets the command line of masters that start from now on.
+    pub fn set_master_args(&mut self, line: &str) {
+        self.options.master_args = Some(line.into());
+    }
+
     /// Kills the process of the master.
     pub fn kill_master(&self) {
         self.sim.kill(self.master());
@@ -494,7 +499,10 @@ async fn read(node: &Node, path: &str) -> Value {
 }
 
 async fn start_master(node: &Node, options: &Options) {
-    let config = mesos_master::Config::from(options.master.clone());
+    let config = match options.master_args.as_ref().zip(options.master.work_dir.as_ref()) {
+        Some((line, work_dir)) => mesos_protocol::flags::read(&format!("--work_dir={} {line}", work_dir.display())).unwrap(),
+        None => mesos_master::Config::from(options.master.clone()),
+    };
     let config = if options.masters == MASTER { config } else { config.masters(&options.masters) };
     let started = mesos_master::start_with(node, config).await;
     started.map(drop).unwrap_or_else(|why| panic!("the master did not start: {why}"));

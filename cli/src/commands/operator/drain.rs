@@ -81,7 +81,7 @@ async fn wait(operator: &Operator, id: &str, mark_gone: bool) -> Result<(), Fail
         }
     }
     let registry = operator.cluster.json(operator.cluster.require_leader().await?, "/registrar(1)/registry").await?;
-    match mark_gone && list(&registry["gone"], "slaves").any(|agent| agent["id"]["value"] == id) {
+    match mark_gone && !list(&registry["unreachable"], "slaves").any(|agent| agent["id"]["value"] == id) {
         true => Ok(()),
         false => Err(Failure::new(format!("agent {id} became unreachable or left before it was drained"))),
     }
