@@ -120,6 +120,24 @@ pub(crate) enum Command {
     /// Print a task's output.
     #[command(after_help = "Examples:\n  mesos logs web.1f2e3d4c.1\n  mesos logs -f --stderr web.1f2e3d4c.1")]
     Logs(LogsArgs),
+    /// Run a command in the container of a running task.
+    #[command(after_help = crate::commands::exec::EXAMPLES)]
+    Exec(crate::commands::exec::ExecArgs),
+    /// Run a task or task group, and print its status updates (mesos-execute).
+    #[command(after_help = crate::commands::execute::EXAMPLES)]
+    Execute(crate::commands::execute::ExecuteArgs),
+    /// Print the leading master's address (mesos-resolve).
+    #[command(after_help = "Example:\n  mesos resolve m1,m2,m3")]
+    Resolve(crate::commands::resolve::ResolveArgs),
+    /// List active tasks with their user, memory and CPU time (mesos-ps).
+    #[command(after_help = "Example:\n  mesos ps --master=10.0.0.1:5050")]
+    Ps(crate::commands::ps::PsArgs),
+    /// Print a file from a task's sandbox (mesos-cat).
+    #[command(after_help = "Example:\n  mesos cat --task=web.1f2e3d4c.1 --file=logs/access.log")]
+    Cat(crate::commands::logs::FileArgs),
+    /// Print a file from a task's sandbox, and follow it until the task ends (mesos-tail).
+    #[command(after_help = "Example:\n  mesos tail --task=web.1f2e3d4c.1 --file=logs/access.log")]
+    Tail(crate::commands::logs::FileArgs),
     /// Show each node's supervision tree.
     #[command(after_help = "Examples:\n  mesos tree\n  mesos tree --node 127.0.0.1:5051")]
     Tree(NodesArgs),

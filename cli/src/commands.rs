@@ -7,21 +7,26 @@ mod config;
 pub(crate) mod connections;
 mod dead_letters;
 pub(crate) mod discovery;
+pub(crate) mod exec;
+pub(crate) mod execute;
 mod exits;
 mod frameworks;
 pub(crate) mod job;
 mod journal;
 mod kill;
 mod local;
-mod logs;
+pub(crate) mod logs;
 mod mailbox;
 pub(crate) mod masters;
 pub(crate) mod operator;
+pub(crate) mod ps;
 pub(crate) mod registry;
+pub(crate) mod resolve;
 mod state;
 mod tasks;
 pub(crate) mod trace;
 pub(crate) mod tree;
+mod usage;
 mod version;
 pub(crate) mod why;
 
@@ -92,6 +97,12 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Why(command) => why::run(command, as_json),
         Command::Kill(args) => on(&args.remote.clone(), async |cluster| kill::kill(cluster, &args, as_json).await),
         Command::Logs(args) => on(&args.remote.clone(), async |cluster| logs::print(cluster, &args, as_json).await),
+        Command::Exec(args) => exec::run(&args),
+        Command::Execute(args) => execute::run(&args, as_json),
+        Command::Resolve(args) => resolve::run(&args, as_json),
+        Command::Ps(args) => on(&args.remote, async |cluster| ps::print(cluster, &args, as_json).await),
+        Command::Cat(args) => on(&args.remote, async |cluster| logs::print_file(cluster, &args, false, as_json).await),
+        Command::Tail(args) => on(&args.remote, async |cluster| logs::print_file(cluster, &args, true, as_json).await),
         Command::Tree(args) => on(&args.remote(), async |cluster| tree::show(cluster, as_json).await),
         Command::Top(args) => top::run(&args, as_json),
         Command::State(args) => on(&args.remote(), async |cluster| state::show(cluster, &args).await),

@@ -79,6 +79,11 @@ fn daemon(name: &str) -> Option<&'static str> {
         "mesos-local" => Some("local"),
         "marathon" => Some("marathon"),
         "chronos" => Some("chronos"),
+        "mesos-execute" => Some("execute"),
+        "mesos-resolve" => Some("resolve"),
+        "mesos-ps" => Some("ps"),
+        "mesos-cat" => Some("cat"),
+        "mesos-tail" => Some("tail"),
         _ => None,
     }
 }

@@ -33,7 +33,7 @@ pub(crate) fn json(value: &Value) -> Result<(), Failure> {
     line(format!("{value:#}"))
 }
 
-fn gone(error: io::Error) -> Failure {
+pub(crate) fn gone(error: io::Error) -> Failure {
     match error.kind() {
         ErrorKind::BrokenPipe => Failure::silent(READER_GONE),
         _ => Failure::new(format!("cannot write to stdout: {error}")),

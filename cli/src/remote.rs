@@ -217,7 +217,12 @@ impl Remote {
         serde_json::from_slice(&answer.body).ok().as_ref().map(nodes_in)
     }
 
-    fn checked(&self, at: SocketAddr, path: &str, answer: Result<Response, AskError>) -> Result<Response, Failure> {
+    pub(crate) fn checked(
+        &self,
+        at: SocketAddr,
+        path: &str,
+        answer: Result<Response, AskError>,
+    ) -> Result<Response, Failure> {
         match answer {
             Ok(response) if response.is_success() => Ok(response),
             Ok(response) => {
@@ -237,6 +242,11 @@ impl Remote {
             false => "is a node there? `mesos agents` lists the agents' addresses",
         };
         Failure::new(format!("nothing answers at {at}: {error}; {advice}"))
+    }
+
+    /// Ends the node without waiting for unreachable peers, which a second request to shut down skips.
+    pub(crate) async fn disconnect(&self) {
+        all([secs(1), millis(200)].map(|timeout| self.node.shut_down(timeout))).await;
     }
 
     /// Ends the node of this command.

@@ -1,4 +1,4 @@
-//! `mesos logs`: what a task wrote, from its sandbox; with `-f` on and on until it ends.
+//! `mesos logs`, `mesos-cat` and `mesos-tail`: print or follow a file in a task's sandbox.
 
 use std::{net::SocketAddr, sync::Arc, sync::mpsc, time::Duration};
 
@@ -10,26 +10,66 @@ use crate::{
     args::LogsArgs,
     failure::Failure,
     output::{self, GivenUp, Print, Printer, READER_GONE, Stream},
-    remote::Remote,
+    remote::{Remote, RemoteFlags, escaped},
     tail::{self, Ended, Tail},
 };
 
+#[derive(clap::Args, Debug)]
+pub(crate) struct FileArgs {
+    #[command(flatten)]
+    pub(super) remote: RemoteFlags,
+    /// Framework ID, needed if several frameworks use the task ID.
+    #[arg(long, value_name = "ID")]
+    framework: Option<String>,
+    /// Task ID, as shown by `mesos tasks`.
+    #[arg(long, value_name = "ID")]
+    task: String,
+    /// The file, relative to the task's sandbox.
+    #[arg(long, value_name = "PATH", default_value = "stdout")]
+    file: String,
+}
+
 pub(super) async fn print(cluster: &Remote, args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
-    cluster.await_task(&args.task).await?;
-    let task = find(cluster, args).await?;
-    let place = text(&task, "agent_address");
-    let agent: SocketAddr = place
-        .parse()
-        .map_err(|_| Failure::new(format!("the agent of {} is gone, so its output is unavailable", args.task)))?;
+    let task = find(cluster, &args.task, args.framework.as_deref()).await?;
     let stream = if args.stderr { Stream::Err } else { Stream::Out };
-    let path = tail::path(&text(&task, "framework_id"), &text(&task, "executor_id"), stream.file());
+    let file = locate(cluster, &task, stream.file()).await?;
+    copy(cluster, &task, file, args.follow, as_json).await
+}
+
+/// `mesos-cat` and `mesos-tail`. Unlike a task's output, the file must already exist.
+pub(super) async fn print_file(cluster: &Remote, args: &FileArgs, follow: bool, as_json: bool) -> Result<(), Failure> {
+    let task = find(cluster, &args.task, args.framework.as_deref()).await?;
+    let (agent, path) = locate(cluster, &task, &args.file).await?;
+    cluster.get(agent, &format!("/files/read?path={}", escaped(&path))).await?;
+    copy(cluster, &task, (agent, path), follow, as_json).await
+}
+
+/// The agent and the virtual path of a task's file.
+async fn locate(cluster: &Remote, task: &Value, file: &str) -> Result<(SocketAddr, String), Failure> {
+    let (id, executor) = (text(task, "id"), text(task, "executor_id"));
+    let agent = text(task, "agent_address").parse();
+    let agent = agent.map_err(|_| Failure::new(format!("the agent of {id} is gone, so its output is unavailable")))?;
+    let path = |file: &str| tail::path(&text(task, "framework_id"), &executor, file);
+    // Each task of a group has its own sandbox inside the executor's.
+    let own = path(&format!("tasks/{id}"));
+    let in_group = executor != id && cluster.get(agent, &format!("/files/browse?path={}", escaped(&own))).await.is_ok();
+    Ok((agent, if in_group { format!("{own}/{file}") } else { path(file) }))
+}
+
+async fn copy(
+    cluster: &Remote,
+    task: &Value,
+    (agent, path): (SocketAddr, String),
+    follow: bool,
+    as_json: bool,
+) -> Result<(), Failure> {
     if as_json {
         return whole(cluster, agent, &path).await;
     }
     let node = &cluster.node;
     let printer =
         node.spawn::<Printer>("stdout", (Stream::Out, GivenUp::default())).blocking().await.map_err(Failure::new)?;
-    let finished = (!args.follow || is_over(&task)).then_some(tail::SHORT_RETRY);
+    let finished = (!follow || is_over(task)).then_some(tail::SHORT_RETRY);
     let (ends, end) = mpsc::channel();
     let on_end: tail::OnEnd = Arc::new(move |how| drop(ends.send(how)));
     let tail = node.spawn::<Tail>("tail", tail::Args { agent, path, printer: printer.clone(), finished, on_end });
@@ -38,21 +78,22 @@ pub(super) async fn print(cluster: &Remote, args: &LogsArgs, as_json: bool) -> R
     // A task that is silent must not keep us from noticing; a tail that has ended needs no telling.
     output::watch_reader(move || drop(watched.tell(tail::Message::ReaderGone)))?;
     if finished.is_none() {
-        finish_with_task(cluster, &task, &tail).await;
+        finish_with_task(cluster, task, &tail).await;
     }
     node.ended(&tail).await;
     outcome(node, &printer, end.try_recv().unwrap_or(Ended::Complete)).await
 }
 
 /// The task that is meant: a running one before those that are over, the newest of these.
-async fn find(cluster: &Remote, args: &LogsArgs) -> Result<Value, Failure> {
-    let mut query = vec![("task_id", args.task.as_str())];
-    query.extend(args.framework.iter().map(|id| ("framework_id", id.as_str())));
+pub(super) async fn find(cluster: &Remote, id: &str, framework: Option<&str>) -> Result<Value, Failure> {
+    cluster.await_task(id).await?;
+    let mut query = vec![("task_id", id)];
+    query.extend(framework.map(|id| ("framework_id", id)));
     let mut tasks = cluster.tasks(&query).await?;
     let running = tasks.iter().rposition(|task| !is_over(task));
     let at = running.or_else(|| tasks.len().checked_sub(1));
     at.map(|at| tasks.swap_remove(at))
-        .ok_or_else(|| Failure::new(format!("there is no task {}; `mesos tasks --all` lists the known tasks", args.task)))
+        .ok_or_else(|| Failure::new(format!("there is no task {id}; `mesos tasks --all` lists the known tasks")))
 }
 
 /// Watches the task, and tells the tail when nothing more can come. Ends early if the tail does.

@@ -1,14 +1,21 @@
 //! `mesos tasks`: what runs, and what ran.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
-use super::{amount, show, text};
+use super::{amount, show, text, usage};
 use crate::{args::TasksArgs, failure::Failure, remote::Remote, table::Table};
+
+/// Tasks of slower agents are listed without their usage.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn list(cluster: &Remote, args: &TasksArgs, as_json: bool) -> Result<(), Failure> {
     let query: Vec<(&str, &str)> = args.framework.iter().map(|id| ("framework_id", id.as_str())).collect();
     let mut tasks = cluster.tasks(&query).await?;
     tasks.retain(|task| args.all || !is_over(task));
+    usage::add(cluster, &mut tasks, USAGE_TIMEOUT).await;
+    cluster.disconnect().await;
     let nothing = if args.all { "no tasks" } else { "no active tasks; --all includes completed ones" };
     show(as_json, &json!({ "tasks": tasks }), || table(&tasks), nothing)
 }
@@ -20,7 +27,7 @@ pub(super) fn is_over(task: &Value) -> bool {
 }
 
 fn table(tasks: &[Value]) -> Table {
-    let mut table = Table::new(&["ID", "STATE", ">CPUS", ">MEM", "NAME", "FRAMEWORK", "AGENT"]);
+    let mut table = Table::new(&["ID", "STATE", ">CPUS", ">MEM", "NAME", "FRAMEWORK", "AGENT", ">CPU_TIME", ">MEM_USED"]);
     for task in tasks {
         table.row([
             text(task, "id"),
@@ -30,6 +37,8 @@ fn table(tasks: &[Value]) -> Table {
             text(task, "name"),
             text(task, "framework_id"),
             text(task, "slave_id"),
+            usage::cpu_time(task),
+            usage::memory(task),
         ]);
     }
     table
@@ -50,8 +59,12 @@ mod tests {
     #[test]
     fn a_task_is_one_line() {
         let task = json!({ "id": "run.1", "state": "TASK_RUNNING", "resources": { "cpus": 0.1, "mem": 32.0 },
-            "name": "run", "framework_id": "c-0000", "slave_id": "c-S0" });
+            "name": "run", "framework_id": "c-0000", "slave_id": "c-S0",
+            "statistics": { "cpus_user_time_secs": 3660.0, "cpus_system_time_secs": 1.5, "mem_rss_bytes": 3 << 19 } });
         let text = table(&[task]).text(false);
-        assert_eq!(text.lines().nth(1).unwrap(), "run.1  TASK_RUNNING   0.1   32  run   c-0000     c-S0");
+        assert_eq!(
+            text.lines().nth(1).unwrap(),
+            "run.1  TASK_RUNNING   0.1   32  run   c-0000     c-S0   1:01:01.5       1.5"
+        );
     }
 }

@@ -67,7 +67,7 @@ pub(super) fn boolean(value: &OsStr) -> Option<bool> {
 }
 
 /// Reads a file that holds one value, without `#` comment lines and enclosing quotes.
-pub(super) fn read_value(path: &Path) -> Result<String, String> {
+pub(crate) fn read_value(path: &Path) -> Result<String, String> {
     let text = read_text(path)?;
     let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.starts_with('#')).collect();
     let text = lines.join("\n");

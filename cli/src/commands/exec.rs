@@ -1,0 +1,184 @@
+//! `mesos exec`: runs a command in a task's container, as a session of the agent's operator API.
+
+mod input;
+
+use std::{
+    io::{self, Write},
+    net::SocketAddr,
+    os::unix::process::ExitStatusExt,
+    process::ExitStatus,
+    time::Duration,
+};
+
+use clap::Args;
+use libprocess::{
+    http::{Reader, Request, Response},
+    time::mins,
+};
+use mesos_protocol::{
+    container::{ContainerInfo, ContainerKind, TtyInfo},
+    ids::ContainerId,
+    task::CommandInfo,
+};
+use mesos_v1::{
+    Encoding,
+    agent::{self, Call, ProcessIo, call, process_io::data},
+    pb, record_io,
+};
+use serde_json::Value;
+
+use super::{list, logs, on, tasks::is_over, text};
+use crate::{
+    failure::Failure,
+    output,
+    remote::{Remote, RemoteFlags},
+    run::NOT_RUN,
+};
+
+pub(crate) const EXAMPLES: &str = "\
+The exit status is the command's, 128+n after signal n, or 125 if the command was not started or the agent was lost.
+
+Examples:
+  mesos exec web.1f2e3d4c.1 -- ls -l
+  mesos exec -it web.1f2e3d4c.1 -- sh
+  mesos exec -i db.1f2e3d4c.1 -- psql <dump.sql";
+
+const CALL_TIMEOUT: Duration = mins(1);
+
+const RECORD_MAX: usize = 1 << 20;
+
+#[derive(Args, Debug)]
+pub(crate) struct ExecArgs {
+    #[command(flatten)]
+    remote: RemoteFlags,
+    /// Pass standard input to the command.
+    #[arg(long, short)]
+    interactive: bool,
+    /// Give the command a terminal.
+    #[arg(long, short)]
+    tty: bool,
+    /// User to run the command as [default: the task's user].
+    #[arg(long)]
+    user: Option<String>,
+    /// Framework ID, needed if several frameworks use the task ID.
+    #[arg(long, value_name = "ID")]
+    framework: Option<String>,
+    /// Task ID, as shown by `mesos tasks`.
+    task: String,
+    /// The program and its arguments. Put `--` before it if it has options.
+    #[arg(required = true, value_name = "COMMAND")]
+    command: Vec<String>,
+}
+
+pub(super) fn run(args: &ExecArgs) -> Result<(), Failure> {
+    let terminal = input::Terminal::prepare()?;
+    let outcome = on(&args.remote, async |cluster| {
+        let session = Session::in_task(cluster, args).await?;
+        let output = session.launch(args).await?;
+        terminal.forward(&session, args.interactive, args.tty)?;
+        print(&output).await?;
+        match session.exit_code().await? {
+            0 => Ok(()),
+            code => Err(Failure::silent(code)),
+        }
+    });
+    outcome.map_err(|failure| if failure.why.is_empty() { failure } else { failure.with_code(NOT_RUN) })
+}
+
+#[derive(Clone)]
+struct Session {
+    cluster: Remote,
+    agent: SocketAddr,
+    id: ContainerId,
+}
+
+impl Session {
+    async fn in_task(cluster: &Remote, args: &ExecArgs) -> Result<Session, Failure> {
+        let task = logs::find(cluster, &args.task, args.framework.as_deref()).await?;
+        if args.framework.is_none()
+            && cluster.tasks(&[("task_id", args.task.as_str())]).await?.iter().filter(|task| !is_over(task)).count() > 1
+        {
+            return Err(Failure::new(format!("several frameworks run a task {}; set --framework", args.task)));
+        }
+        let place = text(&task, "agent_address").parse().ok().zip(container_of(&task)).filter(|_| !is_over(&task));
+        let (agent, parent) = place
+            .ok_or_else(|| Failure::new(format!("task {} is not running; it is {}", args.task, text(&task, "state"))))?;
+        let id = parent.child(&format!("exec-{:016x}", cluster.node.random().bits())).map_err(Failure::new)?;
+        Ok(Session { cluster: cluster.clone(), agent, id })
+    }
+
+    fn container_id(&self) -> Option<mesos_v1::ContainerId> {
+        Some((&self.id).into())
+    }
+
+    async fn launch(&self, args: &ExecArgs) -> Result<Reader, Failure> {
+        let mut command =
+            CommandInfo { user: args.user.clone(), ..CommandInfo::program(&args.command[0], &args.command[1..]) };
+        let mut container = ContainerInfo::new(ContainerKind::Mesos);
+        if args.tty {
+            command = command.env("TERM", std::env::var("TERM").unwrap_or_else(|_| "xterm".into()));
+            container.tty = Some(TtyInfo { window: input::window() });
+        }
+        let launch_nested_container_session = Some(call::LaunchNestedContainerSession {
+            container_id: self.container_id(),
+            command: Some(Box::new((&command).into())),
+            container: Some(Box::new((&container).into())),
+        });
+        let call = Call { launch_nested_container_session, ..Call::default() };
+        let response = self.call(call::Type::LaunchNestedContainerSession, call).await?;
+        response.stream.ok_or_else(|| Failure::new("the agent sent no output stream; check its version"))
+    }
+
+    /// Waits for the container and removes it.
+    async fn exit_code(&self) -> Result<u8, Failure> {
+        let wait_container = Some(call::WaitContainer { container_id: self.container_id() });
+        let response = self.call(call::Type::WaitContainer, Call { wait_container, ..Call::default() }).await?;
+        let body = match response.stream {
+            Some(stream) => stream.read_all(RECORD_MAX).await.map_err(lost)?,
+            None => response.body,
+        };
+        let ended = pb::decode::<agent::Response>(&body).map_err(lost)?.wait_container.unwrap_or_default();
+        let remove_container = Some(call::RemoveContainer { container_id: self.container_id() });
+        // Fails if the task has ended meanwhile, which removes the container too.
+        let _ = self.call(call::Type::RemoveContainer, Call { remove_container, ..Call::default() }).await;
+        let status = ended.exit_status.map(ExitStatus::from_raw);
+        let code = status.and_then(|status| status.code().or(status.signal().map(|signal| 128 + signal)));
+        code.map(|code| code as u8).ok_or_else(|| lost(ended.message.as_deref().unwrap_or("its exit status is unknown")))
+    }
+
+    async fn call(&self, kind: call::Type, call: Call) -> Result<Response, Failure> {
+        let protobuf = Encoding::Protobuf.media_type();
+        let body = pb::encode(&Call { r#type: Some(kind), ..call });
+        self.post([("content-type", protobuf), ("accept", protobuf)], body, CALL_TIMEOUT).await
+    }
+
+    async fn post(&self, headers: [(&str, &str); 2], body: Vec<u8>, timeout: Duration) -> Result<Response, Failure> {
+        let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let request = Request { method: "POST".into(), headers, body, ..Request::get("/api/v1") };
+        self.cluster.checked(self.agent, "/api/v1", self.cluster.node.fetch_stream(self.agent, request, timeout).await)
+    }
+}
+
+fn container_of(task: &Value) -> Option<ContainerId> {
+    let id = list(task, "statuses").filter_map(|status| status.pointer("/container_status/container_id")).last()?;
+    mesos_v1::json::decode::<mesos_v1::ContainerId>(id.to_string().as_bytes()).ok()?.try_into().ok()
+}
+
+fn lost(why: impl std::fmt::Display) -> Failure {
+    Failure::new(format!("lost the command: {why}"))
+}
+
+/// Copies the session's output until it ends. Blocks the calling thread while the reader is slow.
+async fn print(output: &Reader) -> Result<(), Failure> {
+    let mut records = record_io::Decoder::new(RECORD_MAX);
+    while let Some(chunk) = output.read().await.map_err(lost)? {
+        records.push(&chunk);
+        while let Some(record) = records.next_record().map_err(lost)? {
+            let Some(data) = pb::decode::<ProcessIo>(record).map_err(lost)?.data else { continue };
+            let to: &mut dyn Write =
+                if data.r#type == Some(data::Type::Stderr) { &mut io::stderr() } else { &mut io::stdout() };
+            to.write_all(&data.data.unwrap_or_default()).and_then(|()| to.flush()).map_err(output::gone)?;
+        }
+    }
+    Ok(())
+}
