@@ -25,6 +25,7 @@ const VIEWS: &[&str] = &[
     "/master/why",
     "/metrics",
     "/metrics/snapshot",
+    "/monitor/statistics",
     "/redirect",
     "/slave(1)/containers",
     "/slave(1)/state",
@@ -33,7 +34,7 @@ const VIEWS: &[&str] = &[
 ];
 
 /// Routes whose handlers check that the task belongs to the caller.
-const OWN_TASKS: &[&str] = &["/files/browse", "/files/read", "/master/kill"];
+const OWN_TASKS: &[&str] = &["/api/v1", "/files/browse", "/files/download", "/files/read", "/master/kill"];
 
 /// Their handler lets a caller run tasks only as itself.
 const OWN_FRAMEWORKS: &[&str] = &["/master/api/v1/scheduler"];

@@ -19,27 +19,21 @@ mod ending;
 mod executor_api;
 mod executor_runs;
 mod executors;
-mod http;
 mod kill;
 mod launch_queue;
 mod operations;
+mod queries;
 mod recover;
 mod register;
 mod run_task;
-mod sandbox_access;
 mod spec;
 #[cfg(test)]
 mod tests;
-mod text_page;
 mod updates;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
-use libprocess::{
-    Outbox, Phase as Phases, Room,
-    http::{Request, Response},
-    prelude::*,
-};
+use libprocess::{Outbox, Phase as Phases, Room, prelude::*};
 use mesos_containerizer::{Ended, LaunchError, Launcher, container::Launched, containerizer};
 use mesos_detector::Detector;
 use mesos_protocol::{
@@ -55,6 +49,7 @@ use mesos_protocol::{
 use crate::{
     Config, checkpoint,
     metrics::{Levels, Metrics},
+    snapshot::{History, Query},
     state::State,
     status_updates::{self, News, TaskKey},
 };
@@ -152,10 +147,8 @@ pub(crate) enum Message {
     Drain(Reply<()>),
     /// All executors are to end; used when nothing of them is left.
     WindDown(Reply<()>),
-    /// Somebody wants to see.
-    Http(http::View, Request, Reply<Response>),
-    /// A file was read for somebody.
-    Done,
+    /// From the endpoints and metrics.
+    Query(Query),
     /// There is room for messages to this one.
     Room(To, Room),
 }
@@ -236,12 +229,13 @@ impl Actor for Agent {
         ctx.port_for(&[Role::Executor], Message::Executor);
         ctx.port(Message::Runs);
         executor_api::route(ctx);
-        http::route(ctx);
+        crate::api::start(&args, ctx).await?;
         ctx.join_shutdown(Phases::StopAccepting, Message::StopAccepting);
         ctx.join_shutdown(Phases::Drain, Message::Drain);
         ctx.every(RESEND_EVERY, RESEND, || Message::Resend);
         let operations = operations::Operations::load(&args, ctx.node()).await?;
         let outbox = |to: To| move |room| Message::Room(to.clone(), room);
+        let history = History::new(args.config.api.max_completed_executors_per_framework);
         let mut agent = Agent {
             phase: Phase::Recovering,
             membership: Membership::default(),
@@ -257,7 +251,7 @@ impl Actor for Agent {
             pings: run_task::Pings::default(),
             containerizer: Outbox::new(TO_OWN_MAX, outbox(To::Containerizer)).to(args.containerizer.clone()),
             status_updates: Outbox::new(TO_OWN_MAX, outbox(To::StatusUpdates)).to(args.status_updates.clone()),
-            state: State::counted_at(Levels::new(&ctx.node())),
+            state: State::counted_at(Levels::new(&ctx.node()), history),
             over: BTreeMap::new(),
             ending: ending::Ending::default(),
             operations,
@@ -266,6 +260,7 @@ impl Actor for Agent {
             args,
         };
         agent.recover(ctx).await?;
+        crate::metrics::report_resources(&ctx.node(), ctx.me());
         Ok(agent)
     }
 
@@ -303,8 +298,7 @@ impl Actor for Agent {
             Message::StopAccepting(done) => self.on_stop_accepting(done, ctx),
             Message::Drain(done) => self.on_drain(done),
             Message::WindDown(done) => self.on_wind_down(done, ctx),
-            Message::Http(view, request, reply) => self.on_http(view, &request, reply, ctx),
-            Message::Done => {}
+            Message::Query(query) => self.on_query(query, ctx),
             Message::Room(to, room) => self.on_room(&to, room, ctx),
         }
         self.commit(ctx);

@@ -26,6 +26,8 @@ pub struct Config {
     #[arg(long = "oversubscribed_resources", env = "MESOS_OVERSUBSCRIBED_RESOURCES", value_name = "RESOURCES",
           value_parser = crate::resources::oversubscribed)]
     pub(crate) oversubscribed_resources: Option<mesos_protocol::resources::Resources>,
+    #[command(flatten)]
+    pub(crate) api: ApiFlags,
 }
 
 #[derive(clap::Args, Clone, Debug)]
@@ -101,6 +103,23 @@ pub(crate) struct GcFlags {
     pub(crate) disk_watch_interval: Duration,
 }
 
+#[derive(clap::Args, Clone, Copy, Debug)]
+pub(crate) struct ApiFlags {
+    /// Interval between heartbeats on an idle stream of container output.
+    #[arg(long = "http_heartbeat_interval", env = "MESOS_HTTP_HEARTBEAT_INTERVAL", value_name = "DURATION",
+          default_value = "30secs", value_parser = parse_interval)]
+    pub(crate) http_heartbeat_interval: Duration,
+
+    /// Number of completed executors that the endpoints show for each framework.
+    #[arg(
+        long = "max_completed_executors_per_framework",
+        env = "MESOS_MAX_COMPLETED_EXECUTORS_PER_FRAMEWORK",
+        value_name = "NUMBER",
+        default_value_t = 150
+    )]
+    pub(crate) max_completed_executors_per_framework: usize,
+}
+
 fn parse_fraction(text: &str) -> Result<f64, &'static str> {
     text.parse().ok().filter(|value| (0.0..=1.0).contains(value)).ok_or("expected a number from 0 to 1, such as 0.1")
 }
@@ -135,7 +154,7 @@ impl Config {
 /// All other settings have their defaults, whatever the environment says.
 impl From<Flags> for Config {
     fn from(flags: Flags) -> Config {
-        Config { flags, containers: defaults(), recovery: defaults(), gc: defaults(), oversubscribed_resources: None }
+        Config { flags, containers: defaults(), recovery: defaults(), gc: defaults(), api: defaults(), oversubscribed_resources: None }
     }
 }
 

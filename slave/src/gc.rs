@@ -7,6 +7,8 @@ use mesos_containerizer::{Collected, Launcher};
 
 use crate::config::GcFlags;
 
+const MAX_AGE_METRIC: &str = "slave/executor_directory_max_allowed_age_secs";
+
 #[derive(Clone)]
 pub(crate) struct GarbageCollector {
     pub(crate) launcher: Arc<dyn Launcher>,
@@ -25,6 +27,7 @@ impl Actor for GarbageCollector {
     type Message = Message;
 
     async fn start(collector: GarbageCollector, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.node().metrics().gauge(MAX_AGE_METRIC).set(max_age(collector.flags, 0.0).as_secs_f64());
         collector.on_collected(Collected::default(), ctx);
         Ok(collector)
     }
@@ -33,7 +36,12 @@ impl Actor for GarbageCollector {
         match message {
             Message::Collect => {
                 let flags = self.flags;
-                let max_age = Box::new(move |usage| max_age(flags, usage));
+                let gauge = ctx.node().metrics().gauge(MAX_AGE_METRIC);
+                let max_age = Box::new(move |usage| {
+                    let age = max_age(flags, usage);
+                    gauge.set(age.as_secs_f64());
+                    age
+                });
                 ctx.pipe(self.launcher.collect_garbage(self.work_dir.clone(), max_age), Message::Collected);
             }
             Message::Collected(collected) => self.on_collected(collected, ctx),

@@ -29,6 +29,7 @@
 //! which is kept until its framework acknowledges it. When one actor fails, all restart and recover as after a crash.
 
 mod agent;
+mod api;
 mod checkpoint;
 mod config;
 mod credential;
@@ -38,9 +39,9 @@ mod gc;
 mod metrics;
 mod reservations;
 mod resources;
+mod snapshot;
 mod state;
 mod status_updates;
-mod views;
 
 use std::{sync::Arc, time::Duration};
 

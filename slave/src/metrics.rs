@@ -3,12 +3,38 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::{
-    Node,
+    Node, Pid,
     metrics::{Counter, Gauge},
+    time::secs,
 };
-use mesos_protocol::status::TaskState;
+use mesos_protocol::{
+    resources::{Name, Resources},
+    status::TaskState,
+};
 
-use crate::state::Phase;
+use crate::{agent::Message, snapshot::Query, state::Phase};
+
+/// Adds `slave/cpus_total` and the like. A stuck agent delays a snapshot by a second, and they are then left out.
+pub(crate) fn report_resources(node: &Node, agent: Pid<Message>) {
+    node.metrics().ask_all("slave/resources", move || {
+        let reply = agent.ask(|reply| Message::Query(Query::Resources(reply)), secs(1));
+        async move { reply.await.map(|(total, used)| resource_metrics(&total, &used)).map_err(|error| error.to_string()) }
+    });
+}
+
+fn resource_metrics(total: &Resources, used: &Resources) -> BTreeMap<String, f64> {
+    let mut metrics = BTreeMap::new();
+    for (kind, parts) in
+        [("", [total, used].map(Resources::non_revocable)), ("_revocable", [total, used].map(Resources::revocable))]
+    {
+        for name in [Name::CPUS, Name::MEM, Name::DISK, Name::GPUS] {
+            let [total, used] = parts.each_ref().map(|part| part.scalar(&name).unwrap_or_default().as_f64());
+            let values = [("total", total), ("used", used), ("percent", if total > 0.0 { used / total } else { 0.0 })];
+            metrics.extend(values.map(|(suffix, value)| (format!("slave/{name}{kind}_{suffix}"), value)));
+        }
+    }
+    metrics
+}
 
 /// Counters and gauges of an agent.
 pub(crate) struct Metrics {
@@ -95,6 +121,7 @@ impl Metrics {
         let clock = node.clock();
         let started = clock.now();
         metrics.pull("slave/uptime_secs", move || clock.now().saturating_sub(started).as_secs_f64());
+        counter("executors_preempted");
         Metrics {
             container_launch_errors: counter("container_launch_errors"),
             executors_terminated: counter("executors_terminated"),

@@ -21,6 +21,7 @@ use mesos_protocol::{
 use crate::{
     agent::Agent,
     metrics::{Counted, Levels},
+    snapshot::{CompletedTasks, History},
     status_updates::TaskKey,
 };
 
@@ -38,6 +39,7 @@ const HISTORY_MESSAGE_BYTES: usize = 4096;
 pub(crate) struct State {
     /// Where what is here is counted.
     levels: Levels,
+    pub(crate) history: History,
     pub(crate) frameworks: BTreeMap<FrameworkId, Framework>,
     /// Where each container belongs.
     pub(crate) containers: BTreeMap<ContainerId, (FrameworkId, ExecutorId)>,
@@ -93,6 +95,7 @@ pub(crate) struct Executor {
     pub(crate) config: Box<ContainerConfig>,
     /// The agent has asked for the container to be destroyed.
     pub(crate) destroying: bool,
+    pub(crate) completed: CompletedTasks,
     phase: Phase,
     levels: Levels,
     counted: Counted,
@@ -238,6 +241,20 @@ impl Framework {
         }
     }
 
+    /// Moves a task to its executor's completed tasks.
+    pub(crate) fn complete_task(&mut self, task_id: &TaskId) {
+        if let Some(entry) = self.tasks.remove(task_id)
+            && let Some(executor) = self.executors.get_mut(&entry.executor_id)
+        {
+            executor.completed.push(entry.task);
+        }
+    }
+
+    pub(crate) fn complete_tasks(&mut self, matches: impl Fn(&Entry) -> bool) {
+        let ids: Vec<_> = self.tasks.iter().filter(|(_, entry)| matches(entry)).map(|(id, _)| id.clone()).collect();
+        ids.iter().for_each(|id| self.complete_task(id));
+    }
+
     /// A task that came just now.
     pub(crate) fn add_task(&mut self, framework_id: &FrameworkId, info: Arc<TaskInfo>) -> &mut Entry {
         self.tasks.entry(info.task_id.clone()).or_insert_with(|| Entry::new(framework_id, info, &self.levels))
@@ -256,6 +273,7 @@ impl Framework {
             directory: config.sandbox.path().to_string_lossy().into_owned(),
             config: Box::new(config),
             destroying: false,
+            completed: CompletedTasks::default(),
             phase: Phase::Registering,
             levels: self.levels.clone(),
             counted: self.levels.executor(Phase::Registering),
@@ -310,18 +328,19 @@ impl Framework {
 
 impl State {
     /// Nothing yet; what comes is counted there.
-    pub(crate) fn counted_at(levels: Levels) -> State {
-        State { levels, ..State::default() }
+    pub(crate) fn counted_at(levels: Levels, history: History) -> State {
+        State { levels, history, ..State::default() }
     }
 
     /// Forgets everything.
     pub(crate) fn clear(&mut self) {
-        *self = State::counted_at(self.levels.clone());
+        *self = State::counted_at(self.levels.clone(), History::new(self.history.executors_max));
     }
 
     /// The framework, which is as described now; it may be new here.
     pub(crate) fn framework(&mut self, id: &FrameworkId, info: FrameworkInfo) -> &mut Framework {
         let info = Arc::new(info);
+        self.history.reactivate(id);
         let levels = &self.levels;
         let framework = self.frameworks.entry(id.clone()).or_insert_with(|| Framework::new(info.clone(), levels));
         if !framework.terminating {
@@ -405,12 +424,14 @@ impl State {
             let stays = executor.phase != Phase::Terminated || busy.contains(executor_id);
             if !stays {
                 release(&executor.config.sandbox);
+                self.history.complete_executor(framework_id, executor);
                 containers.remove(&executor.container_id);
                 speakers.retain(|_, container_id| *container_id != executor.container_id);
             }
             stays
         });
         if framework.is_idle() {
+            self.history.complete_framework(framework_id, framework.info.clone());
             self.frameworks.remove(framework_id);
         }
     }

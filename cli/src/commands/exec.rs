@@ -31,7 +31,7 @@ use super::{list, logs, on, tasks::is_over, text};
 use crate::{
     failure::Failure,
     output,
-    remote::{Remote, RemoteFlags},
+    remote::{Remote, RemoteFlags, escaped},
     run::NOT_RUN,
 };
 
@@ -100,9 +100,13 @@ impl Session {
         {
             return Err(Failure::new(format!("several frameworks run a task {}; set --framework", args.task)));
         }
-        let place = text(&task, "agent_address").parse().ok().zip(container_of(&task)).filter(|_| !is_over(&task));
-        let (agent, parent) = place
-            .ok_or_else(|| Failure::new(format!("task {} is not running; it is {}", args.task, text(&task, "state"))))?;
+        let not_running = || Failure::new(format!("task {} is not running; it is {}", args.task, text(&task, "state")));
+        let agent = text(&task, "agent_address").parse().ok().filter(|_| !is_over(&task)).ok_or_else(not_running)?;
+        let [framework, executor] = ["framework_id", "executor_id"].map(|field| escaped(&text(&task, field)));
+        let found = cluster.json(agent, &format!("/containers?framework_id={framework}&executor_id={executor}")).await?;
+        let executor = ContainerId::new(text(&found[0], "container_id")).map_err(|_| not_running())?;
+        // An executor can put any id into a status, so it counts only inside the executor's own container.
+        let parent = container_of(&task).filter(|id| id.parent().as_ref() == Some(&executor)).unwrap_or(executor);
         let id = parent.child(&format!("exec-{:016x}", cluster.node.random().bits())).map_err(Failure::new)?;
         Ok(Session { cluster: cluster.clone(), agent, id })
     }

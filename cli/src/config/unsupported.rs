@@ -166,7 +166,7 @@ const AGENT: &[Group] = &[
         Ignored,
         "the executor is built in, and reconnects by itself over QUIC",
         "domain_socket_location executor_reregistration_retry_interval \
-         http_command_executor http_executor_domain_sockets http_heartbeat_interval launcher_dir",
+         http_command_executor http_executor_domain_sockets launcher_dir",
     ),
     group(
         Ignored,
@@ -174,10 +174,6 @@ const AGENT: &[Group] = &[
         "csi_plugin_config_dir oversubscribed_resources_interval qos_correction_interval_min \
          resource_provider_config_dir",
     ),
-    group(
-        Ignored,
-        "this agent setting is not configurable",
-        "agent_features gc_non_executor_container_sandboxes max_completed_executors_per_framework",
-    ),
+    group(Ignored, "this agent setting is not configurable", "agent_features gc_non_executor_container_sandboxes"),
     group(Ignored, "it was removed from Mesos", "resource_monitoring_interval"),
 ];

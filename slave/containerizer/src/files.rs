@@ -2,6 +2,11 @@
 
 use std::{fmt, io};
 
+use libprocess::os::blocking;
+use nix::{
+    errno::Errno,
+    unistd::{Group, User},
+};
 use serde::Serialize;
 
 use crate::launcher::SandboxPath;
@@ -37,6 +42,14 @@ pub struct Entry {
     pub gid: u32,
 }
 
+/// See [`crate::Launcher::owner_names`].
+pub(crate) async fn owner_names(uid: u32, gid: u32) -> (Option<String>, Option<String>) {
+    let names = move || {
+        Ok((User::from_uid(uid.into())?.map(|user| user.name), Group::from_gid(gid.into())?.map(|group| group.name)))
+    };
+    blocking::run(names).await.unwrap_or_default()
+}
+
 /// Why a file or folder was not read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
@@ -60,7 +73,13 @@ pub enum FileError {
 impl FileError {
     pub(crate) fn of(path: &SandboxPath, error: &io::Error) -> FileError {
         match error.kind() {
-            io::ErrorKind::NotFound => FileError::Missing(path.to_string()),
+            io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename | io::ErrorKind::InvalidInput => {
+                FileError::Missing(path.to_string())
+            }
+            // A loop of links, or a socket.
+            _ if matches!(error.raw_os_error().map(Errno::from_raw), Some(Errno::ELOOP | Errno::ENXIO)) => {
+                FileError::NotAFile(path.to_string())
+            }
             io::ErrorKind::NotADirectory => FileError::NotAFolder(path.to_string()),
             _ => FileError::Failed(format!("cannot read {path}: {error}")),
         }

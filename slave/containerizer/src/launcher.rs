@@ -70,6 +70,11 @@ pub trait Launcher: Send + Sync + 'static {
     /// No such folder, a file, or a path that leads out of the sandbox.
     fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>>;
 
+    /// The names of a file's user and group, if they have any.
+    fn owner_names(&self, _uid: u32, _gid: u32) -> Boxed<(Option<String>, Option<String>)> {
+        Box::pin(async { (None, None) })
+    }
+
     /// The name of the agent's own user, if known. Tasks run as this user unless the agent switches.
     fn user(&self) -> Option<String> {
         None

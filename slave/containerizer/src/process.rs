@@ -274,6 +274,10 @@ impl Launcher for ProcessLauncher {
         })
     }
 
+    fn owner_names(&self, uid: u32, gid: u32) -> Boxed<(Option<String>, Option<String>)> {
+        Box::pin(crate::files::owner_names(uid, gid))
+    }
+
     fn user(&self) -> Option<String> {
         self.shared.user.get().cloned()
     }

@@ -227,7 +227,7 @@ impl Agent {
     ) {
         let Some(framework) = self.state.frameworks.get_mut(framework_id) else { return };
         if framework.terminating {
-            framework.tasks.retain(|_, entry| entry.executor_id != *executor_id);
+            framework.complete_tasks(|entry| entry.executor_id == *executor_id);
             return;
         }
         let tasks = framework.tasks.iter().filter(|(_, entry)| entry.executor_id == *executor_id && !entry.is_over());

@@ -195,7 +195,7 @@ impl Agent {
         let containers: Vec<_> = live.iter().map(|executor| executor.container_id.clone()).collect();
         let ending: Vec<_> = live.iter().map(|executor| executor.info.executor_id.clone()).collect();
         let before: Vec<_> = framework.tasks.keys().cloned().collect();
-        framework.tasks.retain(|_, entry| ending.contains(&entry.executor_id));
+        framework.complete_tasks(|entry| !ending.contains(&entry.executor_id));
         let gone: Vec<_> = before.into_iter().filter(|task_id| !framework.tasks.contains_key(task_id)).collect();
         gone.into_iter().for_each(|task_id| self.remember_over(&(framework_id.clone(), task_id)));
         containers.iter().for_each(|container_id| self.shut_down_executor(container_id, ctx));

@@ -182,7 +182,7 @@ impl Agent {
         }
         if last {
             if let Some(framework) = self.state.frameworks.get_mut(&key.0) {
-                framework.tasks.remove(&key.1);
+                framework.complete_task(&key.1);
             }
             self.remember_over(key);
             self.tidy(&key.0);

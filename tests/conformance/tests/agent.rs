@@ -1,5 +1,7 @@
 //! The agent on real processes, seen by a checkpointing framework that runs in the test.
 
+mod api;
+mod container_calls;
 mod hosts;
 mod operator;
 mod recovery;

@@ -20,6 +20,7 @@ mod looking;
 mod manual;
 mod masters;
 mod nodes;
+mod old_commands;
 mod refusals;
 mod run;
 mod security;

@@ -17,7 +17,8 @@ pub(super) async fn authorize(user: Option<LocalUser>, path: SandboxPath) -> Res
         Ok((uid, path)) if user.uid() == Some(uid) => Ok(path),
         Ok(_) => Err(user.refuse("read another user's sandbox")),
         Err(error) => {
-            let status = if error.kind() == io::ErrorKind::NotFound { 404 } else { 500 };
+            let status =
+                if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename) { 404 } else { 500 };
             Err(Response::error(status, &format!("cannot open the sandbox of {shown}: {error}")))
         }
     }

@@ -1,0 +1,249 @@
+//! `/files/*`, LIST_FILES and READ_FILE: the sandboxes and the agent's log.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use libprocess::{
+    http::{Request, Response, pipe},
+    os::blocking,
+};
+use mesos_containerizer::{Chunk, FileError, READ_MAX, SandboxPath};
+use mesos_protocol::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
+use mesos_v1::{
+    FileInfo, TimeInfo,
+    agent::{call, response},
+};
+use serde_json::{Value, json};
+
+use super::{Api, Served, sandbox_access, text_page};
+use crate::snapshot::Query;
+
+/// The virtual path of the agent's log.
+const LOG: &str = "/slave/log";
+
+const NANOS_PER_SECOND: i64 = 1_000_000_000;
+
+/// A file that the caller may read.
+#[derive(Clone)]
+enum Source {
+    Sandbox(SandboxPath),
+    Log(PathBuf),
+}
+
+/// Parses `[/slaves/A]/frameworks/F/executors/E/runs/R/rest`, optionally below the work directory. R may be `latest`.
+fn parse(path: &str, work_dir: &Path, agent_id: Option<AgentId>) -> Option<SandboxPath> {
+    let path = work_dir.to_str().and_then(|work_dir| path.strip_prefix(work_dir)).unwrap_or(path).trim_start_matches('/');
+    let (agent_id, path) = match path.strip_prefix("slaves/").and_then(|below| below.split_once('/')) {
+        Some((agent_id, below)) => (AgentId::new(agent_id).ok()?, below),
+        None => (agent_id?, path),
+    };
+    let mut parts = path.splitn(7, '/');
+    let mut labelled = |label: &str| (parts.next()? == label).then(|| parts.next()).flatten();
+    let framework_id = FrameworkId::new(labelled("frameworks")?).ok()?;
+    let executor_id = ExecutorId::new(labelled("executors")?).ok()?;
+    let run = labelled("runs")?;
+    let container_id = if run == "latest" { None } else { Some(ContainerId::new(run).ok()?) };
+    let rest = parts.next().unwrap_or_default().trim_matches('/').to_owned();
+    Some(SandboxPath { work_dir: work_dir.to_owned(), agent_id, framework_id, executor_id, container_id, rest })
+}
+
+/// A numeric query parameter; `-1` counts as absent.
+fn number(request: &Request, name: &str) -> Result<Option<u64>, Response> {
+    let Some(text) = request.query.get(name).filter(|text| *text != "-1") else { return Ok(None) };
+    text.parse().map(Some).map_err(|_| Response::error(400, &format!("{name}={text} is not a non-negative integer")))
+}
+
+fn capped(length: Option<u64>) -> usize {
+    length.map_or(READ_MAX, |length| length.min(READ_MAX as u64) as usize)
+}
+
+fn refusal(error: FileError) -> Response {
+    Response::error(error.status(), &error.to_string())
+}
+
+/// A mode as `ls -l` shows it, without the special bits.
+fn mode_text(mode: u32) -> String {
+    let kind = char::from(b"-pc-d-b---l-s---"[(mode >> 12) as usize & 0xf]);
+    let permissions = "rwxrwxrwx".char_indices().map(|(at, letter)| if mode & (0o400 >> at) == 0 { '-' } else { letter });
+    std::iter::once(kind).chain(permissions).collect()
+}
+
+impl Api {
+    async fn resolve(&self, path: Option<&String>, request: &Request) -> Result<Source, Response> {
+        let missing = || Response::error(400, "missing path, such as /frameworks/F/executors/E/runs/latest/stdout");
+        let path = path.filter(|path| !path.is_empty()).ok_or_else(missing)?;
+        if path == LOG {
+            mesos_http::daemon::require_full_access(request, "read the agent's log")?;
+            return self.log().await.map(Source::Log).ok_or_else(|| Response::error(404, "no log file; set --log_dir"));
+        }
+        let sandbox = parse(path, &self.work_dir, self.query(Query::Id).await?);
+        let sandbox = sandbox.ok_or_else(|| Response::error(404, &format!("{path} is not in a sandbox of this agent")))?;
+        sandbox_access::authorize(request.restricted_user(), sandbox).await.map(Source::Sandbox)
+    }
+
+    /// The log is named after the program, which has two names.
+    async fn log(&self) -> Option<PathBuf> {
+        let directory = PathBuf::from(self.node.flags().remove("log_dir")?);
+        let modified = |path: PathBuf| Some((path.metadata().ok()?.modified().ok()?, path));
+        let paths = ["mesos-agent.INFO", "mesos-slave.INFO"].map(|name| directory.join(name));
+        let (_, newest) = blocking::run(move || Ok(paths.into_iter().filter_map(modified).max())).await.ok()??;
+        Some(newest)
+    }
+
+    async fn chunk(&self, source: &Source, offset: Option<u64>, length: usize) -> Result<Chunk, FileError> {
+        let path = match source.clone() {
+            Source::Sandbox(path) => return self.launcher.read(path, offset, length).await,
+            Source::Log(path) => path,
+        };
+        let read = blocking::run(move || {
+            let file = File::open(path)?;
+            let size = file.metadata()?.len();
+            let offset = offset.unwrap_or(size).min(size);
+            let mut data = vec![0; length.min(capped(Some(size - offset)))];
+            file.read_exact_at(&mut data, offset)?;
+            Ok(Chunk { data, offset })
+        });
+        read.await.map_err(|error| FileError::Failed(format!("cannot read the log: {error}")))
+    }
+
+    async fn size(&self, source: &Source) -> Result<u64, Response> {
+        Ok(self.chunk(source, None, 0).await.map_err(refusal)?.offset)
+    }
+
+    pub(super) async fn read(&self, request: &Request) -> Result<Response, Response> {
+        let (offset, length) = (number(request, "offset")?, capped(number(request, "length")?));
+        let source = self.resolve(request.query.get("path"), request).await?;
+        if request.query.get("format").is_none_or(|format| format != "raw") {
+            let page = text_page::read(|offset, length| self.chunk(&source, offset, length), offset, length).await;
+            return Ok(Response::json(&page.map_err(refusal)?));
+        }
+        let Chunk { data, offset } = self.chunk(&source, offset, length).await.map_err(refusal)?;
+        let mut response = Response::bytes("application/octet-stream", data);
+        response.headers.insert("x-offset".into(), offset.to_string());
+        Ok(response)
+    }
+
+    pub(super) async fn read_file(&self, call: call::ReadFile, request: &Request) -> Result<response::ReadFile, Response> {
+        let source = self.resolve(call.path.as_ref(), request).await?;
+        let data = self.chunk(&source, call.offset, capped(call.length)).await.map_err(refusal)?.data;
+        Ok(response::ReadFile { size: Some(self.size(&source).await?), data: Some(data) })
+    }
+
+    /// Sends the bytes that the file has now. The content type keeps browsers from rendering a task's HTML.
+    pub(super) async fn download(self: &Arc<Self>, request: &Request) -> Result<Served, Response> {
+        let path = request.query.get("path");
+        let source = self.resolve(path, request).await?;
+        let size = self.size(&source).await?;
+        let name = path.and_then(|path| path.trim_end_matches('/').rsplit('/').next()).unwrap_or_default();
+        let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.+".contains(c), "_");
+        let (writer, reader) = pipe();
+        let mut response = Response::stream("application/octet-stream", reader);
+        response.headers.insert("content-disposition".into(), format!("attachment; filename={name}"));
+        response.headers.insert("content-length".into(), size.to_string());
+        response.headers.insert("x-content-type-options".into(), "nosniff".into());
+        let api = self.clone();
+        let body = async move {
+            let mut offset = 0;
+            while offset < size {
+                let data = api.chunk(&source, Some(offset), capped(Some(size - offset))).await.unwrap_or_default().data;
+                offset += data.len() as u64;
+                if data.is_empty() || writer.write(data).await.is_err() {
+                    return writer.fail("the file was truncated or removed during the download");
+                }
+            }
+            writer.close();
+        };
+        Ok(Served(response, Some(Box::pin(body))))
+    }
+
+    /// Each entry's path starts with the directory as the caller spelled it.
+    pub(super) async fn list_files(&self, path: Option<&String>, request: &Request) -> Result<Vec<FileInfo>, Response> {
+        let Source::Sandbox(directory) = self.resolve(path, request).await? else {
+            return Err(refusal(FileError::NotAFolder(LOG.into())));
+        };
+        let entries = self.launcher.browse(directory).await.map_err(refusal)?;
+        let (mut owners, mut files) = (BTreeMap::new(), Vec::new());
+        let directory = path.map_or("", |path| path.trim_end_matches('/'));
+        for entry in entries {
+            let (user, group): (Option<String>, Option<String>) = match owners.get(&(entry.uid, entry.gid)).cloned() {
+                Some(known) => known,
+                None => self.launcher.owner_names(entry.uid, entry.gid).await,
+            };
+            owners.insert((entry.uid, entry.gid), (user.clone(), group.clone()));
+            files.push(FileInfo {
+                path: Some(format!("{directory}/{}", entry.path.rsplit('/').next().unwrap_or_default())),
+                nlink: Some(entry.nlink.try_into().unwrap_or(i32::MAX)),
+                size: Some(entry.size),
+                mtime: Some(TimeInfo { nanoseconds: Some(entry.mtime.saturating_mul(NANOS_PER_SECOND)) }),
+                mode: Some(entry.mode),
+                uid: user.or_else(|| Some(entry.uid.to_string())),
+                gid: group.or_else(|| Some(entry.gid.to_string())),
+            });
+        }
+        Ok(files)
+    }
+
+    pub(super) async fn browse(&self, request: &Request) -> Result<Response, Response> {
+        let entries = self.list_files(request.query.get("path"), request).await?.into_iter().map(|file| {
+            json!({
+                "path": file.path,
+                "size": file.size,
+                "nlink": file.nlink,
+                "mtime": file.mtime.and_then(|time| time.nanoseconds).map(|nanos| nanos / NANOS_PER_SECOND),
+                "mode": file.mode.map(mode_text),
+                "uid": file.uid,
+                "gid": file.gid,
+            })
+        });
+        Ok(Response::json(&entries.collect::<Value>()))
+    }
+
+    pub(super) async fn paths(&self) -> Result<Response, Response> {
+        let mut paths = BTreeMap::from_iter(self.log().await.map(|log| (LOG.to_owned(), log.display().to_string())));
+        let snapshot = self.query(Query::Snapshot).await?;
+        for executor in snapshot.completed_executors().chain(snapshot.executors()) {
+            let real = &executor.directory;
+            let short = format!("/frameworks/{}/executors/{}/runs/latest", executor.framework_id, executor.info.executor_id);
+            let latest = Path::new(real).with_file_name("latest").display().to_string();
+            paths.extend([real.clone(), latest, short].map(|path| (path, real.clone())));
+        }
+        Ok(Response::json(&paths))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_sandbox_paths() {
+        let parse = |path| parse(path, Path::new("/work"), AgentId::new("own").ok());
+        let path = parse("/frameworks/c-0001/executors/web.1/runs/latest/logs/out").unwrap();
+        assert_eq!(path.runs(), Path::new("/work/slaves/own/frameworks/c-0001/executors/web.1/runs"));
+        assert_eq!((path.container_id, path.rest.as_str()), (None, "logs/out"));
+        let path = parse("/work/slaves/c-S1/frameworks/f/executors/e/runs/r").unwrap();
+        assert_eq!((path.agent_id.as_str(), path.container_id.unwrap().as_str(), path.rest.as_str()), ("c-S1", "r", ""));
+        for wrong in
+            ["", "/", "/etc/passwd", "/frameworks/f/executors/e", "/frameworks/../executors/e/runs/r/x", "/slaves/a"]
+        {
+            assert_eq!(parse(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn only_minus_one_may_be_negative() {
+        let query = |text: &str| number(&Request::get(&format!("/files/read?{text}")), "offset");
+        assert_eq!((query(""), query("offset=-1"), query("offset=7")), (Ok(None), Ok(None), Ok(Some(7))));
+        assert!(query("offset=-2").is_err() && query("offset=x").is_err());
+    }
+
+    #[test]
+    fn formats_modes() {
+        assert_eq!([0o100_644, 0o040_750, 0o120_777].map(mode_text), ["-rw-r--r--", "drwxr-x---", "lrwxrwxrwx"]);
+    }
+}
