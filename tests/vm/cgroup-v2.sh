@@ -1,0 +1,78 @@
+# Isolation on cgroup v2. Run it with tests/vm/run.
+set -u
+
+fail() { echo "FAILED: $*"; tail -n 15 ./*.log; exit 1; }
+
+eventually() {
+    for _ in $(seq 240); do "$@" && return; sleep 0.5; done
+    fail "timed out: $*"
+}
+
+# expect PATTERN COMMAND...
+expect() {
+    pattern=$1; shift
+    "$@" >output.log 2>&1
+    grep -Eq "$pattern" output.log || fail "no '$pattern' from: $*"
+    echo "ok: $pattern"
+}
+
+start_agent() {
+    : >agent.log
+    mesos agent --master=127.0.0.1 --work_dir=agent '--resources=cpus:4;mem:800;disk:200' \
+        --isolation=cgroups/cpu,cgroups/mem,cgroups/pids,cgroups/devices,namespaces/pid \
+        --cgroups_enable_cfs --cgroups_pids_limit=64 >>agent.log 2>&1 &
+    agent=$!
+    eventually grep -q registered agent.log
+}
+
+task() { mesos execute --name="$1" '--resources=cpus:1;mem:32' --command="$2"; }
+statistics() { wget -qO- http://127.0.0.1:5051/monitor/statistics; }
+cgroups() { find /sys/fs/cgroup/mesos -mindepth 1 -maxdepth 1 -type d; }
+no_cgroups() { [ -z "$(cgroups)" ]; }
+
+hog='dd if=/dev/zero of=/dev/null bs=200M count=1'
+
+mesos master --registry=in_memory >master.log 2>&1 &
+start_agent
+
+mesos execute --name=neighbour --checkpoint '--resources=cpus:0.1;mem:32' \
+    --command="until [ -e go ]; do sleep 1; done; $hog" >neighbour.log 2>&1 &
+eventually grep -q TASK_RUNNING neighbour.log
+cgroup=$(cgroups)
+
+# The limits include the executor's 0.1 CPUs and 32 MB.
+expect '^67108864$' cat "$cgroup/memory.max"
+expect '^20000 100000$' cat "$cgroup/cpu.max"
+expect '^64$' cat "$cgroup/pids.max"
+expect "^0::/mesos/${cgroup##*/}/" mesos exec neighbour cat /proc/self/cgroup
+expect '/dev/pts/' mesos exec -t neighbour tty
+
+mesos exec neighbour -- timeout 5 sh -c 'while :; do :; done'
+expect '"cpus_nr_throttled":[1-9]' statistics
+expect '"mem_rss_bytes":[1-9]' statistics
+
+expect 'not permitted' mesos exec neighbour -- head -c 1 /dev/kmsg
+expect '^4$' mesos exec neighbour -- sh -c 'head -c 4 /dev/zero | wc -c'
+
+expect TASK_FAILED task forks 'for i in $(seq 100); do sleep 600 & done'
+expect "can't fork" mesos logs --stderr forks
+
+expect REASON_CONTAINER_LIMITATION_MEMORY task hog "$hog"
+grep -Eq 'Maximum Used: [1-9]' output.log || fail 'the update does not state the peak'
+
+# A task of a group, with cgroups of its own.
+expect REASON_CONTAINER_LIMITATION_MEMORY mesos execute --task_group='{"tasks": [{
+    "name": "nested", "task_id": {"value": "nested"}, "command": {"value": "'"$hog"'"},
+    "container": {"type": "MESOS", "linux_info": {"share_cgroups": false}},
+    "resources": [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}},
+                  {"name": "mem", "type": "SCALAR", "scalar": {"value": 32}}]}]}'
+
+# The neighbour is unharmed, and its limit still applies after an agent restart.
+kill -9 $agent
+wait $agent
+start_agent
+expect '"mem_limit_bytes":67108864' statistics
+expect 'neighbour +TASK_RUNNING' mesos tasks
+touch "$(echo agent/slaves/latest/frameworks/*/executors/neighbour/runs/latest)/go"
+eventually grep -q REASON_CONTAINER_LIMITATION_MEMORY neighbour.log
+eventually no_cgroups
