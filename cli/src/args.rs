@@ -12,7 +12,7 @@ use crate::{
     logging::LogFlags,
     node_flags::BindFlags,
     remote::RemoteFlags,
-    run::{Inherited, RunArgs},
+    run::RunArgs,
     spelling,
 };
 
@@ -62,7 +62,8 @@ pub(crate) enum Command {
     #[command(after_help = crate::run::EXAMPLES)]
     Run(RunArgs),
     /// Run a master and agents on this machine until Ctrl-C.
-    #[command(after_help = "Examples:\n  mesos local\n  mesos local --agents 3 --resources 'cpus:2;mem:1024'")]
+    #[command(after_help = "It also takes most flags of `mesos master` and `mesos agent`.\n\n\
+        Examples:\n  mesos local\n  mesos local --agents 3 --resources 'cpus:2;mem:1024'")]
     Local(LocalArgs),
     /// Run a master.
     #[command(
@@ -193,7 +194,7 @@ pub(crate) enum Command {
 #[derive(Args, Debug)]
 pub(crate) struct LocalArgs {
     /// Number of agents.
-    #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long, visible_alias = "num_slaves", default_value_t = 1, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) agents: u32,
     /// Number of masters.
     #[arg(id = "master_count", long = "masters", env = "MESOS_LOCAL_MASTERS", default_value_t = 1, value_name = "NUMBER",
@@ -216,7 +217,7 @@ pub(crate) struct LocalArgs {
     #[command(flatten)]
     pub(crate) loopback: LoopbackFlags,
     #[command(flatten)]
-    pub(crate) daemons: Inherited,
+    pub(crate) daemons: crate::commands::local::daemon_flags::DaemonFlags,
 }
 
 /// A master.

@@ -14,7 +14,7 @@ mod frameworks;
 pub(crate) mod job;
 mod journal;
 mod kill;
-mod local;
+pub(crate) mod local;
 pub(crate) mod logs;
 mod mailbox;
 pub(crate) mod masters;

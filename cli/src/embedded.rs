@@ -5,6 +5,7 @@ use std::{fs, net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, sync
 
 use libprocess::{Node, Role, keys::ClusterKey, time::secs};
 use mesos_containerizer::{ContainerFlags, ProcessLauncher};
+use mesos_master::RegistryKind;
 use tempfile::TempDir;
 
 use crate::{failure::Failure, local_users::LoopbackFlags};
@@ -18,8 +19,8 @@ pub(crate) struct Plan {
     pub(crate) bind: SocketAddr,
     /// The key of all its nodes.
     pub(crate) key: Option<ClusterKey>,
-    pub(crate) master: mesos_master::Flags,
-    pub(crate) agent: mesos_slave::Flags,
+    pub(crate) master: mesos_master::Config,
+    pub(crate) agent: mesos_slave::Config,
     pub(crate) containers: ContainerFlags,
     pub(crate) masters: u32,
     pub(crate) agents: u32,
@@ -73,14 +74,17 @@ impl Embedded {
     }
 
     async fn start_masters(&mut self, plan: &Plan) -> Result<(), Failure> {
-        use mesos_master::{Config, Flags, RegistryKind};
         // The agents and their tasks end with this process, so a later run must not wait for them.
         let registry =
             if plan.masters == 1 || plan.work_dir.is_some() { RegistryKind::InMemory } else { RegistryKind::ReplicatedLog };
+        let config = |work_dir| {
+            let mut config = plan.master.clone();
+            (config.flags_mut().registry, config.flags_mut().work_dir) = (registry, work_dir);
+            config
+        };
         if plan.masters == 1 {
             let work_dir = plan.work_dir.as_ref().map(|directory| directory.join("master-1"));
-            let flags = Flags { registry, work_dir, ..plan.master.clone() };
-            mesos_master::start(&self.master, flags).await?;
+            mesos_master::start_with(&self.master, config(work_dir)).await?;
             return Ok(());
         }
         for offset in 1..plan.masters as u16 {
@@ -90,8 +94,7 @@ impl Embedded {
         }
         for (master, number) in self.masters().zip(1..) {
             let work_dir = Some(plan.work_dir.as_deref().unwrap_or(self.folder.path()).join(format!("master-{number}")));
-            let flags = Flags { registry, work_dir, ..plan.master.clone() };
-            mesos_master::start_with(master, Config::from(flags).masters(self.master_list())).await?;
+            mesos_master::start_with(master, config(work_dir).masters(self.master_list())).await?;
         }
         Ok(())
     }
@@ -104,13 +107,14 @@ impl Embedded {
             let bind = SocketAddr::new(plan.bind.ip(), 0);
             let node = node(bind, Role::Agent, plan.key.as_ref(), plan.loopback).await?;
             self.agents.push(node.clone());
-            let flags = mesos_slave::Flags {
+            let mut config = plan.agent.clone();
+            *config.flags_mut() = mesos_slave::Flags {
                 master: Some(self.master_list()),
                 work_dir: Some(plan.work_dir.as_deref().unwrap_or(self.folder.path()).join(format!("agent-{number}"))),
                 registration_backoff_factor: Duration::ZERO,
-                ..plan.agent.clone()
+                ..plan.agent.flags().clone()
             };
-            mesos_slave::start(&node, flags, launcher.clone()).await?;
+            mesos_slave::start_with(&node, config, launcher.clone()).await?;
         }
         Ok(())
     }

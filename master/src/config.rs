@@ -67,6 +67,11 @@ impl Config {
         &self.flags
     }
 
+    /// The basic flags, for changing them.
+    pub fn flags_mut(&mut self) -> &mut Flags {
+        &mut self.flags
+    }
+
     /// Checks that the settings agree with each other.
     ///
     /// # Errors

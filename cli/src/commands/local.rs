@@ -1,5 +1,7 @@
 //! `mesos local`: a cluster on this machine, until a signal comes.
 
+pub(crate) mod daemon_flags;
+
 use std::{
     fs,
     future::pending,
@@ -34,7 +36,7 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
         key: ClusterKey::resolve(None, true).map_err(Failure::new)?,
         master: args.daemons.master.clone(),
         agent: args.daemons.agent.clone(),
-        containers: args.daemons.containers.clone(),
+        containers: args.daemons.agent.containers().clone(),
         masters: args.masters,
         agents: args.agents,
         loopback: args.loopback,
