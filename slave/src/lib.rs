@@ -85,6 +85,7 @@ pub async fn start_with(node: &Node, config: Config, launcher: Arc<dyn Launcher>
         false => None,
     };
     let info = Arc::new(describe(node, flags, &machine, name)?);
+    metrics::report_launcher(node, &launcher, work_dir.clone());
     let durable = launcher.keeps_containers();
     if durable {
         checkpoint::open_journal(node, &work_dir, config.recovery.strict).await?;

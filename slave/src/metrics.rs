@@ -1,12 +1,13 @@
 //! What the agent counts, by Mesos' names.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use libprocess::{
     Node, Pid,
     metrics::{Counter, Gauge},
     time::secs,
 };
+use mesos_containerizer::Launcher;
 use mesos_protocol::{
     resources::{Name, Resources},
     status::TaskState,
@@ -19,6 +20,15 @@ pub(crate) fn report_resources(node: &Node, agent: Pid<Message>) {
     node.metrics().ask_all("slave/resources", move || {
         let reply = agent.ask(|reply| Message::Query(Query::Resources(reply)), secs(1));
         async move { reply.await.map(|(total, used)| resource_metrics(&total, &used)).map_err(|error| error.to_string()) }
+    });
+}
+
+/// Adds the launcher's own metrics, such as `containerizer/fetcher/*`.
+pub(crate) fn report_launcher(node: &Node, launcher: &Arc<dyn Launcher>, work_dir: PathBuf) {
+    let launcher = Arc::downgrade(launcher);
+    node.metrics().ask_all("containerizer/", move || {
+        let values = launcher.upgrade().map(|launcher| launcher.metrics(&work_dir)).unwrap_or_default();
+        std::future::ready(Ok(values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()))
     });
 }
 
