@@ -53,6 +53,8 @@ enum Suite {
     Soak,
     /// Tasks on a cluster.
     Tasks,
+    /// Start time, throughput and memory of isolated tasks. Needs root.
+    Containers,
     /// Failover, replicated writes and agent recovery.
     Ha,
     /// Who gets what next, and the arithmetic of resources.

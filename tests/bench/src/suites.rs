@@ -1,6 +1,7 @@
 //! The suites: which figures there are, and one round of each.
 
 mod allocator;
+mod containers;
 mod durable;
 mod ha;
 mod machine;
@@ -54,6 +55,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
     let mut plans = match suite {
         Suite::V1 => return v1::figures(quick).map(chosen),
         Suite::Ha => return ha::figures(quick, only),
+        Suite::Containers => return containers::figures(quick, only),
         Suite::Runtime => [runtime::plans(quick), machine::plans()].concat(),
         Suite::Remote => remote::plans(quick),
         Suite::Durable => durable::plans(quick),

@@ -25,3 +25,4 @@ mod refusals;
 mod run;
 mod security;
 mod task_text;
+mod vm;

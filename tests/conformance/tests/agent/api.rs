@@ -105,6 +105,7 @@ fn state_in_every_spelling_and_encoding() {
         let metric = metrics["metrics"].as_array().unwrap().iter().find(|metric| metric["name"] == format!("slave/{name}"));
         assert_eq!(metric.unwrap()["value"], value, "{name}");
     }
+    assert_eq!(site.get("/metrics/snapshot")["containerizer/fetcher/task_fetches_failed"], 0.0);
     assert!(curl.call("GET_FLAGS", &Value::Null).1.contains("host-1"));
     curl.ok("SET_LOGGING_LEVEL", &json!({ "level": 1, "duration": { "nanoseconds": 60_000_000_000u64 } }));
     assert_eq!(curl.ok("GET_LOGGING_LEVEL", &Value::Null)["level"], 1);

@@ -261,9 +261,9 @@ set -e
 unshare --net sleep 600 & other=$!
 until [ "$(readlink /proc/$other/ns/net)" != "$(readlink /proc/$$/ns/net)" ]; do sleep 0.05; done
 there() { nsenter -t $other --net "$@"; }
-ip link add a type veth peer name b netns $other
-ip link set lo up; ip address add 192.0.2.1/24 dev a; ip link set a up
-there sh -c 'ip link set lo up; ip address add 192.0.2.2/24 dev b; ip link set b up'
+ip link add name one type veth peer name two netns $other
+ip link set lo up; ip address add 192.0.2.1/24 dev one; ip link set one up
+there sh -c 'ip link set lo up; ip address add 192.0.2.2/24 dev two; ip link set two up'
 $0 cluster new-key key; $0 cluster new-key wrong
 export MESOS_CLUSTER_KEY=$PWD/key MESOS_MASTER=192.0.2.1
 $0 master --ip=192.0.2.1 --hostname=one --registry=in_memory --quiet &

@@ -1,0 +1,140 @@
+//! The cost of containers on real daemons: start time, throughput and memory. Needs root.
+
+use std::{
+    fs,
+    path::Path,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use mesos_conformance::{Program, Room, binary::Mesos, docker::Engine, http, image::Image, ports};
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use super::{ROUNDS, tasks};
+use crate::figure::{Figure, Goal, median};
+
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+const POSIX: &str = "--isolation=posix/cpu,posix/mem";
+const CGROUPS: &str = "--isolation=cgroups/cpu,cgroups/mem";
+
+/// Our figure, and the peer's name and figure.
+type Measured = Result<(f64, Option<(&'static str, f64)>), String>;
+
+pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
+    if !nix::unistd::geteuid().is_root() {
+        return Err("cgroups and images need root; run this suite as root".into());
+    }
+    let measurements = [
+        ("image_start", "s", Goal::WithinPeer(0.33), image_start as fn(&Room, bool) -> Measured),
+        ("isolated_rate", "/s", Goal::TimesPeer(0.7), isolated_rate),
+        ("task_bytes", "B", Goal::AtMost(2e6), task_bytes),
+    ];
+    let mut figures = Vec::new();
+    for (name, unit, goal, measure) in measurements.into_iter().filter(|(name, ..)| name.starts_with(only)) {
+        let room = Room::new(&Mesos::at(Path::new(tasks::mesos()?.get_program())));
+        let (ours, peer) = measure(&room, quick).map_err(|error| format!("{name}: {error}"))?;
+        let peer = peer.map(|(name, theirs)| (name.to_owned(), theirs));
+        figures.push(Figure { name: name.into(), ours, unit, peer, goals: vec![goal], growth: Vec::new(), setting: None });
+    }
+    Ok(figures)
+}
+
+/// A master and one agent.
+struct Cluster<'a> {
+    room: &'a Room,
+    master: Program,
+    master_address: String,
+    agent: Program,
+    agent_address: String,
+}
+
+impl Cluster<'_> {
+    /// The agent has resources for `slots` tasks.
+    fn start<'a>(room: &'a Room, slots: u32, flags: &[&str]) -> Cluster<'a> {
+        let ((master, master_address), port) = (room.master(), ports::free());
+        let mut command = room.command(&["agent", "--master", &master_address, "--cgroups_root=mesos-bench"]);
+        command.args(flags).args([format!("--port={port}"), format!("--work_dir=agent-{port}")]);
+        command.arg(format!("--resources=cpus:{};mem:{}", f64::from(slots) / 10.0, slots * 32));
+        let mut agent = room.launch(command);
+        agent.wait_for("registered", TIMEOUT);
+        Cluster { room, master, master_address, agent, agent_address: format!("127.0.0.1:{port}") }
+    }
+
+    fn run(&self, words: &[&str]) -> Command {
+        self.room.command(&[&["run", "--master", &self.master_address, "--cpus=0.1", "--mem=32"], words].concat())
+    }
+
+    fn running_tasks(&self) -> Option<f64> {
+        let metrics = http::get(&self.agent_address, "/metrics/snapshot", TIMEOUT).ok()?;
+        serde_json::from_str::<Value>(&metrics.body).ok()?["slave/tasks_running"].as_f64()
+    }
+}
+
+/// The agent removes its containers' cgroups only if it exits gracefully.
+impl Drop for Cluster<'_> {
+    fn drop(&mut self) {
+        self.agent.signal(Signal::SIGUSR1);
+        self.room.eventually(TIMEOUT, || !self.agent.runs());
+    }
+}
+
+/// The median seconds of two commands, which take turns after one run each to warm up.
+fn race(rounds: usize, mut commands: [Command; 2]) -> Result<[f64; 2], String> {
+    let mut times = [Vec::new(), Vec::new()];
+    for round in 0..=rounds {
+        for (command, times) in commands.iter_mut().zip(&mut times) {
+            let started = Instant::now();
+            let output = command.output().map_err(|error| format!("cannot run {command:?}: {error}"))?;
+            if !output.status.success() {
+                return Err(format!("{command:?} failed: {}", String::from_utf8_lossy(&output.stderr)));
+            }
+            times.extend((round > 0).then(|| started.elapsed().as_secs_f64()));
+        }
+    }
+    Ok(times.map(median))
+}
+
+/// Both times are of the whole client command.
+fn image_start(room: &Room, quick: bool) -> Measured {
+    let (image, engine) = Image::busybox().zip(Engine::start(room)).ok_or("install busybox-static and docker.io")?;
+    engine.load("busybox", &image);
+    image.save(&room.path("home"), "busybox");
+    let registry = format!("--docker_registry={}", room.path("home").display());
+    let isolation = format!("{CGROUPS},filesystem/linux,docker/runtime,namespaces/pid,namespaces/ipc");
+    let cluster = Cluster::start(room, 64, &[&isolation, "--image_providers=docker", &registry, "--docker_store_dir=store"]);
+    let docker = engine.command(&["run", "--rm", "--network=host", "busybox", "true"]);
+    let [ours, theirs] = race(if quick { 3 } else { 21 }, [cluster.run(&["--image=busybox", "true"]), docker])?;
+    Ok((ours, Some(("docker run", theirs))))
+}
+
+fn isolated_rate(room: &Room, quick: bool) -> Measured {
+    let (rounds, tasks) = if quick { (1, 64) } else { (ROUNDS, 1000) };
+    let clusters = [CGROUPS, POSIX].map(|isolation| Cluster::start(room, 64, &[isolation]));
+    let commands = clusters.each_ref().map(|cluster| cluster.run(&[&format!("--instances={tasks}"), "true"]));
+    let [ours, theirs] = race(rounds, commands)?.map(|seconds| f64::from(tasks) / seconds);
+    Ok((ours, Some(("posix isolation", theirs))))
+}
+
+/// The PSS of the agent, supervisors and executors, above that of the empty agent.
+fn task_bytes(room: &Room, quick: bool) -> Measured {
+    let tasks = if quick { 50 } else { 500 };
+    let cluster = Cluster::start(room, tasks, &[CGROUPS]);
+    let total = |excluded: &[i32]| -> f64 {
+        let ours = room.processes().into_iter().filter(|process| !process.command.starts_with("sleep "));
+        ours.filter(|process| !excluded.contains(&process.pid)).filter_map(|process| pss(process.pid)).sum()
+    };
+    let empty = total(&[cluster.master.pid()]);
+    let mut run = room.launch(cluster.run(&[&format!("--instances={tasks}"), "exec sleep 3600"]));
+    run.wait_until("all tasks run", TIMEOUT, |_| cluster.running_tasks() == Some(tasks.into()));
+    // Idle processes return freed memory.
+    std::thread::sleep(Duration::from_secs(5));
+    Ok(((total(&[cluster.master.pid(), run.pid()]) - empty) / f64::from(tasks), None))
+}
+
+fn pss(pid: i32) -> Option<f64> {
+    let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?;
+    let kilobytes = rollup.lines().find_map(|line| line.strip_prefix("Pss:"))?.split_whitespace().next()?;
+    Some(kilobytes.parse::<f64>().ok()? * 1024.0)
+}
