@@ -33,7 +33,11 @@ mod updates;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
-use libprocess::{Outbox, Phase as Phases, Room, prelude::*};
+use libprocess::{
+    Outbox, Phase as Phases, Room,
+    http::{Request, Response},
+    prelude::*,
+};
 use mesos_containerizer::{Ended, LaunchError, Launcher, container::Launched, containerizer};
 use mesos_detector::Detector;
 use mesos_protocol::{

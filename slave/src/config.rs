@@ -154,7 +154,14 @@ impl Config {
 /// All other settings have their defaults, whatever the environment says.
 impl From<Flags> for Config {
     fn from(flags: Flags) -> Config {
-        Config { flags, containers: defaults(), recovery: defaults(), gc: defaults(), api: defaults(), oversubscribed_resources: None }
+        Config {
+            flags,
+            containers: defaults(),
+            recovery: defaults(),
+            gc: defaults(),
+            api: defaults(),
+            oversubscribed_resources: None,
+        }
     }
 }
 

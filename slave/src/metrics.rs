@@ -49,6 +49,7 @@ fn resource_metrics(total: &Resources, used: &Resources) -> BTreeMap<String, f64
 /// Counters and gauges of an agent.
 pub(crate) struct Metrics {
     pub(crate) container_launch_errors: Counter,
+    pub(crate) executors_preempted: Counter,
     pub(crate) executors_terminated: Counter,
     pub(crate) valid_status_updates: Counter,
     pub(crate) invalid_status_updates: Counter,
@@ -131,8 +132,8 @@ impl Metrics {
         let clock = node.clock();
         let started = clock.now();
         metrics.pull("slave/uptime_secs", move || clock.now().saturating_sub(started).as_secs_f64());
-        counter("executors_preempted");
         Metrics {
+            executors_preempted: counter("executors_preempted"),
             container_launch_errors: counter("container_launch_errors"),
             executors_terminated: counter("executors_terminated"),
             valid_status_updates: counter("valid_status_updates"),

@@ -212,6 +212,7 @@ impl Agent {
         let Some(executor) = framework.executors.get_mut(&task.executor_id) else { return };
         let message = format!("The executor was destroyed because it did not kill task {} within the grace period", key.1);
         executor.verdict.get_or_insert(Verdict { state: TaskState::Killed, reason: Reason::ContainerPreempted, message });
+        self.metrics.executors_preempted.add(u64::from(!executor.destroying));
         let container_id = executor.container_id.clone();
         self.destroy(&container_id, ctx);
     }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use libprocess::prelude::*;
-use mesos_protocol::agent::AgentInfo;
+use mesos_protocol::{agent::AgentInfo, container::ContainerStatus};
 
 use super::{Agent, Phase};
 use crate::{
@@ -41,6 +41,11 @@ impl Agent {
     }
 
     fn executor_containers(&self, ip: IpAddr) -> Vec<ExecutorContainer> {
+        let status = |executor: &state::Executor| {
+            let mut status = ContainerStatus::default();
+            executor.complete(&mut status, ip);
+            status
+        };
         let alive = self.state.executors().filter(|(_, _, executor)| executor.phase() != state::Phase::Terminated);
         let containers = alive.map(|(framework_id, executor_id, executor)| ExecutorContainer {
             id: executor.container_id.clone(),
@@ -48,7 +53,7 @@ impl Agent {
             executor_id: executor_id.clone(),
             name: executor.info.name.clone().unwrap_or_default(),
             source: executor.info.source.clone().unwrap_or_default(),
-            status: executor.container_status(ip),
+            status: status(executor),
             destroying: executor.destroying,
         });
         containers.collect()

@@ -153,7 +153,7 @@ fn executors(snapshot: &Snapshot, detail: Detail) -> response::GetExecutors {
     }
 }
 
-/// No task is pending, because each is queued at an executor as it arrives.
+/// `pending_tasks` stays empty: a task is listed once it is queued at an executor.
 fn tasks(snapshot: &Snapshot, detail: Detail) -> Box<response::GetTasks> {
     let mut tasks = Box::<response::GetTasks>::default();
     let task = |task: &Task| model::task(task, detail);
