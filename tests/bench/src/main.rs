@@ -57,6 +57,8 @@ enum Suite {
     Containers,
     /// Failover, replicated writes and agent recovery.
     Ha,
+    /// The master's HTTP APIs.
+    Http,
     /// Who gets what next, and the arithmetic of resources.
     Allocator,
     /// Messages of the v1 API.

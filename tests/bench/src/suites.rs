@@ -4,6 +4,7 @@ mod allocator;
 mod containers;
 mod durable;
 mod ha;
+mod http;
 mod machine;
 mod remote;
 mod resources;
@@ -56,6 +57,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::V1 => return v1::figures(quick).map(chosen),
         Suite::Ha => return ha::figures(quick, only),
         Suite::Containers => return containers::figures(quick, only),
+        Suite::Http => return http::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Runtime => [runtime::plans(quick), machine::plans()].concat(),
         Suite::Remote => remote::plans(quick),
         Suite::Durable => durable::plans(quick),

@@ -21,6 +21,7 @@ mod manual;
 mod masters;
 mod nodes;
 mod old_commands;
+mod operator_api;
 mod refusals;
 mod run;
 mod security;

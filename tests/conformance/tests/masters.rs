@@ -16,7 +16,7 @@ pub(crate) const TIMEOUT: Duration = secs(60);
 /// Four addresses for masters, of which the first three are the initial group.
 pub(crate) struct Site {
     pub(crate) room: Room,
-    addresses: [String; 4],
+    pub(crate) addresses: [String; 4],
     client: Node,
 }
 

@@ -1,6 +1,6 @@
 //! High availability on real processes with default flags: failover time, replicated writes and agent recovery.
 
-mod daemons;
+pub(super) mod daemons;
 mod nomad;
 
 use std::{

@@ -17,10 +17,10 @@ use serde_json::Value;
 
 use crate::suites::{durable, tasks};
 
-pub(super) type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+pub(crate) type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
 /// Polls for up to a minute.
-pub(super) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> Outcome<T> {
+pub(crate) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> Outcome<T> {
     let started = Instant::now();
     while started.elapsed() < mins(1) {
         if let Some(value) = poll() {
@@ -32,14 +32,18 @@ pub(super) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> Ou
 }
 
 /// A child that gets SIGTERM when dropped, so that an agent ends its tasks.
-pub(super) struct Process(Child);
+pub(crate) struct Process(Child);
 
 impl Process {
-    pub(super) fn spawn(command: &mut Command) -> Outcome<Process> {
+    pub(crate) fn spawn(command: &mut Command) -> Outcome<Process> {
         Ok(Process(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
     }
 
-    pub(super) fn kill(&mut self) {
+    pub(crate) fn id(&self) -> u32 {
+        self.0.id()
+    }
+
+    pub(crate) fn kill(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -1,0 +1,134 @@
+//! The master's operator API and legacy endpoints on real daemons, with curl as the client.
+
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use mesos_conformance::{Program, Room, binary, ports, skip};
+use serde_json::{Value, json};
+
+use crate::masters::{Site, TIMEOUT};
+
+fn curl(room: &Room, url: &str, options: &[&str]) -> Command {
+    let fixed =
+        ["-qsN", "--noproxy", "*", "-H", "Content-Type: application/json", "-w", "\n%{http_code} %{redirect_url}", url];
+    room.command_at("curl", &[&fixed[..], options].concat())
+}
+
+/// Returns the status, followed by the target of a redirect, and the body as JSON or text.
+fn run(room: &Room, command: Command) -> (String, Value) {
+    let output = room.launch(command).wait(TIMEOUT).stdout;
+    let (body, status) = output.trim_end().rsplit_once('\n').unwrap();
+    (status.to_owned(), serde_json::from_str(body).unwrap_or_else(|_| body.into()))
+}
+
+fn master(flags: &[&str]) -> (Room, Program, String) {
+    let (room, port) = (Room::new(binary::with_commands(&["master"]).unwrap()), ports::free().to_string());
+    let mut master = room.start(&[&["master", "--registry=in_memory", "--log_dir=logs", "--port", &port], flags].concat());
+    master.wait_for("master at", TIMEOUT);
+    (room, master, format!("127.0.0.1:{port}"))
+}
+
+const WRITES: [&str; 2] = [
+    r#"{"type":"UPDATE_WEIGHTS","update_weights":{"weight_infos":[{"role":"eng","weight":2}]}}"#,
+    r#"{"type":"SET_LOGGING_LEVEL","set_logging_level":{"level":1,"duration":{"nanoseconds":600000000000}}}"#,
+];
+const READ_LOG: &str = r#"{"type":"READ_FILE","read_file":{"path":"/master/log","offset":0,"length":3}}"#;
+
+#[test]
+fn subscriber_follows_a_task() {
+    let (room, _master, address) = master(&[]);
+    let mut events = room.launch(curl(&room, &format!("{address}/api/v1"), &["-d", r#"{"type":"SUBSCRIBE"}"#]));
+    events.wait_for("SUBSCRIBED", TIMEOUT);
+    let _agent = room.agent(&address, "cpus:1;mem:256", 1);
+    assert_eq!(room.run(&["run", "--master", &address, "true"], TIMEOUT).status, 0);
+    for text in ["AGENT_ADDED", "FRAMEWORK_ADDED", "TASK_ADDED", "TASK_FINISHED", "FRAMEWORK_REMOVED"] {
+        events.wait_for(text, TIMEOUT);
+    }
+    let (_, state) = run(&room, curl(&room, &format!("{address}/master/state.json"), &["--compressed"]));
+    assert_eq!(state["completed_frameworks"][0]["completed_tasks"][0]["state"], "TASK_FINISHED");
+    assert_eq!(state["flags"]["registry"], "in_memory");
+    let agent = state["slaves"][0]["pid"].as_str().unwrap().strip_prefix("slave(1)@").unwrap();
+    for daemon in [agent, &address] {
+        let (_, version) = run(&room, curl(&room, &format!("{daemon}/version"), &[]));
+        assert_eq!([&version["version"], &version["product_version"]], ["1.11.0", env!("CARGO_PKG_VERSION")]);
+    }
+}
+
+#[test]
+fn serves_the_log() {
+    let (room, _master, address) = master(&[]);
+    let get = |path: &str| run(&room, curl(&room, &format!("{address}/files/{path}"), &[]));
+    let call = |call: &str| run(&room, curl(&room, &format!("{address}/api/v1"), &["-d", call])).1;
+    assert!(room.eventually(TIMEOUT, || get("download?path=/master/log").1.to_string().contains("elected as the leader")));
+    let log = std::fs::read_to_string(room.path("logs/mesos-master.INFO")).unwrap();
+    assert_eq!(get("read?path=/master/log&offset=2&length=9").1, json!({ "data": log[2..11], "offset": 2 }));
+    assert!(get("read.json?path=/master/log&offset=-1").1["offset"].as_u64().unwrap() >= log.len() as u64);
+    assert!(get("browse?path=/master").1[0]["mode"].as_str().unwrap().starts_with("-rw-"));
+    assert!(get("debug").1["/master/log"].is_string());
+    assert_eq!([get("read").0, get("read?path=/other").0], ["400", "404"]);
+    assert_eq!(call(READ_LOG)["read_file"]["data"].as_str().unwrap().len(), 4);
+    let listed = call(r#"{"type":"LIST_FILES","list_files":{"path":"/master"}}"#);
+    assert_eq!(listed["list_files"]["file_infos"][0]["path"], "/master/log");
+}
+
+#[test]
+fn only_writes_need_write_credentials() {
+    let credentials = r#"--http_credentials={"credentials":[{"principal":"ops","secret":"pw"}]}"#;
+    let (room, _master, address) = master(&["--authenticate_http_readwrite", credentials]);
+    let call = |options: &[&str]| run(&room, curl(&room, &format!("{address}/api/v1"), options));
+    for write in WRITES {
+        assert_eq!([call(&["-d", write]).0, call(&["-d", write, "-u", "ops:pw"]).0], ["401", "200"], "{write}");
+    }
+    assert_eq!(call(&["-d", r#"{"type":"GET_WEIGHTS"}"#]).1["get_weights"]["weight_infos"][0]["role"], "eng");
+    assert_eq!(call(&["-d", r#"{"type":"GET_LOGGING_LEVEL"}"#]).1["get_logging_level"]["level"], 1);
+}
+
+#[test]
+fn other_local_users_only_read_cluster_views() {
+    if !skip::needs_root() {
+        return;
+    }
+    let (room, _master, address) = master(&[]);
+    let as_nobody = |path: &str, options: &[&str]| {
+        let mut command = curl(&room, &format!("{address}{path}"), options);
+        command.current_dir("/").uid(65534).gid(65534);
+        run(&room, command)
+    };
+    for call in WRITES.into_iter().chain([READ_LOG, r#"{"type":"GET_FLAGS"}"#]) {
+        assert_eq!(as_nobody("/api/v1", &["-d", call]).0, "403", "{call}");
+    }
+    for path in ["/master/flags", "/files/read?path=/master/log"] {
+        assert_eq!(as_nobody(path, &[]).0, "403", "{path}");
+    }
+    assert_eq!(as_nobody("/api/v1", &["-d", r#"{"type":"GET_STATE"}"#]).0, "200");
+    let (status, state) = as_nobody("/state.json", &[]);
+    assert_eq!((status.as_str(), &state["flags"]), ("200", &Value::Null));
+}
+
+#[test]
+fn followers_redirect_every_route_of_the_leader() {
+    let site = Site::new();
+    let get = |n: usize, path: &str| run(&site.room, curl(&site.room, &format!("{}{path}", site.addresses[n]), &[]));
+    let _follower = site.member(0);
+    let spellings =
+        ["/state.json", "/master/tasks.json?limit=1", "/api/v1", "/api/v1/scheduler", "/quota/a/b", "/roles.json"];
+    for path in spellings {
+        assert_eq!(get(0, path).0, "503", "{path}");
+    }
+    let _others = [1, 2].map(|n| site.member(n));
+    site.healthy(3);
+    site.transfer(1);
+    assert!(site.room.eventually(TIMEOUT, || {
+        get(1, "/metrics/snapshot").1["master/elected"] == 1.0 && get(0, "/state").0.contains(&site.addresses[1])
+    }));
+    let [on_follower, on_leader] = [0, 1].map(|n| get(n, "/help?format=json").1.as_array().unwrap().clone());
+    let routes = on_leader.iter().filter(|route| !on_follower.contains(route));
+    let routes: Vec<&str> = routes.map(|route| route["path"].as_str().unwrap()).collect();
+    assert!(routes.contains(&"/master/weights"), "{routes:?}");
+    for path in routes.iter().flat_map(|path| [*path, path.strip_prefix("/master").expect(path)]).chain(spellings) {
+        assert_eq!(get(0, path).0, format!("307 http://{}{path}", site.addresses[1]));
+    }
+    for path in ["/health", "/master/health", "/master/flags", "/version", "/files/debug", "/registrar(1)/registry"] {
+        assert_eq!(get(0, path).0, "200", "{path}");
+    }
+}
