@@ -78,7 +78,8 @@ impl DaemonFlags {
                 Ok(())
             });
         }
-        builder.start().await.map_err(|error| Failure::new(error.to_string().replace("--port", "--http_port")))
+        let started = builder.start().await.inspect(mesos_http::daemon::serve_version);
+        started.map_err(|error| Failure::new(error.to_string().replace("--port", "--http_port")))
     }
 }
 

@@ -66,7 +66,6 @@ pub(crate) struct AgentView {
     pub(crate) connected: bool,
     pub(crate) registered_at: Duration,
     pub(crate) reregistered_at: Option<Duration>,
-    pub(crate) total: Resources,
     pub(crate) deactivated: bool,
     pub(crate) drain: Option<Drain>,
     pub(crate) unavailability: Option<Unavailability>,

@@ -56,8 +56,9 @@ pub(super) fn dns(args: DnsArgs, as_json: bool) -> Result<(), Failure> {
     signals::hold_back()?;
     let bind = SocketAddr::new(local_ip_towards(node_at(&config.masters())?), config.http_port());
     let builder = LoopbackFlags::default().apply(args.key.builder(bind, Role::Operator));
-    let node =
-        blocking::wait(builder.start()).map_err(|error| Failure::new(error.to_string().replace("--port", "--http_port")))?;
+    let node = blocking::wait(builder.start())
+        .inspect(mesos_http::daemon::serve_version)
+        .map_err(|error| Failure::new(error.to_string().replace("--port", "--http_port")))?;
     let top = blocking::wait(dns::start(&node, config))?;
     announce(as_json, "dns", &node)?;
     run_until_stopped("dns", &node, &top)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use libprocess::http::Response;
-use mesos_http::daemon::{self, API_VERSION};
+use mesos_http::daemon;
 use mesos_http::legacy::{self, TaskJson, merge};
 use mesos_http::model::Detail;
 use mesos_protocol::agent::AgentInfo;
@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use super::paths::Endpoint;
 use super::query::{Legacy, Process};
 use super::v1::CAPABILITIES;
+use crate::scheduler_api::stream;
 use crate::state::Offer;
 use crate::view::{AgentView, FrameworkView, List, RankedSet, Snapshot, Sums, TaskCounts, TaskEntry, View};
 
@@ -121,21 +122,21 @@ impl<'a> Renderer<'a> {
 
     fn agent(self, agent: &AgentView) -> Value {
         let usage = self.view.usage_on(&agent.id);
-        let (Sums { used, offered, tasks }, unreserved) = (agent.sums(&usage), agent.total.unreserved());
+        let (Sums { used, offered, tasks }, unreserved) = (agent.sums(&usage), agent.info.resources.unreserved());
         let common = json!({
             "pid": agent.mesos_pid(),
             "registered_time": agent.registered_at.as_secs_f64(),
             "reregistered_time": agent.reregistered_at.map(|time| time.as_secs_f64()),
-            "resources": legacy::resources(&agent.total),
+            "resources": legacy::resources(&agent.info.resources),
             "used_resources": legacy::resources(&used),
             "offered_resources": legacy::resources(&offered),
-            "reserved_resources": legacy::reserved(&agent.total),
+            "reserved_resources": legacy::reserved(&agent.info.resources),
             "unreserved_resources": legacy::resources(&unreserved),
             "active": agent.is_active(),
             "deactivated": agent.deactivated,
             "drain_info": agent.drain.map(|drain| legacy::message(&crate::operator::reads::drain_info(drain))),
             "estimated_drain_start_time_seconds": agent.drain.map(|drain| drain.started_at.as_secs_f64()),
-            "version": API_VERSION,
+            "version": &*agent.version,
             "capabilities": agent.info.capabilities.iter().map(|capability| capability.name()).collect::<Value>(),
         });
         let of_endpoint = match self.query.endpoint {
@@ -145,7 +146,7 @@ impl<'a> Renderer<'a> {
                 merge(counts(&tasks), json!({ "framework_ids": frameworks.map(|(id, _)| id.as_str()).collect::<Value>() }))
             }
             Endpoint::Slaves => json!({
-                "reserved_resources_full": legacy::reserved_full(&agent.total),
+                "reserved_resources_full": legacy::reserved_full(&agent.info.resources),
                 "unreserved_resources_full": legacy::resources_full(&unreserved),
                 "used_resources_full": legacy::resources_full(&used),
                 "offered_resources_full": legacy::resources_full(&offered),
@@ -157,7 +158,6 @@ impl<'a> Renderer<'a> {
                 "pid": agent.address.clone().with_life(None).to_string(),
                 "agent_address": agent.address.node,
                 "connected": agent.connected,
-                "product_version": &*agent.version,
             })
         });
         [common, of_endpoint].into_iter().chain(extended).fold(agent_info(&agent.id, &agent.info), merge)
@@ -178,9 +178,11 @@ impl<'a> Renderer<'a> {
 
     fn framework_summary(self, framework: &FrameworkView) -> (Value, Sums) {
         let (info, sums): (_, Sums) = (&framework.info, self.view.usage_of(framework).map(|(_, usage)| usage).collect());
+        // Tools recognise an HTTP scheduler by its missing pid.
+        let address = framework.address.clone().filter(|address| !address.name.starts_with(stream::NAME));
         let members = json!({
             "name": info.name,
-            "pid": framework.address.clone().map(|address| address.with_life(None).to_string()),
+            "pid": address.map(|address| address.with_life(None).to_string()),
             "used_resources": legacy::resources(&sums.used),
             "offered_resources": legacy::resources(&sums.offered),
             "capabilities": info.capabilities.iter().map(|capability| capability.name()).collect::<Value>(),

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mesos_http::legacy::message;
+use mesos_http::legacy::{merge, message};
 use mesos_http::model;
+use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::ids::AgentId;
 use mesos_v1::TimeInfo;
 use serde_json::{Value, json};
@@ -12,8 +13,7 @@ use crate::operator::reads;
 use crate::registrar::registry::{Absent, Registry};
 
 pub(super) fn render(registry: &Registry) -> Value {
-    let admitted: Value =
-        registry.agents.values().map(|info| json!({ "info": message(&model::agent_info(info)) })).collect();
+    let admitted: Value = registry.agents.iter().map(|(id, info)| admitted(registry, id, info)).collect();
     let policy = &registry.policy;
     let weights = policy.weights.iter().map(|(role, weight)| json!({ "info": { "role": role, "weight": weight } }));
     json!({
@@ -24,6 +24,13 @@ pub(super) fn render(registry: &Registry) -> Value {
         "quota_configs": reads::quota(policy).configs.iter().map(|config| message(config)).collect::<Value>(),
         "weights": weights.collect::<Value>(),
     })
+}
+
+fn admitted(registry: &Registry, id: &AgentId, info: &AgentInfo) -> Value {
+    merge(
+        json!({ "info": message(&model::agent_info(info)), "deactivated": registry.policy.deactivated.contains_key(id) }),
+        json!({ "drain_info": registry.policy.drain(id).map(|drain| message(&reads::drain_info(drain))) }),
+    )
 }
 
 fn absent(agents: &BTreeMap<AgentId, Absent>) -> Value {

@@ -28,7 +28,7 @@ impl Totals {
         self.agents += sign;
         self.connected_agents += sign * i32::from(agent.connected);
         self.active_agents += sign * i32::from(agent.is_active());
-        self.capacity.add(&agent.total, sign);
+        self.capacity.add(&agent.info.resources, sign);
         self.used.add(&agent.terminating, sign);
     }
 

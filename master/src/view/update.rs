@@ -23,7 +23,7 @@ pub(super) struct Changes {
 impl Changes {
     /// A task's events come after its agent and framework were added, and before they are removed.
     pub(super) fn into_events(self, view: &View) -> impl Iterator<Item = Event> {
-        // Without the task indexes, which would be copied on their next change for as long as the event is queued.
+        // A queued event keeps alive only the parts of the view that it shows.
         let context = || Box::new(View { agents: view.agents.clone(), usage: view.usage.clone(), ..View::default() });
         let framework = |id: FrameworkId| view.frameworks.get(&id).cloned();
         let added = self.added_frameworks.into_iter().filter_map(framework);
@@ -230,7 +230,6 @@ impl AgentView {
             connected: agent.connected,
             registered_at: agent.registered_at,
             reregistered_at: agent.reregistered_at,
-            total: agent.info.resources.clone(),
             deactivated: agent.deactivated,
             drain: agent.drain,
             unavailability: agent.unavailability,

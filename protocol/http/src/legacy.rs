@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use libprocess::http::{Request, Response};
 use mesos_protocol::agent::Domain;
 use mesos_protocol::attributes::{Attribute, AttributeValue, Attributes};
+use mesos_protocol::container::{ContainerStatus, IpAddress, NetworkInfo};
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::framework::{FrameworkCapability, FrameworkInfo};
+use mesos_protocol::ids::ContainerId;
 use mesos_protocol::resources::{Amount, Name, Resource, Resources};
 use mesos_protocol::status::TaskStatus;
 use mesos_protocol::task::{CommandInfo, Task};
@@ -246,15 +248,11 @@ struct StatusJson<'a> {
 
 impl Serialize for StatusJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        fn optional<M: SerializeMap>(map: &mut M, name: &str, value: Option<impl Serialize>) -> Result<(), M::Error> {
-            value.map_or(Ok(()), |value| map.serialize_entry(name, &value))
-        }
         let (status, mut map) = (self.status, serializer.serialize_map(None)?);
         map.serialize_entry("state", status.state.name())?;
         map.serialize_entry("timestamp", &status.timestamp.unwrap_or_default().as_secs_f64())?;
         optional(&mut map, "labels", labels(&status.labels))?;
-        let container = status.container_status.as_deref().map(mesos_v1::ContainerStatus::from);
-        optional(&mut map, "container_status", container.map(|container| message(&container)))?;
+        optional(&mut map, "container_status", status.container_status.as_deref().map(Direct))?;
         optional(&mut map, "healthy", status.healthy)?;
         if self.causes {
             optional(&mut map, "reason", status.reason.map(|reason| reason.name()))?;
@@ -265,12 +263,77 @@ impl Serialize for StatusJson<'_> {
     }
 }
 
+fn optional<M: SerializeMap>(map: &mut M, name: &str, value: Option<impl Serialize>) -> Result<(), M::Error> {
+    value.map_or(Ok(()), |value| map.serialize_entry(name, &value))
+}
+
+/// Gives the same JSON as [`message`] without parsing it, for the container status that nearly every task has.
+struct Direct<'a, T>(&'a T);
+
+fn direct_list<T>(items: &[T]) -> Option<Vec<Direct<'_, T>>> {
+    (!items.is_empty()).then(|| items.iter().map(Direct).collect())
+}
+
+impl Serialize for Direct<'_, ContainerStatus> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        optional(&mut map, "container_id", self.0.container_id.as_ref().map(Direct))?;
+        optional(&mut map, "network_infos", direct_list(&self.0.networks))?;
+        optional(&mut map, "cgroup_info", self.0.net_cls_classid.map(|id| json!({ "net_cls": { "classid": id } })))?;
+        optional(&mut map, "executor_pid", self.0.executor_pid)?;
+        map.end()
+    }
+}
+
+impl Serialize for Direct<'_, ContainerId> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("value", self.0.name())?;
+        optional(&mut map, "parent", self.0.parent().as_ref().map(Direct))?;
+        map.end()
+    }
+}
+
+impl Serialize for Direct<'_, NetworkInfo> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let NetworkInfo { ip_addresses, name, groups, labels, port_mappings } = self.0;
+        if !(groups.is_empty() && labels.is_empty() && port_mappings.is_empty()) {
+            return message(&mesos_v1::NetworkInfo::from(self.0)).serialize(serializer);
+        }
+        let mut map = serializer.serialize_map(None)?;
+        optional(&mut map, "ip_addresses", direct_list(ip_addresses))?;
+        optional(&mut map, "name", name.as_deref())?;
+        map.end()
+    }
+}
+
+impl Serialize for Direct<'_, IpAddress> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("protocol", self.0.protocol.name())?;
+        optional(&mut map, "ip_address", self.0.ip.as_deref())?;
+        map.end()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use mesos_protocol::container::Secret;
     use mesos_protocol::task::{Variable, VariableValue};
 
     use super::*;
+
+    #[test]
+    fn container_status_matches_the_v1_api() {
+        let expected = json!({
+            "container_id": { "value": "b", "parent": { "value": "a" } },
+            "network_infos": [{ "ip_addresses": [{ "protocol": "IPv4", "ip_address": "10.0.0.1" }], "name": "n" }, { "groups": ["g"] }],
+            "cgroup_info": { "net_cls": { "classid": 3 } },
+            "executor_pid": 7,
+        });
+        let status: mesos_v1::ContainerStatus = mesos_v1::json::decode(expected.to_string().as_bytes()).unwrap();
+        assert_eq!(json!(Direct(&ContainerStatus::try_from(status).unwrap())), expected);
+    }
 
     #[test]
     fn sums_resources_by_name() {

@@ -132,3 +132,27 @@ fn followers_redirect_every_route_of_the_leader() {
         assert_eq!(get(0, path).0, "200", "{path}");
     }
 }
+
+#[test]
+fn shows_reservations_volumes_and_drains() {
+    let (room, _master, address) = master(&[]);
+    let _agent = room.agent(&address, "cpus:1;mem:256;disk:100", 1);
+    let get = |path: &str| run(&room, curl(&room, &format!("{address}{path}"), &[])).1;
+    let call = |kind: &str, member: Value| {
+        let call = json!({ "type": kind, kind.to_lowercase(): member }).to_string();
+        run(&room, curl(&room, &format!("{address}/api/v1"), &["-d", &call]))
+    };
+    let id = json!({ "value": get("/slaves")["slaves"][0]["id"] });
+    let mut disk = json!({ "name": "disk", "type": "SCALAR", "scalar": { "value": 8 }, "role": "db", "reservation": {} });
+    assert_eq!(call("RESERVE_RESOURCES", json!({ "agent_id": id, "resources": [disk] })).0, "202");
+    disk["disk"] = json!({ "persistence": { "id": "v" }, "volume": { "container_path": "data", "mode": "RW" } });
+    assert_eq!(call("CREATE_VOLUMES", json!({ "agent_id": id, "volumes": [disk] })).0, "202");
+    assert_eq!(call("DRAIN_AGENT", json!({ "agent_id": id })).0, "200");
+    assert!(room.eventually(TIMEOUT, || get("/state")["slaves"][0]["drain_info"]["state"] == "DRAINED"));
+    let agent = &get("/slaves")["slaves"][0];
+    assert_eq!(agent["reserved_resources"]["db"]["disk"], 8.0);
+    assert_eq!(agent["reserved_resources_full"]["db"][0]["disk"], disk["disk"]);
+    assert_eq!(agent["version"], "1.11.0");
+    assert_eq!(call("GET_AGENTS", Value::Null).1["get_agents"]["agents"][0]["deactivated"], true);
+    assert_eq!(get("/registrar(1)/registry")["slaves"]["slaves"][0]["drain_info"]["state"], "DRAINED");
+}
