@@ -15,6 +15,7 @@ use mesos_protocol::resources::Resources;
 use mesos_protocol::status::Reason;
 use mesos_protocol::task::KillPolicy;
 
+use super::TrackedMap;
 use super::operations::Operations;
 use crate::master::Moment;
 use crate::registrar::policy::{Drain, Machine};
@@ -47,7 +48,7 @@ pub(crate) struct Agent {
     /// Tasks that are over for their framework, but hold resources until the agent says that they ended.
     pub(crate) ghosts: BTreeMap<TaskKey, Ghost>,
     /// Custom and default executors, including those of removed frameworks.
-    pub(crate) executors: BTreeMap<(FrameworkId, ExecutorId), Executor>,
+    pub(crate) executors: TrackedMap<(FrameworkId, ExecutorId), Executor>,
     /// Tasks that are to be killed.
     pub(crate) kills: BTreeMap<TaskKey, Option<KillPolicy>>,
     pub(crate) offers: BTreeSet<OfferId>,
@@ -97,7 +98,7 @@ impl Agent {
             fed_at: 0,
             tasks: BTreeSet::new(),
             ghosts: BTreeMap::new(),
-            executors: BTreeMap::new(),
+            executors: TrackedMap::default(),
             kills: BTreeMap::new(),
             offers: BTreeSet::new(),
             operations: Operations::default(),

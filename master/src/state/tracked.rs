@@ -33,6 +33,11 @@ impl<K: Ord + Clone, V> TrackedMap<K, V> {
         Some(value)
     }
 
+    pub(crate) fn entry(&mut self, key: K) -> btree_map::Entry<'_, K, V> {
+        self.changed.insert(key.clone());
+        self.entries.entry(key)
+    }
+
     pub(crate) fn change<T>(&mut self, key: &K, change: impl FnOnce(&mut V) -> T) -> Option<T> {
         self.get_mut(key).map(change)
     }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use libprocess::http::{DisabledEndpoints, Reader, Request, Response};
 use libprocess::testing::{Sim, seeds, simulate};
 use libprocess::time::{millis, secs};
+use libprocess::{Actor, Address, Context, Exit};
 use mesos_http::legacy;
+use mesos_protocol::messages::{executors, operations};
 use mesos_protocol::prelude::*;
 use mesos_v1::{Encoding, Message, master};
 use serde_json::{Value, json};
@@ -326,5 +328,54 @@ fn streams_end_at_the_limit_and_with_the_master() {
         let (third, _) = Events::open(&stage, Encoding::Json).await;
         stage.admitted("db-7").await;
         third.expect("AGENT_ADDED").await;
+    });
+}
+
+/// Registers with support for executors, then ignores every message, including pings.
+struct SilentAgent;
+
+impl Actor for SilentAgent {
+    type Args = ();
+    type Message = ();
+
+    async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.port(|_, _: ToAgent| ());
+        ctx.port(|_, _: executors::ToAgent| ());
+        ctx.port(|_, _: operations::ToAgent| ());
+        let master = ctx.node().pid(&Address::new("master", ctx.node().address()));
+        master.send(FromAgent::Register { info: Box::new(info("db-7")), version: "1.11.0".into() }).await?;
+        Ok(SilentAgent)
+    }
+
+    async fn handle(&mut self, (): (), _ctx: &mut Context<Self>) -> Result<(), Exit> {
+        Ok(())
+    }
+}
+
+#[test]
+fn executors_are_shown_until_their_agent_leaves() {
+    simulate(seeds(1), async |sim| {
+        let stage = Stage::new(&sim, flags()).await;
+        stage.node.spawn::<SilentAgent>("agent", ()).await.unwrap();
+        let (mut scheduler, id) = stage.subscribed(FrameworkInfo::named("shop")).await;
+        let offer = scheduler.next("Offers", offers).await.remove(0);
+        let mut accept = launch(&id, &offer, "t");
+        if let FromScheduler::Accept { operations, .. } = &mut accept
+            && let Operation::Launch { tasks } = &mut operations[0]
+        {
+            let mut executor = mesos_protocol::executor::ExecutorInfo::new("e".parse().unwrap());
+            (executor.command, executor.resources) = (tasks[0].command.take(), "cpus:0.5;mem:32".parse().unwrap());
+            tasks[0].executor = Some(Box::new(executor));
+        }
+        scheduler.say(accept).await;
+        sim.clock().advance(secs(1)).await;
+        let framework = &stage.read("/state").await["frameworks"][0];
+        assert_eq!(framework["executors"][0]["command"]["value"], "sleep 1");
+        assert_eq!(framework["used_resources"]["cpus"], 1.5);
+        let listed = get(&stage, Encoding::Protobuf, "GET_EXECUTORS").await;
+        assert_eq!(listed["executors"][0]["agent_id"]["value"], offer.agent_id.as_str());
+        sim.clock().advance(secs(120)).await;
+        assert_eq!(get(&stage, Encoding::Json, "GET_EXECUTORS").await, json!({}));
+        assert_eq!(stage.read("/metrics/snapshot").await["master/cpus_used"], 0.0);
     });
 }

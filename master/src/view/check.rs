@@ -22,6 +22,7 @@ impl View {
             let used = state.used_on(agent).values().fold(Resources::none(), |sum, part| sum + part);
             let sums = shown.sums(&usage);
             assert_eq!((sums.used, sums.offered), (used, state.offered_on(agent)), "agent {id}");
+            assert_eq!(usage.values().map(|usage| usage.executors.len()).sum::<usize>(), agent.executors.len());
             totals.add_agent(shown, 1);
             usage.values().for_each(|usage| totals.used.add(&usage.used, 1));
         }

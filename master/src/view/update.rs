@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use mesos_protocol::ids::{AgentId, FrameworkId, OfferId, TaskId};
+use mesos_protocol::executor::ExecutorInfo;
+use mesos_protocol::ids::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId};
 use mesos_protocol::resources::Resources;
 use mesos_protocol::status::Reason;
 use mesos_protocol::task::Task;
@@ -168,12 +169,18 @@ impl View {
 
     fn update_agent(&mut self, id: AgentId, agent: Option<&mut Agent>, changes: &mut Changes) {
         let Some(agent) = agent else {
+            for (framework, usage) in self.usage_on(&id).iter() {
+                usage.executors.keys().for_each(|executor| self.set_executor(&id, framework, executor.clone(), None));
+            }
             if let Some(old) = self.agents.remove(&id) {
                 self.totals.add_agent(&old, -1);
                 changes.removals.push(Event::AgentRemoved(id));
             }
             return;
         };
+        agent.executors.drain_changes(|(framework, executor), known| {
+            self.set_executor(&id, &framework, executor, known.map(|known| known.info.clone()));
+        });
         let new = AgentView::of(id.clone(), agent);
         if self.agents.get(&id).is_some_and(|old| **old == new) {
             return;
@@ -184,6 +191,18 @@ impl View {
             Some(old) => self.totals.add_agent(&old, -1),
             None => changes.added_agents.push(new),
         }
+    }
+
+    fn set_executor(&mut self, agent: &AgentId, framework: &FrameworkId, id: ExecutorId, new: Option<Arc<ExecutorInfo>>) {
+        self.change_usage(agent, framework, |usage| {
+            if let Some(old) = usage.executors.remove(&id) {
+                usage.used.subtract_what_is_there(&old.resources);
+            }
+            if let Some(new) = new {
+                usage.used.add(&new.resources);
+                usage.executors.insert(id, new);
+            }
+        });
     }
 
     fn update_offer(&mut self, id: OfferId, offer: Option<&Offer>) {

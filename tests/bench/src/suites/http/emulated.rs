@@ -31,7 +31,8 @@ impl Actor for Agent {
         ctx.serve();
         let master = ctx.node().pid(&master);
         let info = Box::new(AgentInfo::named(ctx.name().to_string()).cpus(16).mem(MiB(65_536)).build());
-        master.send(master_agent::ToMaster::Register { info, version: env!("CARGO_PKG_VERSION").into() }).await?;
+        // With this version, the master sends no messages about operations or custom executors.
+        master.send(master_agent::ToMaster::Register { info, version: "0.1.0".into() }).await?;
         Ok(Agent { master, id: None, tasks: Vec::new() })
     }
 
