@@ -9,7 +9,6 @@ mod files;
 mod legacy;
 mod operator;
 mod sandbox_access;
-mod text_page;
 mod usage;
 
 use std::{collections::BTreeMap, path::PathBuf, pin::pin, sync::Arc, time::Duration};

@@ -8,19 +8,20 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::TryFutureExt;
 use libprocess::{
     http::{Request, Response, pipe},
     os::blocking,
 };
 use mesos_containerizer::{Chunk, FileError, READ_MAX, SandboxPath};
+use mesos_http::files::{browse, number, text_page};
 use mesos_protocol::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
 use mesos_v1::{
     FileInfo, TimeInfo,
     agent::{call, response},
 };
-use serde_json::{Value, json};
 
-use super::{Api, Served, sandbox_access, text_page};
+use super::{Api, Served, sandbox_access};
 use crate::snapshot::Query;
 
 /// The virtual path of the agent's log.
@@ -52,25 +53,12 @@ fn parse(path: &str, work_dir: &Path, agent_id: Option<AgentId>) -> Option<Sandb
     Some(SandboxPath { work_dir: work_dir.to_owned(), agent_id, framework_id, executor_id, container_id, rest })
 }
 
-/// A numeric query parameter; `-1` counts as absent.
-fn number(request: &Request, name: &str) -> Result<Option<u64>, Response> {
-    let Some(text) = request.query.get(name).filter(|text| *text != "-1") else { return Ok(None) };
-    text.parse().map(Some).map_err(|_| Response::error(400, &format!("{name}={text} is not a non-negative integer")))
-}
-
 fn capped(length: Option<u64>) -> usize {
     length.map_or(READ_MAX, |length| length.min(READ_MAX as u64) as usize)
 }
 
 fn refusal(error: FileError) -> Response {
     Response::error(error.status(), &error.to_string())
-}
-
-/// A mode as `ls -l` shows it, without the special bits.
-fn mode_text(mode: u32) -> String {
-    let kind = char::from(b"-pc-d-b---l-s---"[(mode >> 12) as usize & 0xf]);
-    let permissions = "rwxrwxrwx".char_indices().map(|(at, letter)| if mode & (0o400 >> at) == 0 { '-' } else { letter });
-    std::iter::once(kind).chain(permissions).collect()
 }
 
 impl Api {
@@ -119,7 +107,8 @@ impl Api {
         let (offset, length) = (number(request, "offset")?, capped(number(request, "length")?));
         let source = self.resolve(request.query.get("path"), request).await?;
         if request.query.get("format").is_none_or(|format| format != "raw") {
-            let page = text_page::read(|offset, length| self.chunk(&source, offset, length), offset, length).await;
+            let read = |offset, length| self.chunk(&source, offset, length).map_ok(|chunk| (chunk.offset, chunk.data));
+            let page = text_page(read, offset, length).await;
             return Ok(Response::json(&page.map_err(refusal)?));
         }
         let Chunk { data, offset } = self.chunk(&source, offset, length).await.map_err(refusal)?;
@@ -189,18 +178,7 @@ impl Api {
     }
 
     pub(super) async fn browse(&self, request: &Request) -> Result<Response, Response> {
-        let entries = self.list_files(request.query.get("path"), request).await?.into_iter().map(|file| {
-            json!({
-                "path": file.path,
-                "size": file.size,
-                "nlink": file.nlink,
-                "mtime": file.mtime.and_then(|time| time.nanoseconds).map(|nanos| nanos / NANOS_PER_SECOND),
-                "mode": file.mode.map(mode_text),
-                "uid": file.uid,
-                "gid": file.gid,
-            })
-        });
-        Ok(Response::json(&entries.collect::<Value>()))
+        self.list_files(request.query.get("path"), request).await.map(browse)
     }
 
     pub(super) async fn paths(&self) -> Result<Response, Response> {
@@ -233,17 +211,5 @@ mod tests {
         {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
-    }
-
-    #[test]
-    fn only_minus_one_may_be_negative() {
-        let query = |text: &str| number(&Request::get(&format!("/files/read?{text}")), "offset");
-        assert_eq!((query(""), query("offset=-1"), query("offset=7")), (Ok(None), Ok(None), Ok(Some(7))));
-        assert!(query("offset=-2").is_err() && query("offset=x").is_err());
-    }
-
-    #[test]
-    fn formats_modes() {
-        assert_eq!([0o100_644, 0o040_750, 0o120_777].map(mode_text), ["-rw-r--r--", "drwxr-x---", "lrwxrwxrwx"]);
     }
 }
