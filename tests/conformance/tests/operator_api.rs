@@ -23,7 +23,7 @@ fn run(room: &Room, command: Command) -> (String, Value) {
 
 fn master(flags: &[&str]) -> (Room, Program, String) {
     let (room, port) = (Room::new(binary::with_commands(&["master"]).unwrap()), ports::free().to_string());
-    let mut master = room.start(&[&["master", "--registry=in_memory", "--log_dir=logs", "--port", &port], flags].concat());
+    let mut master = room.start(&[&["master", "--work_dir=m", "--log_dir=logs", "--port", &port], flags].concat());
     master.wait_for("master at", TIMEOUT);
     (room, master, format!("127.0.0.1:{port}"))
 }
@@ -46,7 +46,7 @@ fn subscriber_follows_a_task() {
     }
     let (_, state) = run(&room, curl(&room, &format!("{address}/master/state.json"), &["--compressed"]));
     assert_eq!(state["completed_frameworks"][0]["completed_tasks"][0]["state"], "TASK_FINISHED");
-    assert_eq!(state["flags"]["registry"], "in_memory");
+    assert_eq!(state["flags"]["log_dir"], "logs");
     let agent = state["slaves"][0]["pid"].as_str().unwrap().strip_prefix("slave(1)@").unwrap();
     for daemon in [agent, &address] {
         let (_, version) = run(&room, curl(&room, &format!("{daemon}/version"), &[]));
