@@ -143,8 +143,9 @@ impl<A: Actor> Session<A> {
     /// Queues a stamped update. A check result replaces a waiting one, so a flapping check cannot fill the queue.
     pub(crate) fn update(&mut self, status: TaskStatus, ctx: &mut Context<A>) {
         if matches!(status.reason, Some(Reason::TaskCheckStatusUpdated | Reason::TaskHealthCheckStatusUpdated)) {
-            let older =
-                self.updates.iter().rposition(|older| older.task_id == status.task_id && older.reason == status.reason);
+            let older = self.updates.iter().rposition(|older| {
+                older.task_id == status.task_id && (older.state, older.reason) == (status.state, status.reason)
+            });
             if let Some(position) = older.filter(|position| *position > 0) {
                 self.updates.remove(position);
             }

@@ -208,6 +208,8 @@ pub(crate) struct Agent {
     launches: launch_queue::LaunchQueue,
     master: Outbox<Agent, ToMaster>,
     runs: Outbox<Agent, messages::executors::ToMaster>,
+    /// The wait statuses of the latest executor runs, for a master that missed their exit.
+    exits: std::collections::VecDeque<(messages::executors::RunId, i32)>,
     /// The master's life that is watched.
     watched: Option<(u64, Pid<ToMaster>)>,
     ping_timeout: Duration,
@@ -250,6 +252,7 @@ impl Actor for Agent {
             launches: launch_queue::LaunchQueue::default(),
             master: Outbox::new(TO_MASTER_MAX, outbox(To::Master)),
             runs: Outbox::new(TO_MASTER_MAX, outbox(To::Runs)),
+            exits: Default::default(),
             watched: None,
             ping_timeout: Duration::ZERO,
             pings: run_task::Pings::default(),

@@ -52,7 +52,7 @@ pub trait Launcher: Send + Sync + 'static {
     /// # Errors
     /// By default, any `spec` that needs more than a plain command executor.
     fn launch_with(&self, config: ContainerConfig, spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
-        if spec.executor == ExecutorProgram::Command && spec.container.is_none() {
+        if spec.executor == ExecutorProgram::Command && spec.container.is_none() && spec.uris.is_empty() {
             return self.launch(config);
         }
         Box::pin(async { Err(LaunchError("this agent's launcher runs only plain command tasks".into())) })

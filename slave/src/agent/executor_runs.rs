@@ -8,6 +8,8 @@ use mesos_protocol::messages::{
 
 use super::{Agent, Phase};
 
+const EXITS_MAX: usize = 1024;
+
 impl Agent {
     pub(super) fn on_runs(&mut self, sender: &Sender, message: ToAgent, ctx: &mut Context<Self>) {
         let leads = self.phase == Phase::Running && self.master_behind(sender).is_some();
@@ -22,7 +24,12 @@ impl Agent {
 
     pub(super) fn report_if_exited(&mut self, run: RunId, status: Option<i32>, ctx: &mut Context<Self>) {
         if let Some(agent_id) = self.membership.agent_id.clone().filter(|_| !self.state.has_run(&run)) {
-            self.runs.post(ToMaster::Exited { agent_id, run, status: status.unwrap_or(-1) }, ctx);
+            if let Some(status) = status {
+                self.exits.push_front((run.clone(), status));
+                self.exits.truncate(EXITS_MAX);
+            }
+            let status = self.exits.iter().find(|(exited, _)| *exited == run).map_or(-1, |(_, status)| *status);
+            self.runs.post(ToMaster::Exited { agent_id, run, status }, ctx);
         }
     }
 

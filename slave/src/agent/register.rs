@@ -67,6 +67,7 @@ impl Agent {
         self.commits.reset();
         self.launches = Default::default();
         self.over.clear();
+        self.exits.clear();
         self.operations.reset();
         self.pings = super::run_task::Pings::default();
         ctx.cancel(SILENCE);

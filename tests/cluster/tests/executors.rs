@@ -166,3 +166,17 @@ impl Scene {
         assert_eq!(self.cluster.ledger().running(), []);
     }
 }
+
+#[test]
+fn restricted_frameworks_never_run_as_the_agents_user() {
+    simulate(seeds(2), async |sim| {
+        let switch_user = sim.seed() % 2 == 0;
+        let mut cluster = Cluster::new(&sim).agents(1).agent_flags(|flags| flags.switch_user = switch_user).start().await;
+        let mut info = FrameworkInfo::named("shop").user("www");
+        info.labels = info.labels.with("mesos.restricted_user", "www");
+        let shop = cluster.shop_as(info).await;
+        shop.order([mesos_kit::Order::of("true")]).await;
+        shop.finished(&cluster, 1).await;
+        assert_eq!(cluster.ledger().starts().len(), usize::from(switch_user));
+    });
+}

@@ -2,6 +2,7 @@
 
 mod api;
 mod container_calls;
+mod executors;
 mod hosts;
 mod operator;
 mod recovery;
@@ -24,6 +25,7 @@ const WAITS: &str = "echo $$; until [ -e go ]; do sleep 0.1; done; echo done; ex
 #[derive(Default)]
 struct Log {
     wanted: Vec<TaskDraft>,
+    groups: Vec<(mesos_protocol::executor::ExecutorInfo, Vec<TaskDraft>)>,
     updates: Vec<TaskStatus>,
     executor_exits: Vec<(String, Option<i32>)>,
 }
@@ -44,6 +46,15 @@ impl Actor for Framework {
         match event {
             Event::Offers(offers) => offers.into_iter().for_each(|offer| {
                 let filters = Filters::refuse(Duration::from_millis(100));
+                if let Some((executor, tasks)) = log.groups.pop() {
+                    let tasks =
+                        tasks.into_iter().map(|task| task.on(offer.agent_id.clone(), self.0.new_task_id())).collect();
+                    return self.0.accept(
+                        [offer],
+                        [Operation::LaunchGroup { executor: Box::new(executor), tasks }],
+                        filters,
+                    );
+                }
                 match log.wanted.is_empty() {
                     true => self.0.decline(offer, filters),
                     false => drop(self.0.launch_filtered(offer, log.wanted.drain(..), filters)),

@@ -108,7 +108,7 @@ fn lost_launches_and_exits_leak_no_resources() {
         scene.launch_group([command("short", "true")]).await;
         scene.reaches("short", Finished).await;
         scene.expect_clean().await;
-        assert_eq!(scene.log().exits, [("e".to_owned(), -1), ("e".to_owned(), -1)]);
+        assert_eq!(scene.log().exits, [("e".to_owned(), -1), ("e".to_owned(), 0)]);
     });
 }
 
