@@ -84,6 +84,11 @@ impl Master {
 
     fn launch(&mut self, id: &FrameworkId, executor: Option<ExecutorInfo>, mut tasks: Vec<TaskInfo>, is_group: bool) {
         let agent_id = tasks[0].agent_id.clone();
+        let known = self.state.frameworks.get(id);
+        if known.is_some_and(|framework| tasks.iter().any(|task| framework.completed.contains_key(&task.task_id))) {
+            // A ping in between lets the agent tell a reused id from a duplicate of the earlier launch.
+            self.on_ping_due(&agent_id);
+        }
         let Some((agent, framework)) = self.state.agents.get_mut(&agent_id).zip(self.state.frameworks.get_mut(id)) else {
             return;
         };

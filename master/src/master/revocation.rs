@@ -55,22 +55,38 @@ impl Master {
             let own = resources.filter(|one| one.allocated_to() == Some(&victim.role));
             own.unreserved().non_revocable().scalar_quantities()
         };
-        let mut candidates = Vec::new();
+        // The tasks of a default executor end together, and the executor with them.
+        let mut units: BTreeMap<_, (Vec<TaskKey>, ResourceQuantities)> = BTreeMap::new();
         for key in agent.tasks.iter().filter(|key| key.0 == victim.framework) {
-            if let Some(active) = self.state.task(&key.0, &key.1).filter(|active| !active.task.state.is_terminal()) {
-                let started = active.task.statuses.first().map(|status| Reverse(status.timestamp));
-                candidates.push(((!agent.kills.contains_key(key), started), key.clone(), cost(&active.task.resources)));
-            }
+            let Some(task) =
+                self.state.task(&key.0, &key.1).map(|active| &active.task).filter(|task| !task.state.is_terminal())
+            else {
+                continue;
+            };
+            let executor = task.executor_id.clone().and_then(|id| agent.executors.get(&(key.0.clone(), id)));
+            let group = executor.map(|executor| &executor.info).filter(|info| info.command.is_none());
+            let unit = units.entry((group.map(|info| &info.executor_id), group.is_none().then_some(&key.1)));
+            let (tasks, total) =
+                unit.or_insert_with(|| (Vec::new(), group.map(|info| cost(&info.resources)).unwrap_or_default()));
+            tasks.push(key.clone());
+            total.add(&cost(&task.resources));
         }
-        candidates.sort_by_key(|(order, ..)| *order);
+        let mut units: Vec<_> = units.into_values().collect();
+        units.sort_by_key(|(tasks, _)| {
+            let first = self.state.task(&tasks[0].0, &tasks[0].1).and_then(|active| active.task.statuses.first());
+            (!agent.kills.contains_key(&tasks[0]), first.map(|status| Reverse(status.timestamp)))
+        });
         let mut needed = victim.quantities.clone();
-        for (_, key, cost) in candidates {
+        for (tasks, cost) in units {
             let helps = cost.iter().any(|(name, _)| needed.get(name).is_positive());
-            if helps && consumed.clone().minus(&cost).contains(&guarantees) {
+            if !helps || !consumed.clone().minus(&cost).contains(&guarantees) {
+                continue;
+            }
+            needed.subtract(&cost);
+            consumed.subtract(&cost);
+            for key in tasks {
                 tracing::info!(framework = %key.0, task = %key.1, "revoking a task for another role's guarantee");
                 self.metrics.tasks_revoked.increment();
-                needed.subtract(&cost);
-                consumed.subtract(&cost);
                 self.revoking.insert(key.clone());
                 self.evict(key, Reason::ContainerPreempted, None);
             }
@@ -91,7 +107,10 @@ impl Master {
 
     pub(super) fn on_eviction_due(&mut self, key: TaskKey) {
         let running = self.state.task(&key.0, &key.1).filter(|active| !active.task.state.is_terminal());
-        let Some(agent) = running.map(|active| active.task.agent_id.clone()) else { return self.end_revocation(&key) };
+        let is_evicted = |id: &AgentId| self.state.agents.get(id).is_some_and(|agent| agent.evictions.contains_key(&key));
+        let Some(agent) = running.map(|active| active.task.agent_id.clone()).filter(is_evicted) else {
+            return self.end_revocation(&key);
+        };
         self.command(&agent, Command::Preempt(key.0.clone(), key.1.clone()));
         self.effect(Effect::After(Timer::Eviction(key), DEFAULT_GRACE));
     }
@@ -113,14 +132,15 @@ impl Master {
 
     /// Runs when a task leaves its agent's list.
     pub(super) fn on_task_removed(&mut self, agent: &AgentId, key: &TaskKey) {
-        if self.state.agents.get_mut(agent).and_then(|agent| agent.evictions.remove(key)).is_some() {
+        let reason = self.state.agents.get_mut(agent).and_then(|agent| agent.evictions.remove(key));
+        if reason.is_some() {
             self.end_eviction(key);
         }
         self.check_drained(agent);
     }
 
     pub(super) fn end_eviction(&mut self, key: &TaskKey) {
-        self.effect(Effect::Cancel(Timer::Eviction(key.clone())));
-        self.end_revocation(key);
+        // The next round waits a moment for the resources of the task's executor.
+        self.effect(Effect::After(Timer::Eviction(key.clone()), ESCALATION_DELAY));
     }
 }

@@ -123,7 +123,7 @@ impl Agent {
 
     /// Such an agent runs only plain commands, although it advertises every capability.
     pub(crate) fn is_release_0_1(&self) -> bool {
-        &*self.version == "0.1.0"
+        !super::supports_operations(&self.version)
     }
 
     /// The framework of each ghost and executor. A removed framework stays in the allocator until these have ended.

@@ -171,12 +171,13 @@ impl Agent {
             && let Some(framework_id) = &framework.id
             && self.pings.admits(*after_ping)
         {
-            // Pongs list held tasks, so a later ping does not invalidate the launch.
-            *after_ping = u64::MAX;
             let resources = tasks.iter().flat_map(|task| &task.resources).chain(&of_executor);
             launch.needs = resources.filter(|one| is_checkpointed(one)).map(|one| one.clone().unallocated()).collect();
             launch.is_partition_aware = framework.is_partition_aware();
             launch.tasks = tasks.iter().map(|task| (framework_id.clone(), task.task_id.clone())).collect();
+            launch.tasks.iter().for_each(|key| self.note_launch(key, *after_ping));
+            // Pongs list held tasks, so a later ping does not invalidate the launch.
+            *after_ping = u64::MAX;
         }
         let position = if launch.needs.is_empty() { Position::default() } else { self.operations.received };
         let held = Held { position, launch, message };

@@ -340,6 +340,7 @@ impl Agent {
         self.pings.answer(seq);
         let answered = self.pings.answered;
         self.over.retain(|_, since| answered < *since + super::run_task::LATE_PINGS);
+        self.pings.launches.retain(|key, _| self.over.contains_key(key) || self.state.task(key).is_some());
         self.master.waiting().retain(|waiting| !matches!(waiting, ToMaster::Pong { .. }));
         let tasks = self.state.report().into_iter().chain(self.operations.held_tasks()).collect();
         self.master.post(ToMaster::Pong { agent_id, seq, tasks }, ctx);

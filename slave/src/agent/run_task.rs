@@ -1,12 +1,12 @@
 //! Starting tasks: what is checked, and what becomes of those that are not started.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::prelude::*;
 use mesos_protocol::{
     executor::ExecutorInfo,
     framework::FrameworkInfo,
-    ids::{ContainerId, FrameworkId, UpdateUuid},
+    ids::{ContainerId, FrameworkId, Term, UpdateUuid},
     messages::executors::{Launch, RunId},
     status::{Reason, TaskState},
     task::TaskInfo,
@@ -33,6 +33,8 @@ pub(super) struct Pings {
     fresh: bool,
     /// How many were answered, ever.
     pub(super) answered: u64,
+    /// The term and the ping after which each current or recent task was launched.
+    pub(super) launches: BTreeMap<TaskKey, (Term, u64)>,
 }
 
 impl Pings {
@@ -294,6 +296,18 @@ impl Agent {
         let state = self.state.frameworks.get(&key.0).map_or(TaskState::Lost, Framework::dropped);
         let status = self.own_status(&key.1, state, reason, why, ctx);
         self.enqueue(key, status, ctx);
+    }
+
+    /// Frees the id of an ended task if this launch is newer than that task's own.
+    pub(super) fn note_launch(&mut self, key: &TaskKey, after_ping: u64) {
+        let sent = (self.membership.term, after_ping);
+        if self.state.task(key).is_some() {
+            return;
+        }
+        if !self.over.contains_key(key) || self.pings.launches.get(key).is_some_and(|earlier| *earlier < sent) {
+            self.over.remove(key);
+            self.pings.launches.insert(key.clone(), sent);
+        }
     }
 
     /// A launch of this task that comes late must not start it.

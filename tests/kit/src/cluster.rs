@@ -494,7 +494,12 @@ fn tasks(view: &Value) -> Vec<TaskView> {
 }
 
 async fn read(node: &Node, path: &str) -> Value {
-    let response = node.serve(Request::get(path)).await;
+    let mut response = node.serve(Request::get(path)).await;
+    // A mailbox of capacity 1 may still hold a message of the previous request.
+    while response.status == 503 && response.body.starts_with(AskError::Full.to_string().as_bytes()) {
+        node.sleep(millis(1)).await;
+        response = node.serve(Request::get(path)).await;
+    }
     if response.is_success() { serde_json::from_slice(&response.body).unwrap_or_default() } else { Value::Null }
 }
 

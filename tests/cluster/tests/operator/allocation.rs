@@ -152,6 +152,33 @@ fn revocation_takes_only_the_excess() {
 }
 
 #[test]
+fn task_group_is_revoked_whole_or_not_at_all() {
+    simulate(seeds(5).quick(1), async |sim| {
+        use mesos_protocol::executor::{ExecutorInfo, ExecutorKind};
+        let (mut cluster, hog) = one_agent(&sim, "--revocation").await;
+        hog.run(&cluster, task("old", FOREVER, res("cpus:1"))).await;
+        let executor = ExecutorInfo {
+            kind: Some(ExecutorKind::Default),
+            resources: res("cpus:1;mem:32;disk:1"),
+            ..ExecutorInfo::new(ExecutorId::new("e").unwrap())
+        };
+        hog.driver().launch_group(
+            hog.offer(&cluster, &res("cpus:3")).await,
+            executor,
+            ["a", "b"].map(|name| task(name, FOREVER, res("cpus:1"))),
+        );
+        hog.status(&cluster, "b", TaskState::Running).await;
+        let web = Framework::join(&mut cluster, info("web")).await;
+        for (guarantee, ended, offered) in [(2.0, 1, 1.0), (0.0, 3, 4.0)] {
+            set_quota(&cluster, json!([quota("db", "guarantees", guarantee), quota("web", "guarantees", 4.0)]), true, 200)
+                .await;
+            sim.clock().advance(secs(20)).await;
+            assert_eq!((hog.ended()[0].as_str(), hog.ended().len(), cpus(&web)), ("old", ended, offered));
+        }
+    });
+}
+
+#[test]
 fn unresponsive_executor_is_destroyed_after_the_grace_period() {
     simulate(seeds(5).quick(1), async |sim| {
         use mesos_protocol::messages::agent_executor::ToExecutor;

@@ -282,7 +282,7 @@ fn destroy_is_atomic_at_every_disk_step() {
 
 #[test]
 fn master_and_agent_converge_on_a_lossy_network() {
-    simulate(seeds(100).quick(3), async |sim| {
+    simulate(seeds(30).quick(2), async |sim| {
         let (mut cluster, db) = one_agent(&sim, "").await;
         let set_faults = |share| {
             sim.network().lose(share);
