@@ -5,15 +5,18 @@
 //! | `run/inherited.rs` | Which flags of the daemons does an embedded cluster take? |
 //! | `run/framework.rs` | What happens when: offers, updates, output, Ctrl-C, the end? |
 //! | `run/verdict.rs` | Which exit status follows from how tasks ended? |
+//! | `run/progress.rs` | How far is the image pull? |
 //! | `run/explain.rs` | Why does nothing run? |
 
 mod explain;
 mod framework;
 mod inherited;
+mod progress;
 mod verdict;
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
     sync::mpsc,
     time::Duration,
 };
@@ -27,6 +30,7 @@ use libprocess::{
 };
 use mesos_driver::Flags;
 use mesos_protocol::{
+    container::{ContainerInfo, ContainerKind, Image, ImageSource},
     framework::FrameworkInfo,
     resources::Resources,
     roles::Role,
@@ -67,6 +71,7 @@ Examples:
   mesos run 'echo hello from $(hostname)'
   mesos run --cpus 0.5 --mem 64 --instances 3 --env GREETING=hi 'echo $GREETING'
   mesos run --no-shell -- sh -c 'echo one two'
+  mesos run --image alpine cat /etc/os-release
   mesos run --master m1,m2,m3 --name web -- python3 -m http.server 8000";
 
 /// What to run, and where.
@@ -93,6 +98,12 @@ pub(crate) struct RunArgs {
     /// Set an environment variable for the command. Can be repeated.
     #[arg(long = "env", value_name = "NAME=VALUE", value_parser = parse_variable)]
     pub(crate) variables: Vec<(String, String)>,
+    /// Run in this Docker or OCI image. Without COMMAND, the image's own command runs. The agent needs root.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) image: Option<String>,
+    /// Check the registry for a newer image, even if the agent has it cached.
+    #[arg(long, requires = "image")]
+    pub(crate) pull: bool,
     /// Role to use resources from.
     #[arg(long, default_value = "*")]
     pub(crate) role: Role,
@@ -113,7 +124,7 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) daemons: Inherited,
     /// The command. Its words are joined with spaces and passed to `sh -c`. Put `--` before it if it has options.
-    #[arg(required = true, value_name = "COMMAND")]
+    #[arg(required_unless_present = "image", value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
 }
 
@@ -155,9 +166,14 @@ impl RunArgs {
     fn task(&self) -> TaskDraft {
         let command = match self.command.split_first() {
             Some((program, arguments)) if self.no_shell => CommandInfo::program(program, arguments),
-            _ => CommandInfo::shell(self.command.join(" ")),
+            Some(_) => CommandInfo::shell(self.command.join(" ")),
+            None => CommandInfo { value: None, shell: false, ..CommandInfo::shell("") },
         };
-        let task = TaskDraft::new(command).name(self.name.clone());
+        let mut task = TaskDraft::new(command).name(self.name.clone());
+        if let Some(name) = self.image.clone() {
+            let image = Image { source: ImageSource::Docker { name, config: None }, cached: !self.pull };
+            task = task.container(ContainerInfo { image: Some(image), ..ContainerInfo::new(ContainerKind::Mesos) });
+        }
         let task = self.variables.iter().fold(task, |task, (name, value)| task.env(name, value));
         match &self.user {
             Some(user) => task.user(user),
@@ -210,8 +226,13 @@ pub(crate) fn run(args: RunArgs, as_json: bool) -> Result<(), Failure> {
     }
 }
 
-/// On a cluster of its own: nothing of it is left afterwards.
-async fn here(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
+/// On a cluster of its own: only cached images are left afterwards.
+async fn here(mut args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
+    if args.image.is_some() {
+        args.daemons.containers.images_mut().enable(image_cache());
+        // The user sees the pull, and can interrupt it.
+        args.daemons.agent.executor_registration_timeout = secs(24 * 3600);
+    }
     let plan = Plan {
         bind: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         key: Some(ClusterKey::generate()),
@@ -228,6 +249,12 @@ async fn here(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
     let outcome = async { on(&remote?, args, asked).await }.await;
     cluster.end().await;
     outcome
+}
+
+/// Where embedded clusters keep images between runs.
+fn image_cache() -> Option<PathBuf> {
+    let directory = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    Some(directory("XDG_CACHE_HOME").or_else(|| Some(directory("HOME")?.join(".cache")))?.join("mesos/images"))
 }
 
 /// On a cluster that is there.
@@ -256,6 +283,7 @@ async fn on(remote: &Remote, args: RunArgs, asked: Asked) -> Result<Outcome, Fai
         task: args.task(),
         needs: args.needs(),
         instances: args.instances,
+        has_image: args.image.is_some(),
         json: asked.as_json,
         signals: asked.signals,
         waits: args.master.is_some() && !args.no_wait,

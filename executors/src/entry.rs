@@ -24,7 +24,7 @@ use nix::sys::signal::SigSet;
 use crate::{
     command::{Args, Executor, Message},
     driver, group,
-    runner::{ProcessRunner, ProcessTrees},
+    runner::{DockerRunner, ProcessRunner, ProcessTrees},
     session::variable,
     supervisor,
 };
@@ -154,7 +154,10 @@ async fn live(identity: Identity, environment: Vec<(String, String)>, credential
         executor_id: identity.executor_id,
         container_id: identity.container_id,
         agent: node.pid::<ToAgent>(&Address::new("agent", identity.agent)),
-        runner: Arc::new(ProcessRunner),
+        runner: match DockerRunner::new(&node, &environment) {
+            Some(docker) => Arc::new(docker),
+            None => Arc::new(ProcessRunner),
+        },
         environment,
         sandbox: identity.sandbox,
     };

@@ -1,5 +1,6 @@
 //! [`Runner`]: how a task's command is run. Real ones are processes, simulated ones follow a script.
 
+mod docker;
 pub(crate) mod probes;
 mod process;
 mod scripted;
@@ -20,9 +21,10 @@ use libprocess::os::blocking;
 use mesos_protocol::{
     ids::ContainerId,
     status::TaskStatus,
-    task::{CommandInfo, TaskInfo},
+    task::{CommandInfo, KillPolicy, TaskInfo},
 };
 
+pub(crate) use docker::DockerRunner;
 pub use process::ProcessRunner;
 pub use scripted::{ScriptedRunner, Write};
 pub(crate) use tree::ProcessTrees;
@@ -62,6 +64,11 @@ pub trait Runner: Send + Sync + 'static {
 
     /// Receives the whole task, just before [`start`](Runner::start).
     fn prepare(&self, _task: &TaskInfo) {}
+
+    /// The kill policy for a task that has none.
+    fn kill_policy(&self) -> Option<KillPolicy> {
+        None
+    }
 
     /// Completes each status update of the task, for example with its container's addresses or the limit that it exceeded.
     fn annotate(&self, _status: &mut TaskStatus) {}

@@ -65,7 +65,6 @@ pub(super) const fn group(policy: Policy, reason: &'static str, names: &'static 
 
 const KEY: &str = "nodes authenticate with the cluster key, not with per-principal credentials";
 const ISOLATION: &str = "this isolation feature is not implemented";
-const IMAGES: &str = "Docker and container images are not implemented";
 const ACLS: &str = "access control lists, allow lists and rate limits are not enforced";
 const MODULES: &str = "modules cannot be loaded";
 const NETWORK: &str = "tasks use the host network, without port or bandwidth isolation";
@@ -133,15 +132,11 @@ const AGENT: &[Group] = &[
         "cgroups_destroy_timeout perf_duration perf_events perf_interval systemd_enable_support \
          systemd_runtime_directory xfs_project_range xfs_quota_headroom",
     ),
-    group(Only(&["mesos"]), "the Docker and external containerizers are not implemented", "containerizers"),
     group(Refused, "the external containerizer was removed from Mesos", "containerizer_path default_container_image"),
-    group(
-        Ignored,
-        IMAGES,
-        "appc_simple_discovery_uri_prefix appc_store_dir docker docker_kill_orphans \
-         docker_mesos_image docker_remove_delay docker_socket docker_stop_timeout \
-         docker_volume_checkpoint_dir docker_volume_chown",
-    ),
+    group(Ignored, "Appc images are not implemented", "appc_simple_discovery_uri_prefix appc_store_dir"),
+    group(Ignored, "a Docker container is removed as soon as it ends", "docker_remove_delay"),
+    group(Ignored, "the Docker executor always runs beside the agent", "docker_mesos_image"),
+    group(Ignored, "volume drivers work only in Docker containers", "docker_volume_checkpoint_dir docker_volume_chown"),
     group(
         Refused,
         NETWORK,

@@ -23,7 +23,7 @@ use mesos_protocol::{
 };
 use serde_json::{Value, json};
 
-use super::{NOT_RUN, explain, verdict};
+use super::{NOT_RUN, explain, progress::PullLog, verdict};
 use crate::{
     commands::list,
     failure::Failure,
@@ -42,6 +42,8 @@ const GRACE: Duration = secs(3);
 /// A task that is being ended is given up this long after its SIGKILL was due.
 const GIVE_UP_AFTER: Duration = secs(1);
 
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
 /// What to run.
 #[derive(Clone)]
 pub(super) struct Order {
@@ -49,6 +51,7 @@ pub(super) struct Order {
     pub(super) task: TaskDraft,
     pub(super) needs: Resources,
     pub(super) instances: u32,
+    pub(super) has_image: bool,
     /// What is said of it on stderr is JSON, a line each.
     pub(super) json: bool,
     /// Waits when nothing fits.
@@ -90,6 +93,8 @@ pub(super) enum Message {
     ReaderGone,
     /// An output of a task was written to its end, or not.
     Output(TaskId, Stream, Ended),
+    /// New bytes of a task's pull log.
+    Progress(TaskId, Vec<u8>),
     /// It is time to say why nothing runs.
     Explain,
     /// What the master says of its agents.
@@ -121,6 +126,8 @@ struct Instance {
     /// The agent has sent a status update.
     started: bool,
     over: bool,
+    /// Followed while the task is staging.
+    pull_log: Option<PullLog>,
 }
 
 /// The framework.
@@ -175,6 +182,7 @@ impl Actor for Run {
             Message::Signalled(signal) => self.on_signal(signal, ctx),
             Message::ReaderGone => self.on_reader_gone(ctx),
             Message::Output(task, stream, how) => self.on_output(&task, stream, how, ctx),
+            Message::Progress(task, bytes) => self.on_progress(task, &bytes, ctx),
             Message::Explain => self.explain(ctx),
             Message::Agents(answer) => self.on_agents(answer, ctx),
             Message::LostAtLaunch(update, agents) => self.on_lost_at_launch(&update, agents, ctx).await,
@@ -235,9 +243,20 @@ impl Run {
         };
         for task in self.driver.launch_filtered(offer, drafts, filters) {
             let host = host.clone();
-            self.instances
-                .insert(task, Instance { agent, host, outputs: Vec::new(), shown: false, started: false, over: false });
+            let source = agent.zip(self.framework_id.as_ref()).filter(|_| self.order.has_image);
+            let pull_log = source.map(|(agent, framework)| PullLog::new(agent, framework.as_str(), task.as_str()));
+            let instance =
+                Instance { agent, host, outputs: Vec::new(), shown: false, started: false, over: false, pull_log };
+            self.instances.insert(task.clone(), instance);
+            self.on_progress(task, &[], ctx);
         }
+    }
+
+    fn on_progress(&mut self, task: TaskId, bytes: &[u8], ctx: &mut Context<Self>) {
+        let Some(log) = self.instances.get_mut(&task).and_then(|instance| instance.pull_log.as_mut()) else { return };
+        let lines = log.advance(bytes);
+        ctx.pipe(log.clone().read(ctx.node(), PROGRESS_INTERVAL), |bytes| Message::Progress(task, bytes));
+        lines.into_iter().for_each(|line| self.say(line));
     }
 
     /// A launch that was lost in a master failover is repeated, but only if the command cannot have run.
@@ -280,6 +299,13 @@ impl Run {
         let at = update.timestamp.unwrap_or(ctx.clock().since_epoch());
         let line = verdict::line(update, at, &instance.host);
         let shown = if self.order.json { verdict::json(update, at, &instance.host).to_string() } else { line.clone() };
+        if let Some(mut log) = instance.pull_log.take_if(|_| update.state != TaskState::Staging)
+            && matches!(update.state, TaskState::Starting | TaskState::Running | TaskState::Failed)
+        {
+            // The agent has just been heard from, so this is quick, and it keeps the lines in order.
+            let rest = log.clone().read(ctx.node(), Duration::ZERO).await;
+            log.advance(&rest).into_iter().for_each(|line| self.say(line));
+        }
         if update.state == TaskState::Running || update.state.is_terminal() {
             self.show_output(update, ctx).await;
         }

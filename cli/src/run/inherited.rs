@@ -12,7 +12,7 @@ const OF_MASTER: [&str; 3] = ["allocation_interval", "offer_timeout", "agent_pin
 const OF_AGENT: [&str; 4] = ["resources", "attributes", "executor_environment_variables", "switch_user"];
 
 /// All container flags are accepted, but the help lists only these.
-const SHOWN: [&str; 2] = ["isolation", "launcher"];
+const SHOWN: [&str; 5] = ["isolation", "launcher", "docker_registry", "docker_config", "docker_store_dir"];
 
 const HEADING: &str = "Embedded cluster options";
 

@@ -166,7 +166,7 @@ impl Executor {
             // Its launch was lost while the agent was silent. Both come again, in their order.
             return tracing::info!(task = %task_id, "ignoring a kill for a task that was not launched");
         };
-        let grace = kill_policy::grace(policy, task.info.kill_policy);
+        let grace = kill_policy::grace(policy, task.info.kill_policy.or(self.runner.kill_policy()));
         self.kill(grace, ctx);
     }
 

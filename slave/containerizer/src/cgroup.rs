@@ -56,6 +56,12 @@ impl Cgroup {
         Ok(root)
     }
 
+    /// The CPU and memory cgroup that somebody else has made at `path`.
+    pub(crate) fn foreign(hierarchy: &Path, path: &str) -> Cgroup {
+        let (unified, controllers) = (hierarchy.join("cgroup.controllers").exists(), ["cpu".into(), "memory".into()].into());
+        Cgroup { unified, hierarchy: hierarchy.into(), controllers, path: path.trim_start_matches('/').into() }
+    }
+
     pub(crate) fn child(&self, name: &str) -> Cgroup {
         Cgroup { path: self.path.join(name), ..self.clone() }
     }

@@ -136,6 +136,9 @@ pub struct ContainerFlags {
 
     #[command(flatten)]
     pub(crate) images: mesos_images::ImageFlags,
+
+    #[command(flatten)]
+    pub(crate) docker: crate::docker::DockerFlags,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -162,6 +165,11 @@ impl ContainerFlags {
     /// Names the conflict.
     pub fn check(&self) -> Result<(), String> {
         isolator::select(self).map(drop)
+    }
+
+    /// The image flags, for changing them.
+    pub fn images_mut(&mut self) -> &mut mesos_images::ImageFlags {
+        &mut self.images
     }
 
     /// Whether CPU or memory limits are enforced.

@@ -134,7 +134,7 @@ fn enter_namespaces(plan: &Plan, parent: Option<OwnedFd>) -> io::Result<()> {
 
 fn switch_user(plan: &Plan) -> io::Result<()> {
     plan.capabilities.iter().try_for_each(|set| set.restrict()).map_err(failed("drop capabilities"))?;
-    if let Some(user) = &plan.layout.user {
+    if let Some(user) = plan.layout.user.as_ref().filter(|_| !plan.layout.is_docker_client) {
         let groups: Vec<_> = user.groups.iter().copied().map(Gid::from_raw).collect();
         unistd::setgroups(&groups)
             .and_then(|()| unistd::setgid(Gid::from_raw(user.gid)))

@@ -13,7 +13,7 @@ mod filesystem_linux;
 mod namespaces_ipc;
 mod namespaces_pid;
 mod nnp;
-mod posix;
+pub(crate) mod posix;
 pub(crate) mod rlimits;
 pub(crate) mod seccomp;
 mod volume_host_path;
@@ -128,6 +128,9 @@ static ISOLATORS: [(&str, &dyn Isolator); 18] = [
     ("linux/nnp", &nnp::NoNewPrivileges),
 ];
 
+/// The isolators that can measure a cgroup which they have not set up.
+pub(crate) static MEASURING: [&dyn Isolator; 3] = [&posix::Posix, &cgroups_cpu::Cpu, &cgroups_mem::Memory];
+
 /// Resolves the names of `--isolation` to those in [`ISOLATORS`].
 pub(crate) fn parse(list: &str) -> Result<BTreeSet<&'static str>, String> {
     let known: BTreeSet<_> = ISOLATORS.iter().map(|(name, _)| *name).filter(|name| !name.is_empty()).collect();
@@ -176,7 +179,8 @@ pub(crate) fn select(flags: &ContainerFlags) -> Result<BTreeSet<&'static str>, S
         ("disallow_sharing_agent_pid_namespace", flags.disallow_sharing_agent_pid_namespace, "namespaces/pid"),
         ("disallow_sharing_agent_ipc_namespace", flags.disallow_sharing_agent_ipc_namespace, "namespaces/ipc"),
     ];
-    match dependent.iter().find(|(_, set, isolator)| *set && !names.contains(isolator)) {
+    let applies_to_docker = |flag: &str| flags.docker.containerizers.docker && flag.starts_with("cgroups_");
+    match dependent.iter().find(|(flag, set, isolator)| *set && !names.contains(isolator) && !applies_to_docker(flag)) {
         Some((flag, _, isolator)) => Err(format!("--{flag} has no effect without {isolator}; add that to --isolation")),
         None => Ok(names),
     }

@@ -26,6 +26,7 @@ pub mod container;
 pub mod containerizer;
 mod control;
 mod dir;
+mod docker;
 mod files;
 mod flags;
 mod gc;

@@ -26,6 +26,7 @@ use tokio::{
 use crate::{
     attach::Streams,
     control::{Limitation, Termination, Usage},
+    docker::{DockerContainer, DockerState},
     handover::{self, Report},
     launcher::{Ended, LaunchError},
     orphans,
@@ -56,6 +57,7 @@ pub(crate) struct Monitor {
     /// Set if the agent has destroyed the container for exceeding a limit.
     pub(crate) limitation: OnceLock<Limitation>,
     pub(crate) session: OnceLock<Arc<Streams>>,
+    pub(crate) docker_state: DockerState,
     /// Its processes are gone, so it takes no more children.
     ending: AtomicBool,
     state: watch::Sender<State>,
@@ -78,6 +80,7 @@ impl Monitor {
             watched,
             limitation,
             session,
+            docker_state: DockerState::default(),
             ending,
             state,
             destroy,
@@ -88,6 +91,10 @@ impl Monitor {
     pub(crate) fn set_layout(&self, layout: Layout) -> &Layout {
         *self.applied.lock() = layout.allocation.clone();
         self.layout.get_or_init(|| layout)
+    }
+
+    pub(crate) fn docker(&self) -> Option<&DockerContainer> {
+        self.layout.get()?.docker.as_ref()
     }
 
     pub(crate) fn set_ending(&self) {

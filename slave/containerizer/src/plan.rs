@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cgroup::Cgroup,
+    docker::DockerContainer,
     isolator::{capabilities::Capabilities, rlimits::Rlimit, seccomp::Filter},
     mounts::Mount,
 };
@@ -113,6 +114,12 @@ pub(crate) struct Layout {
     pub(crate) tty: Option<TtyInfo>,
     /// The provisioned root file system and image volumes.
     pub(crate) images: Vec<PathBuf>,
+    /// Set for a Docker container. No isolator applies to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) docker: Option<DockerContainer>,
+    /// The program is a client of Docker, and keeps the agent's user.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_docker_client: bool,
     /// At launch.
     pub(crate) allocation: Allocation,
 }

@@ -18,6 +18,7 @@ use nix::unistd::Uid;
 
 use crate::{
     dir::{Dir, fd_path},
+    docker,
     handover::Program,
     isolator::{NewContainer, refuse, reveal},
     launcher::{Credential, Sandbox},
@@ -89,11 +90,11 @@ impl Preparation {
         mut order: Order,
     ) -> io::Result<Preparation> {
         let mut info = order.spec.container.take().unwrap_or_else(|| ContainerInfo::new(ContainerKind::Mesos));
-        if info.kind == ContainerKind::Docker {
-            return refuse("this agent runs no Docker containers; start it with --containerizers=docker,mesos");
-        }
+        docker::admit(&shared.flags.docker, &info, monitor.kind, &order)?;
         let allocation = Allocation { resources: order.spec.resources.clone(), limits: order.spec.limits.clone() };
-        shared.isolation.admit(&info, &allocation)?;
+        if info.kind == ContainerKind::Mesos {
+            shared.isolation.admit(&info, &allocation)?;
+        }
         let mut layout =
             Layout { kind: monitor.kind, user: order.account()?, tty: info.tty, allocation, ..Layout::default() };
         let parent = order.parent_layout();
@@ -123,6 +124,17 @@ impl Preparation {
 
     /// Provisions the images and fetches the files. Dropping the future cancels that.
     pub(crate) async fn download(&mut self, shared: &Shared, work_dir: &WorkDir, id: &str) -> io::Result<()> {
+        if let Some(docker) = work_dir.docker.as_ref().filter(|_| self.info.kind == ContainerKind::Docker) {
+            let Preparation { order, info, plan: Plan { layout, .. }, .. } = self;
+            // The files come first, because they may hold the registry login.
+            work_dir.fetcher.fetch(&order.spec.uris, &layout.sandbox, layout.user.as_ref()).await?;
+            let Some(command) = order.command() else { return refuse("task groups cannot run in Docker containers") };
+            let executor_environment = (order.spec.executor != ExecutorProgram::Command).then_some(&order.environment[..]);
+            let request = docker::Request { flags: &shared.flags, id, info, layout, command, executor_environment };
+            layout.docker = Some(docker.create(request).await?);
+            layout.tty = None;
+            return Ok(());
+        }
         if self.info.image.is_some() || self.info.volumes.iter().any(|volume| volume.image.is_some()) {
             self.provision(shared, work_dir, id).await?;
         }
@@ -157,6 +169,16 @@ impl Preparation {
 
     /// Runs the isolators. Blocks.
     pub(crate) fn finish(mut self, shared: &Shared, work_dir: &WorkDir, monitor: &Monitor) -> io::Result<(Plan, Program)> {
+        if let Some(program) = self.docker_client()? {
+            // Nothing from the task may reach the client's environment.
+            let environment = [(CONTAINER_ID.to_owned(), monitor.id.to_string())].into();
+            let layout = Layout { is_docker_client: true, working_dir: "/".into(), environment, ..self.plan.layout };
+            record::append(
+                &work_dir.record(&monitor.id),
+                &Line::Planned(Box::new(monitor.set_layout(layout.clone()).clone())),
+            )?;
+            return Ok((Plan { layout, ..self.plan }, program));
+        }
         let new = NewContainer {
             flags: &shared.flags,
             work_dir: &work_dir.path,
@@ -173,6 +195,19 @@ impl Preparation {
         layout.own_cgroup().map_or(Ok(()), |cgroup| cgroup.create())?;
         shared.isolate(work_dir, monitor, &layout.allocation, |isolator, container| isolator.update(container, None))?;
         Ok((self.plan, program))
+    }
+
+    /// The program of a Docker container, or of a session in one.
+    fn docker_client(&self) -> io::Result<Option<Program>> {
+        let (order, layout) = (&self.order, &self.plan.layout);
+        match (order.parent_layout(), order.command()) {
+            (Some(parent @ Layout { docker: Some(docker), .. }), Some(command)) => {
+                docker.session(command, layout, parent).map(Some)
+            }
+            _ => {
+                Ok(layout.docker.as_ref().map(|docker| docker.starter(order.environment.clone(), order.credential.clone())))
+            }
+        }
     }
 
     /// Also completes the environment: the agent's variables, then the image's, then the command's.

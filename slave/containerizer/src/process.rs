@@ -31,6 +31,7 @@ use tokio::{
 use crate::{
     attach::Streams,
     control::{ContainerError, ContainerIo, ContainerLaunch, ContainerSummary, Limitation, Termination, Usage},
+    docker,
     files::{Chunk, Entry, FileError},
     flags::ContainerFlags,
     group_service,
@@ -345,6 +346,10 @@ impl Launcher for ProcessLauncher {
             if monitor.launched().await.is_err() || monitor.is_ending() {
                 return Ok(());
             }
+            if monitor.docker().is_some() {
+                let updated = shared.reactor.spawn(docker::update(shared.clone(), monitor)).await;
+                return updated.map_err(io::Error::from).flatten().map_err(launch_error);
+            }
             shared.offload(&work_dir, &monitor, Shared::update).await.map_err(launch_error)
         })
     }
@@ -370,6 +375,13 @@ impl Launcher for ProcessLauncher {
             let (work_dir, monitor) = found?;
             if !monitor.is_running() {
                 return Err(ContainerError::NotFound(monitor.id.clone()));
+            }
+            if monitor.docker().is_some() {
+                return Ok(shared
+                    .reactor
+                    .spawn(docker::usage(shared.clone(), work_dir, monitor))
+                    .await
+                    .map_err(io::Error::from)??);
             }
             Ok(shared.offload(&work_dir, &monitor, Shared::usage).await?)
         })

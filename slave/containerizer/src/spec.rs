@@ -22,6 +22,13 @@ pub struct ContainerSpec {
     pub limits: ResourceLimits,
 }
 
+impl ContainerSpec {
+    /// What the agent adds to a command task's resources and limits for its executor.
+    pub fn command_executor_resources() -> Resources {
+        Resources::none().cpus(0.1).mem(mesos_protocol::values::MiB(32))
+    }
+}
+
 /// The program that runs as a container's executor.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]

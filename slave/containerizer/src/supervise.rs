@@ -117,6 +117,7 @@ fn clean_up(layout: &Layout) -> io::Result<()> {
     for rootfs in &layout.images {
         let _ = umount2(rootfs, MntFlags::MNT_DETACH);
     }
+    layout.docker.iter().try_for_each(|container| container.destroy())?;
     layout.own_cgroup().map_or(Ok(()), |cgroup| cgroup.destroy())
 }
 

@@ -27,6 +27,7 @@ use tokio::{
 use crate::{
     control::{ContainerError, Limitation},
     dir::{Dir, Node},
+    docker::Docker,
     flags::ContainerFlags,
     gc::Collector,
     launcher::{AGENTS, Collected, Recovered, Sandbox},
@@ -52,6 +53,7 @@ pub(crate) struct WorkDir {
     pub(crate) sockets: PathBuf,
     pub(crate) fetcher: Fetcher,
     pub(crate) provisioner: Provisioner,
+    pub(crate) docker: Option<Docker>,
     pub(crate) serves_groups: Mutex<bool>,
     /// Of the executors' containers that were released before the agent could ask.
     pub(crate) limitations: Mutex<BTreeMap<ContainerId, Limitation>>,
@@ -91,6 +93,7 @@ impl WorkDir {
         Ok(WorkDir {
             provisioner: Provisioner::open(&flags.images, &fetcher, &path)?,
             fetcher,
+            docker: Docker::open(&flags.docker, &path)?,
             sockets: private_dir(&path.join("meta/sockets"))?,
             path,
             serves_groups: Mutex::default(),
@@ -189,6 +192,12 @@ impl WorkDir {
 
     /// Removes a container's cgroup and root file systems, if it still has them.
     fn dismantle(&self, id: &ContainerId, layout: Option<&Layout>) -> io::Result<()> {
+        // A launch that failed has no layout.
+        let docker =
+            layout.map_or_else(|| Some(self.docker.as_ref()?.container(id.as_str())), |layout| layout.docker.clone());
+        if let Some(Err(error)) = docker.map(|container| container.destroy()) {
+            tracing::warn!(%error, "leaving a Docker container to the next garbage collection");
+        }
         let removed = layout.and_then(Layout::own_cgroup).map_or(Ok(()), |cgroup| cgroup.destroy());
         removed.and(self.provisioner.destroy(id.as_str()))
     }
@@ -219,7 +228,15 @@ impl WorkDir {
         if let Err(error) = self.provisioner.collect_garbage() {
             tracing::warn!(%error, "image garbage collection failed");
         }
+        self.remove_docker_orphans();
         self.gc.collect(max_age, &in_use)
+    }
+
+    fn remove_docker_orphans(&self) {
+        let is_recorded = |id: &str| self.records.join(id).symlink_metadata().is_ok();
+        if let Some(Err(error)) = self.docker.as_ref().map(|docker| docker.remove_orphans(is_recorded)) {
+            tracing::warn!(%error, "cannot remove orphaned Docker containers");
+        }
     }
 
     /// See [`Launcher::recover`](crate::Launcher::recover).
@@ -267,6 +284,7 @@ impl WorkDir {
                 skip(io::Error::other(format!("the processes in {} do not exit", self.record(&orphan.id).display())))?;
             }
         }
+        self.remove_docker_orphans();
         self.provisioner.recover(|id| self.containers.lock().contains_key(id)).or_else(&mut skip)?;
         for executor in kept.iter().filter_map(|monitor| monitor.executor()) {
             // Asks it to reconnect now rather than at its next poll. A process that does not expect SIGURG ignores it.
@@ -340,7 +358,7 @@ pub(crate) fn destroy_all(containers: &[Arc<Monitor>], timeout: Duration, reacto
     let _ = finished.recv_timeout(timeout);
 }
 
-fn private_dir(path: &Path) -> io::Result<PathBuf> {
+pub(crate) fn private_dir(path: &Path) -> io::Result<PathBuf> {
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
     created.and_then(|()| path.canonicalize()).map_err(cannot("create", path))
 }

@@ -43,16 +43,26 @@ impl Drop for Group {
 /// # Errors
 /// The end of its stderr, if it fails.
 pub async fn run(launch: Launch, input: Vec<u8>) -> io::Result<Vec<u8>> {
-    let (stdout, stderr) = (memory_file(&[])?, memory_file(&[])?);
+    let stdout = memory_file(&[])?;
+    run_into(launch, input, stdout.try_clone()?).await?;
+    tail(&stdout, STDOUT_MAX)
+}
+
+/// Like [`run`], with a file as stdout.
+///
+/// # Errors
+/// As for [`run`].
+pub async fn run_into(launch: Launch, input: Vec<u8>, stdout: File) -> io::Result<()> {
+    let stderr = memory_file(&[])?;
     let launch = launch
         .stdin(memory_file(&input)?.into())
-        .stdout(Output::Descriptor(stdout.try_clone()?.into()))
+        .stdout(Output::Descriptor(stdout.into()))
         .stderr(Output::Descriptor(stderr.try_clone()?.into()))
         .dies_with_parent(Signal::SIGKILL);
     let (_group, child) = blocking::run(move || launch.spawn().map(|child| (Group(child.id()), child))).await?;
     let status = child.wait().await?;
     if status.success() {
-        return tail(&stdout, STDOUT_MAX);
+        return Ok(());
     }
     Err(io::Error::other(match String::from_utf8_lossy(&tail(&stderr, STDERR_MAX as u64)?).trim() {
         "" => format!("the process {}", describe_status(status)),

@@ -17,7 +17,7 @@ use crate::{
 pub struct ImageFlags {
     /// Set to `docker` to run Docker and OCI images without a Docker daemon. Needs root.
     #[arg(long = "image_providers", env = "MESOS_IMAGE_PROVIDERS", value_name = "LIST", value_parser = parse_providers)]
-    image_providers: Option<bool>,
+    image_providers: Option<String>,
 
     /// How to build root file systems from layers [default: overlay where it works, otherwise copy].
     #[arg(long = "image_provisioner_backend", env = "MESOS_IMAGE_PROVISIONER_BACKEND", value_name = "BACKEND")]
@@ -50,12 +50,12 @@ pub struct ImageFlags {
 impl ImageFlags {
     /// Whether `--image_providers` is set.
     pub fn is_enabled(&self) -> bool {
-        self.image_providers == Some(true)
+        self.image_providers.as_deref() == Some("docker")
     }
 
     /// Enables images, with `store_dir` as the default of `--docker_store_dir`.
     pub fn enable(&mut self, store_dir: Option<PathBuf>) {
-        self.image_providers = Some(true);
+        self.image_providers = Some("docker".into());
         self.docker_store_dir = self.docker_store_dir.take().or(store_dir);
     }
 
@@ -78,10 +78,9 @@ pub(crate) struct GcConfig {
     pub(crate) excluded: Vec<Name>,
 }
 
-fn parse_providers(text: &str) -> Result<bool, &'static str> {
+fn parse_providers(text: &str) -> Result<String, &'static str> {
     match text.trim().to_lowercase().as_str() {
-        "" => Ok(false),
-        "docker" => Ok(true),
+        name @ ("" | "docker") => Ok(name.into()),
         _ => Err("only `docker` is supported, which covers OCI images too"),
     }
 }

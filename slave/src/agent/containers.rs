@@ -262,7 +262,11 @@ impl Agent {
             ),
             _ => return,
         };
-        let message = format!("Executor did not {verb} within {}", display_duration(timeout));
+        let mut message = format!("Executor did not {verb} within {}", display_duration(timeout));
+        let downloads = executor.info.container.is_some() || executor.info.command.iter().any(|own| !own.uris.is_empty());
+        if downloads && executor.process.is_none() {
+            message += ": its files or image were still being downloaded; raise the agent's --executor_registration_timeout";
+        }
         executor.verdict.get_or_insert(Verdict { state, reason, message });
         self.destroy(container_id, ctx);
     }

@@ -10,7 +10,7 @@ use mesos_protocol::{
     ids::{ContainerId, FrameworkId},
     resources::{Name, ResourceLimits, Resources},
     task::{CommandInfo, TaskInfo},
-    values::{MiB, Scalar},
+    values::Scalar,
 };
 
 use crate::state::State;
@@ -39,7 +39,7 @@ pub(super) fn command_executor(
         framework_id: Some(framework_id.clone()),
         command: task.command.clone(),
         container: task.container.clone(),
-        resources: Resources::none().cpus(0.1).mem(MiB(32)),
+        resources: ContainerSpec::command_executor_resources(),
         name: Some(format!("Command Executor (Task: {}) (Command: {shown})", task.task_id)),
         source: Some(task.task_id.to_string()),
         labels: task.labels.clone(),

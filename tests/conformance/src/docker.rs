@@ -34,7 +34,7 @@ pub fn isolate() -> bool {
     }
     let Some(ip) = skip::needs_program("ip").filter(|_| has_namespaces()) else { return false };
     let mut copy = Command::new("unshare");
-    copy.args(["--net", "--mount", "sh", "-c", r#""$0" link set lo up && exec "$@""#]).arg(ip);
+    copy.args(["--net", "--mount", "sh", "-c", r#""$0" link set lo up && mount --make-rshared / && exec "$@""#]).arg(ip);
     copy.arg(std::env::current_exe().unwrap()).args([&skip::running_test(), "--exact", "--include-ignored"]);
     let output = copy.env(ISOLATED, "1").output().unwrap();
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
@@ -79,7 +79,13 @@ impl Engine {
         // Fresh /run and /etc/docker keep it apart from any engine and containerd of the machine.
         let script = r#"for d in /run /etc/docker; do [ ! -d $d ] || mount -t tmpfs none $d || exit; done; exec "$0" "$@""#;
         let mut command = Command::new("unshare");
-        command.args(std::env::var_os(ISOLATED).is_none().then_some("--net")).args(["--mount", "sh", "-c", script]);
+        command.args(std::env::var_os(ISOLATED).is_none().then_some("--net")).args([
+            "--mount",
+            "--propagation=slave",
+            "sh",
+            "-c",
+            script,
+        ]);
         command.arg(daemon).args(["--iptables=false", "--ip-masq=false", "--group=0", "--shutdown-timeout=1"]);
         command.args((!bridge).then_some("--bridge=none")).arg("--data-root").arg(directory.join("data"));
         command.arg(format!("--host=unix://{}/socket", directory.display()));

@@ -2,8 +2,11 @@
 
 mod api;
 mod container_calls;
+mod docker;
 mod executors;
+mod fetcher;
 mod hosts;
+mod images;
 mod operator;
 mod recovery;
 

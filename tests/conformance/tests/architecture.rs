@@ -15,7 +15,7 @@ const EDGES: [(&str, &[&str]); 19] = [
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
     ("slave/containerizer", &["slave/fetcher", "slave/images", "protocol", "libprocess"]),
-    ("executors", &["protocol/v1", "protocol", "libprocess"]),
+    ("executors", &["slave/fetcher", "protocol/v1", "protocol", "libprocess"]),
     (
         "slave",
         &[

@@ -150,10 +150,9 @@ fn full_log_file_is_rotated() {
 #[test]
 fn settings_without_effect_warn_once() {
     let Some(room) = room() else { return };
-    let flags =
-        "--no-systemd_enable_support MESOS_PERF_EVENTS=a --perf_events=b --docker_sock /s MESOS_WORKDIR=/w MESOS_CLUSTER=c";
+    let flags = "--no-systemd_enable_support MESOS_PERF_EVENTS=a --perf_events=b --appc_store_dir /s MESOS_WORKDIR=/w MESOS_CLUSTER=c";
     let stderr = succeeds(&room, &format!("config {AGENT} {flags}")).stderr;
-    for name in ["--systemd_enable_support", "--launcher", "--docker_socket", "unknown variable MESOS_WORKDIR"] {
+    for name in ["--systemd_enable_support", "--launcher", "--appc_store_dir", "unknown variable MESOS_WORKDIR"] {
         assert_eq!(stderr.matches(name).count(), 1, "{name}: {stderr}");
     }
     assert_eq!(stderr.lines().count(), 4, "{stderr}");

@@ -54,6 +54,6 @@ pub(super) fn ticks_per_second() -> f64 {
     system(SysconfVar::CLK_TCK) as f64
 }
 
-pub(super) fn host_memory() -> u64 {
+pub(crate) fn host_memory() -> u64 {
     system(SysconfVar::_PHYS_PAGES) * system(SysconfVar::PAGE_SIZE)
 }

@@ -57,7 +57,7 @@ impl PersistentVolume {
     }
 
     /// Gives the volume's top directory to the container's user. A shared volume stays with its first user.
-    fn assign(&self, layout: &Layout) -> io::Result<()> {
+    pub(crate) fn assign(&self, layout: &Layout) -> io::Result<()> {
         let owner = fs::metadata(&self.source).map_err(cannot("open the persistent volume", &self.source))?.uid();
         let Some(user) = layout.user.as_ref().filter(|user| user.uid != 0 && (!self.shared || owner == 0)) else {
             return Ok(());

@@ -9,7 +9,7 @@ use super::*;
 
 impl Site {
     /// Runs `mesos`, and returns its output with single spaces.
-    fn mesos(&self, line: &str, status: i32) -> String {
+    pub(super) fn mesos(&self, line: &str, status: i32) -> String {
         let words: Vec<_> = line.split(' ').chain(["--master", &self.master]).collect();
         let ended = self.room.run(&words, TIMEOUT);
         assert_eq!(ended.status, status, "{line}: {}", ended.stderr);
@@ -25,7 +25,7 @@ impl Site {
 }
 
 /// Runs one command on a volume in the role db.
-struct VolumeUser(Driver, Option<TaskDraft>, Arc<Mutex<Log>>);
+pub(super) struct VolumeUser(Driver, Option<TaskDraft>, Arc<Mutex<Log>>);
 
 impl Actor for VolumeUser {
     type Args = (TaskDraft, Arc<Mutex<Log>>);

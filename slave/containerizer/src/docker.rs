@@ -1,0 +1,224 @@
+//! The Docker containerizer.
+//!
+//! The agent pulls the image and creates the container. The supervisor's child then runs `docker start --attach`, through the
+//! command executor for a task, and the supervisor removes the container at the end. These processes run as the agent's user,
+//! so the task's user needs no access to the engine.
+//!
+//! `WORK_DIR/docker/ID` holds a container's credentials and volumes, and exists for as long as the container may exist.
+
+mod client;
+mod container;
+mod flags;
+mod options;
+mod volumes;
+
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use libprocess::os::blocking;
+use mesos_fetcher::{SingleFlight, context, subprocess};
+use mesos_images::{DockerConfig, PULL_LOG};
+use mesos_protocol::{
+    container::{ContainerInfo, ContainerKind},
+    ids::ContainerId,
+    task::CommandInfo,
+};
+use tokio::sync::Semaphore;
+
+use crate::{
+    dir::{Dir, fd_path},
+    flags::ContainerFlags,
+    isolator::refuse,
+    plan::{Kind, Layout},
+    prepare::Order,
+    work_dir::private_dir,
+};
+use client::Client;
+pub(crate) use container::{DockerContainer, DockerState, update, usage};
+use flags::Containerizers;
+pub(crate) use flags::DockerFlags;
+use options::Options;
+
+const PREFIX: &str = "mesos-";
+
+/// Tells the containers of agents that share an engine apart.
+const LABEL: &str = "mesos.work_dir";
+
+/// Concurrent pulls, and concurrent creations.
+const CALLS_MAX: usize = 8;
+
+const CREATE_TIMEOUT: Duration = Duration::from_secs(120);
+const CONFIG_MAX: u64 = 1 << 20;
+
+/// What is asked of a Docker container.
+pub(crate) struct Request<'a> {
+    pub(crate) flags: &'a ContainerFlags,
+    pub(crate) id: &'a str,
+    pub(crate) info: &'a ContainerInfo,
+    pub(crate) layout: &'a Layout,
+    pub(crate) command: &'a CommandInfo,
+    /// The agent's variables for a custom executor, or `None` for a task.
+    pub(crate) executor_environment: Option<&'a [(String, String)]>,
+}
+
+/// The Docker containers of one work directory.
+pub(crate) struct Docker {
+    client: Client,
+    flags: DockerFlags,
+    work_dir: PathBuf,
+    directory: PathBuf,
+    /// By image and credentials.
+    pulls: SingleFlight<(String, Option<String>), Result<(), String>>,
+    pulling: Semaphore,
+    creating: Semaphore,
+    has_swept: AtomicBool,
+}
+
+impl Docker {
+    /// Returns `None` unless `--containerizers` has `docker`. The engine may start later.
+    pub(crate) fn open(flags: &DockerFlags, work_dir: &Path) -> io::Result<Option<Docker>> {
+        if !flags.containerizers.docker {
+            return Ok(None);
+        }
+        Ok(Some(Docker {
+            client: Client::new(flags)?,
+            flags: flags.clone(),
+            work_dir: work_dir.into(),
+            directory: private_dir(&work_dir.join("docker"))?,
+            pulls: SingleFlight::default(),
+            pulling: Semaphore::new(CALLS_MAX),
+            creating: Semaphore::new(CALLS_MAX),
+            has_swept: AtomicBool::new(false),
+        }))
+    }
+
+    pub(crate) fn container(&self, id: &str) -> DockerContainer {
+        DockerContainer {
+            client: self.client.clone(),
+            name: format!("{PREFIX}{id}"),
+            directory: self.directory.join(id),
+            stop_timeout: self.flags.docker_stop_timeout,
+            is_task: false,
+        }
+    }
+
+    /// Pulls the image if needed, and creates the container. Must run on the reactor.
+    pub(crate) async fn create(&self, request: Request<'_>) -> io::Result<DockerContainer> {
+        let Some(info) = request.info.docker.as_deref() else {
+            return refuse("a container of type DOCKER needs `docker.image`");
+        };
+        let container = DockerContainer { is_task: request.executor_environment.is_none(), ..self.container(request.id) };
+        let Options { arguments, env_file } = Options::new(&request, info, &container.name)?;
+        let volumes = volumes::Volumes {
+            info: request.info.clone(),
+            layout: request.layout.clone(),
+            inner_sandbox: request.flags.sandbox_directory.clone(),
+            work_dir: self.work_dir.clone(),
+            directory: container.directory.clone(),
+        };
+        let mounts = blocking::run(move || private_dir(&volumes.directory).and_then(|_| volumes.prepare())).await?;
+        let create = || async {
+            let _permit = self.creating.acquire().await;
+            let label = format!("--label={LABEL}={}", self.work_dir.display());
+            let create = self.client.command(["create", "--pull=never", "--env-file=/dev/stdin", label.as_str()]);
+            let create = create.args(&mounts).args(&arguments).dir(&request.layout.sandbox);
+            self.client.run(create, env_file.clone().into(), CREATE_TIMEOUT).await
+        };
+        let is_missing = |error: &io::Error| error.to_string().contains("No such image");
+        let first = if info.force_pull_image { None } else { Some(create().await) };
+        let created = match first.filter(|first| !first.as_ref().is_err_and(is_missing)) {
+            Some(created) => created,
+            None => {
+                let pulled = self.pull(&info.image, &request, &container.directory).await;
+                pulled.map_err(context(format!("cannot pull the image {}", info.image)))?;
+                create().await
+            }
+        };
+        created.map(|_| container).map_err(context("cannot create the Docker container"))
+    }
+
+    async fn pull(&self, image: &str, request: &Request<'_>, directory: &Path) -> io::Result<()> {
+        let (sandbox, path) = (request.layout.sandbox.clone(), directory.join("config.json"));
+        let default = request.flags.images.docker_config().cloned();
+        let prepare = move || {
+            let sandbox = Dir::open(&sandbox)?;
+            let config = fetched_config(&sandbox)?.or(default).map(|config| config.to_json());
+            config.iter().try_for_each(|config| fs::write(&path, config))?;
+            let log =
+                File::create_new(sandbox.entry(PULL_LOG)).or_else(|_| File::options().write(true).open("/dev/null"))?;
+            Ok((config, log))
+        };
+        let (config, log) = blocking::run(prepare).await?;
+        let mut command = self.client.command(["pull", "--", image]);
+        if config.is_some() {
+            command = command.env("DOCKER_CONFIG", directory);
+        }
+        let pull = async {
+            let _permit = self.pulling.acquire().await;
+            subprocess::run_into(command, Vec::new(), log).await.map_err(|error| error.to_string())
+        };
+        self.pulls.run((image.into(), config), pull).await.map_err(io::Error::other)
+    }
+
+    /// Removes this agent's containers that `is_known` rejects. The first call also removes those that an agent of
+    /// Apache Mesos has left. Blocks.
+    pub(crate) fn remove_orphans(&self, is_known: impl Fn(&str) -> bool) -> io::Result<()> {
+        let mut ids = std::collections::BTreeSet::new();
+        for entry in fs::read_dir(&self.directory)? {
+            ids.insert(entry?.file_name().to_string_lossy().into_owned());
+        }
+        if self.flags.docker_kill_orphans {
+            let format = format!(r#"--format={{{{.Names}}}} {{{{.Label "{LABEL}"}}}}"#);
+            let listing = self.client.call_blocking(&["ps", "--all", &format], Duration::ZERO)?;
+            let is_first = !self.has_swept.swap(true, Ordering::Relaxed);
+            for line in listing.lines() {
+                let Some((id, owner)) = line.strip_prefix(PREFIX).and_then(|rest| rest.split_once(' ')) else { continue };
+                let is_uuid = id.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+                if ContainerId::new(id).is_ok()
+                    && (Path::new(owner) == self.work_dir || (is_first && owner.is_empty() && is_uuid))
+                {
+                    ids.insert(id.to_owned());
+                }
+            }
+        }
+        let mut outcome = Ok(());
+        for id in ids.iter().filter(|id| !is_known(id)) {
+            tracing::info!(container = %id, "removing an orphaned Docker container");
+            outcome = outcome.and(self.container(id).remove());
+        }
+        outcome
+    }
+}
+
+/// Refuses a container that no enabled containerizer can run.
+pub(crate) fn admit(flags: &DockerFlags, info: &ContainerInfo, kind: Kind, order: &Order) -> io::Result<()> {
+    let Containerizers { mesos, docker } = flags.containerizers;
+    let parent = order.parent.as_deref();
+    // A session in a Docker container has its client on the host, and a child of it would run there.
+    let is_below_docker = parent.is_some_and(|parent| parent.layout.get().is_some_and(|layout| layout.is_docker_client));
+    match (info.kind == ContainerKind::Docker, parent) {
+        (false, Some(parent)) if kind == Kind::Session && parent.docker().is_some() => Ok(()),
+        (false, Some(_)) if !is_below_docker => Ok(()),
+        (_, Some(_)) => refuse("Docker containers cannot be nested, or have nested containers"),
+        (true, None) if !docker => {
+            refuse("this agent runs no Docker containers; start it with --containerizers=docker,mesos")
+        }
+        (false, None) if !mesos => {
+            refuse("this agent runs only Docker containers; start it with --containerizers=docker,mesos")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The registry logins that a task has fetched into its sandbox.
+fn fetched_config(sandbox: &Dir) -> io::Result<Option<DockerConfig>> {
+    let mut found = [".docker/config.json", ".dockercfg"].into_iter().filter_map(|path| sandbox.find(Path::new(path)).ok());
+    let Some(file) = found.find(|file| file.metadata().is_ok_and(|file| file.is_file())) else { return Ok(None) };
+    let text = io::read_to_string(File::open(fd_path(&file))?.take(CONFIG_MAX))?;
+    Ok(Some(DockerConfig::parse(text.as_bytes())?.logins_only()))
+}

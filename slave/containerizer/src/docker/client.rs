@@ -1,0 +1,58 @@
+//! Runs the `docker` client.
+
+use std::{ffi::OsString, io, path::absolute, time::Duration};
+
+use libprocess::os::process::Launch;
+use mesos_fetcher::subprocess;
+use serde::{Deserialize, Serialize};
+
+use super::DockerFlags;
+use crate::{isolator::refuse, prepare::DEFAULT_PATH};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Client {
+    /// An absolute path.
+    pub(super) program: String,
+    pub(super) host: String,
+}
+
+impl Client {
+    pub(super) fn new(DockerFlags { docker, docker_socket, .. }: &DockerFlags) -> io::Result<Client> {
+        let path = if docker.contains('/') { ".".into() } else { std::env::var_os("PATH").unwrap_or(DEFAULT_PATH.into()) };
+        let Some(program) = std::env::split_paths(&path).map(|directory| directory.join(docker)).find(|path| path.is_file())
+        else {
+            return refuse(format!("cannot find the Docker client {docker:?}; install Docker, or set --docker"));
+        };
+        Ok(Client {
+            program: absolute(program)?.display().to_string(),
+            host: format!("unix://{}", absolute(docker_socket)?.display()),
+        })
+    }
+
+    /// The client finds the logins and credential helpers of the agent's user.
+    pub(super) fn command(&self, words: impl IntoIterator<Item = impl Into<OsString>>) -> Launch {
+        let inherited =
+            ["PATH", "HOME", "DOCKER_CONFIG"].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
+        Launch::new(&self.program).args(["--host", self.host.as_str()]).args(words).envs(inherited).dir("/")
+    }
+
+    /// Returns the command's output. Needs a tokio runtime.
+    #[allow(clippy::disallowed_methods, reason = "real containers are never simulated")]
+    pub(super) async fn run(&self, command: Launch, input: Vec<u8>, timeout: Duration) -> io::Result<String> {
+        match tokio::time::timeout(timeout, subprocess::run(command, input)).await {
+            Ok(output) => Ok(String::from_utf8_lossy(&output?).into_owned()),
+            Err(_) => refuse(format!("the Docker engine at {} did not answer within {timeout:?}", self.host)),
+        }
+    }
+
+    pub(super) async fn call(&self, command: Launch) -> io::Result<String> {
+        self.run(command, Vec::new(), CALL_TIMEOUT).await
+    }
+
+    pub(super) fn call_blocking(&self, words: &[&str], extra_time: Duration) -> io::Result<String> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        runtime.block_on(self.run(self.command(words), Vec::new(), CALL_TIMEOUT.saturating_add(extra_time)))
+    }
+}

@@ -1,0 +1,241 @@
+//! Images without a Docker daemon. Each test has a network namespace of its own.
+
+use mesos_conformance::{
+    docker::isolate,
+    image::{self, ARCHITECTURE, Image, Tar},
+    mock_server::{Exchange, MockServer},
+    registry::{self, Registry},
+};
+use mesos_protocol::{
+    container::{self, ContainerInfo, ContainerKind, ImageSource, Secret},
+    task::CommandInfo,
+};
+use serde_json::json;
+
+use super::*;
+
+const FROM_ARCHIVES: &str = "--image_providers=docker --docker_registry=$PWD/images";
+
+pub(super) fn setup() -> Option<(Site, Image)> {
+    isolate().then_some(())?;
+    Site::new(&[]).zip(Image::busybox())
+}
+
+pub(super) fn entry_point(arguments: &[&str]) -> TaskDraft {
+    let arguments = arguments.iter().map(ToString::to_string).collect();
+    TaskDraft::new(CommandInfo { value: None, arguments, shell: false, ..CommandInfo::shell("") })
+}
+
+fn container(name: &str, cached: bool, config: Option<String>) -> ContainerInfo {
+    let config = config.map(|config| Secret::Value(config.as_bytes().into()));
+    let image = container::Image { source: ImageSource::Docker { name: name.into(), config }, cached };
+    ContainerInfo { image: Some(image), ..ContainerInfo::new(ContainerKind::Mesos) }
+}
+
+fn task(name: &str, command: &str) -> TaskDraft {
+    TaskInfo::command(command).container(container(name, true, None))
+}
+
+pub(super) fn version(base: &Image, text: &str) -> Image {
+    base.clone().layer(&Tar::default().file("version", text))
+}
+
+fn from_registry(address: &str) -> String {
+    format!("--image_providers=docker --docker_registry=http://{address}")
+}
+
+pub(super) fn entries(site: &Site, directory: &str) -> usize {
+    fs::read_dir(site.room.path(directory)).unwrap().count()
+}
+
+fn assert_unmounted(site: &Site) {
+    site.until("the root file systems are removed", || entries(site, "work/provisioner") == 0);
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
+    assert!(!mounts.contains(&format!("{}", site.room.path("work/provisioner").display())), "{mounts}");
+}
+
+/// Answers as a registry that has `image` under every name.
+fn serve(image: &Image, request: Exchange) {
+    match image.blobs().iter().find(|(digest, _)| request.path.ends_with(digest)) {
+        Some((_, blob)) => request.reply("200 OK", blob),
+        None => request.reply("200 OK", image.manifest()),
+    }
+}
+
+#[test]
+fn both_backends_apply_layers_and_refuse_bad_ones() {
+    let Some((site, busybox)) = setup() else { return };
+    let (directory, tar) = (site.room.path("images"), Tar::default);
+    let lower = tar().file("d/gone", "").file("d/opaque/old", "").file("d/kept", "old").file("d/was-dir/old", "");
+    let upper = tar().file("d/.wh.gone", "").file("d/opaque/new", "").file("d/opaque/.wh..wh..opq", "");
+    let upper = upper.file("d/kept", "new").hard_link("d/linked", "d/kept").file("d/was-dir", "");
+    busybox.layer(&lower).layer(&tar()).layer(&upper).layer(&tar()).save(&directory, "app");
+    let (file, outside) = (site.put("outside/file", "old").value, site.room.path("outside").display().to_string());
+    let link = || tar().symlink("link", &outside);
+    let bad = [
+        ("up", tar().file("a/../../file", "new"), "contains \"..\""),
+        ("link", link().file("link/file", "new"), "escapes"),
+        ("hard", link().hard_link("hard", "link/file"), "escapes"),
+        ("whiteout", link().file("link/.wh.file", ""), "escapes"),
+        ("parent", tar().file(".wh...", ""), "invalid whiteout"),
+    ];
+    bad.iter().for_each(|(name, layer, _)| Image::default().layer(layer).save(&directory, name));
+    let mut swapped = Image::default().layer(&lower);
+    swapped.layers[0].1 = upper.bytes();
+    swapped.save(&directory, "swapped");
+
+    for (backend, flag) in [("default", ""), ("copy", "--image_provisioner_backend=copy")] {
+        let agent = site.agent(&format!("{FROM_ARCHIVES} {flag}"));
+        let others = [("swapped", "wrong digest"), ("missing", "missing:latest.tar"), ("../app", "invalid image name")];
+        let cases = bad.iter().map(|(name, _, cause)| (*name, *cause)).chain(others);
+        site.launches_fail(backend, cases.map(|(name, cause)| (task(name, "true"), cause)));
+        let script = "cd /d; find * | sort; cat linked; echo changed > linked; grep -q ' / .*nosuid,nodev' /proc/mounts";
+        for run in ["first", "second"] {
+            let output = site.words_of(&format!("{backend}-{run}"), task("app", script));
+            assert_eq!(output, "kept linked opaque opaque/new was-dir new");
+        }
+        assert_unmounted(&site);
+        stop(agent, Signal::SIGKILL);
+    }
+    assert_eq!((fs::read_to_string(file).unwrap().as_str(), entries(&site, "work/store/v1/staging")), ("old", 0));
+}
+
+#[test]
+fn image_settings_apply() {
+    let Some((site, busybox)) = setup() else { return };
+    let app = busybox.set("Entrypoint", json!(["sh", "-c", "echo $0 $A $B $PWD $(id -u); touch $MESOS_SANDBOX/file"]));
+    let app = app.set("Cmd", json!(["cmd"])).set("Env", json!(["PATH=/bin", "A=image", "B=image"]));
+    app.set("WorkingDir", json!("/tmp")).set("User", json!("web")).save_layout(&site.room.path("images"), "team/app:1");
+    let _agent = site.agent(FROM_ARCHIVES);
+    let task = |arguments| entry_point(arguments).container(container("team/app:1", true, None));
+    assert_eq!(site.words_of("defaults", task(&[])), "cmd image image /tmp 33");
+    assert_eq!(site.words_of("own", task(&["own"]).env("B", "task").user("nobody")), "own image task /tmp 65534");
+}
+
+#[test]
+fn pulls_from_a_private_registry() {
+    let Some((site, busybox)) = setup() else { return };
+    let Some(registry) = Registry::with_password(&site.room) else { return };
+    let [one, two] = ["one", "two"].map(|text| version(&busybox, text));
+    registry.push("app", &one);
+    registry.push("app:2", &two);
+    registry.push_manifest("app:multi", &image::index(&[("s390x", &one), (ARCHITECTURE, &two)]));
+    registry.push_manifest("app:foreign", &image::index(&[("s390x", &one)]));
+    let mut corrupt = version(&busybox, "corrupt");
+    corrupt.layers[1].1[600] ^= 1;
+    registry.push("corrupt", &corrupt);
+    let _agent = site.agent(&from_registry(&registry.address));
+    let login = registry::docker_config(&registry.address);
+    let cat = |name: &str, cached| TaskInfo::command("cat /version").container(container(name, cached, Some(login.clone())));
+
+    assert_eq!(site.words_of("first", cat("app", true)), "one");
+    assert_eq!(site.words_of("multi", cat("app:multi", true)), "two");
+    registry.push("app", &two);
+    assert_eq!(site.words_of("cached", cat("app", true)), "one");
+    assert_eq!(site.words_of("forced", cat("app", false)), "two");
+    let pinned = format!("{}/app@{}", registry.address, image::digest(one.manifest()));
+    assert_eq!(site.words_of("pinned", cat(&pinned, true)), "one");
+    assert_eq!(registry.process.stdout().matches(&busybox.layers[0].0).count(), 1);
+    let cases = [
+        (task("app", "true"), "denied access"),
+        (cat("app:3", true), "not found in the registry"),
+        (cat("app:foreign", true), "no variant for linux/"),
+        (cat("corrupt", true), "Invalid digest"),
+    ];
+    site.launches_fail("bad", cases);
+    drop(registry);
+    site.launches_fail("down", [(cat("app", false), "cannot reach the registry")]);
+    assert_eq!(site.words_of("offline", cat("app", true)), "two");
+}
+
+#[test]
+fn concurrent_launches_pull_once_with_a_token() {
+    let Some((site, busybox)) = setup() else { return };
+    let server = MockServer::start(move |request| {
+        if request.path.starts_with("/token") && request.head.contains(registry::LOGIN) {
+            request.reply("200 OK", r#"{"token": "granted"}"#);
+        } else if request.head.contains("Bearer granted") {
+            serve(&busybox, request);
+        } else {
+            let realm = format!("http://{}/token", request.stream.local_addr().unwrap());
+            request.reply(&format!("401 Unauthorized\r\nWWW-Authenticate: Bearer realm=\"{realm}\",service=\"test\""), "");
+        }
+    });
+    let config = registry::docker_config(&server.address);
+    let agent = site.agent(&format!("{} --docker_config='{config}'", from_registry(&server.address)));
+    let ids = ["a", "b", "c", "d"];
+    ids.iter().for_each(|id| site.submit(id, task("app", "echo ran")));
+    assert_eq!(ids.map(|id| site.words_at_end(id)), ["ran"; 4]);
+    assert_eq!((server.requests("/manifests/"), server.requests("/blobs/")), (1, 2));
+    assert!(!format!("{} {} {}", site.get("/flags"), site.get("/state"), agent.stderr()).contains(registry::LOGIN));
+    site.launches_fail("pinned", [(task(&format!("app@{}", image::digest("other")), "true"), "Invalid digest")]);
+}
+
+#[test]
+fn interrupted_pulls_leave_nothing() {
+    let Some((site, busybox)) = setup() else { return };
+    let (digest, layer) = busybox.layers[0].clone();
+    let stalled = format!("/stalls/blobs/{digest}");
+    let server = MockServer::start(move |mut request| {
+        if request.path.contains("/works/") || !request.path.ends_with(&digest) {
+            return serve(&busybox, request);
+        }
+        request.send("200 OK", layer.len(), &layer[..layer.len() / 2]);
+        if request.path.contains("/stalls/") {
+            request.stall();
+        }
+    });
+    let _agent = site.agent(&format!("{} --disk_watch_interval=200ms", from_registry(&server.address)));
+    site.launches_fail("dies", [(task("dies", "true"), format!("the download from {} failed", server.address).as_str())]);
+    site.submit("stalls", task("stalls", "true"));
+    site.until("the layer is requested", || server.requests(&stalled) == 1);
+    site.kill("stalls");
+    site.until("the partial layer is removed", || entries(&site, "work/store/v1/staging") == 0);
+    assert_eq!(entries(&site, "work/store/v1/layers"), 0);
+    assert_eq!(site.words_of("works", task("works", "echo ran")), "ran");
+    assert_unmounted(&site);
+}
+
+#[test]
+fn layers_in_use_survive_a_restart_and_pruning() {
+    let Some((site, busybox)) = setup() else { return };
+    ["used", "unused"].iter().for_each(|name| version(&busybox, name).save(&site.room.path("images"), name));
+    let agent = site.agent(FROM_ARCHIVES);
+    site.submit("long", task("used", "until [ -e go ]; do sleep 0.1; done; cat /version"));
+    assert_eq!(site.words_of("short", task("unused", "cat /version")), "unused");
+    site.reaches("long", TaskState::Running);
+    assert_eq!(entries(&site, "work/store/v1/layers"), 3);
+    stop(agent, Signal::SIGKILL);
+    let full_disk = r#"--disk_watch_interval=200ms --image_gc_config='{"image_disk_headroom": 1}'"#;
+    let _agent = site.agent(&format!("{FROM_ARCHIVES} {full_disk}"));
+    site.until("the unused layer is pruned", || entries(&site, "work/store/v1/layers") == 2);
+    site.go("long");
+    assert_eq!(site.words_at_end("long"), "used");
+    site.until("all layers are pruned", || entries(&site, "work/store/v1/layers") == 0);
+    assert_unmounted(&site);
+}
+
+#[test]
+fn run_shows_progress_and_keeps_the_image() {
+    let Some((site, busybox)) = setup() else { return };
+    let Some((server, address)) = fetcher::tls_server(&site.room) else { return };
+    let app = busybox.set("Cmd", json!(["echo", "default"]));
+    site.put("v2/app/manifests/latest", app.manifest());
+    app.blobs().iter().for_each(|(digest, blob)| drop(site.put(&format!("v2/app/blobs/{digest}"), blob)));
+    let run = |words: &[&str]| {
+        let mut command = site.room.command(&["run", "--image=app", &format!("--docker_registry=https://{address}")]);
+        command.args(words).env("SSL_CERT_FILE", "cert.pem").env_remove("XDG_CACHE_HOME");
+        site.room.launch(command).wait(TIMEOUT)
+    };
+    let first = run(&[]);
+    assert_eq!((first.status, first.stdout.as_str()), (0, "default\n"), "{}", first.stderr);
+    let steps = ["pulling app:latest", "layer 1/1: 1.", "unpacking", "pulled app:latest", "TASK_RUNNING"];
+    let positions = steps.map(|step| first.stderr.find(step));
+    assert!(positions[0].is_some() && positions.is_sorted(), "{}", first.stderr);
+    drop(server);
+    let cached = run(&["exit 3"]);
+    assert!(cached.status == 3 && !cached.stderr.contains("pulling"), "{}", cached.stderr);
+    let forced = run(&["--pull"]);
+    assert!(forced.status == 125 && forced.stderr.contains("cannot reach the registry"), "{}", forced.stderr);
+    assert_eq!(site.room.leftovers(), [""; 0]);
+}
