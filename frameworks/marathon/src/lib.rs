@@ -1,1 +1,49 @@
-//! Marathon: keeps services running.
+//! Marathon: keeps services running. It is a framework made of actors, on the public API of `mesos-driver`.
+//!
+//! ```text
+//! election                 holds the lease, and forwards requests to the leader
+//! └ marathon               routes offers and status updates             scheduler.rs
+//!   ├ services
+//!   │ ├ events             the event stream                             events.rs
+//!   │ └ api                the REST API                                 api.rs
+//!   └ registry             definitions and locks                        registry.rs
+//!     ├ apps
+//!     │ └ app-ID           instances, checks, backoff and upgrades      app.rs
+//!     └ deployments
+//!       └ deployment-ID    steps and timeout                            deployment.rs
+//! ```
+
+mod api;
+mod app;
+mod catalog;
+mod config;
+mod deployment;
+mod error;
+mod events;
+mod model;
+mod probe;
+mod registry;
+mod scheduler;
+mod shared;
+mod storage;
+
+use std::sync::Arc;
+
+use libprocess::{Exit, Node, Pid, time::millis};
+use mesos_driver::{Flags, leader::Election};
+
+pub use self::{config::Config, probe::Probe};
+
+/// Marathon's default port.
+pub const PORT: u16 = 8080;
+
+/// Starts Marathon on a framework's node, and returns its top actor. `masters` has the syntax of `--master`.
+///
+/// # Errors
+/// The configuration or the master list is invalid, or the node already runs a framework.
+pub async fn start(node: &Node, masters: &str, mut config: Config) -> Result<Pid, Exit> {
+    config.complete(masters).map_err(Exit::failed)?;
+    mesos_driver::join(node, Flags { user: config.mesos_user.clone(), ..Flags::of_master(masters) }).await?;
+    let election = Election::new("marathon", config.namespace()).ttl(millis(config.zk_session_timeout));
+    election.route("/v2", "Marathon's REST API.").start::<scheduler::Scheduler, _>(node, Arc::new(config)).await
+}

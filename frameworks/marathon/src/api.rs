@@ -1,0 +1,227 @@
+//! The REST API. Each request runs as a future on a snapshot of the registry, so a slow one delays no other.
+
+mod apps;
+mod deployments;
+mod groups;
+mod pods;
+mod queue;
+mod selector;
+mod system;
+mod tasks;
+mod views;
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use libprocess::{
+    http::{Request, Response},
+    prelude::*,
+};
+use mesos_driver::leader::HttpCall;
+use serde_json::{Value, json};
+
+use crate::{
+    Config,
+    app::{self, Status},
+    catalog::{Catalog, Edits},
+    deployment::Plan,
+    error::{Error, Result},
+    model::{Definition, Id},
+    registry::{self, Change, Snapshot},
+    shared::Shared,
+};
+
+const MAX_IN_FLIGHT: usize = 256;
+const APP_TIMEOUT: Duration = secs(15);
+/// How often a request is repeated while an app's actor restarts.
+const APP_RETRIES: usize = 20;
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Call(HttpCall),
+    Answered,
+}
+
+pub(crate) struct Api {
+    shared: Arc<Shared>,
+    registry: Pid<registry::Message>,
+    in_flight: usize,
+}
+
+impl Actor for Api {
+    type Args = (Arc<Shared>, Pid<registry::Message>);
+    type Message = Message;
+
+    async fn start((shared, registry): Self::Args, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(Api { shared, registry, in_flight: 0 })
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Call(call) if self.in_flight >= MAX_IN_FLIGHT => {
+                call.reply.send(Error::unavailable(format!("{MAX_IN_FLIGHT} requests are in progress")).into());
+            }
+            Message::Call(HttpCall { request, reply, .. }) => {
+                self.in_flight += 1;
+                let response = reply.while_wanted(Box::pin(respond(self.shared.clone(), self.registry.clone(), request)));
+                let answer = async move { response.await.map(|response| reply.send(response)) };
+                // The caller's deadline must not cut a commit short.
+                ctx.on_own_time(|ctx| ctx.pipe(answer, |_| Message::Answered));
+            }
+            Message::Answered => self.in_flight -= 1,
+        }
+        Ok(())
+    }
+}
+
+async fn respond(shared: Arc<Shared>, registry: Pid<registry::Message>, request: Request) -> Response {
+    let leader = format!("http://{}", shared.config.address(&shared.node));
+    let result = match ask(&registry, registry::Message::Snapshot).await {
+        Ok(state) => Call { shared, registry, request, state }.route().await,
+        Err(error) => Err(error),
+    };
+    let mut response = result.unwrap_or_else(Response::from);
+    response.headers.insert("cache-control".into(), "no-cache, no-store, must-revalidate".into());
+    response.headers.insert("x-marathon-leader".into(), leader);
+    response
+}
+
+/// A request without a deadline. It ends when the HTTP caller gives up.
+async fn ask<M: Send + 'static, T: Send + 'static>(pid: &Pid<M>, request: impl FnOnce(Reply<T>) -> M) -> Result<T> {
+    let (reply, answer) = Reply::pair();
+    pid.tell(request(reply)).map_err(|_| Error::unavailable("it is overloaded or restarting"))?;
+    answer.await.map_err(Error::unavailable)
+}
+
+pub(crate) fn client_ip(request: &Request) -> String {
+    let asker = request.asker.clone().unwrap_or_default();
+    asker.parse::<SocketAddr>().map_or(asker, |address| address.ip().to_string())
+}
+
+/// The id in a URL. A malformed one names nothing, unless the request would create it.
+fn path_id(kind: &str, method: &str, segments: &[&str]) -> Result<Id> {
+    let path = format!("/{}", segments.join("/"));
+    Id::parse(&path).map_err(|why| {
+        if matches!(method, "PUT" | "POST") { Error::invalid("/id", why) } else { Error::not_found(kind, &path) }
+    })
+}
+
+fn ok(body: Value) -> Result<Response> {
+    Ok(Response::json(&body))
+}
+
+fn empty(status: u16) -> Response {
+    Response { status, ..Response::text("") }
+}
+
+/// The response to a change.
+fn deployed(status: u16, plan: &Plan) -> Response {
+    with_deployment(status, plan, Response::json(&json!({ "version": plan.record.version, "deploymentId": plan.record.id })))
+}
+
+fn with_deployment(status: u16, plan: &Plan, mut response: Response) -> Response {
+    response.headers.insert("marathon-deployment-id".into(), plan.record.id.clone());
+    Response { status, ..response }
+}
+
+fn located(id: &Id, mut response: Response) -> Response {
+    response.headers.insert("location".into(), id.to_string());
+    response
+}
+
+/// One request, with the state at its start.
+struct Call {
+    shared: Arc<Shared>,
+    registry: Pid<registry::Message>,
+    request: Request,
+    state: Snapshot,
+}
+
+impl Call {
+    async fn route(&self) -> Result<Response> {
+        // `/v2/pods/ID::status` has the segment `::status`.
+        let path = self.request.rest.replace("::", "/::");
+        let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+        let method = if self.request.method == "HEAD" { "GET" } else { self.request.method.as_str() };
+        match segments.as_slice() {
+            ["apps", rest @ ..] => self.apps(method, rest).await,
+            ["deployments", rest @ ..] => self.deployments(method, rest).await,
+            ["groups", rest @ ..] => self.groups(method, rest).await,
+            ["pods", rest @ ..] => self.pods(method, rest).await,
+            ["queue", rest @ ..] => self.queue(method, rest).await,
+            ["tasks", rest @ ..] => self.tasks(method, rest).await,
+            ["why", id @ ..] if method == "GET" => self.why(&path_id("app", method, id)?).await,
+            other => self.system(method, other).await,
+        }
+    }
+
+    fn no_route(&self) -> Error {
+        match self.request.method.as_str() {
+            "GET" | "HEAD" => Error::Status(404, format!("URI not found: {}", self.request.path)),
+            method => Error::Status(405, format!("{method} is not allowed for {}", self.request.path)),
+        }
+    }
+
+    fn body(&self) -> Result<Value> {
+        Ok(mesos_driver::json::parse(&self.request.body)?)
+    }
+
+    fn parameter<T: std::str::FromStr>(&self, name: &str, expected: &str) -> Result<Option<T>> {
+        let parsed = self.request.query.get(name).map(|text| text.to_ascii_lowercase().parse()).transpose();
+        parsed.map_err(|_| Error::Status(400, format!("The query parameter '{name}' must be {expected}.")))
+    }
+
+    fn flag(&self, name: &str, default: bool) -> Result<bool> {
+        Ok(self.parameter(name, "true or false")?.unwrap_or(default))
+    }
+
+    /// The current apps and pods in a group.
+    fn members(&self, group: &Id) -> Vec<Arc<Definition>> {
+        self.state.catalog.subtree(group).filter(|definition| definition.runs()).cloned().collect()
+    }
+
+    /// Commits a change and starts its deployment.
+    async fn change(&self, edit: impl FnOnce(&Catalog, &Config) -> Result<Edits> + Send + 'static) -> Result<Arc<Plan>> {
+        self.change_with(self.flag("force", false)?, false, edit).await
+    }
+
+    async fn change_with(
+        &self,
+        force: bool,
+        dry_run: bool,
+        edit: impl FnOnce(&Catalog, &Config) -> Result<Edits> + Send + 'static,
+    ) -> Result<Arc<Plan>> {
+        if self.flag("dryRun", false)? && !dry_run {
+            return Err(Error::Status(400, "Only PUT /v2/groups takes dryRun.".into()));
+        }
+        let (config, timeout_seconds) =
+            (self.shared.config.clone(), self.parameter("timeout", "a whole number of seconds")?);
+        let change = Change { edit: Box::new(move |catalog| edit(catalog, &config)), force, dry_run, timeout_seconds };
+        ask(&self.registry, |reply| registry::Message::Change(change, reply)).await?
+    }
+
+    /// Asks an app's actor. An actor that fails gives an error: an empty answer would make load balancers drop the app.
+    async fn ask_app<T: Default + Send + 'static>(&self, id: &Id, request: impl Fn(Reply<T>) -> app::Message) -> Result<T> {
+        let mut actor = self.state.apps.get(id).cloned();
+        for _ in 0..APP_RETRIES {
+            let Some(app) = actor else { return Ok(T::default()) };
+            let answer = app.ask(&request, APP_TIMEOUT);
+            match answer.await {
+                Ok(value) => return Ok(value),
+                Err(AskError::TimedOut) => break,
+                Err(_) => self.shared.node.sleep(millis(50)).await,
+            }
+            actor = ask(&self.registry, registry::Message::Snapshot).await?.apps.get(id).cloned();
+        }
+        Err(Error::unavailable(format!("the actor of {id} does not respond")))
+    }
+
+    async fn status(&self, id: &Id) -> Result<Status> {
+        self.ask_app(id, app::Message::Status).await
+    }
+
+    fn publish_request(&self, kind: &'static str, mut body: Value) {
+        body["clientIp"] = client_ip(&self.request).into();
+        body["uri"] = self.request.path.as_str().into();
+        self.shared.publish(kind, body);
+    }
+}

@@ -1,0 +1,178 @@
+//! Why instances are not running: `/v2/queue` in Marathon's terms, and `/v2/why` in sentences.
+
+use std::collections::BTreeMap;
+
+use libprocess::http::Response;
+use mesos_protocol::resources::{Amount, Resource};
+use serde_json::{Value, json};
+
+use super::{Call, empty, ok, path_id, views::Embed};
+use crate::{
+    app::{
+        self, Status,
+        instance::Instance,
+        placement::{Cause, OfferLog, Rejection},
+    },
+    error::{Error, Result},
+    model::{Definition, Id, app::EVERY_AGENT},
+};
+
+impl Call {
+    pub(super) async fn queue(&self, method: &str, path: &[&str]) -> Result<Response> {
+        match (method, path) {
+            ("GET", []) => {
+                let mut queue = Vec::new();
+                for definition in self.members(&Id::root()) {
+                    let status = self.status(&definition.id).await?;
+                    queue.extend(
+                        status
+                            .offers
+                            .as_ref()
+                            .filter(|_| status.queued > 0)
+                            .map(|log| self.queue_entry(&definition, &status, log)),
+                    );
+                }
+                ok(json!({ "queue": queue }))
+            }
+            ("DELETE", [id @ .., "delay"]) => {
+                let id = path_id("app", method, id)?;
+                if !self.state.apps.contains_key(&id) {
+                    return Err(Error::Status(404, format!("Application {id} not found in tasks queue.")));
+                }
+                self.ask_app(&id, app::Message::ResetBackoff).await.map(|()| empty(204))
+            }
+            _ => Err(self.no_route()),
+        }
+    }
+
+    fn queue_entry(&self, definition: &Definition, status: &Status, log: &OfferLog) -> Value {
+        let mut last_causes = BTreeMap::new();
+        log.rejections.iter().for_each(|rejection| *last_causes.entry(rejection.shortfalls[0].cause).or_default() += 1);
+        let mut entry = json!({
+            definition.spec.kind(): self.definition_json(definition),
+            "count": status.queued,
+            "delay": { "timeLeftSeconds": status.delay.as_secs_f64().ceil() as u64, "overdue": status.delay.is_zero() },
+            "since": log.since,
+            "processedOffersSummary": {
+                "processedOffersCount": log.processed,
+                "unusedOffersCount": log.causes.values().sum::<usize>(),
+                "lastUnusedOfferAt": log.last_unused,
+                "lastUsedOfferAt": log.last_used,
+                "rejectSummaryLastOffers": summary(&last_causes, log.rejections.len()),
+                "rejectSummaryLaunchAttempt": summary(&log.causes, log.processed),
+            },
+        });
+        if Embed::new(&self.request, &[]).has("lastUnusedOffers") {
+            entry["lastUnusedOffers"] = log.rejections.iter().map(unused_offer).collect();
+        }
+        entry
+    }
+
+    pub(super) async fn why(&self, id: &Id) -> Result<Response> {
+        let definition =
+            self.state.catalog.get(id).filter(|found| found.runs()).ok_or_else(|| Error::not_found("app", id))?;
+        let (status, deployment) = (self.status(id).await?, self.state.lock(id).map(|plan| &plan.record.id));
+        let active = status.instances.iter().filter(|one| one.is_active());
+        let (current, old): (Vec<_>, Vec<_>) = active.partition(|one| one.generation == definition.generation);
+        let ready = current.iter().filter(|one| one.is_ready()).count();
+        let wanted = match definition.spec.as_app().has_flag(EVERY_AGENT) {
+            true => current.len() + status.queued,
+            false => definition.spec.instances() as usize,
+        };
+        let nearest = status.offers.as_ref().and_then(|log| log.rejections.first());
+        let missing: Vec<&str> =
+            nearest.iter().flat_map(|one| &one.shortfalls).map(|shortfall| shortfall.text.as_str()).collect();
+
+        let mut reasons = Vec::new();
+        if let Some(deployment) = deployment.filter(|_| status.target != Some(definition.version)) {
+            reasons.push(format!("the deployment {deployment} first has to finish its earlier steps, such as dependencies"));
+        }
+        if status.queued > 0 && !status.delay.is_zero() {
+            reasons.push(format!("the next launch is in {} s, because of backoff", status.delay.as_secs_f64().ceil()));
+        } else if let Some(offer) = nearest.map(|one| one.slot.offer()) {
+            reasons.push(format!(
+                "no offer fits; the nearest agent is {} ({}): {}",
+                offer.hostname,
+                offer.agent_id,
+                missing.join("; ")
+            ));
+        } else if status
+            .offers
+            .as_ref()
+            .is_some_and(|log| status.queued > 0 && self.shared.now().since(log.since).as_secs() > 0)
+        {
+            reasons.push("no agent has offered resources; `mesos agents` shows how much is free".into());
+        }
+        let mut obstacles = BTreeMap::<String, usize>::new();
+        status.instances.iter().filter_map(obstacle).for_each(|text| *obstacles.entry(text).or_default() += 1);
+        reasons.extend(obstacles.iter().take(10).map(|(text, count)| format!("{count} {text}")));
+        if let Some(failure) =
+            status.failure.as_ref().filter(|failure| ready < wanted && failure.version >= definition.last_config_change)
+        {
+            reasons.push(format!("the last task ended with {} on {}: {}", failure.state, failure.host, failure.message));
+        }
+        let nearest = nearest.map(
+            |one| json!({ "id": one.slot.offer().agent_id, "hostname": one.slot.offer().hostname, "missing": missing }),
+        );
+        ok(json!({
+            "id": id, "kind": definition.spec.kind(), "wanted": wanted, "ready": ready, "outdated": old.len(),
+            "queued": status.queued, "deployment": deployment, "reasons": reasons, "nearestAgent": nearest,
+            "failures": status.failures, "lastTaskFailure": status.failure,
+            "tasks": status.instances.iter().flat_map(|one| one.tasks.iter().map(move |task| json!({
+                "id": task.id, "state": one.state_of(task).name(), "healthy": one.is_healthy(), "host": one.host(),
+                "ports": task.host_ports(), "version": one.version, "startedAt": task.started_at,
+            }))).collect::<Value>(),
+        }))
+    }
+}
+
+/// What keeps a live instance from being ready.
+fn obstacle(instance: &Instance) -> Option<String> {
+    if instance.is_ready() || !instance.is_live() {
+        return None;
+    }
+    Some(match instance.live_tasks().flat_map(|task| &task.health).find(|health| health.alive != Some(true)) {
+        _ if instance.unreachable_since.is_some() => format!("unreachable on {}", instance.host()),
+        _ if instance.is_staging() => "starting".into(),
+        _ if !instance.is_running() => "stopping".into(),
+        Some(health) => health
+            .last_failure_cause
+            .as_ref()
+            .map_or("waiting for a health check".into(), |cause| format!("failing a health check: {cause}")),
+        None => "waiting for the readiness check".into(),
+    })
+}
+
+/// Each cause is tested on the offers that passed the earlier ones.
+fn summary(causes: &BTreeMap<Cause, usize>, mut processed: usize) -> Value {
+    let mut rows = Vec::new();
+    for (cause, declined) in causes {
+        rows.push(json!({ "reason": cause, "declined": declined, "processed": processed }));
+        processed -= declined;
+    }
+    rows.into()
+}
+
+fn unused_offer(Rejection { slot, at, shortfalls }: &Rejection) -> Value {
+    let resource = |resource: &Resource| {
+        let mut value =
+            json!({ "name": resource.name().as_str(), "role": resource.reserved_for().map_or("*", |role| role.as_str()) });
+        match resource.amount() {
+            Amount::Ranges(ranges) => {
+                value["ranges"] = ranges.iter().map(|range| json!({ "begin": range.begin(), "end": range.end() })).collect()
+            }
+            _ => value["scalar"] = json!(resource.scalar().map(|scalar| scalar.as_f64())),
+        }
+        value
+    };
+    let offer = slot.offer();
+    let attributes = offer.attributes.iter().map(|one| json!({ "name": one.name(), "text": one.value().to_string() }));
+    json!({
+        "offer": {
+            "id": offer.id, "agentId": offer.agent_id, "hostname": offer.hostname, "attributes": attributes.collect::<Value>(),
+            "resources": slot.available.resources().iter().map(resource).collect::<Value>(),
+        },
+        "reason": shortfalls.iter().map(|shortfall| shortfall.cause).collect::<Vec<_>>(),
+        "timestamp": at,
+    })
+}

@@ -1,0 +1,234 @@
+//! Translates a definition into the Mesos tasks of one instance.
+
+mod container;
+mod environment;
+
+use libprocess::{Exit, time::secs};
+use mesos_driver::placement::{Available, Location};
+use mesos_protocol::{
+    checks::{HealthCheck, HealthProbe, IpProtocol},
+    container::{DiscoveryInfo, DiscoveryPort, Secret, Visibility},
+    executor::{ExecutorInfo, ExecutorKind},
+    prelude::*,
+    task::{KillPolicy, TaskDraft, Uri, Variable, VariableValue},
+    values::Labels,
+};
+
+use super::{
+    health::absolute_path,
+    instance::{Health, Instance, Port, Readiness, Task},
+    placement::{Claim, needs},
+    volumes,
+};
+use crate::{
+    Config,
+    model::{self, App, Definition, Pod, Spec, Time, checks::Protocol, container::NetworkMode},
+    scheduler::offers::Slot,
+};
+
+/// Stands for the container name in the id of an app's task.
+const APP_CONTAINER: &str = "_app";
+const FIRST_GENERATED_PORT: u16 = 1025;
+
+pub(super) struct Launch<'a> {
+    pub(super) config: &'a Config,
+    pub(super) definition: &'a Definition,
+    pub(super) slot: &'a Slot,
+    pub(super) attempt: u32,
+    pub(super) now: Time,
+}
+
+impl Launch<'_> {
+    pub(super) fn build(&self, mut claim: Claim) -> Result<(Instance, Vec<Operation>), Exit> {
+        let app = self.definition.spec.as_app();
+        let ports = assign_ports(&app, &claim.host_ports);
+        let (tasks, launch) = match &self.definition.spec {
+            Spec::Pod(pod) => self.pod(pod, &app, &claim, &ports)?,
+            _ => self.app(&app, &claim, &ports)?,
+        };
+        claim.operations.push(launch);
+        let instance = Instance {
+            id: claim.instance,
+            version: self.definition.version,
+            generation: self.definition.generation,
+            attempt: self.attempt,
+            agent_id: self.slot.offer().agent_id.clone(),
+            location: Location::clone(&self.slot.location),
+            staged_at: self.now,
+            tasks,
+            kill_at: None,
+            unreachable_since: None,
+            inactive: false,
+            reservation: claim.reservation,
+            last_request: None,
+        };
+        Ok((instance, claim.operations))
+    }
+
+    fn app(&self, app: &App, claim: &Claim, ports: &[Port]) -> Result<(Vec<Task>, Operation), Exit> {
+        let task = self.task(app, claim, APP_CONTAINER, ports)?;
+        let mut info = self.task_info(app, &task, environment::of_app(self, app, &task));
+        info.resources = claim.resources.clone();
+        info.container = container::of_app(app, &task, self.config);
+        let program = if app.executor.is_empty() { &self.config.executor } else { &app.executor };
+        if let Some(command) = info.command.take_if(|_| program != "//cmd") {
+            let arguments = app.cmd.clone().unwrap_or_else(|| model::shell_words(app.args.iter().flatten()));
+            let program = model::shell_words([program]);
+            let line = format!("chmod ug+rx {program} 2>/dev/null; exec {program} {arguments}");
+            let mut executor = ExecutorInfo::new(ExecutorId::new(format!("marathon-{}", task.id))?);
+            executor.command = Some(CommandInfo { value: Some(line), shell: true, arguments: Vec::new(), ..command });
+            executor.container = info.container.take();
+            info.executor = Some(Box::new(executor));
+        }
+        Ok((vec![task], Operation::launch([info])))
+    }
+
+    fn pod(&self, pod: &Pod, whole: &App, claim: &Claim, ports: &[Port]) -> Result<(Vec<Task>, Operation), Exit> {
+        let (mut available, mut unassigned) = (Available::from(claim.resources.clone()), ports);
+        let (mut tasks, mut infos) = (Vec::new(), Vec::new());
+        for member in &pod.containers {
+            let (app, (own, rest)) = (member.as_app(pod), unassigned.split_at(member.endpoints.len()));
+            unassigned = rest;
+            let task = self.task(&app, claim, &member.name, own)?;
+            let mut info = self.task_info(&app, &task, environment::of_pod_member(self, &app, &task, &member.name, ports));
+            let share = available.take(&needs(&app, &[]).reservation(volumes::labels(&claim.resources)), 0);
+            info.resources =
+                share.map_err(|missing| Exit::failed(format!("cannot divide a pod's resources: {missing:?}")))?.resources;
+            info.name.clone_from(&member.name);
+            info.container = container::of_pod_member(pod, member, &app);
+            if let (Some(command), Some(true)) =
+                (&mut info.command, member.exec.as_ref().and_then(|exec| exec.override_entrypoint))
+            {
+                command.value = command.value.take().or_else(|| command.arguments.first().cloned());
+            }
+            tasks.push(task);
+            infos.push(info);
+        }
+        let executor = ExecutorInfo {
+            kind: Some(ExecutorKind::Default),
+            framework_id: Some(self.slot.offer().framework_id.clone()),
+            // Includes the ports and the persistent volumes.
+            resources: available.resources().clone(),
+            container: container::of_pod(whole, ports, self.config),
+            labels: labels(&pod.labels),
+            ..ExecutorInfo::new(ExecutorId::new(format!("instance-{}.{}", claim.instance, self.attempt))?)
+        };
+        Ok((tasks, Operation::LaunchGroup { executor: Box::new(executor), tasks: infos }))
+    }
+
+    fn task(&self, app: &App, claim: &Claim, name: &str, ports: &[Port]) -> Result<Task, Exit> {
+        Ok(Task {
+            id: TaskId::new(format!("{}.{name}.{}", claim.instance, self.attempt))?,
+            state: TaskState::Staging,
+            started_at: None,
+            ports: ports.to_vec(),
+            ip_addresses: Vec::new(),
+            health: app.health_checks.iter().map(|check| Health { check: check.clone(), ..Health::default() }).collect(),
+            readiness: app.readiness_checks.first().map(|check| Readiness {
+                check: check.clone(),
+                ready: false,
+                last_response: None,
+            }),
+            is_probed: false,
+        })
+    }
+
+    fn task_info(&self, app: &App, task: &Task, generated: model::Labels) -> TaskInfo {
+        let has_image = app.container.as_ref().is_some_and(|container| container.docker.is_some());
+        let arguments = app.args.clone().unwrap_or_default();
+        let uri = |model::app::Artifact { uri, extract, executable, cache, dest_path }| Uri {
+            value: uri,
+            executable,
+            extract,
+            cache,
+            output_file: dest_path,
+        };
+        let command = CommandInfo {
+            // Without a value, the arguments go to the image's entry point.
+            value: app.cmd.clone().or_else(|| arguments.first().filter(|_| !has_image).cloned()),
+            shell: app.cmd.is_some(),
+            arguments,
+            user: app.user.clone(),
+            environment: environment::with_own(app, generated),
+            uris: app.fetch.iter().cloned().map(uri).collect(),
+        };
+        let name = self.definition.id.task_name();
+        TaskInfo {
+            health_check: health_check(app, task, &command).map(Box::new),
+            kill_policy: app.task_kill_grace_period_seconds.map(|seconds| KillPolicy::grace(secs(seconds.into()))),
+            labels: labels(&app.labels),
+            discovery: Some(Box::new(discovery(app, task, &name))),
+            name,
+            ..TaskDraft::new(command).on(self.slot.offer().agent_id.clone(), task.id.clone())
+        }
+    }
+}
+
+fn assign_ports(app: &App, host_ports: &[u16]) -> Vec<Port> {
+    let (mappings, mut picked) = (app.ports(), host_ports.iter().copied());
+    let is_free = |port: &u16| !host_ports.contains(port) && mappings.iter().all(|mapping| mapping.container_port != *port);
+    let mut generated = (FIRST_GENERATED_PORT..u16::MAX).filter(is_free);
+    let mut ports = Vec::with_capacity(mappings.len());
+    for mapping in &mappings {
+        let host = mapping.host_port.and_then(|_| picked.next());
+        let fixed = Some(mapping.container_port).filter(|port| *port != 0 && app.network_mode() != NetworkMode::Host);
+        ports.push(Port {
+            name: mapping.name.clone(),
+            host,
+            container: fixed.or(host).or_else(|| generated.next()).unwrap_or(0),
+        });
+    }
+    ports
+}
+
+fn labels(labels: &model::Labels) -> Labels {
+    labels.iter().fold(Labels::none(), |all, (key, value)| all.with(key, value))
+}
+
+fn secret(app: &App, name: &str) -> Secret {
+    Secret::Reference { name: app.secrets.get(name).map(|secret| secret.source.clone()).unwrap_or_default(), key: None }
+}
+
+fn health_check(app: &App, task: &Task, command: &CommandInfo) -> Option<HealthCheck> {
+    let check = app.health_checks.iter().find(|check| check.protocol.runs_on_agent())?;
+    let port = check.port.or_else(|| Some(task.ports.get(check.port_index?)?.container));
+    let protocol = if check.ip_protocol.as_deref() == Some("IPv6") { IpProtocol::V6 } else { IpProtocol::V4 };
+    let probe = match check.protocol {
+        Protocol::Command => {
+            let is_plain = |variable: &&Variable| matches!(variable.value, VariableValue::Plain(_));
+            let environment = command.environment.iter().filter(is_plain).cloned().collect();
+            HealthProbe::Command(Box::new(CommandInfo { environment, ..CommandInfo::shell(&check.command.as_ref()?.value) }))
+        }
+        Protocol::MesosTcp => HealthProbe::Tcp { protocol, port: port? },
+        http => HealthProbe::Http {
+            protocol,
+            scheme: http.scheme().map(String::from),
+            port: port?,
+            path: check.path.as_deref().map(absolute_path),
+            statuses: Vec::new(),
+        },
+    };
+    Some(HealthCheck {
+        probe,
+        delay: secs(check.delay_seconds.into()),
+        interval: secs(check.interval_seconds.into()),
+        timeout: secs(check.timeout_seconds.into()),
+        consecutive_failures: if check.max_consecutive_failures == 0 { u32::MAX } else { check.max_consecutive_failures },
+        grace_period: secs(check.grace_period_seconds.into()),
+    })
+}
+
+fn discovery(app: &App, task: &Task, name: &str) -> DiscoveryInfo {
+    let mut ports = Vec::new();
+    for (mapping, port) in app.ports().iter().zip(&task.ports) {
+        ports.extend(mapping.protocol.split(',').map(|protocol| DiscoveryPort {
+            number: port.host.unwrap_or(port.container),
+            name: port.name.clone(),
+            protocol: Some(protocol.to_owned()),
+            visibility: None,
+            labels: labels(&mapping.labels).with("network-scope", if port.host.is_some() { "host" } else { "container" }),
+        }));
+    }
+    let (visibility, name) = (Visibility::Framework, Some(name.to_owned()));
+    DiscoveryInfo { visibility, name, environment: None, location: None, version: None, ports, labels: Labels::none() }
+}

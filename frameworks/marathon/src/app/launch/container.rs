@@ -1,0 +1,112 @@
+//! The `ContainerInfo` of tasks and executors.
+
+use mesos_protocol::container::{
+    ContainerInfo, ContainerKind, DockerInfo, DockerNetwork, Image, ImageSource, NetworkInfo, PortMapping, SandboxOwner,
+    TtyInfo, Volume, VolumeMode, VolumeSource,
+};
+
+use super::{labels, secret};
+use crate::{
+    Config,
+    app::instance::{Port, Task},
+    model::{
+        App, Pod,
+        container::{Container, Engine, Mode, Network, NetworkMode},
+        pod::PodContainer,
+    },
+};
+
+pub(super) fn of_app(app: &App, task: &Task, config: &Config) -> Option<Box<ContainerInfo>> {
+    let mut info = with_image(app);
+    info.networks = networks(app, &task.ports, config);
+    // Persistent volumes are part of the task's resources instead.
+    for wanted in app.container.iter().flat_map(|container| &container.volumes).filter(|wanted| wanted.persistent.is_none())
+    {
+        let source = wanted.secret.as_ref().map(|name| VolumeSource::Secret(secret(app, name)));
+        info.volumes.push(volume(&wanted.container_path, wanted.mode == Mode::Ro, wanted.host_path.clone(), source));
+    }
+    if let Some(Container { engine: Engine::Docker, docker: Some(docker), .. }) = &app.container {
+        let network = match app.network_mode() {
+            NetworkMode::Host if docker.network.is_some() => DockerNetwork::None,
+            NetworkMode::Host => DockerNetwork::Host,
+            NetworkMode::Bridge => DockerNetwork::Bridge,
+            NetworkMode::Container => DockerNetwork::User,
+        };
+        let parameters = docker.parameters.iter().map(|parameter| (parameter.key.clone(), parameter.value.clone()));
+        info.docker = Some(Box::new(DockerInfo {
+            image: docker.image.clone(),
+            network: Some(network),
+            port_mappings: info.networks.iter_mut().flat_map(|network| network.port_mappings.drain(..)).collect(),
+            privileged: docker.privileged,
+            parameters: parameters.chain([("label".to_owned(), format!("MESOS_TASK_ID={}", task.id))]).collect(),
+            force_pull_image: docker.force_pull_image,
+            volume_driver: None,
+        }));
+        info.networks.retain(|_| network == DockerNetwork::User);
+        (info.kind, info.image) = (ContainerKind::Docker, None);
+    }
+    unless_empty(info)
+}
+
+/// The executor's container, whose networks the members share.
+pub(super) fn of_pod(whole: &App, ports: &[Port], config: &Config) -> Option<Box<ContainerInfo>> {
+    unless_empty(ContainerInfo { networks: networks(whole, ports, config), ..ContainerInfo::new(ContainerKind::Mesos) })
+}
+
+pub(super) fn of_pod_member(pod: &Pod, member: &PodContainer, app: &App) -> Option<Box<ContainerInfo>> {
+    let mut info = with_image(app);
+    for mount in &member.volume_mounts {
+        let wanted = pod.volumes.iter().find(|volume| volume.name == mount.name)?;
+        let path = if wanted.persistent.is_some() { wanted.name.clone() } else { format!("volumes/{}", wanted.name) };
+        let source = match (&wanted.host, &wanted.secret) {
+            (Some(_), _) => None,
+            (None, Some(name)) => Some(VolumeSource::Secret(secret(app, name))),
+            (None, None) => Some(VolumeSource::SandboxPath { whose: Some(SandboxOwner::Parent), path }),
+        };
+        info.volumes.push(volume(&mount.mount_path, mount.read_only, wanted.host.clone(), source));
+    }
+    unless_empty(info)
+}
+
+fn unless_empty(info: ContainerInfo) -> Option<Box<ContainerInfo>> {
+    (info != ContainerInfo::new(ContainerKind::Mesos)).then(|| Box::new(info))
+}
+
+fn with_image(app: &App) -> ContainerInfo {
+    let image = app.container.as_ref().and_then(|container| container.docker.as_ref()).map(|docker| {
+        let config = docker.pull_config.as_ref().map(|reference| secret(app, &reference.secret));
+        Image { source: ImageSource::Docker { name: docker.image.clone(), config }, cached: !docker.force_pull_image }
+    });
+    let tty = (app.tty == Some(true)).then_some(TtyInfo { window: None });
+    ContainerInfo { image, tty, ..ContainerInfo::new(ContainerKind::Mesos) }
+}
+
+fn volume(path: &str, read_only: bool, host_path: Option<String>, source: Option<VolumeSource>) -> Volume {
+    Volume {
+        mode: if read_only { VolumeMode::ReadOnly } else { VolumeMode::ReadWrite },
+        host_path,
+        source,
+        ..Volume::at(path)
+    }
+}
+
+fn networks(app: &App, ports: &[Port], config: &Config) -> Vec<NetworkInfo> {
+    let join = |network: &Network| {
+        let name = network.name.clone().unwrap_or_else(|| config.mesos_bridge_name.clone());
+        let mut port_mappings = Vec::new();
+        for (mapping, port) in app.ports().iter().zip(ports) {
+            if let Some(host_port) = port.host
+                && (mapping.network_names.is_empty() || mapping.network_names.contains(&name))
+            {
+                let map = |protocol: &str| PortMapping {
+                    host_port,
+                    container_port: port.container,
+                    protocol: Some(protocol.to_owned()),
+                };
+                port_mappings.extend(mapping.protocol.split(',').map(map));
+            }
+        }
+        NetworkInfo { name: Some(name), labels: labels(&network.labels), port_mappings, ..NetworkInfo::default() }
+    };
+    app.networks.iter().filter(|network| network.mode != NetworkMode::Host).map(join).collect()
+}

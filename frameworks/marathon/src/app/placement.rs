@@ -1,0 +1,233 @@
+//! Places an app's missing instances on offers, and remembers why offers did not fit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use libprocess::{Context, Exit, time::secs};
+use mesos_driver::placement::{Missing, Needs, Placed};
+use mesos_protocol::{prelude::*, resources::Name};
+
+use super::{
+    AppActor,
+    instance::{Instance, Reservation},
+    launch::Launch,
+    volumes,
+};
+use crate::{
+    model::{App, Time},
+    scheduler::offers::{Placement, Slot},
+};
+
+/// The rejections of this many agents are kept.
+const MAX_REJECTIONS: usize = 32;
+
+/// Marathon's rejection reasons, in the order in which they are tested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+pub(crate) enum Cause {
+    UnfulfilledRole,
+    UnfulfilledConstraint,
+    NoCorrespondingReservationFound,
+    AgentMaintenance,
+    InsufficientCpus,
+    InsufficientMemory,
+    InsufficientDisk,
+    InsufficientGpus,
+    InsufficientPorts,
+    DeclinedScarceResources,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Shortfall {
+    pub(crate) cause: Cause,
+    pub(crate) text: String,
+    /// The missing share of a resource, or more than 1 for what freeing resources cannot fix.
+    distance: f64,
+}
+
+impl Shortfall {
+    pub(super) fn new(cause: Cause, text: impl Into<String>) -> Shortfall {
+        Shortfall { cause, text: text.into(), distance: 10.0 }
+    }
+}
+
+impl From<Missing> for Shortfall {
+    fn from(missing: Missing) -> Shortfall {
+        let text = missing.to_string();
+        match missing {
+            Missing::Role => Shortfall::new(Cause::UnfulfilledRole, text),
+            Missing::Reservation => Shortfall::new(Cause::NoCorrespondingReservationFound, text),
+            Missing::Resource { name, needed, offered } => {
+                let cause = match name.as_str() {
+                    "cpus" => Cause::InsufficientCpus,
+                    "mem" => Cause::InsufficientMemory,
+                    "disk" => Cause::InsufficientDisk,
+                    "gpus" => Cause::InsufficientGpus,
+                    _ => Cause::InsufficientPorts,
+                };
+                Shortfall { cause, text, distance: 1.0 - offered.share_of(needed) }
+            }
+            _ => Shortfall { cause: Cause::InsufficientPorts, text, distance: 1.0 },
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Rejection {
+    pub(crate) slot: Slot,
+    pub(crate) at: Time,
+    /// Never empty.
+    pub(crate) shortfalls: Vec<Shortfall>,
+}
+
+/// The offers that an app has seen since it began to wait.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OfferLog {
+    pub(crate) since: Time,
+    pub(crate) processed: usize,
+    pub(crate) last_used: Option<Time>,
+    pub(crate) last_unused: Option<Time>,
+    pub(crate) causes: BTreeMap<Cause, usize>,
+    /// The last rejection of each agent, nearest to fitting first.
+    pub(crate) rejections: Vec<Rejection>,
+}
+
+impl OfferLog {
+    pub(super) fn new(since: Time) -> OfferLog {
+        OfferLog { since, ..OfferLog::default() }
+    }
+
+    fn record(&mut self, slot: &Slot, mut shortfalls: Vec<Shortfall>, at: Time) {
+        self.processed += 1;
+        self.rejections.retain(|old| old.slot.offer().agent_id != slot.offer().agent_id);
+        shortfalls.sort_by_key(|shortfall| shortfall.cause);
+        let Some(first) = shortfalls.first() else { return self.last_used = Some(at) };
+        *self.causes.entry(first.cause).or_default() += 1;
+        self.last_unused = Some(at);
+        let distance = |shortfalls: &[Shortfall]| shortfalls.iter().map(|shortfall| shortfall.distance).sum::<f64>();
+        let rank = self.rejections.partition_point(|old| distance(&old.shortfalls) < distance(&shortfalls));
+        self.rejections.insert(rank, Rejection { slot: slot.clone(), at, shortfalls });
+        self.rejections.truncate(MAX_REJECTIONS);
+    }
+}
+
+/// What one instance takes from an offer.
+#[derive(Default)]
+pub(super) struct Claim {
+    pub(super) instance: String,
+    pub(super) resources: Resources,
+    /// One for each port that has a host port.
+    pub(super) host_ports: Vec<u16>,
+    pub(super) reservation: Option<Reservation>,
+    /// To be applied before the launch.
+    pub(super) operations: Vec<Operation>,
+}
+
+/// An app's resources, with each fixed port once: TCP and UDP mappings may share one.
+pub(super) fn needs(app: &App, ports: &[u16]) -> Needs {
+    let fixed: BTreeSet<u16> = ports.iter().copied().filter(|port| *port != 0).collect();
+    let any = ports.iter().copied().filter(|port| *port == 0);
+    Needs::new(app.cpus, app.mem, app.disk).scalar(Name::GPUS, app.gpus.into()).ports(any.chain(fixed))
+}
+
+impl AppActor {
+    /// Launches instances, each on the offered agent that has the fewest.
+    pub(super) fn place(&mut self, mut slots: Vec<Slot>, ctx: &Context<Self>) -> Result<Placement, Exit> {
+        let (mut decision, mut operations, now) = (self.decide(), Vec::new(), self.shared.now());
+        let is_due = self.delay().is_zero() && decision.wants_offers();
+        if let Some(definition) = self.state.target.as_ref().filter(|_| is_due).map(|target| target.definition.clone()) {
+            let instances = || self.state.instances.values();
+            // An old instance does not keep its successor off an agent.
+            let counted = || instances().filter(|one| one.reservation.is_some() || one.generation == definition.generation);
+            let mut placed = Placed::new(&self.constraints, counted().filter(|one| !one.inactive).map(|one| &one.location));
+            let (current, all) = (per_agent(counted()), per_agent(instances()));
+            let load = |slot: &Slot| current.get(&slot.offer().agent_id).copied().unwrap_or(0);
+            let mut candidates: BTreeSet<_> =
+                slots.iter().enumerate().map(|(index, slot)| (load(slot), ctx.random().bits(), index)).collect();
+
+            while let Some((load, tiebreak, index)) = candidates.pop_first() {
+                let slot = &mut slots[index];
+                let is_vacant = decision.every_agent && !all.contains_key(&slot.offer().agent_id);
+                let is_full =
+                    slot.launches >= self.shared.config.max_instances_per_offer.into() || (decision.every_agent && load > 0);
+                if is_full || (decision.launch == 0 && !is_vacant) {
+                    continue;
+                }
+                let claimed = self.claim(slot, &placed);
+                let log = self.offers.get_or_insert_with(|| Box::new(OfferLog::new(now)));
+                log.record(slot, claimed.as_ref().err().cloned().unwrap_or_default(), now);
+                let Ok(claim) = claimed else { continue };
+                let (id, attempt) =
+                    (claim.instance.clone(), self.state.instances.get(&claim.instance).map_or(1, |old| old.attempt + 1));
+                let (instance, launch) =
+                    Launch { config: &self.shared.config, definition: &definition, slot, attempt, now }.build(claim)?;
+                operations.extend(launch.into_iter().map(|operation| (index, operation)));
+                if self.state.instances.insert(id.clone(), instance).is_none() {
+                    placed.add(&slot.location);
+                }
+                self.on_changed(&id, 0, "");
+                slot.launches += 1;
+                decision.launch = decision.launch.saturating_sub(1);
+                candidates.insert((load + 1, tiebreak, index));
+            }
+        }
+        let wants_more = is_due && decision.wants_offers();
+        self.announced &= wants_more;
+        Ok(Placement { slots, operations, app: ctx.me().pin(), wants_more })
+    }
+
+    /// Takes one instance's resources from a slot, or says all that is missing.
+    fn claim(&self, slot: &mut Slot, placed: &Placed) -> Result<Claim, Vec<Shortfall>> {
+        let (app, config, random) = (&self.rules, &self.shared.config, self.shared.node.random());
+        let mut shortfalls = Vec::new();
+        if let Some(window) = slot.offer().unavailability.filter(|_| config.maintenance_mode) {
+            let now = self.shared.node.clock().since_epoch();
+            let is_over = window.duration.is_some_and(|duration| now >= window.start.saturating_add(duration));
+            if now + secs(config.draining_seconds.into()) >= window.start && !is_over {
+                shortfalls.push(Shortfall::new(Cause::AgentMaintenance, "the agent is scheduled for maintenance"));
+            }
+        }
+        if app.is_resident() && shortfalls.is_empty() {
+            let owners =
+                || self.state.instances.values().filter(|one| one.reservation.as_ref().is_some_and(|kept| !kept.wipe));
+            if let Some(claim) = owners().filter(|one| !one.is_live()).find_map(|one| volumes::reclaim(app, one, slot)) {
+                return Ok(claim);
+            }
+            if owners().count() >= app.instances as usize {
+                let hosts: BTreeSet<_> = owners().filter(|one| !one.is_active()).map(Instance::host).take(5).collect();
+                let text = format!("its volumes are on {}", Vec::from_iter(hosts).join(", "));
+                return Err(vec![Shortfall::new(Cause::NoCorrespondingReservationFound, text)]);
+            }
+        }
+        let broken = self.constraints.iter().filter(|constraint| !constraint.allows(&slot.location, placed));
+        shortfalls.extend(broken.map(|constraint| {
+            Shortfall::new(Cause::UnfulfilledConstraint, format!("the constraint {constraint} is not met"))
+        }));
+        let gpu_behavior = app.labels.get("GPU_SCHEDULING_BEHAVIOR").unwrap_or(&config.gpu_scheduling_behavior);
+        if app.gpus == 0 && gpu_behavior == "restricted" && slot.available.resources().scalar(&Name::GPUS).is_some() {
+            shortfalls.push(Shortfall::new(Cause::DeclinedScarceResources, "the agent is kept for apps that use GPUs"));
+        }
+
+        let mut host_ports: Vec<u16> = app.ports().iter().filter_map(|port| port.host_port).collect();
+        let mut available = slot.available.clone();
+        let matched = match available.take(&needs(app, &host_ports).roles(config.accepted_roles(app)), random.bits()) {
+            Ok(matched) if shortfalls.is_empty() => matched,
+            other => {
+                return Err(shortfalls.into_iter().chain(other.err().into_iter().flatten().map(Shortfall::from)).collect());
+            }
+        };
+        host_ports.iter_mut().filter(|port| **port == 0).zip(matched.ports).for_each(|(port, picked)| *port = picked);
+        let mut claim =
+            Claim { instance: self.id.new_instance(&random), resources: matched.resources, host_ports, ..Claim::default() };
+        if app.is_resident() {
+            self.reserve(&mut claim, &mut available, slot.offer())
+                .map_err(|cause| vec![Shortfall::new(Cause::InsufficientDisk, cause.to_string())])?;
+        }
+        slot.available = available;
+        Ok(claim)
+    }
+}
+
+fn per_agent<'a>(instances: impl Iterator<Item = &'a Instance>) -> BTreeMap<AgentId, usize> {
+    let mut counts = BTreeMap::new();
+    instances.for_each(|instance| *counts.entry(instance.agent_id.clone()).or_default() += 1);
+    counts
+}

@@ -1,0 +1,197 @@
+//! The life cycle of instances: status updates, kills and timeouts.
+
+use std::time::Duration;
+
+use libprocess::time::{millis, secs};
+use mesos_protocol::prelude::{Reason, Source, TaskState, TaskStatus};
+use serde_json::json;
+
+use super::{
+    AppActor, Effect,
+    instance::{Failure, Instance, Task, has_ended},
+};
+use crate::{
+    model::{Id, Time, app::UnreachableStrategy},
+    storage::FAILURE,
+};
+
+/// A task that ran this long is replaced without backoff.
+const STABLE_AFTER: Duration = secs(10);
+/// How often the master is asked about a launch that has no status yet.
+const CONFIRM_INTERVAL: Duration = secs(20);
+const MAX_MESSAGE_CHARS: usize = 1000;
+
+impl AppActor {
+    pub(super) fn on_update(&mut self, status: &TaskStatus) {
+        let (now, state) = (self.shared.now(), status.state);
+        let Some((_, id)) = Id::of_task(status.task_id.as_str()) else { return };
+        let is_subject = |task: &Task| task.id == status.task_id && !has_ended(task.state);
+        let Some((index, instance)) =
+            self.state.instances.get_mut(id).and_then(|one| Some((one.tasks.iter().position(is_subject)?, one)))
+        else {
+            if !has_ended(state) && state != TaskState::Unreachable {
+                tracing::info!(task = %status.task_id, "killing a task that has been replaced");
+                self.effects.push(Effect::Kill(status.task_id.clone()));
+            }
+            return;
+        };
+        let task = &mut instance.tasks[index];
+        // A reconciliation can overtake an update that the agent is still resending.
+        let is_stale = task.started_at.is_some() && matches!(state, TaskState::Staging | TaskState::Starting);
+        let networks = status.container_status.iter().flat_map(|container| &container.networks);
+        let addresses: Vec<_> =
+            networks.flat_map(|network| &network.ip_addresses).filter_map(|address| address.ip.clone()).collect();
+        if !is_stale && !addresses.is_empty() && addresses != task.ip_addresses {
+            task.ip_addresses = addresses;
+            self.dirty.insert(id.to_owned());
+        }
+        let agent_check = task.health.iter().position(|health| health.check.protocol.runs_on_agent());
+        if task.state != state && !is_stale {
+            task.state = state;
+            task.started_at = task.started_at.or((state == TaskState::Running).then_some(now));
+            let is_unreachable = instance.tasks.iter().any(|task| task.state == TaskState::Unreachable);
+            instance.unreachable_since = instance.unreachable_since.or(Some(now)).filter(|_| is_unreachable);
+            instance.inactive &= is_unreachable;
+            if let Some(reservation) = &mut instance.reservation {
+                reservation.confirmed |= status.source == Some(Source::Executor)
+                    || matches!(state, TaskState::Running | TaskState::Finished | TaskState::Failed);
+            }
+            self.on_changed(id, index, status.message.as_deref().unwrap_or_default());
+            if has_ended(state) {
+                self.on_task_ended(id, index, status);
+            }
+        }
+        if let (TaskState::Running, Some(check), Some(healthy)) = (state, agent_check, status.healthy) {
+            let cause = || status.message.clone().unwrap_or_else(|| "the check failed on the agent".into());
+            self.record_health(id, index, check, (!healthy).then(cause));
+        }
+    }
+
+    /// Stores and publishes a task's new state.
+    pub(super) fn on_changed(&mut self, id: &str, task: usize, message: &str) {
+        let instance = &self.state.instances[id];
+        let (task, Instance { agent_id, version, .. }) = (&instance.tasks[task], instance);
+        let update = json!({
+            "slaveId": agent_id, "taskId": task.id, "taskStatus": instance.state_of(task).name(), "message": message,
+            "appId": self.id, "host": instance.host(), "ipAddresses": task.ip_addresses_json(), "ports": task.host_ports(),
+            "version": version,
+        });
+        let change = json!({
+            "instanceId": id, "condition": instance.condition(), "runSpecId": self.id, "agentId": agent_id,
+            "host": instance.host(), "runSpecVersion": version,
+        });
+        self.effects
+            .extend([Effect::Publish("status_update_event", update), Effect::Publish("instance_changed_event", change)]);
+        self.dirty.insert(id.to_owned());
+    }
+
+    fn on_task_ended(&mut self, id: &str, task: usize, status: &TaskStatus) {
+        let instance = &self.state.instances[id];
+        let lost_offer = matches!(status.reason, Some(Reason::InvalidOffers | Reason::MasterDisconnected));
+        let is_expected = match status.state {
+            TaskState::Killed => status.healthy != Some(false),
+            TaskState::Finished => instance.is_live(),
+            _ => lost_offer,
+        };
+        if instance.kill_at.is_none() && !is_expected {
+            let is_stable =
+                instance.tasks[task].started_at.is_some_and(|start| self.shared.now().since(start) >= STABLE_AFTER);
+            let is_current = self.state.target.iter().any(|target| target.definition.generation == instance.generation);
+            // Instances that fail during one delay count once.
+            if is_current && !is_stable && self.delay().is_zero() {
+                self.backoff.fail(self.shared.node.clock().now());
+            }
+            self.record_failure(id, task, status.state, status.message.as_deref().unwrap_or_default());
+        }
+        if status.state != TaskState::Finished || !self.state.instances[id].is_live() {
+            self.retire(id, status.state == TaskState::GoneByOperator);
+        }
+    }
+
+    pub(super) fn record_failure(&mut self, id: &str, task: usize, state: TaskState, message: &str) {
+        let instance = &self.state.instances[id];
+        tracing::info!(task = %instance.tasks[task].id, %state, cause = message, "task failed");
+        self.dirty.insert(FAILURE.into());
+        self.state.failure = Some(Failure {
+            app_id: self.id.clone(),
+            host: instance.host().to_owned(),
+            message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
+            state: state.name().to_owned(),
+            task_id: instance.tasks[task].id.clone(),
+            timestamp: self.shared.now(),
+            version: instance.version,
+            slave_id: instance.agent_id.clone(),
+        });
+    }
+
+    /// Takes an instance out of service. It is forgotten once it has ended or is unreachable, unless it keeps a reservation.
+    pub(super) fn retire(&mut self, id: &str, wipe: bool) {
+        let Some(instance) = self.state.instances.get_mut(id) else { return };
+        instance.reservation.iter_mut().for_each(|reservation| reservation.wipe |= wipe);
+        self.dirty.insert(id.to_owned());
+        // Offers that a constraint ruled out may fit now.
+        self.announced = false;
+        if is_disposable(instance) {
+            self.effects.extend(instance.reservation.as_ref().map(|_| Effect::Sweep));
+            self.state.instances.remove(id);
+        } else if instance.kill_at.is_none()
+            && let Some(task) = instance.tasks.iter().position(|task| !has_ended(task.state))
+        {
+            let drain = if instance.is_ready() { self.rules.drain_seconds() } else { 0 };
+            (instance.kill_at, instance.last_request) = (Some(self.shared.now().plus_seconds(drain)), None);
+            self.on_changed(id, task, "");
+        }
+    }
+
+    /// Acts on the deadlines that have passed, and returns the time until the next one.
+    pub(super) fn apply_deadlines(&mut self) -> Option<Duration> {
+        let (now, config) = (self.shared.now(), self.shared.config.clone());
+        let mut next: Option<Time> = None;
+        let mut is_due = |deadline: Time| {
+            if deadline > now {
+                next = Some(next.map_or(deadline, |next| next.min(deadline)));
+            }
+            deadline <= now
+        };
+        let (mut expunged, mut overdue) = (Vec::new(), Vec::new());
+        for instance in self.state.instances.values_mut().filter(|instance| instance.is_live()) {
+            if instance.kill_at.is_some() && is_disposable(instance) {
+                expunged.push(instance.id.clone());
+            } else if let Some(since) = instance.unreachable_since {
+                let UnreachableStrategy::Enabled(after) = &self.rules.unreachable_strategy else { continue };
+                if is_due(since.plus_seconds(after.expunge_after_seconds)) {
+                    expunged.push(instance.id.clone());
+                } else if !instance.inactive && is_due(since.plus_seconds(after.inactive_after_seconds)) {
+                    (instance.inactive, self.announced) = (true, false);
+                    self.dirty.insert(instance.id.clone());
+                }
+            } else if let Some(kill_at) = instance.kill_at {
+                let retry = millis(config.kill_retry_timeout.max(100));
+                if is_due(instance.last_request.map_or(kill_at, |sent| sent + retry)) {
+                    instance.last_request = Some(now);
+                    is_due(now + retry);
+                    self.effects.extend(instance.live_tasks().map(|task| Effect::Kill(task.id.clone())));
+                }
+            } else if instance.is_staging() && is_due(*instance.last_request.get_or_insert(now) + CONFIRM_INTERVAL) {
+                // The timeout is checked only here, so that a new leader first learns whether the task has started.
+                if now >= instance.staged_at + millis(config.task_launch_timeout) {
+                    overdue.push(instance.id.clone());
+                }
+                instance.last_request = Some(now);
+                is_due(now + CONFIRM_INTERVAL);
+                instance.reconcile(&self.shared.driver);
+            }
+        }
+        for id in &overdue {
+            self.record_failure(id, 0, TaskState::Killed, "the task did not start within --task_launch_timeout");
+            self.unsettled = true;
+        }
+        expunged.iter().chain(&overdue).for_each(|id| self.retire(id, false));
+        next.map(|next| next.since(now))
+    }
+}
+
+fn is_disposable(instance: &Instance) -> bool {
+    let keeps_data = instance.reservation.as_ref().is_some_and(|reservation| reservation.confirmed && !reservation.wipe);
+    !keeps_data && (!instance.is_live() || instance.unreachable_since.is_some())
+}

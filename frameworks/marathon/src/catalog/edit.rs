@@ -1,0 +1,166 @@
+//! Turns the definitions that a request asks for into new versions.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::Catalog;
+use crate::{
+    error::{Error, Result},
+    model::{Action, App, Definition, Id, Spec, Time, app::SINGLE_INSTANCE, validation},
+    storage,
+};
+
+const MAX_INSTANCES: u32 = 100_000;
+const MAX_DEFINITION_BYTES: usize = 256 << 10;
+/// Each app also stores a copy of its definition, and the namespace has 64 MiB.
+const MAX_CURRENT_BYTES: usize = 20 << 20;
+
+pub(crate) type Edits = BTreeMap<Id, Edit>;
+
+/// The wanted state of one id.
+#[derive(Default)]
+pub(crate) struct Edit {
+    /// `None` removes it.
+    spec: Option<Spec>,
+    generation: Option<Time>,
+    restart: bool,
+    victims: Vec<String>,
+}
+
+impl Edit {
+    pub(crate) fn put(spec: Spec) -> Edit {
+        Edit { spec: Some(spec), ..Edit::default() }
+    }
+
+    pub(crate) fn remove() -> Edit {
+        Edit::default()
+    }
+
+    pub(crate) fn restart(current: &Definition) -> Edit {
+        Edit { restart: true, ..Edit::put(current.spec.clone()) }
+    }
+
+    /// Returns to exactly this definition, which also undoes a restart.
+    pub(crate) fn revert(old: &Definition) -> Edit {
+        Edit { generation: Some(old.generation), ..Edit::put(old.spec.clone()) }
+    }
+
+    pub(crate) fn scale_down(current: &Definition, victims: Vec<String>) -> Edit {
+        let instances = current.spec.instances().saturating_sub(victims.len().try_into().unwrap_or(u32::MAX));
+        Edit { victims, ..Edit::put(current.spec.with_instances(instances)) }
+    }
+}
+
+impl Catalog {
+    /// Applies edits as `version` and returns the definitions that changed. After an error, discard the catalog.
+    ///
+    /// An id that is `interrupted` loses its running deployment, so it gets a new version that takes over the unfinished work.
+    pub(crate) fn apply(
+        &mut self,
+        mut edits: Edits,
+        version: Time,
+        interrupted: impl Fn(&Id) -> bool,
+    ) -> Result<Vec<Arc<Definition>>> {
+        self.head.version = version;
+        let kept = edits.iter().filter(|(_, edit)| edit.spec.is_some());
+        for group in kept.flat_map(|(id, _)| id.ancestors()).filter(|id| !id.is_root()).collect::<Vec<_>>() {
+            let current = self.get(&group).map(|current| current.spec.clone());
+            let spec = edits
+                .entry(group.clone())
+                .or_default()
+                .spec
+                .get_or_insert(current.unwrap_or(Spec::Group { dependencies: Vec::new() }));
+            if !spec.is_group() {
+                return Err(Error::Status(409, format!("{group} cannot have members, because it is not a group.")));
+            }
+        }
+        // Explicit ports are set aside first, so that none is assigned to another app of the same request.
+        let explicit: Vec<u16> = edits.values().flat_map(|edit| &edit.spec).flat_map(Spec::service_ports).collect();
+        explicit.iter().for_each(|port| self.hold_port(*port));
+        let (removals, puts): (Vec<_>, Vec<_>) = edits.into_iter().partition(|(_, edit)| edit.spec.is_none());
+        let (bytes_before, mut changed) = (self.current_bytes, Vec::new());
+        for (id, edit) in removals.into_iter().rev().chain(puts) {
+            if let Some(definition) = self.next_version(&id, edit, interrupted(&id))?.map(Arc::new) {
+                self.push(definition.clone());
+                changed.push(definition);
+            }
+        }
+        explicit.iter().for_each(|port| self.release_port(*port));
+        if self.current_bytes > MAX_CURRENT_BYTES.max(bytes_before) {
+            return Err(Error::invalid(
+                "/",
+                format!("all definitions together would exceed {} MiB; remove apps", MAX_CURRENT_BYTES >> 20),
+            ));
+        }
+        Ok(changed)
+    }
+
+    fn next_version(&mut self, id: &Id, edit: Edit, interrupted: bool) -> Result<Option<Definition>> {
+        let (version, current) = (self.head.version, self.get(id).cloned());
+        let Some(mut spec) = edit.spec else {
+            let without_members = current.filter(|_| self.subtree(id).nth(1).is_none());
+            return Ok(without_members.map(|old| Definition {
+                version,
+                action: Action::Stop,
+                victims: Vec::new(),
+                ..Definition::clone(&old)
+            }));
+        };
+        if let Spec::App(app) = &mut spec {
+            self.assign_ports(app, current.iter().flat_map(|old| old.spec.service_ports()).collect())?;
+        }
+        let max_instances = if spec.as_app().has_flag(SINGLE_INSTANCE) { 1 } else { MAX_INSTANCES };
+        if spec.instances() > max_instances {
+            return Err(Error::invalid("/instances", format!("is greater than {max_instances} for {id}")));
+        }
+        let same_config = self.versions(id).find(|old| !edit.restart && old.spec.with_instances(spec.instances()) == spec);
+        let generation = edit.generation.or(same_config.map(|old| old.generation)).unwrap_or(version);
+        let mut new = Definition {
+            id: id.clone(),
+            version,
+            last_config_change: version,
+            generation,
+            action: Action::Start,
+            victims: edit.victims,
+            spec,
+        };
+        if let Some(old) = current {
+            if old.spec.kind() != new.spec.kind() {
+                return Err(Error::Status(409, format!("The {} {id} already exists; remove it first.", old.spec.kind())));
+            }
+            validation::update(&old.spec.as_app(), &new.spec.as_app())?;
+            if generation == old.generation {
+                if old.spec == new.spec && !interrupted && new.victims.is_empty() {
+                    return Ok(None);
+                }
+                new.last_config_change = old.last_config_change;
+            }
+            new.action = match new.spec.instances() {
+                0 => Action::ScaleDown,
+                _ if generation != old.generation || (interrupted && old.action == Action::Restart) => Action::Restart,
+                instances if instances < old.spec.instances() => Action::ScaleDown,
+                _ => Action::ScaleUp,
+            };
+        }
+        if storage::size(&new) > MAX_DEFINITION_BYTES {
+            return Err(Error::invalid("/", format!("the definition of {id} exceeds {} KiB", MAX_DEFINITION_BYTES >> 10)));
+        }
+        Ok(Some(new))
+    }
+
+    /// Replaces each service port 0 with one of the app's former ports, or else with the lowest free one.
+    fn assign_ports(&self, app: &mut App, mut former: Vec<u16>) -> Result<()> {
+        // With required ports, 0 has to keep meaning any host port.
+        if app.require_ports {
+            return Ok(());
+        }
+        let explicit = app.service_ports();
+        former.retain(|port| self.port_range.contains(port) && !explicit.contains(port));
+        let mut candidates = former.iter().chain(&self.free_ports);
+        let (min, max) = (self.port_range.start, self.port_range.end);
+        for port in app.service_ports_mut().filter(|port| **port == 0) {
+            let exhausted = || Error::invalid("/ports", format!("All ports in the range [{min}-{max}) are already in use"));
+            *port = *candidates.next().ok_or_else(exhausted)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,66 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::{
+    Config,
+    model::{Spec, input::read_app},
+};
+
+fn id(text: &str) -> Id {
+    Id::parse(text).unwrap()
+}
+
+/// Applies `{id: app or null}`, and returns the ids of each step.
+fn apply(catalog: &mut Catalog, apps: Value) -> Result<Vec<String>> {
+    let edit = |(name, body): (&String, &Value)| {
+        let app = read_app(&id(name), body, None, false, &Config::default());
+        (id(name), if body.is_null() { Edit::remove() } else { Edit::put(Spec::App(app.unwrap())) })
+    };
+    let mut next = catalog.clone();
+    let changed =
+        next.apply(apps.as_object().unwrap().iter().map(edit).collect(), catalog.head.version.plus_seconds(1), |_| false)?;
+    let steps = plan::steps(&next, &changed)?;
+    next.prune(&changed, 3, |_| false);
+    *catalog = next;
+    Ok(steps.iter().map(|step| step.definitions.iter().map(|one| one.id.flat()).collect::<Vec<_>>().join(" ")).collect())
+}
+
+#[test]
+fn service_ports_are_unique_and_stable() {
+    let catalog = &mut Catalog::new(Head::default(), 100..103);
+    let ports = |catalog: &Catalog, name| catalog.get(&id(name)).unwrap().spec.service_ports();
+    let apps = json!({ "a": { "cmd": "x", "ports": [0, 0] }, "b": { "cmd": "x", "ports": [100] } });
+    apply(catalog, apps.clone()).unwrap();
+    assert_eq!(ports(catalog, "a"), [101, 102]);
+    assert!(apply(catalog, apps).unwrap().is_empty());
+    assert!(matches!(apply(catalog, json!({ "c": { "cmd": "x" } })), Err(Error::Invalid(_))));
+    apply(catalog, json!({ "b": null, "c": { "cmd": "x" } })).unwrap();
+    assert_eq!(ports(catalog, "c"), [100]);
+}
+
+#[test]
+fn steps_follow_dependencies() {
+    let catalog = &mut Catalog::new(Head::default(), 100..200);
+    let needs = |dependencies: &[&str]| json!({ "cmd": "x", "dependencies": dependencies });
+    let steps = apply(catalog, json!({ "a": needs(&["db"]), "db/x": needs(&["y"]), "db/y": needs(&[]), "z": needs(&[]) }));
+    assert_eq!(steps.unwrap(), ["a db_x db_y z", "db_y z", "db_x", "a"]);
+    assert!(matches!(apply(catalog, json!({ "db/new": needs(&["/a"]) })), Err(Error::Invalid(_))));
+    for clash in ["db", "z/below"] {
+        assert!(matches!(apply(catalog, json!({ clash: needs(&[]) })), Err(Error::Status(409, _))));
+    }
+}
+
+#[test]
+fn history_is_bounded() {
+    let catalog = &mut Catalog::new(Head::default(), 100..200);
+    for n in 0..10 {
+        apply(catalog, json!({ "g/a": { "cmd": n } })).unwrap();
+    }
+    assert_eq!((catalog.versions(&id("g/a")).count(), catalog.group_versions(&id("g")).len()), (3, 3));
+    for n in 0..20 {
+        apply(catalog, json!({ format!("big{n}"): { "cmd": "x".repeat(250_000) } })).unwrap();
+        apply(catalog, json!({ format!("big{n}"): null })).unwrap();
+    }
+    assert!(catalog.total_bytes - catalog.current_bytes <= MAX_HISTORY_BYTES);
+    assert!(catalog.latest(&id("big0")).is_none() && catalog.get(&id("g/a")).is_some());
+}

@@ -1,0 +1,128 @@
+//! One actor per deployment. It gives the apps of each step their targets and waits until they have converged.
+//!
+//! Every step is idempotent, so after a restart or a leader change the deployment begins again at its first step.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use libprocess::prelude::*;
+use serde_json::{Value, json};
+
+use crate::{
+    app,
+    catalog::plan::Step,
+    model::{Definition, Time},
+    registry::{self, Apps},
+    shared::Shared,
+};
+
+/// The stored part of a deployment. Its definitions are those of the same version.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Record {
+    pub(crate) id: String,
+    pub(crate) version: Time,
+    /// When it is rolled back.
+    pub(crate) deadline: Option<Time>,
+    pub(crate) state: State,
+    /// Why it failed.
+    pub(crate) reason: Option<String>,
+    /// The deployment that reverted or overrode it.
+    pub(crate) successor: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum State {
+    Running,
+    Succeeded,
+    Failed,
+}
+
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) record: Record,
+    /// Includes groups.
+    pub(crate) changed: Vec<Arc<Definition>>,
+    pub(crate) steps: Vec<Step>,
+}
+
+impl Plan {
+    /// The apps and pods that it locks.
+    pub(crate) fn affected(&self) -> impl Iterator<Item = &Arc<Definition>> {
+        self.changed.iter().filter(|definition| !definition.spec.is_group())
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let steps: Value = self.steps.iter().map(Step::to_json).collect();
+        json!({ "id": self.record.id, "version": self.record.version, "steps": steps })
+    }
+
+    pub(crate) fn step_event(&self, step: usize) -> Value {
+        json!({ "plan": self.to_json(), "currentStep": self.steps.get(step).map(Step::to_json) })
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Progress {
+    Step(usize),
+    Succeeded,
+    TimedOut,
+}
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Begin(usize),
+    TimedOut,
+}
+
+#[derive(Clone)]
+pub(crate) struct Deployment {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) registry: Pid<registry::Message>,
+    pub(crate) apps: Apps,
+    pub(crate) plan: Arc<Plan>,
+}
+
+impl Actor for Deployment {
+    type Args = Deployment;
+    type Message = Message;
+
+    async fn start(deployment: Deployment, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        if let Some(deadline) = deployment.plan.record.deadline {
+            ctx.after(deadline.since(deployment.shared.now()), Key("deadline"), Message::TimedOut);
+        }
+        ctx.on_own_time(|ctx| ctx.pipe(std::future::ready(0), Message::Begin));
+        Ok(deployment)
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let progress = match message {
+            Message::Begin(step) => self.begin(step, ctx),
+            Message::TimedOut => Progress::TimedOut,
+        };
+        // The registry awaits this actor's exit, so never wait for it. Failing here repeats the deployment.
+        Ok(self.registry.tell(registry::Message::Progress(self.plan.record.version, progress))?)
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection(self.plan.to_json())
+    }
+}
+
+impl Deployment {
+    fn begin(&self, number: usize, ctx: &mut Context<Self>) -> Progress {
+        if let Some(done) = number.checked_sub(1) {
+            self.shared.publish("deployment_step_success", self.plan.step_event(done));
+        }
+        let Some(step) = self.plan.steps.get(number) else { return Progress::Succeeded };
+        self.shared.publish("deployment_info", self.plan.step_event(number));
+        let converging = step.definitions.iter().filter(|_| !step.announces).filter_map(|definition| {
+            let (shared, definition, app) =
+                (self.shared.clone(), definition.clone(), self.apps.get(&definition.id)?.clone());
+            Some(async move { shared.call(&app, |reply| app::Message::Deploy(definition.clone(), reply)).await })
+        });
+        ctx.pipe(join_all(converging), move |_| Message::Begin(number + 1));
+        Progress::Step(number)
+    }
+}

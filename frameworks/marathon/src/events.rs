@@ -1,0 +1,163 @@
+//! The event stream. Recent events stay in one ring, and each subscriber reads it at its own pace.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fmt::{self, Write},
+    pin::pin,
+    time::Duration,
+};
+
+use futures_util::future::{Either, select};
+use libprocess::{
+    http::{Request, Response, Writer, pipe},
+    prelude::*,
+};
+use serde_json::{Value, json};
+
+use crate::{error::Error, model::Time};
+
+const MAX_RING_BYTES: usize = 8 << 20;
+const MAX_CHUNK_BYTES: usize = 64 << 10;
+const MAX_SUBSCRIBERS: usize = 256;
+const HEARTBEAT: Duration = secs(10);
+const WRITE_TIMEOUT: Duration = secs(30);
+
+pub(crate) struct Event {
+    kind: &'static str,
+    data: Box<str>,
+}
+
+impl Event {
+    pub(crate) fn new(kind: &'static str, mut body: Value, now: Time) -> Event {
+        body["eventType"] = kind.into();
+        body["timestamp"] = json!(now);
+        Event { kind, data: body.to_string().into() }
+    }
+}
+
+impl fmt::Debug for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.kind)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Publish(Event),
+    Subscribe(Box<Request>, Reply<Response>),
+    /// A write has ended. The writer comes back unless the client is gone.
+    Written(u64, Option<Writer>),
+    Heartbeat,
+}
+
+struct Subscriber {
+    address: String,
+    /// Empty for all.
+    kinds: Vec<String>,
+    next: u64,
+    /// Text to send before the next events.
+    prefix: &'static str,
+    /// `None` during a write.
+    writer: Option<Writer>,
+}
+
+pub(crate) struct Events {
+    /// Distinguishes the event ids of different leaders.
+    epoch: String,
+    capacity: usize,
+    ring: VecDeque<Event>,
+    ring_bytes: usize,
+    /// The number of the ring's first event.
+    first: u64,
+    subscribers: BTreeMap<u64, Subscriber>,
+}
+
+impl Actor for Events {
+    type Args = usize;
+    type Message = Message;
+
+    async fn start(capacity: usize, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.every(HEARTBEAT, Key("heartbeat"), || Message::Heartbeat);
+        let epoch = format!("{:016x}-", ctx.random().bits());
+        Ok(Events { epoch, capacity, ring: VecDeque::new(), ring_bytes: 0, first: 1, subscribers: BTreeMap::new() })
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let now = Time::now(&ctx.clock());
+        match message {
+            Message::Publish(event) => self.append(event),
+            Message::Subscribe(request, reply) => reply.send(self.subscribe(&request, now)),
+            Message::Written(key, writer) => self.on_written(key, writer, now),
+            Message::Heartbeat => self.subscribers.values_mut().for_each(|subscriber| subscriber.prefix = "\r\n"),
+        }
+        self.flush(ctx);
+        Ok(())
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection::of(&json!({ "retained": self.ring.len(), "subscribers": self.subscribers.len() }))
+    }
+}
+
+impl Events {
+    fn append(&mut self, event: Event) {
+        self.ring_bytes += event.data.len();
+        while (self.ring.len() >= self.capacity || self.ring_bytes > MAX_RING_BYTES)
+            && let Some(oldest) = self.ring.pop_front()
+        {
+            self.ring_bytes -= oldest.data.len();
+            self.first += 1;
+        }
+        self.ring.push_back(event);
+    }
+
+    fn subscribe(&mut self, request: &Request, now: Time) -> Response {
+        if self.subscribers.len() >= MAX_SUBSCRIBERS {
+            return Error::unavailable(format!("the event stream already has {MAX_SUBSCRIBERS} subscribers")).into();
+        }
+        let (end, address) = (self.first + self.ring.len() as u64, crate::api::client_ip(request));
+        self.append(Event::new("event_stream_attached", json!({ "remoteAddress": address }), now));
+        let following = |id: &String| id.strip_prefix(&self.epoch)?.parse::<u64>().ok()?.checked_add(1);
+        let (next, prefix) = match request.headers.get("last-event-id").map(following) {
+            None => (end, "\r\n"),
+            Some(Some(next)) if (self.first..=end).contains(&next) => (next, "\r\n"),
+            Some(_) => (self.first, ": events were missed; reload the state\r\n\r\n"),
+        };
+        let (writer, reader) = pipe();
+        let kinds = request.query_values("event_type");
+        self.subscribers.insert(end, Subscriber { address, kinds, next, prefix, writer: Some(writer) });
+        Response::stream("text/event-stream", reader)
+    }
+
+    fn on_written(&mut self, key: u64, writer: Option<Writer>, now: Time) {
+        let Some(subscriber) = self.subscribers.remove(&key) else { return };
+        if writer.is_some() && subscriber.next >= self.first {
+            self.subscribers.insert(key, Subscriber { writer, ..subscriber });
+        } else {
+            self.append(Event::new("event_stream_detached", json!({ "remoteAddress": subscriber.address }), now));
+        }
+    }
+
+    fn flush(&mut self, ctx: &mut Context<Self>) {
+        for (&key, subscriber) in self.subscribers.iter_mut().filter(|(_, subscriber)| subscriber.writer.is_some()) {
+            let mut chunk = std::mem::take(&mut subscriber.prefix).to_owned();
+            while chunk.len() < MAX_CHUNK_BYTES
+                && let Some(Event { kind, data }) = self.ring.get((subscriber.next - self.first) as usize)
+            {
+                if subscriber.kinds.is_empty() || subscriber.kinds.iter().any(|wanted| wanted == kind) {
+                    let _ = write!(chunk, "event: {kind}\r\ndata: {data}\r\nid: {}{}\r\n\r\n", self.epoch, subscriber.next);
+                }
+                subscriber.next += 1;
+            }
+            if let Some(writer) = subscriber.writer.take_if(|_| !chunk.is_empty()) {
+                ctx.pipe(send(ctx.node(), writer, chunk), move |writer| Message::Written(key, writer));
+            }
+        }
+    }
+}
+
+async fn send(node: Node, writer: Writer, chunk: String) -> Option<Writer> {
+    let is_sent =
+        matches!(select(pin!(writer.write(chunk)), pin!(node.sleep(WRITE_TIMEOUT))).await, Either::Left((Ok(()), _)));
+    is_sent.then_some(writer)
+}

@@ -1,0 +1,154 @@
+//! Containers, networks and volumes.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Labels, app::SecretRef};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Container {
+    #[serde(rename = "type")]
+    pub(crate) engine: Engine,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) docker: Option<Docker>,
+    pub(crate) volumes: Vec<Volume>,
+    /// Absent with host networking.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) port_mappings: Option<Vec<PortMapping>>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum Engine {
+    #[default]
+    Docker,
+    Mesos,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Docker {
+    pub(crate) image: String,
+    pub(crate) privileged: bool,
+    pub(crate) force_pull_image: bool,
+    pub(crate) parameters: Vec<Parameter>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pull_config: Option<SecretRef>,
+    /// The legacy spelling of `networks`. It is stored only for `NONE`, which has no other.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) network: Option<DockerNetwork>,
+    /// The legacy place of the port mappings. Never stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) port_mappings: Option<Vec<PortMapping>>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum DockerNetwork {
+    #[default]
+    Host,
+    Bridge,
+    User,
+    None,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Parameter {
+    pub(crate) key: String,
+    pub(crate) value: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct PortMapping {
+    /// 0 means the same as the host port.
+    pub(crate) container_port: u16,
+    /// 0 means any offered port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) host_port: Option<u16>,
+    pub(crate) service_port: u16,
+    pub(crate) protocol: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    pub(crate) labels: Labels,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) network_names: Vec<String>,
+}
+
+impl Default for PortMapping {
+    fn default() -> PortMapping {
+        PortMapping {
+            container_port: 0,
+            host_port: None,
+            service_port: 0,
+            protocol: "tcp".into(),
+            name: None,
+            labels: Labels::new(),
+            network_names: Vec::new(),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Network {
+    pub(crate) mode: NetworkMode,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    pub(crate) labels: Labels,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum NetworkMode {
+    #[default]
+    Container,
+    #[serde(rename = "container/bridge")]
+    Bridge,
+    Host,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Volume {
+    pub(crate) container_path: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) host_path: Option<String>,
+    pub(crate) mode: Mode,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) persistent: Option<Persistent>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) secret: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum Mode {
+    #[default]
+    Rw,
+    Ro,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Persistent {
+    #[serde(rename = "type")]
+    pub(crate) disk: DiskKind,
+    pub(crate) size: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) max_size: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) profile_name: Option<String>,
+    pub(crate) constraints: Vec<Vec<String>>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum DiskKind {
+    #[default]
+    Root,
+    Path,
+    Mount,
+}

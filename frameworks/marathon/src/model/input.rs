@@ -1,0 +1,255 @@
+//! Converts between the canonical definitions and the JSON of all API generations.
+
+use mesos_driver::json::{self, from_value};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    App, Id, Labels, Pod,
+    app::{Artifact, PortDefinition, UnreachableStrategy, UpgradeStrategy},
+    checks::Protocol,
+    container::{Container, DockerNetwork, Engine, Network, NetworkMode, PortMapping},
+    validation,
+};
+use crate::{
+    Config,
+    error::{Error, Result},
+};
+
+/// JSON pointers of the settings that have a legacy and a modern spelling.
+const SPELLINGS: [(&str, &str); 4] = [
+    ("/uris", "/fetch"),
+    ("/ports", "/portDefinitions"),
+    ("/container/docker/network", "/networks"),
+    ("/container/docker/portMappings", "/container/portMappings"),
+];
+
+const ARCHIVES: [&str; 8] = [".tar", ".tar.bz2", ".tar.xz", ".gz", ".tgz", ".tbz2", ".txz", ".zip"];
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Legacy {
+    uris: Vec<String>,
+    ports: Option<Vec<u16>>,
+    ip_address: Option<IpAddress>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct IpAddress {
+    network_name: Option<String>,
+    labels: Labels,
+}
+
+/// An app in both spellings.
+pub(crate) fn write_app(app: &App) -> Value {
+    let mut value = json!(app);
+    for member in ["cmd", "args", "user", "container", "ipAddress", "residency", "taskKillGracePeriodSeconds"] {
+        value[member] = value[member].take();
+    }
+    value["uris"] = app.fetch.iter().map(|artifact| artifact.uri.as_str()).collect();
+    value["ports"] = json!(app.service_ports());
+    if let Some(Container { docker: Some(docker), port_mappings, .. }) = &app.container {
+        value["container"]["docker"]["network"] = match app.network_mode() {
+            NetworkMode::Host => json!(docker.network),
+            NetworkMode::Bridge => json!(DockerNetwork::Bridge),
+            NetworkMode::Container => json!(DockerNetwork::User),
+        };
+        if let Some(mappings) = port_mappings {
+            value["container"]["docker"]["portMappings"] = json!(mappings);
+        }
+    }
+    if app.is_resident() {
+        value["residency"] = json!({ "relaunchEscalationTimeoutSeconds": 3600, "taskLostBehavior": "WAIT_FOREVER" });
+    }
+    value
+}
+
+pub(crate) fn require_object(body: &Value) -> Result<()> {
+    if body.is_object() { Ok(()) } else { Err(json::Error::at("/", "expected an object").into()) }
+}
+
+/// The member `id`, resolved against `group`.
+pub(crate) fn read_id(body: &Value, group: &Id) -> Result<Id> {
+    let text: Option<String> = member(body, "id")?;
+    group.resolve(&text.ok_or_else(|| Error::invalid("/id", "is required"))?).map_err(|why| Error::invalid("/id", why))
+}
+
+pub(crate) fn member<T: serde::de::DeserializeOwned>(body: &Value, name: &str) -> Result<Option<T>> {
+    require_object(body)?;
+    from_value(&body[name]).map_err(|error| Error::from(error).within(&format!("/{name}")))
+}
+
+/// Makes dependencies absolute.
+pub(crate) fn read_dependencies(id: &Id, paths: &[String]) -> Result<Vec<String>> {
+    // `../db` commonly names a sibling, although `db` does too.
+    let resolve = |path: &str| if path.starts_with("..") { id.resolve(path) } else { id.parent().resolve(path) };
+    let read = |(n, path): (usize, &String)| resolve(path).map_err(|why| Error::invalid(format!("/dependencies({n})"), why));
+    paths.iter().enumerate().map(|entry| Ok(read(entry)?.to_string())).collect()
+}
+
+/// Reads and validates an app. With `partial`, absent members keep their `current` values.
+pub(crate) fn read_app(id: &Id, body: &Value, current: Option<&App>, partial: bool, config: &Config) -> Result<App> {
+    require_object(body)?;
+    let body = current.map_or_else(|| body.clone(), |current| merge(body.clone(), current, partial));
+    let (mut app, legacy): (App, Legacy) = (from_value(&body)?, from_value(&body)?);
+    for uri in &legacy.uris {
+        if app.fetch.len() <= validation::MAX_ITEMS && !app.fetch.iter().any(|artifact| artifact.uri == *uri) {
+            let path = uri.split(['?', '#']).next().unwrap_or_default();
+            let extract = ARCHIVES.iter().any(|suffix| path.ends_with(suffix));
+            app.fetch.push(Artifact { uri: uri.clone(), extract, ..Artifact::default() });
+        }
+    }
+    app.args.take_if(|args| args.is_empty());
+    app.user.take_if(|user| user.is_empty());
+    if let Some(container @ Container { docker: None, .. }) = &mut app.container
+        && body["container"]["type"].is_null()
+    {
+        container.engine = Engine::Mesos;
+    }
+    translate_networks(&mut app, legacy.ip_address)?;
+    complete_networks(&mut app.networks, config);
+    translate_ports(&mut app, legacy.ports)?;
+    for check in app.health_checks.iter_mut().filter(|check| check.protocol != Protocol::Command && check.port.is_none()) {
+        check.port_index.get_or_insert(0);
+    }
+    app.constraints.iter_mut().filter_map(|parts| parts.get_mut(1)).for_each(|operator| operator.make_ascii_uppercase());
+    app.dependencies = read_dependencies(id, &app.dependencies)?;
+    if app.is_resident() {
+        resident_defaults(&body, "upgradeStrategy", &mut app.upgrade_strategy, &mut app.unreachable_strategy);
+    }
+    validation::app(id, &app, &body, config)?;
+    Ok(app)
+}
+
+pub(crate) fn read_pod(id: &Id, body: &Value, config: &Config) -> Result<Pod> {
+    let mut pod: Pod = from_value(body)?;
+    complete_networks(&mut pod.networks, config);
+    for endpoint in pod.containers.iter_mut().flat_map(|container| &mut container.endpoints) {
+        endpoint.protocol = canonical_protocol(&endpoint.protocol.join(",")).split(',').map(String::from).collect();
+        if pod.networks[0].mode != NetworkMode::Container {
+            endpoint.host_port.get_or_insert(0);
+        }
+    }
+    if pod.as_app().is_resident() {
+        resident_defaults(
+            &body["scheduling"],
+            "upgrade",
+            &mut pod.scheduling.upgrade,
+            &mut pod.scheduling.unreachable_strategy,
+        );
+    }
+    validation::pod(id, &pod, body, config)?;
+    Ok(pod)
+}
+
+fn resident_defaults(body: &Value, member: &str, upgrade: &mut UpgradeStrategy, unreachable: &mut UnreachableStrategy) {
+    if body[member]["minimumHealthCapacity"].is_null() {
+        upgrade.minimum_health_capacity = 0.5;
+    }
+    if body[member]["maximumOverCapacity"].is_null() {
+        upgrade.maximum_over_capacity = 0.0;
+    }
+    if body["unreachableStrategy"].is_null() {
+        *unreachable = UnreachableStrategy::Disabled;
+    }
+}
+
+/// Lays an update over the current app. Clients send back both spellings after editing one, so the edited one wins.
+fn merge(mut update: Value, current: &App, partial: bool) -> Value {
+    let at = |value: &Value, pointer| value.pointer(pointer).filter(|found| !found.is_null()).cloned();
+    let clear = |value: &mut Value, pointer| drop(value.pointer_mut(pointer).map(Value::take));
+    let (shown, mut merged) = (write_app(current), if partial { json!(current) } else { json!({}) });
+    for (legacy, modern) in SPELLINGS {
+        let Some(sent) = at(&update, legacy) else { continue };
+        let other = at(&update, modern);
+        let is_inherited = partial && !modern.starts_with("/container");
+        if sent != "NONE" && Some(sent) == at(&shown, legacy) && (other.is_some() || is_inherited) {
+            clear(&mut update, legacy);
+        } else if other.is_none() || other == at(&shown, modern) {
+            clear(&mut update, modern);
+            clear(&mut merged, modern);
+        }
+    }
+    for (given, replaced) in [("/cmd", "/args"), ("/args/0", "/cmd"), ("/ipAddress", "/networks")] {
+        if at(&update, given).is_some() {
+            clear(&mut merged, replaced);
+        }
+    }
+    for (name, value) in update.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
+        merged[name] = value.clone();
+    }
+    merged
+}
+
+fn translate_networks(app: &mut App, ip_address: Option<IpAddress>) -> Result<()> {
+    let docker = app.container.as_mut().and_then(|container| container.docker.as_mut());
+    let mode = match docker
+        .and_then(|docker| docker.network.take_if(|network| *network != DockerNetwork::None).or(docker.network))
+    {
+        Some(DockerNetwork::Host | DockerNetwork::None) => NetworkMode::Host,
+        Some(DockerNetwork::Bridge) => NetworkMode::Bridge,
+        None if ip_address.is_none() => return Ok(()),
+        Some(DockerNetwork::User) | None => NetworkMode::Container,
+    };
+    if app.networks.is_empty() {
+        let IpAddress { network_name, labels } = ip_address.unwrap_or_default();
+        app.networks.push(Network { mode, name: network_name, labels });
+    } else if app.network_mode() != mode {
+        return Err(Error::invalid("/networks", "must not specify both container.docker.network and networks"));
+    }
+    Ok(())
+}
+
+fn complete_networks(networks: &mut Vec<Network>, config: &Config) {
+    if networks.is_empty() {
+        networks.push(Network { mode: NetworkMode::Host, ..Network::default() });
+    }
+    for network in networks.iter_mut().filter(|network| network.mode == NetworkMode::Container && network.name.is_none()) {
+        network.name.clone_from(&config.default_network_name);
+    }
+}
+
+fn translate_ports(app: &mut App, ports: Option<Vec<u16>>) -> Result<()> {
+    let (mode, name) = (app.network_mode(), Some("default".to_owned()));
+    let legacy = app.container.as_mut().and_then(|container| container.docker.as_mut()?.port_mappings.take());
+    let modern = app.container.as_mut().and_then(|container| container.port_mappings.take());
+    let mappings = either(legacy, modern, |legacy, modern| legacy == modern).ok_or_else(|| {
+        Error::invalid("/container/portMappings", "differs from container.docker.portMappings; remove one")
+    })?;
+    let defined = app.port_definitions.take();
+    if mode == NetworkMode::Host {
+        let listed =
+            ports.map(|ports| ports.into_iter().map(|port| PortDefinition { port, ..PortDefinition::default() }).collect());
+        let mut defined = either(listed, defined, |listed, defined| listed.port == defined.port)
+            .ok_or_else(|| Error::invalid("/ports", "cannot specify both ports and port definitions"))?
+            .unwrap_or_else(|| vec![PortDefinition { name, ..PortDefinition::default() }]);
+        defined.iter_mut().for_each(|port| port.protocol = canonical_protocol(&port.protocol));
+        app.port_definitions = Some(defined);
+        return Ok(());
+    }
+    let mut mappings = mappings.unwrap_or_else(|| vec![PortMapping { name, ..PortMapping::default() }]);
+    mappings.resize(mappings.len().max(ports.map_or(0, |ports| ports.len())), PortMapping::default());
+    for mapping in &mut mappings {
+        mapping.protocol = canonical_protocol(&mapping.protocol);
+        mapping.host_port = mapping.host_port.or((mode == NetworkMode::Bridge).then_some(0));
+    }
+    app.require_ports = false;
+    app.container.get_or_insert(Container { engine: Engine::Mesos, ..Container::default() }).port_mappings = Some(mappings);
+    Ok(())
+}
+
+/// Picks between two spellings of a list. `None` if they contradict each other.
+fn either<T>(legacy: Option<Vec<T>>, modern: Option<Vec<T>>, same: fn(&T, &T) -> bool) -> Option<Option<Vec<T>>> {
+    match (legacy, modern) {
+        (Some(legacy), Some(modern)) if modern.is_empty() => Some(Some(legacy)),
+        (Some(legacy), Some(modern)) if !legacy.is_empty() => {
+            (legacy.len() == modern.len() && legacy.iter().zip(&modern).all(|(a, b)| same(a, b))).then_some(Some(modern))
+        }
+        (legacy, modern) => Some(modern.or(legacy)),
+    }
+}
+
+fn canonical_protocol(text: &str) -> String {
+    text.to_ascii_lowercase().replace(' ', "").replace("tcp,udp", "udp,tcp")
+}

@@ -1,0 +1,215 @@
+//! How deployments begin and end. The outer `Result` of these methods ends the leadership; the inner one refuses the request.
+
+use std::{collections::BTreeMap, fmt, sync::Arc};
+
+use libprocess::{Context, Exit, time::millis};
+use mesos_driver::state::{self, StateError, Write};
+use serde_json::json;
+
+use super::{Registry, Snapshot, deployment_name};
+use crate::{
+    catalog::{Catalog, Edit, Edits, plan},
+    deployment::{Plan, Progress, Record, State},
+    error::{Error, Result},
+    model::{Definition, Id, Time, app::DEPLOYMENT_TIMEOUT, uuid},
+    storage::{self, AppState},
+};
+
+/// The outcomes of at least this many deployments are kept.
+const MAX_ENDED: usize = 256;
+
+type Editor = Box<dyn FnOnce(&Catalog) -> Result<Edits> + Send>;
+
+/// A request to change definitions.
+pub(crate) struct Change {
+    /// Runs on the current catalog, so that concurrent changes cannot overwrite each other.
+    pub(crate) edit: Editor,
+    /// Ends conflicting deployments.
+    pub(crate) force: bool,
+    pub(crate) dry_run: bool,
+    /// Overrides the labels and the flag. 0 means no timeout.
+    pub(crate) timeout_seconds: Option<u32>,
+}
+
+impl fmt::Debug for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Change").field("force", &self.force).finish_non_exhaustive()
+    }
+}
+
+/// A valid change that is not committed yet.
+struct Prepared {
+    catalog: Catalog,
+    plan: Arc<Plan>,
+    conflicts: BTreeMap<Time, Record>,
+}
+
+impl Registry {
+    pub(super) async fn change(&mut self, change: Change, ctx: &mut Context<Self>) -> Result<Result<Arc<Plan>>, Exit> {
+        let Change { edit, force, dry_run, timeout_seconds } = change;
+        match edit(&self.state.catalog).and_then(|edits| self.prepare(edits, force || dry_run, timeout_seconds)) {
+            Ok(prepared) if !dry_run => self.commit(prepared, "a forced change replaced it", ctx).await,
+            other => Ok(other.map(|prepared| prepared.plan)),
+        }
+    }
+
+    pub(super) async fn revert(
+        &mut self,
+        version: Time,
+        reason: &str,
+        ctx: &mut Context<Self>,
+    ) -> Result<Result<Arc<Plan>>, Exit> {
+        let Some((plan, _)) = self.state.running.get(&version) else {
+            return Ok(Err(Error::Status(404, "The deployment has already ended".into())));
+        };
+        let catalog = &self.state.catalog;
+        let undo = |id: &Id| (id.clone(), catalog.previous(id).map_or_else(Edit::remove, |old| Edit::revert(old)));
+        let edits =
+            plan.changed.iter().filter(|made| catalog.latest(&made.id) == Some(made)).map(|made| undo(&made.id)).collect();
+        match self.prepare(edits, true, Some(0)) {
+            Ok(prepared) => self.commit(prepared, reason, ctx).await,
+            Err(error) => Ok(Err(error)),
+        }
+    }
+
+    pub(super) async fn on_progress(
+        &mut self,
+        version: Time,
+        progress: Progress,
+        ctx: &mut Context<Self>,
+    ) -> Result<(), Exit> {
+        let Some((_, current)) = self.state.running.get_mut(&version) else { return Ok(()) };
+        match progress {
+            Progress::Step(step) => *current = step,
+            Progress::Succeeded => self.finish(version, None, ctx).await?,
+            Progress::TimedOut => {
+                if let Err(error) = self.revert(version, "it timed out and is being rolled back", ctx).await? {
+                    self.finish(version, Some(format!("it timed out and cannot be rolled back: {error}")), ctx).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn prepare(&self, edits: Edits, force: bool, timeout_seconds: Option<u32>) -> Result<Prepared> {
+        let (state, config, now) = (&self.state, &self.shared.config, self.shared.now());
+        let (mut catalog, version) = (state.catalog.clone(), now.max(state.catalog.head.version + millis(1)));
+        let changed = catalog.apply(edits, version, |id| force && state.lock(id).is_some())?;
+        let steps = plan::steps(&catalog, &changed)?;
+        let locks = changed.iter().filter_map(|definition| state.lock(&definition.id));
+        let conflicts: BTreeMap<_, _> = locks.map(|plan| (plan.record.version, plan.record.clone())).collect();
+        if !force && !conflicts.is_empty() {
+            return Err(Error::Locked(conflicts.into_values().map(|record| record.id).collect()));
+        }
+        let max = usize::from(config.max_running_deployments);
+        if conflicts.is_empty() && !steps.is_empty() && state.running.len() >= max {
+            let advice = "Wait for one to finish, or cancel one.";
+            return Err(Error::Status(403, format!("Max number ({max}) of running deployments is achieved. {advice}")));
+        }
+        if let Some(max) = config.max_apps.filter(|max| catalog.apps > state.catalog.apps.max(*max)) {
+            return Err(Error::invalid(
+                "/",
+                format!("This Marathon runs at most {max} apps; remove one or raise --max_apps."),
+            ));
+        }
+        // A deployment that only removes apps has no default timeout, because a rollback would start them again.
+        let own_timeout =
+            |one: &Arc<Definition>| one.spec.as_app().seconds(DEPLOYMENT_TIMEOUT).or(config.deployment_timeout);
+        let timeout = timeout_seconds.or_else(|| changed.iter().filter(|one| one.runs()).filter_map(own_timeout).max());
+        let record = Record {
+            id: uuid(&self.shared.node.random()),
+            version,
+            deadline: timeout.filter(|seconds| *seconds > 0).map(|seconds| now.plus_seconds(seconds)),
+            state: State::Running,
+            reason: None,
+            successor: None,
+        };
+        Ok(Prepared { catalog, plan: Arc::new(Plan { record, changed, steps }), conflicts })
+    }
+
+    async fn commit(
+        &mut self,
+        prepared: Prepared,
+        reason: &str,
+        ctx: &mut Context<Self>,
+    ) -> Result<Result<Arc<Plan>>, Exit> {
+        let Prepared { mut catalog, plan, mut conflicts } = prepared;
+        let Snapshot { running, apps, .. } = &self.state;
+        let in_use =
+            |one: &Definition| running.contains_key(&one.version) || (one.is_removed() && apps.contains_key(&one.id));
+        let pruned = catalog.prune(&plan.changed, self.shared.config.zk_max_versions, in_use);
+        for record in conflicts.values_mut() {
+            (record.state, record.reason, record.successor) =
+                (State::Failed, Some(reason.into()), Some(plan.record.id.clone()));
+        }
+        let mut writes: Vec<Write> =
+            plan.changed.iter().map(|one| storage::put(storage::definition_key(one), one)).collect();
+        writes.extend(
+            conflicts.values().chain([&plan.record]).map(|record| storage::put(storage::deployment_key(record), record)),
+        );
+        writes.push(storage::put(storage::HEAD, &catalog.head));
+        match storage::commit(&self.shared.store, writes).await {
+            Err(state::Error::Rejected(StateError::Invalid(cause))) => {
+                self.delete(&plan.changed).await?;
+                return Ok(Err(Error::Status(507, format!("The change cannot be stored: {cause}"))));
+            }
+            result => result?,
+        }
+        self.delete(&pruned).await?;
+        self.state.catalog = catalog;
+        for definition in &plan.changed {
+            if definition.runs() && !self.state.apps.contains_key(&definition.id) {
+                self.start_app(definition.id.clone(), AppState::default()).await?;
+            }
+        }
+        self.announce_apps().await?;
+        self.start_deployment(plan.clone(), ctx).await?;
+        for record in conflicts.into_values() {
+            self.on_ended(record, ctx).await?;
+        }
+        tracing::info!(deployment = %plan.record.id, definitions = plan.changed.len(), "deployment started");
+        self.shared.publish("group_change_success", json!({ "groupId": "/", "version": plan.record.version }));
+        Ok(Ok(plan))
+    }
+
+    async fn delete(&mut self, definitions: &[Arc<Definition>]) -> Result<(), Exit> {
+        let writes = definitions.iter().map(|definition| Write::delete(storage::definition_key(definition))).collect();
+        Ok(storage::commit(&self.shared.store, writes).await?)
+    }
+
+    /// Ends a deployment. With a reason, it has failed.
+    pub(super) async fn finish(
+        &mut self,
+        version: Time,
+        reason: Option<String>,
+        ctx: &mut Context<Self>,
+    ) -> Result<(), Exit> {
+        let Some((plan, _)) = self.state.running.get(&version) else { return Ok(()) };
+        let state = if reason.is_some() { State::Failed } else { State::Succeeded };
+        let record = Record { state, reason, ..plan.record.clone() };
+        storage::commit(&self.shared.store, vec![storage::put(storage::deployment_key(&record), &record)]).await?;
+        self.on_ended(record, ctx).await
+    }
+
+    async fn on_ended(&mut self, record: Record, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let Some((plan, step)) = self.state.running.remove(&record.version) else { return Ok(()) };
+        self.deployments.stop_child(deployment_name(&record)).await?;
+        plan.affected().for_each(|definition| self.release(&definition.id, ctx));
+        tracing::info!(deployment = %record.id, state = ?record.state, reason = record.reason.as_deref(), "deployment ended");
+        if let Some(reason) = &record.reason {
+            self.shared.publish("deployment_step_failure", plan.step_event(step));
+            self.shared.publish("deployment_failed", json!({ "id": record.id, "plan": plan.to_json(), "reason": reason }));
+        } else {
+            self.shared.publish("deployment_success", json!({ "id": record.id, "plan": plan.to_json() }));
+        }
+        let mut forgotten = Vec::new();
+        if self.state.ended.len() >= 2 * MAX_ENDED {
+            for old in self.state.ended.clone().values().take(MAX_ENDED) {
+                self.state.ended.remove(&old.version);
+                forgotten.push(Write::delete(storage::deployment_key(old)));
+            }
+        }
+        self.state.ended.insert(record.version, record);
+        Ok(storage::commit(&self.shared.store, forgotten).await?)
+    }
+}

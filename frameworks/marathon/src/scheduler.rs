@@ -1,0 +1,149 @@
+//! The leading actor. It loads the state, subscribes, and routes the driver's events to the apps.
+
+pub(crate) mod offers;
+
+use std::sync::Arc;
+
+use libprocess::prelude::*;
+use mesos_driver::{
+    Driver, Event, Update,
+    leader::{HttpCall, Leadership},
+};
+use mesos_protocol::{ids::FrameworkId, status::TaskState};
+use serde_json::json;
+
+use self::offers::LaunchQueue;
+use crate::{
+    Config,
+    api::{self, Api},
+    app,
+    events::Events,
+    model::Id,
+    registry::{self, Apps, Registry, Snapshot},
+    shared::{Shared, preloaded},
+    storage,
+};
+
+const EVENTS_MAILBOX: usize = 65_536;
+const REGISTRY_MAILBOX: usize = 4096;
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Event(Event),
+    Http(HttpCall),
+    /// The set of apps has changed.
+    Routes(Snapshot),
+    Queue(offers::Message),
+    FrameworkId(Reply<Option<FrameworkId>>),
+    Abdicate,
+}
+
+impl From<Event> for Message {
+    fn from(event: Event) -> Message {
+        Message::Event(event)
+    }
+}
+
+impl From<HttpCall> for Message {
+    fn from(call: HttpCall) -> Message {
+        Message::Http(call)
+    }
+}
+
+pub(crate) struct Scheduler {
+    shared: Arc<Shared>,
+    leadership: Leadership,
+    framework_id: Option<FrameworkId>,
+    api: Pid<api::Message>,
+    apps: Apps,
+    queue: LaunchQueue,
+}
+
+impl Actor for Scheduler {
+    type Args = (Arc<Config>, Leadership);
+    type Message = Message;
+
+    async fn start((config, leadership): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        let (node, store) = (ctx.node(), leadership.store().clone());
+        // There is no driver until the whole state is loaded, so no task can be mistaken for an unknown one.
+        let stored = storage::load(&store).await?;
+        let framework_id = leadership.framework_id().await?;
+        let driver = Driver::subscribe(config.framework_info(&node, framework_id.clone()), ctx).await?;
+
+        let services = ctx.supervisor("services").intensity(100, secs(10)).start().await?;
+        let events = services.child::<Events>("events", config.event_stream_max_outstanding_messages);
+        let events = events.capacity(EVENTS_MAILBOX).start().await?;
+        let shared = Arc::new(Shared { config, node, store, driver, scheduler: ctx.me(), events });
+        let registry =
+            ctx.spawn::<Registry>("registry", (shared.clone(), preloaded(stored))).capacity(REGISTRY_MAILBOX).await?;
+        let apps = registry.ask(registry::Message::Snapshot, mins(1)).await?.apps;
+        let api = services.child::<Api>("api", (shared.clone(), registry)).spread().start().await?;
+        Ok(Scheduler { shared, leadership, framework_id, api, apps, queue: LaunchQueue::default() })
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Event(event) => {
+                self.leadership.record(&event).await?;
+                self.on_event(event, ctx);
+            }
+            // The caller of a dropped request gets a 503.
+            Message::Http(call) => drop(self.api.tell(api::Message::Call(call))),
+            Message::Routes(snapshot) => self.apps = snapshot.apps,
+            Message::Queue(message) => self.on_queue(message, ctx),
+            Message::FrameworkId(reply) => reply.send(self.framework_id.clone()),
+            Message::Abdicate => ctx.exit(Exit::Shutdown),
+        }
+        Ok(())
+    }
+
+    async fn exited(&mut self, notice: ExitNotice, _ctx: &mut Context<Self>) -> Result<(), Exit> {
+        // Never `Exit::Normal`, which would tear the framework down.
+        Err(Exit::failed(format!("{} exited: {}", notice.pid, notice.reason)))
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection(
+            json!({ "frameworkId": self.framework_id, "apps": self.apps.len(), "waitingForOffers": self.queue.waiting() }),
+        )
+    }
+}
+
+impl Scheduler {
+    fn on_event(&mut self, event: Event, ctx: &mut Context<Self>) {
+        match event {
+            Event::Subscribed { framework_id, .. } => {
+                let master = &self.shared.config.master;
+                match self.framework_id.replace(framework_id.clone()) {
+                    Some(_) => self.shared.publish("scheduler_reregistered_event", json!({ "master": master })),
+                    None => self
+                        .shared
+                        .publish("scheduler_registered_event", json!({ "frameworkId": framework_id, "master": master })),
+                }
+                self.on_queue(offers::Message::Sweep, ctx);
+            }
+            Event::Disconnected => self.shared.publish("scheduler_disconnected_event", json!({})),
+            Event::Offers(offers) => self.on_offers(offers, ctx),
+            Event::Rescinded(offer) => self.queue.rescind(&offer),
+            Event::Update(update) => self.on_update(update),
+            Event::Message { agent_id, executor_id, data } => {
+                let body = json!({ "executorId": executor_id, "slaveId": agent_id, "message": data.to_vec() });
+                self.shared.publish("framework_message_event", body);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_update(&self, update: Update) {
+        self.shared.count(&format!("task_updates/{}", update.state.name().to_lowercase()));
+        match Id::of_task(update.task_id.as_str()).and_then(|(id, _)| self.apps.get(&id)) {
+            // An update that is dropped unacknowledged comes again.
+            Some(app) => drop(app.tell(app::Message::Update(update.defer()))),
+            None if app::instance::has_ended(update.state) || update.state == TaskState::Unreachable => {}
+            None => {
+                tracing::warn!(task = %update.task_id, "killing a task that belongs to no app");
+                self.shared.driver.kill(&update.task_id);
+            }
+        }
+    }
+}

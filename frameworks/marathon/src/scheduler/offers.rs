@@ -1,0 +1,251 @@
+//! The launch queue: shows offers to the apps that wait for them, and to no others.
+//!
+//! A pass takes the pending offers through the queue, one batch of apps at a time. An app that asks again moves to the end of
+//! the queue, so an offer is declined only after every request has seen it.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use libprocess::prelude::*;
+use mesos_driver::placement::{Available, Location};
+use mesos_protocol::prelude::{AgentId, Filters, Offer, OfferId, Operation, Resources};
+
+use super::{Message::Queue, Scheduler};
+use crate::{
+    app::{self, volumes},
+    model::Id,
+    registry::Apps,
+    shared::Shared,
+};
+
+const APPS_PER_BATCH: usize = 128;
+/// How long offers keep coming after a reservation was given up.
+const SWEEP_TIME: Duration = mins(1);
+const SWEEP_INTERVAL: Duration = mins(10);
+const COMMIT_TIMEOUT: Duration = secs(15);
+
+/// What is on offer from one agent.
+#[derive(Clone)]
+pub(crate) struct Slot {
+    /// Never empty.
+    offers: Arc<Vec<Offer>>,
+    pub(crate) location: Arc<Location>,
+    pub(crate) available: Available,
+    pub(crate) launches: usize,
+}
+
+impl Slot {
+    fn new(offers: Vec<Offer>) -> Slot {
+        let resources = offers.iter().fold(Resources::none(), |sum, offer| sum + &offer.resources);
+        Slot {
+            location: Arc::new(Location::of(&offers[0])),
+            available: resources.into(),
+            offers: Arc::new(offers),
+            launches: 0,
+        }
+    }
+
+    pub(crate) fn offer(&self) -> &Offer {
+        &self.offers[0]
+    }
+}
+
+impl std::fmt::Debug for Slot {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.offer().hostname, self.available.resources())
+    }
+}
+
+/// An app's reply to offers.
+#[derive(Debug)]
+pub(crate) struct Placement {
+    /// The slots, less what the app took.
+    pub(crate) slots: Vec<Slot>,
+    /// Each with the index of its slot.
+    pub(crate) operations: Vec<(usize, Operation)>,
+    /// The incarnation that is storing the new instances.
+    pub(crate) app: Pid<app::Message>,
+    pub(crate) wants_more: bool,
+}
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    /// An app has instances to launch.
+    Wanted(Id),
+    BatchDone(Batch),
+    MayRevive,
+    /// Looks for reservations that no instance owns.
+    Sweep,
+    SweepOver,
+}
+
+#[derive(Debug)]
+pub(crate) struct Batch {
+    unused: Vec<Slot>,
+    /// The queue positions of the apps that need no more offers.
+    satisfied: Vec<u64>,
+    /// An offer was used or an app did not reply, so the remaining apps need a new offer.
+    incomplete: bool,
+}
+
+#[derive(Default)]
+pub(super) struct LaunchQueue {
+    waiting: BTreeMap<u64, Id>,
+    positions: BTreeMap<Id, u64>,
+    next_position: u64,
+    pending: BTreeMap<OfferId, Offer>,
+    /// During a pass, the first position that has not seen its offers.
+    cursor: Option<u64>,
+    needs_revive: bool,
+    revived_recently: bool,
+    suppressed: bool,
+    sweeping: bool,
+}
+
+impl LaunchQueue {
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    pub(super) fn rescind(&mut self, offer: &OfferId) {
+        self.pending.remove(offer);
+    }
+}
+
+impl Scheduler {
+    pub(super) fn on_offers(&mut self, offers: Vec<Offer>, ctx: &mut Context<Self>) {
+        self.queue.pending.extend(offers.into_iter().map(|offer| (offer.id.clone(), offer)));
+        self.advance(ctx);
+    }
+
+    pub(super) fn on_queue(&mut self, message: Message, ctx: &mut Context<Self>) {
+        let queue = &mut self.queue;
+        match message {
+            Message::Wanted(id) => {
+                if let Some(old) = queue.positions.insert(id.clone(), queue.next_position) {
+                    queue.waiting.remove(&old);
+                }
+                queue.waiting.insert(queue.next_position, id);
+                queue.next_position += 1;
+                queue.needs_revive = true;
+            }
+            Message::BatchDone(batch) => self.on_batch_done(batch, ctx),
+            Message::MayRevive => queue.revived_recently = false,
+            Message::Sweep if self.shared.config.mesos_role.is_any() => {}
+            Message::Sweep => {
+                (queue.sweeping, queue.needs_revive) = (true, true);
+                ctx.after(SWEEP_TIME, Key("sweep"), Queue(Message::SweepOver));
+            }
+            Message::SweepOver => {
+                queue.sweeping = false;
+                ctx.after(SWEEP_INTERVAL, Key("sweep"), Queue(Message::Sweep));
+            }
+        }
+        self.advance(ctx);
+    }
+
+    /// Between passes: revives or suppresses offers, and starts the next pass.
+    fn advance(&mut self, ctx: &mut Context<Self>) {
+        let queue = &mut self.queue;
+        if queue.cursor.is_some() {
+            return;
+        }
+        if queue.waiting.is_empty() && !queue.sweeping {
+            if !std::mem::replace(&mut queue.suppressed, true) {
+                self.shared.driver.suppress([]);
+            }
+        } else if queue.needs_revive && !queue.revived_recently {
+            (queue.needs_revive, queue.revived_recently, queue.suppressed) = (false, true, false);
+            self.shared.driver.revive([]);
+            ctx.after(millis(self.shared.config.min_revive_offers_interval), Key("revive"), Queue(Message::MayRevive));
+        }
+        let mut by_agent = BTreeMap::<AgentId, Vec<Offer>>::new();
+        for offer in std::mem::take(&mut queue.pending).into_values() {
+            by_agent.entry(offer.agent_id.clone()).or_default().push(offer);
+        }
+        if !by_agent.is_empty() {
+            self.start_batch(by_agent.into_values().map(Slot::new).collect(), 0, ctx);
+        }
+    }
+
+    fn start_batch(&mut self, slots: Vec<Slot>, from: u64, ctx: &mut Context<Self>) {
+        let waiting: Vec<_> =
+            self.queue.waiting.range(from..).take(APPS_PER_BATCH).map(|(at, id)| (*at, id.clone())).collect();
+        self.queue.cursor = Some(waiting.last().map_or(from, |(position, _)| position + 1));
+        let batch = run_batch(self.shared.clone(), self.apps.clone(), waiting, slots);
+        ctx.on_own_time(|ctx| ctx.pipe(batch, |batch| Queue(Message::BatchDone(batch))));
+    }
+
+    fn on_batch_done(&mut self, Batch { unused, satisfied, incomplete }: Batch, ctx: &mut Context<Self>) {
+        let queue = &mut self.queue;
+        for id in satisfied.iter().filter_map(|position| queue.waiting.remove(position)) {
+            queue.positions.remove(&id);
+        }
+        queue.needs_revive |= incomplete;
+        let cursor = queue.cursor.take().unwrap_or(0);
+        if !unused.is_empty() && queue.waiting.range(cursor..).next().is_some() {
+            return self.start_batch(unused, cursor, ctx);
+        }
+        for offer in unused.iter().flat_map(|slot| slot.offers.iter()) {
+            self.shared.count("offers/declined");
+            self.shared.driver.decline(offer.clone(), Filters::refuse(millis(self.shared.config.decline_offer_duration)));
+        }
+    }
+}
+
+async fn run_batch(shared: Arc<Shared>, apps: Apps, waiting: Vec<(u64, Id)>, mut slots: Vec<Slot>) -> Batch {
+    let timeout = millis(shared.config.offer_matching_timeout);
+    let mut operations = Vec::new();
+    for slot in &slots {
+        operations.push(release_orphans(&apps, slot, timeout).await);
+    }
+    let mut batch = Batch { unused: Vec::new(), satisfied: Vec::new(), incomplete: false };
+    let (mut launches, mut commits) = (Vec::new(), Vec::new());
+    for (position, id) in waiting {
+        let Some(app) = apps.get(&id) else {
+            batch.satisfied.push(position);
+            continue;
+        };
+        let Ok(placement) = app.ask(|reply| app::Message::Offers(slots.clone(), reply), timeout).await else {
+            batch.incomplete = true;
+            continue;
+        };
+        slots = placement.slots;
+        batch.satisfied.extend((!placement.wants_more).then_some(position));
+        if !placement.operations.is_empty() {
+            launches.push(placement.operations);
+            commits.push(placement.app.ask(app::Message::Flush, COMMIT_TIMEOUT));
+        }
+    }
+    // An instance is stored before it is launched, so that the next leader knows every task.
+    for (launch, commit) in launches.into_iter().zip(join_all(commits).await) {
+        batch.incomplete = true;
+        launch.into_iter().filter(|_| commit.is_ok()).for_each(|(slot, operation)| operations[slot].push(operation));
+    }
+    for (slot, operations) in slots.into_iter().zip(operations) {
+        if operations.is_empty() {
+            batch.unused.push(slot);
+        } else {
+            shared.count("offers/used");
+            shared.driver.accept(slot.offers.iter().cloned(), operations, Filters::none());
+        }
+    }
+    batch
+}
+
+/// Operations that destroy the volumes and reservations of instances that no longer exist.
+async fn release_orphans(apps: &Apps, slot: &Slot, timeout: Duration) -> Vec<Operation> {
+    let mut operations = Vec::new();
+    for (instance, resources) in volumes::reservations(slot) {
+        let Some((id, _)) = Id::of_task(&instance) else { continue };
+        let is_owned = match apps.get(&id) {
+            Some(app) => app.ask(|reply| app::Message::Owns(instance.clone(), reply), timeout).await.unwrap_or(true),
+            None => false,
+        };
+        if !is_owned {
+            tracing::info!(%instance, "destroying the volumes and the reservation of a removed instance");
+            operations.extend(volumes::release(resources));
+        }
+    }
+    operations
+}
