@@ -83,6 +83,12 @@ pub(crate) enum Command {
                             mesos agent --master=10.0.0.1:5050 --ip=10.0.0.7 --work_dir=/var/lib/mesos --resources='cpus:4;mem:8192'"
     )]
     Agent(AgentArgs),
+    /// Run Marathon, which keeps services running. For high availability, run it twice.
+    #[command(after_help = "Example:\n  mesos marathon --master 127.0.0.1:5050")]
+    Marathon(crate::commands::marathon::MarathonArgs),
+    /// Deploy and manage Marathon's apps.
+    #[command(subcommand)]
+    App(crate::commands::app::AppCommand),
     /// List tasks.
     #[command(after_help = "Examples:\n  mesos tasks\n  mesos tasks --all --json")]
     Tasks(TasksArgs),

@@ -2,6 +2,7 @@
 
 mod actor;
 mod agents;
+pub(crate) mod app;
 mod cluster;
 mod config;
 pub(crate) mod connections;
@@ -17,6 +18,7 @@ mod kill;
 pub(crate) mod local;
 pub(crate) mod logs;
 mod mailbox;
+pub(crate) mod marathon;
 pub(crate) mod masters;
 pub(crate) mod operator;
 pub(crate) mod ps;
@@ -82,6 +84,8 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Local(args) => local::run(args, as_json),
         Command::Master(args) => daemons::master(args, shown, as_json),
         Command::Agent(args) => daemons::agent(args, shown, as_json),
+        Command::Marathon(args) => marathon::run(args, shown, as_json),
+        Command::App(command) => app::run(command, as_json),
         Command::Tasks(args) => on(&args.remote.clone(), async |cluster| tasks::list(cluster, &args, as_json).await),
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
         Command::Chronos(args) => args.daemon.run("chronos", mesos_chronos::PORT, shown, as_json, async |node, masters| {

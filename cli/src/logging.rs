@@ -49,6 +49,7 @@ pub(crate) fn start(cli: &Cli) -> Result<(), String> {
         Command::Master(args) => (&args.bind.log, "mesos-master"),
         Command::Agent(args) if crate::program_name() == "mesos-slave" => (&args.bind.log, "mesos-slave"),
         Command::Agent(args) => (&args.bind.log, "mesos-agent"),
+        Command::Marathon(args) => (&args.daemon.log, "marathon"),
         Command::Local(args) => (&args.log, "mesos-local"),
         _ => (&LogFlags::default(), "mesos"),
     };

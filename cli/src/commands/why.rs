@@ -17,6 +17,9 @@ pub(crate) enum WhyCommand {
     /// Explain why the frameworks of a role get no offers.
     #[command(after_help = "Example:\n  mesos why role prod")]
     Role(Subject),
+    /// Explain why a Marathon app lacks instances: what is missing, and which agent is nearest.
+    #[command(after_help = "Example:\n  mesos why app /prod/web")]
+    App(super::app::AppArgs),
 }
 
 #[derive(Args, Debug)]
@@ -34,6 +37,7 @@ pub(super) fn run(command: WhyCommand, as_json: bool) -> Result<(), Failure> {
     let (key, Subject { name, resources, remote }) = match command {
         WhyCommand::Framework(subject) => ("framework", subject),
         WhyCommand::Role(subject) => ("role", subject),
+        WhyCommand::App(app) => return super::app::why(&app, as_json),
     };
     let path = format!("/master/why?{key}={}&resources={}", escaped(&name), escaped(&resources.unwrap_or_default()));
     on(&remote, async |cluster| {

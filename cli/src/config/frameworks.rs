@@ -30,7 +30,8 @@ pub(super) const UNSUPPORTED: &[Group] = &[
     group(
         Ignored,
         "the driver reconciles tasks, repeats kills and watches the master",
-        "kill_chunk_size kill_retry_timeout mesos_heartbeat_* reconciliation_*",
+        "kill_chunk_size kill_retry_timeout mesos_heartbeat_* reconciliation_* task_launch_confirm_timeout \
+         task_reservation_timeout",
     ),
     group(
         Ignored,
@@ -38,6 +39,8 @@ pub(super) const UNSUPPORTED: &[Group] = &[
         "launch_token* min_revive_offers_interval offer_matching_timeout revive_offers_* scale_apps_* schedule_horizon \
          suppress_offers task_lost_expunge_*",
     ),
+    group(Ignored, "all apps use --mesos_role", "new_group_enforce_role"),
+    group(Ignored, "there are no HTTP callbacks; read /v2/events", "event_subscriber http_endpoints"),
     group(Ignored, "only the epsilon in a job's definition limits lateness", "task_epsilon"),
     group(Ignored, "the HTTP server sets its own limits and compression", "http_compression http_max_concurrent_requests"),
 ];

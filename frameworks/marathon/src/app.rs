@@ -28,7 +28,7 @@ use self::{
     rollout::{Decision, Rollout},
 };
 use crate::{
-    model::{Action, App, Definition, Id},
+    model::{Action, App, Definition, Id, Time},
     probe::ProbeResult,
     scheduler::{
         self,
@@ -80,7 +80,7 @@ pub(crate) enum Message {
 #[derive(Debug, Default)]
 pub(crate) struct Status {
     /// The version that the app is working on.
-    pub(crate) target: Option<crate::model::Time>,
+    pub(crate) target: Option<Time>,
     pub(crate) instances: Vec<Instance>,
     pub(crate) failure: Option<Failure>,
     /// Instances that wait to be launched.
@@ -113,6 +113,8 @@ pub(crate) struct AppActor {
     announced: bool,
     /// Callers that wait for convergence.
     waiters: Vec<Reply<()>>,
+    /// An app that runs on every agent has not converged before this time: an agent that it left may be offered again.
+    refill_until: Time,
     /// The items that have changed since the last commit began.
     dirty: BTreeSet<String>,
     effects: Vec<Effect>,
@@ -144,6 +146,7 @@ impl Actor for AppActor {
             offers: None,
             announced: false,
             waiters: Vec::new(),
+            refill_until: Time::default(),
             dirty: BTreeSet::new(),
             effects: Vec::new(),
             committing: Vec::new(),
@@ -269,24 +272,23 @@ impl AppActor {
         self.unsettled = false;
         self.apply_deadlines();
         self.decide().kill.iter().for_each(|instance| self.retire(instance, false));
-        let mut wake = self.apply_deadlines();
+        let deadline = self.apply_deadlines();
         self.start_probes(ctx);
 
         let (decision, delay) = (self.decide(), self.delay());
         if decision.wants_offers() {
             self.offers.get_or_insert_with(|| Box::new(OfferLog::new(self.shared.now())));
-            if !delay.is_zero() {
-                wake = Some(wake.map_or(delay, |wake| wake.min(delay)));
-            } else if !std::mem::replace(&mut self.announced, true) {
+            if delay.is_zero() && !std::mem::replace(&mut self.announced, true) {
                 self.notify(offers::Message::Wanted(self.id.clone()), ctx);
             }
         } else {
             (self.offers, self.announced) = (None, false);
         }
-        if decision.converged {
+        let refill = if decision.every_agent { self.refill_until.since(self.shared.now()) } else { Duration::ZERO };
+        if decision.converged && refill.is_zero() {
             self.effects.extend(take(&mut self.waiters).into_iter().map(Effect::Reply));
         }
-        match wake {
+        match [delay, refill].into_iter().filter(|wait| !wait.is_zero()).chain(deadline).min() {
             Some(delay) => ctx.after(delay + millis(1), Key("wake"), Message::Wake),
             None => ctx.cancel(Key("wake")),
         }

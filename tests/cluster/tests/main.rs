@@ -8,6 +8,7 @@ mod elsewhere;
 mod executors;
 mod failover;
 mod foreign;
+mod marathon;
 mod operator;
 mod path;
 mod silence;

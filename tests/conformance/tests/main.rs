@@ -18,6 +18,7 @@ mod journal;
 mod limits;
 mod looking;
 mod manual;
+mod marathon;
 mod masters;
 mod nodes;
 mod old_commands;

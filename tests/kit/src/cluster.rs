@@ -227,6 +227,19 @@ impl Cluster {
         self.agents[number].clone()
     }
 
+    /// Like [`add_agent`](Self::add_agent), with these flags instead of the cluster's.
+    ///
+    /// # Panics
+    /// If the flags are invalid.
+    pub async fn add_agent_with(&mut self, flags: &str) -> Agent {
+        let mut own: mesos_slave::Flags = mesos_protocol::flags::read(flags).unwrap_or_else(|why| panic!("{why}"));
+        (own.master, own.work_dir) = (self.options.agent.master.clone(), self.options.agent.work_dir.clone());
+        let usual = std::mem::replace(&mut self.options.agent, own);
+        let agent = self.add_agent().await;
+        self.options.agent = usual;
+        agent
+    }
+
     /// Nothing passes between the machine of an agent and all others; within the machine everything does.
     pub fn cut(&self, agent: &Agent) {
         let mut nodes = agent.machine.executors();

@@ -146,8 +146,8 @@ impl AppActor {
             while let Some((load, tiebreak, index)) = candidates.pop_first() {
                 let slot = &mut slots[index];
                 let is_vacant = decision.every_agent && !all.contains_key(&slot.offer().agent_id);
-                let is_full =
-                    slot.launches >= self.shared.config.max_instances_per_offer.into() || (decision.every_agent && load > 0);
+                let is_full = slot.launches >= usize::from(self.shared.config.max_instances_per_offer)
+                    || (decision.every_agent && load > 0);
                 if is_full || (decision.launch == 0 && !is_vacant) {
                     continue;
                 }

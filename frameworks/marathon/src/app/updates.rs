@@ -19,6 +19,8 @@ use crate::{
 const STABLE_AFTER: Duration = secs(10);
 /// How often the master is asked about a launch that has no status yet.
 const CONFIRM_INTERVAL: Duration = secs(20);
+/// Time for the resources of an ended instance to be offered again.
+const REFILL_TIME: Duration = secs(3);
 const MAX_MESSAGE_CHARS: usize = 1000;
 
 impl AppActor {
@@ -134,6 +136,7 @@ impl AppActor {
         if is_disposable(instance) {
             self.effects.extend(instance.reservation.as_ref().map(|_| Effect::Sweep));
             self.state.instances.remove(id);
+            self.refill_until = self.shared.now() + REFILL_TIME;
         } else if instance.kill_at.is_none()
             && let Some(task) = instance.tasks.iter().position(|task| !has_ended(task.state))
         {

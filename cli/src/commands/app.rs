@@ -1,0 +1,154 @@
+//! `mesos app` and `mesos why app`: manage the apps, pods and groups of Marathon.
+
+mod changes;
+mod views;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde_json::Value;
+
+use self::changes::{Change, ChangeFlags};
+use crate::{
+    failure::Failure,
+    node_flags::KeyFlags,
+    remote::escaped,
+    rest::{self, Rest},
+};
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum AppCommand {
+    /// Create or replace an app, pod or group from a JSON file, and follow its deployment.
+    #[command(after_help = "Examples:\n  mesos app deploy web.json --timeout 5mins\n  \
+                            echo '{\"id\": \"nap\", \"cmd\": \"sleep 600\"}' | mesos app deploy -")]
+    Deploy {
+        /// An app, a list of apps, a pod or a group; - reads stdin.
+        file: PathBuf,
+        #[command(flatten)]
+        change: ChangeFlags,
+        #[command(flatten)]
+        marathon: MarathonFlags,
+    },
+    /// List apps and pods.
+    List(MarathonFlags),
+    /// Show an app's versions and tasks; with --json, its whole definition.
+    Show(AppArgs),
+    /// Change the number of instances; 0 suspends the app.
+    Scale {
+        #[command(flatten)]
+        target: ChangeArgs,
+        /// The new number of instances.
+        instances: u32,
+    },
+    /// Replace all instances, following the upgrade strategy.
+    Restart(ChangeArgs),
+    /// Revert the running deployment, or else return to the previous version.
+    Rollback {
+        #[command(flatten)]
+        target: ChangeArgs,
+        /// Return to this version instead, as listed by `mesos app show`.
+        #[arg(long, value_name = "VERSION")]
+        to: Option<String>,
+    },
+    /// Kill an app's instances, and delete it with its persistent volumes.
+    Remove(ChangeArgs),
+    /// Print the output of an app's newest task, or of its last failed task if none runs.
+    Logs {
+        #[command(flatten)]
+        app: AppArgs,
+        /// Keep printing new output until the task ends.
+        #[arg(long, short)]
+        follow: bool,
+        /// Print stderr instead of stdout.
+        #[arg(long)]
+        stderr: bool,
+        /// The Mesos masters [default: those that Marathon uses].
+        #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT")]
+        master: Option<String>,
+    },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct MarathonFlags {
+    /// The instances of Marathon, separated by commas, or any one of them.
+    #[arg(long, env = "MESOS_MARATHON", value_name = "HOST:PORT", default_value = "127.0.0.1:8080")]
+    marathon: String,
+    #[command(flatten)]
+    key: KeyFlags,
+}
+
+impl MarathonFlags {
+    fn with<T>(&self, act: impl AsyncFnOnce(&Rest) -> Result<T, Failure>) -> Result<T, Failure> {
+        Rest::with("marathon", &self.marathon, mesos_marathon::PORT, &self.key, act)
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct AppArgs {
+    /// The id of an app or pod, such as /prod/web.
+    id: String,
+    #[command(flatten)]
+    marathon: MarathonFlags,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ChangeArgs {
+    #[command(flatten)]
+    app: AppArgs,
+    #[command(flatten)]
+    change: ChangeFlags,
+}
+
+pub(super) fn run(command: AppCommand, as_json: bool) -> Result<(), Failure> {
+    let apply = |ChangeArgs { app, change: flags }, change| {
+        app.marathon.with(async |rest| changes::apply(rest, &app.id, change, &flags, as_json).await)
+    };
+    match command {
+        AppCommand::Deploy { file, change, marathon } => {
+            let definition = rest::read_definition(&file)?;
+            marathon.with(async |rest| changes::deploy(rest, definition, &change, as_json).await)
+        }
+        AppCommand::List(marathon) => marathon.with(async |rest| views::list_all(rest, as_json).await),
+        AppCommand::Show(app) => app.marathon.with(async |rest| views::show_one(rest, &app.id, as_json).await),
+        AppCommand::Scale { target, instances } => apply(target, Change::Scale(instances)),
+        AppCommand::Restart(target) => apply(target, Change::Restart),
+        AppCommand::Rollback { target, to } => apply(target, Change::Rollback(to)),
+        AppCommand::Remove(target) => apply(target, Change::Remove),
+        AppCommand::Logs { app, follow, stderr, master } => views::print_logs(&app, follow, stderr, master, as_json),
+    }
+}
+
+pub(super) fn why(app: &AppArgs, as_json: bool) -> Result<(), Failure> {
+    let state = app.marathon.with(async |rest| explain(rest, &app.id).await)?;
+    if as_json { crate::output::json(&state) } else { crate::output::line(views::summary(&state)) }
+}
+
+/// The state of an app or pod, with the reasons for missing instances.
+async fn explain(rest: &Rest, id: &str) -> Result<Value, Failure> {
+    rest.get(&format!("/v2/why/{}", escaped(id))).await
+}
+
+/// The URLs of an app or pod.
+struct Urls {
+    base: String,
+    is_pod: bool,
+}
+
+impl Urls {
+    fn of(state: &Value) -> Urls {
+        Urls {
+            base: format!("/v2/{}s{}", super::text(state, "kind"), super::text(state, "id")),
+            is_pod: state["kind"] == "pod",
+        }
+    }
+
+    fn below(&self, name: &str) -> String {
+        format!("{}{}{name}", self.base, if self.is_pod { "::" } else { "/" })
+    }
+
+    /// Newest first.
+    async fn versions(&self, rest: &Rest) -> Result<Vec<String>, Failure> {
+        let listed = rest.get(&self.below("versions")).await?;
+        Ok(super::list_of(listed.get("versions").unwrap_or(&listed)).filter_map(Value::as_str).map(String::from).collect())
+    }
+}

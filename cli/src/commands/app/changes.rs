@@ -1,0 +1,162 @@
+//! The `mesos app` commands that start a deployment and follow it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use clap::Args;
+use libprocess::{http::Request, time::millis};
+use mesos_protocol::units::parse_duration;
+use serde_json::{Value, json};
+
+use super::{Urls, explain, views::summary};
+use crate::{
+    commands::{list, text},
+    failure::Failure,
+    output,
+    remote::escaped,
+    rest::{Rest, json_of},
+};
+
+const POLL_INTERVAL: Duration = millis(200);
+/// Progress is shown for this many apps of a step.
+const MAX_WATCHED: usize = 20;
+
+#[derive(Args, Debug)]
+pub(crate) struct ChangeFlags {
+    /// Override a running deployment of the same apps.
+    #[arg(long)]
+    force: bool,
+    /// Have Marathon roll the deployment back if it has not finished after this time.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    timeout: Option<Duration>,
+    /// Without a timeout, exit with an error after seeing this many task failures; 0 waits forever.
+    #[arg(long = "max_failures", value_name = "NUMBER", default_value_t = 3)]
+    max_failures: usize,
+    /// Print the deployment's id without waiting for it.
+    #[arg(long, short)]
+    detach: bool,
+}
+
+impl ChangeFlags {
+    fn query(&self) -> String {
+        let timeout = self.timeout.map(|timeout| format!("&timeout={}", timeout.as_secs_f64().ceil()));
+        format!("force={}{}", self.force, timeout.unwrap_or_default())
+    }
+}
+
+pub(super) enum Change {
+    Scale(u32),
+    Restart,
+    Rollback(Option<String>),
+    Remove,
+}
+
+pub(super) async fn deploy(rest: &Rest, file: Value, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
+    let definition = file.get("app").filter(|app| app.is_object()).unwrap_or(&file);
+    let (id, has) = (text(definition, "id"), |member: &str| !definition[member].is_null());
+    let path = match definition {
+        _ if id.is_empty() && (definition.is_array() || (has("apps") && !has("groups"))) => "/v2/apps".to_owned(),
+        _ if id.is_empty() => return Err(Failure::new("the definition has no id; add a member such as \"id\": \"web\"")),
+        _ if has("apps") || has("groups") => "/v2/groups".to_owned(),
+        _ if has("containers") => format!("/v2/pods/{}", escaped(&id)),
+        _ => format!("/v2/apps/{}", escaped(&id)),
+    };
+    let deployment = submit(rest, "PUT", &format!("{path}?partialUpdate=false&{}", flags.query()), Some(definition)).await?;
+    let listed = definition.as_array().into_iter().flatten().chain(list(definition, "apps").filter(|_| id.is_empty()));
+    let ids: Vec<String> = listed.map(|app| text(app, "id")).chain((!id.is_empty()).then(|| id.clone())).collect();
+    finish(rest, &deployment, &ids, flags, as_json).await
+}
+
+pub(super) async fn apply(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
+    let state = explain(rest, id).await?;
+    let urls = Urls::of(&state);
+    let own = format!("{}?{}", urls.base, flags.query());
+    let (method, url, body) = match change {
+        Change::Scale(instances) if urls.is_pod => {
+            let mut pod = rest.get(&urls.base).await?;
+            pod["scaling"]["instances"] = instances.into();
+            ("PUT", own, Some(pod))
+        }
+        Change::Scale(instances) => ("PATCH", own, Some(json!({ "instances": instances }))),
+        Change::Restart => ("POST", format!("{}?{}", urls.below("restart"), flags.query()), None),
+        Change::Rollback(None) if state["deployment"].is_string() => {
+            ("DELETE", format!("/v2/deployments/{}", text(&state, "deployment")), None)
+        }
+        Change::Rollback(version) => {
+            let version = version.or(urls.versions(rest).await?.into_iter().nth(1));
+            let version = version.ok_or_else(|| Failure::new(format!("{id} has no earlier version")))?;
+            let old = rest.get(&format!("{}/{}", urls.below("versions"), escaped(&version))).await?;
+            ("PUT", format!("{own}&partialUpdate=false"), Some(old))
+        }
+        Change::Remove => ("DELETE", format!("{}?force=true", urls.base), None),
+    };
+    let deployment = submit(rest, method, &url, body.as_ref()).await?;
+    finish(rest, &deployment, &[id.to_owned()], flags, as_json).await
+}
+
+/// Returns the id of the new deployment.
+async fn submit(rest: &Rest, method: &str, url: &str, body: Option<&Value>) -> Result<String, Failure> {
+    let request = body.map_or_else(|| Request::get(url), |body| Request::post(url, body));
+    let mut response = rest.send(Request { method: method.to_owned(), ..request }).await?;
+    match json_of(&response) {
+        Ok(_) => Ok(response.headers.remove("marathon-deployment-id").unwrap_or_default()),
+        Err(failure) if failure.why.starts_with("App is locked") => {
+            Err(Failure::new("a deployment of this app is still running; see `mesos why app`, or override it with --force"))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+async fn finish(rest: &Rest, deployment: &str, ids: &[String], flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
+    if flags.detach {
+        return if as_json { output::json(&json!({ "id": deployment })) } else { output::line(deployment) };
+    }
+    let outcome = follow(rest, deployment, flags, as_json).await?;
+    // Repeating a change succeeds at once, even while the first attempt is stuck.
+    let folder = |id: &str| format!("/{}/", id.trim_matches('/')).replace("//", "/");
+    for other in rest.get("/v2/deployments").await?.as_array().into_iter().flatten() {
+        let mut affected = list(other, "affectedApps").chain(list(other, "affectedPods")).filter_map(Value::as_str);
+        if text(other, "version") < text(&outcome, "version")
+            && affected.any(|app| ids.iter().any(|id| folder(app).starts_with(&folder(id))))
+        {
+            follow(rest, &text(other, "id"), flags, as_json).await?;
+        }
+    }
+    if as_json { output::json(&outcome) } else { output::line(format!("deployment {deployment} succeeded")) }
+}
+
+/// Prints a deployment's progress until it succeeds.
+async fn follow(rest: &Rest, id: &str, flags: &ChangeFlags, quiet: bool) -> Result<Value, Failure> {
+    let (mut shown, mut failed_tasks) = (BTreeMap::new(), BTreeSet::new());
+    loop {
+        let deployment = rest.get(&format!("/v2/deployments/{id}")).await?;
+        match deployment["state"].as_str() {
+            Some("running") => {}
+            Some("succeeded") => return Ok(deployment),
+            _ => return Err(Failure::new(format!("deployment {id} failed: {}", text(&deployment, "reason")))),
+        }
+        for action in list(&deployment, "currentActions").take(MAX_WATCHED) {
+            let app = text(action, "app") + &text(action, "pod");
+            // An app that is being removed has no state any more.
+            let Ok(state) = explain(rest, &app).await else { continue };
+            let progress = summary(&state);
+            if !quiet && shown.insert(app.clone(), progress.clone()).as_ref() != Some(&progress) {
+                output::line(&progress)?;
+            }
+            let failure = &state["lastTaskFailure"];
+            if text(failure, "timestamp") >= text(&deployment, "version") {
+                failed_tasks.insert(text(failure, "taskId"));
+            }
+            if deployment["deadline"].is_null() && (1..=failed_tasks.len()).contains(&flags.max_failures) {
+                return Err(Failure::new(format!(
+                    "tasks of {app} are failing: {}; Marathon keeps trying; see `mesos app logs --stderr {app}`, or undo it with \
+                     `mesos app rollback {app}`",
+                    failure["message"]
+                )));
+            }
+        }
+        rest.node.sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,109 @@
+//! The `mesos app` commands that only read.
+
+use serde_json::{Value, json};
+
+use super::{AppArgs, Urls, explain};
+use crate::{
+    args::LogsArgs,
+    commands::{list, list_of, logs, on, show, text},
+    failure::Failure,
+    output,
+    remote::RemoteFlags,
+    rest::Rest,
+    table::Table,
+};
+
+const SHOWN_VERSIONS: usize = 5;
+
+/// One line of counts, and a line for each reason.
+pub(super) fn summary(state: &Value) -> String {
+    let mut summary = format!("{}: {} of {} instances ready", text(state, "id"), state["ready"], state["wanted"]);
+    if state["outdated"] != 0 {
+        summary += &format!(", and {} of another version", state["outdated"]);
+    }
+    for reason in list(state, "reasons").filter_map(Value::as_str) {
+        summary += &format!("\n  {}", reason.replace(char::is_control, " "));
+    }
+    summary
+}
+
+fn joined(of: &Value, field: &str) -> String {
+    list(of, field).map(Value::to_string).collect::<Vec<_>>().join(",")
+}
+
+pub(super) async fn list_all(rest: &Rest, as_json: bool) -> Result<(), Failure> {
+    let all = json!({ "apps": rest.get("/v2/apps").await?["apps"], "pods": rest.get("/v2/pods::status").await? });
+    let table = || {
+        let mut table = Table::new(&["ID", "KIND", "STATE", "RUNNING", "SERVICE PORTS", "VERSION"]);
+        for app in list(&all, "apps") {
+            let state = match app["instances"].as_u64() {
+                _ if list(app, "deployments").next().is_some() => "deploying",
+                Some(0) => "suspended",
+                wanted if app["tasksRunning"].as_u64() < wanted || app["tasksUnhealthy"] != 0 => "degraded",
+                _ => "stable",
+            };
+            let running = format!("{}/{}", app["tasksRunning"], app["instances"]);
+            table.row([text(app, "id"), "app".into(), state.into(), running, joined(app, "ports"), text(app, "version")]);
+        }
+        for pod in list_of(&all["pods"]) {
+            let stable = list(pod, "instances").filter(|instance| instance["status"] == "STABLE").count();
+            let (running, state) =
+                (format!("{stable}/{}", pod["spec"]["scaling"]["instances"]), text(pod, "status").to_lowercase());
+            table.row([text(pod, "id"), "pod".into(), state, running, String::new(), text(&pod["spec"], "version")]);
+        }
+        table
+    };
+    show(as_json, &all, table, "no apps; `mesos app deploy FILE` adds one")
+}
+
+pub(super) async fn show_one(rest: &Rest, id: &str, as_json: bool) -> Result<(), Failure> {
+    let state = explain(rest, id).await?;
+    let urls = Urls::of(&state);
+    let found = rest.get(&urls.base).await?;
+    let definition = found.get("app").unwrap_or(&found);
+    if !as_json {
+        output::line(summary(&state))?;
+        for pointer in ["/cmd", "/args", "/container/docker/image", "/cpus", "/mem", "/ports"] {
+            if let Some(value) = definition.pointer(pointer).filter(|value| !value.is_null()) {
+                output::line(format!("{:9} {value}", pointer.rsplit('/').next().unwrap_or_default()))?;
+            }
+        }
+        let mut versions = urls.versions(rest).await?;
+        versions.truncate(SHOWN_VERSIONS);
+        output::line(format!("versions  {}\n", versions.join(" ")))?;
+    }
+    let table = || {
+        let mut table = Table::new(&["TASK", "STATE", "HEALTHY", "HOST", "PORTS", "VERSION"]);
+        for task in list(&state, "tasks") {
+            let field = |name| text(task, name);
+            table.row([
+                field("id"),
+                field("state"),
+                field("healthy"),
+                field("host"),
+                joined(task, "ports"),
+                field("version"),
+            ]);
+        }
+        table
+    };
+    show(as_json, definition, table, "no tasks")
+}
+
+pub(super) fn print_logs(
+    app: &AppArgs,
+    follow: bool,
+    stderr: bool,
+    master: Option<String>,
+    as_json: bool,
+) -> Result<(), Failure> {
+    let (state, info) = app.marathon.with(async |rest| Ok((explain(rest, &app.id).await?, rest.get("/v2/info").await?)))?;
+    let newest =
+        list(&state, "tasks").filter(|task| task["startedAt"].is_string()).max_by_key(|task| text(task, "startedAt"));
+    let task = newest.map_or(&state["lastTaskFailure"]["taskId"], |task| &task["id"]).as_str();
+    let task = task.ok_or_else(|| Failure::new(format!("no task has started\n{}", summary(&state))))?.to_owned();
+    let master = master.unwrap_or_else(|| text(&info["marathon_config"], "master"));
+    let remote = RemoteFlags { master, key: app.marathon.key.clone(), is_node: false };
+    let args = LogsArgs { remote, task, framework: None, follow, stderr };
+    on(&args.remote, async |cluster| logs::print(cluster, &args, as_json).await)
+}

@@ -1,0 +1,117 @@
+//! Failures of actors, leaders and the stored state.
+
+use mesos_driver::state::Store;
+
+use super::*;
+
+fn store(m: &Marathon) -> Store {
+    Store::new(m.cluster.master(), m.cluster.master_list(), "/marathon").unwrap()
+}
+
+async fn stop(m: &Marathon) {
+    m.sim.kill(&m.node);
+    m.wait(15).await;
+}
+
+#[test]
+fn a_deployment_survives_both_leaders() {
+    simulate(seeds(40).quick(2), async |sim| {
+        let m = &mut Marathon::start(&sim, Cluster::new(&sim).masters(3).agents(2), "").await;
+        let leader = m.add_instance("10.0.9.2:8080").await;
+        let strategy = json!({ "maximumOverCapacity": 0 });
+        m.change("PUT", "apps/web", app(json!({ "instances": 3, "healthChecks": check("/"), "upgradeStrategy": strategy })))
+            .await;
+        let deployment = m.begin("POST", "apps/web/restart", Value::Null).await;
+        let master = m.cluster.leader().await.unwrap();
+        sim.clock().advance(sim.random().duration(secs(3))).await;
+        sim.crash(&leader);
+        sim.crash(&m.cluster.masters()[master]);
+        let is_done = |body: &Value| {
+            assert!(body["app"]["tasksHealthy"].as_u64() >= Some(3), "health is kept: {body}");
+            body["app"]["deployments"] == json!([])
+        };
+        m.until("apps/web", is_done).await;
+        assert_eq!(m.get(&deployment).await["state"], "succeeded");
+        assert_eq!(m.get("info").await["leader"], "10.0.9.2:8080");
+        assert_eq!(m.cluster.ledger().counts().len(), 6, "each instance is replaced once");
+    });
+}
+
+#[test]
+fn a_deployment_survives_its_actors() {
+    simulate(seeds(60).quick(2).once(), async |sim| {
+        let m = Marathon::start(&sim, Cluster::new(&sim).agents(1), "").await;
+        m.change("PUT", "apps/web", app(json!({ "instances": 2, "healthChecks": check("/") }))).await;
+        for victim in ["app-web", "deployment", "registry", "api", "events", "marathon"] {
+            let deployment = m.begin("POST", "apps/web/restart", Value::Null).await;
+            sim.clock().advance(millis(1 << sim.random().below(11))).await;
+            m.node.kill(&m.actor(&victim.replace("deployment", &deployment.replace("s/", "-"))));
+            m.settled().await;
+            assert_eq!(m.tasks("web", "version").await, vec![text(&m.get(&deployment).await["version"]); 2], "{victim}");
+        }
+        m.wait(30).await;
+        assert_eq!(m.tasks("web", "id").await, m.live_tasks().await);
+    });
+}
+
+#[test]
+fn a_leader_abdicates() {
+    scenario(0, "", async |m| {
+        m.add_instance("10.0.9.2:8080").await;
+        let before = m.until("info", |info| info["frameworkId"].is_string()).await;
+        m.begin("DELETE", "leader", Value::Null).await;
+        assert_eq!(m.until("info", |info| info["leader"] != before["leader"]).await["frameworkId"], before["frameworkId"]);
+    });
+}
+
+#[test]
+fn nothing_is_killed_without_the_whole_state() {
+    scenario(1, "", async |m| {
+        m.change("PUT", "apps/web", app(json!({}))).await;
+        let (tasks, store) = (m.live_tasks().await, store(m));
+        for (prefix, damage, error) in [
+            ("app/web:web", Some("{"), "cannot read"),
+            ("definition/", None, "no definition"),
+            ("head", Some(r#"{"format":2}"#), "upgrade"),
+        ] {
+            stop(m).await;
+            let entry = store.list(prefix).await.unwrap().remove(0);
+            match damage {
+                Some(value) => drop(store.put(&entry.key, value).await.unwrap()),
+                None => store.delete(&entry.key).await.unwrap(),
+            }
+            let top = m.restart().await;
+            let exit = m.node.ended(&top).await.to_string();
+            assert!(exit.contains(error), "{exit}");
+            m.wait(1).await;
+            store.put(entry.key, &*entry.value).await.unwrap();
+        }
+        stop(m).await;
+        m.restart().await;
+        m.wait(10).await;
+        assert_eq!([m.live_tasks().await, m.tasks("web", "id").await], [tasks.clone(), tasks]);
+    });
+}
+
+#[test]
+fn a_change_of_several_batches_is_atomic() {
+    scenario(0, "", async |m| {
+        let apps: Value = (0..5).map(|n| json!({ "id": n, "instances": 0, "cmd": "x".repeat(220_000) })).collect();
+        let store = store(m);
+        m.change("PUT", "groups/empty", json!({})).await;
+        let before = store.list("").await.unwrap();
+        m.change("PUT", "apps", apps).await;
+        assert_eq!(store.list("definition/").await.unwrap().len(), 6);
+        // Leaves what a crash before the last batch would.
+        stop(m).await;
+        for entry in store.list("").await.unwrap().iter().filter(|entry| !entry.key.starts_with("definition/")) {
+            store.delete(&entry.key).await.unwrap();
+        }
+        for entry in before {
+            store.put(entry.key, &*entry.value).await.unwrap();
+        }
+        m.restart().await;
+        assert_eq!(m.get("apps").await["apps"], json!([]));
+        assert_eq!(store.list("definition/").await.unwrap().len(), 1);
+    });
+}
