@@ -55,6 +55,8 @@ enum Suite {
     Tasks,
     /// Start time, throughput and memory of isolated tasks. Needs root.
     Containers,
+    /// Marathon: deploying, replacing an instance, and many apps.
+    Services,
     /// Failover, replicated writes and agent recovery.
     Ha,
     /// The master's HTTP APIs.

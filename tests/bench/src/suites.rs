@@ -9,6 +9,7 @@ mod machine;
 mod remote;
 mod resources;
 mod runtime;
+mod services;
 mod sim;
 mod soak;
 mod tasks;
@@ -61,6 +62,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Runtime => [runtime::plans(quick), machine::plans()].concat(),
         Suite::Remote => remote::plans(quick),
         Suite::Durable => durable::plans(quick),
+        Suite::Services => return services::figures(quick, only),
         Suite::Sim => sim::plans(quick),
         Suite::Soak => soak::plans(quick),
         Suite::Tasks => tasks::plans(quick),
@@ -148,7 +150,7 @@ pub(crate) fn round(words: &[String]) -> Result<Vec<f64>, String> {
         .map_err(|error| format!("no runtime: {error}"))?;
     let numbers: Vec<u64> = words.iter().skip(1).filter_map(|word| word.parse().ok()).collect();
     let n = numbers.first().copied().unwrap_or(1);
-    if let Some(values) = ha::round(name, n) {
+    if let Some(values) = ha::round(name, n).or_else(|| services::round(name, n)) {
         return values;
     }
     runtime.block_on(async {

@@ -1,7 +1,7 @@
 //! High availability on real processes with default flags: failover time, replicated writes and agent recovery.
 
 pub(super) mod daemons;
-mod nomad;
+pub(super) mod nomad;
 
 use std::{
     fs,
@@ -62,7 +62,7 @@ fn failover(quick: bool) -> Outcome<Measured> {
         cluster.start_master(leader)?;
     }
     drop(cluster);
-    Ok((median(times), nomad::measure(rounds)?.map(|times| ("nomad".to_owned(), median(times)))))
+    Ok((median(times), nomad::measure(nomad::ROUND, rounds)?.map(|times| ("nomad".to_owned(), median(times)))))
 }
 
 fn raft_writes(quick: bool) -> Outcome<Measured> {

@@ -59,7 +59,7 @@ impl Drop for Process {
     }
 }
 
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     masters: BTreeMap<usize, Process>,
     addresses: Vec<SocketAddr>,
     list: String,
@@ -69,7 +69,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn start(masters: usize) -> Outcome<Cluster> {
+    pub(crate) fn start(masters: usize) -> Outcome<Cluster> {
         let (directory, key) = (durable::folder()?, ClusterKey::generate());
         key.write(directory.path().join("key"))?;
         let client = wait(Node::builder().bind("127.0.0.1:0").role(Role::Operator).key(key).start())?;
@@ -81,7 +81,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
@@ -92,35 +92,43 @@ impl Cluster {
         Process::spawn(mesos.current_dir(&self.directory).args([command, "--cluster-key=key"]).args(arguments))
     }
 
-    pub(super) fn start_master(&mut self, n: usize) -> Outcome<()> {
+    pub(crate) fn start_master(&mut self, n: usize) -> Outcome<()> {
         let (port, work_dir) = (format!("--port={}", self.addresses[n].port()), format!("--work_dir=master{n}"));
         let master = self.spawn("master", &["--ip=127.0.0.1", &port, &work_dir, "--masters", &self.list])?;
         self.masters.insert(n, master);
         Ok(())
     }
 
-    pub(super) fn kill_master(&mut self, n: usize) {
+    pub(crate) fn kill_master(&mut self, n: usize) {
         self.masters.entry(n).and_modify(Process::kill);
     }
 
-    pub(super) fn start_agent(&self) -> Outcome<Process> {
+    pub(crate) fn start_agent(&self) -> Outcome<Process> {
         let (port, resources) = (format!("--port={}", self.agent_port), "--resources=cpus:100;mem:65536");
         self.spawn("agent", &["--ip=127.0.0.1", &port, "--work_dir=agent", resources, "--master", &self.list])
     }
 
-    pub(super) fn run(&self, instances: usize, command: &str) -> Outcome<Process> {
+    pub(crate) fn start_marathon(&self, port: u16) -> Outcome<Process> {
+        self.spawn("marathon", &[&format!("--http_port={port}"), "--master", &self.list])
+    }
+
+    pub(crate) fn first_master(&self) -> SocketAddr {
+        self.addresses[0]
+    }
+
+    pub(crate) fn run(&self, instances: usize, command: &str) -> Outcome<Process> {
         self.spawn("run", &["--master", &self.list, &format!("--instances={instances}"), "--cpus=0.1", "--mem=32", command])
     }
 
-    pub(super) fn store(&self) -> Outcome<Store> {
+    pub(crate) fn store(&self) -> Outcome<Store> {
         Ok(Store::new(&self.client, &self.list, "bench")?)
     }
 
-    pub(super) fn get(&self, master: usize, path: &str) -> Option<Value> {
+    pub(crate) fn get(&self, master: usize, path: &str) -> Option<Value> {
         self.fetch(self.addresses[master], path)
     }
 
-    pub(super) fn agent_metrics(&self) -> Option<Value> {
+    pub(crate) fn agent_metrics(&self) -> Option<Value> {
         self.fetch(([127, 0, 0, 1], self.agent_port).into(), "/metrics/snapshot")
     }
 
@@ -129,7 +137,7 @@ impl Cluster {
     }
 
     /// Waits until every master is up to date, and returns the leader.
-    pub(super) fn settled_leader(&self) -> Outcome<usize> {
+    pub(crate) fn settled_leader(&self) -> Outcome<usize> {
         let leads = |n: &usize| {
             let group = self.get(*n, "/master/masters").unwrap_or_default();
             let members = group["masters"].as_array().into_iter().flatten();

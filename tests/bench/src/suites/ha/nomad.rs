@@ -15,27 +15,32 @@ use crate::suites::durable;
 
 pub(super) const ROUND: &str = "nomad_failover";
 
-/// Seconds of each failover, or `None` if Nomad is not installed.
-pub(super) fn measure(rounds: u64) -> Outcome<Option<Vec<f64>>> {
+/// Runs a round in a new network namespace and returns its numbers, or `None` if Nomad is not installed.
+pub(crate) fn measure(round: &str, rounds: u64) -> Outcome<Option<Vec<f64>>> {
     if !std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|path| path.join("nomad").is_file()) {
-        eprintln!("failover: no comparison, because nomad is not on PATH");
+        eprintln!("{round}: no comparison, because nomad is not on PATH");
         return Ok(None);
     }
     let mut isolated = Command::new("unshare");
-    isolated.args(["--net", "--map-root-user"]).arg(std::env::current_exe()?);
-    let output = isolated.args(["ha", "--round", ROUND, &rounds.to_string()]).output()?;
+    isolated.args(["--net", "--mount", "--map-root-user"]).arg(std::env::current_exe()?);
+    let output = isolated.args(["ha", "--round", round, &rounds.to_string()]).output()?;
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).into());
     }
     Ok(Some(String::from_utf8(output.stdout)?.split_whitespace().map(str::parse).collect::<Result<_, _>>()?))
 }
 
-/// Runs inside the namespace.
-pub(super) fn failovers(rounds: u64) -> Outcome<Vec<f64>> {
+pub(crate) fn require_isolation() -> Outcome<()> {
     if fs::read_to_string("/proc/self/net/route")?.lines().count() > 1 {
         return Err("this round must run in its own network namespace".into());
     }
     Command::new("ip").args(["link", "set", "lo", "up"]).status()?;
+    Ok(())
+}
+
+/// Runs inside the namespace.
+pub(super) fn failovers(rounds: u64) -> Outcome<Vec<f64>> {
+    require_isolation()?;
     let (directory, client) = (durable::folder()?, Client::start()?);
     let send = |n: usize, request| {
         wait(client.send(&format!("http://127.0.0.1:{}", 4000 + n), request, secs(10)))
@@ -67,7 +72,14 @@ pub(super) fn failovers(rounds: u64) -> Outcome<Vec<f64>> {
 
 fn start(directory: &Path, n: usize) -> Outcome<Process> {
     let peers = ["127.0.0.1:4200", "127.0.0.1:4201"];
-    let config = json!({
+    let server =
+        json!({ "enabled": true, "bootstrap_expect": 3, "server_join": { "retry_interval": "1s", "retry_join": peers } });
+    start_as(directory, n, &[("server", server)])
+}
+
+/// Starts Nomad on the HTTP port 4000 + `n`, with these further sections in its configuration.
+pub(crate) fn start_as(directory: &Path, n: usize, sections: &[(&str, Value)]) -> Outcome<Process> {
+    let mut config = json!({
         "name": format!("server{n}"),
         "data_dir": directory.join(n.to_string()),
         "bind_addr": "127.0.0.1",
@@ -75,8 +87,8 @@ fn start(directory: &Path, n: usize) -> Outcome<Process> {
         "advertise": { "http": "127.0.0.1", "rpc": "127.0.0.1", "serf": "127.0.0.1" },
         "disable_update_check": true,
         "consul": { "auto_advertise": false, "server_auto_join": false, "client_auto_join": false },
-        "server": { "enabled": true, "bootstrap_expect": 3, "server_join": { "retry_interval": "1s", "retry_join": peers } },
     });
+    sections.iter().for_each(|(name, section)| config[*name] = section.clone());
     let path = directory.join(format!("{n}.json"));
     fs::write(&path, config.to_string())?;
     Process::spawn(Command::new("nomad").args(["agent", "-config"]).arg(path))
