@@ -15,13 +15,12 @@ const BACKUP: &[u8] = include_bytes!("../../../tests/fixtures/registry-3.backup"
 
 #[test]
 fn log_and_backup_open() {
-    let cases: [(&[(&str, &[u8])], usize); 2] =
-        [(&[("/m/raft/log", LOG), ("/m/raft/snapshot", SNAPSHOT)], 1), (&[("/m/registry", BACKUP)], 0)];
+    let cases = [(vec![("/m/raft/log", LOG), ("/m/raft/snapshot", SNAPSHOT)], 1), (vec![("/m/registry", BACKUP)], 0)];
     for (files, gone) in cases {
         simulate(seeds(1), async |sim| {
             let node = sim.node("10.0.0.1:5050").start().await;
             node.disk().create_dir_all("/m/raft".as_ref()).await.unwrap();
-            for (path, bytes) in files {
+            for (path, bytes) in &files {
                 node.disk().write_atomic(path.as_ref(), bytes.to_vec()).await.unwrap();
             }
             let stage = Stage::on(node, crate::Flags { work_dir: Some("/m".into()), ..Default::default() }).await;
