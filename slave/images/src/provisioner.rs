@@ -29,6 +29,9 @@ use crate::{
 /// The file in a sandbox that shows the progress of a pull. It does not exist if the image was cached.
 pub const PULL_LOG: &str = "image-pull.log";
 
+/// The directory in which overlayfs is tried. No container id starts with a dot.
+const PROBE: &str = ".probe";
+
 const PULLS_MAX: usize = 16;
 
 /// Concurrent calls on the blocking pool, which the agent's journal needs too.
@@ -84,9 +87,9 @@ impl Provisioner {
             }
             let directory = private_dir(&provisioner.directory)?;
             let store = Store::open(flags.docker_store_dir.as_ref().unwrap_or(&work_dir.join("store")), &directory)?;
-            let (layer, container) = (store.stage("probe")?, new_holder(&directory.join("probe"))?);
+            let (layer, container) = (store.stage(PROBE)?, new_holder(&directory.join(PROBE))?);
             let backend = Backend::choose(flags.image_provisioner_backend, &layer.path, &container);
-            provisioner.destroy("probe")?;
+            provisioner.destroy(PROBE)?;
             provisioner.store = Some((store, backend?));
         }
         Ok(provisioner)

@@ -105,7 +105,8 @@ fn runs_with_volumes_parameters_and_limits() {
         task(script).container(container).env("A", text).env("B", "two\nlines").limits(limits).user("nobody"),
     );
     site.submit("entry", entry_point(&["--rm", text]).container(docker(|_| ())));
-    site.submit("oom", task("exec dd if=/dev/zero of=/dev/null bs=300M count=1"));
+    // The engine can miss a kill right at a container's start or end, so the task lives until the engine has seen one.
+    site.submit("oom", task("until [ -e go ]; do dd if=/dev/zero of=/dev/null bs=300M count=1; sleep 1; done; exit 137"));
 
     assert_eq!(site.words_at_end("all"), "host secret 65534");
     assert!(site.file("all", "stderr").contains("Read-only file system"));
@@ -118,6 +119,9 @@ fn runs_with_volumes_parameters_and_limits() {
     assert_eq!(json!(settings), json!([102, 150_000, 200 << 20, "host", ["no-new-privileges"]]));
     assert_eq!(engine.docker(&["volume", "ls", "--quiet"]), "named");
     assert_eq!(site.words_at_end("entry"), format!("entry --rm {text}"));
+    let kills = || engine.docker(&["events", "--since=1h", "--until=0s", "--filter=event=oom"]);
+    site.until("the engine reports the kill", || !kills().is_empty());
+    site.go("oom");
     assert_eq!(site.end("oom").reason, Some(Reason::ContainerLimitationMemory));
 
     site.mesos("reserve add host-1 db cpus:1;disk:10", 0);
@@ -186,15 +190,18 @@ fn survives_an_agent_restart_and_removes_orphans() {
     let script = format!("trap 'sleep 0.2; exit 9' USR1; {WAITS}");
     let ids = ["long", "short", "killed", "unwatched"];
     ids.iter().for_each(|id| site.submit(id, task(&script).user("nobody")));
-    let [_, short, _, unwatched] = ids.map(|id| inspected(&site, id));
+    let [_, short, killed, unwatched] = ids.map(|id| inspected(&site, id));
     ids.iter().for_each(|id| site.until("the trap is set", || site.file(id, "stdout") == "1\n"));
     let tree = processes::descendants(agent.pid());
     stop(agent, Signal::SIGKILL);
     site.go("short");
     site.until("the short task exits", || !runs(short["State"]["Pid"].as_i64().unwrap() as i32));
     let parent = |child: &processes::Process| tree.iter().find(|process| process.pid == child.parent).unwrap();
-    let client = tree.iter().find(|process| process.command.contains(&unwatched["Name"].as_str().unwrap()[1..])).unwrap();
-    parent(parent(client)).kill();
+    let client =
+        |of: &Value| tree.iter().find(|process| process.command.contains(&of["Name"].as_str().unwrap()[1..])).unwrap();
+    // One task loses its supervisor, and another only its client.
+    parent(parent(client(&unwatched))).kill();
+    client(&killed).kill();
     let own = format!("--label=mesos.work_dir={}", site.room.path("work").canonicalize().unwrap().display());
     for (name, label) in [
         ("mesos-own", own.as_str()),

@@ -84,7 +84,12 @@ fn both_backends_apply_layers_and_refuse_bad_ones() {
     swapped.layers[0].1 = upper.bytes();
     swapped.save(&directory, "swapped");
 
-    for (backend, flag) in [("default", ""), ("copy", "--image_provisioner_backend=copy")] {
+    // ramfs lacks the extended attributes that overlayfs needs.
+    let ramfs = site.room.path("tmp");
+    nix::mount::mount(Some("none"), &ramfs, Some("ramfs"), nix::mount::MsFlags::empty(), None::<&str>).unwrap();
+    let forced = site.spawn(EXEC, &format!("{FROM_ARCHIVES} --docker_store_dir=tmp --image_provisioner_backend=overlay"));
+    assert!(forced.wait(TIMEOUT).stderr.contains("set --image_provisioner_backend=copy"));
+    for (backend, flag) in [("default", ""), ("copy", "--docker_store_dir=tmp")] {
         let agent = site.agent(&format!("{FROM_ARCHIVES} {flag}"));
         let others = [("swapped", "wrong digest"), ("missing", "missing:latest.tar"), ("../app", "invalid image name")];
         let cases = bad.iter().map(|(name, _, cause)| (*name, *cause)).chain(others);
@@ -97,6 +102,7 @@ fn both_backends_apply_layers_and_refuse_bad_ones() {
         assert_unmounted(&site);
         stop(agent, Signal::SIGKILL);
     }
+    nix::mount::umount2(&ramfs, nix::mount::MntFlags::MNT_DETACH).unwrap();
     assert_eq!((fs::read_to_string(file).unwrap().as_str(), entries(&site, "work/store/v1/staging")), ("old", 0));
 }
 
