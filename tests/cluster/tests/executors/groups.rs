@@ -148,7 +148,9 @@ fn groups_start_whole_whenever_the_agent_crashes() {
         }
         for group in groups {
             let state = scene.first(group[0], TaskState::is_terminal).await.state;
-            scene.reaches(group[1], state).await;
+            let other = scene.first(group[1], TaskState::is_terminal).await.state;
+            // An agent that has forgotten the framework reports TASK_LOST where the master reports TASK_DROPPED.
+            assert_eq!(state.without_partition_awareness(), other.without_partition_awareness());
             assert_eq!(group.map(|task| scene.cluster.ledger().counts().contains_key(&id(task))), [state == Finished; 2]);
         }
         scene.expect_clean().await;
@@ -173,6 +175,9 @@ fn groups_end_cleanly_on_a_faulty_network() {
         }
         set_faults(0.0);
         scene.sleep(60).await;
+        // The framework may hold a late copy of an offer that it has already used.
+        let held = std::mem::take(&mut scene.log().offers);
+        held.into_iter().for_each(|offer| scene.driver().decline(offer, Filters::default()));
         scene.expect_clean().await;
     });
 }
