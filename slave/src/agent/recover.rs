@@ -39,7 +39,8 @@ impl Agent {
         if let Some(identity) = stored.identity.as_ref().filter(|_| !cleanup)
             && let Some(change) = forbidden_change(identity, &self.args.info, ctx.node().address(), policy)
         {
-            if !rebooted && !(stored.tasks.is_empty() && stored.executors.is_empty()) {
+            let is_idle = stored.tasks.is_empty() && stored.executors.is_empty();
+            if !rebooted && !is_idle {
                 return Err(Exit::failed(format!(
                     "cannot recover the tasks in {}: {change}; restore the old setting, allow added resources and attributes \
                      with --reconfiguration_policy=additive, or kill the tasks by running once with --recover=cleanup",
