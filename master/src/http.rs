@@ -39,6 +39,8 @@ pub(crate) struct Args {
     pub(crate) flags: Flags,
 }
 
+type Read = (Query, Detail);
+
 /// A rendered read, and the sequence number of the first event after it.
 type Rendered = Result<(Arc<Body>, u64), Response>;
 
@@ -54,7 +56,7 @@ pub(crate) enum Message {
 
 #[derive(Default)]
 struct Queue {
-    waiting: VecDeque<((Query, Detail), Vec<Reply<Rendered>>)>,
+    waiting: VecDeque<(Read, Vec<Reply<Rendered>>)>,
     busy: bool,
 }
 
@@ -176,7 +178,7 @@ impl Views {
         ctx.pipe(Responder(Some(reply)).run(work), |()| Message::Responded);
     }
 
-    fn enqueue(&mut self, read: (Query, Detail), reply: Reply<Rendered>, ctx: &mut Context<Self>) {
+    fn enqueue(&mut self, read: Read, reply: Reply<Rendered>, ctx: &mut Context<Self>) {
         let queue = usize::from(read.0.is_large());
         let waiting = &mut self.queues[queue].waiting;
         waiting.retain_mut(|(_, replies)| {

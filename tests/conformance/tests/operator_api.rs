@@ -46,7 +46,7 @@ fn subscriber_follows_a_task() {
     }
     let (_, state) = run(&room, curl(&room, &format!("{address}/master/state.json"), &["--compressed"]));
     assert_eq!(state["completed_frameworks"][0]["completed_tasks"][0]["state"], "TASK_FINISHED");
-    assert_eq!(state["flags"]["log_dir"], "logs");
+    assert_eq!(state["flags"]["registry"], "replicated_log");
     let agent = state["slaves"][0]["pid"].as_str().unwrap().strip_prefix("slave(1)@").unwrap();
     for daemon in [agent, &address] {
         let (_, version) = run(&room, curl(&room, &format!("{daemon}/version"), &[]));

@@ -83,7 +83,9 @@ fn all_routes_but_views_and_metrics_are_closed() {
                 /containers /files/browse /files/read /health /help /master /master/frameworks /master/kill /master/masters \
                 /master/offers /master/redirect /master/slaves /master/state /master/tasks /metrics /metrics/snapshot /redirect \
                 /slave(1)/containers /slave(1)/state /state /system/stats.json /version \
-                /api/v1 /files/download /monitor/statistics";
+                /api/v1 /files/download /monitor/statistics \
+                /api/v1/executor /master/maintenance/schedule /master/maintenance/status /master/quota \
+                /master/roles /master/weights /master/why";
     for address in [master, format!("127.0.0.1:{port}")] {
         let help: Value = serde_json::from_str(&http::get(&address, "/help?format=json", SOON).unwrap().body).unwrap();
         let routes = help.as_array().unwrap();
