@@ -262,15 +262,17 @@ impl Launcher for ProcessLauncher {
     }
 
     fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Boxed<Result<Chunk, FileError>> {
+        let work_dir = self.opened(&file.work_dir);
         Box::pin(async move {
-            let read = blocking::run(move || Ok(sandbox::read(&file, offset, length))).await;
+            let read = blocking::run(move || Ok(sandbox::read(work_dir.as_deref(), &file, offset, length))).await;
             read.unwrap_or_else(|error| Err(FileError::Failed(error.to_string())))
         })
     }
 
     fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>> {
+        let work_dir = self.opened(&folder.work_dir);
         Box::pin(async move {
-            let listed = blocking::run(move || Ok(sandbox::browse(&folder))).await;
+            let listed = blocking::run(move || Ok(sandbox::browse(work_dir.as_deref(), &folder))).await;
             listed.unwrap_or_else(|error| Err(FileError::Failed(error.to_string())))
         })
     }

@@ -19,7 +19,9 @@ use nix::{
 
 use crate::{
     files::{Chunk, Entry, FileError, READ_MAX},
+    isolator::volume_persistent,
     launcher::{Sandbox, SandboxPath},
+    work_dir::WorkDir,
 };
 
 /// Owner: everything; group: look; others: nothing. The folder belongs to the task's user.
@@ -64,7 +66,7 @@ pub(crate) fn make(sandbox: &Sandbox, owner: Option<&Account>) -> io::Result<()>
 
 /// Opens what a path means, without following any link that leads out of the sandbox: tasks may plant such links, and the
 /// agent may read more than they may.
-fn open(path: &SandboxPath, flags: OFlag) -> Result<File, FileError> {
+fn open(work_dir: Option<&WorkDir>, path: &SandboxPath, flags: OFlag) -> Result<File, FileError> {
     let runs = path.runs();
     let run = match &path.container_id {
         Some(container_id) => container_id.clone(),
@@ -81,7 +83,9 @@ fn open(path: &SandboxPath, flags: OFlag) -> Result<File, FileError> {
     // Not blocking: a task may have made a named pipe there.
     let flags = flags | OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let resolve = ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS;
-    let rest = if path.rest.is_empty() { "." } else { path.rest.as_str() };
+    let rest = Path::new(&path.rest);
+    let (root, rest) = work_dir.and_then(|work_dir| in_volume(work_dir, &run, &root, rest)).unwrap_or((root, rest));
+    let rest = if rest.as_os_str().is_empty() { Path::new(".") } else { rest };
     let opened = openat2(&root, rest, OpenHow::new().flags(flags).resolve(resolve));
     match opened {
         Ok(file) => Ok(File::from(file)),
@@ -90,9 +94,24 @@ fn open(path: &SandboxPath, flags: OFlag) -> Result<File, FileError> {
     }
 }
 
+/// The persistent volume of a running container that holds `path`, and the path within it. A shared volume of another user
+/// does not count, because the sandbox's owner could then read more than the task can.
+fn in_volume<'a>(work_dir: &WorkDir, id: &ContainerId, sandbox: &File, path: &'a Path) -> Option<(File, &'a Path)> {
+    let monitor = work_dir.find(id).ok().filter(|monitor| monitor.is_running())?;
+    let volumes = volume_persistent::volumes(&work_dir.path, &monitor.allocation.lock().resources);
+    let (volume, rest) = volumes.iter().find_map(|volume| Some((volume, path.strip_prefix(&volume.target).ok()?)))?;
+    let (volume, owner) = (File::open(&volume.source).ok()?, sandbox.metadata().ok()?.uid());
+    (owner == 0 || owner == volume.metadata().ok()?.uid()).then_some((volume, rest))
+}
+
 /// See [`crate::Launcher::read`].
-pub(crate) fn read(path: &SandboxPath, offset: Option<u64>, length: usize) -> Result<Chunk, FileError> {
-    let file = open(path, OFlag::empty())?;
+pub(crate) fn read(
+    work_dir: Option<&WorkDir>,
+    path: &SandboxPath,
+    offset: Option<u64>,
+    length: usize,
+) -> Result<Chunk, FileError> {
+    let file = open(work_dir, path, OFlag::empty())?;
     let metadata = file.metadata().map_err(|error| FileError::of(path, &error))?;
     if !metadata.is_file() {
         return Err(FileError::NotAFile(path.to_string()));
@@ -115,8 +134,8 @@ pub(crate) fn read(path: &SandboxPath, offset: Option<u64>, length: usize) -> Re
 }
 
 /// See [`crate::Launcher::browse`].
-pub(crate) fn browse(path: &SandboxPath) -> Result<Vec<Entry>, FileError> {
-    let folder = open(path, OFlag::O_DIRECTORY)?;
+pub(crate) fn browse(work_dir: Option<&WorkDir>, path: &SandboxPath) -> Result<Vec<Entry>, FileError> {
+    let folder = open(work_dir, path, OFlag::O_DIRECTORY)?;
     let listed = fs::read_dir(format!("/proc/self/fd/{}", folder.as_raw_fd()));
     let mut entries = Vec::new();
     for entry in listed.map_err(|error| FileError::of(path, &error))? {
@@ -188,13 +207,13 @@ mod tests {
         make(&sandbox, None).unwrap();
         fs::write(sandbox.path().join("stdout"), vec![b'x'; 2 * READ_MAX]).unwrap();
         let stdout = path(&sandbox, None, "stdout");
-        assert_eq!(read(&stdout, None, 10).unwrap(), Chunk { data: vec![], offset: 2 * READ_MAX as u64 });
-        assert_eq!(read(&stdout, Some(3), 4).unwrap(), Chunk { data: b"xxxx".to_vec(), offset: 3 });
-        assert_eq!(read(&stdout, Some(0), usize::MAX).unwrap().data.len(), READ_MAX);
-        assert_eq!(read(&stdout, Some(u64::MAX - 1), 4).unwrap_or_else(|_| Chunk::default()).data, b"");
-        assert!(matches!(read(&path(&sandbox, Some("run-9"), "stdout"), Some(0), 1), Err(FileError::Missing(_))));
-        assert!(matches!(read(&path(&sandbox, None, ""), Some(0), 1), Err(FileError::NotAFile(_))));
-        let names: Vec<_> = browse(&path(&sandbox, None, "")).unwrap().into_iter().map(|entry| entry.path).collect();
+        assert_eq!(read(None, &stdout, None, 10).unwrap(), Chunk { data: vec![], offset: 2 * READ_MAX as u64 });
+        assert_eq!(read(None, &stdout, Some(3), 4).unwrap(), Chunk { data: b"xxxx".to_vec(), offset: 3 });
+        assert_eq!(read(None, &stdout, Some(0), usize::MAX).unwrap().data.len(), READ_MAX);
+        assert_eq!(read(None, &stdout, Some(u64::MAX - 1), 4).unwrap_or_else(|_| Chunk::default()).data, b"");
+        assert!(matches!(read(None, &path(&sandbox, Some("run-9"), "stdout"), Some(0), 1), Err(FileError::Missing(_))));
+        assert!(matches!(read(None, &path(&sandbox, None, ""), Some(0), 1), Err(FileError::NotAFile(_))));
+        let names: Vec<_> = browse(None, &path(&sandbox, None, "")).unwrap().into_iter().map(|entry| entry.path).collect();
         assert_eq!(names, ["stdout"]);
     }
 
@@ -210,10 +229,10 @@ mod tests {
         symlink("mine", sandbox.path().join("inside")).unwrap();
         nix::unistd::mkfifo(&sandbox.path().join("pipe"), nix::sys::stat::Mode::S_IRUSR).unwrap();
         for outside in ["absolute", "relative", "../run-1/mine", "/etc/passwd"] {
-            let error = read(&path(&sandbox, None, outside), Some(0), 1).unwrap_err();
+            let error = read(None, &path(&sandbox, None, outside), Some(0), 1).unwrap_err();
             assert!(matches!(error, FileError::Outside(_)), "{outside}: {error}");
         }
-        assert_eq!(read(&path(&sandbox, None, "inside"), Some(0), 1).unwrap().data, b"m");
-        assert!(matches!(read(&path(&sandbox, None, "pipe"), Some(0), 1), Err(FileError::NotAFile(_))));
+        assert_eq!(read(None, &path(&sandbox, None, "inside"), Some(0), 1).unwrap().data, b"m");
+        assert!(matches!(read(None, &path(&sandbox, None, "pipe"), Some(0), 1), Err(FileError::NotAFile(_))));
     }
 }

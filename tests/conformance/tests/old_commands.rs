@@ -36,8 +36,7 @@ impl Shell {
         fs::write(room.path("bin/hadoop"), HADOOP).unwrap();
         fs::set_permissions(room.path("bin/hadoop"), fs::Permissions::from_mode(0o755)).unwrap();
         let shell = Shell { room, port: ports::free() };
-        let flags =
-            "--num_slaves=2 --work_dir=work --hostname=here --cluster=old '--resources=cpus:1;cpus(eng):1;mem:999;disk:99'";
+        let flags = "--num_slaves=2 --work_dir=work --hostname=here --cluster=old '--resources=cpus:1;cpus(eng):1;mem:999;disk:99;disk(eng):9'";
         let mut local = shell.start(&format!("unset MESOS_MASTER; exec mesos-local --port={} {flags}", shell.port));
         local.wait_for("Ctrl-C", TIMEOUT);
         Some((shell, local))
@@ -107,6 +106,24 @@ fn execute_flags() {
     ] {
         shell.expect(&format!("mesos-execute {flags}"), status, text);
     }
+}
+
+#[test]
+fn cat_reads_a_persistent_volume() {
+    let Some((shell, _local)) = Shell::with_cluster() else { return };
+    let agents = || shell.room.json(&["agents", &format!("--master=127.0.0.1:{}", shell.port)]).unwrap();
+    assert!(shell.room.eventually(TIMEOUT, || agents()["slaves"][0].is_object()));
+    shell.expect(&format!("{} volumes create {} eng db --size=9", shell.room.mesos(), agents()["slaves"][0]["id"]), 0, "");
+    let ready = shell.room.path("ready");
+    let mut task = task("db", &format!("echo stored >data/file; touch {}; sleep 600", ready.display()));
+    task["resources"].as_array_mut().unwrap().push(json!({
+        "name": "disk", "type": "SCALAR", "scalar": { "value": 9 }, "role": "eng",
+        "disk": { "persistence": { "id": "db" }, "volume": { "container_path": "data", "mode": "RW" } },
+    }));
+    let mut execute = shell.start(&format!("mesos-execute --role=eng '--task={task}'"));
+    execute.wait_until("the task has written its file", TIMEOUT, |_| ready.exists());
+    shell.expect("mesos-cat --task=db --file=data/file", 0, "stored\n");
+    shell.expect("mesos-cat --task=db --file=data/../db/file", 1, "leads out");
 }
 
 #[test]

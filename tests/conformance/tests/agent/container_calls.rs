@@ -2,7 +2,10 @@
 
 use std::io::{Read, Write};
 
-use mesos_conformance::skip;
+use mesos_conformance::{
+    image::{Image, Tar},
+    skip,
+};
 use serde_json::json;
 
 use super::{
@@ -253,6 +256,35 @@ fn exec_passes_streams_status_and_terminal() {
     stop(agent, Signal::SIGKILL);
     assert_eq!(client.wait(TIMEOUT).status, 125);
     site.until("the command ends with the agent", || !runs(pid));
+}
+
+#[test]
+fn exec_in_an_image_and_prune() {
+    let Some(image) = Image::busybox().filter(|_| skip::needs_root()) else { return };
+    let Some(site) = Site::new(&[]) else { return };
+    image.layer(&Tar::default().file("marker", "inside\n")).save(&site.room.path("home"), "app");
+    let flags =
+        "--image_providers=docker --docker_registry=$HOME --docker_store_dir=store --isolation=namespaces/pid,posix/rlimits";
+    let (_agent, curl) = (site.agent(flags), Curl(&site, None));
+    let rlimits = r#"--rlimits={"rlimits": [{"type": "RLMT_NOFILE", "soft": 99, "hard": 99}]}"#;
+    let command = "--command=until [ -e go ]; do sleep 0.1; done; [ -t 0 ] && [ $(ulimit -n) = 99 ]";
+    let mut task =
+        site.room.start(&["execute", "--master", &site.master, "--name=a", "--docker_image=app", "--tty", rlimits, command]);
+    task.wait_for("TASK_RUNNING", TIMEOUT);
+    curl.ok("PRUNE_IMAGES", &json!({}));
+    let ended = site.room.run(&["exec", "--master", &site.master, "a", "--", "sh", "-c", "cat /marker; ps"], TIMEOUT);
+    assert!(ended.stdout.starts_with("inside\n") && ended.stdout.contains("until"), "{ended:?}");
+    assert!(!ended.stdout.contains("--registry=in_memory"), "the host's processes are visible: {ended:?}");
+    site.go("a");
+    let ended = task.wait(TIMEOUT);
+    assert_eq!(ended.status, 0, "{ended:?}");
+    site.until("the container is gone", || site.get("/state")["frameworks"] == json!([]));
+    let kept = |member: Value| {
+        curl.ok("PRUNE_IMAGES", &member);
+        !site.room.launch(site.room.command_at("find", &["store", "-name", "marker"])).wait(TIMEOUT).stdout.is_empty()
+    };
+    assert!(kept(json!({ "excluded_images": [{ "type": "DOCKER", "docker": { "name": "app" } }] })));
+    site.until("the image is removed", || !kept(json!({})));
 }
 
 /// Runs in a new network namespace, with the client in a second one.
