@@ -118,7 +118,7 @@ pub(crate) enum Command {
     Frameworks(RemoteFlags),
     #[command(flatten)]
     Operator(crate::commands::operator::Command),
-    /// Explain why something gets no offers.
+    /// Explain why a framework or role gets no offers, or an app lacks instances.
     #[command(subcommand)]
     Why(crate::commands::why::WhyCommand),
     /// Kill a task: send SIGTERM, then SIGKILL after the grace period.

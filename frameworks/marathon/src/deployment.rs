@@ -58,8 +58,17 @@ impl Plan {
         json!({ "id": self.record.id, "version": self.record.version, "steps": steps })
     }
 
+    /// Clients require `original` and `target`. They have no members, so that events do not grow with the number of apps.
+    pub(crate) fn in_event(&self) -> Value {
+        let mut plan = self.to_json();
+        for root in ["original", "target"] {
+            plan[root] = json!({ "id": "/" });
+        }
+        plan
+    }
+
     pub(crate) fn step_event(&self, step: usize) -> Value {
-        json!({ "plan": self.to_json(), "currentStep": self.steps.get(step).map(Step::to_json) })
+        json!({ "plan": self.in_event(), "currentStep": self.steps.get(step).map(Step::to_json) })
     }
 }
 

@@ -20,6 +20,7 @@ mod config;
 mod deployment;
 mod error;
 mod events;
+mod metrics;
 mod model;
 mod probe;
 mod registry;
@@ -44,6 +45,7 @@ pub const PORT: u16 = 8080;
 pub async fn start(node: &Node, masters: &str, mut config: Config) -> Result<Pid, Exit> {
     config.complete(masters).map_err(Exit::failed)?;
     mesos_driver::join(node, Flags { user: config.mesos_user.clone(), ..Flags::of_master(masters) }).await?;
+    node.spawn::<metrics::Metrics>("metrics", ()).await?;
     let election = Election::new("marathon", config.namespace()).ttl(millis(config.zk_session_timeout));
     election.route("/v2", "Marathon's REST API.").start::<scheduler::Scheduler, _>(node, Arc::new(config)).await
 }

@@ -48,6 +48,7 @@ impl fmt::Debug for Prober {
 }
 
 impl Prober {
+    #[allow(clippy::disallowed_methods, reason = "real sockets time out on the real clock")]
     pub(crate) fn network(max_concurrent: u16) -> Prober {
         let permits = Arc::new(Semaphore::new(max_concurrent.into()));
         Prober(Arc::new(move |probe| {

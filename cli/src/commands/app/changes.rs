@@ -22,6 +22,7 @@ use crate::{
 const POLL_INTERVAL: Duration = millis(200);
 /// Progress is shown for this many apps of a step.
 const MAX_WATCHED: usize = 20;
+const EARLY_EXIT_POLLS: usize = 4;
 
 #[derive(Args, Debug)]
 pub(crate) struct ChangeFlags {
@@ -124,6 +125,7 @@ async fn finish(rest: &Rest, deployment: &str, ids: &[String], flags: &ChangeFla
             follow(rest, &text(other, "id"), flags, as_json).await?;
         }
     }
+    watch_for_early_exits(rest, ids, &outcome["version"]).await?;
     if as_json { output::json(&outcome) } else { output::line(format!("deployment {deployment} succeeded")) }
 }
 
@@ -150,13 +152,43 @@ async fn follow(rest: &Rest, id: &str, flags: &ChangeFlags, quiet: bool) -> Resu
                 failed_tasks.insert(text(failure, "taskId"));
             }
             if deployment["deadline"].is_null() && (1..=failed_tasks.len()).contains(&flags.max_failures) {
-                return Err(Failure::new(format!(
-                    "tasks of {app} are failing: {}; Marathon keeps trying; see `mesos app logs --stderr {app}`, or undo it with \
-                     `mesos app rollback {app}`",
-                    failure["message"]
-                )));
+                return Err(failing(&state));
             }
         }
         rest.node.sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Without health checks, a deployment succeeds as soon as its tasks start, even if they exit at once.
+async fn watch_for_early_exits(rest: &Rest, ids: &[String], version: &Value) -> Result<(), Failure> {
+    let mut apps: Vec<String> = ids.iter().take(MAX_WATCHED).cloned().collect();
+    if let [id] = ids
+        && let Ok(Value::Array(members)) = rest.get(&format!("/v2/groups/{}/apps", escaped(id))).await
+    {
+        apps =
+            members.iter().filter(|app| app["version"] == *version).take(MAX_WATCHED).map(|app| text(app, "id")).collect();
+    }
+    for _ in 0..EARLY_EXIT_POLLS {
+        let mut unchecked = false;
+        for app in &apps {
+            let Ok(state) = explain(rest, app).await else { continue };
+            if state["failures"] != 0 && state["ready"].as_u64() < state["wanted"].as_u64() {
+                return Err(failing(&state));
+            }
+            unchecked |= list(&state, "tasks").any(|task| task["healthy"].is_null());
+        }
+        if !unchecked {
+            break;
+        }
+        rest.node.sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+fn failing(state: &Value) -> Failure {
+    let (app, cause) = (text(state, "id"), &state["lastTaskFailure"]["message"]);
+    Failure::new(format!(
+        "tasks of {app} are failing: {cause}; Marathon keeps trying; see `mesos app logs --stderr {app}`, then deploy a fix, \
+         roll back or remove the app"
+    ))
 }

@@ -32,7 +32,7 @@ impl Call {
             ("GET", [group @ .., "*", "tasks"]) => self.list_tasks(&self.group_id(group)?).await,
             ("GET", [id @ .., "tasks"]) => self.list_tasks(&find(id)?.id).await,
             ("DELETE", [id @ .., "tasks"]) => self.kill_app_tasks(find(id)?, None).await,
-            // A group may be named `tasks` or `versions`, but no id can be a task id or a timestamp.
+            // A group may be named `tasks` or `versions`, so an existing app takes precedence.
             ("DELETE", [id @ .., "tasks", task]) if find(path).is_err() => self.kill_app_tasks(find(id)?, Some(*task)).await,
             ("GET", [id @ .., "versions", version]) if find(path).is_err() => {
                 ok(self.definition_json(catalog.version("app", &parse(id)?, version)?))

@@ -41,7 +41,10 @@ impl Call {
                 let members = self.members(&self.group_id(id)?);
                 ok(members.iter().filter(|one| !one.is_pod()).map(|app| self.definition_json(app)).collect())
             }
-            ("POST" | "PUT", ..) => self.put_group(path_id("group", method, path)?, method == "POST").await,
+            ("PUT", [id @ .., "versions", version], _) if version.parse::<Time>().is_ok() => {
+                self.put_group(self.group_id(id)?, json!({ "version": version }), false).await
+            }
+            ("POST" | "PUT", ..) => self.put_group(path_id("group", method, path)?, self.body()?, method == "POST").await,
             ("DELETE", _, Ok(id)) => Ok(deployed(200, &*self.change(move |catalog, _| Ok(removal(catalog, &id))).await?)),
             ("GET" | "DELETE", _, Err(error)) => Err(error),
             _ => Err(self.no_route()),
@@ -77,8 +80,7 @@ impl Call {
         ok(groups.remove(id).unwrap_or_default().into_json(id, dependencies, version))
     }
 
-    async fn put_group(&self, path: Id, creates: bool) -> Result<Response> {
-        let body = self.body()?;
+    async fn put_group(&self, path: Id, body: Value, creates: bool) -> Result<Response> {
         let names_itself = member::<String>(&body, "id")?.is_some() && (creates || path.is_root());
         let id = if names_itself { input::read_id(&body, &path)? } else { path };
         let (group, dry_run) = (id.clone(), !creates && self.flag("dryRun", false)?);

@@ -105,7 +105,8 @@ impl AppActor {
             }
             self.record_failure(id, task, status.state, status.message.as_deref().unwrap_or_default());
         }
-        if status.state != TaskState::Finished || !self.state.instances[id].is_live() {
+        // The executor ends the rest of a killed group, and the failure that caused the kill may still be on its way.
+        if !matches!(status.state, TaskState::Finished | TaskState::Killed) || !self.state.instances[id].is_live() {
             self.retire(id, status.state == TaskState::GoneByOperator);
         }
     }

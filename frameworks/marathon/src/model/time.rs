@@ -6,6 +6,9 @@ use jiff::Timestamp;
 use libprocess::Clock;
 use serde::{Deserialize, Serialize};
 
+/// The start of the year 9999, which can still be printed.
+const LATEST: i64 = 253_370_764_800_000;
+
 /// Milliseconds since the Unix epoch, written as `2015-03-27T17:14:09.123Z`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
@@ -31,7 +34,7 @@ impl Add<Duration> for Time {
 
     fn add(self, duration: Duration) -> Time {
         let sum = self.0.saturating_add(duration.as_millis().try_into().unwrap_or(i64::MAX));
-        Time(sum.min(Timestamp::MAX.as_second() * 1000))
+        Time(sum.min(LATEST))
     }
 }
 

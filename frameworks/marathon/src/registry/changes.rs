@@ -198,9 +198,9 @@ impl Registry {
         tracing::info!(deployment = %record.id, state = ?record.state, reason = record.reason.as_deref(), "deployment ended");
         if let Some(reason) = &record.reason {
             self.shared.publish("deployment_step_failure", plan.step_event(step));
-            self.shared.publish("deployment_failed", json!({ "id": record.id, "plan": plan.to_json(), "reason": reason }));
+            self.shared.publish("deployment_failed", json!({ "id": record.id, "plan": plan.in_event(), "reason": reason }));
         } else {
-            self.shared.publish("deployment_success", json!({ "id": record.id, "plan": plan.to_json() }));
+            self.shared.publish("deployment_success", json!({ "id": record.id, "plan": plan.in_event() }));
         }
         let mut forgotten = Vec::new();
         if self.state.ended.len() >= 2 * MAX_ENDED {

@@ -72,6 +72,9 @@ fn groups_deploy_in_dependency_order() {
         assert_eq!(m.get(&format!("groups/shop/versions/{}", text(&shown["version"]))).await, shown);
         m.change("PUT", "groups/shop", json!({ "version": shown["version"] })).await;
         assert_eq!(column(&m.get("tasks").await["tasks"], "appId"), ["/shop/data/db", "/shop/front/web"]);
+        let scaled = text(&m.get("groups/shop/versions").await[2]);
+        m.change("PUT", &format!("groups/shop/versions/{scaled}"), Value::Null).await;
+        assert_eq!(m.live_tasks().await.len(), 4);
         m.change("DELETE", "groups/shop", Value::Null).await;
         assert_eq!((m.get("groups").await["groups"].take(), m.live_tasks().await), (json!([]), vec![]));
     });
@@ -102,6 +105,12 @@ fn refused_requests_change_nothing() {
         assert_eq!(m.get("groups/versions").await, json!([]));
         m.begin("POST", "apps", named("a")).await;
         assert_eq!(m.call("POST", "apps", named("b")).await.0, 403);
+        for (path, line) in
+            [("/metrics", r#""marathon.apps.active":{"value":1.0}"#), ("/metrics/prometheus", "marathon_apps_active 1")]
+        {
+            let request = Request { headers: [("accept".into(), "application/json".into())].into(), ..Request::get(path) };
+            assert!(String::from_utf8_lossy(&m.node.serve(request).await.body).contains(line), "{path}");
+        }
     });
 }
 

@@ -115,3 +115,33 @@ fn a_change_of_several_batches_is_atomic() {
         assert_eq!(store.list("definition/").await.unwrap().len(), 1);
     });
 }
+
+#[test]
+fn a_torn_down_framework_starts_its_apps_again() {
+    scenario(1, "", async |m| {
+        m.change("PUT", "apps/web", app(json!({}))).await;
+        let (old, framework) = (m.live_tasks().await, m.get("info").await["frameworkId"].take());
+        let call = json!({ "type": "TEARDOWN", "teardown": { "framework_id": { "value": framework } } });
+        assert!(m.cluster.master().serve(Request::post("/api/v1", &call)).await.is_success());
+        m.until("why/web", |why| why["ready"] == 1 && why["tasks"][0]["id"] != old[0]).await;
+    });
+}
+
+#[test]
+fn state_of_format_1_opens() {
+    let fixture: Value =
+        serde_json::from_str(&std::fs::read_to_string("../fixtures/marathon-state-1.json").unwrap()).unwrap();
+    scenario(0, "--mesos_role=db", async |m| {
+        stop(m).await;
+        let store = store(m);
+        for (key, value) in fixture["stored"].as_object().unwrap() {
+            store.put(key, value.to_string()).await.unwrap();
+        }
+        m.restart().await;
+        // The first requests are answered before reconciliation finds the tasks gone.
+        let served = fixture["served"].as_object().unwrap();
+        let responses = futures_util::future::join_all(served.keys().map(|path| m.get(path))).await;
+        served.iter().zip(responses).for_each(|((path, expected), actual)| assert_eq!(actual, *expected, "{path}"));
+        assert_eq!(m.get("deployments").await[0]["affectedApps"], json!(["/shop/web"]));
+    });
+}

@@ -115,3 +115,25 @@ fn unreachable_strategies() {
         assert!(new[0] != old[0] && new[1..] == old[1..], "{old:?} became {new:?}");
     });
 }
+
+#[test]
+fn roles_and_maintenance_exclude_agents() {
+    scenario(0, "--mesos_role=web", async |m| {
+        add_agent(m, "--hostname=reserved --resources=cpus(web):1;mem(web):512").await;
+        add_agent(m, "--hostname=shared").await;
+        for (role, host) in [("web", "reserved"), ("*", "shared")] {
+            m.change("PUT", "apps/web", app(json!({ "instances": 2, "ports": [], "acceptedResourceRoles": [role] }))).await;
+            assert_eq!(m.tasks("web", "host").await, [host; 2]);
+        }
+        let window = json!({ "machine_ids": [{ "hostname": "shared", "ip": "10.0.1.2" }], "unavailability": { "start": { "nanoseconds": 1 } } });
+        assert!(
+            m.cluster
+                .master()
+                .serve(Request::post("/master/maintenance/schedule", &json!({ "windows": [window] })))
+                .await
+                .is_success()
+        );
+        m.begin("PUT", "apps/web", json!({ "instances": 3 })).await;
+        m.until("queue", |queue| queue.to_string().contains("AgentMaintenance")).await;
+    });
+}

@@ -42,6 +42,13 @@ fn failed_deployments_are_explained() {
     assert_contains(&failure(json!({ "id": "a", "cmd": "x" }), &[]), "--force");
     site.mesos(&["app", "rollback", "a"]);
 
+    let unchecked = json!({ "id": "b", "cmd": "no-such-program", "backoffSeconds": 600 });
+    site.call("POST", "apps", unchecked.clone());
+    site.until("why/b", |why| why["failures"] == 1);
+    assert_contains(&failure(unchecked, &["--max_failures=1"]), "tasks of /b are failing");
+    assert_contains(&site.mesos(&["app", "logs", "--stderr", "b"]), "not found");
+    site.mesos(&["app", "remove", "b"]);
+
     let big = json!({ "id": "big", "cmd": "x", "cpus": 9 });
     assert_contains(&failure(big.clone(), &["--timeout=1secs"]), "timed out");
     assert_eq!(site.get("apps")["apps"], json!([]));

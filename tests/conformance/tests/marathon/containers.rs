@@ -126,3 +126,16 @@ fn pod_members_share_volumes_and_fail_together() {
     site.mesos(&["app", "remove", "pair"]);
     await_no_reservation(&site);
 }
+
+#[test]
+fn artifacts_and_a_custom_executor() {
+    let Some(site) = Site::new(&[]) else { return };
+    let program = format!("#!/bin/sh\necho \"$1|$MESOS_EXECUTOR_ID\" >> {}; exec sleep 600", site.path("out"));
+    fs::write(site.room.path("bundle.tar"), Tar::default().file("run", program).bytes()).unwrap();
+    site.call(
+        "POST",
+        "apps",
+        json!({ "id": "own", "executor": "./run", "args": ["it's $one"], "uris": [site.path("bundle.tar")] }),
+    );
+    assert_contains(&site.await_lines("out", 1)[0], "it's $one|marathon-own.instance-");
+}

@@ -22,7 +22,7 @@ pub(crate) fn measure(round: &str, rounds: u64) -> Outcome<Option<Vec<f64>>> {
         return Ok(None);
     }
     let mut isolated = Command::new("unshare");
-    isolated.args(["--net", "--mount", "--map-root-user"]).arg(std::env::current_exe()?);
+    isolated.args(["--net", "--map-root-user"]).arg(std::env::current_exe()?);
     let output = isolated.args(["ha", "--round", round, &rounds.to_string()]).output()?;
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).into());
@@ -91,5 +91,8 @@ pub(crate) fn start_as(directory: &Path, n: usize, sections: &[(&str, Value)]) -
     sections.iter().for_each(|(name, section)| config[*name] = section.clone());
     let path = directory.join(format!("{n}.json"));
     fs::write(&path, config.to_string())?;
-    Process::spawn(Command::new("nomad").args(["agent", "-config"]).arg(path))
+    // As root, a client would give its directories to `nobody`, who does not exist in this user namespace.
+    Process::spawn(
+        Command::new("unshare").args(["--map-user=1000", "--map-group=1000", "nomad", "agent", "-config"]).arg(path),
+    )
 }
