@@ -63,7 +63,7 @@ pub(crate) enum Command {
     Run(RunArgs),
     /// Run a master and agents on this machine until Ctrl-C.
     #[command(after_help = "It also takes most flags of `mesos master` and `mesos agent`.\n\n\
-        Examples:\n  mesos local\n  mesos local --agents 3 --resources 'cpus:2;mem:1024'")]
+        Examples:\n  mesos local\n  mesos local --marathon --chronos --work_dir state\n  mesos local --agents 3 --resources 'cpus:2;mem:1024'")]
     Local(LocalArgs),
     /// Run a master.
     #[command(
@@ -212,6 +212,12 @@ pub(crate) struct LocalArgs {
     /// Directory that keeps apps, jobs and sandboxes between runs [default: a temporary one].
     #[arg(long = "work_dir", env = "MESOS_LOCAL_WORK_DIR", value_name = "DIR")]
     pub(crate) work_dir: Option<std::path::PathBuf>,
+    /// Also run Marathon.
+    #[arg(long, env = "MESOS_LOCAL_MARATHON")]
+    pub(crate) marathon: bool,
+    /// Marathon's port; 0 picks a free port.
+    #[arg(long = "marathon_port", value_name = "PORT", default_value_t = mesos_marathon::PORT)]
+    pub(crate) marathon_port: u16,
     /// Also run Chronos.
     #[arg(long, env = "MESOS_LOCAL_CHRONOS")]
     pub(crate) chronos: bool,

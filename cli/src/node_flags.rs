@@ -28,7 +28,7 @@ pub(crate) struct KeyFlags {
     cluster_key: Option<PathBuf>,
     /// Disable peer authentication: anyone who can reach the cluster controls it. Traffic stays encrypted. Cannot join a
     /// cluster that uses a key.
-    #[arg(long)]
+    #[arg(long, env = "MESOS_INSECURE")]
     insecure: bool,
 }
 

@@ -83,18 +83,20 @@ async fn framework_node(name: &str, port: u16, args: &LocalArgs) -> Result<Node,
 
 async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<(), Failure> {
     let (masters, mut frameworks) = (cluster.master_list(), Vec::new());
+    if args.marathon {
+        let node = framework_node("marathon", args.marathon_port, args).await?;
+        let top = mesos_marathon::start(&node, &masters, Default::default()).await?;
+        frameworks.push(Framework { name: "marathon", node, top });
+    }
     if args.chronos {
         let node = framework_node("chronos", args.chronos_port, args).await?;
-        frameworks.push(Framework {
-            name: "chronos",
-            top: mesos_chronos::start(&node, &masters, Default::default()).await?,
-            node,
-        });
+        let top = mesos_chronos::start(&node, &masters, Default::default()).await?;
+        frameworks.push(Framework { name: "chronos", node, top });
     }
     let nodes = frameworks.iter().map(|framework| &framework.node).chain(&cluster.agents).chain(cluster.masters());
     run_all_until_told(&Vec::from_iter(nodes.cloned()), PATIENCE, async {
         for framework in &frameworks {
-            // The request waits until the framework leads. After a crash, its old lease has to expire first.
+            // Any API request waits until the framework leads. After a crash, its old lease has to expire first.
             framework.node.serve(Request::get("/v2/leader")).await;
         }
         tell(cluster, &frameworks, as_json)?;

@@ -11,6 +11,7 @@ mod foreign;
 mod marathon;
 mod operator;
 mod path;
+mod shared_cluster;
 mod silence;
 
 /// All that is promised holds also with room for one message in every mailbox.

@@ -1,0 +1,126 @@
+//! The load balancer and DNS in front of Marathon.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    sync::mpsc::{RecvTimeoutError, channel},
+    thread,
+    time::Duration,
+};
+
+use hickory_server::proto::rr::RecordType;
+use mesos_conformance::{Room, docker, http, image::Image, skip};
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use super::{dns, haproxy::start_lb};
+use crate::chronos::{RESOURCES, SOON, curl, follow, room};
+
+/// These tests use the default ports, in a network namespace of their own.
+fn isolated_room() -> Option<Room> {
+    skip::needs_program("haproxy").and(skip::needs_program("python3"))?;
+    room().filter(|_| docker::isolate())
+}
+
+fn page() -> String {
+    http::get("127.0.0.1:9000", "/", SOON)
+        .map_or_else(|error| error.to_string(), |answer| format!("{} {}", answer.status, answer.body.trim()))
+}
+
+#[test]
+fn manual_works_and_local_keeps_its_state() {
+    let Some(room) = isolated_room() else { return };
+    let start = || {
+        let mut local = room.start(&["local", "--marathon", "--chronos", "--work_dir", "state", RESOURCES]);
+        local.wait_for("Ctrl-C", SOON);
+        local
+    };
+    let local = start();
+    let _lb =
+        room.start(&["lb", "--marathon", "http://localhost:8080", "--group", "external", "--haproxy-config", "haproxy.cfg"]);
+    let mut server = room.start(&["dns", "--port", "8053"]);
+    server.wait_for("dns at", SOON);
+    assert!(follow(&room, "docs/service-discovery.md").ends_with("hello\n"));
+    let records = || dns::values(&dns::over_udp(8053, "_web._tcp.marathon.mesos.", RecordType::SRV));
+    assert!(room.eventually(SOON, || records().len() == 2), "{:?}", records());
+    for record in records() {
+        assert!(curl(&room, &[&format!("localhost:{}", record.split(' ').nth(2).unwrap())]).ends_with("hello\n"));
+    }
+    curl(
+        &room,
+        &["localhost:4400/scheduler/iso8601", "-d", r#"{"name": "kept", "schedule": "@yearly", "command": "true"}"#],
+    );
+
+    local.signal(Signal::SIGTERM);
+    assert_eq!(local.wait(SOON).status, 0);
+    assert!(room.run(&["local", "--work_dir=state", "--masters=3"], SOON).stderr.contains("was created with --masters 1"));
+    let _local = start();
+    assert!(room.eventually(SOON, || page() == "200 hello"), "{}", page());
+    assert!(room.run(&["job", "list"], SOON).stdout.contains("kept"));
+}
+
+/// Answers with its version, and dies at once on SIGTERM.
+const SERVER: &str = r#"
+import os, socket
+listener = socket.create_server(("127.0.0.1", int(os.environ["PORT0"])))
+while True:
+    try:
+        with listener.accept()[0] as client:
+            client.recv(4096)
+            client.sendall(b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\n" + os.environb[b"VERSION"])
+    except OSError:
+        pass
+"#;
+
+#[test]
+fn rolling_upgrade_and_scaling_lose_no_request() {
+    let Some(room) = isolated_room() else { return };
+    let _cluster = room.local(1, &["--marathon", RESOURCES]);
+    let _lb = start_lb(&room, "127.0.0.1:8080", &[]);
+    fs::write(room.path("server.py"), SERVER).unwrap();
+    let deploy = |version: &str, instances: u32, strategy: Value| {
+        let app = json!({
+            "id": "web", "cmd": format!("exec python3 -S {}", room.path("server.py").display()), "env": {"VERSION": version},
+            "cpus": 0.1, "mem": 32, "instances": instances, "portDefinitions": [{"port": 9000}], "upgradeStrategy": strategy,
+            "healthChecks": [{"protocol": "HTTP", "intervalSeconds": 1}],
+        });
+        fs::write(room.path("web.json"), app.to_string()).unwrap();
+        let deployed = room.run(&["app", "deploy", "web.json"], SOON * 2);
+        assert_eq!(deployed.status, 0, "{deployed:?}");
+    };
+    deploy("v1", 3, Value::Null);
+    assert!(room.eventually(SOON, || page() == "200 v1"), "{}", page());
+
+    let (running, stopped) = channel::<()>();
+    let client = thread::spawn(move || {
+        let mut pages = Vec::new();
+        while stopped.recv_timeout(Duration::from_millis(3)) == Err(RecvTimeoutError::Timeout) {
+            pages.push(page());
+        }
+        pages.push(page());
+        pages
+    });
+    deploy("v2", 3, json!({"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0}));
+    deploy("v2", 1, Value::Null);
+    deploy("v3", 1, Value::Null);
+    drop(running);
+    let pages = client.join().unwrap();
+    println!("{} requests", pages.len());
+    assert_eq!(BTreeSet::from_iter(pages.iter().map(String::as_str)), ["200 v1", "200 v2", "200 v3"].into());
+}
+
+#[test]
+fn mapped_port_of_a_container_answers_on_its_service_port() {
+    let Some(room) = isolated_room() else { return };
+    let (Some(engine), Some(image)) = (docker::Engine::with_bridge(&room), Image::busybox()) else { return };
+    engine.load("busybox", &image);
+    let flags = engine.agent_flags();
+    let _cluster = room.local(1, &[&["--marathon", RESOURCES][..], &flags.each_ref().map(String::as_str)].concat());
+    let _lb = start_lb(&room, "http://localhost:8080", &[]);
+    let app = r#"{"id":"webserver","cmd":"echo hello > /index.html; httpd -f -h / -p 8080","cpus":0.5,"mem":64.0,"instances":1,
+        "container":{"type":"DOCKER","docker":{"image":"busybox","network":"BRIDGE",
+        "portMappings":[{"containerPort":8080,"hostPort":0,"servicePort":9000,"protocol":"tcp"}]}}}"#;
+    let created = curl(&room, &["-H", "Content-Type: application/json", "http://localhost:8080/v2/apps", "-d", app]);
+    assert!(created.starts_with("HTTP/1.1 201"), "{created}");
+    assert!(room.eventually(SOON, || page() == "200 hello"), "{}", page());
+}
