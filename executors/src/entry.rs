@@ -24,7 +24,7 @@ use nix::sys::signal::SigSet;
 use crate::{
     command::{Args, Executor, Message},
     driver, group,
-    runner::{DockerRunner, ProcessRunner, ProcessTrees},
+    runner::{DockerRunner, NestedContainers, ProcessRunner, take_container_settings},
     session::variable,
     supervisor,
 };
@@ -60,7 +60,7 @@ pub fn main(environment: Vec<(String, String)>, credential: Vec<u8>) -> u8 {
     1
 }
 
-fn run(environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Exit, String> {
+fn run(mut environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Exit, String> {
     let told = |error: std::io::Error| error.to_string();
     // The output pipes break when the supervisor dies, and this process must still kill the task then.
     SigSet::from(Signal::SIGPIPE).thread_block().map_err(|error| format!("cannot block SIGPIPE: {error}"))?;
@@ -68,6 +68,7 @@ fn run(environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Exit, 
     forbid_dumping().map_err(told)?;
     become_subreaper().map_err(told)?;
     watch_signals()?;
+    take_container_settings(&mut environment)?;
     let identity = Identity::of(&environment)?;
     blocking::wait(live(identity, environment, credential))
 }
@@ -145,7 +146,8 @@ async fn live(identity: Identity, environment: Vec<(String, String)>, credential
     let node = start_node(identity.agent, credential).await?;
     NODE.get_or_init(|| node.clone());
     if variable(&environment, "MESOS_EXECUTOR_TYPE") == Some("DEFAULT") {
-        let exit = group::run(&node, environment, Arc::new(ProcessTrees)).await;
+        let runners = Arc::new(NestedContainers::new(&environment));
+        let exit = group::run(&node, environment, runners).await;
         node.shut_down(FLUSH_MAX).await;
         return Ok(exit);
     }

@@ -20,9 +20,6 @@ use crate::{
     runner::Runners,
 };
 
-/// The only variables that tasks inherit. The agent recognises orphans by the second.
-const INHERITED: [&str; 2] = ["PATH", "MESOS_CONTAINER_ID"];
-
 /// Runs the default executor on a node that reaches the agent, with the `environment` that the agent has set.
 pub async fn run(node: &Node, environment: Vec<(String, String)>, runners: Arc<dyn Runners>) -> Exit {
     driver::run::<DefaultExecutor>(node, environment.clone(), |driver| (driver, environment, runners)).await
@@ -67,7 +64,7 @@ impl Actor for DefaultExecutor {
 
     async fn start((driver, mut environment, runners): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let identity = Identity::of(&environment).map_err(Exit::failed)?;
-        environment.retain(|(name, _)| INHERITED.contains(&name.as_str()));
+        environment.retain(|(name, _)| name == "PATH");
         environment.push(("MESOS_CONTAINER_IP".into(), identity.agent.ip().to_string()));
         let port = ctx.port_for(&[], Message::Task);
         Ok(DefaultExecutor {

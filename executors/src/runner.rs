@@ -1,10 +1,10 @@
 //! [`Runner`]: how a task's command is run. Real ones are processes, simulated ones follow a script.
 
 mod docker;
+mod nested;
 pub(crate) mod probes;
 mod process;
 mod scripted;
-mod tree;
 
 use std::{
     future::Future,
@@ -25,9 +25,10 @@ use mesos_protocol::{
 };
 
 pub(crate) use docker::DockerRunner;
+pub(crate) use nested::NestedContainers;
 pub use process::ProcessRunner;
+pub(crate) use process::take_container_settings;
 pub use scripted::{ScriptedRunner, Write};
-pub(crate) use tree::ProcessTrees;
 
 /// A future that may go on beside actors.
 pub type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;

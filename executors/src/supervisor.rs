@@ -26,6 +26,10 @@ pub(crate) fn connect() -> io::Result<()> {
     Ok(())
 }
 
+pub(crate) fn is_connected() -> bool {
+    SOCKET.get().is_some()
+}
+
 /// Blocks until the container's output so far is in the sandbox.
 pub(crate) fn flush_output() -> io::Result<()> {
     let Some(mut socket) = SOCKET.get().map(Mutex::lock) else { return Ok(()) };
@@ -34,6 +38,13 @@ pub(crate) fn flush_output() -> io::Result<()> {
     socket.read_line(&mut reply)?;
     *OUTPUT_ERROR.lock() = reply.trim().to_owned();
     Ok(())
+}
+
+/// A new connection for running nested containers. It is already closed if the agent is down. Blocks.
+pub(crate) fn connect_to_agent() -> io::Result<UnixStream> {
+    let mut socket = SOCKET.get().ok_or(io::ErrorKind::NotConnected)?.lock();
+    socket.get_mut().write_all(b"connect\n")?;
+    Ok(libprocess::os::descriptors::receive(socket.get_ref())?.ok_or(io::ErrorKind::UnexpectedEof)?.into())
 }
 
 /// Why the last flush could not write all output.

@@ -1,5 +1,6 @@
 //! What agents and frameworks may say. Pure; every refusal is a sentence for people.
 
+pub(crate) mod container;
 mod executor;
 pub(crate) mod operation;
 
@@ -149,8 +150,9 @@ pub(crate) fn launch(
             return Err(format!("task {} has nothing to run; give it a command or a custom executor", info.task_id));
         }
         task(info, on)?;
+        container::validate(info.container.as_deref(), &format!("task {}", info.task_id), root_submissions)?;
     }
-    Ok(())
+    container::limits(tasks, is_group)
 }
 
 fn task(task: &TaskInfo, on: &AgentId) -> Result<(), String> {
@@ -160,12 +162,6 @@ fn task(task: &TaskInfo, on: &AgentId) -> Result<(), String> {
     }
     if let Some(info) = &task.command {
         command(info, task.container.as_deref(), &owner)?;
-    }
-    if task.container.is_some() {
-        return Err(format!("{owner} asks for a container, which this release does not support; leave it out"));
-    }
-    if !task.limits.is_empty() {
-        return Err(format!("{owner} has limits above what it asks for, which this release does not set; leave them out"));
     }
     if task.resources.is_empty() {
         return Err(format!("{owner} asks for no resources; give it at least cpus and mem"));
@@ -182,8 +178,10 @@ fn command(command: &CommandInfo, container: Option<&ContainerInfo>, owner: &str
     if command.environment.iter().any(|variable| variable.name.is_empty()) {
         return Err(format!("{owner} has a variable without a name in its environment"));
     }
-    if let Some(variable) = command.environment.iter().find(|variable| !is_plain(&variable.value)) {
-        return Err(format!("variable {} of {owner} is a secret, which this release does not resolve", variable.name));
+    for variable in &command.environment {
+        if let VariableValue::Secret(secret) = &variable.value {
+            container::secret(secret).map_err(|cause| format!("variable {} of {owner}: {cause}", variable.name))?;
+        }
     }
     if command.environment.iter().any(|variable| has_nul(&variable.name) || is_nul(&variable.value)) {
         return Err(format!("{owner} has a NUL character in its environment"));
@@ -226,7 +224,10 @@ fn has_nul(text: &str) -> bool {
 }
 
 fn is_nul(value: &VariableValue) -> bool {
-    matches!(value, VariableValue::Plain(text) if has_nul(text))
+    match value {
+        VariableValue::Plain(text) => has_nul(text),
+        VariableValue::Secret(secret) => container::secret(secret).is_ok_and(|bytes| bytes.contains(&0)),
+    }
 }
 
 fn resources(wanted: &Resources, owner: &str) -> Result<(), String> {

@@ -28,6 +28,8 @@ pub(super) fn code(status: &TaskStatus) -> u8 {
     match (status.state, status.message.as_deref().and_then(told)) {
         (TaskState::Finished, code) => code.unwrap_or(0),
         (TaskState::Failed | TaskState::Killed, Some(code)) => code,
+        // The container was killed with SIGKILL.
+        _ if status.limitation.is_some() => 137,
         _ => NOT_RUN,
     }
 }

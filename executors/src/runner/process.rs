@@ -1,6 +1,12 @@
 //! [`ProcessRunner`]: a command as processes below this one.
 
-use std::{io, time::Duration};
+use std::{
+    io::{self, IsTerminal},
+    os::fd::AsFd,
+    path::PathBuf,
+    sync::OnceLock,
+    time::Duration,
+};
 
 use libprocess::os::{
     blocking,
@@ -14,6 +20,20 @@ use crate::supervisor;
 /// So long it tries to kill what is left; beyond that the process above this one goes on.
 pub(super) const KILL_MAX: Duration = Duration::from_secs(5);
 
+/// What the container adds to the task: the command as its image completes it, the working directory, and rlimits.
+type Settings = (Option<CommandInfo>, PathBuf, Vec<(u32, u64, u64)>);
+
+static SETTINGS: OnceLock<Settings> = OnceLock::new();
+
+/// Moves the container's settings out of the executor's environment, so that the task does not inherit them.
+pub(crate) fn take_container_settings(environment: &mut Vec<(String, String)>) -> Result<(), String> {
+    for (name, json) in environment.extract_if(.., |(name, _)| name == "MESOS_TASK_LAUNCH") {
+        let settings = serde_json::from_str(&json).map_err(|error| format!("the variable {name} is invalid: {error}"))?;
+        SETTINGS.get_or_init(|| settings);
+    }
+    Ok(())
+}
+
 /// Runs a command in a session of its own; everything below this process counts as the task.
 ///
 /// To be used in a process that runs nothing else and that inherits its orphans.
@@ -23,7 +43,14 @@ pub struct ProcessRunner;
 impl Runner for ProcessRunner {
     fn start(&self, task: TaskCommand) -> Boxed<Result<Started, String>> {
         Box::pin(async move {
-            let launch = launch(&task.command)?.envs(task.environment).dir(task.sandbox);
+            let (command, directory, rlimits) = SETTINGS.get().cloned().unwrap_or((None, task.sandbox, Vec::new()));
+            let mut launch = launch(&command.unwrap_or(task.command))?.envs(task.environment).dir(directory);
+            for (resource, soft, hard) in rlimits {
+                launch = launch.rlimit(resource, soft, hard);
+            }
+            if supervisor::is_connected() && io::stdout().is_terminal() {
+                launch = launch.stdin(io::stdout().as_fd().try_clone_to_owned().map_err(|error| error.to_string())?);
+            }
             // The kernel ends it with this process, also when nobody is left who could.
             let launch = launch.dies_with_parent(Signal::SIGKILL);
             let launch = launch.stdout(Output::Inherit).stderr(Output::Inherit);

@@ -81,7 +81,9 @@ fn workload(
     if command.is_some_and(|command| command.user.is_some() && command.user.as_deref() != user) {
         return Err("run a task as another user");
     }
-    if container.is_some_and(|container| container.kind == ContainerKind::Docker) {
+    if container.is_some_and(|container| {
+        container.kind == ContainerKind::Docker || crate::validation::container::needs_root(container)
+    }) {
         return Err("use Docker, host volumes or privileged containers");
     }
     if !resources.persistent_volumes().is_empty() {

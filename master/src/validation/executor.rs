@@ -30,9 +30,7 @@ pub(super) fn validate(executor: &ExecutorInfo, framework: &FrameworkInfo, root_
         (_, Some(command)) => super::command(command, container, &owner)?,
         (_, None) => return Err(format!("{owner} needs a command, or the type DEFAULT")),
     }
-    if container.is_some() {
-        return Err(format!("{owner} asks for a container, which this release does not support; leave it out"));
-    }
+    super::container::validate(container, &owner, root_submissions)?;
     let user = executor.command.as_ref().and_then(|command| command.user.as_ref()).unwrap_or(&framework.user);
     super::runs_as(user, root_submissions).map_err(|why| format!("{owner} {why}"))?;
     super::resources(&executor.resources, &owner)

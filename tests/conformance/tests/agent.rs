@@ -2,6 +2,7 @@
 
 mod api;
 mod container_calls;
+mod containers;
 mod docker;
 mod executors;
 mod fetcher;

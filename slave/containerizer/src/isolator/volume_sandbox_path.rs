@@ -21,10 +21,9 @@ fn source(volume: &Volume) -> Option<(SandboxOwner, &Path)> {
     }
 }
 
-/// Whether a volume works without a mount. One without a source only names the place of a persistent volume.
+/// Whether a volume works without a mount.
 pub(super) fn can_link(volume: &Volume) -> bool {
-    let sourceless = volume.source.is_none() && volume.host_path.is_none() && volume.image.is_none();
-    (sourceless || source(volume).is_some()) && !volume.container_path.starts_with('/')
+    source(volume).is_some() && !volume.container_path.starts_with('/')
 }
 
 pub(super) struct SandboxVolumes;

@@ -1,0 +1,83 @@
+//! Task groups in nested containers.
+
+use mesos_protocol::{
+    checks::{HealthCheck, HealthProbe},
+    executor::{ExecutorInfo, ExecutorKind},
+    ids::ExecutorId,
+    resources::Resources,
+    task::CommandInfo,
+};
+
+use super::*;
+
+fn launch<const N: usize>(host: &Host, executor: &str, tasks: [(&str, TaskDraft); N]) {
+    let resources = Resources::none().cpus(0.1).mem(MiB(32));
+    let info = ExecutorInfo {
+        kind: Some(ExecutorKind::Default),
+        resources,
+        ..ExecutorInfo::new(ExecutorId::new(executor).unwrap())
+    };
+    let tasks = tasks.map(|(id, task)| task.id(TaskId::new(id).unwrap()).cpus(0.1).mem(MiB(32)));
+    host.log.lock().groups.push((info, tasks.into()));
+}
+
+fn shared() -> Value {
+    let source = json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": "PARENT", "path": "common" } });
+    json!([{ "mode": "RW", "container_path": "shared", "source": source }])
+}
+
+fn checked(task: TaskDraft, command: &str) -> TaskDraft {
+    let check = HealthCheck::new(HealthProbe::Command(Box::new(CommandInfo::shell(command))));
+    task.health_check(HealthCheck {
+        delay: Duration::ZERO,
+        interval: Duration::from_millis(300),
+        grace_period: TIMEOUT,
+        ..check
+    })
+}
+
+#[test]
+fn groups_share_volumes_and_survive_a_restart() {
+    for isolated in [false, true] {
+        let Some(host) = (if isolated { Host::with_image() } else { Host::new() }) else { return };
+        let flags = if isolated { FULL } else { "" };
+        let agent = host.agent(flags);
+        let settings = json!({ "volumes": shared(), "mesos": if isolated { image() } else { json!({}) } });
+        // The subshell outlives its parent, and must get the grace period.
+        let server = "(trap 'sleep 0.2; echo drained; exit' TERM; touch up; sleep 1000 & wait); true";
+        let server =
+            checked(task(server, settings).env("FILE", "shared/note"), "test -e up -a -e $FILE").kill_grace(TIMEOUT);
+        let writer = task(&format!("touch shared/note; {WAITS}"), json!({ "volumes": shared() }));
+        launch(&host, "pod", [("server", server), ("writer", writer)]);
+        host.until("the check passes", || host.updates("server").iter().any(|status| status.healthy == Some(true)));
+        host.reaches("writer", TaskState::Running);
+
+        stop(agent, Signal::SIGKILL);
+        fs::write(host.sandbox("pod").join("tasks/writer/go"), "").unwrap();
+        host.until("the writer exits", || host.file("pod", "tasks/writer/stdout").contains("done"));
+        let _agent = host.agent(flags);
+        assert_eq!(host.end("writer").message.unwrap(), "Command exited with status 7");
+        assert_eq!(host.end("server").state, TaskState::Killed);
+        assert_eq!(host.file("pod", "tasks/server/stdout"), "drained\n");
+        host.assert_clean();
+        host.until("no record is left", || fs::read_dir(host.room.path("work/meta/containers")).unwrap().count() == 0);
+    }
+}
+
+#[test]
+fn failures_stay_within_their_group() {
+    let Some(host) = Host::new() else { return };
+    let _agent = host.agent(&format!("{FULL} --cgroups_limit_swap"));
+    let own = |command| task(command, json!({ "linux_info": { "share_cgroups": false } }));
+    launch(&host, "pod", [("steady", own("id -un; exec sleep 1000").user("nobody"))]);
+    host.reaches("steady", TaskState::Running);
+    launch(&host, "pod", [("hungry", own(EATS_MEMORY))]);
+    assert_failed(&host.end("hungry"), Reason::ContainerLimitationMemory, "Requested: 32MB");
+    launch(&host, "pod", [("broken", TaskDraft::new(CommandInfo::program("no-such-program", [""; 0])))]);
+    assert_failed(&host.end("broken"), Reason::ContainerLaunchFailed, "cannot run no-such-program");
+    launch(&host, "other", [("sharing", TaskInfo::command(EATS_MEMORY))]);
+    assert_failed(&host.end("sharing"), Reason::ContainerLimitationMemory, "Requested: 64MB");
+    assert_eq!(host.file("pod", "tasks/steady/stdout"), "nobody\n");
+    host.kill("steady");
+    host.assert_clean();
+}

@@ -1,0 +1,72 @@
+//! Limits on memory, CPU, processes, disk and logs.
+
+use mesos_protocol::resources::{Name, ResourceLimits, Resources};
+
+use super::*;
+
+#[test]
+fn cgroups_limit_a_task_and_spare_its_neighbour() {
+    let Some(host) = Host::new() else { return };
+    let _agent = host.agent("--isolation=cgroups/all --cgroups_limit_swap --cgroups_pids_limit=40");
+    let limits = ResourceLimits::none().with(Name::CPUS, 0.9).with(Name::MEM, 96);
+    host.submit("neighbour", TaskInfo::command(WAITS).limits(limits));
+    host.reaches("neighbour", TaskState::Running);
+    // The executor adds 0.1 cpus and 32 MB.
+    assert!(["204", "20"].contains(&&*host.cgroups.read(["cpu.shares", "cpu.weight"])));
+    assert_eq!(host.cgroups.read(["cpu.cfs_quota_us", "cpu.max"]), "100000");
+    assert_eq!(host.cgroups.read(["memory.soft_limit_in_bytes", "memory.low"]), (64 << 20).to_string());
+    assert_eq!(host.cgroups.read(["memory.limit_in_bytes", "memory.max"]), (128 << 20).to_string());
+
+    for (id, command) in [("main", format!("exec {EATS_MEMORY}")), ("child", format!("{EATS_MEMORY}; sleep 1000"))] {
+        let status = host.run(id, TaskInfo::command(command));
+        assert_failed(&status, Reason::ContainerLimitationMemory, "Requested: 64MB Maximum Used: 64MB");
+        assert_eq!(status.limitation, Some(Resources::none().mem(MiB(64))));
+    }
+    let forks = host.run("forks", TaskInfo::command("for i in $(seq 60); do sleep 1000 & done"));
+    assert_eq!(forks.state, TaskState::Failed);
+    assert!(host.file("forks", "stderr").contains("fork"));
+    host.finish("neighbour");
+    host.assert_clean();
+}
+
+#[test]
+fn run_enforces_memory() {
+    let Some(room) = binary::with_commands(&["run"]).filter(|_| skip::needs_root()).map(Room::new) else { return };
+    let cgroups = CgroupRoot(room.tag().to_owned());
+    let flags = ["--isolation=cgroups/mem", "--launcher=linux", "--cgroups_limit_swap", "--cgroups_root", &cgroups.0];
+    let ended = room.run(&[&["run", "--mem=32"], &flags[..], &[EATS_MEMORY]].concat(), TIMEOUT);
+    assert!(ended.status == 137 && ended.stderr.contains("REASON_CONTAINER_LIMITATION_MEMORY"), "{}", ended.stderr);
+    assert!(cgroups.containers().is_empty());
+}
+
+#[test]
+fn disk_quota_covers_the_sandbox_and_the_image() {
+    let Some(host) = Host::with_image() else { return };
+    let _agent = host.agent("--isolation=disk/du --enforce_container_disk_quota --container_disk_watch_interval=100ms");
+    host.submit("modest", task(WAITS, json!({ "mesos": image() })).disk(MiB(1)));
+    host.reaches("modest", TaskState::Running);
+    for (id, file, settings) in [("sandbox", "big", json!({})), ("image", "/tmp/big", json!({ "mesos": image() }))] {
+        let command = format!("head -c 3000000 /dev/urandom >{file}; sleep 1000");
+        let status = host.run(id, task(&command, settings).disk(MiB(1)));
+        assert_failed(&status, Reason::ContainerLimitationDisk, "exceeds quota (1MB)");
+    }
+    host.finish("modest");
+    host.assert_clean();
+}
+
+#[test]
+fn rlimits_and_log_rotation() {
+    let Some(host) = Host::new() else { return };
+    let _agent = host.agent("--isolation=posix/rlimits --container_log_max_size=4KB --container_log_max_files=2");
+    // The executor could not run with these.
+    let limits = [("RLMT_NOFILE", 12, 16), ("RLMT_AS", 32 << 20, 32 << 20)];
+    let limits = limits.map(|(kind, soft, hard)| json!({ "type": kind, "soft": soft, "hard": hard }));
+    let limited = task("ulimit -Sn; ulimit -Hn; ulimit -v", json!({ "rlimit_info": { "rlimits": limits } }));
+    assert_eq!(host.output("limited", limited.user("nobody")), "12\n16\n32768\n");
+
+    host.output("chatty", TaskInfo::command("seq 10000"));
+    let all: String = (1..=10_000).map(|number| format!("{number}\n")).collect();
+    let kept = ["stdout.2", "stdout.1", "stdout"].map(|name| host.file("chatty", name));
+    assert_eq!(kept.each_ref().map(String::len), [4096, 4096, all.len() % 4096]);
+    assert!(all.ends_with(&kept.concat()) && !host.sandbox("chatty").join("stdout.3").exists());
+}
