@@ -265,7 +265,31 @@ impl Node {
             return within(&self.core, timeout, async { Ok(whole(self.serve(request).await).await) }).await;
         }
         let pid = self.pid::<Fetch>(&Address::new(FETCHER, node));
-        pid.ask(|reply| Fetch { request, reply }, timeout).await
+        self.ask_with_backpressure(&pid, |reply| Fetch { request, reply }, timeout).await
+    }
+
+    /// Like [`Pid::ask`], but waits for flow-control credit, which the large body of another request may have used up.
+    async fn ask_with_backpressure<M: 'static>(
+        &self,
+        pid: &Pid<M>,
+        request: impl FnOnce(Reply<Response>) -> M,
+        timeout: Duration,
+    ) -> Result<Response, AskError> {
+        let (route, (reply, response)) = (pid.route(), Reply::pair());
+        let (mut message, term) = (Some(request(reply)), route.runtime().term(timeout));
+        let sent = poll_fn(move |cx| {
+            loop {
+                match route.ask(None, &mut message, term) {
+                    Err(AskError::Full) => std::task::ready!(route.poll_room(None, message.as_ref(), cx)),
+                    outcome => return Poll::Ready(outcome),
+                }
+            }
+        });
+        let exchange = async {
+            sent.await?;
+            response.await
+        };
+        within(&self.core, term.ends.saturating_sub(term.asked), exchange).await
     }
 
     /// Like [`Node::fetch`], but the body may arrive in the response's `stream`. Dropping the response cancels the stream.
@@ -292,7 +316,7 @@ impl Node {
         let door = Address::new(taker.address().name, self.address());
         let pieces = self.pid::<Piece>(&door);
         let pid = self.pid::<FetchStream>(&http);
-        let mut response = pid.ask(|reply| FetchStream { request, pieces, reply }, timeout).await?;
+        let mut response = self.ask_with_backpressure(&pid, |reply| FetchStream { request, pieces, reply }, timeout).await?;
         // Without it the body is in the response, and dropping the reader ends the taker.
         if response.headers.remove(IN_PIECES).is_some() {
             response.stream = Some(reader);
@@ -314,6 +338,20 @@ mod tests {
         assert_eq!(sendable(long.clone(), 100), long);
         let told = sendable(long, 99);
         assert!(told.status == 500 && String::from_utf8_lossy(&told.body).contains("has 100 bytes"), "{told:?}");
+    }
+
+    #[tokio::test]
+    async fn large_requests_wait_for_flow_control() {
+        let key = crate::keys::ClusterKey::generate();
+        let start = || Node::builder().bind("127.0.0.1:0").role(Role::Operator).key(key.clone()).start();
+        let (client, server) = (start().await.unwrap(), start().await.unwrap());
+        let requests = [(); 16].map(|()| {
+            let request = Request { body: vec![0; 512 << 10], ..Request::get("/version") };
+            client.fetch(server.address(), request, Duration::from_secs(60))
+        });
+        for response in futures_util::future::join_all(requests).await {
+            assert_eq!(response.unwrap().status, 200);
+        }
     }
 
     /// They hold a reply and a pid as well, which only a node can read.

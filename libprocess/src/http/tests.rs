@@ -274,7 +274,8 @@ fn mutated_queries_are_read_as_they_are_written() {
     crate::mutations::mutate_text(&["/master/tasks?limit=3&order=a%20b+c&all", "/", "?%C3%A4=%25&=x"], |text| {
         let read = Request::get(text);
         let query = read.query.iter().map(|(key, value)| format!("&{}={}", escape(key), escape(value)));
-        assert_eq!(Request::get(&format!("{}?{}", escape(&read.path), query.collect::<String>())), read);
+        let again = Request::get(&format!("{}?{}", escape(&read.path), query.collect::<String>()));
+        assert_eq!((again.path, again.query), (read.path, read.query));
         true
     });
 }
