@@ -54,6 +54,9 @@ const RENEWAL: Duration = Duration::from_secs(60);
 /// How long the carrier may take to say goodbye; what was sent has arrived by then.
 const DRAIN: Duration = Duration::from_millis(100);
 
+/// Enough to send the packets that close the connections.
+const OPERATOR_DRAIN: Duration = Duration::from_millis(2);
+
 /// When a node is given up.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
@@ -366,7 +369,9 @@ impl Transport for Network {
             // The other side closes the link. A lane that this side ended would end the reading of the other lane too.
             part(&core, &peers, |_| false).await;
             peers.iter().for_each(|peer| peer.end(&core));
-            session::within(&core, DRAIN, me.carrier.shut_down()).await;
+            // QUIC's draining period, about 80 ms, would be most of the run time of a command.
+            let drain = if core.role == Role::Operator { OPERATOR_DRAIN } else { DRAIN };
+            session::within(&core, drain, me.carrier.shut_down()).await;
             me.peers.lock().clear();
         })
     }
