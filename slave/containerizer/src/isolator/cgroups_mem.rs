@@ -31,7 +31,11 @@ impl Isolator for Memory {
         let Some(cgroup) = container.cgroup("memory") else { return Ok(()) };
         let allocation = container.allocation;
         let request = allocation.request(&Name::MEM).map_or(0, bytes).max(MINIMUM);
-        cgroup.set(cgroup.by_version("memory.soft_limit_in_bytes", "memory.low"), request)?;
+        // Linux is removing the soft limit of v1.
+        let soft = cgroup.by_version("memory.soft_limit_in_bytes", "memory.low");
+        if cgroup.file(soft).exists() {
+            cgroup.set(soft, request)?;
+        }
         let limit = match allocation.limits.get(&Name::MEM) {
             Some(limit) if limit == Scalar::MAX => None,
             limit => Some(limit.map_or(0, bytes).max(request)),

@@ -4,6 +4,13 @@ use mesos_protocol::resources::{Name, ResourceLimits, Resources};
 
 use super::*;
 
+/// Recent kernels ignore the soft limit of cgroup v1.
+fn has_soft_limits(root: &CgroupRoot) -> bool {
+    let (v1, limit) = (Path::new(HIERARCHY).join("memory").join(&root.0), (1 << 30).to_string());
+    let file = v1.join("memory.soft_limit_in_bytes");
+    !v1.exists() || fs::write(&file, &limit).is_ok() && fs::read_to_string(&file).unwrap().trim() == limit
+}
+
 #[test]
 fn cgroups_limit_a_task_and_spare_its_neighbour() {
     let Some(host) = Host::new() else { return };
@@ -14,7 +21,9 @@ fn cgroups_limit_a_task_and_spare_its_neighbour() {
     // The executor adds 0.1 cpus and 32 MB.
     assert!(["204", "20"].contains(&&*host.cgroups.read(["cpu.shares", "cpu.weight"])));
     assert_eq!(host.cgroups.read(["cpu.cfs_quota_us", "cpu.max"]), "100000");
-    assert_eq!(host.cgroups.read(["memory.soft_limit_in_bytes", "memory.low"]), (64 << 20).to_string());
+    if has_soft_limits(&host.cgroups) {
+        assert_eq!(host.cgroups.read(["memory.soft_limit_in_bytes", "memory.low"]), (64 << 20).to_string());
+    }
     assert_eq!(host.cgroups.read(["memory.limit_in_bytes", "memory.max"]), (128 << 20).to_string());
 
     for (id, command) in [("main", format!("exec {EATS_MEMORY}")), ("child", format!("{EATS_MEMORY}; sleep 1000"))] {
