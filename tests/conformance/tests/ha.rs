@@ -2,6 +2,7 @@
 
 mod failover;
 mod frameworks;
+mod python;
 mod state;
 
 use std::{fs, process::Command, time::Duration};

@@ -20,6 +20,7 @@ mod looking;
 mod manual;
 mod marathon;
 mod masters;
+mod mutations;
 mod nodes;
 mod old_commands;
 mod operator_api;
