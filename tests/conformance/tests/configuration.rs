@@ -114,7 +114,8 @@ fn agent_configured_by_files_runs_a_task() {
     let resources = r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":"3"}},
         {"name":"ports","type":"RANGES","ranges":{"range":[{"begin":"7","end":"9"}]}}]"#;
     let utf16: Vec<_> = format!("\u{feff}{resources}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let agent = start(&room, &format!("agent --quiet --launcher posix --resources={}", write(&room, "resources", utf16)));
+    let agent =
+        start(&room, &format!("agent --quiet --perf_events cycles --resources={}", write(&room, "resources", utf16)));
     let sandbox = succeeds(&room, &format!("run --master={masters} pwd")).stdout;
     assert!(sandbox.starts_with(room.path("work").canonicalize().unwrap().to_str().unwrap()), "{sandbox}");
     let seen = &room.json(&["agents", "--master", &masters]).unwrap()["slaves"][0];
@@ -123,7 +124,7 @@ fn agent_configured_by_files_runs_a_task() {
     let [info, warnings] =
         ["INFO", "WARNING"].map(|level| fs::read_to_string(room.path(&format!("logs/mesos-agent.{level}"))).unwrap());
     assert!(info.contains(" INFO ") && info.contains("--perf_events"), "{info}");
-    assert!(!warnings.contains(" INFO ") && warnings.contains("--launcher"), "{warnings}");
+    assert!(!warnings.contains(" INFO ") && warnings.contains("--perf_events"), "{warnings}");
     assert_eq!(agent.stderr(), "");
 }
 
@@ -152,7 +153,7 @@ fn settings_without_effect_warn_once() {
     let Some(room) = room() else { return };
     let flags = "--no-systemd_enable_support MESOS_PERF_EVENTS=a --perf_events=b --appc_store_dir /s MESOS_WORKDIR=/w MESOS_CLUSTER=c";
     let stderr = succeeds(&room, &format!("config {AGENT} {flags}")).stderr;
-    for name in ["--systemd_enable_support", "--launcher", "--appc_store_dir", "unknown variable MESOS_WORKDIR"] {
+    for name in ["--systemd_enable_support", "--perf_events", "--appc_store_dir", "unknown variable MESOS_WORKDIR"] {
         assert_eq!(stderr.matches(name).count(), 1, "{name}: {stderr}");
     }
     assert_eq!(stderr.lines().count(), 4, "{stderr}");
@@ -171,13 +172,14 @@ fn unenforced_security_is_refused() {
         ("master LIBPROCESS_SSL_ENABLED=true", "without TLS"),
         ("master --registry_strict", "only false"),
         ("agent --isolation=posix/cpu,gpu/nvidia", "\"gpu/nvidia\" is not supported"),
-        ("run true MESOS_CGROUPS_ENABLE_CFS=1", "without cgroups/cpu"),
         ("agent --containerizers=external", "not implemented"),
         ("run true MESOS_ISOLATION=network/cni", "variable MESOS_ISOLATION"),
         ("local --port=0 MESOS_AUTHENTICATE_HTTP=true", "no HTTP authentication"),
     ] {
         refuses(&room, line, cause);
     }
+    let run = start(&room, "run true MESOS_CGROUPS_ENABLE_CFS=1").wait(SOON);
+    assert!(run.status == 125 && run.stderr.contains("without cgroups/cpu"), "{}", run.stderr);
     write(&room, "etc/mesos-slave/?xfs_kill_containers", "");
     refuses(&room, AGENT, "etc/mesos-slave/?xfs_kill_containers");
     succeeds(&room, "agent --help");

@@ -30,9 +30,9 @@ pub(crate) enum Maintenance {
     Schedule {
         #[command(flatten)]
         machines: Machines,
-        /// A time such as 2030-01-31T22:00Z, or a delay such as 2hrs.
-        #[arg(long, value_name = "TIME", default_value = "0secs")]
-        start: String,
+        /// A time such as 2030-01-31T22:00Z, or a delay such as 2hrs [default: now].
+        #[arg(long, value_name = "TIME")]
+        start: Option<String>,
         /// The length of the window [default: indefinite].
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         duration: Option<Duration>,
@@ -101,6 +101,7 @@ pub(super) async fn run(operator: &Operator, action: Maintenance) -> Result<(), 
             (without(&schedule, &machines), format!("cancelled: {}", names(&machines)))
         }
         Maintenance::Schedule { machines: Machines { machines }, start, duration } => {
+            let start = start.unwrap_or_else(|| "0secs".to_owned());
             let delayed =
                 parse_duration(&start).map(|delay| operator.cluster.node.clock().since_epoch().saturating_add(delay));
             let start = delayed.ok().or_else(|| start.parse::<Timestamp>().ok()?.as_duration().try_into().ok());

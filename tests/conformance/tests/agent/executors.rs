@@ -110,7 +110,7 @@ fn task_groups_survive_an_agent_restart() {
 
     launch(vec![task("main", WAITS).health_check(shell("test ! -e tasks")), task("sidecar", "sleep 1000 & echo $!; wait")]);
     launch(vec![task("other", WAITS)]);
-    let [_, sidecar, other] = ["main", "sidecar", "other"].map(|id| {
+    let [main, sidecar, other] = ["main", "sidecar", "other"].map(|id| {
         site.reaches(id, TaskState::Running);
         let stdout = || site.file("pod", &format!("tasks/{id}/stdout"));
         site.until("the task prints a pid", || stdout().contains('\n'));
@@ -119,11 +119,11 @@ fn task_groups_survive_an_agent_restart() {
     becomes_healthy(&site, "main");
     stop(agent, Signal::SIGKILL);
     fs::write(site.sandbox("pod").join("tasks/main/go"), "").unwrap();
-    site.until("the sidecar is killed without an agent", || !runs(sidecar));
+    site.until("the main task exits without an agent", || !runs(main));
     let _agent = site.agent("");
     assert_eq!(site.end("main").message.unwrap(), "Command exited with status 7");
     assert_eq!(site.end("sidecar").state, TaskState::Killed);
-    assert!(runs(other));
+    assert!(!runs(sidecar) && runs(other));
     site.kill("other");
     exits(2);
 }

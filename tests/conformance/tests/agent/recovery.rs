@@ -217,9 +217,8 @@ fn tasks_survive_actor_panics() {
     blocking::wait(mesos_slave::start(&node, mesos_protocol::flags::read(&flags).unwrap(), Arc::new(launcher))).unwrap();
     let (pid, id) = (site.start("task", WAITS), site.agent_id());
     site.get("/files/read?path=/frameworks/f/executors/e/runs/latest/stdout");
-    site.until("two actors panic", || {
-        node.exits().all().iter().filter(|exit| exit.reason == "panic: injected").count() == 2
-    });
+    let panics = || node.exits().all().iter().filter(|exit| exit.reason == "panic: injected").count();
+    site.until("the endpoints panic", || panics() == 1);
     for actor in ["checkpoint", "status_updates", "containerizer", "gc"] {
         site.until("the container is attached", || site.get("/containers")[0]["status"]["executor_pid"].is_number());
         let agent = node.untyped(&libprocess::Address::new("agent", node.address())).pin();
@@ -227,6 +226,7 @@ fn tasks_survive_actor_panics() {
         blocking::wait(node.ended(&agent));
     }
     assert!(runs(pid));
+    assert_eq!(panics(), 2, "the first attachment after the restart of the agent panics");
     site.finish("task");
     assert_eq!(site.agent_id(), id);
     blocking::wait(node.shut_down(TIMEOUT));
