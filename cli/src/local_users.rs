@@ -7,6 +7,7 @@ use libprocess::{Builder, http::LocalUsers};
 const VIEWS: &[&str] = &[
     "/containers",
     "/help",
+    "/inspect/watch", // checks each path that it reads
     "/master",        // a follower's redirect, not the routes below it
     "/master/api/v1", // its handler refuses writes, flags and the log
     "/master/frameworks",
@@ -21,6 +22,7 @@ const VIEWS: &[&str] = &[
     "/master/state",
     "/master/state-summary",
     "/master/tasks",
+    "/master/ui",
     "/master/weights",
     "/master/why",
     "/metrics",
@@ -31,10 +33,11 @@ const VIEWS: &[&str] = &[
     "/slave(1)/state",
     "/state",
     "/system/stats.json",
+    "/ui",
 ];
 
 /// Routes whose handlers check that the task belongs to the caller.
-const OWN_TASKS: &[&str] = &["/api/v1", "/files/browse", "/files/download", "/files/read", "/master/kill"];
+const OWN_TASKS: &[&str] = &["/api/v1", "/files/browse", "/files/download", "/files/read", "/master/agent", "/master/kill"];
 
 /// Their handler lets a caller run tasks only as itself.
 const OWN_FRAMEWORKS: &[&str] = &["/master/api/v1/scheduler"];

@@ -3,6 +3,7 @@
 pub(crate) mod control;
 pub(crate) mod handler_times;
 mod listings;
+mod nodes;
 pub(crate) mod observers;
 pub(crate) mod preview;
 pub(crate) mod trace;
@@ -343,6 +344,7 @@ pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap
     core.route_job("/inspect/trace/", Access::Read, TRACE_HELP, trace);
     core.route_job("/metrics", Access::Read, "all metrics in Prometheus format; ?timeout=", prometheus);
     core.route_job("/inspect/state/", Access::Read, "an actor's state: /inspect/state/<id>", state);
+    nodes::serve(core);
     metrics(&node);
 }
 

@@ -40,6 +40,7 @@ mod sync;
 pub mod testing;
 pub mod topics;
 mod transport;
+pub mod ui;
 
 use libprocess_wire::{lock, primitives};
 

@@ -4,6 +4,7 @@
 //! reads that wait together share one rendering. Reads of the whole cluster have their own queue, so they delay no page.
 
 pub(crate) mod admin;
+mod agent_proxy;
 mod api;
 mod body;
 pub(crate) mod events;
@@ -14,6 +15,7 @@ pub(crate) mod paths;
 mod query;
 pub(crate) mod redirect;
 mod registry;
+pub(crate) mod ui;
 mod v1;
 
 use std::collections::VecDeque;
@@ -48,6 +50,8 @@ type Rendered = Result<(Arc<Body>, u64), Response>;
 pub(crate) enum Message {
     Legacy(Endpoint, Request, Reply<Response>),
     Api(Request, Reply<Response>),
+    Ui(Request, Reply<Response>),
+    AgentProxy(Request, Reply<Response>),
     Responded,
     Render(Query, Detail, Reply<Rendered>),
     /// The queue with this index has finished a read.
@@ -126,6 +130,9 @@ impl Actor for Views {
             ctx.route(path, Access::Read, help, move |request, reply| Message::Legacy(endpoint, request, reply));
         }
         ctx.route(paths::API, Access::Read, "POST: the v1 operator API; calls that write need write access", Message::Api);
+        ctx.route(ui::PATH, Access::Read, "pages of lists for the web UI", Message::Ui);
+        let help = "an agent's files and usage: /master/agent/<id>/files/read?path=";
+        ctx.route(agent_proxy::PATH, Access::Read, help, Message::AgentProxy);
         let node = ctx.node();
         Ok(Views {
             process: Arc::new(Process::new(&node, flags)),
@@ -144,6 +151,8 @@ impl Actor for Views {
                 self.serve(reply, ctx, async move { services.read(Query::parse(endpoint, &request)?, &request).await });
             }
             Message::Api(request, reply) => self.serve(reply, ctx, api::serve(services, request)),
+            Message::Ui(request, reply) => self.serve(reply, ctx, ui::serve(services, request)),
+            Message::AgentProxy(request, reply) => self.serve(reply, ctx, agent_proxy::serve(services, request)),
             Message::Responded => self.requests -= 1,
             Message::Render(query, detail, reply) => self.enqueue((query, detail), reply, ctx),
             Message::Rendered(queue) => {

@@ -106,6 +106,7 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     control.child::<http::admin::Admin>("admin", replica.clone()).blocking().start().await.map_err(start_failure)?;
     control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
     http::paths::add_aliases(node);
+    http::ui::serve_pages(node, replica.clone());
     mesos_http::daemon::serve_version(node);
     let args = leadership::Args {
         max_subscribers: config.max_subscribers(),

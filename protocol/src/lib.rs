@@ -54,3 +54,7 @@ pub mod prelude {
     pub use crate::task::{CommandInfo, TaskInfo};
     pub use crate::values::{MiB, Scalar};
 }
+
+/// The path and source of the web UI's navigation module, which masters and frameworks both serve.
+#[doc(hidden)]
+pub const UI_NAVIGATION: (&str, &str) = ("navigation.js", include_str!("../ui/navigation.js"));

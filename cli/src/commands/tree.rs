@@ -1,10 +1,11 @@
 //! `mesos tree`: the actors of each node, by who started whom.
 
-use std::net::SocketAddr;
+use std::{collections::BTreeSet, net::SocketAddr};
 
+use libprocess::{http::Request, time::secs};
 use serde_json::{Value, json};
 
-use super::{doing, list, text};
+use super::{doing, list, list_of, text};
 use crate::{
     failure::Failure,
     output,
@@ -32,14 +33,61 @@ pub(super) fn as_one(answers: &[(SocketAddr, Value)]) -> Value {
 }
 
 pub(super) async fn show(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
-    let answers = of_nodes(cluster, "/inspect/tree").await?;
+    let mut nodes = of_nodes(cluster, "/inspect/tree").await?;
+    nodes.extend(other_frameworks(cluster, &nodes).await);
+    let executors = all(nodes.iter().map(|(node, answer)| executors(cluster, *node, answer))).await;
+    let mut answers = Vec::new();
+    for (node, executors) in nodes.into_iter().zip(executors) {
+        answers.push(node);
+        answers.extend(executors);
+    }
     if as_json {
         return output::json(&as_one(&answers));
     }
     output::line(answers.iter().map(|(node, answer)| draw(*node, answer)).collect::<Vec<_>>().join("\n\n"))
 }
 
+async fn tree_at(cluster: &Remote, node: SocketAddr, path: &str) -> Value {
+    cluster.json(node, path).await.unwrap_or_else(|failure| json!({ "error": failure.why }))
+}
+
+/// Frameworks that run in a command such as `mesos run`. Their role is operator, so only the master's list reveals them.
+async fn other_frameworks(cluster: &Remote, known: &[(SocketAddr, Value)]) -> Vec<(SocketAddr, Value)> {
+    let Some((leader, _)) = known.first().filter(|_| !cluster.is_node) else { return Vec::new() };
+    // The master may be the actor that is stuck.
+    let summary = cluster.node.fetch(*leader, Request::get("/master/state-summary"), secs(1)).await;
+    let summary: Value = summary.ok().and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default();
+    let connected = list(&summary, "frameworks").filter(|framework| framework["connected"] == true);
+    let mut nodes: BTreeSet<SocketAddr> =
+        connected.filter_map(|framework| framework["pid"].as_str()?.rsplit_once('@')?.1.parse().ok()).collect();
+    nodes.retain(|node| known.iter().all(|(known, _)| known != node));
+    all(nodes.into_iter().map(|node| async move { (node, tree_at(cluster, node, "/inspect/tree").await) })).await
+}
+
+/// The executors of a node that is an agent. They talk only to the agent, which relays the request.
+async fn executors(cluster: &Remote, agent: SocketAddr, answer: &Value) -> Vec<(SocketAddr, Value)> {
+    if answer["node"]["role"] != "agent" {
+        return Vec::new();
+    }
+    let peers = cluster.json(agent, "/inspect/connections").await.unwrap_or_default();
+    let executors = list_of(&peers).filter(|peer| peer["linked"] == true && peer["role"] == "Executor");
+    let executors: Vec<SocketAddr> = executors.filter_map(|peer| peer["peer"].as_str()?.parse().ok()).collect();
+    let tree = |executor: SocketAddr| async move {
+        let mut tree = tree_at(cluster, agent, &format!("/inspect/node/{executor}/tree")).await;
+        if let Some(members) = tree.as_object_mut() {
+            members.insert("agent".to_owned(), json!(agent));
+        }
+        (executor, tree)
+    };
+    all(executors.into_iter().map(tree)).await
+}
+
 fn draw(node: SocketAddr, answer: &Value) -> String {
+    let node = match (answer["agent"].as_str(), answer["node"]["role"].as_str()) {
+        (Some(agent), _) => format!("{node} (executor on {agent})"),
+        (None, Some("framework" | "operator")) => format!("{node} (framework)"),
+        _ => node.to_string(),
+    };
     if let Some(why) = answer["error"].as_str() {
         return format!("node {node}\n└─ {why}");
     }

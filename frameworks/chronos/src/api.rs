@@ -1,6 +1,7 @@
 //! The REST API, served below both `/scheduler` and `/v1/scheduler`.
 
 mod stats;
+pub(crate) mod ui;
 mod views;
 
 use libprocess::http::{Request, Response};
@@ -39,7 +40,6 @@ pub(crate) fn respond(jobs: &mut Jobs, request: &Request, leader: &str) -> Respo
     let result = match &path[..] {
         ["v1", "scheduler", rest @ ..] | ["scheduler", rest @ ..] if is_read => read(jobs, rest, request, leader),
         ["v1", "scheduler", rest @ ..] | ["scheduler", rest @ ..] => write(jobs, rest, request),
-        [] if is_read => Ok(Response::json(&views::overview(jobs))),
         ["metrics"] if is_read => Ok(Response::json(&stats::metrics(jobs))),
         ["leader"] if is_read => read(jobs, &path, request, leader),
         _ => Err(no_route(request)),
@@ -73,6 +73,7 @@ fn read(jobs: &Jobs, path: &[&str], request: &Request, leader: &str) -> Result<R
         ["stats", statistic] => stats::ranking(jobs, statistic).ok_or_else(|| no_route(request))?,
         ["graph", "dot"] => return Ok(Response::text(views::dot(jobs))),
         ["graph", "csv"] => return Ok(Response::text(views::csv(jobs))),
+        ["ui", view @ ("jobs" | "timeline" | "graph")] => return Ok(ui::page(jobs, view, request)),
         ["leader"] => json!({ "leader": leader }),
         ["info"] => json!({ "version": API_VERSION }),
         _ => return Err(no_route(request)),

@@ -39,9 +39,10 @@ pub const SKIPPED_HEADER: &str = "x-chronos-skipped";
 pub async fn start(node: &Node, masters: &str, config: Config) -> Result<Pid, Exit> {
     config.notify.channels().map_err(Exit::failed)?;
     mesos_driver::join(node, Flags { user: config.user.clone(), ..Flags::of_master(masters) }).await?;
+    mesos_driver::ui::serve(node, "jobs/main.js", api::ui::ASSETS);
     Election::new("chronos", config.namespace.trim_matches('/'))
         .ttl(millis(config.lease_ttl))
-        .route("/", "The jobs with their state and next run.")
+        .route("/leader", "The leader's address.")
         .route("/metrics", "Queue sizes, and each job's results and run times.")
         .route("/scheduler", "The REST API of Chronos 2.")
         .route("/v1/scheduler", "The REST API of Chronos 3.")

@@ -29,6 +29,7 @@ mod program;
 mod scheduler;
 mod session;
 pub mod state;
+pub mod ui;
 
 pub use backoff::Backoff;
 pub use cluster::join;

@@ -8,6 +8,7 @@ mod queue;
 mod selector;
 mod system;
 mod tasks;
+pub(crate) mod ui;
 mod views;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -149,6 +150,7 @@ impl Call {
             ["pods", rest @ ..] => self.pods(method, rest).await,
             ["queue", rest @ ..] => self.queue(method, rest).await,
             ["tasks", rest @ ..] => self.tasks(method, rest).await,
+            ["ui", rest @ ..] if method == "GET" => self.ui(rest).await,
             ["why", id @ ..] if method == "GET" => self.why(&path_id("app", method, id)?).await,
             other => self.system(method, other).await,
         }

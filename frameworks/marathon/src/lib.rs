@@ -46,6 +46,7 @@ pub async fn start(node: &Node, masters: &str, mut config: Config) -> Result<Pid
     config.complete(masters).map_err(Exit::failed)?;
     mesos_driver::join(node, Flags { user: config.mesos_user.clone(), ..Flags::of_master(masters) }).await?;
     node.spawn::<metrics::Metrics>("metrics", ()).await?;
+    mesos_driver::ui::serve(node, "services/main.js", api::ui::ASSETS);
     let election = Election::new("marathon", config.namespace()).ttl(millis(config.zk_session_timeout));
     election.route("/v2", "Marathon's REST API.").start::<scheduler::Scheduler, _>(node, Arc::new(config)).await
 }

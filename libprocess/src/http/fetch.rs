@@ -128,6 +128,8 @@ fn proved(core: &NodeCore, request: Request, sender: &Sender) -> (Request, Unpro
     // On an --insecure network nobody is proved, and everybody who speaks its protocol may do all.
     let insecure = role == Some(Role::Anyone) && core.role == Role::Anyone;
     let unproved = if insecure { Unproved::All } else { Unproved::Nothing };
+    // An executor's only peer is its agent, which relays inspection requests.
+    let unproved = if (core.role, sender.role) == (Role::Executor, Role::Agent) { Unproved::Looks } else { unproved };
     (Request { role, asker, stream: None, principal: None, ..request }, unproved)
 }
 
@@ -190,6 +192,8 @@ struct Taker {
 
 enum Taken {
     Piece(Piece),
+    /// A piece from an executor that was not asked for this body.
+    Unsolicited,
     ReaderGone,
 }
 
@@ -197,6 +201,7 @@ impl std::fmt::Debug for Taken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Taken::Piece(_) => "Piece",
+            Taken::Unsolicited => "Unsolicited",
             Taken::ReaderGone => "ReaderGone",
         })
     }
@@ -210,7 +215,11 @@ impl Actor for Taker {
     type Message = Taken;
 
     async fn start((writer, other): (Once, Pid), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.port(|_, piece: Piece| Taken::Piece(piece));
+        let source = other.address().node;
+        ctx.port_for(&Role::ALL, move |sender: Sender, piece: Piece| match sender.role {
+            Role::Executor if sender.address != Some(source) => Taken::Unsolicited,
+            _ => Taken::Piece(piece),
+        });
         ctx.monitor(&other);
         let Some(writer) = writer.lock().take() else { return Err(Exit::failed("the stream was already consumed")) };
         Ok(Taker { writer: Some(writer) })
@@ -233,6 +242,7 @@ impl Actor for Taker {
                 }
                 ctx.exit(Exit::Normal);
             }
+            Taken::Unsolicited => {}
             Taken::ReaderGone => ctx.exit(Exit::Normal),
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! Routes paths to actors by longest prefix of whole segments. Unmatched paths go to the node's delegate, if any.
 
+mod on_behalf;
+
 use std::{
     collections::BTreeMap,
     future::Future,
@@ -524,6 +526,7 @@ impl Node {
         self.core.http().flags.get_or_init(|| flags.clone());
         crate::inspect::serve(&self.core, version, flags);
         crate::inspect::control::serve(&self.core);
+        crate::ui::serve(&self.core);
         let fetcher = self.spawn::<Fetcher>(FETCHER, ());
         // An actor that blocks its thread must not keep out who looks for it. Executors are many, and spare that thread.
         let is_apart = listener.is_some() && self.core.role != Role::Executor;

@@ -24,6 +24,7 @@ pub(crate) struct State {
     pub(crate) snapshots: Turns,
     pub(crate) acts: Acts,
     pub(crate) life_sizes: LifeSizes,
+    pub(crate) watches: crate::ui::watch::Streams,
 }
 
 impl Extension for State {

@@ -2,6 +2,8 @@
 
 #![allow(non_camel_case_types, reason = "`with_lists!` names its type parameters after the members")]
 
+mod ui;
+
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -71,6 +73,7 @@ pub(super) fn render(query: &Legacy, process: &Process, snapshot: &Snapshot, det
         }
         Endpoint::Slaves => Response::json(&renderer.agents(())),
         Endpoint::Frameworks => Response::json(&renderer.frameworks(())),
+        Endpoint::Ui => ui::render(renderer, process, snapshot),
         Endpoint::Offers => Response::json(&with_lists!((), offers: view.offers.iter().map(|(id, known)| offer(id, known)))),
     }
 }

@@ -17,6 +17,8 @@ pub(crate) enum Endpoint {
     Slaves,
     Frameworks,
     Offers,
+    /// `/master/ui/*`.
+    Ui,
 }
 
 pub(super) const READS: [(&str, Endpoint, &str); 6] = [
@@ -69,5 +71,6 @@ pub(crate) fn add_aliases(node: &Node) {
 /// Whether a leader that has recovered serves this path.
 pub(super) fn is_known(path: &str) -> bool {
     let known = |path: &str| WITH_SUFFIX.contains(&path) || OTHERS.contains(&path) || path.starts_with("/quota/");
-    path.strip_prefix("/master").is_some_and(known)
+    let for_ui = |path: &str| path.starts_with("/ui/") || path.starts_with("/agent/");
+    path.strip_prefix("/master").is_some_and(|path| known(path) || for_ui(path))
 }

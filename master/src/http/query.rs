@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use libprocess::Node;
 use libprocess::http::{Request, Response};
+use libprocess::ui::Listing;
 use mesos_http::model::Detail;
 use mesos_v1::Encoding;
 use mesos_v1::master::response;
 
 use super::paths::Endpoint;
+use super::ui::Page;
 use super::{json, redirect, v1};
 use crate::Flags;
 use crate::view::Snapshot;
@@ -61,7 +63,17 @@ pub(crate) struct Legacy {
     pub(super) offset: usize,
     pub(super) limit: usize,
     pub(super) ascending: bool,
+    pub(super) ui: Option<(Page, Listing)>,
     jsonp: Option<String>,
+}
+
+impl Legacy {
+    /// Whether this is a page of the web UI's task list that the view's index serves without a scan.
+    pub(super) fn is_indexed(&self) -> bool {
+        let Some((Page::Tasks, listing)) = &self.ui else { return false };
+        let unfiltered = self.agent.is_none() && listing.search.is_empty() && listing.state.is_none();
+        unfiltered && listing.sort.as_ref().is_none_or(|sort| sort == "started")
+    }
 }
 
 impl Query {
@@ -87,12 +99,13 @@ impl Query {
         Ok(Query::Legacy(Legacy {
             endpoint,
             extended,
-            agent: parameter("slave_id", &[Endpoint::Slaves]),
-            framework: parameter("framework_id", &[Endpoint::Frameworks, Endpoint::Tasks]),
-            task: parameter("task_id", &[Endpoint::Tasks]),
+            agent: parameter("slave_id", &[Endpoint::Slaves, Endpoint::Ui]),
+            framework: parameter("framework_id", &[Endpoint::Frameworks, Endpoint::Tasks, Endpoint::Ui]),
+            task: parameter("task_id", &[Endpoint::Tasks, Endpoint::Ui]),
             offset: number("offset", 0)?,
             limit: number("limit", DEFAULT_LIMIT)?,
             ascending,
+            ui: None,
             jsonp: mesos_http::legacy::jsonp_function(request)?.map(str::to_owned),
         }))
     }
@@ -103,6 +116,8 @@ impl Query {
             Query::Legacy(Legacy { endpoint: Endpoint::Tasks, task, limit, .. }) => {
                 task.is_none() && *limit > SMALL_PAGE_MAX
             }
+            Query::Legacy(query @ Legacy { ui: Some((Page::Tasks, _)), .. }) => !query.is_indexed(),
+            Query::Legacy(Legacy { ui: Some((Page::Summary, _)), .. }) => false,
             Query::Legacy(query) => query.agent.is_none(),
             Query::Call(kind, _) => *kind != response::Type::GetMaster,
             Query::Subscribed(_) => true,

@@ -30,6 +30,18 @@ impl<T> RankedSet<T> {
         RankedSet { len, node: Arc::new(Node { keys, children }) }
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Visits all items in ascending order.
+    pub(crate) fn for_each<'a>(&'a self, visit: &mut impl FnMut(&'a T)) {
+        match self.node.children.is_empty() {
+            true => self.node.keys.iter().for_each(visit),
+            false => self.node.children.iter().for_each(|child| child.for_each(visit)),
+        }
+    }
+
     /// At most `limit` items after the first `offset`, counted from either end.
     pub(crate) fn page(&self, offset: usize, limit: usize, ascending: bool) -> impl Iterator<Item = &T> {
         (offset..self.len).take(limit).filter_map(move |at| self.get(if ascending { at } else { self.len - 1 - at }))

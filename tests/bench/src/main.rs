@@ -61,6 +61,8 @@ enum Suite {
     Ha,
     /// The master's HTTP APIs.
     Http,
+    /// The web UI's task list.
+    Ui,
     /// Who gets what next, and the arithmetic of resources.
     Allocator,
     /// Messages of the v1 API.

@@ -13,6 +13,7 @@ mod services;
 mod sim;
 mod soak;
 mod tasks;
+mod ui;
 mod v1;
 
 use std::collections::BTreeMap;
@@ -59,6 +60,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Ha => return ha::figures(quick, only),
         Suite::Containers => return containers::figures(quick, only),
         Suite::Http => return http::figures(quick, only).map_err(|error| error.to_string()),
+        Suite::Ui => return ui::figures(quick).map(chosen).map_err(|error| error.to_string()),
         Suite::Runtime => [runtime::plans(quick), machine::plans()].concat(),
         Suite::Remote => remote::plans(quick),
         Suite::Durable => durable::plans(quick),

@@ -45,7 +45,7 @@ impl Call {
         }
     }
 
-    fn queue_entry(&self, definition: &Definition, status: &Status, log: &OfferLog) -> Value {
+    pub(super) fn queue_entry(&self, definition: &Definition, status: &Status, log: &OfferLog) -> Value {
         let mut last_causes = BTreeMap::new();
         log.rejections.iter().for_each(|rejection| *last_causes.entry(rejection.shortfalls[0].cause).or_default() += 1);
         let mut entry = json!({
@@ -71,7 +71,22 @@ impl Call {
     pub(super) async fn why(&self, id: &Id) -> Result<Response> {
         let definition =
             self.state.catalog.get(id).filter(|found| found.runs()).ok_or_else(|| Error::not_found("app", id))?;
-        let (status, deployment) = (self.status(id).await?, self.state.lock(id).map(|plan| &plan.record.id));
+        let status = self.status(id).await?;
+        let tasks = status.instances.iter().flat_map(|one| {
+            one.tasks.iter().map(move |task| {
+                json!({
+                    "id": task.id, "state": one.state_of(task).name(), "healthy": one.is_healthy(), "host": one.host(),
+                    "ports": task.host_ports(), "version": one.version, "startedAt": task.started_at,
+                })
+            })
+        });
+        let mut explanation = self.explain(definition, &status);
+        explanation["tasks"] = tasks.collect();
+        ok(explanation)
+    }
+
+    pub(super) fn explain(&self, definition: &Definition, status: &Status) -> Value {
+        let deployment = self.state.lock(&definition.id).map(|plan| &plan.record.id);
         let active = status.instances.iter().filter(|one| one.is_active());
         let (current, old): (Vec<_>, Vec<_>) = active.partition(|one| one.generation == definition.generation);
         let ready = current.iter().filter(|one| one.is_ready()).count();
@@ -114,15 +129,11 @@ impl Call {
         let nearest = nearest.map(
             |one| json!({ "id": one.slot.offer().agent_id, "hostname": one.slot.offer().hostname, "missing": missing }),
         );
-        ok(json!({
-            "id": id, "kind": definition.spec.kind(), "wanted": wanted, "ready": ready, "outdated": old.len(),
+        json!({
+            "id": definition.id, "kind": definition.spec.kind(), "wanted": wanted, "ready": ready, "outdated": old.len(),
             "queued": status.queued, "deployment": deployment, "reasons": reasons, "nearestAgent": nearest,
             "failures": status.failures, "lastTaskFailure": status.failure,
-            "tasks": status.instances.iter().flat_map(|one| one.tasks.iter().map(move |task| json!({
-                "id": task.id, "state": one.state_of(task).name(), "healthy": one.is_healthy(), "host": one.host(),
-                "ports": task.host_ports(), "version": one.version, "startedAt": task.started_at,
-            }))).collect::<Value>(),
-        }))
+        })
     }
 }
 

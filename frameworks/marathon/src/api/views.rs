@@ -114,7 +114,7 @@ pub(super) fn local_volumes(owner: &Definition, instance: &Instance) -> Value {
 }
 
 /// Staged, running, healthy and unhealthy instances.
-fn counts<'a>(instances: impl Iterator<Item = &'a Instance> + Clone) -> [usize; 4] {
+pub(super) fn counts<'a>(instances: impl Iterator<Item = &'a Instance> + Clone) -> [usize; 4] {
     let running = instances.clone().filter(|one| one.is_running());
     let with_health = |health| running.clone().filter(|one| one.is_healthy() == Some(health)).count();
     [instances.filter(|one| one.is_staging()).count(), running.clone().count(), with_health(true), with_health(false)]

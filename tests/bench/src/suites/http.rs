@@ -51,7 +51,7 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
 }
 
 /// The medians of two measurements that take turns.
-fn interleaved(rounds: usize, measure: impl Fn(usize) -> Outcome<f64>) -> Outcome<[f64; 2]> {
+pub(super) fn interleaved(rounds: usize, measure: impl Fn(usize) -> Outcome<f64>) -> Outcome<[f64; 2]> {
     let mut values = [Vec::new(), Vec::new()];
     for turn in 0..2 * rounds {
         values[turn % 2].push(measure(turn % 2)?);
@@ -71,7 +71,7 @@ fn stream_bytes(streams: u64) -> Outcome<f64> {
     Ok((master.resident_bytes()? - before) / streams as f64)
 }
 
-struct Master {
+pub(super) struct Master {
     process: Process,
     address: String,
     /// Hosts the emulated agents and the scheduler.
@@ -81,7 +81,7 @@ struct Master {
 }
 
 impl Master {
-    fn with_tasks(count: u64, allocation_interval: &str) -> Outcome<Master> {
+    pub(super) fn with_tasks(count: u64, allocation_interval: &str) -> Outcome<Master> {
         let (directory, key) = (tempfile::tempdir()?, ClusterKey::generate());
         key.write(directory.path().join("key"))?;
         let socket = SocketAddr::from(([127, 0, 0, 1], ports::free()));
@@ -112,7 +112,7 @@ impl Master {
     }
 
     /// Sends a request, and returns the response after its status line.
-    fn request(&self, line: &str, body: &str) -> Outcome<BufReader<TcpStream>> {
+    pub(super) fn request(&self, line: &str, body: &str) -> Outcome<BufReader<TcpStream>> {
         let mut stream = http::connect(&self.address, mins(1))?;
         let headers = "Host: localhost\r\nConnection: close\r\nContent-Type: application/json";
         stream

@@ -1,0 +1,66 @@
+//! The Jobs section of the web UI, and `/scheduler/ui`, which gives it pages of jobs with their past and next runs.
+
+use std::{collections::BTreeSet, iter::successors};
+
+use libprocess::{
+    http::{Request, Response},
+    ui::{Asset, Listing},
+    ui_assets,
+};
+use serde_json::{Value, json};
+
+use super::views;
+use crate::{job::Job, jobs::Jobs, time::iso};
+
+pub(crate) const ASSETS: &[Asset] = ui_assets![
+    "jobs/actions.js",
+    "jobs/form.js",
+    "jobs/graph.js",
+    "jobs/job.js",
+    "jobs/list.js",
+    "jobs/main.js",
+    "jobs/timeline.js",
+];
+
+const NEXT_RUNS: usize = 30;
+
+/// `view` is `jobs`, `timeline` (with each job's runs), or `graph` (only jobs that have parents or children).
+pub(super) fn page(jobs: &Jobs, view: &str, request: &Request) -> Response {
+    let listing = match Listing::parse(request) {
+        Ok(listing) => listing,
+        Err(refusal) => return refusal,
+    };
+    let parents: BTreeSet<&String> = jobs.iter().flat_map(|job| &job.definition.parents).collect();
+    let wanted = |job: &&Job| {
+        let name = &job.definition.name;
+        request.query.get("name").is_none_or(|wanted| wanted == name)
+            && (view != "graph" || !job.definition.parents.is_empty() || parents.contains(name))
+    };
+    let mut page = listing.page(jobs.iter().filter(wanted).map(row));
+    for row in page["rows"].as_array_mut().filter(|_| view == "timeline").into_iter().flatten() {
+        let Some(job) = row["name"].as_str().and_then(|name| jobs.get(name)) else { continue };
+        let first = job.state.cursor.due().filter(|_| !job.definition.disabled);
+        let remaining = job.state.cursor.remaining.map_or(NEXT_RUNS, |remaining| remaining.min(NEXT_RUNS as u64) as usize);
+        row["next"] = successors(first, |time| job.schedule.as_ref()?.after(*time)).take(remaining).map(iso).collect();
+        row["runs"] = views::history(jobs, job)["runs"].take();
+    }
+    Response::json(&page)
+}
+
+fn row(job: &Job) -> Value {
+    let (definition, counters) = (&job.definition, &job.state.counters);
+    let state = match () {
+        () if job.tasks().next().is_some() => "running".to_owned(),
+        () if !job.state.runs.is_empty() => "queued".to_owned(),
+        () if definition.disabled => "disabled".to_owned(),
+        () => counters.status().to_string(),
+    };
+    let retry = job.state.runs.iter().find_map(|run| run.not_before).map(|time| format!("retry at {}", iso(time)));
+    let mut row = views::summary(job);
+    row["waitingFor"] = json!(retry.or_else(|| job.waiting_for.clone()).filter(|_| state == "queued"));
+    row["state"] = state.into();
+    row["command"] = definition.command.chars().take(200).collect::<String>().into();
+    row["nextRun"] = json!(job.state.cursor.due().filter(|_| !definition.disabled).map(iso));
+    row["counters"] = json!(counters);
+    row
+}

@@ -1,0 +1,125 @@
+// Changes to services and deployments.
+
+import { ApiError, request, withQuery } from "../lib/api.js";
+import { input, openDialog, perform } from "../lib/dialog.js";
+import { h } from "../lib/dom.js";
+import { absolute, plural } from "../lib/format.js";
+import { apiPath, editable, escapedId } from "./common.js";
+
+/** @typedef {import("../lib/api.js").Row} Row */
+
+/** Sends a change. If a deployment has locked the service, it offers to override that deployment.
+ * @param {string} method @param {string} path @param {Row | undefined} body @param {() => string} done Returns a message. */
+export async function change(method, path, body, done) {
+  const send = (/** @type {boolean} */ force) => request(method, withQuery(path, { force: force || undefined }), body).then(done);
+  try {
+    return await send(false);
+  } catch (error) {
+    if (!(error instanceof ApiError && error.body.deployments)) throw error;
+    openDialog({
+      title: "A deployment is in progress",
+      content: h("p", "It has locked this service. You can wait for it, or cancel it and apply your change now."),
+      confirm: "Override deployment",
+      danger: true,
+      run: () => send(true),
+    });
+    return undefined;
+  }
+}
+
+/** @param {Row} service @param {number} instances */
+async function scaleTo(service, instances) {
+  const pod = service.kind === "pod" && editable((await request("GET", apiPath(service))).data);
+  const body = pod ? { ...pod, scaling: { ...pod.scaling, instances } } : { instances };
+  return change(pod ? "PUT" : "PATCH", apiPath(service), body, () => `Scaling ${service.id} to ${plural(instances, "instance")}.`);
+}
+
+/** @param {Row} service */
+export const scale = (service) =>
+  openDialog({
+    title: `Scale ${service.id}`,
+    content: input("Instances", { name: "instances", type: "number", min: 0, required: true }, service.wanted || 1),
+    confirm: "Scale service",
+    run: (form) => scaleTo(service, Number(form.get("instances"))),
+  });
+
+/** @param {Row} service */
+export const suspend = (service) =>
+  openDialog({
+    title: `Suspend ${service.id}?`,
+    content: h("p", "This stops all instances and keeps the definition."),
+    confirm: "Suspend service",
+    danger: true,
+    run: () => scaleTo(service, 0),
+  });
+
+/** @param {Row} service */
+export const restart = (service) =>
+  openDialog({
+    title: `Restart ${service.id}?`,
+    content: h("p", "Every instance is replaced, at the pace of the service's upgrade strategy."),
+    confirm: "Restart service",
+    run: () => change("POST", apiPath(service, "restart"), undefined, () => `Restarting ${service.id}.`),
+  });
+
+/** @param {Row} service */
+export const destroy = (service) =>
+  openDialog({
+    title: `Destroy ${service.id}?`,
+    content: h("p", "This stops all instances, and deletes the definition and any persistent volumes. It cannot be undone."),
+    confirm: "Destroy service",
+    danger: true,
+    run: () => change("DELETE", apiPath(service), undefined, () => {
+      location.hash = "#/services";
+      return `Destroyed ${service.id}.`;
+    }),
+  });
+
+/** @param {Row} service */
+export const resetDelay = (service) =>
+  perform(() => request("DELETE", `/v2/queue${escapedId(service.id)}/delay`).then(() => "The next launch is not delayed."));
+
+/** @param {Row} service @param {Row} definition An earlier version. */
+export const rollBack = (service, definition) =>
+  openDialog({
+    title: `Roll back ${service.id}?`,
+    content: h("p", `This deploys the version of ${absolute(definition.version)}, including its number of instances.`),
+    confirm: "Roll back service",
+    run: () => {
+      const body = service.kind === "pod" ? editable(definition) : { version: definition.version };
+      return change("PUT", apiPath(service), body, () => `Rolling back ${service.id}.`);
+    },
+  });
+
+/** @param {Row} service @param {Row} instance */
+export function killInstance(service, instance) {
+  const isPod = service.kind === "pod";
+  const path = isPod ? apiPath(service, `instances/${encodeURIComponent(instance.instanceId)}`) : apiPath(service, `tasks/${encodeURIComponent(instance.id)}`);
+  const choice = (/** @type {string} */ label, /** @type {string} */ name) => input(label, { name, type: "checkbox" }, "yes");
+  openDialog({
+    title: "Kill this instance?",
+    content: [
+      h("p", `Marathon replaces the instance on ${instance.host}.`),
+      !isPod && choice("Scale down instead of replacing it", "scale"),
+      !isPod && instance.localVolumes.length > 0 && choice("Delete its persistent volumes", "wipe"),
+    ],
+    confirm: "Kill instance",
+    danger: true,
+    run: (form) => change("DELETE", withQuery(path, { scale: form.has("scale"), wipe: form.has("wipe") }), undefined, () => "Killing the instance."),
+  });
+}
+
+/** @param {Row} deployment @param {boolean} revert */
+export const endDeployment = (deployment, revert) =>
+  openDialog({
+    title: revert ? "Roll back this deployment?" : "Stop this deployment?",
+    content: h("p", revert
+      ? "Its services return to their previous definitions. A service that it created is removed."
+      : "Its remaining steps are skipped. The new definitions stay in place."),
+    confirm: revert ? "Roll back deployment" : "Stop deployment",
+    danger: true,
+    run: async () => {
+      await request("DELETE", withQuery(`/v2/deployments/${encodeURIComponent(deployment.id)}`, { force: !revert }));
+      return revert ? "Rolling back." : "The deployment was stopped.";
+    },
+  });

@@ -1,0 +1,46 @@
+import { list, withQuery } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { mebibytes, number } from "../lib/format.js";
+import { icon } from "../lib/icons.js";
+import { live } from "../lib/live.js";
+import { href, route } from "../lib/router.js";
+import { pagedTable } from "../lib/table.js";
+import { badge, button, empty, link, loaded, stacked, tabs, tags, time } from "../lib/widgets.js";
+import { scale } from "./actions.js";
+import { instanceMeter, reasonsOf, serviceHref } from "./common.js";
+import { deploymentCard } from "./deployments.js";
+
+/** @param {string | undefined} group */
+const services = (group) =>
+  pagedTable({
+    path: withQuery("/v2/ui/services", { group }), noun: "services", sort: "id",
+    empty: empty("No services yet", ["Create one here, or deploy a definition with ", h("code", "mesos app deploy FILE"), "."]),
+    columns: [
+      { title: "Service", sort: "id", cell: (one) => stacked(link(serviceHref(one.id), one.id), tags([...(one.kind === "pod" ? ["pod"] : []), ...one.labels.slice(0, 3)])) },
+      { title: "Status", sort: "state", class: "text", cell: (one) => stacked(badge(one.state), reasonsOf(one).length > 0 && h("span.wide", reasonsOf(one)[0])) },
+      { title: "Instances", sort: "running", cell: instanceMeter },
+      { title: "CPUs", sort: "cpus", class: "number wide", cell: (one) => number(one.cpus) },
+      { title: "Memory", sort: "mem", class: "number wide", cell: (one) => mebibytes(one.mem) },
+      { title: "Changed", sort: "version", class: "number wide", cell: (one) => time(one.version) },
+      { title: "", class: "number wide", cell: (one) => button("Scale", () => scale(one), "small") },
+    ],
+  });
+
+/** @returns {import("../lib/shell.js").View} */
+export function serviceList() {
+  const [{ group }, running] = [route().query, live("/v2/deployments")];
+  const count = list(running.data).length;
+  const deployments = () => loaded(running, (all) => count > 0
+    ? list(all).map((deployment) => deploymentCard(deployment))
+    : h("section.card", empty("No deployment is running", "Each change to a service appears here until it is complete.")));
+  return {
+    title: group ?? "Services",
+    parents: group ? [["Services", href(["services"])]] : [],
+    subtitle: "Long-running apps and pods, with the resources of one instance",
+    actions: h("a.button.primary", { href: href(["new"]), "data-create": true }, icon("plus"), "Create service"),
+    content: tabs([
+      ["services", "Services", () => services(group)],
+      ["deployments", count > 0 ? `Deployments (${count})` : "Deployments", deployments],
+    ], { group }),
+  };
+}

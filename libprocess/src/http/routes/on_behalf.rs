@@ -1,0 +1,48 @@
+//! Reads that an endpoint makes with the identity of its caller.
+
+use std::sync::Arc;
+
+use super::{Access, Admitted, Request, Response, Unproved};
+use crate::{
+    http::{ORIGINAL_PATH, RAW_QUERY},
+    node::{Node, NodeCore},
+};
+
+impl NodeCore {
+    /// `caller` has passed the checks of a read endpoint. `target` supplies the path and query.
+    async fn admit_as(self: &Arc<Self>, caller: &Request, target: Request) -> Result<Admitted, Response> {
+        let mut headers = caller.headers.clone();
+        headers.retain(|name, _| ![RAW_QUERY, ORIGINAL_PATH, "accept-encoding", "if-none-match"].contains(&name.as_str()));
+        headers.extend(target.headers);
+        headers.insert("accept".to_owned(), "application/json".to_owned());
+        let (role, principal) = (caller.role, caller.principal.clone());
+        // Without `asker`, large responses are not streamed.
+        let admitted = self.let_in(Request { headers, role, principal, ..target }, Unproved::Looks).await?;
+        match admitted.target.access {
+            Access::Open | Access::Read if admitted.request.path != caller.path => Ok(admitted),
+            _ => Err(Response::error(403, &format!("{} cannot be read through {}", admitted.request.path, caller.path))),
+        }
+    }
+
+    pub(crate) async fn read_as(self: &Arc<Self>, caller: &Request, target: Request) -> Response {
+        match self.admit_as(caller, target).await {
+            Ok(admitted) => self.respond(admitted).await,
+            Err(refusal) => refusal,
+        }
+    }
+}
+
+impl Node {
+    /// Serves a `GET` of another read endpoint, such as `/master/tasks?limit=3`, with the identity of a routed request.
+    pub async fn read_as(&self, caller: &Request, path: &str) -> Response {
+        self.core.read_as(caller, Request::get(path)).await
+    }
+
+    /// Checks that the caller of a routed request may read another path, for an endpoint that shows the same data.
+    ///
+    /// # Errors
+    /// The response with which that path would refuse the caller.
+    pub async fn check_read(&self, caller: &Request, path: &str) -> Result<(), Response> {
+        self.core.admit_as(caller, Request { path: path.to_owned(), ..Request::get("/") }).await.map(drop)
+    }
+}

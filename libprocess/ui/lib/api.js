@@ -1,0 +1,69 @@
+// Single requests to this page's server.
+
+/** @typedef {Record<string, any>} Row An object from an API. */
+/** @typedef {Record<string, string | number | boolean | null | undefined>} Query */
+
+export class ApiError extends Error {
+  /** @param {number} status @param {string} text The response's body. */
+  constructor(status, text) {
+    const body = parseJson(text);
+    super(body?.message ?? (text.trim() || `The server responded with status ${status}.`));
+    this.status = status;
+    /** @type {Row} */
+    this.body = body ?? {};
+  }
+}
+
+/** @param {string} text @returns {any} `undefined` for invalid JSON. */
+export function parseJson(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+/** A list from an API, which may be absent.
+ * @param {any} value @returns {Row[]} */
+export const list = (value) => (Array.isArray(value) ? value : []);
+
+/** Appends the parameters that have a value.
+ * @param {string} path @param {Query} [query] */
+export function withQuery(path, query = {}) {
+  const pairs = Object.entries(query).filter(([, value]) => value !== undefined && value !== null && value !== "");
+  const text = pairs.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join("&");
+  return text ? `${path}${path.includes("?") ? "&" : "?"}${text}` : path;
+}
+
+/** @param {string} path @param {RequestInit} init */
+async function send(path, init) {
+  const response = await fetch(path, init).catch(() => {
+    throw new ApiError(0, "The server is unreachable.");
+  });
+  if (!response.ok) throw new ApiError(response.status, await response.text());
+  return response;
+}
+
+/** Sends JSON, and returns the response's JSON and headers.
+ * @param {string} method @param {string} path @param {unknown} [body] */
+export async function request(method, path, body) {
+  const headers = { Accept: "application/json", "Content-Type": "application/json" };
+  const response = await send(path, { method, headers, body: body === undefined ? undefined : JSON.stringify(body) });
+  return { data: parseJson(await response.text()), headers: response.headers };
+}
+
+/** Yields the lines of a streamed response, in the batches in which they arrive.
+ * @param {string} path @param {AbortSignal} signal */
+export async function* lines(path, signal) {
+  const response = await send(path, { signal, cache: "no-store" });
+  const reader = /** @type {ReadableStream} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const batch = (rest + chunk.value).split("\n");
+    rest = batch.pop() ?? "";
+    yield batch;
+  }
+}
+
+/** @param {unknown} error */
+export const messageOf = (error) => (error instanceof Error ? error.message : String(error));

@@ -1,0 +1,112 @@
+// The frame around every page: navigation, breadcrumbs, theme and the banner for stale data.
+
+import { redraw, run } from "./app.js";
+import { overlays } from "./dialog.js";
+import { h, patch } from "./dom.js";
+import { relative } from "./format.js";
+import { icon } from "./icons.js";
+import { showShortcuts } from "./keyboard.js";
+import { staleness, subscribe } from "./live.js";
+import { route } from "./router.js";
+import { empty } from "./widgets.js";
+
+/** @typedef {import("./dom.js").Child} Child */
+
+/**
+ * @typedef {object} View What a page function returns.
+ * @property {string} title
+ * @property {Child} content
+ * @property {[string, string][]} [parents] The label and target of each breadcrumb before the title.
+ * @property {Child} [status] Shown beside the title.
+ * @property {Child} [subtitle]
+ * @property {Child} [actions]
+ */
+
+/** @typedef {Record<string, (...segments: string[]) => View>} Routes Pages by the first segment of their path. */
+/** @typedef {{ name: string, label: string, icon: import("./icons.js").IconName, key: string, href?: string }} Section */
+
+/**
+ * @typedef {object} Site
+ * @property {string} brand
+ * @property {Routes} routes
+ * @property {string} home The route that an empty path stands for.
+ * @property {() => { groups: [string, Section[]][], name?: string, selected?: string }} navigation
+ */
+
+export const ROOT = new URL("..", import.meta.url).pathname;
+
+let menuOpen = false;
+
+// Unlike local storage, a cookie is shared by the servers on all ports of a host.
+document.documentElement.dataset.theme = /(?:^|; )ui_theme=(dark|light)/.exec(document.cookie)?.[1] ?? "";
+
+function toggleTheme() {
+  const { dataset } = document.documentElement;
+  const isDark = dataset.theme ? dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  dataset.theme = isDark ? "light" : "dark";
+  document.cookie = `ui_theme=${dataset.theme}; path=/; max-age=31536000; samesite=strict`;
+}
+
+/** @param {boolean} open */
+function setMenu(open) {
+  menuOpen = open;
+  redraw();
+}
+
+/** @param {import("./icons.js").IconName} name @param {string} label @param {() => void} onclick */
+const iconButton = (name, label, onclick) =>
+  h("button.plain", { class: name, type: "button", title: label, "aria-label": label, onclick }, icon(name));
+
+/** @param {Site} site @param {string} current */
+function sidebar(site, current) {
+  const { groups, name, selected = current } = site.navigation();
+  const item = (/** @type {Section} */ section) =>
+    h("a", { href: section.href, "data-key": section.key, "aria-current": section.name === selected && "page" },
+      icon(section.icon), section.label);
+  return h("aside.sidebar", { class: menuOpen && "open", onclick: () => setMenu(false) },
+    h("div.brand", h("img", { src: `${ROOT}icon.svg`, alt: "" }), h("div", h("strong", site.brand), h("small", name))),
+    h("nav", { "aria-label": "Sections" }, groups.map(([title, sections]) => [h("h2", title), sections.map(item)])));
+}
+
+/** @param {View} view */
+function topBar(view) {
+  const stale = staleness();
+  const crumbs = (view.parents ?? []).map(([label, target]) => [h("a", { href: target }, label), icon("chevron")]);
+  return h("div.top",
+    h("header.topbar",
+      iconButton("menu", "Menu", () => setMenu(!menuOpen)),
+      h("nav.crumbs", { "aria-label": "Breadcrumbs" }, crumbs, h("span", view.title)),
+      h("span.badge", { class: stale ? "warn" : "good" }, stale ? "stale" : "live"),
+      iconButton("help", "Keyboard shortcuts", showShortcuts),
+      iconButton("theme", "Switch theme", toggleTheme)),
+    stale && h("div.banner", { role: "alert" }, icon("alert"),
+      h("span", h("strong", "This data is stale. "), `${stale.reason.replace(/\.?$/, ".")} Last update: ${relative(stale.since / 1000)}. Retrying…`)));
+}
+
+/** @param {Site} site */
+export function start(site) {
+  let shownPath = "";
+  run(() => {
+    const { segments } = route();
+    const [name = site.home, ...rest] = segments;
+    const path = segments.join("/");
+    /** @type {View} */
+    const view = Object.hasOwn(site.routes, name)
+      ? site.routes[name](...rest)
+      : { title: "Not found", content: empty("There is no such page", h("a", { href: "#/" }, "Go to the start page")) };
+    document.title = `${view.title} · ${site.brand}`;
+    const heading = h("header.heading",
+      h("div", h("div.title", h("h1", view.title), view.status), view.subtitle ? h("div.subtitle", view.subtitle) : null),
+      h("div.tools", view.actions));
+    patch(document.body, [
+      h("button.skip", { type: "button", onclick: () => document.querySelector("main")?.focus() }, "Skip to content"),
+      sidebar(site, name),
+      menuOpen && h("div.backdrop", { onclick: () => setMenu(false) }),
+      h("div.frame", topBar(view), h("main.stack", { key: path, tabindex: -1 }, heading, view.content)),
+      overlays(),
+    ]);
+    if (path !== shownPath) scrollTo(0, 0);
+    shownPath = path;
+    subscribe();
+  });
+}

@@ -1,0 +1,113 @@
+//! The cluster's pages of the web UI, and `/master/ui/*`, which gives them pages of the legacy endpoints' objects.
+
+use libprocess::http::{Request, Response};
+use libprocess::ui::{Asset, Listing, Ui};
+use libprocess::{Node, ui_assets};
+use serde_json::{Value, json};
+
+use super::Services;
+use super::paths::Endpoint;
+use super::query::Query;
+use crate::replicated::Replica;
+
+pub(super) const PATH: &str = "/master/ui";
+
+const ASSETS: &[Asset] = ui_assets![
+    "cluster/actions.js",
+    "cluster/agents.js",
+    "cluster/common.js",
+    "cluster/failover.js",
+    "cluster/files.js",
+    "cluster/frameworks.js",
+    "cluster/handoff.js",
+    "cluster/log.js",
+    "cluster/main.js",
+    "cluster/maintenance.js",
+    "cluster/map.js",
+    "cluster/offers.js",
+    "cluster/overview.js",
+    "cluster/roles.js",
+    "cluster/task.js",
+    "cluster/tasks.js",
+    "cluster/usage.js",
+];
+
+/// Serves the pages on this master, whether or not it leads.
+pub(crate) fn serve_pages(node: &Node, replica: Replica) {
+    let masters = move |_: &Node| replica.status().members.into_iter().map(|member| member.address).collect();
+    Ui::new("cluster/main.js", ASSETS.iter().copied().chain([mesos_protocol::UI_NAVIGATION])).peers(masters).serve(node);
+}
+
+/// What the view is rendered as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Page {
+    Summary,
+    Map,
+    Agents,
+    Executors,
+    Frameworks,
+    Offers,
+    Tasks,
+}
+
+pub(super) async fn serve(services: Services, request: Request) -> Result<Response, Response> {
+    mesos_http::require_method(&request, &["GET"])?;
+    let (listing, node) = (Listing::parse(&request)?, &services.node);
+    // A caller who may not read the second path may not read the same data here.
+    let (page, shown_by) = match request.rest.as_str() {
+        "/summary" => (Page::Summary, "/master/state-summary"),
+        "/map" => (Page::Map, "/master/state"),
+        "/agents" => (Page::Agents, "/master/slaves"),
+        "/executors" => (Page::Executors, "/master/frameworks"),
+        "/frameworks" => (Page::Frameworks, "/master/frameworks"),
+        "/offers" => (Page::Offers, "/master/offers"),
+        "/tasks" => (Page::Tasks, "/master/tasks"),
+        "/roles" => {
+            let roles = read(node, &request, "/master/roles").await?;
+            let wanted = |role: &&Value| request.query.get("role").is_none_or(|name| role["name"] == *name);
+            return Ok(Response::json(&listing.page(list(&roles["roles"]).filter(wanted).cloned())));
+        }
+        "/maintenance" => return Ok(Response::json(&listing.page(machines(node, &request).await?))),
+        _ => return Err(Response::error(404, &format!("no endpoint at {}; /help lists the endpoints", request.path))),
+    };
+    node.check_read(&request, shown_by).await?;
+    let mut query = Query::parse(Endpoint::Ui, &request)?;
+    if let Query::Legacy(query) = &mut query {
+        query.ui = Some((page, listing));
+    }
+    services.read(query, &request).await
+}
+
+pub(super) async fn read(node: &Node, caller: &Request, path: &str) -> Result<Value, Response> {
+    match node.read_as(caller, path).await {
+        response if response.is_success() => {
+            serde_json::from_slice(&response.body).map_err(|error| Response::error(500, &format!("{path}: {error}")))
+        }
+        refusal => Err(refusal),
+    }
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+/// A row for each machine in the maintenance schedule.
+async fn machines(node: &Node, caller: &Request) -> Result<Vec<Value>, Response> {
+    let schedule = read(node, caller, "/master/maintenance/schedule").await?;
+    let status = read(node, caller, "/master/maintenance/status").await?;
+    let down: std::collections::BTreeSet<String> = list(&status["down_machines"]).map(Value::to_string).collect();
+    let mut rows = Vec::new();
+    for window in list(&schedule["windows"]) {
+        let seconds = |name: &str| window["unavailability"][name]["nanoseconds"].as_f64().map(|nanos| nanos / 1e9);
+        rows.extend(list(&window["machine_ids"]).map(|machine| {
+            json!({
+                "hostname": machine["hostname"],
+                "ip": machine["ip"],
+                "state": if down.contains(&machine.to_string()) { "down" } else { "scheduled" },
+                "start": seconds("start"),
+                "duration": seconds("duration"),
+            })
+        }));
+    }
+    Ok(rows)
+}

@@ -1,0 +1,87 @@
+// Operator actions. Each asks for confirmation.
+
+import { request } from "../lib/api.js";
+import { input, openDialog } from "../lib/dialog.js";
+import { h } from "../lib/dom.js";
+import { plural } from "../lib/format.js";
+
+/** @typedef {import("../lib/api.js").Row} Row */
+
+/** Calls the operator API, and returns `message`.
+ * @param {string} name @param {Row} fields @param {string} message */
+async function call(name, fields, message) {
+  await request("POST", "/master/api/v1", { type: name.toUpperCase(), [name]: fields });
+  return message;
+}
+
+/** @param {Row} task */
+export const killTask = (task) =>
+  openDialog({
+    title: `Kill ${task.name}?`,
+    content: h("p", "The task gets SIGTERM, and SIGKILL after its grace period. Its framework may start a replacement."),
+    confirm: "Kill task",
+    danger: true,
+    run: async () => {
+      await request("POST", "/master/kill", { task_id: task.id, framework_id: task.framework_id });
+      return `Killing ${task.name}.`;
+    },
+  });
+
+/** @param {Row} agent */
+export const drainAgent = (agent) =>
+  openDialog({
+    title: `Drain ${agent.hostname}?`,
+    content: [
+      h("p", `This kills ${plural(agent.active_tasks, "task")}. The agent gets no new ones until you reactivate it.`),
+      input("Longest grace period in seconds", { name: "grace", type: "number", min: 0, max: 86400, placeholder: "Each task's own" }),
+      input("Mark the agent as gone afterwards, which is permanent", { name: "gone", type: "checkbox" }, "yes"),
+    ],
+    confirm: "Drain agent",
+    danger: true,
+    run: (form) => {
+      const grace = form.get("grace") ? { seconds: Number(form.get("grace")) } : undefined;
+      const fields = { agent_id: { value: agent.id }, max_grace_period: grace, mark_gone: form.has("gone") };
+      return call("drain_agent", fields, `Draining ${agent.hostname}.`);
+    },
+  });
+
+/** @param {Row} agent */
+export const deactivateAgent = (agent) =>
+  openDialog({
+    title: `Deactivate ${agent.hostname}?`,
+    content: h("p", "Its tasks keep running, but its resources are no longer offered."),
+    confirm: "Deactivate agent",
+    run: () => call("deactivate_agent", { agent_id: { value: agent.id } }, `Deactivated ${agent.hostname}.`),
+  });
+
+/** @param {Row} agent */
+export const reactivateAgent = (agent) =>
+  openDialog({
+    title: `Reactivate ${agent.hostname}?`,
+    content: h("p", "Its resources are offered to frameworks again."),
+    confirm: "Reactivate agent",
+    run: () => call("reactivate_agent", { agent_id: { value: agent.id } }, `Reactivated ${agent.hostname}.`),
+  });
+
+/** @param {Row} framework */
+export const tearDown = (framework) =>
+  openDialog({
+    title: `Tear down ${framework.name}?`,
+    content: h("p", `This kills ${plural(framework.active_tasks, "task")} and removes the framework. It cannot be undone.`),
+    confirm: "Tear down framework",
+    danger: true,
+    run: () => call("teardown", { framework_id: { value: framework.id } }, `Removed ${framework.name}.`),
+  });
+
+/** @param {Row} machine */
+export function switchMaintenance(machine) {
+  const [name, isDown] = [machine.hostname ?? machine.ip, machine.state === "down"];
+  const machines = [{ hostname: machine.hostname ?? undefined, ip: machine.ip ?? undefined }];
+  openDialog({
+    title: `${isDown ? "End" : "Start"} maintenance of ${name}?`,
+    content: h("p", isDown ? "The machine leaves the schedule, and its agents may register again." : "Its agents shut down, and their tasks are lost."),
+    confirm: isDown ? "End maintenance" : "Start maintenance",
+    danger: !isDown,
+    run: () => call(isDown ? "stop_maintenance" : "start_maintenance", { machines }, `${name} is ${isDown ? "up" : "down"}.`),
+  });
+}

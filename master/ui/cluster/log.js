@@ -1,0 +1,114 @@
+// Shows a file as text and follows its end. The server pushes the file's size, and the page fetches what is new.
+
+import { messageOf, request, withQuery } from "../lib/api.js";
+import { local, redraw } from "../lib/app.js";
+import { h } from "../lib/dom.js";
+import { bytes } from "../lib/format.js";
+import { icon } from "../lib/icons.js";
+import { live } from "../lib/live.js";
+import { route, setQuery } from "../lib/router.js";
+import { button, loaded, muted } from "../lib/widgets.js";
+
+const CHUNK_BYTES = 64 << 10;
+/** The page holds at most this much of a file. */
+const WINDOW_BYTES = 16 * CHUNK_BYTES;
+const RETRY_MS = 2000;
+
+// eslint-disable-next-line no-control-regex -- terminal escape sequences start with a control character
+const ESCAPES = /\u001b\[[0-9;?]*[A-Za-z]/g;
+
+/** @param {string} server @param {string} path */
+export const downloadHref = (server, path) => withQuery(`${server}/files/download`, { path });
+
+/** A contiguous part of a file. */
+class FileWindow {
+  /** @type {{ start: number, end: number, text: string }[]} */
+  chunks = [];
+  following = true;
+  busy = false;
+  error = "";
+  retryAt = 0;
+  /** The size at the last read that made no progress, which happens inside a multi-byte character. */
+  stalledAt = -1;
+
+  /** @param {string} url */
+  constructor(url) {
+    this.url = url;
+  }
+
+  get start() {
+    return this.chunks[0]?.start ?? 0;
+  }
+
+  get end() {
+    return this.chunks.at(-1)?.end ?? 0;
+  }
+
+  /** @param {number} offset @param {number} length @param {(chunk: { start: number, end: number, text: string }) => void} add */
+  async read(offset, length, add) {
+    if (this.busy || Date.now() < this.retryAt) return;
+    this.busy = true;
+    try {
+      const { data } = await request("GET", withQuery(this.url, { offset, length }));
+      const end = data.next_offset ?? data.offset + new TextEncoder().encode(data.data).length;
+      add({ start: data.offset, end, text: data.data });
+      this.error = "";
+    } catch (error) {
+      [this.error, this.retryAt] = [messageOf(error), Date.now() + RETRY_MS];
+    }
+    this.busy = false;
+    redraw();
+  }
+
+  /** Reads towards the end. It starts over if the file shrank or the page fell far behind.
+   * @param {number} size */
+  advance(size) {
+    if (!this.following || size === this.end || size === this.stalledAt) return;
+    const continues = this.chunks.length > 0 && size > this.end && size - this.end < WINDOW_BYTES;
+    const offset = continues ? this.end : Math.max(0, size - CHUNK_BYTES);
+    void this.read(offset, size - offset, (chunk) => {
+      if (chunk.end <= offset) this.stalledAt = size;
+      this.chunks = continues ? [...this.chunks, chunk] : [chunk];
+      while (this.end - this.start > WINDOW_BYTES) this.chunks.shift();
+    });
+  }
+
+  readOlder() {
+    const offset = Math.max(0, this.start - CHUNK_BYTES);
+    this.following = false;
+    void this.read(offset, this.start - offset, (chunk) => {
+      this.chunks.unshift(chunk);
+      while (this.end - this.start > WINDOW_BYTES) this.chunks.pop();
+    });
+  }
+}
+
+/** @param {string} server The prefix of `/files`. @param {string} path @param {import("../lib/dom.js").Child} [tools] */
+export function logViewer(server, path, tools) {
+  const url = withQuery(`${server}/files/read`, { path });
+  const [file, size, { grep }] = [local(url, () => new FileWindow(url)), live(url), route().query];
+  if (size.data) file.advance(size.data.offset);
+  const all = file.chunks.map((chunk) => chunk.text).join("").replace(ESCAPES, "");
+  const text = grep ? all.split("\n").filter((line) => line.toLowerCase().includes(grep.toLowerCase())).join("\n") : all;
+
+  const follow = (/** @type {boolean} */ on) => {
+    file.following = on;
+    redraw();
+  };
+  const onscroll = (/** @type {{ target: HTMLElement }} */ { target }) => {
+    if (file.following && target.scrollHeight - target.scrollTop - target.clientHeight > 40) follow(false);
+  };
+  const updated = (/** @type {HTMLElement} */ element) => file.following && (element.scrollTop = element.scrollHeight);
+  const oninput = (/** @type {{ target: HTMLInputElement }} */ { target }) => setQuery({ grep: target.value });
+  const props = { key: url, role: "log", "aria-label": "File content", tabindex: 0, onscroll, updated };
+  return h("section.card",
+    h("div.toolbar", tools,
+      h("label.search", icon("search"), h("input", { type: "search", placeholder: "Filter lines", "aria-label": "Filter lines", value: grep, oninput })),
+      file.error && h("span.error", file.error),
+      size.data && h("div.tools",
+        muted(bytes(size.data.offset)),
+        file.start > 0 && button("Load older", () => file.readOlder(), "small"),
+        button(file.following ? "Pause" : "Follow", () => follow(!file.following), "small"),
+        h("a.button.small", { href: downloadHref(server, path), download: path.split("/").at(-1) }, icon("download"), "Download"))),
+    loaded(size, () => h("pre.log", { ...props, "data-empty": grep ? "No loaded line matches." : "This file is empty so far." }, text)));
+}

@@ -1,0 +1,37 @@
+// The masters' page.
+
+import { actors } from "../actors/routes.js";
+import { start } from "../lib/shell.js";
+import { sections } from "../navigation.js";
+import { agents } from "./agents.js";
+import { summary } from "./common.js";
+import { followLeader } from "./failover.js";
+import { frameworks } from "./frameworks.js";
+import { handoff, sectionHref } from "./handoff.js";
+import { maintenance } from "./maintenance.js";
+import { offers } from "./offers.js";
+import { masterLog, overview } from "./overview.js";
+import { roles } from "./roles.js";
+import { taskPage } from "./task.js";
+import { taskList } from "./tasks.js";
+
+start({
+  brand: "Mesos",
+  home: "overview",
+  routes: {
+    overview: (part) => (part === "log" ? masterLog() : overview()),
+    agents,
+    frameworks,
+    tasks: (framework, id) => (id ? taskPage(framework, id) : taskList()),
+    services: () => handoff("services", "Services", "Marathon"),
+    jobs: () => handoff("jobs", "Jobs", "Chronos"),
+    roles,
+    offers,
+    maintenance,
+    actors,
+  },
+  navigation: () => {
+    followLeader();
+    return { name: summary().data?.cluster ?? location.host, groups: sections(sectionHref) };
+  },
+});

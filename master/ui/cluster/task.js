@@ -1,0 +1,86 @@
+// One task: status history, usage, logs and sandbox.
+
+import { list, withQuery } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { absolute, words } from "../lib/format.js";
+import { live } from "../lib/live.js";
+import { href, hrefWith, route } from "../lib/router.js";
+import { button, card, copyable, empty, facts, json, loaded, mono, muted, notice, tabs, tags, time, toneOf } from "../lib/widgets.js";
+import { killTask } from "./actions.js";
+import { agentLink, amounts, found, frameworkLink, lookUp, roleLink } from "./common.js";
+import { agentPath, fileBrowser, sandboxOf } from "./files.js";
+import { logViewer } from "./log.js";
+import { isActive, taskBadges } from "./tasks.js";
+import { usage } from "./usage.js";
+
+/** @typedef {import("../lib/api.js").Row} Row */
+
+/** @param {Row} task */
+function history(task) {
+  const entry = (/** @type {Row} */ status) => {
+    const causes = [status.healthy === false && "unhealthy", status.reason && words(status.reason), status.source && `reported by the ${words(status.source)}`];
+    return h("li", { class: toneOf(status.state) },
+      h("div", h("strong", words(status.state)), muted(absolute(status.timestamp))),
+      status.message && h("div", status.message),
+      h("div.detail", causes.filter(Boolean).join(" · ")));
+  };
+  const statuses = list(task.statuses).toReversed();
+  return card("Status history", statuses.length > 0 ? h("ol.history", statuses.map(entry)) : empty("No status yet", "The agent is preparing the task."));
+}
+
+/** @param {Row} task */
+const details = (task) =>
+  card("Details", facts([
+    ["ID", copyable(task.id)],
+    ["Framework", frameworkLink(task)],
+    ["Agent", agentLink(task)],
+    ["Role", roleLink(task.role)],
+    ["User", task.user],
+    ["Started", time(task.statuses[0]?.timestamp)],
+    ["Resources", amounts(task.resources)],
+    ["Limits", task.limits && amounts(task.limits)],
+    ["Executor", task.executor_id !== task.id && mono(task.executor_id)],
+    ["Image", task.container?.docker?.image ?? task.container?.mesos?.image?.docker?.name],
+    ["Labels", tags(list(task.labels).map((label) => `${label.key}=${label.value ?? ""}`))],
+  ]));
+
+/** Each task of a group has its own directory inside the executor's sandbox.
+ * @param {Row} task @param {(agent: string, sandbox: string) => import("../lib/dom.js").Child} content */
+function inSandbox(task, content) {
+  const [agent, root] = [agentPath(task.slave_id), sandboxOf(task.framework_id, task.executor_id)];
+  if (task.executor_id === task.id) return content(agent, root);
+  const own = `${root}/tasks/${task.id}`;
+  const entry = live(withQuery(`${agent}/files/browse`, { path: own }));
+  return entry.error?.status === 404 ? content(agent, root) : loaded(entry, () => content(agent, own));
+}
+
+/** @param {string} agent @param {string} sandbox */
+function logs(agent, sandbox) {
+  const selected = route().query.stream === "stderr" ? "stderr" : "stdout";
+  const choice = (/** @type {string} */ stream) => h("a", { href: hrefWith({ stream }), "aria-current": stream === selected && "true" }, stream);
+  return logViewer(agent, `${sandbox}/${selected}`, h("div.segmented.verbatim", choice("stdout"), choice("stderr")));
+}
+
+/** @param {string} framework @param {string} id @returns {import("../lib/shell.js").View} */
+export function taskPage(framework, id) {
+  // Frameworks link here with `-`, since they name their tasks uniquely.
+  const entry = lookUp("tasks", { framework_id: framework === "-" ? undefined : framework, task_id: id });
+  const known = entry.data;
+  const last = known?.statuses.at(-1);
+  return {
+    title: known?.name || "Task",
+    parents: [["Tasks", href(["tasks"])]],
+    status: known && taskBadges(known),
+    subtitle: mono(id),
+    actions: known && isActive(known) && button("Kill", () => killTask(known), "danger"),
+    content: found(entry, "task", (task) => [
+      toneOf(task.state) === "bad" && last?.message && notice("bad", `The task's state is ${words(task.state)}`, h("p", last.message)),
+      tabs([
+        ["overview", "Overview", () => [isActive(task) && usage(task), h("div.columns", details(task), history(task))]],
+        ["logs", "Logs", () => inSandbox(task, logs)],
+        ["files", "Sandbox", () => inSandbox(task, fileBrowser)],
+        ["json", "JSON", () => h("section.card", json(task))],
+      ]),
+    ]),
+  };
+}

@@ -1,0 +1,59 @@
+import { call, eventually } from "./cluster.js";
+import { expect, follow, rows, status, test } from "./fixtures.js";
+
+test("find a suspended actor and read its mailbox", async ({ page, cluster }) => {
+  const leader = await cluster.leader();
+  await cluster.run("actor", "suspend", "allocator");
+  try {
+    await cluster.withTask("blocked", "true", async () => {
+      await page.goto(`${leader}/#/actors`);
+      await expect(rows(page).first()).toContainText(/^allocator.*suspended/);
+      await expect(rows(page).first()).toHaveClass("attention");
+      await follow(page, "Supervision tree");
+      await follow(page.locator(".branch.attention"), "allocator");
+      await expect(page.locator(".notice")).toContainText("mesos actor resume allocator@");
+      await expect(page.locator(".card", { hasText: "Queued messages" })).toContainText("Facts");
+      await follow(page, "Trace");
+      await expect(page.getByText("No messages yet")).toBeVisible();
+    });
+  } finally {
+    await cluster.run("actor", "resume", "allocator");
+  }
+  await expect(status(page)).not.toHaveText("suspended");
+  await expect(rows(page).first()).toContainText("handled");
+});
+
+test("executors and frameworks are inspected too", async ({ page, cluster }) => {
+  const leader = await cluster.leader();
+  await cluster.withTask("sleeper", "sleep 600", async () => {
+    let task;
+    await eventually(async () => {
+      [task] = (await call("GET", `${leader}/master/ui/tasks?search=sleeper`)).rows;
+      expect(task.state).toBe("TASK_RUNNING");
+    });
+    const tree = await cluster.run("tree");
+    expect(tree).toMatch(/\(executor on 127\.0\.0\.1:\d+\)\n.. executor /);
+    expect(tree).toContain(`node ${new URL(cluster.marathon).host} (framework)`);
+    expect(tree.match(/\(framework\)/g)).toHaveLength(3);
+
+    await page.goto(`${leader}/#/actors?search=marathon`);
+    await expect(rows(page).filter({ hasText: "election" }).first()).toContainText("framework");
+    await page.goto(`${leader}/#/actors?search=executor`);
+    await follow(page, "executor");
+    await follow(page, "State");
+    await expect(page.locator("pre")).toContainText(task.id);
+    const traced = page.waitForResponse(/\/trace\//);
+    await follow(page, "Trace");
+    await traced;
+    await call("POST", `${leader}/master/kill`, { task_id: task.id });
+    await expect(page.getByText("Not found")).toBeVisible();
+  });
+});
+
+test("any node serves the inspector for itself", async ({ page, cluster }) => {
+  const [agent] = (await call("GET", `${await cluster.leader()}/master/ui/agents`)).rows;
+  await page.goto(`http://${agent.agent_address}/inspect/ui`);
+  await expect(page.getByRole("link", { name: "agent", exact: true })).toBeVisible();
+  await follow(page, "Connections");
+  await expect(rows(page).filter({ hasText: "master" }).first()).toContainText("connected");
+});

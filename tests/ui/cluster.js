@@ -1,0 +1,110 @@
+// Real daemons on loopback: three masters, two agents, Marathon and Chronos.
+
+import { expect } from "@playwright/test";
+import { execFile, spawn } from "node:child_process";
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
+import { mkdtempSync, openSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+export const REPOSITORY = fileURLToPath(new URL("../..", import.meta.url));
+const MESOS = process.env.CONFORMANCE_PROGRAM ?? join(REPOSITORY, "target/debug/mesos");
+
+/** A port that is free for TCP and UDP, below the range that the kernel picks from. */
+async function freePort() {
+  for (;;) {
+    const port = 10_000 + Math.floor(Math.random() * 9000);
+    const [tcp, udp] = [createServer().listen(port, "127.0.0.1"), createSocket("udp4").bind(port, "127.0.0.1")];
+    const bound = await Promise.allSettled([once(tcp, "listening"), once(udp, "listening")]);
+    await Promise.all([tcp, udp].map((socket) => new Promise((closed) => socket.close(closed))));
+    if (bound.every(({ status }) => status === "fulfilled")) return port;
+  }
+}
+
+/** Sends JSON, and returns the response's JSON. */
+export async function call(method, url, body) {
+  const response = await fetch(url, { method, headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
+  const text = await response.text();
+  if (!response.ok) throw new Error(`${method} ${url}: ${response.status} ${text}`);
+  return text ? JSON.parse(text) : undefined;
+}
+
+export const eventually = (check) => expect(check).toPass({ timeout: 60_000, intervals: [200] });
+
+export class Cluster {
+  directory = mkdtempSync(join(tmpdir(), "mesos-ui-"));
+  env = { PATH: process.env.PATH, HOME: this.directory, MESOS_CLUSTER_KEY: join(this.directory, "key") };
+  processes = [];
+  /** Processes by URL. */
+  masters = new Map();
+
+  async start() {
+    await this.run("cluster", "new-key", this.env.MESOS_CLUSTER_KEY);
+    const ports = [await freePort(), await freePort(), await freePort()];
+    this.masterList = ports.map((port) => `127.0.0.1:${port}`).join(",");
+    for (const port of ports) {
+      const flags = [`--masters=${this.masterList}`, "--cluster=demo", "--allocation_interval=100ms", ...this.ownFlags(port)];
+      this.masters.set(`http://127.0.0.1:${port}`, this.spawn("master", ...flags));
+    }
+    for (const [hostname, rack] of [["agent-1", "a"], ["agent-2", "b"]]) {
+      const flags = [`--hostname=${hostname}`, `--attributes=rack:${rack}`, "--resources=cpus:4;mem:4096;disk:20480"];
+      this.spawn("agent", `--master=${this.masterList}`, ...flags, ...this.ownFlags(await freePort()));
+    }
+    this.marathon = await this.framework("marathon");
+    this.chronos = await this.framework("chronos");
+    await eventually(async () => {
+      const summary = await call("GET", `${await this.leader()}/master/ui/summary`);
+      expect([summary.activated_slaves, summary.connected_frameworks]).toEqual([2, 2]);
+    });
+  }
+
+  ownFlags(port) {
+    const directory = join(this.directory, String(port));
+    return [`--port=${port}`, `--work_dir=${directory}`, `--log_dir=${directory}-log`];
+  }
+
+  async framework(name, ...flags) {
+    const port = await freePort();
+    this.spawn(name, `--master=${this.masterList}`, `--http_port=${port}`, ...flags);
+    await eventually(() => fetch(`http://127.0.0.1:${port}/ping`));
+    return `http://127.0.0.1:${port}`;
+  }
+
+  async leader() {
+    return `http://${(await call("GET", `${[...this.masters.keys()][0]}/master/masters`)).leader}`;
+  }
+
+  spawn(...words) {
+    const log = openSync(join(this.directory, `${this.processes.length}-${words[0]}.log`), "a");
+    const child = spawn(MESOS, words, { env: this.env, stdio: ["ignore", log, log] });
+    this.processes.push({ child, exited: once(child, "exit") });
+    return child;
+  }
+
+  /** Runs a command, and returns its output. */
+  async run(...words) {
+    const env = { ...this.env, MESOS_MASTER: this.masterList };
+    return (await promisify(execFile)(MESOS, words, { env })).stdout;
+  }
+
+  /** Runs `work` while `mesos run` keeps a task with this name running. */
+  async withTask(name, command, work) {
+    const child = this.spawn("run", `--master=${this.masterList}`, `--name=${name}`, "--cpus=0.1", "--mem=32", command);
+    try {
+      await work();
+    } finally {
+      child.kill();
+    }
+  }
+
+  /** Agents end their tasks on SIGTERM. */
+  async stop() {
+    for (const { child } of this.processes) child.kill(child.spawnargs[1] === "agent" ? "SIGTERM" : "SIGKILL");
+    await Promise.all(this.processes.map(({ exited }) => exited));
+    rmSync(this.directory, { recursive: true, force: true });
+  }
+}

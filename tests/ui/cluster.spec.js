@@ -1,0 +1,137 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { call, eventually } from "./cluster.js";
+import { click, confirm, expect, follow, rows, status, test } from "./fixtures.js";
+
+const MARKUP = "<img src=x onerror=alert(1)>";
+
+test("follow a log, browse the sandbox and kill the task", async ({ page, cluster }) => {
+  const [leader, signal] = [await cluster.leader(), join(cluster.directory, "signal")];
+  const origins = new Set();
+  page.on("request", (request) => origins.add(new URL(request.url()).origin));
+  const command = `mkdir out; echo '${MARKUP}' >out/page.html; echo first; echo oops >&2
+    until [ -e ${signal} ]; do sleep 0.1; done; echo 'second ✓'; exec sleep 600`;
+  await cluster.withTask("writer", command, async () => {
+    await page.goto(`${leader}/#/tasks?search=writer`);
+    await follow(page, "writer");
+    await expect(page.locator(".history")).toContainText("running");
+    await expect(page.locator(".card", { hasText: "Memory" }).first()).toContainText(/iB\s*of \d+ MiB/);
+    await follow(page, "Logs");
+    await expect(page.getByRole("log")).toHaveText("first");
+    writeFileSync(signal, "");
+    await expect(page.getByRole("log")).toHaveText("first second ✓");
+    await follow(page, "stderr");
+    await expect(page.getByRole("log")).toContainText("oops");
+
+    await follow(page, "Sandbox");
+    await follow(page, "out");
+    await follow(page, "page.html");
+    await expect(page.getByRole("log")).toHaveText(MARKUP);
+    const download = await fetch(leader + (await page.getByRole("link", { name: "Download" }).getAttribute("href")));
+    expect(download.headers.get("content-type")).toBe("application/octet-stream");
+    expect(download.headers.get("content-disposition")).toMatch(/^attachment/);
+    expect(await download.text()).toBe(`${MARKUP}\n`);
+
+    await click(page, "Kill");
+    await click(page, "Cancel");
+    await expect(status(page)).toHaveText("running");
+    await confirm(page, "Kill", "Kill task");
+    await expect(status(page)).toHaveText("killed");
+  });
+  expect([...origins]).toEqual([leader]);
+});
+
+test("names stay text, and a framework can be torn down", async ({ page, cluster }) => {
+  const leader = await cluster.leader();
+  await cluster.withTask(MARKUP, "sleep 600", async () => {
+    await page.goto(`${leader}/#/tasks`);
+    await follow(page, MARKUP);
+    await expect(page.getByRole("heading", { level: 1 })).toHaveText(MARKUP);
+    await expect(page.locator("main img")).toHaveCount(0);
+    await page.goto(`${leader}/`);
+    await page.locator(".map").getByRole("link", { name: MARKUP }).first().click();
+    await page.locator(".facts div", { hasText: "Framework" }).getByRole("link").click();
+    await confirm(page, "Tear down", "Tear down framework");
+    await expect(status(page)).toHaveText("completed");
+  });
+});
+
+test("search, sort, drain and reactivate an agent with the keyboard", async ({ page, cluster }) => {
+  await page.goto(`${await cluster.leader()}/`);
+  await expect(page.locator(".card", { hasText: "Raft role" }).locator("td .badge")).toHaveCount(3);
+  await page.keyboard.type("ga");
+  await expect(rows(page)).toContainText(["agent-1", "agent-2"]);
+  await follow(page, "Agent ↑");
+  await page.reload();
+  await expect(rows(page)).toContainText(["agent-2", "agent-1"]);
+  await page.keyboard.type("/agent-1");
+  await expect(rows(page)).toHaveCount(1);
+  for (const key of ["Escape", "j", "Enter"]) await page.keyboard.press(key);
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("agent-1");
+  await click(page, "Drain");
+  await page.getByLabel("Longest grace period").fill("1");
+  await click(page, "Drain agent");
+  await expect(status(page)).toHaveText("drained");
+  await confirm(page, "Reactivate", "Reactivate agent");
+  await expect(status(page)).toHaveText("active");
+});
+
+test("the server pages the task list and pushes its changes", async ({ page, cluster }) => {
+  const leader = await cluster.leader();
+  const watched = [];
+  page.on("request", (request) => request.url().includes("/watch") && watched.push(new URL(request.url()).searchParams.getAll("path")));
+  await page.goto(`${leader}/#/tasks`);
+  await cluster.run("run", "--name=batch", "--instances=3", "true");
+  await expect(rows(page).filter({ hasText: /batch.*finished/ })).toHaveCount(3);
+  // mesos-bench ui measures these paths.
+  expect(watched).toEqual([["/master/masters", "/master/ui/summary", "/master/ui/tasks?limit=50"]]);
+
+  const list = (query) => call("GET", `${leader}/master/ui/tasks?${query}`);
+  const [all, last] = [await list("search=BATCH&state=finished"), await list("search=batch&offset=2&limit=2")];
+  expect([all.total, last.total, last.rows]).toEqual([3, 3, all.rows.slice(2)]);
+  expect((await list("search=batch&state=active")).total).toBe(0);
+  for (const query of ["limit=100000", "sort=colour", "offset=x"]) await expect(list(query)).rejects.toThrow("400");
+});
+
+test("pages have a strict policy, and their helpers only read", async ({ cluster }) => {
+  const leader = await cluster.leader();
+  for (const url of [leader, cluster.marathon, cluster.chronos, `${leader}/inspect/ui`]) {
+    const policy = (await fetch(url)).headers.get("content-security-policy");
+    expect(policy).toMatch(/^default-src 'none'; script-src 'self'; style-src 'self';/);
+    expect(policy).not.toMatch(/unsafe|\*/);
+  }
+  const headers = { Origin: "http://elsewhere.invalid", "Content-Type": "application/json" };
+  for (const url of [`${leader}/master/kill`, `${cluster.marathon}/v2/apps`, `${cluster.chronos}/scheduler/iso8601`]) {
+    expect((await fetch(url, { method: "POST", headers, body: "{}" })).status, url).toBe(403);
+  }
+  for (const path of ["/logging/toggle", "/inspect/watch"]) {
+    const reader = (await fetch(`${leader}/inspect/watch?path=${path}`)).body.pipeThrough(new TextDecoderStream()).getReader();
+    let text = "";
+    while (!text.includes("status")) text += (await reader.read()).value;
+    expect(text).toContain('"status":403');
+    await reader.cancel();
+  }
+  const [agent] = (await call("GET", `${leader}/master/ui/agents`)).rows;
+  for (const path of [`/master/agent/${agent.id}/flags`, `/inspect/node/${agent.agent_address}/watch`]) {
+    expect((await fetch(leader + path)).status, path).toBe(404);
+  }
+});
+
+test("the page recovers when its leader is killed", async ({ page, cluster, expectedErrors }) => {
+  expectedErrors.push(/net::ERR_(CONNECTION_\w+|INCOMPLETE_CHUNKED_ENCODING|EMPTY_RESPONSE)/);
+  const old = await cluster.leader();
+  await page.goto(`${[...cluster.masters.keys()].find((url) => url !== old)}/#/agents?search=agent-2`);
+  await expect(page).toHaveURL(`${old}/#/agents?search=agent-2`);
+  await expect(rows(page)).toHaveCount(1);
+
+  cluster.masters.get(old).kill("SIGKILL");
+  cluster.masters.delete(old);
+  await expect(page.getByRole("alert")).toContainText("This data is stale");
+  await expect(rows(page)).toHaveCount(1);
+  await eventually(async () => expect(page.url()).toBe(`${await cluster.leader()}/#/agents?search=agent-2`));
+  await expect(rows(page)).toContainText([/agent-2.*active/]);
+  await expect(page.getByRole("alert")).toBeHidden();
+  await page.keyboard.type("go");
+  await expect(page.locator("tr.attention")).toContainText(new URL(old).host);
+  await eventually(async () => expect((await call("GET", `${await cluster.leader()}/master/ui/summary`)).activated_slaves).toBe(2));
+});

@@ -1,0 +1,59 @@
+import { test as base, expect } from "@playwright/test";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { Cluster, REPOSITORY } from "./cluster.js";
+
+const CRATES = ["libprocess", "protocol", "master", "frameworks/marathon", "frameworks/chronos"];
+
+/** With UI_FROM_DISK=1, pages use the checkout's scripts and styles, so that an edit needs no build. */
+export async function useCheckout(context) {
+  if (!process.env.UI_FROM_DISK) return;
+  await context.route(/\/ui\/[\w/]+\.(js|css|svg)$/, (route) => {
+    const file = route.request().url().split("/ui/").at(-1);
+    return route.fulfill({ path: CRATES.map((crate) => join(REPOSITORY, crate, "ui", file)).find(existsSync) });
+  });
+}
+
+export const test = base.extend({
+  cluster: [
+    // eslint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern
+    async ({}, use) => {
+      const cluster = new Cluster();
+      try {
+        await cluster.start();
+        await use(cluster);
+      } finally {
+        await cluster.stop();
+      }
+    },
+    { scope: "worker", timeout: 120_000 },
+  ],
+
+  /** Every test fails on a console error, unless it adds a matching pattern to this list. */
+  expectedErrors: [
+    async ({ context, page }, use) => {
+      const [errors, expected] = [[], []];
+      await useCheckout(context);
+      page.on("console", (message) => message.type() === "error" && errors.push(`${message.text()} (${message.location().url})`));
+      page.on("pageerror", (error) => errors.push(error.stack));
+      await use(expected);
+      expect(errors.filter((error) => !expected.some((pattern) => pattern.test(error)))).toEqual([]);
+    },
+    { auto: true },
+  ],
+});
+
+export const click = (scope, name) => scope.getByRole("button", { name, exact: true }).first().click();
+export const follow = (scope, name) => scope.getByRole("link", { name, exact: true }).first().click();
+
+/** Clicks a button, and then the confirmation in its dialog. */
+export async function confirm(page, button, confirmation) {
+  await click(page, button);
+  await click(page.getByRole("dialog"), confirmation);
+  await expect(page.getByRole("dialog")).toBeHidden();
+}
+
+export const status = (page) => page.locator(".title .badge").first();
+export const rows = (page) => page.locator("main tbody tr");
+
+export { expect };

@@ -1,0 +1,94 @@
+import { call, eventually } from "./cluster.js";
+import { click, confirm, expect, follow, rows, status, test, useCheckout } from "./fixtures.js";
+
+const running = (page, count) => expect(page.getByText(`${count} of ${count} instances running`)).toBeVisible();
+
+test("create, scale, edit, roll back, restart, suspend and destroy a service", async ({ page, cluster }) => {
+  await page.goto(`${await cluster.leader()}/`);
+  await expect(page.getByRole("link", { name: "Services" })).toHaveAttribute("href", `${cluster.marathon}/#/services`);
+  await follow(page, "Services");
+  await follow(page, "Create service");
+  await page.getByLabel("ID", { exact: true }).fill("store/api");
+  await page.getByLabel("Command").fill("echo version $V; exec sleep 600");
+  await click(page, "Add variable");
+  await page.getByLabel("Name", { exact: true }).fill("V");
+  await page.getByLabel("Value").fill("1");
+  await click(page, "Create and deploy");
+  await running(page, 1);
+  await expect(status(page)).toHaveText("running");
+
+  await click(page, "Scale");
+  await page.getByLabel("Instances", { exact: true }).fill("2");
+  await click(page, "Scale service");
+  await running(page, 2);
+  await expect(rows(page)).toHaveCount(2);
+  await expect(status(page)).toHaveText("running");
+
+  await follow(page, "Edit");
+  await page.getByLabel("Memory (MiB)").fill("24");
+  await click(page, "JSON");
+  const text = page.getByLabel("JSON definition");
+  await text.fill((await text.inputValue()).replace('"V": "1"', '"V": "2"'));
+  await click(page, "Save and deploy");
+  await follow(page, "Versions");
+  await expect(page.locator(".diff div")).toHaveText(["- mem: 16", "+ mem: 24", '- env.V: "1"', '+ env.V: "2"']);
+  await expect(status(page)).toHaveText("running");
+  await confirm(page, "Roll back to this version", "Roll back service");
+  const app = async () => (await call("GET", `${cluster.marathon}/v2/apps/store/api`)).app;
+  await eventually(async () => expect(await app()).toMatchObject({ mem: 16, env: { V: "1" }, deployments: [] }));
+
+  const before = (await app()).tasks.map((task) => task.id);
+  await confirm(page, "Restart", "Restart service");
+  await eventually(async () => expect((await app()).deployments).toEqual([]));
+  expect((await app()).tasks.filter((task) => before.includes(task.id))).toEqual([]);
+
+  await follow(page, "Instances");
+  await expect(rows(page).filter({ hasText: "outdated" })).toHaveCount(0);
+  await page.goto(`${await cluster.leader()}/#/tasks/-/${(await app()).tasks[0].id}?tab=logs`);
+  await expect(page.getByRole("log")).toContainText("version 1");
+  await page.goBack();
+
+  await confirm(page, "Suspend", "Suspend service");
+  await expect(status(page)).toHaveText("suspended");
+  await confirm(page, "Destroy", "Destroy service");
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("Services");
+  await expect(page.getByRole("link", { name: "/store/api" })).toBeHidden();
+  await expect(app()).rejects.toThrow("404");
+});
+
+test("a service that waits says why, and mistakes are explained", async ({ page, cluster, expectedErrors }) => {
+  expectedErrors.push(/status of (409|422)/);
+  await call("POST", `${cluster.marathon}/v2/apps`, { id: "huge", cmd: "sleep 600", cpus: 64 });
+  await page.goto(`${cluster.marathon}/#/new`);
+  await page.getByLabel("ID", { exact: true }).fill("huge");
+  await page.getByLabel("Command").fill("true");
+  await page.getByLabel("CPUs").fill("-1");
+  await click(page, "Create and deploy");
+  await expect(page.getByLabel("CPUs")).toHaveAttribute("aria-invalid", "true");
+  await page.getByLabel("CPUs").fill("1");
+  await click(page, "Create and deploy");
+  await expect(page.getByRole("alert")).toContainText("already exists");
+
+  await page.goto(`${cluster.marathon}/#/services/huge`);
+  await expect(page.locator(".notice")).toContainText(/no offer fits.*cpus/);
+  await click(page, "Suspend");
+  await click(page, "Suspend service");
+  await click(page, "Override deployment");
+  await expect(status(page)).toHaveText("suspended");
+  await call("DELETE", `${cluster.marathon}/v2/apps/huge`);
+});
+
+test("the page and its data need the API's credentials", async ({ browser, cluster }) => {
+  const flags = ["--http_credentials=ops:secret", "--framework_name=guarded", "--zk=zk://localhost/guarded"];
+  const url = await cluster.framework("marathon", ...flags);
+  for (const path of ["/", "/ui/lib/dom.js", "/inspect/ui", "/inspect/watch?path=/v2/apps", "/v2/ui/services"]) {
+    expect((await fetch(url + path)).status, path).toBe(401);
+  }
+  const context = await browser.newContext({ httpCredentials: { username: "ops", password: "secret" } });
+  await useCheckout(context);
+  const page = await context.newPage();
+  await page.goto(url);
+  await expect(page.getByText("No services yet")).toBeVisible();
+  await context.close();
+  cluster.processes.at(-1).child.kill("SIGKILL");
+});
