@@ -6,15 +6,39 @@ import { ROOT } from "./lib/shell.js";
 
 /** @type {[string, [import("./lib/icons.js").IconName, string, string][]][]} Route, label and shortcut. */
 const GROUPS = [
-  ["Cluster", [["overview", "Overview", "o"], ["agents", "Agents", "a"], ["frameworks", "Frameworks", "f"], ["tasks", "Tasks", "t"]]],
-  ["Workloads", [["services", "Services", "s"], ["jobs", "Jobs", "j"]]],
-  ["Resources", [["roles", "Roles and quota", "r"], ["offers", "Offers", "e"], ["maintenance", "Maintenance", "m"]]],
+  [
+    "Cluster",
+    [
+      ["overview", "Overview", "o"],
+      ["agents", "Agents", "a"],
+      ["frameworks", "Frameworks", "f"],
+      ["tasks", "Tasks", "t"],
+    ],
+  ],
+  [
+    "Workloads",
+    [
+      ["services", "Services", "s"],
+      ["jobs", "Jobs", "j"],
+    ],
+  ],
+  [
+    "Resources",
+    [
+      ["roles", "Roles and quota", "r"],
+      ["offers", "Offers", "e"],
+      ["maintenance", "Maintenance", "m"],
+    ],
+  ],
   ["Runtime", [["actors", "Actors", "x"]]],
 ];
 
 /** @param {(name: string) => string | undefined} target @returns {[string, import("./lib/shell.js").Section[]][]} */
 export const sections = (target) =>
-  GROUPS.map(([title, all]) => [title, all.map(([name, label, key]) => ({ name, label, key, icon: name, href: target(name) }))]);
+  GROUPS.map(([title, all]) => [
+    title,
+    all.map(([name, label, key]) => ({ name, label, key, icon: name, href: target(name) })),
+  ]);
 
 /** On a framework's page, the address of a view on the master. There is none while the framework is disconnected.
  * @param {string} fragment */

@@ -25,7 +25,7 @@ test("find a suspended actor and read its mailbox", async ({ page, cluster }) =>
 
 test("executors and frameworks are inspected too", async ({ page, cluster }) => {
   const leader = await cluster.leader();
-  await cluster.withTask("sleeper", "sleep 600", async () => {
+  await cluster.withTask("sleeper", "trap '' TERM; sleep 600", async () => {
     let task;
     await eventually(async () => {
       [task] = (await call("GET", `${leader}/master/ui/tasks?search=sleeper`)).rows;
@@ -42,10 +42,10 @@ test("executors and frameworks are inspected too", async ({ page, cluster }) => 
     await follow(page, "executor");
     await follow(page, "State");
     await expect(page.locator("pre")).toContainText(task.id);
-    const traced = page.waitForResponse(/\/trace\//);
-    await follow(page, "Trace");
-    await traced;
+    const hops = decodeURIComponent(page.url().split("/").at(-2)).replace("/", "/node/");
+    const trace = await fetch(`${leader}/inspect/node/${hops}/trace/executor?limit=1`);
     await call("POST", `${leader}/master/kill`, { task_id: task.id });
+    expect(await trace.json()).toMatchObject({ actor: "executor", outcome: "handled" });
     await expect(page.getByText("Not found")).toBeVisible();
   });
 });

@@ -47,10 +47,18 @@ export class Cluster {
     const ports = [await freePort(), await freePort(), await freePort()];
     this.masterList = ports.map((port) => `127.0.0.1:${port}`).join(",");
     for (const port of ports) {
-      const flags = [`--masters=${this.masterList}`, "--cluster=demo", "--allocation_interval=100ms", ...this.ownFlags(port)];
+      const flags = [
+        `--masters=${this.masterList}`,
+        "--cluster=demo",
+        "--allocation_interval=100ms",
+        ...this.ownFlags(port),
+      ];
       this.masters.set(`http://127.0.0.1:${port}`, this.spawn("master", ...flags));
     }
-    for (const [hostname, rack] of [["agent-1", "a"], ["agent-2", "b"]]) {
+    for (const [hostname, rack] of [
+      ["agent-1", "a"],
+      ["agent-2", "b"],
+    ]) {
       const flags = [`--hostname=${hostname}`, `--attributes=rack:${rack}`, "--resources=cpus:4;mem:4096;disk:20480"];
       this.spawn("agent", `--master=${this.masterList}`, ...flags, ...this.ownFlags(await freePort()));
     }

@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { call, eventually } from "./cluster.js";
@@ -79,7 +80,10 @@ test("search, sort, drain and reactivate an agent with the keyboard", async ({ p
 test("the server pages the task list and pushes its changes", async ({ page, cluster }) => {
   const leader = await cluster.leader();
   const watched = [];
-  page.on("request", (request) => request.url().includes("/watch") && watched.push(new URL(request.url()).searchParams.getAll("path")));
+  page.on(
+    "request",
+    (request) => request.url().includes("/watch") && watched.push(new URL(request.url()).searchParams.getAll("path")),
+  );
   await page.goto(`${leader}/#/tasks`);
   await cluster.run("run", "--name=batch", "--instances=3", "true");
   await expect(rows(page).filter({ hasText: /batch.*finished/ })).toHaveCount(3);
@@ -105,7 +109,9 @@ test("pages have a strict policy, and their helpers only read", async ({ cluster
     expect((await fetch(url, { method: "POST", headers, body: "{}" })).status, url).toBe(403);
   }
   for (const path of ["/logging/toggle", "/inspect/watch"]) {
-    const reader = (await fetch(`${leader}/inspect/watch?path=${path}`)).body.pipeThrough(new TextDecoderStream()).getReader();
+    const reader = (await fetch(`${leader}/inspect/watch?path=${path}`)).body
+      .pipeThrough(new TextDecoderStream())
+      .getReader();
     let text = "";
     while (!text.includes("status")) text += (await reader.read()).value;
     expect(text).toContain('"status":403');
@@ -115,6 +121,53 @@ test("pages have a strict policy, and their helpers only read", async ({ cluster
   for (const path of [`/master/agent/${agent.id}/flags`, `/inspect/node/${agent.agent_address}/watch`]) {
     expect((await fetch(leader + path)).status, path).toBe(404);
   }
+});
+
+test("offers and maintenance windows have lists and detail pages", async ({ page, cluster }) => {
+  const leader = await cluster.leader();
+  const body = JSON.stringify({ type: "SUBSCRIBE", subscribe: { framework_info: { user: "nobody", name: "hoarder" } } });
+  const events = await fetch(`${leader}/api/v1/scheduler`, {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body,
+  });
+  await page.goto(`${leader}/#/offers?search=hoarder`);
+  await expect(rows(page)).toHaveCount(2);
+  await rows(page).filter({ hasText: "agent-2" }).getByRole("link").first().click();
+  await expect(page.locator(".facts")).toContainText("4 cpus");
+  await events.body.cancel();
+  await expect(page.getByText("no longer outstanding")).toBeVisible();
+
+  const windows = [{ machine_ids: [{ hostname: "spare" }], unavailability: { start: { nanoseconds: Date.now() * 1e6 } } }];
+  await call("POST", `${leader}/master/maintenance/schedule`, { windows });
+  await follow(page, "Maintenance");
+  await follow(page, "spare");
+  await confirm(page, "Start maintenance", "Start maintenance");
+  await expect(status(page)).toHaveText("down");
+  await confirm(page, "End maintenance", "End maintenance");
+  await follow(page, "Maintenance");
+  await expect(page.getByText("No maintenance is scheduled")).toBeVisible();
+});
+
+test("another local user sees the cluster, but no actors or foreign sandboxes", async ({ cluster }) => {
+  test.skip(process.getuid() !== 0, "only root can act as another user");
+  const leader = await cluster.leader();
+  const asNobody = (path) => {
+    const script = `fetch(process.argv[1]).then(async (response) => {
+      let text = "";
+      for await (const chunk of response.body) if ((text += Buffer.from(chunk)).includes('"status"')) break;
+      console.log(/^data: .*"status":(\\d+)/m.exec(text)?.[1] ?? response.status);
+      process.exit();
+    })`;
+    return Number(execFileSync(process.execPath, ["-e", script, leader + path], { uid: 65534, gid: 65534, cwd: "/" }));
+  };
+  await cluster.run("run", "--name=private", "true");
+  const [task] = (await call("GET", `${leader}/master/ui/tasks?search=private`)).rows;
+  const file = `/master/agent/${task.slave_id}/files/read?path=/frameworks/${task.framework_id}/executors/${task.id}/runs/latest/stdout`;
+  await call("GET", leader + file);
+  const watch = (path) => `/inspect/watch?path=${encodeURIComponent(path)}`;
+  expect(["/", watch("/master/ui/tasks")].map(asNobody)).toEqual([200, 200]);
+  expect([file, watch(file), watch("/flags"), watch("/inspect/all/top")].map(asNobody)).toEqual([403, 403, 403, 403]);
 });
 
 test("the page recovers when its leader is killed", async ({ page, cluster, expectedErrors }) => {
@@ -133,5 +186,7 @@ test("the page recovers when its leader is killed", async ({ page, cluster, expe
   await expect(page.getByRole("alert")).toBeHidden();
   await page.keyboard.type("go");
   await expect(page.locator("tr.attention")).toContainText(new URL(old).host);
-  await eventually(async () => expect((await call("GET", `${await cluster.leader()}/master/ui/summary`)).activated_slaves).toBe(2));
+  await eventually(async () =>
+    expect((await call("GET", `${await cluster.leader()}/master/ui/summary`)).activated_slaves).toBe(2),
+  );
 });

@@ -3,13 +3,21 @@
 import js from "@eslint/js";
 import globals from "globals";
 
-const markup = ["innerHTML", "outerHTML", "insertAdjacentHTML"].map((property) => ({ property, message: "Build elements with h()." }));
+const markup = ["innerHTML", "outerHTML", "insertAdjacentHTML"].map((property) => ({
+  property,
+  message: "Build elements with h().",
+}));
 
 export default [
   js.configs.recommended,
   {
     languageOptions: { globals: globals.browser },
-    rules: { eqeqeq: "error", "no-eval": "error", "prefer-const": "error", "no-restricted-properties": ["error", ...markup] },
+    rules: {
+      eqeqeq: "error",
+      "no-eval": "error",
+      "prefer-const": "error",
+      "no-restricted-properties": ["error", ...markup],
+    },
   },
   { files: ["tests/ui/**"], languageOptions: { globals: globals.node } },
 ];

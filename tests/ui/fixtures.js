@@ -34,7 +34,10 @@ export const test = base.extend({
     async ({ context, page }, use) => {
       const [errors, expected] = [[], []];
       await useCheckout(context);
-      page.on("console", (message) => message.type() === "error" && errors.push(`${message.text()} (${message.location().url})`));
+      page.on(
+        "console",
+        (message) => message.type() === "error" && errors.push(`${message.text()} (${message.location().url})`),
+      );
       page.on("pageerror", (error) => errors.push(error.stack));
       await use(expected);
       expect(errors.filter((error) => !expected.some((pattern) => pattern.test(error)))).toEqual([]);

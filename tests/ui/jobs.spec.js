@@ -2,13 +2,18 @@ import { call } from "./cluster.js";
 import { click, confirm, expect, follow, rows, test } from "./fixtures.js";
 
 test("create, run, edit and delete a job", async ({ page, cluster }) => {
-  await page.goto(cluster.chronos);
+  await page.goto(cluster.marathon);
+  await page.locator("a[href]", { hasText: "Jobs" }).click();
   await follow(page, "Create job");
   await page.getByLabel("Name", { exact: true }).fill("daily report");
   await page.getByLabel("Command").fill("echo reported");
   await click(page, "Add job");
   await expect(page.getByText("This job has not run yet")).toBeVisible();
-  await call("POST", `${cluster.chronos}/scheduler/dependency`, { name: "mail", command: "true", parents: ["daily report"] });
+  await call("POST", `${cluster.chronos}/scheduler/dependency`, {
+    name: "mail",
+    command: "true",
+    parents: ["daily report"],
+  });
 
   await click(page, "Run now");
   await expect(rows(page)).toContainText(["success"]);

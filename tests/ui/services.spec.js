@@ -78,6 +78,37 @@ test("a service that waits says why, and mistakes are explained", async ({ page,
   await call("DELETE", `${cluster.marathon}/v2/apps/huge`);
 });
 
+test("kill selected instances, scale a pod, and scale and destroy a group", async ({ page, cluster }) => {
+  const container = { name: "main", resources: { cpus: 0.1, mem: 32 }, exec: { command: { shell: "sleep 600" } } };
+  await page.goto(`${cluster.marathon}/#/new`);
+  await click(page, "JSON");
+  await page.getByLabel("JSON definition").fill(JSON.stringify({ id: "/team/pod", containers: [container] }));
+  await click(page, "Create and deploy");
+  await expect(status(page)).toHaveText("running");
+  const first = await rows(page).locator(".mono").textContent();
+  await confirm(page, "Kill", "Kill 1 instance");
+  await expect(rows(page).filter({ hasText: "running", hasNotText: first })).toHaveCount(1);
+  await confirm(page, "Suspend", "Suspend service");
+  await expect(status(page)).toHaveText("suspended");
+
+  await call("POST", `${cluster.marathon}/v2/apps`, { id: "team/app", cmd: "sleep 600", cpus: 0.1 });
+  await follow(page, "team");
+  await expect(rows(page)).toContainText([/app.*running/, /pod.*suspended/]);
+  await confirm(page, "Scale group", "Scale group");
+  await follow(page, "/team/app");
+  await running(page, 2);
+  await expect(status(page)).toHaveText("running");
+  await rows(page).getByRole("checkbox").first().check();
+  await click(page, "Kill 1 selected");
+  await page.getByLabel("Scale down instead").check();
+  await click(page, "Kill 1 instance");
+  await running(page, 1);
+  await expect(status(page)).toHaveText("running");
+  await follow(page, "team");
+  await confirm(page, "Destroy group", "Destroy group");
+  await expect(page.getByText("No services yet")).toBeVisible();
+});
+
 test("the page and its data need the API's credentials", async ({ browser, cluster }) => {
   const flags = ["--http_credentials=ops:secret", "--framework_name=guarded", "--zk=zk://localhost/guarded"];
   const url = await cluster.framework("marathon", ...flags);

@@ -26,14 +26,21 @@ async function populate({ marathon, chronos }, leader) {
   ];
   for (const [kind, job] of jobs) await call("POST", `${chronos}/scheduler/${kind}`, job);
   await call("PUT", `${chronos}/scheduler/job/extract`);
-  const config = { role: "analytics", guarantees: { cpus: { value: 0.5 } }, limits: { cpus: { value: 4 }, mem: { value: 2048 } } };
+  const config = {
+    role: "analytics",
+    guarantees: { cpus: { value: 0.5 } },
+    limits: { cpus: { value: 4 }, mem: { value: 2048 } },
+  };
   await call("POST", `${leader}/master/api/v1`, { type: "UPDATE_QUOTA", update_quota: { quota_configs: [config] } });
   const unavailability = { start: { nanoseconds: (Date.now() + 86400e3) * 1e6 }, duration: { nanoseconds: 7200e9 } };
-  await call("POST", `${leader}/master/maintenance/schedule`, { windows: [{ machine_ids: [{ hostname: "agent-9" }], unavailability }] });
+  await call("POST", `${leader}/master/maintenance/schedule`, {
+    windows: [{ machine_ids: [{ hostname: "agent-9" }], unavailability }],
+  });
   await eventually(() => call("PATCH", `${marathon}/v2/apps/shop/web`, { instances: 4 }));
 }
 
 test("every page shows its data and fits a phone", async ({ page, cluster }) => {
+  test.skip(!SCREENSHOTS && !process.env.MESOS_TEST_FULL, "slow; tests/run --full runs it");
   test.setTimeout(SCREENSHOTS ? 600_000 : 180_000);
   const [leader, { marathon, chronos }] = [await cluster.leader(), cluster];
   await populate(cluster, leader);
@@ -98,7 +105,11 @@ test("every page shows its data and fits a phone", async ({ page, cluster }) => 
 });
 
 async function capture(page, name) {
-  for (const [suffix, width, colorScheme] of [["phone", 390, "light"], ["dark", 1360, "dark"], ["light", 1360, "light"]]) {
+  for (const [suffix, width, colorScheme] of [
+    ["phone", 390, "light"],
+    ["dark", 1360, "dark"],
+    ["light", 1360, "light"],
+  ]) {
     await page.setViewportSize({ width, height: 860 });
     await page.emulateMedia({ colorScheme });
     await page.screenshot({ path: join(SCREENSHOTS, `${name}-${suffix}.png`), fullPage: true, animations: "disabled" });

@@ -6,7 +6,22 @@ import { bytes, duration, number, words } from "../lib/format.js";
 import { live } from "../lib/live.js";
 import { href } from "../lib/router.js";
 import { table } from "../lib/table.js";
-import { card, copyable, empty, facts, json, loaded, mono, muted, notice, stacked, stat, tabs, tags, time } from "../lib/widgets.js";
+import {
+  card,
+  copyable,
+  empty,
+  facts,
+  json,
+  loaded,
+  mono,
+  muted,
+  notice,
+  stacked,
+  stat,
+  tabs,
+  tags,
+  time,
+} from "../lib/widgets.js";
 import { actorLink, addressOf, millis, nodePath, shortKind, stateBadge } from "./common.js";
 import { trace } from "./trace.js";
 
@@ -26,56 +41,95 @@ function stateOf(actor) {
 function diagnosis(node, actor) {
   if (actor.suspended) {
     const command = h("code", `mesos actor resume ${actor.id}@${addressOf(node)}`);
-    return notice("bad", "This actor is suspended", h("p", "Its messages stay queued until an operator runs ", command, "."));
+    return notice(
+      "bad",
+      "This actor is suspended",
+      h("p", "Its messages stay queued until an operator runs ", command, "."),
+    );
   }
   if (stateOf(actor) !== "stuck") return null;
-  return notice("bad", "This actor looks stuck", h("p", actor.current_ms >= STUCK_MS
-    ? `It has been handling ${actor.current} for ${millis(actor.current_ms)}. The handler is blocked, or awaits another actor.`
-    : `Its oldest message has waited for ${millis(actor.oldest_ms)}.`));
+  return notice(
+    "bad",
+    "This actor looks stuck",
+    h(
+      "p",
+      actor.current_ms >= STUCK_MS
+        ? `It has been handling ${actor.current} for ${millis(actor.current_ms)}. The handler is blocked, or awaits another actor.`
+        : `Its oldest message has waited for ${millis(actor.oldest_ms)}.`,
+    ),
+  );
 }
 
 /** @param {Row} data */
 const mailbox = ({ actor, messages }) =>
-  card("Queued messages", messages.length === 0 ? empty("The mailbox is empty") : table([
-    { title: "Message", class: "text", cell: (message) => stacked(message.kind, mono(message.text)) },
-    { title: "From", class: "wide", cell: (message) => message.from },
-    { title: "Size", class: "number wide", cell: (message) => bytes(message.size) },
-    { title: "Age", class: "number", cell: (message) => millis(message.age_ms) },
-  ], messages), actor.queue > messages.length && muted(`The first ${messages.length} of ${number(actor.queue)}`));
+  card(
+    "Queued messages",
+    messages.length === 0
+      ? empty("The mailbox is empty")
+      : table(
+          [
+            { title: "Message", class: "text", cell: (message) => stacked(message.kind, mono(message.text)) },
+            { title: "From", class: "wide", cell: (message) => message.from },
+            { title: "Size", class: "number wide", cell: (message) => bytes(message.size) },
+            { title: "Age", class: "number", cell: (message) => millis(message.age_ms) },
+          ],
+          messages,
+        ),
+    actor.queue > messages.length && muted(`The first ${messages.length} of ${number(actor.queue)}`),
+  );
 
 /** @param {Row[]} times */
 const handlerTimes = (times) =>
-  card("Handler times", times.length === 0 ? empty("No samples yet", "Handlers are timed once the actor is busy.") : table([
-    { title: "Message", cell: (row) => row.message },
-    { title: "Samples", class: "number wide", cell: (row) => number(row.samples) },
-    { title: "Median", class: "number", cell: (row) => duration(row.p50_us / 1e6) },
-    { title: "p99", class: "number", cell: (row) => duration(row.p99_us / 1e6) },
-    { title: "Maximum", class: "number wide", cell: (row) => duration(row.max_us / 1e6) },
-  ], times));
+  card(
+    "Handler times",
+    times.length === 0
+      ? empty("No samples yet", "Handlers are timed once the actor is busy.")
+      : table(
+          [
+            { title: "Message", cell: (row) => row.message },
+            { title: "Samples", class: "number wide", cell: (row) => number(row.samples) },
+            { title: "Median", class: "number", cell: (row) => duration(row.p50_us / 1e6) },
+            { title: "p99", class: "number", cell: (row) => duration(row.p99_us / 1e6) },
+            { title: "Maximum", class: "number wide", cell: (row) => duration(row.max_us / 1e6) },
+          ],
+          times,
+        ),
+  );
 
 /** @param {string} node @param {string} id */
 const failures = (node, id) =>
-  card("Failures in the last hour", loaded(live(`${nodePath(node)}/exits`), (all) => {
-    const exits = list(all).filter((exit) => exit.id === id);
-    return exits.length === 0 ? empty("This actor has not failed") : table([
-      { title: "Reason", class: "text", cell: (exit) => exit.reason },
-      { title: "Exited", class: "number", cell: (exit) => time(exit.at) },
-    ], exits);
-  }));
+  card(
+    "Failures in the last hour",
+    loaded(live(`${nodePath(node)}/exits`), (all) => {
+      const exits = list(all).filter((exit) => exit.id === id);
+      return exits.length === 0
+        ? empty("This actor has not failed")
+        : table(
+            [
+              { title: "Reason", class: "text", cell: (exit) => exit.reason },
+              { title: "Exited", class: "number", cell: (exit) => time(exit.at) },
+            ],
+            exits,
+          );
+    }),
+  );
 
 /** @param {string} node @param {Row} actor */
 const details = (node, actor) =>
-  card("Details", facts([
-    ["Address", copyable(actor.pid)],
-    ["Type", mono(actor.kind)],
-    ["Parent", actor.parent && actorLink(node, actor.parent)],
-    ["Strategy", actor.strategy && words(actor.strategy)],
-    ["Thread", actor.thread],
-    ["Memory", bytes(actor.memory)],
-    ["Dropped messages", number(actor.displaced)],
-    ["Ports", tags(actor.doors)],
-    ["Last error", actor.last_error],
-  ]));
+  card(
+    "Details",
+    facts([
+      ["Address", copyable(actor.pid)],
+      ["Type", mono(actor.kind)],
+      ["Parent", actor.parent && actorLink(node, actor.parent)],
+      ["Strategy", actor.strategy && words(actor.strategy)],
+      ["Thread", actor.thread],
+      ["Memory", bytes(actor.memory)],
+      ["Dropped messages", number(actor.displaced)],
+      ["Ports", tags(actor.doors)],
+      ["Last error", actor.last_error],
+    ]),
+  );
 
 /** @param {string} node @param {string} id @returns {import("../lib/shell.js").View} */
 export function actorPage(node, id) {
@@ -84,20 +138,36 @@ export function actorPage(node, id) {
   const actor = entry.data?.actor;
   return {
     title: id,
-    parents: [["Actors", href(["actors"])], [addressOf(node), href(["actors"], { node })]],
+    parents: [
+      ["Actors", href(["actors"])],
+      [addressOf(node), href(["actors"], { node })],
+    ],
     status: actor && stateBadge({ state: stateOf(actor) }),
     subtitle: actor && `${shortKind(actor.kind)} on ${addressOf(node)}`,
     content: loaded(entry, (data) => [
       diagnosis(node, actor),
-      h("div.stats",
+      h(
+        "div.stats",
         stat("Queue", number(actor.queue), `of ${number(actor.capacity)}`),
         stat("Oldest message", millis(actor.oldest_ms), actor.current ? `handling ${actor.current}` : "no current message"),
         stat("Handled", number(actor.handled), `busy for ${millis(actor.busy_ms)}`),
-        stat("Restarts", number(actor.restarts), `up for ${duration(actor.age_secs)}`)),
+        stat("Restarts", number(actor.restarts), `up for ${duration(actor.age_secs)}`),
+      ),
       tabs([
         ["mailbox", "Mailbox", () => [mailbox(data), details(node, actor)]],
-        ["state", "State", () => card("State", loaded(view("state"), (state) =>
-          state === null ? empty("This actor reports no state", "Implement Actor::inspect to show it here.") : json(state)))],
+        [
+          "state",
+          "State",
+          () =>
+            card(
+              "State",
+              loaded(view("state"), (state) =>
+                state === null
+                  ? empty("This actor reports no state", "Implement Actor::inspect to show it here.")
+                  : json(state),
+              ),
+            ),
+        ],
         ["trace", "Trace", () => trace(node, id)],
         ["times", "Handler times", () => handlerTimes(data.handler_times)],
         ["restarts", "Restarts", () => failures(node, id)],

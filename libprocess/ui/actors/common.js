@@ -7,7 +7,11 @@ import { badge, link, mono, muted, stacked } from "../lib/widgets.js";
 
 /** The prefix of a node's views. An executor's id is `AGENT/EXECUTOR`.
  * @param {string} node */
-export const nodePath = (node) => `/inspect${node.split("/").map((hop) => `/node/${encodeURIComponent(hop)}`).join("")}`;
+export const nodePath = (node) =>
+  `/inspect${node
+    .split("/")
+    .map((hop) => `/node/${encodeURIComponent(hop)}`)
+    .join("")}`;
 
 /** @param {string} node */
 export const addressOf = (node) => node.slice(node.lastIndexOf("/") + 1);

@@ -15,13 +15,16 @@ export function actors(actorNode, id) {
     title: "Actors",
     subtitle: node ? `On the node ${addressOf(node)}` : "On this node and all nodes that are connected to it",
     actions: node && h("a.button", { href: hrefWith({ node: undefined }) }, "Show all nodes"),
-    content: tabs([
-      ["top", "Top", top],
-      ["tree", "Supervision tree", tree],
-      ["nodes", "Nodes", nodes],
-      ["restarts", "Restarts", restarts],
-      ["deadletters", "Dead letters", deadLetters],
-      ["connections", "Connections", connections],
-    ], { node }),
+    content: tabs(
+      [
+        ["top", "Top", top],
+        ["tree", "Supervision tree", tree],
+        ["nodes", "Nodes", nodes],
+        ["restarts", "Restarts", restarts],
+        ["deadletters", "Dead letters", deadLetters],
+        ["connections", "Connections", connections],
+      ],
+      { node },
+    ),
   };
 }

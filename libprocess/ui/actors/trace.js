@@ -61,18 +61,35 @@ export function trace(node, id) {
     else void state.start();
     redraw();
   };
-  return h("section.card",
-    h("div.toolbar",
+  return h(
+    "section.card",
+    h(
+      "div.toolbar",
       h("input", { type: "search", placeholder: "Message type", "aria-label": "Message type", value: type, onchange }),
       state.error && h("span.error", state.error),
       state.lost > 0 && muted(`${plural(state.lost, "message")} skipped`),
-      h("div.tools", state.running ? badge("tracing", "good") : badge("paused"), button(state.running ? "Pause" : "Resume", toggle, "small"))),
-    state.records.length === 0 ? empty("No messages yet", "Messages appear here as the actor handles them.") : table([
-      { title: "Time", cell: (record) => mono(clock(record.at)) },
-      { title: "Message", class: "text", cell: (record) => stacked(record.message, mono(record.text)) },
-      { title: "From", class: "wide", cell: (record) => record.from },
-      { title: "Waited", class: "number wide", cell: (record) => millis(record.waited_ms) },
-      { title: "Took", class: "number wide", cell: (record) => duration(record.took_us / 1e6) },
-      { title: "Outcome", class: "wide", cell: (record) => (record.outcome === "handled" ? muted("handled") : h("span.error", record.outcome)) },
-    ], state.records));
+      h(
+        "div.tools",
+        state.running ? badge("tracing", "good") : badge("paused"),
+        button(state.running ? "Pause" : "Resume", toggle, "small"),
+      ),
+    ),
+    state.records.length === 0
+      ? empty("No messages yet", "Messages appear here as the actor handles them.")
+      : table(
+          [
+            { title: "Time", cell: (record) => mono(clock(record.at)) },
+            { title: "Message", class: "text", cell: (record) => stacked(record.message, mono(record.text)) },
+            { title: "From", class: "wide", cell: (record) => record.from },
+            { title: "Waited", class: "number wide", cell: (record) => millis(record.waited_ms) },
+            { title: "Took", class: "number wide", cell: (record) => duration(record.took_us / 1e6) },
+            {
+              title: "Outcome",
+              class: "wide",
+              cell: (record) => (record.outcome === "handled" ? muted("handled") : h("span.error", record.outcome)),
+            },
+          ],
+          state.records,
+        ),
+  );
 }

@@ -28,28 +28,53 @@ function branch(node, actor, toggled) {
     redraw();
   };
   const toggle = { type: "button", "aria-expanded": String(open), "aria-label": `Children of ${actor.id}`, onclick };
-  return h("li",
-    h("div.branch", { class: needsAttention(actor) && "attention", "data-row": true },
+  return h(
+    "li",
+    h(
+      "div.branch",
+      { class: needsAttention(actor) && "attention", "data-row": true },
       children.length > 0 ? h("button.plain", toggle, icon("chevron")) : h("span.leaf"),
       actorLink(node, actor.id),
       actor.strategy && tags([words(actor.strategy)]),
       !open && muted(plural(children.length, "actor")),
       actor.only_in_top && muted(`${actor.only_in_top} more below`),
-      h("span.tools",
+      h(
+        "span.tools",
         needsAttention(actor) && currentMessage(actor),
         actor.restarts > 0 && badge(plural(actor.restarts, "restart"), "warn"),
         actor.queue > 0 && muted(`${actor.queue} queued`),
-        actor.state !== "idle" && stateBadge(actor))),
-    open && children.length > 0 && h("ul", children.map((child) => branch(node, child, toggled))));
+        actor.state !== "idle" && stateBadge(actor),
+      ),
+    ),
+    open &&
+      children.length > 0 &&
+      h(
+        "ul",
+        children.map((child) => branch(node, child, toggled)),
+      ),
+  );
 }
 
 export function tree() {
   const toggled = local("tree", () => new Map());
   const nodeTree = (/** @type {Row} */ { node, node_role: role, tree: roots, error, left_out: more }) =>
-    h("section.node",
-      h("header", h("h2", role), link(href(["actors"], { node }), mono(addressOf(node))), node.includes("/") && muted(`on ${node.split("/")[0]}`)),
-      error ? h("p.error", error) : h("ul.tree", list(roots).map((actor) => branch(node, actor, toggled))),
-      more > 0 && h("div.footnote", `${plural(more, "less busy actor")} not shown.`));
+    h(
+      "section.node",
+      h(
+        "header",
+        h("h2", role),
+        link(href(["actors"], { node }), mono(addressOf(node))),
+        node.includes("/") && muted(`on ${node.split("/")[0]}`),
+      ),
+      error
+        ? h("p.error", error)
+        : h(
+            "ul.tree",
+            list(roots).map((actor) => branch(node, actor, toggled)),
+          ),
+      more > 0 && h("div.footnote", `${plural(more, "less busy actor")} not shown.`),
+    );
   return pagedList({ path: viewPath("tree"), noun: "nodes", limit: 20, empty: empty("No nodes") }, (page) =>
-    h("div.forest", page.rows.map(nodeTree)));
+    h("div.forest", page.rows.map(nodeTree)),
+  );
 }

@@ -36,7 +36,7 @@ export function rate(key, counter) {
 /** @param {Point[]} points @param {{ label: string, format: (value: number) => string, limit?: number }} options */
 export function chart(points, { label, format, limit }) {
   const end = points.at(-1)?.[0] ?? 0;
-  const span = Math.max(1, Math.ceil((end - (points[0]?.[0] ?? end)) / 60)) * 60;
+  const span = end - (points[0]?.[0] ?? end) + 1;
   const peak = Math.max(0, ...points.map(([, value]) => value));
   const top = limit ? Math.max(limit, peak) : Math.ceil(peak * 1.25) || 1;
   const x = (/** @type {number} */ time) => (100 * (1 - (end - time) / span)).toFixed(2);
@@ -47,7 +47,8 @@ export function chart(points, { label, format, limit }) {
     if (index === 0 || point[0] - points[index - 1][0] > GAP_SECONDS) runs.push([]);
     runs[runs.length - 1].push(point);
   });
-  const line = (/** @type {Point[]} */ run) => `M${x(run[0][0] - 1)},${y(run[0][1])}L${run.map(([t, v]) => `${x(t)},${y(v)}`).join("L")}`;
+  const line = (/** @type {Point[]} */ run) =>
+    `M${x(run[0][0] - 1)},${y(run[0][1])}L${run.map(([t, v]) => `${x(t)},${y(v)}`).join("L")}`;
   const area = (/** @type {Point[]} */ run) => `${line(run)}V100H${x(run[0][0] - 1)}Z`;
   const onpointermove = (/** @type {PointerEvent} */ event) => {
     const plot = /** @type {HTMLElement} */ (event.currentTarget);
@@ -55,13 +56,22 @@ export function chart(points, { label, format, limit }) {
     const point = points.find(([at]) => Math.abs(at - time) < 1.5);
     plot.title = point ? `${clock(point[0])}: ${format(point[1])}` : "";
   };
-  return h("figure.chart", { role: "img", "aria-label": `${label} over the last ${duration(span)}` },
+  return h(
+    "figure.chart",
+    { role: "img", "aria-label": `${label} over the last ${duration(span)}` },
     h("div.scale", h("span", format(top)), h("span", "0")),
-    h("div.plot", { onpointermove },
-      h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none" },
+    h(
+      "div.plot",
+      { onpointermove },
+      h(
+        "svg",
+        { viewBox: "0 0 100 100", preserveAspectRatio: "none" },
         h("path.grid", { d: "M0,0H100M0,50H100M0,100H100" }),
         limit ? h("path.limit", { d: `M0,${y(limit)}H100` }) : null,
         h("path.area", { d: runs.map(area).join("") }),
-        h("path.line", { d: runs.map(line).join("") }))),
-    h("div.axis", h("span", `${duration(span)} ago`), h("span", "now")));
+        h("path.line", { d: runs.map(line).join("") }),
+      ),
+    ),
+    h("div.axis", h("span", `${duration(span)} ago`), h("span", "now")),
+  );
 }

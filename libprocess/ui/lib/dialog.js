@@ -75,20 +75,32 @@ function dialogView(dialog) {
     redraw();
   };
   const cancel = (/** @type {{ target: HTMLElement }} */ { target }) => target.closest("dialog")?.close();
-  return h("dialog", { key: dialog, updated, onclose, "aria-labelledby": "dialog-title" },
-    h("form", { onsubmit: submit },
+  return h(
+    "dialog",
+    { key: dialog, updated, onclose, "aria-labelledby": "dialog-title" },
+    h(
+      "form",
+      { onsubmit: submit },
       h("h2", { id: "dialog-title" }, dialog.title),
       h("div.stack", dialog.content),
       dialog.error && h("p.error", { role: "alert" }, dialog.error),
-      h("footer",
+      h(
+        "footer",
         h("button.button", { type: "button", onclick: cancel }, dialog.run ? "Cancel" : "Close"),
-        dialog.run && h("button.button", { class: dialog.danger ? "danger solid" : "primary", disabled: dialog.busy }, dialog.confirm))));
+        dialog.run &&
+          h("button.button", { class: dialog.danger ? "danger solid" : "primary", disabled: dialog.busy }, dialog.confirm),
+      ),
+    ),
+  );
 }
 
 /** An input for a dialog.
  * @param {string} label @param {import("./dom.js").Props} props @param {string | number} [initial] */
 export function input(label, props, initial = "") {
-  const element = h("input", { ...props, updated: (/** @type {HTMLInputElement} */ input) => (input.defaultValue = String(initial)) });
+  const element = h("input", {
+    ...props,
+    updated: (/** @type {HTMLInputElement} */ input) => (input.defaultValue = String(initial)),
+  });
   return props.type === "checkbox" ? h("label.check", element, label) : h("label.field", h("span", label), element);
 }
 

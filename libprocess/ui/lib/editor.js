@@ -42,7 +42,12 @@ function parseObject(text) {
 export function editor(spec) {
   const state = local(`editor ${spec.cancel}`, () => {
     const text = spec.needsJson?.(spec.initial) ? JSON.stringify(spec.initial, null, 2) : undefined;
-    return { model: spec.toForm(structuredClone(spec.initial)), text, busy: false, error: /** @type {unknown} */ (undefined) };
+    return {
+      model: spec.toForm(structuredClone(spec.initial)),
+      text,
+      busy: false,
+      error: /** @type {unknown} */ (undefined),
+    };
   });
   const current = () => (state.text === undefined ? spec.fromForm(structuredClone(state.model)) : parseObject(state.text));
   const attempt = async (/** @type {() => unknown} */ action) => {
@@ -72,14 +77,44 @@ export function editor(spec) {
   const errors = state.error ? errorsOf(state.error) : new Map();
   const section = (/** @type {FormSection} */ { title, hint, fields: all }) =>
     h("section.form-section", h("div", h("h2", title), h("p.muted", hint)), fields(all, state.model, errors));
-  return h("form.stack", { onsubmit },
-    h("div.alerts", { role: "alert" }, state.error
-      ? notice("bad", messageOf(state.error), h("ul", [...errors].map(([path, text]) => h("li", h("code", path), ` ${text}`))))
-      : null),
-    h("div.card",
-      h("div.toolbar", h("div.segmented", mode("Form", state.text === undefined, showForm), mode("JSON", state.text !== undefined, showJson))),
-      h("div", state.text === undefined
-        ? spec.sections.map(section)
-        : h("textarea.json.mono", { value: state.text, oninput, spellcheck: "false", "aria-label": "JSON definition" })),
-      h("footer.submit", h("a.button", { href: spec.cancel }, "Cancel"), h("button.button.primary", { disabled: state.busy }, spec.confirm))));
+  return h(
+    "form.stack",
+    { onsubmit },
+    h(
+      "div.alerts",
+      { role: "alert" },
+      state.error
+        ? notice(
+            "bad",
+            messageOf(state.error),
+            h(
+              "ul",
+              [...errors].map(([path, text]) => h("li", h("code", path), ` ${text}`)),
+            ),
+          )
+        : null,
+    ),
+    h(
+      "div.card",
+      h(
+        "div.toolbar",
+        h(
+          "div.segmented",
+          mode("Form", state.text === undefined, showForm),
+          mode("JSON", state.text !== undefined, showJson),
+        ),
+      ),
+      h(
+        "div",
+        state.text === undefined
+          ? spec.sections.map(section)
+          : h("textarea.json.mono", { value: state.text, oninput, spellcheck: "false", "aria-label": "JSON definition" }),
+      ),
+      h(
+        "footer.submit",
+        h("a.button", { href: spec.cancel }, "Cancel"),
+        h("button.button.primary", { disabled: state.busy }, spec.confirm),
+      ),
+    ),
+  );
 }

@@ -40,7 +40,11 @@ function write(owner, path, value) {
 function valueOf(field, input) {
   if (field.type === "check") return input.checked;
   if (input.value === "") return undefined;
-  if (field.type === "list") return input.value.split(",").map((item) => item.trim()).filter(Boolean);
+  if (field.type === "list")
+    return input.value
+      .split(",")
+      .map((item) => item.trim())
+      .filter(Boolean);
   // Text that is no number goes to the server, which explains the mistake.
   return field.type === "number" && Number.isFinite(Number(input.value)) ? Number(input.value) : input.value;
 }
@@ -50,19 +54,28 @@ function repeated(field, owner, errors, pointer) {
   const items = list(read(owner, field.path));
   const row = (/** @type {Row} */ item, /** @type {number} */ index) => {
     const onclick = () => write(owner, field.path, items.toSpliced(index, 1));
-    return h("div.repeated", { key: item },
+    return h(
+      "div.repeated",
+      { key: item },
       fields(field.each ?? [], item, errors, `${pointer}/${index}`),
-      h("button.plain", { type: "button", "aria-label": `Remove ${field.label} ${index + 1}`, onclick }, icon("close")));
+      h("button.plain", { type: "button", "aria-label": `Remove ${field.label} ${index + 1}`, onclick }, icon("close")),
+    );
   };
   const add = () => write(owner, field.path, [...items, structuredClone(field.blank ?? {})]);
-  return h("div.full.stack.tight", h("div.stack.tight", items.map(row)), h("div", button([icon("plus"), `Add ${field.label}`], add, "small")));
+  return h(
+    "div.full.stack.tight",
+    h("div.stack.tight", items.map(row)),
+    h("div", button([icon("plus"), `Add ${field.label}`], add, "small")),
+  );
 }
 
 /** @param {Field} field @param {Row} owner @param {string | undefined} error */
 function single(field, owner, error) {
   const value = read(owner, field.path);
-  const oninput = (/** @type {{ target: HTMLInputElement }} */ { target }) => write(owner, field.path, valueOf(field, target));
-  if (field.type === "check") return h("label.check", h("input", { type: "checkbox", checked: value, oninput }), field.label);
+  const oninput = (/** @type {{ target: HTMLInputElement }} */ { target }) =>
+    write(owner, field.path, valueOf(field, target));
+  if (field.type === "check")
+    return h("label.check", h("input", { type: "checkbox", checked: value, oninput }), field.label);
   const props = {
     value: Array.isArray(value) ? value.join(", ") : (value ?? field.options?.[0]),
     oninput,
@@ -76,16 +89,24 @@ function single(field, owner, error) {
   };
   const options = field.options && [...new Set([...field.options, props.value])].map((option) => h("option", option));
   const control = options ? h("select", props, options) : h(field.type === "lines" ? "textarea.mono" : "input", props);
-  return h("label.field", { class: (field.full || field.type === "lines") && "full" },
-    h("span", field.label), control, error ? h("small.error", error) : field.hint && h("small", field.hint));
+  return h(
+    "label.field",
+    { class: (field.full || field.type === "lines") && "full" },
+    h("span", field.label),
+    control,
+    error ? h("small.error", error) : field.hint && h("small", field.hint),
+  );
 }
 
 /** @param {Field[]} all @param {Row} owner @param {Map<string, string>} errors By JSON pointer. @param {string} [prefix]
  * @returns {import("./dom.js").Child} */
 export function fields(all, owner, errors, prefix = "") {
-  return h("div.fields", all.map((field) => {
-    const pointer = `${prefix}/${field.path}`;
-    if (field.when && !field.when(owner)) return null;
-    return field.each ? repeated(field, owner, errors, pointer) : single(field, owner, errors.get(pointer));
-  }));
+  return h(
+    "div.fields",
+    all.map((field) => {
+      const pointer = `${prefix}/${field.path}`;
+      if (field.when && !field.when(owner)) return null;
+      return field.each ? repeated(field, owner, errors, pointer) : single(field, owner, errors.get(pointer));
+    }),
+  );
 }

@@ -4,7 +4,9 @@ export const NONE = "–";
 
 /** @param {number | null | undefined} value @param {number} [digits] */
 export function number(value, digits = 2) {
-  return typeof value === "number" ? value.toLocaleString("en-US", { maximumFractionDigits: digits }) : NONE;
+  return typeof value === "number"
+    ? value.toLocaleString("en-US", { maximumFractionDigits: digits, signDisplay: "negative" })
+    : NONE;
 }
 
 /** @param {number | null | undefined} value */
@@ -18,7 +20,8 @@ export function bytes(value) {
 export const mebibytes = (value) => (typeof value !== "number" ? NONE : value ? bytes(value * 1024 * 1024) : "0");
 
 /** @param {number} fraction */
-export const percent = (fraction) => (Number.isFinite(fraction) ? `${number(fraction * 100, fraction < 0.1 ? 1 : 0)}%` : NONE);
+export const percent = (fraction) =>
+  Number.isFinite(fraction) ? `${number(fraction * 100, fraction < 0.1 ? 1 : 0)}%` : NONE;
 
 /** @param {number | null | undefined} seconds */
 export function duration(seconds) {
@@ -52,4 +55,8 @@ export const plural = (count, noun) => `${number(count)} ${noun}${count === 1 ? 
 
 /** `TASK_GONE_BY_OPERATOR` becomes `gone by operator`.
  * @param {string} constant */
-export const words = (constant) => constant.replace(/^(TASK|REASON|SOURCE)_/, "").replaceAll("_", " ").toLowerCase();
+export const words = (constant) =>
+  constant
+    .replace(/^(TASK|REASON|SOURCE)_/, "")
+    .replaceAll("_", " ")
+    .toLowerCase();

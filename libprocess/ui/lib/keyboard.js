@@ -9,7 +9,13 @@ const visible = (selector) => [...document.querySelectorAll(selector)].filter((e
 export function showShortcuts() {
   const sections = visible(".sidebar [data-key]").map((link) => [`g ${link.dataset.key}`, `Go to ${link.textContent}`]);
   const keys = [["/", "Search"], ["j k", "Next and previous row"], ["Enter", "Open the row"], ["c", "Create"], ...sections];
-  const row = (/** @type {string[]} */ [key, effect]) => [h("dt", key.split(" ").map((one) => h("kbd", one))), h("dd", effect)];
+  const row = (/** @type {string[]} */ [key, effect]) => [
+    h(
+      "dt",
+      key.split(" ").map((one) => h("kbd", one)),
+    ),
+    h("dd", effect),
+  ];
   openDialog({ title: "Keyboard shortcuts", content: h("dl.shortcuts", keys.map(row)) });
 }
 

@@ -61,26 +61,50 @@ const iconButton = (name, label, onclick) =>
 function sidebar(site, current) {
   const { groups, name, selected = current } = site.navigation();
   const item = (/** @type {Section} */ section) =>
-    h("a", { href: section.href, "data-key": section.key, "aria-current": section.name === selected && "page" },
-      icon(section.icon), section.label);
-  return h("aside.sidebar", { class: menuOpen && "open", onclick: () => setMenu(false) },
+    h(
+      "a",
+      { href: section.href, "data-key": section.key, "aria-current": section.name === selected && "page" },
+      icon(section.icon),
+      section.label,
+    );
+  return h(
+    "aside.sidebar",
+    { class: menuOpen && "open", onclick: () => setMenu(false) },
     h("div.brand", h("img", { src: `${ROOT}icon.svg`, alt: "" }), h("div", h("strong", site.brand), h("small", name))),
-    h("nav", { "aria-label": "Sections" }, groups.map(([title, sections]) => [h("h2", title), sections.map(item)])));
+    h(
+      "nav",
+      { "aria-label": "Sections" },
+      groups.map(([title, sections]) => [h("h2", title), sections.map(item)]),
+    ),
+  );
 }
 
 /** @param {View} view */
 function topBar(view) {
   const stale = staleness();
   const crumbs = (view.parents ?? []).map(([label, target]) => [h("a", { href: target }, label), icon("chevron")]);
-  return h("div.top",
-    h("header.topbar",
+  return h(
+    "div.top",
+    h(
+      "header.topbar",
       iconButton("menu", "Menu", () => setMenu(!menuOpen)),
       h("nav.crumbs", { "aria-label": "Breadcrumbs" }, crumbs, h("span", view.title)),
       h("span.badge", { class: stale ? "warn" : "good" }, stale ? "stale" : "live"),
       iconButton("help", "Keyboard shortcuts", showShortcuts),
-      iconButton("theme", "Switch theme", toggleTheme)),
-    stale && h("div.banner", { role: "alert" }, icon("alert"),
-      h("span", h("strong", "This data is stale. "), `${stale.reason.replace(/\.?$/, ".")} Last update: ${relative(stale.since / 1000)}. Retrying…`)));
+      iconButton("theme", "Switch theme", toggleTheme),
+    ),
+    stale &&
+      h(
+        "div.banner",
+        { role: "alert" },
+        icon("alert"),
+        h(
+          "span",
+          h("strong", "This data is stale. "),
+          `${stale.reason.replace(/\.?$/, ".")} Last update: ${relative(stale.since / 1000)}. Retrying…`,
+        ),
+      ),
+  );
 }
 
 /** @param {Site} site */
@@ -95,9 +119,11 @@ export function start(site) {
       ? site.routes[name](...rest)
       : { title: "Not found", content: empty("There is no such page", h("a", { href: "#/" }, "Go to the start page")) };
     document.title = `${view.title} · ${site.brand}`;
-    const heading = h("header.heading",
+    const heading = h(
+      "header.heading",
       h("div", h("div.title", h("h1", view.title), view.status), view.subtitle ? h("div.subtitle", view.subtitle) : null),
-      h("div.tools", view.actions));
+      h("div.tools", view.actions),
+    );
     patch(document.body, [
       h("button.skip", { type: "button", onclick: () => document.querySelector("main")?.focus() }, "Skip to content"),
       sidebar(site, name),

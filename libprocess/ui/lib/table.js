@@ -29,6 +29,7 @@ import { empty, loaded, muted, segmented } from "./widgets.js";
  * @property {string[]} [states] Filters, if the server does not list them.
  * @property {string} [sort] The default sort column, with `-` in front for descending order.
  * @property {number} [limit]
+ * @property {string} [title]
  * @property {Child} [tools]
  */
 
@@ -44,7 +45,11 @@ export function table(columns, rows, { rowClass, sorted } = {}) {
     return h("th", props, h("a", { href: target }, column.title));
   };
   const line = (/** @type {Row} */ row) =>
-    h("tr", { class: rowClass?.(row) }, columns.map((column) => h("td", { class: column.class }, column.cell(row))));
+    h(
+      "tr",
+      { class: rowClass?.(row) },
+      columns.map((column) => h("td", { class: column.class }, column.cell(row))),
+    );
   return h("div.scroll", h("table", h("thead", h("tr", columns.map(heading))), h("tbody", rows.map(line))));
 }
 
@@ -70,17 +75,28 @@ function stateFilter(list, page) {
   const label = (/** @type {string} */ state) => [state, page?.states && muted(` ${number(page.states[state] ?? 0)}`)];
   return segmented([
     [hrefWith({ state: undefined }), "all", !selected],
-    ...states.map((state) => /** @type {[string, Child, boolean]} */ ([hrefWith({ state }), label(state), state === selected])),
+    ...states.map(
+      (state) => /** @type {[string, Child, boolean]} */ ([hrefWith({ state }), label(state), state === selected]),
+    ),
   ]);
 }
 
 /** @param {Page} page @param {number} offset @param {number} limit */
 function pager({ total }, offset, limit) {
   const step = (/** @type {string} */ label, /** @type {number} */ to, /** @type {boolean} */ enabled) =>
-    h("a.button.small", enabled ? { href: hrefWith({ offset: to > 0 ? to : undefined }) } : { "aria-disabled": "true" }, label);
-  return h("footer.pager",
+    h(
+      "a.button.small",
+      enabled ? { href: hrefWith({ offset: to > 0 ? to : undefined }) } : { "aria-disabled": "true" },
+      label,
+    );
+  return h(
+    "footer.pager",
     muted(`${number(Math.min(offset + 1, total))}–${number(Math.min(offset + limit, total))} of ${number(total)}`),
-    (total > limit || offset > 0) && [step("Previous", offset - limit, offset > 0), step("Next", offset + limit, offset + limit < total)]);
+    (total > limit || offset > 0) && [
+      step("Previous", offset - limit, offset > 0),
+      step("Next", offset + limit, offset + limit < total),
+    ],
+  );
 }
 
 /** A list with search, filters and paging, in any presentation.
@@ -90,18 +106,31 @@ export function pagedList(list, content) {
   const [offset, limit] = [Math.max(0, parseInt(query.offset ?? "") || 0), list.limit ?? 50];
   const fallback = { sort: list.sort?.replace(/^-/, ""), order: list.sort?.startsWith("-") ? "desc" : undefined };
   const sorted = query.sort ? { sort: query.sort, order: query.order } : fallback;
-  const entry = live(withQuery(list.path, { search: query.search, state: query.state, ...sorted, offset: offset || undefined, limit }));
+  const entry = live(
+    withQuery(list.path, { search: query.search, state: query.state, ...sorted, offset: offset || undefined, limit }),
+  );
   // The previous rows stay until the new ones arrive.
   const shown = local(`list ${list.path}`, () => ({ entry }));
   if (entry.data !== undefined || entry.error) shown.entry = entry;
   const body = (/** @type {Page} */ page) => {
     if (page.total > 0) return [content(page, sorted), pager(page, offset, limit)];
     if (!query.search && !query.state) return list.empty;
-    return empty(`No ${list.noun} match`, h("a", { href: hrefWith({ search: undefined, state: undefined }) }, "Clear the filters"));
+    return empty(
+      `No ${list.noun} match`,
+      h("a", { href: hrefWith({ search: undefined, state: undefined }) }, "Clear the filters"),
+    );
   };
-  return h("section.card",
-    h("div.toolbar", searchBox(list.noun), stateFilter(list, shown.entry.data), h("div.tools", list.tools)),
-    loaded(shown.entry, body));
+  return h(
+    "section.card",
+    h(
+      "div.toolbar",
+      list.title && h("h2", list.title),
+      searchBox(list.noun),
+      stateFilter(list, shown.entry.data),
+      h("div.tools", list.tools),
+    ),
+    loaded(shown.entry, body),
+  );
 }
 
 /** @param {List & { columns: Column[], rowClass?: (row: Row) => string | false }} list */

@@ -14,7 +14,19 @@ const TONES = {
   good: ["active", "connected", "healthy", "leader", "running", "success"],
   busy: ["deploying", "killing", "queued", "scheduled", "staging", "starting"],
   warn: ["deactivated", "delayed", "drained", "draining", "inactive", "outdated", "recovered", "skipped", "waiting"],
-  bad: ["disconnected", "down", "dropped", "error", "failed", "failure", "gone", "lost", "stuck", "unhealthy", "unreachable"],
+  bad: [
+    "disconnected",
+    "down",
+    "dropped",
+    "error",
+    "failed",
+    "failure",
+    "gone",
+    "lost",
+    "stuck",
+    "unhealthy",
+    "unreachable",
+  ],
 };
 
 /** @param {string} state */
@@ -37,7 +49,12 @@ export const muted = (text) => h("span.muted", text);
 export const stacked = (main, detail) => h("div.stacked", h("div", main), detail ? h("div.detail", detail) : null);
 
 /** @param {string[]} texts */
-export const tags = (texts) => texts.length > 0 && h("span.tags", texts.map((text) => h("span.tag", text)));
+export const tags = (texts) =>
+  texts.length > 0 &&
+  h(
+    "span.tags",
+    texts.map((text) => h("span.tag", text)),
+  );
 
 /** @param {number | string | null | undefined} value */
 export const time = (value) => (value ? h("time", { title: absolute(value) }, relative(value)) : muted(NONE));
@@ -47,7 +64,11 @@ export const button = (label, onclick, style) => h("button.button", { type: "but
 
 /** @param {string} text */
 export function copyable(text) {
-  const onclick = () => navigator.clipboard.writeText(text).then(() => toast("Copied."), () => toast("Copying failed.", "bad"));
+  const onclick = () =>
+    navigator.clipboard.writeText(text).then(
+      () => toast("Copied."),
+      () => toast("Copying failed.", "bad"),
+    );
   const copy = h("button.plain", { type: "button", "aria-label": `Copy ${text}`, onclick }, icon("copy"));
   return h("span.copyable", mono(text), navigator.clipboard ? copy : null);
 }
@@ -60,7 +81,10 @@ export const card = (title, content, tools) =>
  * @param {[string, Child][]} pairs */
 export function facts(pairs) {
   const known = pairs.filter(([, value]) => value !== undefined && value !== null && value !== "" && value !== false);
-  return h("dl.facts", known.map(([label, value]) => h("div", h("dt", label), h("dd", value))));
+  return h(
+    "dl.facts",
+    known.map(([label, value]) => h("div", h("dt", label), h("dd", value))),
+  );
 }
 
 /** @param {string} label @param {Child} value @param {Child} detail @param {string} [target] */
@@ -89,8 +113,11 @@ export function bar(total, segments) {
 
 /** @param {number} used @param {number} total @param {(value: number) => string} format */
 export const meter = (used, total, format) =>
-  h("div.meter", h("div", format(used), muted(` / ${format(total)}`)),
-    bar(total, [[used, used > total * 0.9 ? "warn" : "busy", `${format(used)} of ${format(total)}`]]));
+  h(
+    "div.meter",
+    h("div", format(used), muted(` / ${format(total)}`)),
+    bar(total, [[used, used > total * 0.9 ? "warn" : "busy", `${format(used)} of ${format(total)}`]]),
+  );
 
 /** Shows `content` once the data is there, and until then the error or a placeholder.
  * @param {import("./live.js").Entry} entry @param {(data: any) => Child} content @returns {Child} */
@@ -116,4 +143,7 @@ export function tabs(all, kept = {}) {
 /** A row of choices for one parameter.
  * @param {[string, Child, boolean][]} choices Target, label and whether it is selected. */
 export const segmented = (choices) =>
-  h("div.segmented", choices.map(([target, label, on]) => h("a", { href: target, "aria-current": on && "true" }, label)));
+  h(
+    "div.segmented",
+    choices.map(([target, label, on]) => h("a", { href: target, "aria-current": on && "true" }, label)),
+  );

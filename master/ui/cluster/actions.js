@@ -33,7 +33,13 @@ export const drainAgent = (agent) =>
     title: `Drain ${agent.hostname}?`,
     content: [
       h("p", `This kills ${plural(agent.active_tasks, "task")}. The agent gets no new ones until you reactivate it.`),
-      input("Longest grace period in seconds", { name: "grace", type: "number", min: 0, max: 86400, placeholder: "Each task's own" }),
+      input("Longest grace period in seconds", {
+        name: "grace",
+        type: "number",
+        min: 0,
+        max: 86400,
+        placeholder: "Each task's own",
+      }),
       input("Mark the agent as gone afterwards, which is permanent", { name: "gone", type: "checkbox" }, "yes"),
     ],
     confirm: "Drain agent",
@@ -79,9 +85,15 @@ export function switchMaintenance(machine) {
   const machines = [{ hostname: machine.hostname ?? undefined, ip: machine.ip ?? undefined }];
   openDialog({
     title: `${isDown ? "End" : "Start"} maintenance of ${name}?`,
-    content: h("p", isDown ? "The machine leaves the schedule, and its agents may register again." : "Its agents shut down, and their tasks are lost."),
+    content: h(
+      "p",
+      isDown
+        ? "The machine leaves the schedule, and its agents may register again."
+        : "Its agents shut down, and their tasks are lost.",
+    ),
     confirm: isDown ? "End maintenance" : "Start maintenance",
     danger: !isDown,
-    run: () => call(isDown ? "stop_maintenance" : "start_maintenance", { machines }, `${name} is ${isDown ? "up" : "down"}.`),
+    run: () =>
+      call(isDown ? "stop_maintenance" : "start_maintenance", { machines }, `${name} is ${isDown ? "up" : "down"}.`),
   });
 }

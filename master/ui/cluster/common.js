@@ -7,7 +7,12 @@ import { empty, link, loaded, muted } from "../lib/widgets.js";
 /** @typedef {import("../lib/api.js").Row} Row */
 
 /** @type {[string, string, (value: number) => string][]} Name, label and format. */
-export const RESOURCES = [["cpus", "CPUs", number], ["mem", "Memory", mebibytes], ["disk", "Disk", mebibytes], ["gpus", "GPUs", number]];
+export const RESOURCES = [
+  ["cpus", "CPUs", number],
+  ["mem", "Memory", mebibytes],
+  ["disk", "Disk", mebibytes],
+  ["gpus", "GPUs", number],
+];
 
 export const summary = () => live("/master/ui/summary");
 
@@ -20,13 +25,18 @@ export function lookUp(name, query) {
 
 /** @param {import("../lib/live.js").Entry} entry @param {string} noun @param {(row: Row) => import("../lib/dom.js").Child} content */
 export const found = (entry, noun, content) =>
-  loaded(entry, (row) => (row ? content(row) : empty(`The master does not know this ${noun}`, "It may have been removed, or forgotten in a leader change.")));
+  loaded(entry, (row) =>
+    row
+      ? content(row)
+      : empty(`The master does not know this ${noun}`, "It may have been removed, or forgotten in a leader change."),
+  );
 
 /** @param {Row} task @param {import("../lib/api.js").Query} [query] */
 export const taskHref = (task, query) => href(["tasks", task.framework_id, task.id], query);
 
 /** @param {Row} row A task or offer. */
-export const agentLink = (row) => (row.hostname ? link(href(["agents", row.slave_id]), row.hostname) : muted("removed agent"));
+export const agentLink = (row) =>
+  row.hostname ? link(href(["agents", row.slave_id]), row.hostname) : muted("removed agent");
 
 /** @param {Row} row A task, executor or offer. */
 export const frameworkLink = (row) => link(href(["frameworks", row.framework_id]), row.framework_name || row.framework_id);
@@ -37,10 +47,12 @@ export const roleLink = (role) => link(href(["roles", role]), role);
 /** Amounts in one line, without those that are zero.
  * @param {Row | undefined} resources */
 export function amounts(resources) {
-  const parts = Object.entries(resources ?? {}).filter(([, amount]) => amount).map(([name, amount]) => {
-    const known = RESOURCES.find(([key]) => key === name);
-    return known ? `${known[2](amount)} ${name}` : `${name} ${amount}`;
-  });
+  const parts = Object.entries(resources ?? {})
+    .filter(([, amount]) => amount)
+    .map(([name, amount]) => {
+      const known = RESOURCES.find(([key]) => key === name);
+      return known ? `${known[2](amount)} ${name}` : `${name} ${amount}`;
+    });
   return parts.join(" · ") || NONE;
 }
 
@@ -48,11 +60,15 @@ export function amounts(resources) {
  * @param {string} member @returns {import("../lib/table.js").Column[]} */
 export const resourceColumns = (member) =>
   RESOURCES.slice(0, 3).map(([name, title, format]) => ({
-    title, sort: `${member}.${name}`, class: name === "cpus" ? "number" : "number wide", cell: (row) => format(row[member]?.[name] ?? 0),
+    title,
+    sort: `${member}.${name}`,
+    class: name === "cpus" ? "number" : "number wide",
+    cell: (row) => format(row[member]?.[name] ?? 0),
   }));
 
 /** @param {Row | undefined} counts Tasks by state. @param {string[]} states */
 export const countOf = (counts, ...states) => states.reduce((sum, state) => sum + (counts?.[`TASK_${state}`] ?? 0), 0);
 
 /** @param {Row | undefined} counts */
-export const failedCount = (counts) => countOf(counts, "FAILED", "ERROR", "LOST", "DROPPED", "GONE", "GONE_BY_OPERATOR", "UNKNOWN");
+export const failedCount = (counts) =>
+  countOf(counts, "FAILED", "ERROR", "LOST", "DROPPED", "GONE", "GONE_BY_OPERATOR", "UNKNOWN");

@@ -11,12 +11,15 @@ const PROBE_MS = 2000;
 
 /** The masters that the page's Content-Security-Policy lets it reach.
  * @type {string[]} */
-const masters = await fetch(`${ROOT}peers.json`).then((response) => response.json()).catch(() => []);
+const masters = await fetch(`${ROOT}peers.json`)
+  .then((response) => response.json())
+  .catch(() => []);
 let nextProbe = 0;
 let leaving = false;
 
-/** @param {string | undefined} url */
-function moveTo(url) {
+/** Leaves this page for one on another server.
+ * @param {string | undefined} url */
+export function moveTo(url) {
   if (!url || leaving || new URL(url).origin === location.origin) return;
   leaving = true;
   location.replace(url);
@@ -39,7 +42,10 @@ export function followLeader() {
     nextProbe = now + PROBE_MS;
     // With a single master, its address may only be another name for this page's server.
     const others = list(masters).length > 1 ? masters : [];
-    Promise.any(others.map(probe)).then((master) => moveTo(onServer(master, location.hash)), () => {});
+    Promise.any(others.map(probe)).then(
+      (master) => moveTo(onServer(master, location.hash)),
+      () => {},
+    );
   }
   return entry;
 }

@@ -6,6 +6,7 @@ import { onServer } from "../lib/router.js";
 import { table } from "../lib/table.js";
 import { empty, link, loaded, mono } from "../lib/widgets.js";
 import { summary } from "./common.js";
+import { moveTo } from "./failover.js";
 
 /** @type {Record<string, string | undefined>} */
 const FRAMEWORKS = { services: "marathon", jobs: "chronos" };
@@ -22,17 +23,37 @@ export function sectionHref(section) {
   return (all.length === 1 && onServer(all[0].url, `#/${section}`)) || `#/${section}`;
 }
 
-/** Frameworks choose their URLs, so the page leads there only on a click.
+/** Moves on to the section's server, or shows the choice if there are none or several.
  * @param {string} section @param {string} title @param {string} product @returns {import("../lib/shell.js").View} */
 export function handoff(section, title, product) {
   const [all, command] = [providers(section), FRAMEWORKS[section]];
-  const advice = ["Start it with ", h("code", `mesos ${command} --master ${location.host}`), ", or use ", h("code", `mesos local --${command}`), "."];
+  if (all.length === 1) moveTo(onServer(all[0].url, `#/${section}`));
+  const advice = [
+    "Start it with ",
+    h("code", `mesos ${command} --master ${location.host}`),
+    ", or use ",
+    h("code", `mesos local --${command}`),
+    ".",
+  ];
   return {
     title,
     subtitle: `${title} are run by ${product}`,
-    content: h("section.card", loaded(summary(), () => all.length === 0 ? empty(`${product} is not running`, advice) : table([
-      { title: "Framework", cell: (framework) => link(onServer(framework.url, `#/${section}`), `Open ${framework.name}`) },
-      { title: "Address", cell: (framework) => mono(framework.url) },
-    ], all))),
+    content: h(
+      "section.card",
+      loaded(summary(), () =>
+        all.length === 0
+          ? empty(`${product} is not running`, advice)
+          : table(
+              [
+                {
+                  title: "Framework",
+                  cell: (framework) => link(onServer(framework.url, `#/${section}`), `Open ${framework.name}`),
+                },
+                { title: "Address", cell: (framework) => mono(framework.url) },
+              ],
+              all,
+            ),
+      ),
+    ),
   };
 }

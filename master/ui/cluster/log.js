@@ -88,8 +88,16 @@ export function logViewer(server, path, tools) {
   const url = withQuery(`${server}/files/read`, { path });
   const [file, size, { grep }] = [local(url, () => new FileWindow(url)), live(url), route().query];
   if (size.data) file.advance(size.data.offset);
-  const all = file.chunks.map((chunk) => chunk.text).join("").replace(ESCAPES, "");
-  const text = grep ? all.split("\n").filter((line) => line.toLowerCase().includes(grep.toLowerCase())).join("\n") : all;
+  const all = file.chunks
+    .map((chunk) => chunk.text)
+    .join("")
+    .replace(ESCAPES, "");
+  const text = grep
+    ? all
+        .split("\n")
+        .filter((line) => line.toLowerCase().includes(grep.toLowerCase()))
+        .join("\n")
+    : all;
 
   const follow = (/** @type {boolean} */ on) => {
     file.following = on;
@@ -101,14 +109,33 @@ export function logViewer(server, path, tools) {
   const updated = (/** @type {HTMLElement} */ element) => file.following && (element.scrollTop = element.scrollHeight);
   const oninput = (/** @type {{ target: HTMLInputElement }} */ { target }) => setQuery({ grep: target.value });
   const props = { key: url, role: "log", "aria-label": "File content", tabindex: 0, onscroll, updated };
-  return h("section.card",
-    h("div.toolbar", tools,
-      h("label.search", icon("search"), h("input", { type: "search", placeholder: "Filter lines", "aria-label": "Filter lines", value: grep, oninput })),
+  return h(
+    "section.card",
+    h(
+      "div.toolbar",
+      tools,
+      h(
+        "label.search",
+        icon("search"),
+        h("input", { type: "search", placeholder: "Filter lines", "aria-label": "Filter lines", value: grep, oninput }),
+      ),
       file.error && h("span.error", file.error),
-      size.data && h("div.tools",
-        muted(bytes(size.data.offset)),
-        file.start > 0 && button("Load older", () => file.readOlder(), "small"),
-        button(file.following ? "Pause" : "Follow", () => follow(!file.following), "small"),
-        h("a.button.small", { href: downloadHref(server, path), download: path.split("/").at(-1) }, icon("download"), "Download"))),
-    loaded(size, () => h("pre.log", { ...props, "data-empty": grep ? "No loaded line matches." : "This file is empty so far." }, text)));
+      size.data &&
+        h(
+          "div.tools",
+          muted(bytes(size.data.offset)),
+          file.start > 0 && button("Load older", () => file.readOlder(), "small"),
+          button(file.following ? "Pause" : "Follow", () => follow(!file.following), "small"),
+          h(
+            "a.button.small",
+            { href: downloadHref(server, path), download: path.split("/").at(-1) },
+            icon("download"),
+            "Download",
+          ),
+        ),
+    ),
+    loaded(size, () =>
+      h("pre.log", { ...props, "data-empty": grep ? "No loaded line matches." : "This file is empty so far." }, text),
+    ),
+  );
 }

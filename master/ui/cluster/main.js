@@ -10,7 +10,7 @@ import { frameworks } from "./frameworks.js";
 import { handoff, sectionHref } from "./handoff.js";
 import { maintenance } from "./maintenance.js";
 import { offers } from "./offers.js";
-import { masterLog, overview } from "./overview.js";
+import { clusterHistory, masterLog, overview } from "./overview.js";
 import { roles } from "./roles.js";
 import { taskPage } from "./task.js";
 import { taskList } from "./tasks.js";
@@ -32,6 +32,7 @@ start({
   },
   navigation: () => {
     followLeader();
+    clusterHistory();
     return { name: summary().data?.cluster ?? location.host, groups: sections(sectionHref) };
   },
 });

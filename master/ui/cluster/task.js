@@ -5,7 +5,22 @@ import { h } from "../lib/dom.js";
 import { absolute, words } from "../lib/format.js";
 import { live } from "../lib/live.js";
 import { href, hrefWith, route } from "../lib/router.js";
-import { button, card, copyable, empty, facts, json, loaded, mono, muted, notice, tabs, tags, time, toneOf } from "../lib/widgets.js";
+import {
+  button,
+  card,
+  copyable,
+  empty,
+  facts,
+  json,
+  loaded,
+  mono,
+  muted,
+  notice,
+  tabs,
+  tags,
+  time,
+  toneOf,
+} from "../lib/widgets.js";
 import { killTask } from "./actions.js";
 import { agentLink, amounts, found, frameworkLink, lookUp, roleLink } from "./common.js";
 import { agentPath, fileBrowser, sandboxOf } from "./files.js";
@@ -18,31 +33,44 @@ import { usage } from "./usage.js";
 /** @param {Row} task */
 function history(task) {
   const entry = (/** @type {Row} */ status) => {
-    const causes = [status.healthy === false && "unhealthy", status.reason && words(status.reason), status.source && `reported by the ${words(status.source)}`];
-    return h("li", { class: toneOf(status.state) },
+    const causes = [
+      status.healthy === false && "unhealthy",
+      status.reason && words(status.reason),
+      status.source && `reported by the ${words(status.source)}`,
+    ];
+    return h(
+      "li",
+      { class: toneOf(status.state) },
       h("div", h("strong", words(status.state)), muted(absolute(status.timestamp))),
       status.message && h("div", status.message),
-      h("div.detail", causes.filter(Boolean).join(" · ")));
+      h("div.detail", causes.filter(Boolean).join(" · ")),
+    );
   };
   const statuses = list(task.statuses).toReversed();
-  return card("Status history", statuses.length > 0 ? h("ol.history", statuses.map(entry)) : empty("No status yet", "The agent is preparing the task."));
+  return card(
+    "Status history",
+    statuses.length > 0 ? h("ol.history", statuses.map(entry)) : empty("No status yet", "The agent is preparing the task."),
+  );
 }
 
 /** @param {Row} task */
 const details = (task) =>
-  card("Details", facts([
-    ["ID", copyable(task.id)],
-    ["Framework", frameworkLink(task)],
-    ["Agent", agentLink(task)],
-    ["Role", roleLink(task.role)],
-    ["User", task.user],
-    ["Started", time(task.statuses[0]?.timestamp)],
-    ["Resources", amounts(task.resources)],
-    ["Limits", task.limits && amounts(task.limits)],
-    ["Executor", task.executor_id !== task.id && mono(task.executor_id)],
-    ["Image", task.container?.docker?.image ?? task.container?.mesos?.image?.docker?.name],
-    ["Labels", tags(list(task.labels).map((label) => `${label.key}=${label.value ?? ""}`))],
-  ]));
+  card(
+    "Details",
+    facts([
+      ["ID", copyable(task.id)],
+      ["Framework", frameworkLink(task)],
+      ["Agent", agentLink(task)],
+      ["Role", roleLink(task.role)],
+      ["User", task.user],
+      ["Started", time(task.statuses[0]?.timestamp)],
+      ["Resources", amounts(task.resources)],
+      ["Limits", task.limits && amounts(task.limits)],
+      ["Executor", task.executor_id !== task.id && mono(task.executor_id)],
+      ["Image", task.container?.docker?.image ?? task.container?.mesos?.image?.docker?.name],
+      ["Labels", tags(list(task.labels).map((label) => `${label.key}=${label.value ?? ""}`))],
+    ]),
+  );
 
 /** Each task of a group has its own directory inside the executor's sandbox.
  * @param {Row} task @param {(agent: string, sandbox: string) => import("../lib/dom.js").Child} content */
@@ -57,7 +85,8 @@ function inSandbox(task, content) {
 /** @param {string} agent @param {string} sandbox */
 function logs(agent, sandbox) {
   const selected = route().query.stream === "stderr" ? "stderr" : "stdout";
-  const choice = (/** @type {string} */ stream) => h("a", { href: hrefWith({ stream }), "aria-current": stream === selected && "true" }, stream);
+  const choice = (/** @type {string} */ stream) =>
+    h("a", { href: hrefWith({ stream }), "aria-current": stream === selected && "true" }, stream);
   return logViewer(agent, `${sandbox}/${selected}`, h("div.segmented.verbatim", choice("stdout"), choice("stderr")));
 }
 
@@ -74,7 +103,9 @@ export function taskPage(framework, id) {
     subtitle: mono(id),
     actions: known && isActive(known) && button("Kill", () => killTask(known), "danger"),
     content: found(entry, "task", (task) => [
-      toneOf(task.state) === "bad" && last?.message && notice("bad", `The task's state is ${words(task.state)}`, h("p", last.message)),
+      toneOf(task.state) === "bad" &&
+        last?.message &&
+        notice("bad", `The task's state is ${words(task.state)}`, h("p", last.message)),
       tabs([
         ["overview", "Overview", () => [isActive(task) && usage(task), h("div.columns", details(task), history(task))]],
         ["logs", "Logs", () => inSandbox(task, logs)],

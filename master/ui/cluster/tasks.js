@@ -36,9 +36,15 @@ export function taskTable(filter) {
     noun: "tasks",
     states: ["active", "finished", "failed", "killed", "unreachable"],
     empty: empty("No tasks yet", ["Run one with ", h("code", `mesos run --master ${location.host} 'echo hello'`), "."]),
-    columns: columns.filter(({ title }) => !(title === "Agent" && filter.slave_id) && !(title === "Framework" && filter.framework_id)),
+    columns: columns.filter(
+      ({ title }) => !(title === "Agent" && filter.slave_id) && !(title === "Framework" && filter.framework_id),
+    ),
   });
 }
 
 /** @returns {import("../lib/shell.js").View} */
-export const taskList = () => ({ title: "Tasks", subtitle: "Active and recently completed tasks, newest first", content: taskTable({}) });
+export const taskList = () => ({
+  title: "Tasks",
+  subtitle: "Active and recently completed tasks, newest first",
+  content: taskTable({}),
+});

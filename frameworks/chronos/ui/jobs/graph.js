@@ -42,26 +42,37 @@ function edge(parent, child) {
   const [x1, y1, y2] = [left + WIDTH, top + HEIGHT / 2, bottom + HEIGHT / 2];
   // An edge that skips a column runs in the gap between two rows.
   const [gap, bend] = [y2 + ROW / 2, (COLUMN - WIDTH) / 2];
-  const path = child.column - parent.column > 1
-    ? `C${x1 + bend},${y1} ${x1 + bend},${gap} ${x1 + 2 * bend},${gap}H${x2 - 2 * bend}C${x2 - bend},${gap} ${x2 - bend},${y2} ${x2},${y2}`
-    : `C${x1 + bend},${y1} ${x2 - bend},${y2} ${x2},${y2}`;
+  const path =
+    child.column - parent.column > 1
+      ? `C${x1 + bend},${y1} ${x1 + bend},${gap} ${x1 + 2 * bend},${gap}H${x2 - 2 * bend}C${x2 - bend},${gap} ${x2 - bend},${y2} ${x2},${y2}`
+      : `C${x1 + bend},${y1} ${x2 - bend},${y2} ${x2},${y2}`;
   return h("path.edge", { d: `M${x1},${y1}${path}m-6,-4l6,4l-6,4` });
 }
 
 /** @param {Placed} node */
 function box(node) {
   const [[x, y], { name, state }] = [corner(node), node.job];
-  return h("a", { href: href(["jobs", name]), class: runTone(state), "aria-label": `${name}: ${state}` },
+  return h(
+    "a",
+    { href: href(["jobs", name]), class: runTone(state), "aria-label": `${name}: ${state}` },
     h("title", name),
     h("rect", { x, y, width: WIDTH, height: HEIGHT, rx: 8 }),
     h("text", { x: x + 12, y: y + 21 }, name.length > NAME_MAX ? `${name.slice(0, NAME_MAX - 1)}…` : name),
-    h("text.state", { x: x + 12, y: y + 39 }, state));
+    h("text.state", { x: x + 12, y: y + 39 }, state),
+  );
 }
 
 /** @param {Row[]} jobs */
 export function graph(jobs) {
   const nodes = layout(jobs);
   const extent = (/** @type {number} */ axis) => Math.max(0, ...nodes.map((node) => corner(node)[axis])) + MARGIN;
-  return h("div.scroll", h("svg.graph", { width: extent(0) + WIDTH, height: extent(1) + HEIGHT, "aria-label": "Dependency graph" },
-    nodes.map((node) => node.parents.map((parent) => edge(parent, node))), nodes.map(box)));
+  return h(
+    "div.scroll",
+    h(
+      "svg.graph",
+      { width: extent(0) + WIDTH, height: extent(1) + HEIGHT, "aria-label": "Dependency graph" },
+      nodes.map((node) => node.parents.map((parent) => edge(parent, node))),
+      nodes.map(box),
+    ),
+  );
 }

@@ -15,7 +15,8 @@ const PAST = 0.5;
 
 const range = () => Object.keys(RANGES).find((name) => name === route().query.range) ?? "1 h";
 
-export const rangePicker = () => segmented(Object.keys(RANGES).map((name) => [hrefWith({ range: name }), name, name === range()]));
+export const rangePicker = () =>
+  segmented(Object.keys(RANGES).map((name) => [hrefWith({ range: name }), name, name === range()]));
 
 /** A running run must not look like a successful one.
  * @param {string} status */
@@ -29,22 +30,45 @@ export function timeline(jobs) {
     right >= 0 && left <= 100 && h("span", { class: style, title, style: { left: `${left}%`, width: `${right - left}%` } });
   const past = (/** @type {Row} */ run) => {
     const start = run.started ?? run.due;
-    return mark(runTone(run.status), `${run.status}, ${absolute(start)}`, position(start), position(run.ended ?? now / 1000));
+    return mark(
+      runTone(run.status),
+      `${run.status}, ${absolute(start)}`,
+      position(start),
+      position(run.ended ?? now / 1000),
+    );
   };
   const row = (/** @type {Row} */ job) =>
-    h("div", { "data-row": true },
+    h(
+      "div",
+      { "data-row": true },
       h("div.name", link(href(["jobs", job.name]), job.name)),
-      h("div.track", { role: "img", "aria-label": `Runs of ${job.name}`, style: { "--now": `${100 * PAST}%` } },
+      h(
+        "div.track",
+        { role: "img", "aria-label": `Runs of ${job.name}`, style: { "--now": `${100 * PAST}%` } },
         list(job.runs).toReversed().map(past),
-        list(job.next).map(String).map((due) => mark("planned", `due ${absolute(due)}`, position(due)))));
+        list(job.next)
+          .map(String)
+          .map((due) => mark("planned", `due ${absolute(due)}`, position(due))),
+      ),
+    );
   const tick = (/** @type {number} */ at) => {
     const seconds = (now + (at - PAST) * span) / 1000;
-    const label = span > 86400e3 ? toDate(seconds).toLocaleDateString(undefined, { month: "short", day: "numeric" }) : clock(seconds).slice(0, 5);
+    const label =
+      span > 86400e3
+        ? toDate(seconds).toLocaleDateString(undefined, { month: "short", day: "numeric" })
+        : clock(seconds).slice(0, 5);
     return h("span", { style: { left: `${100 * at}%` } }, at === PAST ? "now" : label);
   };
   return [
     h("div.timeline", h("div", h("div"), h("div.ticks", [0.1, 0.3, PAST, 0.7, 0.9].map(tick))), jobs.map(row)),
-    h("div.footnote.legend", h("span.good", "Succeeded"), h("span.bad", "Failed"), h("span.busy", "Running"), h("span.warn", "Queued"),
-      h("span.idle", "Skipped or killed"), h("span.planned", "Next 30 runs")),
+    h(
+      "div.footnote.legend",
+      h("span.good", "Succeeded"),
+      h("span.bad", "Failed"),
+      h("span.busy", "Running"),
+      h("span.warn", "Queued"),
+      h("span.idle", "Skipped or killed"),
+      h("span.planned", "Next 30 runs"),
+    ),
   ];
 }

@@ -11,7 +11,8 @@ import { apiPath, editable, escapedId } from "./common.js";
 /** Sends a change. If a deployment has locked the service, it offers to override that deployment.
  * @param {string} method @param {string} path @param {Row | undefined} body @param {() => string} done Returns a message. */
 export async function change(method, path, body, done) {
-  const send = (/** @type {boolean} */ force) => request(method, withQuery(path, { force: force || undefined }), body).then(done);
+  const send = (/** @type {boolean} */ force) =>
+    request(method, withQuery(path, { force: force || undefined }), body).then(done);
   try {
     return await send(false);
   } catch (error) {
@@ -31,7 +32,12 @@ export async function change(method, path, body, done) {
 async function scaleTo(service, instances) {
   const pod = service.kind === "pod" && editable((await request("GET", apiPath(service))).data);
   const body = pod ? { ...pod, scaling: { ...pod.scaling, instances } } : { instances };
-  return change(pod ? "PUT" : "PATCH", apiPath(service), body, () => `Scaling ${service.id} to ${plural(instances, "instance")}.`);
+  return change(
+    pod ? "PUT" : "PATCH",
+    apiPath(service),
+    body,
+    () => `Scaling ${service.id} to ${plural(instances, "instance")}.`,
+  );
 }
 
 /** @param {Row} service */
@@ -69,10 +75,11 @@ export const destroy = (service) =>
     content: h("p", "This stops all instances, and deletes the definition and any persistent volumes. It cannot be undone."),
     confirm: "Destroy service",
     danger: true,
-    run: () => change("DELETE", apiPath(service), undefined, () => {
-      location.hash = "#/services";
-      return `Destroyed ${service.id}.`;
-    }),
+    run: () =>
+      change("DELETE", apiPath(service), undefined, () => {
+        location.hash = "#/services";
+        return `Destroyed ${service.id}.`;
+      }),
   });
 
 /** @param {Row} service */
@@ -91,31 +98,69 @@ export const rollBack = (service, definition) =>
     },
   });
 
-/** @param {Row} service @param {Row} instance */
-export function killInstance(service, instance) {
-  const isPod = service.kind === "pod";
-  const path = isPod ? apiPath(service, `instances/${encodeURIComponent(instance.instanceId)}`) : apiPath(service, `tasks/${encodeURIComponent(instance.id)}`);
-  const choice = (/** @type {string} */ label, /** @type {string} */ name) => input(label, { name, type: "checkbox" }, "yes");
+/** @param {Row} service @param {Row[]} instances */
+export function killInstances(service, instances) {
+  const [isPod, count] = [service.kind === "pod", plural(instances.length, "instance")];
+  const choice = (/** @type {string} */ label, /** @type {string} */ name) =>
+    input(label, { name, type: "checkbox" }, "yes");
+  const done = () => `Killing ${count}.`;
   openDialog({
-    title: "Kill this instance?",
+    title: `Kill ${count}?`,
     content: [
-      h("p", `Marathon replaces the instance on ${instance.host}.`),
-      !isPod && choice("Scale down instead of replacing it", "scale"),
-      !isPod && instance.localVolumes.length > 0 && choice("Delete its persistent volumes", "wipe"),
+      h("p", "Marathon starts replacements."),
+      !isPod && choice("Scale down instead", "scale"),
+      !isPod && instances.some((one) => one.localVolumes.length > 0) && choice("Delete the persistent volumes", "wipe"),
     ],
-    confirm: "Kill instance",
+    confirm: `Kill ${count}`,
     danger: true,
-    run: (form) => change("DELETE", withQuery(path, { scale: form.has("scale"), wipe: form.has("wipe") }), undefined, () => "Killing the instance."),
+    run: (form) => {
+      if (isPod)
+        return change(
+          "DELETE",
+          apiPath(service, "instances"),
+          instances.map((one) => one.instanceId),
+          done,
+        );
+      const path = withQuery("/v2/tasks/delete", { scale: form.has("scale"), wipe: form.has("wipe") });
+      return change("POST", path, { ids: instances.map((one) => one.id) }, done);
+    },
   });
 }
+
+/** @param {string} group */
+export const scaleGroup = (group) =>
+  openDialog({
+    title: `Scale everything in ${group}`,
+    content: input("Factor", { name: "factor", type: "number", min: 0, step: "any", required: true }, 2),
+    confirm: "Scale group",
+    run: (form) =>
+      change("PUT", `/v2/groups${escapedId(group)}`, { scaleBy: Number(form.get("factor")) }, () => `Scaling ${group}.`),
+  });
+
+/** @param {string} group */
+export const destroyGroup = (group) =>
+  openDialog({
+    title: `Destroy everything in ${group}?`,
+    content: h("p", "This destroys all services in the group and its subgroups, with their volumes. It cannot be undone."),
+    confirm: "Destroy group",
+    danger: true,
+    run: () =>
+      change("DELETE", `/v2/groups${escapedId(group)}`, undefined, () => {
+        location.hash = "#/services";
+        return `Destroyed ${group}.`;
+      }),
+  });
 
 /** @param {Row} deployment @param {boolean} revert */
 export const endDeployment = (deployment, revert) =>
   openDialog({
     title: revert ? "Roll back this deployment?" : "Stop this deployment?",
-    content: h("p", revert
-      ? "Its services return to their previous definitions. A service that it created is removed."
-      : "Its remaining steps are skipped. The new definitions stay in place."),
+    content: h(
+      "p",
+      revert
+        ? "Its services return to their previous definitions. A service that it created is removed."
+        : "Its remaining steps are skipped. The new definitions stay in place.",
+    ),
     confirm: revert ? "Roll back deployment" : "Stop deployment",
     danger: true,
     run: async () => {

@@ -32,10 +32,12 @@ export function healthSegments({ wanted, running, staged, healthy, unhealthy }) 
 }
 
 /** @param {Row} service */
-export const healthBar = (service) => bar(Math.max(service.wanted, service.running + service.staged), healthSegments(service));
+export const healthBar = (service) =>
+  bar(Math.max(service.wanted, service.running + service.staged), healthSegments(service));
 
 /** @param {Row} service */
-export const instanceMeter = (service) => h("div.meter", h("div", service.running, muted(` of ${service.wanted}`)), healthBar(service));
+export const instanceMeter = (service) =>
+  h("div.meter", h("div", service.running, muted(` of ${service.wanted}`)), healthBar(service));
 
 /** @param {Row} service */
 export const reasonsOf = (service) => list(service.reasons).map(String);

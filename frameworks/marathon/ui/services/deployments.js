@@ -18,17 +18,28 @@ export function deploymentCard(deployment, own) {
   const action = (/** @type {Row} */ step) => {
     const id = step.app ?? step.pod;
     const service = services.find((one) => one.id === id);
-    return h("div.stack.tight.large",
-      h("div", `${verb(step.action)} `, link(serviceHref(id), id),
-        service && muted(` · ${service.ready} of ${service.wanted} ready${service.outdated ? `, ${service.outdated} to replace` : ""}`)),
+    return h(
+      "div.stack.tight.large",
+      h(
+        "div",
+        `${verb(step.action)} `,
+        link(serviceHref(id), id),
+        service &&
+          muted(
+            ` · ${service.ready} of ${service.wanted} ready${service.outdated ? `, ${service.outdated} to replace` : ""}`,
+          ),
+      ),
       service && bar(service.wanted, [[service.ready, "good", `${service.ready} ready`]]),
-      service && !own && reasonsOf(service).map((reason) => h("div.detail", reason)));
+      service && !own && reasonsOf(service).map((reason) => h("div.detail", reason)),
+    );
   };
-  return card(`Deployment: step ${deployment.currentStep} of ${deployment.totalSteps}`,
+  return card(
+    `Deployment: step ${deployment.currentStep} of ${deployment.totalSteps}`,
     h("div.padded.stack", list(deployment.currentActions).map(action)),
     [
       muted(["started ", time(deployment.version)]),
       button("Roll back", () => endDeployment(deployment, true), "small"),
       button("Stop", () => endDeployment(deployment, false), "small danger"),
-    ]);
+    ],
+  );
 }

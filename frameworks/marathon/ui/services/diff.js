@@ -4,7 +4,8 @@
  * @param {unknown} value @param {string} path @returns {[string, string][]} */
 function leaves(value, path) {
   if (typeof value !== "object" || value === null) return [[path, JSON.stringify(value)]];
-  const child = (/** @type {string} */ name) => (Array.isArray(value) ? `${path}[${name}]` : path ? `${path}.${name}` : name);
+  const child = (/** @type {string} */ name) =>
+    Array.isArray(value) ? `${path}[${name}]` : path ? `${path}.${name}` : name;
   return Object.entries(value).flatMap(([name, member]) => leaves(member, child(name)));
 }
 

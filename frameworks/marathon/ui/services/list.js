@@ -6,18 +6,37 @@ import { live } from "../lib/live.js";
 import { href, route } from "../lib/router.js";
 import { pagedTable } from "../lib/table.js";
 import { badge, button, empty, link, loaded, stacked, tabs, tags, time } from "../lib/widgets.js";
-import { scale } from "./actions.js";
+import { destroyGroup, scale, scaleGroup } from "./actions.js";
 import { instanceMeter, reasonsOf, serviceHref } from "./common.js";
 import { deploymentCard } from "./deployments.js";
 
 /** @param {string | undefined} group */
 const services = (group) =>
   pagedTable({
-    path: withQuery("/v2/ui/services", { group }), noun: "services", sort: "id",
-    empty: empty("No services yet", ["Create one here, or deploy a definition with ", h("code", "mesos app deploy FILE"), "."]),
+    path: withQuery("/v2/ui/services", { group: group && `${group}/` }),
+    noun: "services",
+    sort: "id",
+    empty: empty("No services yet", [
+      "Create one here, or deploy a definition with ",
+      h("code", "mesos app deploy FILE"),
+      ".",
+    ]),
     columns: [
-      { title: "Service", sort: "id", cell: (one) => stacked(link(serviceHref(one.id), one.id), tags([...(one.kind === "pod" ? ["pod"] : []), ...one.labels.slice(0, 3)])) },
-      { title: "Status", sort: "state", class: "text", cell: (one) => stacked(badge(one.state), reasonsOf(one).length > 0 && h("span.wide", reasonsOf(one)[0])) },
+      {
+        title: "Service",
+        sort: "id",
+        cell: (one) =>
+          stacked(
+            link(serviceHref(one.id), one.id),
+            tags([...(one.kind === "pod" ? ["pod"] : []), ...one.labels.slice(0, 3)]),
+          ),
+      },
+      {
+        title: "Status",
+        sort: "state",
+        class: "text",
+        cell: (one) => stacked(badge(one.state), reasonsOf(one).length > 0 && h("span.wide", reasonsOf(one)[0])),
+      },
       { title: "Instances", sort: "running", cell: instanceMeter },
       { title: "CPUs", sort: "cpus", class: "number wide", cell: (one) => number(one.cpus) },
       { title: "Memory", sort: "mem", class: "number wide", cell: (one) => mebibytes(one.mem) },
@@ -28,19 +47,35 @@ const services = (group) =>
 
 /** @returns {import("../lib/shell.js").View} */
 export function serviceList() {
-  const [{ group }, running] = [route().query, live("/v2/deployments")];
+  const path = route().query.group?.split("/").filter(Boolean).join("/");
+  const [group, running] = [path ? `/${path}` : undefined, live("/v2/deployments")];
   const count = list(running.data).length;
-  const deployments = () => loaded(running, (all) => count > 0
-    ? list(all).map((deployment) => deploymentCard(deployment))
-    : h("section.card", empty("No deployment is running", "Each change to a service appears here until it is complete.")));
+  const deployments = () =>
+    loaded(running, (all) =>
+      count > 0
+        ? list(all).map((deployment) => deploymentCard(deployment))
+        : h(
+            "section.card",
+            empty("No deployment is running", "Each change to a service appears here until it is complete."),
+          ),
+    );
   return {
     title: group ?? "Services",
     parents: group ? [["Services", href(["services"])]] : [],
     subtitle: "Long-running apps and pods, with the resources of one instance",
-    actions: h("a.button.primary", { href: href(["new"]), "data-create": true }, icon("plus"), "Create service"),
-    content: tabs([
-      ["services", "Services", () => services(group)],
-      ["deployments", count > 0 ? `Deployments (${count})` : "Deployments", deployments],
-    ], { group }),
+    actions: [
+      group && [
+        button("Scale group", () => scaleGroup(group)),
+        button("Destroy group", () => destroyGroup(group), "danger"),
+      ],
+      h("a.button.primary", { href: href(["new"]), "data-create": true }, icon("plus"), "Create service"),
+    ],
+    content: tabs(
+      [
+        ["services", "Services", () => services(group)],
+        ["deployments", count > 0 ? `Deployments (${count})` : "Deployments", deployments],
+      ],
+      { group },
+    ),
   };
 }

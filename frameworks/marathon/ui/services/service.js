@@ -6,7 +6,23 @@ import { mebibytes, number, words } from "../lib/format.js";
 import { live } from "../lib/live.js";
 import { href, route } from "../lib/router.js";
 import { table } from "../lib/table.js";
-import { badge, button, card, empty, facts, json, link, loaded, meter, mono, muted, notice, tabs, tags, time } from "../lib/widgets.js";
+import {
+  badge,
+  button,
+  card,
+  empty,
+  facts,
+  json,
+  link,
+  loaded,
+  meter,
+  mono,
+  muted,
+  notice,
+  tabs,
+  tags,
+  time,
+} from "../lib/widgets.js";
 import { destroy, resetDelay, restart, scale, suspend } from "./actions.js";
 import { editable, escapedId, healthBar, healthSegments, reasonsOf, serviceHref } from "./common.js";
 import { deploymentCard } from "./deployments.js";
@@ -19,35 +35,62 @@ import { versions } from "./versions.js";
 /** @param {Row} service */
 function whyWaiting(service) {
   const reasons = reasonsOf(service);
-  return reasons.length > 0 && notice("warn", "Why this service is waiting", [
-    h("ul", reasons.map((reason) => h("li", reason))),
-    service.state === "delayed" && h("div.tools", button("Reset delay", () => resetDelay(service), "small")),
-  ]);
+  return (
+    reasons.length > 0 &&
+    notice("warn", "Why this service is waiting", [
+      h(
+        "ul",
+        reasons.map((reason) => h("li", reason)),
+      ),
+      service.state === "delayed" &&
+        h(
+          "div.tools",
+          button("Reset delay", () => resetDelay(service), "small"),
+        ),
+    ])
+  );
 }
 
 /** @param {Row} service */
 function health(service) {
-  const legend = healthSegments(service).filter(([count]) => count > 0).map(([, style, text]) => h("span", { class: style }, text));
-  return card(`${service.running} of ${service.wanted} instances running`,
+  const legend = healthSegments(service)
+    .filter(([count]) => count > 0)
+    .map(([, style, text]) => h("span", { class: style }, text));
+  return card(
+    `${service.running} of ${service.wanted} instances running`,
     h("div.padded.stack.tight.large", healthBar(service), h("div.legend", legend)),
-    muted(`${number(service.cpus)} CPUs and ${mebibytes(service.mem)} each`));
+    muted(`${number(service.cpus)} CPUs and ${mebibytes(service.mem)} each`),
+  );
 }
 
 /** @param {Row} service */
 function debug({ lastTaskFailure: failure, offers }) {
   const rejected = list(offers?.rejectSummaryLaunchAttempt).filter((row) => row.declined > 0);
   return [
-    card("Last task failure", !failure ? empty("No task has failed") : facts([
-      ["State", badge(failure.state)],
-      ["Message", failure.message],
-      ["Host", failure.host],
-      ["Time", time(failure.timestamp)],
-      ["Task", link(taskOnMaster(failure.taskId, "logs"), mono(failure.taskId))],
-    ])),
-    card("Rejected offers", rejected.length === 0 ? empty("No offers were rejected", "While instances wait, this shows what the offers lacked.") : table([
-      { title: "Reason", cell: (row) => words(row.reason.replace(/(?<=[a-z])(?=[A-Z])/g, "_")) },
-      { title: "Rejected of those tested", cell: (row) => meter(row.declined, row.processed, number) },
-    ], rejected)),
+    card(
+      "Last task failure",
+      !failure
+        ? empty("No task has failed")
+        : facts([
+            ["State", badge(failure.state)],
+            ["Message", failure.message],
+            ["Host", failure.host],
+            ["Time", time(failure.timestamp)],
+            ["Task", link(taskOnMaster(failure.taskId, "logs"), mono(failure.taskId))],
+          ]),
+    ),
+    card(
+      "Rejected offers",
+      rejected.length === 0
+        ? empty("No offers were rejected", "While instances wait, this shows what the offers lacked.")
+        : table(
+            [
+              { title: "Reason", cell: (row) => words(row.reason.replace(/(?<=[a-z])(?=[A-Z])/g, "_")) },
+              { title: "Rejected of those tested", cell: (row) => meter(row.declined, row.processed, number) },
+            ],
+            rejected,
+          ),
+    ),
   ];
 }
 
@@ -65,7 +108,9 @@ export function servicePage(segments) {
   const entry = live(`/v2/ui/service${escapedId(id)}`);
   const known = entry.data;
   /** @type {[string, string][]} */
-  const groups = segments.slice(0, -1).map((name, index) => [name, href(["services"], { group: `/${segments.slice(0, index + 1).join("/")}/` })]);
+  const groups = segments
+    .slice(0, -1)
+    .map((name, index) => [name, href(["services"], { group: `/${segments.slice(0, index + 1).join("/")}` })]);
   /** @type {[string, string][]} */
   const parents = [["Services", href(["services"])], ...groups];
   if (route().query.tab === "edit") return { title: `Edit ${id}`, parents, content: loaded(entry, serviceForm) };
