@@ -156,14 +156,15 @@ test("another local user sees the cluster, but no actors or foreign sandboxes", 
     const script = `fetch(process.argv[1]).then(async (response) => {
       let text = "";
       for await (const chunk of response.body) if ((text += Buffer.from(chunk)).includes('"status"')) break;
-      console.log(/^data: .*"status":(\\d+)/m.exec(text)?.[1] ?? response.status);
+      console.log(/^data: .*"status":(\\d+)/m.exec(text)?.[1] ?? String(response.status));
       process.exit();
     })`;
     return Number(execFileSync(process.execPath, ["-e", script, leader + path], { uid: 65534, gid: 65534, cwd: "/" }));
   };
   await cluster.run("run", "--name=private", "true");
   const [task] = (await call("GET", `${leader}/master/ui/tasks?search=private`)).rows;
-  const file = `/master/agent/${task.slave_id}/files/read?path=/frameworks/${task.framework_id}/executors/${task.id}/runs/latest/stdout`;
+  const sandbox = `/frameworks/${task.framework_id}/executors/${task.id}/runs/latest`;
+  const file = `/master/agent/${task.slave_id}/files/read?path=${sandbox}/stdout`;
   await call("GET", leader + file);
   const watch = (path) => `/inspect/watch?path=${encodeURIComponent(path)}`;
   expect(["/", watch("/master/ui/tasks")].map(asNobody)).toEqual([200, 200]);

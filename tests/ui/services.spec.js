@@ -120,6 +120,9 @@ test("the page and its data need the API's credentials", async ({ browser, clust
   const page = await context.newPage();
   await page.goto(url);
   await expect(page.getByText("No services yet")).toBeVisible();
+  await page.goto(`${url}/inspect/ui`);
+  await follow(page, "election");
+  await expect(page.getByText("Queued messages")).toBeVisible();
   await context.close();
   cluster.processes.at(-1).child.kill("SIGKILL");
 });

@@ -105,7 +105,7 @@ const MASTER: &[Group] = &[
     group(Ignored, "the master reports --hostname, or else its IP address", "hostname_lookup"),
     group(
         Ignored,
-        "the web UI, operator event stream and per-framework metrics are not implemented",
+        "the web UI is built in, and per-framework metrics are not implemented",
         "publish_per_framework_metrics webui_dir",
     ),
 ];

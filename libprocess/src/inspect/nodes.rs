@@ -3,7 +3,12 @@
 //!
 //! The caller needs access to the same view on this node. The other node then checks this node's role.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -61,10 +66,13 @@ impl Target {
         row
     }
 
-    async fn get(&self, node: &Node, view: &str) -> Result<Value, String> {
+    async fn get(&self, node: &Node, caller: &Request, view: &str) -> Result<Value, String> {
         let hop = self.via.map(|_| format!("node/{}/", self.address)).unwrap_or_default();
         let request = Request::get(&format!("/inspect/{hop}{view}"));
-        let response = node.fetch(self.via.unwrap_or(self.address), request, SURVEY_TIMEOUT).await;
+        let response = match self.via.unwrap_or(self.address) {
+            here if here == node.address() => Ok(node.core.read_as(caller, request).await),
+            peer => node.fetch(peer, request, SURVEY_TIMEOUT).await,
+        };
         match response.map_err(|error| error.to_string())? {
             response if response.is_success() => serde_json::from_slice(&response.body).map_err(|error| error.to_string()),
             response => Err(String::from_utf8_lossy(&response.body).trim().to_owned()),
@@ -99,6 +107,7 @@ async fn relay(node: Node, request: Request) -> Result<Response, Response> {
     let inner = Request { path: format!("/inspect/{rest}"), query: request.query.clone(), ..Request::get("/") };
     let streams = view.starts_with("trace") || view == "deadletters/follow";
     let response = match streams {
+        _ if target == node.address() => Ok(node.core.read_as(&request, inner).await),
         true => node.fetch_stream(target, inner, RELAY_TIMEOUT).await,
         false => node.fetch(target, inner, RELAY_TIMEOUT).await,
     };
@@ -114,16 +123,19 @@ async fn relay(node: Node, request: Request) -> Result<Response, Response> {
 }
 
 /// All nodes, or the one that `wanted` names. An agent comes with its executors.
-async fn targets(node: &Node, wanted: Option<&str>) -> Result<Vec<Target>, Response> {
+async fn targets(node: &Node, caller: &Request, wanted: Option<&str>) -> Result<Vec<Target>, Response> {
     let mut targets = neighbours(node);
     let mut seen: BTreeSet<SocketAddr> = targets.iter().map(|target| target.address).collect();
     if let Some(wanted) = wanted {
         targets.retain(|target| wanted.split('/').next() == Some(&target.id()));
     }
     // Without peer authentication, every node has the role `Anyone`.
-    let may_be_agent = |target: &&Target| matches!(target.role, Role::Agent | Role::Anyone) && target.address != node.address();
+    let may_be_agent =
+        |target: &&Target| matches!(target.role, Role::Agent | Role::Anyone) && target.address != node.address();
     let agents: Vec<Target> = targets.iter().filter(may_be_agent).take(NODES_MAX).copied().collect();
-    for (agent, peers) in agents.iter().zip(join_all(agents.iter().map(|agent| agent.get(node, "connections"))).await) {
+    for (agent, peers) in
+        agents.iter().zip(join_all(agents.iter().map(|agent| agent.get(node, caller, "connections"))).await)
+    {
         for peer in items(peers.unwrap_or_default()).into_iter().filter(|peer| peer["linked"] == true) {
             let Ok((address, role)) = serde_json::from_value(json!([peer["peer"], peer["role"]])) else { continue };
             if matches!(role, Role::Executor | Role::Anyone) && seen.insert(address) {
@@ -149,24 +161,26 @@ async fn survey(node: Node, request: Request) -> Result<Value, Response> {
         _ => return Err(Response::error(404, "use /inspect/all/<nodes, tree, top, exits, deadletters or connections>")),
     };
     node.check_read(&request, &format!("/inspect/{source}")).await?;
-    let mut targets = targets(&node, wanted).await?;
+    let mut targets = targets(&node, &request, wanted).await?;
     // These two have a row per node, so only the nodes of the page are asked.
     let per_node = matches!(view, "nodes" | "tree");
     let mut page = Value::Null;
     if per_node {
         page = listing.page(targets.iter().map(|target| target.label(json!({ "state": target.role.to_string() }))));
-        let on_page = |row: &Value| targets.iter().find(|target| row["node"] == target.id()).copied();
+        let by_id: BTreeMap<String, Target> = targets.iter().map(|target| (target.id(), *target)).collect();
+        let on_page = |row: &Value| by_id.get(row["node"].as_str()?).copied();
         targets = items(page["rows"].take()).iter().filter_map(on_page).collect();
     }
     let nodes_left_out = targets.len().saturating_sub(NODES_MAX);
     targets.truncate(NODES_MAX);
     let path = format!("{source}{query}");
-    let answers = join_all(targets.iter().map(|target| target.get(&node, &path))).await;
+    let answers = join_all(targets.iter().map(|target| target.get(&node, &request, &path))).await;
     let (mut rows, mut errors, mut actors_left_out) = (Vec::new(), Vec::new(), 0u64);
     for (target, answer) in targets.iter().zip(answers) {
         match answer {
             Ok(answer) => {
-                actors_left_out = actors_left_out.saturating_add(answer["left_out"].as_u64().filter(|_| !per_node).unwrap_or(0));
+                actors_left_out =
+                    actors_left_out.saturating_add(answer["left_out"].as_u64().filter(|_| !per_node).unwrap_or(0));
                 rows.extend(rows_of(view, answer).into_iter().map(|row| target.label(row)));
             }
             Err(why) => (if per_node { &mut rows } else { &mut errors }).push(target.label(json!({ "error": why }))),

@@ -34,12 +34,13 @@ impl Listing {
     /// A 400 response that names the invalid parameter.
     pub fn parse(request: &Request) -> Result<Listing, Response> {
         let text = |name: &str| request.query.get(name).filter(|text| !text.is_empty()).cloned();
-        let number = |name: &str, default: usize, most: usize| match text(name) {
-            None => Ok(default),
-            Some(text) => text.parse().ok().filter(|number| *number <= most).ok_or_else(|| {
-                Response::error(400, &format!("{name}={text} is invalid; use an integer from 0 to {most}"))
-            }),
-        };
+        let number =
+            |name: &str, default: usize, most: usize| match text(name) {
+                None => Ok(default),
+                Some(text) => text.parse().ok().filter(|number| *number <= most).ok_or_else(|| {
+                    Response::error(400, &format!("{name}={text} is invalid; use an integer from 0 to {most}"))
+                }),
+            };
         Ok(Listing {
             search: text("search").unwrap_or_default().trim().to_lowercase(),
             state: text("state"),

@@ -14,6 +14,7 @@ use std::{
 
 use futures_util::future::{join_all, select};
 use serde_json::json;
+use sha2::{Digest, Sha256};
 
 use crate::{
     engine::Job,
@@ -86,17 +87,17 @@ async fn heartbeats(core: &Weak<NodeCore>, writer: &Writer) {
 }
 
 async fn follow(core: &Weak<NodeCore>, caller: &Request, index: usize, path: &str, writer: &Writer) {
-    let mut previous = Vec::new();
+    let mut previous = None;
     while let Some(core) = core.upgrade() {
         let started = core.clock.now();
         let response = within(&core, READ_TIMEOUT, async { Ok(core.read_as(caller, Request::get(path)).await) }).await;
         let late = |_| Response::error(504, &format!("no response within {} s", READ_TIMEOUT.as_secs()));
         let pause = (core.clock.now().saturating_sub(started) * BACKOFF).clamp(INTERVAL, PAUSE_MAX);
         let current = event(index, response.unwrap_or_else(late));
-        if current != previous && writer.write(current.clone()).await.is_err() {
+        let digest = Some(Sha256::digest(&current));
+        if std::mem::replace(&mut previous, digest) != digest && writer.write(current).await.is_err() {
             return;
         }
-        previous = current;
         core.sleep(pause).await;
     }
 }

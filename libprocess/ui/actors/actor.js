@@ -54,7 +54,7 @@ function diagnosis(node, actor) {
     h(
       "p",
       actor.current_ms >= STUCK_MS
-        ? `It has been handling ${actor.current} for ${millis(actor.current_ms)}. The handler is blocked, or awaits another actor.`
+        ? `It has been handling ${actor.current} for ${millis(actor.current_ms)}. It may be awaiting another actor.`
         : `Its oldest message has waited for ${millis(actor.oldest_ms)}.`,
     ),
   );

@@ -16,8 +16,8 @@ export class VNode {
 }
 
 /**
- * Describes an element: `h("a.button.primary", { href }, "Text")`. The properties are optional. `on…` adds a listener, `style`
- * is an object, a changed `key` replaces the element, and `updated` is called with the element after each patch.
+ * Describes an element: `h("a.button.primary", { href }, "Text")`. The properties are optional. `on…` adds a listener,
+ * `style` is an object, a changed `key` replaces the element, and `updated` is called with the element after each patch.
  * @param {string} selector
  * @param {Props | Child} [first]
  * @param {Child[]} children

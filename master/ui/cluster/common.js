@@ -23,7 +23,8 @@ export function lookUp(name, query) {
   return { ...entry, data: entry.data && (entry.data.rows[0] ?? null) };
 }
 
-/** @param {import("../lib/live.js").Entry} entry @param {string} noun @param {(row: Row) => import("../lib/dom.js").Child} content */
+/** @param {import("../lib/live.js").Entry} entry @param {string} noun
+ * @param {(row: Row) => import("../lib/dom.js").Child} content */
 export const found = (entry, noun, content) =>
   loaded(entry, (row) =>
     row

@@ -44,7 +44,8 @@ class FileWindow {
     return this.chunks.at(-1)?.end ?? 0;
   }
 
-  /** @param {number} offset @param {number} length @param {(chunk: { start: number, end: number, text: string }) => void} add */
+  /** @param {number} offset @param {number} length
+   * @param {(chunk: { start: number, end: number, text: string }) => void} add */
   async read(offset, length, add) {
     if (this.busy || Date.now() < this.retryAt) return;
     this.busy = true;

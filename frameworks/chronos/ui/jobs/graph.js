@@ -44,7 +44,8 @@ function edge(parent, child) {
   const [gap, bend] = [y2 + ROW / 2, (COLUMN - WIDTH) / 2];
   const path =
     child.column - parent.column > 1
-      ? `C${x1 + bend},${y1} ${x1 + bend},${gap} ${x1 + 2 * bend},${gap}H${x2 - 2 * bend}C${x2 - bend},${gap} ${x2 - bend},${y2} ${x2},${y2}`
+      ? `C${x1 + bend},${y1} ${x1 + bend},${gap} ${x1 + 2 * bend},${gap}H${x2 - 2 * bend}` +
+        `C${x2 - bend},${gap} ${x2 - bend},${y2} ${x2},${y2}`
       : `C${x1 + bend},${y1} ${x2 - bend},${y2} ${x2},${y2}`;
   return h("path.edge", { d: `M${x1},${y1}${path}m-6,-4l6,4l-6,4` });
 }

@@ -32,7 +32,9 @@ pub(super) fn render(renderer: Renderer<'_>, process: &Process, snapshot: &Snaps
         Page::Agents => {
             let registered = select(&view.agents, agent_id).into_iter().map(|(_, agent)| renderer.agent_row(agent));
             let recovered = select(&view.recovered, agent_id).into_iter();
-            listing.page(registered.chain(recovered.map(|(id, info)| merge(agent_info(id, info), json!({ "state": "recovered" })))))
+            listing.page(
+                registered.chain(recovered.map(|(id, info)| merge(agent_info(id, info), json!({ "state": "recovered" })))),
+            )
         }
         Page::Executors => listing.page(renderer.executor_rows()),
         Page::Frameworks => {
@@ -86,7 +88,8 @@ impl<'a> Renderer<'a> {
             () if framework.connected => "active",
             () => "inactive",
         };
-        let shares = SCALARS.iter().enumerate().map(|(at, name)| amount(&sums.used, name) / self.view.totals.capacity.get(at, false));
+        let shares =
+            SCALARS.iter().enumerate().map(|(at, name)| amount(&sums.used, name) / self.view.totals.capacity.get(at, false));
         let members = json!({
             "state": state,
             "roles": framework.info.roles,
@@ -105,7 +108,8 @@ impl<'a> Renderer<'a> {
         for (agent, _) in select(&self.view.agents, self.query.agent.as_deref()) {
             for (framework, usage) in self.view.usage_on(agent).iter() {
                 let Some(framework) = self.view.frameworks.get(framework) else { continue };
-                let names = json!({ "slave_id": agent, "framework_id": framework.id, "framework_name": framework.info.name });
+                let names =
+                    json!({ "slave_id": agent, "framework_id": framework.id, "framework_name": framework.info.name });
                 rows.extend(usage.executors.values().map(|info| merge(legacy::executor(info, self.detail), names.clone())));
             }
         }
@@ -192,7 +196,8 @@ impl<'a> Renderer<'a> {
                 }));
             }
         });
-        let rows: Value = shown().map(|agent| merge(self.agent_row(agent), json!({ "blocks": blocks[&agent.id] }))).collect();
+        let rows: Value =
+            shown().map(|agent| merge(self.agent_row(agent), json!({ "blocks": blocks[&agent.id] }))).collect();
         json!({ "rows": rows, "total": agents.len() })
     }
 }
