@@ -50,6 +50,12 @@ test("executors and frameworks are inspected too", async ({ page, cluster }) => 
   });
 });
 
+test("a restarted actor shows its count", async ({ page, cluster }) => {
+  await page.goto(`${await cluster.leader()}/#/actors?tab=tree&state=master`);
+  await cluster.run("actor", "stop", "files");
+  await expect(page.locator(".branch", { hasText: "1 restart" })).toContainText("files");
+});
+
 test("any node serves the inspector for itself", async ({ page, cluster }) => {
   const [agent] = (await call("GET", `${await cluster.leader()}/master/ui/agents`)).rows;
   await page.goto(`http://${agent.agent_address}/inspect/ui`);

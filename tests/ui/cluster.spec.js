@@ -10,7 +10,7 @@ test("follow a log, browse the sandbox and kill the task", async ({ page, cluste
   const [leader, signal] = [await cluster.leader(), join(cluster.directory, "signal")];
   const origins = new Set();
   page.on("request", (request) => origins.add(new URL(request.url()).origin));
-  const command = `mkdir out; echo '${MARKUP}' >out/page.html; echo first; echo oops >&2
+  const command = `mkdir out; seq 30000 >out/long; echo '${MARKUP}' >out/page.html; echo first; echo oops >&2
     until [ -e ${signal} ]; do sleep 0.1; done; echo 'second ✓'; exec sleep 600`;
   await cluster.withTask("writer", command, async () => {
     await page.goto(`${leader}/#/tasks?search=writer`);
@@ -32,6 +32,17 @@ test("follow a log, browse the sandbox and kill the task", async ({ page, cluste
     expect(download.headers.get("content-type")).toBe("application/octet-stream");
     expect(download.headers.get("content-disposition")).toMatch(/^attachment/);
     expect(await download.text()).toBe(`${MARKUP}\n`);
+
+    await follow(page, "out");
+    await follow(page, "long");
+    const lines = async () => (await page.getByRole("log").textContent()).trim().split("\n");
+    await expect.poll(async () => (await lines()).at(-1)).toBe("30000");
+    for (let step = 0; step < 2; step++) {
+      const before = (await lines()).length;
+      await click(page, "Load older");
+      await expect.poll(async () => (await lines()).length).toBeGreaterThan(before);
+    }
+    expect((await lines()).join()).toBe(Array.from({ length: 30000 }, (_, index) => index + 1).join());
 
     await click(page, "Kill");
     await click(page, "Cancel");

@@ -78,14 +78,56 @@ test("a service that waits says why, and mistakes are explained", async ({ page,
   await call("DELETE", `${cluster.marathon}/v2/apps/huge`);
 });
 
+test("the form sets a container's fields, and keeps what it does not show", async ({ page, cluster }) => {
+  const url = `${cluster.marathon}/v2/apps/boxed`;
+  const definition = async () => ({ ...(await call("GET", url)).app, version: 0, versionInfo: 0, deployments: 0 });
+  await page.goto(`${cluster.marathon}/#/new`);
+  for (const [label, text] of Object.entries({ ID: "boxed", Instances: "0", Image: "nginx" })) {
+    await page.getByLabel(label, { exact: true }).fill(text);
+  }
+  await page.getByLabel("Network", { exact: true }).selectOption("container/bridge");
+  for (const item of ["port mapping", "health check", "constraint", "volume", "URI"]) await click(page, `Add ${item}`);
+  for (const [label, text] of Object.entries({ "Container path": "/data", "Host path": "/srv", URI: "file:///site.tgz" })) {
+    await page.getByLabel(label, { exact: true }).fill(text);
+  }
+  await click(page, "Create and deploy");
+  await expect(status(page)).toHaveText("suspended");
+  await call("PATCH", `${url}?force=true`, { backoffSeconds: 7, env: { LINES: "a\nb" } });
+  const before = await definition();
+  expect(before).toMatchObject({
+    container: { type: "DOCKER", portMappings: [{ containerPort: 80 }], volumes: [{ hostPath: "/srv" }] },
+    networks: [{ mode: "container/bridge" }],
+    healthChecks: [{ protocol: "HTTP" }],
+    constraints: [["hostname", "UNIQUE"]],
+    uris: ["file:///site.tgz"],
+  });
+
+  await page.reload();
+  await expect(status(page)).toHaveText("suspended");
+  await follow(page, "Edit");
+  await click(page, "Remove URI 1");
+  await click(page, "Remove constraint 1");
+  await click(page, "Save and deploy");
+  await expect(status(page)).toHaveText("suspended");
+  expect(await definition()).toEqual({ ...before, uris: [], fetch: [], constraints: [] });
+  await call("DELETE", url);
+});
+
 test("kill selected instances, scale a pod, and scale and destroy a group", async ({ page, cluster }) => {
-  const container = { name: "main", resources: { cpus: 0.1, mem: 32 }, exec: { command: { shell: "sleep 600" } } };
+  const container = {
+    name: "main",
+    resources: { cpus: 0.1, mem: 32 },
+    exec: { command: { shell: "echo in the pod; sleep 600" } },
+  };
   await page.goto(`${cluster.marathon}/#/new`);
   await click(page, "JSON");
   await page.getByLabel("JSON definition").fill(JSON.stringify({ id: "/team/pod", containers: [container] }));
   await click(page, "Create and deploy");
   await expect(status(page)).toHaveText("running");
   const first = await rows(page).locator(".mono").textContent();
+  await follow(page, "Logs");
+  await expect(page.getByRole("log")).toHaveText("in the pod");
+  await page.goBack();
   await confirm(page, "Kill", "Kill 1 instance");
   await expect(rows(page).filter({ hasText: "running", hasNotText: first })).toHaveCount(1);
   await confirm(page, "Suspend", "Suspend service");

@@ -60,3 +60,6 @@ export const words = (constant) =>
     .replace(/^(TASK|REASON|SOURCE)_/, "")
     .replaceAll("_", " ")
     .toLowerCase();
+
+/** @param {string} text */
+export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1).replace(/\.?$/, ".");

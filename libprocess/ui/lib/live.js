@@ -14,6 +14,8 @@ import { redraw } from "./app.js";
 /** The server sends a heartbeat every two seconds. */
 const SILENCE_MS = 7000;
 const RETRY_MS = 1000;
+/** The server reports a read as timed out after this long. */
+const READ_TIMEOUT_MS = 8000;
 
 /** @type {Map<string, Entry>} */
 const entries = new Map();
@@ -74,7 +76,7 @@ async function follow(paths) {
 
 /** @param {string} path @param {{ status: number, body: string, location?: string }} event */
 function receive(path, { status, body, location }) {
-  const { data, staleSince = Date.now() } = entries.get(path) ?? {};
+  const { data, staleSince = Date.now() - (status === 504 ? READ_TIMEOUT_MS : 0) } = entries.get(path) ?? {};
   if (status < 300) entries.set(path, { data: parseJson(body) });
   else if (status >= 400 && status < 500) entries.set(path, { error: new ApiError(status, body) });
   else entries.set(path, { data, staleSince, location, error: new ApiError(status, body) });

@@ -3,7 +3,7 @@
 import { redraw, run } from "./app.js";
 import { overlays } from "./dialog.js";
 import { h, patch } from "./dom.js";
-import { relative } from "./format.js";
+import { relative, sentence } from "./format.js";
 import { icon } from "./icons.js";
 import { showShortcuts } from "./keyboard.js";
 import { staleness, subscribe } from "./live.js";
@@ -101,7 +101,7 @@ function topBar(view) {
         h(
           "span",
           h("strong", "This data is stale. "),
-          `${stale.reason.replace(/\.?$/, ".")} Last update: ${relative(stale.since / 1000)}. Retrying…`,
+          `${sentence(stale.reason)} Last update: ${relative(stale.since / 1000)}. Retrying…`,
         ),
       ),
   );

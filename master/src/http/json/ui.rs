@@ -176,7 +176,8 @@ impl<'a> Renderer<'a> {
 
     /// A page of agents, each with its active tasks.
     fn map(self, listing: &Listing) -> Value {
-        let agents: Vec<_> = self.view.agents.values().filter(|agent| listing.matches(&agent.info.hostname)).collect();
+        let mut agents: Vec<_> = self.view.agents.values().filter(|agent| listing.matches(&agent.info.hostname)).collect();
+        agents.sort_by_key(|agent| &agent.info.hostname);
         let shown = || agents.iter().skip(listing.offset).take(listing.limit);
         let mut blocks: BTreeMap<_, Vec<Value>> = shown().map(|agent| (&agent.id, Vec::new())).collect();
         self.matching_tasks().for_each(&mut |entry| {
