@@ -96,7 +96,7 @@ fn manual_works_with_the_packaged_link_and_configuration() {
     chronos.wait_until("the output is shown", SOON, |_| room.run(&["job", "logs", "report"], SOON).stdout == "done\n");
     let job = curl(&room, &["localhost:4400/v1/scheduler/job/date"]);
     assert!(job.contains(r#""cpus":0.3"#) && job.contains(r#""mem":48.0"#), "{job}");
-    assert!(curl(&room, &["-H", "Accept: text/html", "localhost:4400"]).contains("report"));
+    assert!(curl(&room, &["-H", "Accept: text/html", "localhost:4400"]).contains("/ui/jobs/main.js"));
     assert!(curl(&room, &["localhost:4400/metrics"]).contains("jobs.run.success.report"));
 }
 
