@@ -31,6 +31,8 @@ pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) machine: Arc<dyn Machine>,
     pub(crate) status: Published,
+    /// The configured or the last discovered first members.
+    pub(crate) peers: Mutex<Vec<String>>,
     /// Dropped once the node holds a group.
     pub(crate) seed: Mutex<Option<Arc<Vec<u8>>>>,
     /// A storage failure is permanent: after a failed fsync, nothing is known about the disk.
@@ -41,7 +43,8 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(node: &Node, mut config: Config, machine: Arc<dyn Machine>) -> Self {
         let (seed, status) = (Mutex::new(config.seed.take()), Published::new(node.clock()));
-        Shared { config, machine, status, seed, failure: OnceLock::new(), memory: Arc::default() }
+        let peers = Mutex::new(config.peers.clone());
+        Shared { config, machine, status, peers, seed, failure: OnceLock::new(), memory: Arc::default() }
     }
 }
 

@@ -15,6 +15,7 @@ use openraft::{SnapshotPolicy, StepDownPolicy};
 pub struct Config {
     pub(crate) directory: Option<PathBuf>,
     pub(crate) peers: Vec<String>,
+    pub(crate) discovers: bool,
     pub(crate) seed: Option<Arc<Vec<u8>>>,
     pub(crate) election_timeout: Duration,
     pub(crate) snapshot_every: u64,
@@ -33,6 +34,7 @@ impl Config {
         Config {
             directory: None,
             peers: Vec::new(),
+            discovers: false,
             seed: None,
             election_timeout: secs(3),
             snapshot_every: 10_000,
@@ -50,6 +52,13 @@ impl Config {
     /// Once a group has had more than one member, its stored membership overrides this list.
     pub fn peers(mut self, peers: Vec<String>) -> Self {
         self.peers = peers;
+        self
+    }
+
+    /// Takes the first members from [`discovered`](crate::Replica::discovered) instead of a fixed list. A node that already
+    /// holds a group, even a group of one, runs it without waiting.
+    pub fn discover_peers(mut self) -> Self {
+        (self.peers, self.discovers) = (Vec::new(), true);
         self
     }
 

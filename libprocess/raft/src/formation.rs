@@ -26,6 +26,8 @@ use crate::{
     types::{Entry, LogId, Membership, NOBODY, Origin, Payload, Vote},
 };
 
+const UNDISCOVERED: &str = "the first members to be discovered";
+
 /// The checksum of a seed that decodes.
 #[derive(Clone, Copy)]
 pub(crate) struct Seed(u32);
@@ -52,7 +54,8 @@ pub(crate) struct Formation {
 impl Formation {
     pub(crate) fn new(shared: Arc<Shared>, store: Arc<Store>, network: Arc<Network>, seed: Option<Seed>) -> Self {
         let (formed, peers) = (store.origin().is_some(), &shared.config.peers);
-        let waiting_for = (!formed && !peers.is_empty()).then(|| format!("waiting for {}", peers.join(", ")));
+        let awaited = if shared.config.discovers { UNDISCOVERED.to_owned() } else { peers.join(", ") };
+        let waiting_for = (!formed && !awaited.is_empty()).then(|| format!("waiting for {awaited}"));
         shared.status.set(Status { formed, waiting_for, ..shared.status.get() }, None);
         let seed = seed.map(|Seed(checksum)| checksum);
         Formation { shared, store, network, seed, invitation: Mutex::default(), invited: Notify::new() }
@@ -173,12 +176,17 @@ impl Formation {
 
     /// Polls the peers until this node is the one to form the group, and returns the members.
     async fn await_founding(&self) -> Membership {
-        let peers = &self.shared.config.peers;
-        if peers.is_empty() {
+        let config = &self.shared.config;
+        if config.peers.is_empty() && (!config.discovers || self.store.origin().is_some()) {
             return Membership::of_voters([(self.store.id(), self.store.node.address().to_string())].into());
         }
         let mut pause = millis(20);
         loop {
+            let peers = self.shared.peers.lock().clone();
+            if peers.is_empty() {
+                sleep(pause).await;
+                continue;
+            }
             let (mut found, mut missing) = (Vec::new(), Vec::new());
             for (peer, reply) in peers.iter().zip(join_all(peers.iter().map(|peer| self.network.identify(peer))).await) {
                 match reply {

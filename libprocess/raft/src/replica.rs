@@ -106,6 +106,14 @@ impl<S: StateMachine> Replica<S> {
         self.handle.shared.status.until(|status| !status.same_leadership(seen)).await
     }
 
+    /// Sets the first members as `host:port`, with [`Config::discover_peers`]. All nodes must be given the same list.
+    /// Has no effect once this node holds a group.
+    pub fn discovered(&self, peers: Vec<String>) {
+        if self.handle.shared.config.discovers {
+            *self.handle.shared.peers.lock() = peers;
+        }
+    }
+
     /// Adds the running replica at `host:port`, and waits until it has caught up and votes. Leader only.
     pub async fn add(&self, address: &str) -> Result<(), Error> {
         self.handle.call(Call::Add(address.to_owned())).await.map(drop)
