@@ -9,6 +9,7 @@
 mod client;
 mod container;
 mod flags;
+mod host_paths;
 mod options;
 mod volumes;
 
@@ -28,7 +29,7 @@ use mesos_protocol::{
     ids::ContainerId,
     task::CommandInfo,
 };
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 
 use crate::{
     dir::{Dir, fd_path},
@@ -42,6 +43,7 @@ use client::Client;
 pub(crate) use container::{DockerContainer, DockerState, update, usage};
 use flags::Containerizers;
 pub(crate) use flags::DockerFlags;
+use host_paths::HostPaths;
 use options::Options;
 
 const PREFIX: &str = "mesos-";
@@ -77,6 +79,7 @@ pub(crate) struct Docker {
     pulling: Semaphore,
     creating: Semaphore,
     has_swept: AtomicBool,
+    host_paths: OnceCell<HostPaths>,
 }
 
 impl Docker {
@@ -94,6 +97,7 @@ impl Docker {
             pulling: Semaphore::new(CALLS_MAX),
             creating: Semaphore::new(CALLS_MAX),
             has_swept: AtomicBool::new(false),
+            host_paths: OnceCell::new(),
         }))
     }
 
@@ -114,7 +118,10 @@ impl Docker {
         };
         let container = DockerContainer { is_task: request.executor_environment.is_none(), ..self.container(request.id) };
         let Options { arguments, env_file } = Options::new(&request, info, &container.name)?;
+        let client = self.client.clone();
+        let host_paths = self.host_paths.get_or_try_init(|| blocking::run(move || HostPaths::detect(&client))).await?;
         let volumes = volumes::Volumes {
+            host_paths: host_paths.clone(),
             info: request.info.clone(),
             layout: request.layout.clone(),
             inner_sandbox: request.flags.sandbox_directory.clone(),

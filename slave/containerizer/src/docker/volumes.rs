@@ -10,6 +10,7 @@ use std::{
 use mesos_protocol::container::{ContainerInfo, MountPropagation, SandboxOwner, Volume, VolumeMode, VolumeSource};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
+use super::host_paths::HostPaths;
 use crate::{
     dir::{Dir, Node, fd_path},
     isolator::{
@@ -21,6 +22,7 @@ use crate::{
 };
 
 pub(super) struct Volumes {
+    pub(super) host_paths: HostPaths,
     pub(super) info: ContainerInfo,
     pub(super) layout: Layout,
     pub(super) inner_sandbox: PathBuf,
@@ -32,11 +34,11 @@ pub(super) struct Volumes {
 impl Volumes {
     /// Creates the sources, and returns the options for `docker create`.
     pub(super) fn prepare(&self) -> io::Result<Vec<String>> {
-        let mut options = vec![option(bind(&self.layout.sandbox), &self.inner_sandbox, false)];
+        let mut options = vec![option(self.bind(&self.layout.sandbox)?, &self.inner_sandbox, false)];
         let persistent = volume_persistent::volumes(&self.work_dir, &self.layout.allocation.resources);
         for volume in &persistent {
             volume.assign(&self.layout)?;
-            options.push(option(bind(&volume.source), &self.inner_sandbox.join(&volume.target), volume.read_only));
+            options.push(option(self.bind(&volume.source)?, &self.inner_sandbox.join(&volume.target), volume.read_only));
         }
         for (index, volume) in self.info.volumes.iter().enumerate() {
             let prepared = self.volume(volume, &persistent, &self.directory.join(index.to_string()));
@@ -54,23 +56,23 @@ impl Volumes {
             (Some(VolumeSource::Docker { driver, name, options }), _) => {
                 named(name, driver.as_ref().or(default_driver), options)
             }
-            (Some(VolumeSource::HostPath { path, propagation }), _) => host(path, *propagation)?,
+            (Some(VolumeSource::HostPath { path, propagation }), _) => self.host(path, *propagation)?,
             (Some(VolumeSource::Secret(secret)), _) => {
                 fs::write(private, reveal(secret)?)?;
                 fs::set_permissions(private, Permissions::from_mode(0o444))?;
-                bind(private)
+                self.bind(private)?
             }
             (Some(VolumeSource::SandboxPath { whose: Some(SandboxOwner::Parent), .. }), _) => {
                 return refuse("a Docker container has no parent sandbox");
             }
-            (None, Some(path)) if path.starts_with('/') => host(path, None)?,
+            (None, Some(path)) if path.starts_with('/') => self.host(path, None)?,
             (None, Some(name)) if default_driver.is_some() => named(name, default_driver, &[]),
             (Some(VolumeSource::SandboxPath { path, .. }), _) | (None, Some(path)) => {
                 let path = mesos_fetcher::paths::relative(Path::new(path))?;
                 let within = persistent.iter().find_map(|volume| Some((volume, path.strip_prefix(&volume.target).ok()?)));
                 read_only |= within.is_some_and(|(volume, _)| volume.read_only);
                 let (base, below) = within.map_or((&self.layout.sandbox, &*path), |(volume, below)| (&volume.source, below));
-                bind(&self.pin(base, below, private)?)
+                self.bind(&self.pin(base, below, private)?)?
             }
             (None, None) if volume.container_path.starts_with('/') => vec!["type=volume".into()],
             // It only names the place of a persistent volume.
@@ -85,9 +87,27 @@ impl Volumes {
         if !self.layout.is_unprivileged() || below.as_os_str().is_empty() {
             return Ok(base.join(below));
         }
+        self.host_paths.require_shared(&self.directory)?;
         if source.metadata()?.is_dir() { fs::create_dir(private) } else { File::create(private).map(drop) }?;
         mount(Some(&fd_path(&source)), private, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
         Ok(private.into())
+    }
+
+    /// Mounts one of the agent's own paths.
+    fn bind(&self, source: &Path) -> io::Result<Vec<String>> {
+        Ok(bind(&self.host_paths.translate(source)?))
+    }
+
+    fn host(&self, path: &str, propagation: Option<MountPropagation>) -> io::Result<Vec<String>> {
+        if !path.starts_with('/') {
+            return refuse(format!("the host path {path:?} must be absolute"));
+        }
+        // Like `docker run --volume`.
+        if !self.host_paths.are_translated() && matches!(fs::exists(path), Ok(false)) {
+            fs::create_dir_all(path).map_err(cannot("create", Path::new(path)))?;
+        }
+        let mode = propagation.map(|mode| if mode == MountPropagation::Bidirectional { "rshared" } else { "rslave" });
+        Ok(bind(Path::new(path)).into_iter().chain(mode.map(|mode| format!("bind-propagation={mode}"))).collect())
     }
 }
 
@@ -104,18 +124,6 @@ pub(super) fn release(directory: &Path) -> io::Result<()> {
 
 fn bind(source: &Path) -> Vec<String> {
     vec!["type=bind".into(), format!("source={}", source.display())]
-}
-
-fn host(path: &str, propagation: Option<MountPropagation>) -> io::Result<Vec<String>> {
-    if !path.starts_with('/') {
-        return refuse(format!("the host path {path:?} must be absolute"));
-    }
-    // Like `docker run --volume`.
-    if matches!(fs::exists(path), Ok(false)) {
-        fs::create_dir_all(path).map_err(cannot("create", Path::new(path)))?;
-    }
-    let mode = propagation.map(|mode| if mode == MountPropagation::Bidirectional { "rshared" } else { "rslave" });
-    Ok(bind(Path::new(path)).into_iter().chain(mode.map(|mode| format!("bind-propagation={mode}"))).collect())
 }
 
 fn named(name: &str, driver: Option<&String>, options: &[(String, String)]) -> Vec<String> {
