@@ -179,6 +179,9 @@ pub(crate) enum Command {
     /// Inspect a journal of durable actors.
     #[command(after_help = "Examples:\n  mesos journal /var/lib/bank\n  mesos journal /var/lib/bank --actor bank")]
     Journal(JournalArgs),
+    /// Check this host and its connections to the cluster, and say how to fix problems.
+    #[command(after_help = crate::commands::doctor::EXAMPLES)]
+    Doctor(crate::commands::doctor::DoctorArgs),
     /// Print a daemon's configuration: each flag, its value and the value's source.
     #[command(subcommand)]
     Config(ConfigCommand),
@@ -190,6 +193,12 @@ pub(crate) enum Command {
     Completion {
         /// The shell to generate the script for.
         shell: Shell,
+    },
+    /// Write the man pages into a directory.
+    #[command(hide = true)]
+    Man {
+        /// An existing directory.
+        directory: std::path::PathBuf,
     },
     /// Starts containers; started by agents.
     #[command(hide = true)]

@@ -8,6 +8,7 @@ mod config;
 pub(crate) mod connections;
 mod dead_letters;
 pub(crate) mod discovery;
+pub(crate) mod doctor;
 pub(crate) mod exec;
 pub(crate) mod execute;
 mod exits;
@@ -121,6 +122,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
             on(&args.nodes.remote(), async |cluster| dead_letters::show(cluster, &args, as_json).await)
         }
         Command::Config(command) => config::print(&command, loaded, as_json),
+        Command::Doctor(args) => doctor::run(args, as_json),
         Command::Version(args) => version::print(args, as_json),
         Command::Journal(args) => journal::print(&args, as_json),
         Command::Cluster(command) => cluster::carry_out(&command, as_json),
@@ -129,6 +131,8 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
             generate(shell, &mut args::command(), "mesos", &mut script);
             output::line(String::from_utf8_lossy(&script).trim_end())
         }
+        Command::Man { directory } => clap_mangen::generate_to(args::command(), &directory)
+            .map_err(|error| Failure::new(format!("cannot write to {}: {error}", directory.display()))),
         // Taken before anything was read.
         Command::Starter => Err(Failure::new("this command is internal to the agent")),
     }

@@ -14,7 +14,7 @@ use crate::{
 /// Flags of a framework daemon's node.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DaemonFlags {
-    /// The Mesos masters, separated by commas, or any one of them [default port: 5050].
+    /// The Mesos masters, separated by commas, any one of them, or a zk:// URL [default port: 5050].
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT", default_value = "127.0.0.1:5050")]
     master: String,
     /// IP address to listen on [default: the local address that routes to the master].

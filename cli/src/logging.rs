@@ -54,8 +54,10 @@ pub(crate) fn start(cli: &Cli) -> Result<(), String> {
         _ => (&LogFlags::default(), "mesos"),
     };
     let default = match (flags.logging_level, &cli.command) {
-        (Some(Severity::Info), _) | (None, Command::Master(_) | Command::Agent(_)) => "info,actix_server=warn",
-        (None, _) if !program.starts_with("mesos") => "info,actix_server=warn,hickory_server=error",
+        (Some(Severity::Info), _) | (None, Command::Master(_) | Command::Agent(_)) => {
+            "info,actix_server=warn,zookeeper_client=off"
+        }
+        (None, _) if !program.starts_with("mesos") => "info,actix_server=warn,hickory_server=error,zookeeper_client=off",
         (Some(Severity::Warning), _) | (None, Command::Config(_)) => "warn",
         (Some(Severity::Error), _) => "error",
         // A node that shuts down breaks connections, which is logged but means nothing to the user of a command.

@@ -41,7 +41,7 @@ const TASKS_AT_ONCE: usize = 200;
 /// Which cluster is meant.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RemoteFlags {
-    /// The masters, separated by commas, or any one of them [default port: 5050].
+    /// The masters, separated by commas, any one of them, or a zk:// URL [default port: 5050].
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT", default_value = "127.0.0.1:5050")]
     pub(crate) master: String,
     #[command(flatten)]
@@ -94,10 +94,9 @@ impl RemoteFlags {
     }
 }
 
-/// Resolves `host:port`, or the first known host of a list.
+/// Resolves `host:port`, or the first known host of a list or of a `zk://` URL.
 pub(crate) fn node_at(text: &str) -> Result<SocketAddr, Failure> {
-    let found = mesos_driver::masters(text).map_err(Failure::new)?;
-    found.first().copied().ok_or_else(|| Failure::new("no node is named"))
+    Detector::new(text).and_then(|detector| detector.route()).map_err(Failure::new)
 }
 
 /// A connection to a cluster. Cheap to clone.
@@ -122,7 +121,7 @@ impl Remote {
 
     /// The configured and the discovered masters, in the syntax of `--master`.
     pub(crate) fn master_list(&self) -> String {
-        [vec![self.detector.to_string()], self.detector.members()].concat().join(",")
+        self.detector.spec_with_members()
     }
 
     async fn fetch(&self, at: SocketAddr, request: Request) -> Result<Response, Failure> {

@@ -7,11 +7,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use libprocess::Role;
-use libprocess::time::{millis, mins};
+use libprocess::time::{millis, mins, secs};
+use mesos_detector::zookeeper::Url;
 use mesos_protocol::messages::MASTER_PORT;
 use mesos_protocol::units::parse_duration;
 
-use crate::Flags;
+use crate::{Flags, zookeeper};
 pub(crate) use policy::PolicyFlags;
 
 /// Configuration of a master. Its address and keys belong to its node.
@@ -29,7 +30,17 @@ pub struct Config {
     #[arg(long, env = "MESOS_MASTERS", value_name = "HOST:PORT,...")]
     masters: Option<String>,
 
-    /// Number of masters that make a majority. Optional: it is only checked against --masters.
+    /// ZooKeeper URL, `zk://[USER:PASSWORD@]HOST:PORT,.../PATH`, where masters find each other and publish their leader.
+    /// A list of masters in its place acts as --masters.
+    #[arg(long, env = "MESOS_ZK", value_name = "URL")]
+    zk: Option<String>,
+
+    /// How long ZooKeeper keeps the entries of a silent master [default: 10secs].
+    #[arg(long, env = "MESOS_ZK_SESSION_TIMEOUT", value_name = "DURATION", value_parser = parse_duration)]
+    zk_session_timeout: Option<Duration>,
+
+    /// Number of masters that make a majority. With --zk, so many form the group, and it grows to 2 × quorum − 1. With
+    /// --masters it is optional, and only checked against the list.
     #[arg(long, env = "MESOS_QUORUM", value_name = "NUMBER")]
     quorum: Option<usize>,
 
@@ -48,6 +59,8 @@ impl From<Flags> for Config {
             flags,
             policy: PolicyFlags::default(),
             masters: None,
+            zk: None,
+            zk_session_timeout: None,
             quorum: None,
             election_timeout: None,
             max_operator_event_stream_subscribers: None,
@@ -83,11 +96,12 @@ impl Config {
         if let Some(repeated) = peers.iter().find(|peer| !seen.insert(*peer)) {
             return Err(format!("--masters lists {repeated} twice; list each master once"));
         }
-        if peers.len() > 1 && self.flags.work_dir.is_none() {
+        let discovers = self.zookeeper()?.and_then(|settings| settings.quorum);
+        if (peers.len() > 1 || discovers > Some(1)) && self.flags.work_dir.is_none() {
             return Err("a group of masters stores its votes on disk; set --work_dir".to_owned());
         }
         let (size, majority) = (peers.len().max(1), peers.len() / 2 + 1);
-        if let Some(quorum) = self.quorum.filter(|quorum| *quorum != majority) {
+        if let Some(quorum) = self.quorum.filter(|quorum| *quorum != majority && discovers.is_none()) {
             return Err(format!(
                 "--quorum={quorum} does not match a group of {size}, whose majority is {majority}; list every master in \
                  --masters, or set --quorum={majority}"
@@ -99,14 +113,41 @@ impl Config {
         Ok(())
     }
 
+    /// `None` unless `--zk` is a ZooKeeper URL.
+    pub(crate) fn zookeeper(&self) -> Result<Option<zookeeper::Settings>, String> {
+        let Some(url) = self.zk.as_deref().filter(|text| text.contains("://")) else { return Ok(None) };
+        let url: Url = url.parse().map_err(|error| format!("--zk: {error}"))?;
+        let quorum = match (&self.masters, self.quorum) {
+            (Some(_), _) => None,
+            (None, Some(quorum @ 1..=8)) => Some(quorum),
+            (None, _) => {
+                return Err("--zk needs a --quorum from 1 to 8: 1 for one master, 2 for three, 3 for five".to_owned());
+            }
+        };
+        let session_timeout = self.zk_session_timeout.unwrap_or(secs(10));
+        if !(secs(1)..=mins(60)).contains(&session_timeout) {
+            return Err("--zk_session_timeout must be between 1secs and 1hrs".to_owned());
+        }
+        Ok(Some(zookeeper::Settings { url, session_timeout, quorum, hostname: self.flags.hostname.clone() }))
+    }
+
     fn peers(&self) -> Result<Vec<String>, String> {
-        let Some(list) = &self.masters else { return Ok(Vec::new()) };
+        match (&self.masters, &self.zk) {
+            (Some(list), _) => Config::parse_list("--masters", list),
+            // `/etc/mesos/zk` also tells the agents where the masters are. One entry names this master, under any address.
+            (None, Some(list)) if !list.contains("://") => {
+                Config::parse_list("--zk", list).map(|peers| if peers.len() > 1 { peers } else { Vec::new() })
+            }
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    fn parse_list(flag: &str, list: &str) -> Result<Vec<String>, String> {
         let entries = list.split(|c: char| c == ',' || c.is_whitespace()).filter(|entry| !entry.is_empty());
-        let peers: Vec<String> =
-            entries.map(host_port).collect::<Result<_, _>>().map_err(|why| format!("--masters: {why}"))?;
+        let peers: Vec<String> = entries.map(host_port).collect::<Result<_, _>>().map_err(|why| format!("{flag}: {why}"))?;
         // An unset shell variable must not turn the members of a group into separate clusters.
         match peers.is_empty() {
-            true => Err("--masters is empty; list every master, or omit the flag for a single master".to_owned()),
+            true => Err(format!("{flag} is empty; list every master, or omit the flag for a single master")),
             false => Ok(peers),
         }
     }
@@ -116,11 +157,16 @@ impl Config {
     }
 
     pub(crate) fn has_peers(&self) -> bool {
-        self.masters.is_some()
+        self.discovers_peers() || self.peers().is_ok_and(|peers| !peers.is_empty())
+    }
+
+    fn discovers_peers(&self) -> bool {
+        matches!(self.zookeeper(), Ok(Some(zookeeper::Settings { quorum: Some(_), .. })))
     }
 
     pub(crate) fn raft(&self) -> libprocess_raft::Config {
         let raft = libprocess_raft::Config::new().roles(&[Role::Master]).peers(self.peers().unwrap_or_default());
+        let raft = if self.discovers_peers() { raft.discover_peers() } else { raft };
         match self.election_timeout {
             Some(timeout) => raft.election_timeout(timeout),
             None => raft,

@@ -5,6 +5,7 @@
 //!  ├─ raft          replicates the registry and framework state
 //!  ├─ admin         /master/masters, /master/registry/backup
 //!  ├─ files         /files
+//!  ├─ zookeeper     with --zk: finds the other masters and publishes the leader
 //!  └─ leadership    leader discovery and redirects
 //!     └─ leader (rest_for_one), only while this master leads
 //!        ├─ registrar   commits registry changes
@@ -53,6 +54,7 @@ mod store;
 mod validation;
 mod view;
 mod work_dir;
+mod zookeeper;
 
 use libprocess::prelude::*;
 use libprocess_raft::Replica;
@@ -105,6 +107,13 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     // Encoding a backup blocks its thread.
     control.child::<http::admin::Admin>("admin", replica.clone()).blocking().start().await.map_err(start_failure)?;
     control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
+    if let Some(settings) = config.zookeeper().map_err(Exit::failed)? {
+        control
+            .child::<zookeeper::ZooKeeper>("zookeeper", (settings, replica.clone()))
+            .start()
+            .await
+            .map_err(start_failure)?;
+    }
     http::paths::add_aliases(node);
     mesos_http::daemon::serve_version(node);
     let args = leadership::Args {

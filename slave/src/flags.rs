@@ -96,7 +96,7 @@ impl Flags {
     pub fn check(&self) -> Result<(String, PathBuf), String> {
         let master = self.master.clone().filter(|master| !master.is_empty());
         let master = master.ok_or("an agent needs a master to register with: set --master=HOST:PORT")?;
-        let master = mesos_detector::Detector::new(&master).map_err(|error| format!("--master: {error}"))?.to_string();
+        let master = mesos_detector::Detector::new(&master).map_err(|error| format!("--master: {error}"))?.spec();
         let work_dir = self.work_dir.clone().filter(|work_dir| !work_dir.as_os_str().is_empty());
         let work_dir =
             work_dir.ok_or("an agent needs a directory for its sandboxes: set --work_dir, for instance /var/lib/mesos")?;
@@ -140,7 +140,7 @@ mod tests {
         let check = |line: &str| parse(line).unwrap().check();
         assert!(check("--work_dir=/tmp/w").unwrap_err().contains("--master"));
         assert!(check("--master=here:5050").unwrap_err().contains("/var/lib/mesos"));
-        for wrong in ["here:", ":5050", "here:0", "here:70000", "zk://here:2181/mesos"] {
+        for wrong in ["here:", ":5050", "here:0", "here:70000", "zk://here:2181"] {
             assert!(check(&format!("--work_dir=/tmp/w --master={wrong}")).unwrap_err().contains("HOST:PORT"), "{wrong}");
         }
         assert_eq!(check("--master=here:5050 --work_dir=w").unwrap().1, std::env::current_dir().unwrap().join("w"));

@@ -21,7 +21,7 @@ const RETRY_DELAY: Duration = millis(100);
 
 #[derive(Args, Debug)]
 pub(crate) struct ResolveArgs {
-    /// The masters as HOST:PORT, separated by commas, or any one of them, or file://PATH.
+    /// The masters as HOST:PORT, separated by commas, any one of them, a zk:// URL, or file://PATH.
     masters: String,
     /// How long to wait for a leader.
     #[arg(long, value_name = "DURATION", default_value = "5secs", value_parser = parse_duration)]

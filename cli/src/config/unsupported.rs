@@ -86,11 +86,10 @@ const BOTH: &[Group] = &[
     group(Ignored, "the daemon raises its own open files limit; set other limits in the service manager", "ulimit"),
     group(Ignored, "fault domains are not implemented", "domain"),
     group(Ignored, "there is no built-in memory profiler", "memory_profiling"),
-    group(Ignored, "ZooKeeper is not used", "zk_session_timeout"),
+    group(Ignored, "only masters keep a ZooKeeper session", "zk_session_timeout"),
 ];
 
 const MASTER: &[Group] = &[
-    group(Refused, "ZooKeeper is not used; list the masters in --masters", "zk"),
     group(Refused, ACLS, "rate_limits roles"),
     group(Only(&["local"]), ACLS, "authorizers"),
     group(Refused, MODULES, "master_contender"),

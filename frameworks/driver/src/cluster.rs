@@ -51,7 +51,7 @@ pub(crate) struct Identity {
 pub async fn join(node: &Node, mut flags: Flags) -> Result<(), Exit> {
     let detector = Detector::new(&flags.master)?;
     // Reports a mistyped host name at start, instead of retrying it forever.
-    detector.addresses()?;
+    detector.route()?;
     flags.user = flags.user.or_else(user);
     node.spawn::<Cluster>(NAME, (Arc::new(flags), detector)).await?;
     Ok(())

@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(read("::1"), ["[::1]:5050"]);
         assert!(masters("").unwrap_err().contains("no master is named"));
         assert!(masters("localhost:http").unwrap_err().contains("is not a port"));
-        assert!(masters("zk://h:2181/mesos").unwrap_err().contains("zk:// is not supported"));
+        assert!(masters("zk://h:2181").unwrap_err().contains("the path is missing"));
         assert!(masters("localhost:99999").unwrap_err().contains("is not a port"));
     }
 

@@ -74,8 +74,8 @@ fn read() -> Result<Program, clap::Error> {
 }
 
 async fn start_node(program: &Program) -> Result<Node, Exit> {
-    let masters = crate::masters(&program.framework.master).map_err(Exit::failed)?;
-    let ip = program.ip.unwrap_or_else(|| mesos_detector::local_ip_towards(masters[0]));
+    let master = mesos_detector::Detector::new(&program.framework.master)?.route()?;
+    let ip = program.ip.unwrap_or_else(|| mesos_detector::local_ip_towards(master));
     let bind = std::net::SocketAddr::new(ip, program.port).to_string();
     let mut builder = Node::builder().bind(bind).role(Role::Framework).insecure(program.insecure);
     if let Some(file) = &program.cluster_key {

@@ -5,12 +5,14 @@ use std::{fmt, net::SocketAddr, str::FromStr};
 use libprocess::os::names;
 use mesos_protocol::messages::MASTER_PORT;
 
-use crate::Error;
+use crate::{Error, zookeeper};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Endpoint {
     Address(SocketAddr),
     Host(String, u16),
+    /// Stands for the masters that are published there.
+    ZooKeeper(zookeeper::Url),
 }
 
 impl Endpoint {
@@ -23,6 +25,7 @@ impl Endpoint {
                 found.sort_by_key(SocketAddr::is_ipv6);
                 Ok(found)
             }
+            Endpoint::ZooKeeper(url) => zookeeper::masters(url),
         }
     }
 
@@ -30,25 +33,23 @@ impl Endpoint {
         let host = match self {
             Endpoint::Address(address) => address.ip().to_string(),
             Endpoint::Host(host, _) => host.clone(),
+            Endpoint::ZooKeeper(url) => url.to_string(),
         };
         Error::Unresolved { host, cause: cause.to_string() }
     }
-}
 
-impl FromStr for Endpoint {
-    type Err = Error;
-
-    fn from_str(text: &str) -> Result<Endpoint, Error> {
+    /// Parses `host` or `host:port`.
+    pub(crate) fn host(text: &str, default_port: u16) -> Result<Endpoint, Error> {
         let invalid = |cause: String| Error::Invalid { text: text.to_owned(), cause };
         if let Some((scheme, _)) = text.split_once("://") {
             return Err(invalid(format!("{scheme}:// is not supported")));
         }
         let text = text.strip_prefix("master@").unwrap_or(text);
         if let Ok(ip) = text.trim_matches(['[', ']']).parse() {
-            return Ok(Endpoint::Address(SocketAddr::new(ip, MASTER_PORT)));
+            return Ok(Endpoint::Address(SocketAddr::new(ip, default_port)));
         }
         let (host, port) = match text.rsplit_once(':') {
-            None => (text, MASTER_PORT),
+            None => (text, default_port),
             Some((host, port)) => match port.parse() {
                 Ok(port @ 1..) => (host, port),
                 _ => return Err(invalid(format!("{port:?} is not a port"))),
@@ -61,11 +62,20 @@ impl FromStr for Endpoint {
     }
 }
 
+impl FromStr for Endpoint {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Endpoint, Error> {
+        Endpoint::host(text, MASTER_PORT)
+    }
+}
+
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Endpoint::Address(address) => address.fmt(f),
             Endpoint::Host(host, port) => write!(f, "{host}:{port}"),
+            Endpoint::ZooKeeper(url) => url.fmt(f),
         }
     }
 }

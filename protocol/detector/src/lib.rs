@@ -1,4 +1,4 @@
-//! Finds the leading master, given a list of masters, their host names, or any one of them.
+//! Finds the leading master, given a list of masters, their host names, any one of them, or a `zk://` URL.
 //!
 //! The result can be stale by the time it is used. Callers search again when a request to the leader fails.
 
@@ -6,6 +6,7 @@ mod endpoint;
 mod round;
 #[cfg(test)]
 mod tests;
+pub mod zookeeper;
 
 use std::{
     collections::BTreeMap,
@@ -65,6 +66,20 @@ pub enum Error {
     /// This master replied, but no leader did.
     #[error("the master at {0} is running, but no leader was found; a majority of the masters must be up and reachable")]
     NoLeader(SocketAddr),
+    /// A `zk://` URL is malformed. The message omits the URL, which may hold a password.
+    #[error("the ZooKeeper URL is malformed: {0}; write zk://[USER:PASSWORD@]HOST:PORT,.../PATH")]
+    InvalidUrl(String),
+    /// ZooKeeper is unreachable, or refused a request.
+    #[error("cannot use ZooKeeper at {url}: {cause}")]
+    ZooKeeper {
+        /// The URL without credentials.
+        url: String,
+        /// What went wrong.
+        cause: String,
+    },
+    /// ZooKeeper lists no master at this URL.
+    #[error("no master is published in {0}; check the path, and that a quorum of masters is running with this --zk")]
+    NotPublished(String),
 }
 
 /// Finds the leading master. Clones share the masters that they have learned.
@@ -86,11 +101,15 @@ struct Memory {
 }
 
 impl Detector {
-    /// Parses a comma-separated list of `host` or `host:port`. The default port is 5050. Names are not resolved yet.
+    /// Parses a comma-separated list of `host` or `host:port`, or a `zk://` URL. The default port is 5050. Names are not
+    /// resolved yet.
     ///
     /// # Errors
     /// The list is empty or malformed.
     pub fn new(spec: &str) -> Result<Detector, Error> {
+        if spec.trim_start().starts_with(zookeeper::Url::SCHEME) {
+            return Ok(Detector { configured: [Endpoint::ZooKeeper(spec.parse()?)].into(), memory: Arc::default() });
+        }
         let entries = spec.split(',').map(str::trim).filter(|entry| !entry.is_empty());
         let configured: Arc<[Endpoint]> = entries.map(str::parse).collect::<Result<_, _>>()?;
         if configured.is_empty() {
@@ -137,6 +156,35 @@ impl Detector {
             }
         }
         if found.is_empty() { Err(failure) } else { Ok(found) }
+    }
+
+    /// An address from which to choose the local one, with [`local_ip_towards`]: a master, or else a ZooKeeper server, so
+    /// that a framework can start before the masters do. Blocks like [`addresses`](Self::addresses).
+    ///
+    /// # Errors
+    /// No host name resolves.
+    pub fn route(&self) -> Result<SocketAddr, Error> {
+        match (self.addresses(), &*self.configured) {
+            (Ok(masters), _) => Ok(masters[0]),
+            (Err(error), [Endpoint::ZooKeeper(url)]) => url.any_server().ok_or(error),
+            (Err(error), _) => Err(error),
+        }
+    }
+
+    /// The argument of [`new`](Self::new) for an equal detector. Unlike `Display`, it includes ZooKeeper's password.
+    pub fn spec(&self) -> String {
+        match &*self.configured {
+            [Endpoint::ZooKeeper(url)] => url.with_credentials(),
+            _ => self.to_string(),
+        }
+    }
+
+    /// Like [`spec`](Self::spec), with the learned members appended to a list.
+    pub fn spec_with_members(&self) -> String {
+        match &*self.configured {
+            [Endpoint::ZooKeeper(_)] => self.spec(),
+            _ => [vec![self.spec()], self.members()].concat().join(","),
+        }
     }
 
     fn lookup(&self, endpoint: &Endpoint) -> Lookup {

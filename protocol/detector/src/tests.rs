@@ -43,7 +43,7 @@ async fn group(sim: &Sim) -> (Vec<Node>, Elected, Node) {
 fn parses_lists() {
     let parsed = Detector::new("a, b:1,,10.0.0.1,::1,[::2],[::3]:7,master@10.0.0.2:9").unwrap();
     assert_eq!(parsed.to_string(), "a:5050,b:1,10.0.0.1:5050,[::1]:5050,[::2]:5050,[::3]:7,10.0.0.2:9");
-    for wrong in ["", " , ", "a:", ":5050", "a:0", "a:70000", "a,b:http", "zk://a:2181/mesos"] {
+    for wrong in ["", " , ", "a:", ":5050", "a:0", "a:70000", "a,b:http", "zk://a:2181", "http://a:5050"] {
         assert!(Detector::new(wrong).unwrap_err().to_string().contains("HOST:PORT"), "{wrong}");
     }
 }

@@ -21,6 +21,7 @@ pub mod room;
 pub mod skip;
 pub mod source;
 pub mod workspace;
+pub mod zookeeper;
 
 pub use program::{Ended, Program};
 pub use room::Room;

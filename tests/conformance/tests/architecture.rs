@@ -29,7 +29,18 @@ const EDGES: [(&str, &[&str]); 19] = [
             "libprocess",
         ],
     ),
-    ("master", &["protocol/http", "master/allocator", "libprocess/raft", "protocol/v1", "protocol", "libprocess"]),
+    (
+        "master",
+        &[
+            "protocol/detector",
+            "protocol/http",
+            "master/allocator",
+            "libprocess/raft",
+            "protocol/v1",
+            "protocol",
+            "libprocess",
+        ],
+    ),
     ("frameworks/driver", &["protocol/detector", "protocol/v1", "protocol", "libprocess"]),
     ("frameworks/marathon", &["frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("frameworks/chronos", &["frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
@@ -70,7 +81,13 @@ struct Single {
     why: &'static str,
 }
 
-const SINGLES: [Single; 4] = [
+const SINGLES: [Single; 5] = [
+    Single {
+        crates: &["zookeeper-client"],
+        manifest: "protocol/detector",
+        sources: &["protocol/detector/src/zookeeper/"],
+        why: "ZooKeeper serves discovery only",
+    },
     Single {
         crates: &["actix", "actix-rt", "actix-web", "actix-http", "actix-server", "actix-service"],
         manifest: "libprocess",

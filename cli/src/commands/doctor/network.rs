@@ -1,0 +1,179 @@
+//! Checks of the connections from this host to the masters and agents.
+
+use std::{
+    collections::BTreeSet,
+    io::{self, BufRead, BufReader, Read, Write},
+    net::{SocketAddr, TcpStream},
+    time::Duration,
+};
+
+use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
+use libprocess::{AskError, Node, http::Request, os::blocking, time::secs};
+use mesos_detector::Detector;
+use mesos_protocol::messages::leadership;
+use serde_json::Value;
+
+use super::{Finding, Verdict};
+use crate::{
+    commands::list,
+    node_flags::KeyFlags,
+    remote::{ANSWER_MAX, all},
+};
+
+/// So many agents are probed, which is also the number of threads for blocking calls.
+const MAX_AGENTS: usize = 32;
+
+/// HTTP dates have whole seconds, and a reply may be delayed.
+const MAX_SKEW: Duration = secs(5);
+
+/// Certificates are valid from a day before they are issued.
+const FATAL_SKEW: Duration = secs(24 * 3600);
+
+#[derive(Default)]
+pub(super) struct Report {
+    pub(super) findings: Vec<Finding>,
+    /// The number of agents that the leader knows.
+    pub(super) agents: usize,
+}
+
+pub(super) async fn check(masters: &str, key: &KeyFlags) -> Report {
+    let failed = |finding| Report { findings: vec![finding], agents: 0 };
+    let (addresses, detector) = match Detector::new(masters).and_then(|detector| Ok((detector.addresses()?, detector))) {
+        Ok(found) => found,
+        Err(error) => return failed(Finding::error("masters", error)),
+    };
+    let node = match key.operator(addresses[0]).await {
+        Ok(node) => node,
+        Err(failure) => return failed(Finding::error("key", failure.why)),
+    };
+    let report = Prober { node: &node, key }.cluster(&detector, addresses).await;
+    // The second call skips the wait for unreachable peers.
+    all([secs(1), Duration::ZERO].map(|timeout| node.shut_down(timeout))).await;
+    report
+}
+
+struct Prober<'a> {
+    node: &'a Node,
+    key: &'a KeyFlags,
+}
+
+impl Prober<'_> {
+    async fn cluster(&self, detector: &Detector, configured: Vec<SocketAddr>) -> Report {
+        let leader = detector.find(self.node).await;
+        let members = Detector::new(&detector.members().join(",")).and_then(|members| members.addresses());
+        let mut masters: BTreeSet<_> = configured.into_iter().chain(members.unwrap_or_default()).collect();
+        // Daemons listen on IPv4 by default, and `localhost` also resolves to ::1.
+        masters.retain(|master| master.is_ipv4() == self.node.address().is_ipv4());
+        let probes = all(masters.iter().map(|master| self.master(*master))).await;
+        let mut report = Report { findings: probes.into_iter().flatten().collect(), agents: 0 };
+        match leader {
+            Ok(leader) => {
+                report.findings.push(Finding::ok("leader", format!("{leader} leads")));
+                self.agents(leader, &mut report).await;
+            }
+            Err(error @ mesos_detector::Error::NoLeader(_)) => report.findings.push(Finding::error("leader", error)),
+            Err(_) => report.findings.push(Finding::error("leader", "no master answers")),
+        }
+        report
+    }
+
+    async fn master(&self, address: SocketAddr) -> Vec<Finding> {
+        let resolved = self.node.connect::<leadership::Request>(format!("{}@{address}", leadership::ACTOR));
+        let Some(advertised) = resolved.await.ok().map(|pid| pid.address().node).filter(|found| *found != address) else {
+            return self.probe("master", address).await;
+        };
+        let message = format!("the master at {address} advertises {advertised}");
+        let is_local = advertised.ip().is_loopback() && !address.ip().is_loopback();
+        vec![match is_local || tcp(advertised).await.is_err() {
+            true => Finding::failed(
+                "address",
+                format!("{message}, where this host cannot reach it"),
+                "set its --ip, or --advertise_ip and --advertise_port, to an address that all nodes can reach",
+            ),
+            false => Finding::warning("address", message, format!("use {advertised} in --master and --masters")),
+        }]
+    }
+
+    async fn agents(&self, leader: SocketAddr, report: &mut Report) {
+        let response = self.node.fetch(leader, Request::get("/master/slaves"), ANSWER_MAX).await.ok();
+        let listing = response.filter(|response| response.is_success());
+        let Some(listing) = listing.and_then(|response| serde_json::from_slice::<Value>(&response.body).ok()) else {
+            let fix = "run `mesos agents` to see why";
+            return report.findings.push(Finding::warning("agents", "the leader does not list its agents", fix));
+        };
+        let mut agents: Vec<_> = list(&listing, "slaves").collect();
+        agents.sort_by_key(|agent| agent["active"] == true);
+        report.agents = agents.len();
+        let addresses = agents.iter().filter_map(|agent| agent["agent_address"].as_str()?.parse::<SocketAddr>().ok());
+        let probes = all(addresses.take(MAX_AGENTS).map(|agent| self.agent(agent, leader))).await;
+        let healthy = probes.iter().filter(|probe| probe.iter().all(|finding| finding.verdict == Verdict::Ok)).count();
+        let summary = format!("{} registered, {} checked, {healthy} without problems", agents.len(), probes.len());
+        report.findings.push(Finding::ok("agents", summary));
+        report.findings.extend(probes.into_iter().flatten().filter(|finding| finding.verdict != Verdict::Ok));
+    }
+
+    async fn agent(&self, address: SocketAddr, leader: SocketAddr) -> Vec<Finding> {
+        if address.ip().is_loopback() && !leader.ip().is_loopback() {
+            let message = format!("an agent advertises {address}, which no other host can reach");
+            return vec![Finding::warning("address", message, "set that agent's --ip to its host's address")];
+        }
+        self.probe("agent", address).await
+    }
+
+    /// Compares what QUIC and TCP reach on one port.
+    async fn probe(&self, role: &str, address: SocketAddr) -> Vec<Finding> {
+        let (quic, tcp) =
+            futures_util::future::join(self.node.fetch(address, Request::get("/health"), ANSWER_MAX), tcp(address)).await;
+        let (name, port) = (format!("the {role} at {address}"), address.port());
+        let skew = tcp.as_ref().ok().copied().flatten();
+        let connection = match (quic, tcp) {
+            (Ok(_), Ok(_)) => Finding::ok("network", format!("{name} answers on UDP and TCP")),
+            (Err(AskError::Refused), _) if skew >= Some(FATAL_SKEW) => {
+                Finding::failed("network", format!("{name} refuses this host's certificate"), "correct the clocks")
+            }
+            (Err(AskError::Refused), _) => Finding::failed("key", format!("{name} refuses this host"), self.key.advice()),
+            (Ok(_), Err(error)) => Finding::failed(
+                "network",
+                format!("{name} answers on UDP, but not on TCP: {error}"),
+                format!("open TCP port {port}; HTTP and the fast detection of crashes need it"),
+            ),
+            (Err(_), Ok(_)) => Finding::failed(
+                "network",
+                format!("{name} answers on TCP, but not on UDP"),
+                format!("open UDP port {port} in firewalls, security groups and port mappings; nodes talk over QUIC"),
+            ),
+            (Err(_), Err(error)) => Finding::failed(
+                "network",
+                format!("{name} answers neither on UDP nor on TCP: {error}"),
+                format!(
+                    "start it, check that its --ip or --advertise_ip is this address (the default is loopback), and open \
+                     port {port} for UDP and TCP"
+                ),
+            ),
+        };
+        let clock = skew.map(|skew| match skew > MAX_SKEW {
+            false => Finding::ok("clock", format!("{name} agrees with this host's clock")),
+            true => Finding::warning(
+                "clock",
+                format!("the clock of {name} differs from this host's by {} s", skew.as_secs()),
+                "run NTP on every host, for example with `timedatectl set-ntp true`",
+            ),
+        });
+        [connection].into_iter().chain(clock).collect()
+    }
+}
+
+/// Connects over TCP. Returns the difference between the clocks, if the port speaks plain HTTP.
+async fn tcp(address: SocketAddr) -> io::Result<Option<Duration>> {
+    blocking::run(move || Ok(clock_skew(TcpStream::connect_timeout(&address, ANSWER_MAX)?, address))).await
+}
+
+fn clock_skew(mut stream: TcpStream, address: SocketAddr) -> Option<Duration> {
+    stream.set_read_timeout(Some(ANSWER_MAX)).ok()?;
+    stream.write_all(format!("GET /health HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").as_bytes()).ok()?;
+    let mut head = BufReader::new(stream.take(8192)).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+    let date = head
+        .find_map(|line| Some(line.split_once(':').filter(|(name, _)| name.eq_ignore_ascii_case("date"))?.1.to_owned()))?;
+    let theirs = DateTimeParser::new().parse_timestamp(date.trim()).ok()?;
+    Some(Timestamp::now().duration_since(theirs).unsigned_abs())
+}

@@ -1,0 +1,100 @@
+//! `mesos doctor` finds the faults that are set up for it.
+
+use std::{fs, io::Write, time::Duration};
+
+use libprocess::keys::ClusterKey;
+use mesos_conformance::{Room, binary, mock_server::MockServer, ports, skip};
+use serde_json::Value;
+
+const SOON: Duration = Duration::from_secs(90);
+
+fn room() -> Option<Room> {
+    binary::with_commands(&["doctor"]).map(Room::new)
+}
+
+/// The exit status, and one line for each check. `prefix` is shell code that runs first.
+fn doctor(room: &Room, prefix: &str, flags: &str) -> (i32, Vec<String>) {
+    let script = format!("{prefix} exec \"$0\" doctor --json {flags}");
+    let ended = room.launch(room.command_at("/bin/sh", &["-c", &script, &room.mesos()])).wait(SOON);
+    let report: Value = serde_json::from_str(&ended.stdout).unwrap_or_else(|_| panic!("{ended:?}"));
+    let line = |check: &Value| ["verdict", "check", "message", "fix"].map(|key| check[key].as_str().unwrap_or("")).join(" ");
+    (ended.status, report["checks"].as_array().unwrap().iter().map(line).collect())
+}
+
+#[track_caller]
+fn assert_finds(lines: &[String], start: &str, text: &str) {
+    assert!(lines.iter().any(|line| line.starts_with(start) && line.contains(text)), "{start}, {text}: {lines:#?}");
+}
+
+fn configure(room: &Room, name: &str, value: &str) {
+    fs::create_dir_all(room.path("etc/mesos-slave")).unwrap();
+    fs::write(room.path("etc/mesos-slave").join(name), value).unwrap();
+}
+
+#[test]
+fn healthy_cluster_passes_and_another_key_does_not() {
+    let Some(room) = room() else { return };
+    let (_master, address) = room.master();
+    let _agent = room.agent(&address, "cpus:1;mem:64", 1);
+    configure(&room, "master", &address);
+    let (status, lines) = doctor(&room, "", "");
+    assert_eq!(status, 0, "{lines:#?}");
+    assert_finds(&lines, "ok network", &address);
+    assert_finds(&lines, "ok clock", &address);
+    assert_finds(&lines, "ok agents", "1 without problems");
+
+    ClusterKey::generate().write(room.path("other")).unwrap();
+    let (status, lines) = doctor(&room, "", "--cluster-key=other");
+    assert_eq!(status, 1);
+    assert_finds(&lines, "failed key", "another key");
+}
+
+#[test]
+fn blocked_udp_and_a_wrong_clock() {
+    let Some(room) = room() else { return };
+    let tcp_only = MockServer::start(|mut exchange| {
+        let _ = exchange.stream.write_all(b"HTTP/1.1 200 OK\r\ndate: Thu, 01 Jan 2015 00:00:00 GMT\r\n\r\n");
+    });
+    let (_, lines) = doctor(&room, "", &format!("--master={}", tcp_only.address));
+    assert_finds(&lines, "failed network", "open UDP port");
+    assert_finds(&lines, "warning clock", "NTP");
+}
+
+#[test]
+fn wrong_advertised_address() {
+    let Some(room) = room() else { return };
+    let (port, advertised) = (ports::free(), ports::free());
+    let mut master =
+        room.start(&["master", "--work_dir=m", &format!("--port={port}"), &format!("--advertise_port={advertised}")]);
+    master.wait_for("master at", SOON);
+    let (_, lines) = doctor(&room, "", &format!("--master=127.0.0.1:{port}"));
+    assert_finds(&lines, "failed address", &format!("advertises 127.0.0.1:{advertised}"));
+}
+
+#[test]
+fn faults_of_the_host() {
+    let (Some(room), Some(cc)) = (room(), skip::needs_program("cc")) else { return };
+    let (_master, address) = room.master();
+    fs::write(room.path("slow.c"), "#include <unistd.h>\nint fdatasync(int fd) { return usleep(60000); }\n").unwrap();
+    assert_eq!(room.launch(room.command_at(cc, &["-shared", "-fPIC", "-o", "slow.so", "slow.c"])).wait(SOON).status, 0);
+    for (name, value) in [
+        ("master", address.as_str()),
+        ("work_dir", "work"),
+        ("isolation", "cgroups/mem"),
+        ("cgroups_hierarchy", "home"),
+        ("containerizers", "docker"),
+        ("docker", "/bin/sh"),
+        ("docker_socket", "no-socket"),
+    ] {
+        configure(&room, name, value);
+    }
+    let (status, lines) = doctor(&room, "ulimit -n 512; export LD_PRELOAD=./slow.so;", "");
+    assert_eq!(status, 1);
+    assert_finds(&lines, "warning descriptors", "only 512");
+    assert_finds(&lines, "failed cgroups", "lacks the controller cpu and memory");
+    assert_finds(&lines, "failed docker", "no-socket");
+    assert_finds(&lines, "warning disk", "SSD");
+
+    configure(&room, "port", "many");
+    assert_finds(&doctor(&room, "", &format!("--master={address}")).1, "failed configuration", "mesos-slave/port");
+}
