@@ -8,6 +8,7 @@ mod cluster;
 mod commands;
 mod compatibility;
 mod configuration;
+mod deploy;
 mod discovery;
 mod doctor;
 mod faults;

@@ -1,0 +1,41 @@
+//! Packages, upgrades and clusters of several hosts.
+
+mod hosts;
+mod packages;
+mod upgrade;
+
+use std::time::Duration;
+
+use mesos_conformance::{Room, skip, workspace};
+
+const SOON: Duration = Duration::from_secs(180);
+
+/// Whether slow tests run. If not, the test is noted as skipped.
+fn is_full_run() -> bool {
+    let full = std::env::var_os("MESOS_TEST_FULL").is_some();
+    if !full {
+        skip::skip("takes minutes; set MESOS_TEST_FULL to run it");
+    }
+    full
+}
+
+fn has_programs(names: &[&str]) -> bool {
+    names.iter().all(|name| skip::needs_program(name).is_some())
+}
+
+/// Runs a script in the room, with `$MESOS` and `$REPOSITORY` set, and returns its output. It must succeed.
+#[track_caller]
+fn shell(room: &Room, script: &str) -> String {
+    let mut command = room.command_at("/bin/bash", &["-euo", "pipefail", "-c", script]);
+    command.env("MESOS", room.mesos()).env("REPOSITORY", workspace::root());
+    let ended = room.launch(command).wait(5 * SOON);
+    assert_eq!(ended.status, 0, "{script}\n{}{}", ended.stdout, ended.stderr);
+    ended.stdout
+}
+
+/// Repeats a script until it succeeds.
+#[track_caller]
+fn until(room: &Room, script: &str) -> String {
+    let limit = SOON.as_secs();
+    shell(room, &format!("until out=$({script}); do [ $SECONDS -lt {limit} ]; sleep 0.5; done; echo \"$out\""))
+}
