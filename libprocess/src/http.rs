@@ -144,6 +144,9 @@ const ORIGINAL_PATH: &str = ":original-path";
 /// Carries the uid of a caller on this host. HTTP clients cannot send this header name.
 const SOCKET_OWNER: &str = ":uid";
 
+/// Carries the principal in a QUIC caller's certificate. The receiving node overwrites what the caller sent.
+const PEER_PRINCIPAL: &str = ":peer-principal";
+
 fn percent_decode(text: &str) -> String {
     libprocess_wire::address::unescape(text).unwrap_or_else(|_| text.into())
 }
@@ -192,6 +195,11 @@ impl Request {
     pub fn socket_owner(&self) -> Option<u32> {
         // A QUIC caller has a role, and chooses its own headers.
         self.headers.get(SOCKET_OWNER).filter(|_| self.role.is_none())?.parse().ok()
+    }
+
+    /// The principal in the certificate of a caller over QUIC. `None` for holders of the cluster key and over plain HTTP.
+    pub fn peer_principal(&self) -> Option<&str> {
+        self.headers.get(PEER_PRINCIPAL).filter(|_| self.role.is_some()).map(String::as_str)
     }
 
     /// Describes the caller's identity and address, for logs.

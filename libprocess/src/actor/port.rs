@@ -31,6 +31,7 @@ pub struct Sender {
     pub executor: Option<Arc<str>>,
     /// Address of the sending node.
     pub address: Option<std::net::SocketAddr>,
+    pub(crate) principal: Option<Arc<str>>,
     pub(crate) node: Option<Arc<NodeCore>>,
 }
 
@@ -44,6 +45,11 @@ impl std::fmt::Debug for Sender {
 }
 
 impl Sender {
+    /// The principal in the sending node's certificate. `None` for holders of the cluster key and for local senders.
+    pub fn principal(&self) -> Option<&str> {
+        self.principal.as_deref()
+    }
+
     /// The sender as a pinned `Pid<M>`.
     pub fn as_pid<M: Wire + Debug>(&self) -> Option<Pid<M>> {
         let (pid, node) = (self.pid.as_ref()?, self.node.as_ref()?);

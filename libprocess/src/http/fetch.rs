@@ -8,7 +8,7 @@ use std::{future::poll_fn, net::SocketAddr, sync::Arc, task::Poll, time::Duratio
 use libprocess_wire::{Address, AskError, Pid, Reply};
 use serde::{Deserialize, Serialize};
 
-use super::{Reader, Request, Response, Writer, pipe, routes::Unproved};
+use super::{PEER_PRINCIPAL, Reader, Request, Response, Writer, pipe, routes::Unproved};
 use crate::{
     Wire,
     actor::{Actor, Exit, ExitNotice, Relation, context::Context, port::Sender},
@@ -122,7 +122,9 @@ impl Actor for Fetcher {
 }
 
 /// The request with what the connection proved of its sender.
-fn proved(core: &NodeCore, request: Request, sender: &Sender) -> (Request, Unproved) {
+fn proved(core: &NodeCore, mut request: Request, sender: &Sender) -> (Request, Unproved) {
+    request.headers.remove(PEER_PRINCIPAL);
+    request.headers.extend(sender.principal().map(|principal| (PEER_PRINCIPAL.to_owned(), principal.to_owned())));
     let role = Some(sender.role);
     let asker = sender.address.map(|address| address.to_string());
     // On an --insecure network nobody is proved, and everybody who speaks its protocol may do all.

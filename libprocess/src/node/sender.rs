@@ -193,8 +193,11 @@ pub(crate) fn local_sender(node: &Arc<NodeCore>) -> (u64, Sender) {
     match current_slot() {
         Some((counter, slot)) => {
             let life = Life { node: slot.head().node.life, counter };
-            (counter, Sender { pid: Some(slot.pid().with_life(Some(life))), role, executor: None, address, node })
+            (
+                counter,
+                Sender { pid: Some(slot.pid().with_life(Some(life))), role, executor: None, address, principal: None, node },
+            )
         }
-        None => (0, Sender { pid: None, role, executor: None, address, node }),
+        None => (0, Sender { pid: None, role, executor: None, address, principal: None, node }),
     }
 }

@@ -38,6 +38,8 @@ pub(crate) struct PeerIdentity {
     pub(crate) seen_at: Option<SocketAddr>,
     /// The executor run that its certificate names, if it is an executor's.
     pub(crate) executor: Option<Arc<str>>,
+    /// The principal that its certificate names.
+    pub(crate) principal: Option<Arc<str>>,
 }
 
 impl PeerIdentity {

@@ -338,7 +338,13 @@ impl Incoming {
 
 impl SimCarrier {
     fn proof(&self) -> PeerIdentity {
-        PeerIdentity { role: self.role, node: Some(self.address), seen_at: Some(self.address), executor: None }
+        PeerIdentity {
+            role: self.role,
+            node: Some(self.address),
+            seen_at: Some(self.address),
+            executor: None,
+            principal: None,
+        }
     }
 }
 

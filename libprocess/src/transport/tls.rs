@@ -32,6 +32,7 @@ use rustls::{
 };
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
+use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
 use super::carrier::PeerIdentity;
 use crate::{
@@ -44,6 +45,9 @@ const ALPN: (&[u8], &[u8]) = (b"libprocess/1", b"libprocess/1-insecure");
 
 /// The name that every certificate bears: who a node is stands in the subject, since addresses are no names.
 pub(crate) const SERVER_NAME: &str = "node.libprocess";
+
+/// Prefix of the subject alternative name that holds the principal. Released nodes parse the common name strictly.
+const PRINCIPAL_URI: &str = "libprocess:principal:";
 
 /// How long a certificate is valid, unless a node's builder says otherwise: 30 days.
 pub(crate) const VALID: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -196,6 +200,13 @@ fn subject(says: &str) -> DistinguishedName {
     name
 }
 
+fn principal<'a>(certificate: &X509Certificate<'a>) -> Option<&'a str> {
+    certificate.subject_alternative_name().ok()??.value.general_names.iter().find_map(|name| match name {
+        GeneralName::URI(uri) => uri.strip_prefix(PRINCIPAL_URI),
+        _ => None,
+    })
+}
+
 /// Reads what the certificate of a connection proves.
 #[derive(Clone, Debug)]
 pub(crate) struct IdentityReader {
@@ -215,7 +226,7 @@ impl IdentityReader {
         seen_at: SocketAddr,
     ) -> Result<PeerIdentity, String> {
         if !self.proves {
-            return Ok(PeerIdentity { role: Role::Anyone, node: None, seen_at: None, executor: None });
+            return Ok(PeerIdentity { role: Role::Anyone, node: None, seen_at: None, executor: None, principal: None });
         }
         let certificate = certificate.ok_or("peer presented no certificate")?;
         let (_, parsed) =
@@ -225,10 +236,16 @@ impl IdentityReader {
         let role = Role::from_word(role).ok_or("peer certificate has an unknown role")?;
         let proof = if role == Role::Executor {
             // It chose its port after the certificate was made; it may claim only the address that it sends from.
-            PeerIdentity { role, node: None, seen_at: Some(seen_at), executor: Some(who.into()) }
+            PeerIdentity { role, node: None, seen_at: Some(seen_at), executor: Some(who.into()), principal: None }
         } else {
             let node = who.parse().map_err(|_| "peer certificate has no address".to_owned())?;
-            PeerIdentity { role, node: Some(node), seen_at: None, executor: None }
+            PeerIdentity {
+                role,
+                node: Some(node),
+                seen_at: None,
+                executor: None,
+                principal: principal(&parsed).map(Arc::from),
+            }
         };
         match self.only {
             Some(only) if proof.node != Some(only) => {
