@@ -182,9 +182,9 @@ pub(crate) enum Command {
     /// Print a daemon's configuration: each flag, its value and the value's source.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Manage cluster keys.
+    /// Manage the cluster key, join tokens and revocations.
     #[command(subcommand)]
-    Cluster(ClusterCommand),
+    Cluster(crate::commands::cluster::ClusterCommand),
     /// Print a shell completion script.
     #[command(after_help = "Example:\n  mesos completion bash > /etc/bash_completion.d/mesos")]
     Completion {
@@ -463,17 +463,6 @@ pub(crate) struct VersionArgs {
     pub(crate) master: Option<String>,
     #[command(flatten)]
     pub(crate) key: crate::node_flags::KeyFlags,
-}
-
-/// What to do with a cluster's key.
-#[derive(Subcommand, Debug)]
-pub(crate) enum ClusterCommand {
-    /// Generate a cluster key in a file that only you can read. Copy it to every machine in the cluster.
-    #[command(after_help = "Example:\n  mesos cluster new-key /etc/mesos/cluster-key")]
-    NewKey {
-        /// The file to create. It must not exist.
-        file: std::path::PathBuf,
-    },
 }
 
 /// Reads a command line; the first word is the program's name.

@@ -3,7 +3,7 @@
 mod actor;
 mod agents;
 pub(crate) mod app;
-mod cluster;
+pub(crate) mod cluster;
 mod config;
 pub(crate) mod connections;
 mod dead_letters;

@@ -35,8 +35,10 @@ pub(crate) fn master(args: MasterArgs, shown: ShownFlags, as_json: bool) -> Resu
 }
 
 /// Runs an agent until a signal stops it.
-pub(crate) fn agent(args: AgentArgs, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
+pub(crate) fn agent(mut args: AgentArgs, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
     check_agent(&args, &shown)?;
+    let (masters, work_dir) = args.agent.flags().check().map_err(Failure::new)?;
+    args.bind.key = args.bind.key.of_agent(&masters, &work_dir);
     hold_back_all()?;
     if !args.agent.containers().enforces_limits() {
         tracing::info!("CPU and memory limits are not enforced; set --isolation=cgroups/cpu,cgroups/mem to enforce them");

@@ -66,7 +66,8 @@ impl DaemonFlags {
             local_ip_towards(master)
         };
         let bind = SocketAddr::new(self.http_address.unwrap_or(routed), self.http_port.unwrap_or(default_port));
-        let mut builder = self.loopback.apply_to_framework(self.key.builder(bind, Role::Framework)).flags(shown);
+        let mut builder =
+            self.loopback.apply_to_framework(self.key.enrol_at(&self.master).builder(bind, Role::Framework)?).flags(shown);
         if let Some(credentials) = &self.http_credentials {
             let (user, password) = credentials
                 .split_once(':')

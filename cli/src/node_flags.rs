@@ -2,7 +2,7 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
 };
 
@@ -30,13 +30,33 @@ pub(crate) struct KeyFlags {
     /// cluster that uses a key.
     #[arg(long, env = "MESOS_INSECURE")]
     insecure: bool,
+    /// Join token from `mesos cluster token`, or file://PATH, instead of the cluster key. An agent needs it only for its
+    /// first start. Masters cannot use one.
+    #[arg(long = "join_token", env = "MESOS_JOIN_TOKEN", value_name = "TOKEN", hide_env_values = true)]
+    join_token: Option<String>,
+    /// The masters that issue the node's certificate.
+    #[arg(skip)]
+    masters: Option<String>,
+    #[arg(skip)]
+    identity_dir: Option<PathBuf>,
 }
 
 impl KeyFlags {
+    /// Names the masters to enrol at, unless they are named already. The default is `MESOS_MASTER`, or else loopback.
+    pub(crate) fn enrol_at(&self, masters: &str) -> KeyFlags {
+        KeyFlags { masters: self.masters.clone().or_else(|| Some(masters.to_owned())), ..self.clone() }
+    }
+
+    /// The flags of an agent, which keeps its identity in its work directory.
+    pub(crate) fn of_agent(&self, masters: &str, work_dir: &Path) -> KeyFlags {
+        KeyFlags { identity_dir: Some(work_dir.join("identity")), ..self.enrol_at(masters) }
+    }
+
     /// Advice for when a peer rejects these flags.
     pub(crate) fn advice(&self) -> &'static str {
         match self.insecure {
             true => "its cluster uses a key; remove --insecure and pass the key file with --cluster-key",
+            false if self.join_token.is_some() => "the token was revoked, or the node has another cluster key",
             false => {
                 "its cluster uses another key; pass that key file with --cluster-key, or use --insecure if the cluster does"
             }
@@ -44,26 +64,34 @@ impl KeyFlags {
     }
 
     /// A node at this address in this role, about to start.
-    pub(crate) fn builder(&self, bind: SocketAddr, role: Role) -> Builder {
-        let builder =
+    pub(crate) fn builder(&self, bind: SocketAddr, role: Role) -> Result<Builder, Failure> {
+        let masters = self.masters.clone().or_else(|| std::env::var("MESOS_MASTER").ok());
+        let mut builder =
             Node::builder().bind(bind.to_string()).role(role).insecure(self.insecure).when_idle(crate::memory::give_back);
-        match &self.cluster_key {
-            Some(file) => builder.cluster_key(file),
-            None => builder,
+        builder = builder.enrol_at(move || mesos_driver::masters(masters.as_deref().unwrap_or("127.0.0.1")));
+        if let Some(file) = &self.cluster_key {
+            builder = builder.cluster_key(file);
         }
+        if let Some(directory) = &self.identity_dir {
+            builder = builder.identity_dir(directory);
+        }
+        if let Some(token) = &self.join_token {
+            builder = builder.join_token(token.parse().map_err(Failure::new)?);
+        }
+        Ok(builder)
     }
 
     /// Starts an operator node that can reach `there`.
     pub(crate) async fn operator(&self, there: SocketAddr) -> Result<Node, Failure> {
         let bind = SocketAddr::new(local_ip_towards(there), 0);
-        LoopbackFlags::default().apply(self.builder(bind, Role::Operator)).threads(1).start().await.map_err(Failure::new)
+        LoopbackFlags::default().apply(self.builder(bind, Role::Operator)?).threads(1).start().await.map_err(Failure::new)
     }
 }
 
 /// Where a daemon listens.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct BindFlags {
-    /// IP address to listen on. Any address other than loopback requires a cluster key.
+    /// IP address to listen on. Any address other than loopback requires a cluster key or a join token.
     #[arg(long, env = "MESOS_IP", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     ip: IpAddr,
     /// Shell command that prints the IP address to listen on, as an alternative to --ip.
@@ -122,7 +150,7 @@ impl BindFlags {
     pub(crate) async fn start(&self, role: Role, default_port: u16, flags: ShownFlags) -> Result<Node, Failure> {
         let ip = self.ip_discovery_command.as_deref().map_or(Ok(self.ip), discover_ip)?;
         let bind = SocketAddr::new(ip, self.port.unwrap_or(default_port));
-        let mut builder = self.key.builder(bind, role).flags(flags).join_through(self.join.iter().cloned());
+        let mut builder = self.key.builder(bind, role)?.flags(flags).join_through(self.join.iter().cloned());
         if self.advertise_ip.is_some() || self.advertise_port.is_some() {
             let ip = self.advertise_ip.unwrap_or(ip);
             builder = builder.advertise(SocketAddr::new(ip, self.advertise_port.unwrap_or(bind.port())));

@@ -54,7 +54,7 @@ pub(crate) struct RemoteFlags {
 impl RemoteFlags {
     /// The same, but for a node that was named.
     pub(crate) fn of_node(self, node: &str) -> RemoteFlags {
-        RemoteFlags { master: node.to_owned(), is_node: true, ..self }
+        RemoteFlags { master: node.to_owned(), is_node: true, key: self.key.enrol_at(&self.master) }
     }
 
     /// The same, but for the node of an actor whose whole address was typed.
@@ -83,7 +83,7 @@ impl RemoteFlags {
 
     /// Starts the command's node without contacting the cluster.
     pub(crate) async fn open(&self) -> Result<Remote, Failure> {
-        self.on_node(self.key.operator(node_at(&self.master)?).await?)
+        self.on_node(self.key.enrol_at(&self.master).operator(node_at(&self.master)?).await?)
     }
 
     /// Like [`open`](Self::open), on a node that is already running.

@@ -4,6 +4,8 @@
 //! is the only file to distribute. An executor runs untrusted tasks. It inherits an [`ExecutorCredential`] through a file
 //! descriptor, which is valid only for the issuing node's executor ports.
 
+mod rotation;
+
 use std::{
     fmt, fs,
     io::{self, Read, Write},
@@ -15,6 +17,8 @@ use std::{
 use libprocess_wire::codec;
 use serde::{Deserialize, Serialize};
 
+pub use self::rotation::RotationStep;
+use self::rotation::Second;
 use crate::{Node, Role, transport::tls};
 
 /// The environment variable that holds the path of the cluster key.
@@ -23,12 +27,24 @@ pub const KEY_VARIABLE: &str = "MESOS_CLUSTER_KEY";
 /// The default path of the cluster key.
 pub const KEY_FILE: &str = "/etc/mesos/cluster-key";
 
-/// A key file is one line; anything longer is something else.
+/// A key file has at most two lines; anything longer is something else.
 const FILE_MAX: u64 = 4096;
 
 /// The secret of a cluster: 32 random bytes, in a text file of 64 hexadecimal digits that only its owner may read.
-#[derive(Clone, PartialEq, Eq)]
-pub struct ClusterKey([u8; 32]);
+///
+/// A node rereads the file that its key came from, and follows a [rotation](ClusterKey::rotate).
+#[derive(Clone, Eq)]
+pub struct ClusterKey {
+    signing: [u8; 32],
+    second: Option<Second>,
+    file: Option<PathBuf>,
+}
+
+impl PartialEq for ClusterKey {
+    fn eq(&self, other: &ClusterKey) -> bool {
+        (self.signing, self.second) == (other.signing, other.second)
+    }
+}
 
 impl fmt::Debug for ClusterKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -49,7 +65,7 @@ impl ClusterKey {
         let mut key = [0; 32];
         let filled = crate::transport::tls::provider().secure_random.fill(&mut key);
         filled.unwrap_or_else(|_| panic!("the system's random number generator failed"));
-        ClusterKey(key)
+        ClusterKey { signing: key, second: None, file: None }
     }
 
     /// Loads a key file.
@@ -68,7 +84,8 @@ impl ClusterKey {
         }
         let mut text = String::new();
         file.take(FILE_MAX).read_to_string(&mut text).map_err(|error| trouble(path, "cannot be read", &error))?;
-        ClusterKey::parse(text.trim()).ok_or_else(|| {
+        let key = ClusterKey::parse(text.trim_start_matches('\u{feff}').trim());
+        key.map(|key| ClusterKey { file: std::path::absolute(path).ok(), ..key }).ok_or_else(|| {
             let why = format!(
                 "{} is not a cluster key (one line of 64 hexadecimal digits); create one with `mesos cluster new-key FILE`",
                 path.display()
@@ -78,6 +95,18 @@ impl ClusterKey {
     }
 
     fn parse(text: &str) -> Option<ClusterKey> {
+        let Some((first, second)) = text.split_once('\n') else {
+            return Some(ClusterKey { signing: ClusterKey::from_hex(text)?, second: None, file: None });
+        };
+        let second = match second.trim().split_once(' ')? {
+            ("next", key) => Second::Next(ClusterKey::from_hex(key)?),
+            ("previous", key) => Second::Previous(ClusterKey::from_hex(key)?),
+            _ => return None,
+        };
+        Some(ClusterKey { signing: ClusterKey::from_hex(first.trim())?, second: Some(second), file: None })
+    }
+
+    fn from_hex(text: &str) -> Option<[u8; 32]> {
         if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return None;
         }
@@ -85,7 +114,7 @@ impl ClusterKey {
         for (at, byte) in key.iter_mut().enumerate() {
             *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
         }
-        Some(ClusterKey(key))
+        Some(key)
     }
 
     /// Writes the key to a new file that only its owner can read.
@@ -96,8 +125,13 @@ impl ClusterKey {
         let path = path.as_ref();
         let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
         let mut file = file.map_err(|error| trouble(path, "cannot be created", &error))?;
-        let digits: String = self.0.iter().map(|byte| format!("{byte:02x}")).collect();
-        let written = file.write_all(format!("{digits}\n").as_bytes()).and_then(|()| file.sync_all());
+        let line = |label: &str, key: [u8; 32]| format!("{label}{}\n", key.map(|byte| format!("{byte:02x}")).concat());
+        let second = self.second.map(|second| match second {
+            Second::Next(key) => line("next ", key),
+            Second::Previous(key) => line("previous ", key),
+        });
+        let text = line("", self.signing) + &second.unwrap_or_default();
+        let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
         written.map_err(|error| trouble(path, "cannot be written", &error))
     }
 
@@ -134,7 +168,7 @@ impl ClusterKey {
     }
 
     /// The key in `path`, generated first if there is none. Two processes that do so at once get the same.
-    fn of_user(path: &Path) -> io::Result<ClusterKey> {
+    pub(crate) fn of_user(path: &Path) -> io::Result<ClusterKey> {
         match ClusterKey::load(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             found => return found,
@@ -153,7 +187,7 @@ impl ClusterKey {
     }
 
     pub(crate) fn bytes(&self) -> &[u8; 32] {
-        &self.0
+        &self.signing
     }
 }
 
@@ -233,7 +267,7 @@ impl ExecutorCredential {
 /// # Errors
 /// The node is not bound to an address.
 pub fn executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
-    let issuer = node.core.issuer.get().ok_or_else(|| {
+    let issuer = node.core.issuer.lock().clone().ok_or_else(|| {
         io::Error::other("this node is not bound to an address, so no executor can reach it; start it with bind")
     })?;
     let proof = issuer.executor(executor, node.core.clock.since_epoch())?;
@@ -338,7 +372,7 @@ mod tests {
     fn mutated_keys_are_read_as_they_are_written_or_refused() {
         let corpus = ["00112233445566778899aabbccddeeff00112233445566778899AABBCCDDEEFF"];
         mutations::mutate_text(&corpus, |text| {
-            let Some(ClusterKey(key)) = ClusterKey::parse(text) else { return false };
+            let Some(key) = ClusterKey::from_hex(text) else { return false };
             assert_eq!(mutations::from_hex(text), [key]);
             true
         });

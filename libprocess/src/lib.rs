@@ -18,6 +18,7 @@ mod durable;
 mod engine;
 pub mod groups;
 pub mod http;
+pub mod identity;
 mod inspect;
 pub mod journal;
 pub mod keys;

@@ -22,7 +22,7 @@ pub(crate) mod notify;
 mod outbox;
 mod oversized;
 mod path;
-mod peer;
+pub(crate) mod peer;
 pub(crate) mod quic;
 mod read_backoff;
 pub(crate) mod refusals;

@@ -7,6 +7,7 @@
 //! Fails     when the registry cannot be written; the next life recovers from it.
 
 mod agent_link;
+mod enrolled;
 mod http_schedulers;
 mod links;
 mod observers;

@@ -212,6 +212,7 @@ async fn start_leader(
     leader: Supervisor,
     Args { flags, policy, replica, max_subscribers, .. }: Args,
 ) -> Result<(), Exit> {
+    crate::identities::enforce(&node, &replica);
     let planted = flags.planted;
     let args = registrar::Args {
         writer: registrar::Writer::new(&node, replica.clone(), &flags),

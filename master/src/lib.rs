@@ -5,6 +5,7 @@
 //!  ├─ raft          replicates the registry and framework state
 //!  ├─ admin         /master/masters, /master/registry/backup
 //!  ├─ files         /files
+//!  ├─ identities    /master/identities; enforces revocations
 //!  └─ leadership    leader discovery and redirects
 //!     └─ leader (rest_for_one), only while this master leads
 //!        ├─ registrar   commits registry changes
@@ -39,6 +40,7 @@ mod allocator;
 mod config;
 mod flags;
 mod http;
+mod identities;
 mod leader;
 mod leadership;
 mod master;
@@ -105,6 +107,9 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     // Encoding a backup blocks its thread.
     control.child::<http::admin::Admin>("admin", replica.clone()).blocking().start().await.map_err(start_failure)?;
     control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
+    if !node.cluster_key_ids().is_empty() {
+        control.child::<identities::Server>("identities", replica.clone()).start().await.map_err(start_failure)?;
+    }
     http::paths::add_aliases(node);
     mesos_http::daemon::serve_version(node);
     let args = leadership::Args {

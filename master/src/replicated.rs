@@ -2,6 +2,7 @@
 //!
 //! A snapshot is the format number followed by frames, each with a length prefix (both are little-endian `u32`). The first
 //! frame is the registry as JSON, or empty before the first election. The other frames are the records of the store.
+//! In format 4, a frame with the identities as JSON precedes those records.
 
 pub(crate) mod envelope;
 
@@ -10,6 +11,7 @@ use libprocess_raft::StateMachine;
 use mesos_protocol::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 
+use crate::identities::data::{Edit, Identities};
 use crate::registrar::registry::{self, Change, Refused, Registry};
 use crate::store::data::{Operation, Outcome, Store};
 use envelope::Damaged;
@@ -20,6 +22,9 @@ const FORMAT: u32 = 2;
 /// Format of a snapshot whose registry has a policy, which an older master would silently drop.
 const POLICY_FORMAT: u32 = 3;
 
+/// Format of a snapshot with revocations or namespace owners.
+const IDENTITIES_FORMAT: u32 = 4;
+
 pub(crate) type Replica = libprocess_raft::Replica<Replicated>;
 
 /// Everything that survives a failover.
@@ -28,6 +33,7 @@ pub(crate) struct Replicated {
     /// `None` before the first election.
     pub(crate) registry: Option<Registry>,
     pub(crate) store: Store,
+    pub(crate) identities: Identities,
 }
 
 /// A log entry. It is stored by position: add variants at the end, and change none.
@@ -37,6 +43,7 @@ pub(crate) enum Command {
     Lead(ClusterId),
     Registry(Vec<Change>),
     Store(Vec<Operation>),
+    Identities(Edit),
 }
 
 impl Wire for Command {
@@ -49,6 +56,8 @@ impl Wire for Command {
 pub(crate) struct Output {
     pub(crate) registry: Vec<Result<(), Refused>>,
     pub(crate) store: Vec<Outcome>,
+    /// Why an edit of the identities was refused.
+    pub(crate) identities: Option<String>,
 }
 
 impl StateMachine for Replicated {
@@ -70,15 +79,21 @@ impl StateMachine for Replicated {
             Command::Store(operations) => {
                 output.store = operations.into_iter().map(|operation| self.store.apply(operation)).collect();
             }
+            Command::Identities(edit) => output.identities = self.identities.apply(edit).err(),
         }
         output
     }
 
     fn snapshot(&self) -> Result<Vec<u8>, String> {
         let has_policy = self.registry.as_ref().is_some_and(|registry| !registry.policy.is_empty());
-        let mut bytes = if has_policy { POLICY_FORMAT } else { FORMAT }.to_le_bytes().to_vec();
+        let has_identities = self.identities != Identities::default();
+        let format = if has_policy { POLICY_FORMAT } else { FORMAT };
+        let mut bytes = if has_identities { IDENTITIES_FORMAT } else { format }.to_le_bytes().to_vec();
         let registry = self.registry.as_ref().map(serde_json::to_vec).transpose().map_err(|error| error.to_string())?;
         write_frame(&mut bytes, &registry.unwrap_or_default())?;
+        if has_identities {
+            write_frame(&mut bytes, &serde_json::to_vec(&self.identities).map_err(|error| error.to_string())?)?;
+        }
         for record in self.store.records() {
             write_frame(&mut bytes, &codec::encode(&record).map_err(|error| error.to_string())?)?;
         }
@@ -95,7 +110,7 @@ impl Replicated {
     pub(crate) fn from_file(bytes: &[u8]) -> Result<Replicated, Damaged> {
         match envelope::open(bytes, FORMAT)? {
             (registry::FORMAT, json) => {
-                Ok(Replicated { registry: Some(Registry::from_json(json)?), store: Store::default() })
+                Ok(Replicated { registry: Some(Registry::from_json(json)?), ..Replicated::default() })
             }
             (_, snapshot) => Replicated::from_snapshot(snapshot),
         }
@@ -103,15 +118,21 @@ impl Replicated {
 
     fn from_snapshot(mut bytes: &[u8]) -> Result<Replicated, Damaged> {
         let format = read_u32(&mut bytes)?;
-        if !matches!(format, FORMAT | POLICY_FORMAT) {
+        if !matches!(format, FORMAT | POLICY_FORMAT | IDENTITIES_FORMAT) {
             return Err(Damaged::Format(format));
         }
         let registry = Some(read_frame(&mut bytes)?).filter(|json| !json.is_empty()).map(Registry::from_json).transpose()?;
+        let identities = match format {
+            IDENTITIES_FORMAT => {
+                serde_json::from_slice(read_frame(&mut bytes)?).map_err(|error| Damaged::Body(error.to_string()))?
+            }
+            _ => Identities::default(),
+        };
         let mut records = Vec::new();
         while !bytes.is_empty() {
             records.push(codec::decode(read_frame(&mut bytes)?).map_err(|error| Damaged::Body(error.to_string()))?);
         }
-        Ok(Replicated { registry, store: Store::from_records(records) })
+        Ok(Replicated { registry, store: Store::from_records(records), identities })
     }
 }
 

@@ -16,6 +16,7 @@ use libprocess_raft::Error;
 use mesos_protocol::messages::state::{Request, StateError};
 use serde_json::json;
 
+use crate::identities::data::Edit;
 use crate::replicated::{Command, Replica};
 use data::{Action, Operation, Outcome, Store};
 
@@ -35,6 +36,10 @@ const STALLED: Key = Key("stalled");
 #[derive(Debug)]
 pub(crate) enum Message {
     Client(Request),
+    /// From an enrolled framework with this principal.
+    Enrolled(String, Request),
+    /// The claim in flight has ended.
+    Claimed,
     /// The entry in flight was applied.
     Committed(Result<Vec<Outcome>, Error>),
     /// A majority confirmed this master's leadership.
@@ -71,6 +76,7 @@ pub(crate) struct Server {
     confirming: Vec<Read>,
     /// By namespace, the renewal for which an expiry timer runs.
     timed: BTreeMap<String, u64>,
+    claiming: bool,
 }
 
 impl Actor for Server {
@@ -78,7 +84,12 @@ impl Actor for Server {
     type Message = Message;
 
     async fn start(replica: Replica, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], |_, request| Message::Client(request));
+        ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], |sender, request| {
+            match sender.principal().filter(|_| sender.role == Role::Framework) {
+                Some(principal) => Message::Enrolled(principal.to_owned(), request),
+                None => Message::Client(request),
+            }
+        });
         let names: Vec<String> = replica.read(|state| state.store.namespaces().map(|(name, ..)| name.to_owned()).collect());
         let mut server = Server {
             replica,
@@ -90,6 +101,7 @@ impl Actor for Server {
             reads: Vec::new(),
             confirming: Vec::new(),
             timed: BTreeMap::new(),
+            claiming: false,
         };
         names.iter().for_each(|name| server.time_lease(name, ctx));
         Ok(server)
@@ -100,6 +112,11 @@ impl Actor for Server {
         ctx.on_own_time(|ctx| {
             match message {
                 Message::Client(request) => self.on_request(request, ctx),
+                Message::Enrolled(principal, request) => match self.check_owner(principal, &request, ctx) {
+                    Ok(()) => self.on_request(request, ctx),
+                    Err(error) => refuse(request, error),
+                },
+                Message::Claimed => self.claiming = false,
                 Message::Committed(outcomes) => self.on_committed(outcomes, ctx),
                 Message::Confirmed(outcome) => self.on_confirmed(outcome),
                 Message::Stalled => self.on_stalled(),
@@ -129,6 +146,35 @@ impl Actor for Server {
 }
 
 impl Server {
+    /// The first principal that uses a namespace becomes its owner. Its client retries until the claim is committed.
+    fn check_owner(&mut self, principal: String, request: &Request, ctx: &mut Context<Self>) -> Result<(), StateError> {
+        let (Request::Get { namespace, .. }
+        | Request::List { namespace, .. }
+        | Request::Commit { namespace, .. }
+        | Request::Acquire { namespace, .. }
+        | Request::Release { namespace, .. }) = request
+        else {
+            return Err(StateError::Invalid("unknown request".to_owned()));
+        };
+        limits::check_names(namespace, [])?;
+        match self.replica.read(|state| state.identities.owners.get(namespace).map(|owner| *owner == principal)) {
+            Some(true) => Ok(()),
+            Some(false) => Err(StateError::Invalid(format!(
+                "the namespace {namespace:?} belongs to another principal than {principal}; use another namespace or its \
+                 owner's token, or run `mesos cluster disown`"
+            ))),
+            None if self.claiming => Err(StateError::Busy),
+            None => {
+                let (replica, claim) = (self.replica.clone(), Edit::Claim { namespace: namespace.clone(), principal });
+                replica.read(|state| state.identities.check(&claim)).map_err(StateError::Invalid)?;
+                tracing::info!(?claim, "a framework claims a state namespace");
+                self.claiming = true;
+                ctx.pipe(async move { drop(replica.propose(Command::Identities(claim)).await) }, |()| Message::Claimed);
+                Err(StateError::Busy)
+            }
+        }
+    }
+
     fn on_request(&mut self, request: Request, ctx: &mut Context<Self>) {
         match request {
             Request::Get { namespace, key, reply } => {
@@ -261,6 +307,16 @@ impl Server {
             None if self.timed.remove(namespace).is_some() => ctx.cancel(("lease", namespace)),
             _ => {}
         }
+    }
+}
+
+fn refuse(request: Request, error: StateError) {
+    match request {
+        Request::Get { reply, .. } => reply.send(Err(error)),
+        Request::List { reply, .. } => reply.send(Err(error)),
+        Request::Commit { reply, .. } | Request::Acquire { reply, .. } => reply.send(Err(error)),
+        Request::Release { reply, .. } => reply.send(Err(error)),
+        _ => {}
     }
 }
 

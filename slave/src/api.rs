@@ -124,7 +124,7 @@ impl Api {
     }
 
     /// A recovering agent drops the query.
-    async fn query<T: Send + 'static>(&self, query: fn(Reply<T>) -> Query) -> Result<T, Response> {
+    async fn query<T: Send + 'static>(&self, query: impl FnOnce(Reply<T>) -> Query + Send) -> Result<T, Response> {
         let reply = self.agent.ask(|reply| agent::Message::Query(query(reply)), QUERY_TIMEOUT).await;
         reply.map_err(|_| Response::error(503, "the agent is recovering or overloaded; try again in a moment"))
     }
@@ -165,6 +165,9 @@ impl Actor for Server {
         for (path, route, help) in ROUTES {
             ctx.route(path, Access::Read, help, to(route));
             api.node.alias_route(&format!("{path}.json"), path);
+        }
+        for path in ["/files/read", "/files/browse", "/files/download"] {
+            api.node.admit_enrolled(path, Role::Framework);
         }
         mesos_http::daemon::serve_version(&api.node);
         Ok(Server { api, requests: 0 })

@@ -21,6 +21,8 @@ const COMPLETED_TASKS_MAX: usize = 200;
 #[derive(Debug)]
 pub(crate) enum Query {
     Id(Reply<Option<AgentId>>),
+    /// The principal of an active or recently completed framework.
+    Principal(FrameworkId, Reply<Option<String>>),
     Snapshot(Reply<Snapshot>),
     /// The containers of the executors that have not terminated.
     Containers(Reply<Vec<ExecutorContainer>>),
@@ -154,6 +156,10 @@ impl History {
     /// A framework that returns keeps its completed executors.
     pub(crate) fn reactivate(&mut self, id: &FrameworkId) {
         self.frameworks.retain(|(completed, _)| completed != id);
+    }
+
+    pub(crate) fn framework(&self, id: &FrameworkId) -> Option<&FrameworkInfo> {
+        self.frameworks.iter().find(|(completed, _)| completed == id).map(|(_, info)| &**info)
     }
 
     pub(crate) fn completed_frameworks(&self) -> Vec<FrameworkView> {

@@ -77,7 +77,7 @@ pub(crate) struct JobArgs {
 impl ChronosFlags {
     fn with<T>(&self, act: impl AsyncFnOnce(&Rest) -> Result<T, Failure>) -> Result<T, Failure> {
         let instances = self.chronos.clone().map_or_else(|| rest::locate("chronos", &self.remote), Ok)?;
-        Rest::with("chronos", &instances, mesos_chronos::PORT, &self.remote.key, act)
+        Rest::with("chronos", &instances, mesos_chronos::PORT, &self.remote.key.enrol_at(&self.remote.master), act)
     }
 }
 

@@ -108,7 +108,7 @@ fn normalize(text: &str) -> String {
 /// Hides values that hold secrets.
 pub(super) fn redact(name: &str, value: String) -> String {
     let is_secret = match name {
-        "docker_config" | "executor_environment_variables" => true,
+        "docker_config" | "executor_environment_variables" | "join_token" => true,
         "http_notification_credentials" | "http_notification_url" | "mail_password" | "mattermost_url" | "slack_url" => true,
         "http_credentials" => value.starts_with('{') || value.contains(':'),
         _ => value.contains("://") && value.contains('@'),

@@ -405,6 +405,10 @@ impl Run {
         }
         let why = match answer {
             Ok(slaves) => explain::explain(&self.order.needs, &slaves),
+            // A framework's token does not allow listing the agents.
+            Err(_) if ctx.node().role() == libprocess::Role::Framework => {
+                "nothing runs yet: no offer is large enough".to_owned()
+            }
             Err(failure) => format!("nothing runs yet: {}", failure.why),
         };
         if self.order.waits {

@@ -14,7 +14,7 @@ use crate::{
 /// Runs a framework as the whole program. The exit status is 0 after [`Exit::Normal`], 1 after any other exit (with the
 /// reason on stderr), and 2 for invalid flags.
 ///
-/// It reads [`Flags`], `--ip`, `--port`, `--cluster_key` and `--log_level`, also from `MESOS_MASTER` and so on, and
+/// It reads [`Flags`], `--ip`, `--port`, `--cluster_key`, `--join_token` and `--log_level`, also from `MESOS_MASTER` and so on, and
 /// `--insecure`.
 pub fn main<F>(args: F::Args) -> ExitCode
 where
@@ -58,6 +58,9 @@ struct Program {
     /// File with the cluster key [default: /etc/mesos/cluster-key, or on loopback a key generated for this user].
     #[arg(long = "cluster_key", env = "MESOS_CLUSTER_KEY", value_name = "FILE")]
     cluster_key: Option<std::path::PathBuf>,
+    /// Join token from `mesos cluster token`, or file://PATH, instead of the cluster key.
+    #[arg(long = "join_token", env = "MESOS_JOIN_TOKEN", value_name = "TOKEN", hide_env_values = true)]
+    join_token: Option<String>,
     /// Disable peer authentication, for a cluster that runs with --insecure.
     #[arg(long)]
     insecure: bool,
@@ -80,6 +83,10 @@ async fn start_node(program: &Program) -> Result<Node, Exit> {
     let mut builder = Node::builder().bind(bind).role(Role::Framework).insecure(program.insecure);
     if let Some(file) = &program.cluster_key {
         builder = builder.cluster_key(file);
+    }
+    if let Some(token) = &program.join_token {
+        let masters = program.framework.master.clone();
+        builder = builder.join_token(token.parse().map_err(Exit::failed)?).enrol_at(move || crate::masters(&masters));
     }
     builder.start().await.map_err(Exit::failed)
 }

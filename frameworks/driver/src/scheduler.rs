@@ -181,6 +181,8 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
+            // A master is never enrolled.
+            Message::Master { from, .. } if from.principal().is_some() => {}
             Message::Master { from, message } => self.on_master(from, message, ctx),
             Message::Called => {}
             Message::SubscribeAgain => self.subscribe(ctx),

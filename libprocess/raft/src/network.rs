@@ -6,7 +6,7 @@ use futures_util::{
     FutureExt,
     future::{BoxFuture, Shared, select_ok},
 };
-use libprocess::{Address, ConnectError, Name, Node, Pid, Reply, membership::Seed, os::names, time::secs};
+use libprocess::{Address, ConnectError, Name, Node, Pid, Reply, Role, membership::Seed, os::names, time::secs};
 use openraft::{
     BasicNode, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -58,9 +58,19 @@ async fn connect(node: Node, name: Name, address: String) -> Result<Pid<Rpc>, Re
     if candidates.contains(&node.address()) {
         candidates = vec![node.address()];
     }
-    let attempts = candidates.into_iter().map(|at| node.connect(Address::new(name.clone(), at).to_string()).boxed());
+    // Masters share their log only with holders of the cluster key.
+    let protect = |at: SocketAddr| {
+        if node.role() == Role::Master {
+            node.require_cluster_key(at);
+        }
+    };
+    candidates.iter().copied().for_each(protect);
+    let attempts = candidates.into_iter().map(|at| node.connect::<Rpc>(Address::new(name.clone(), at).to_string()).boxed());
     match select_ok(attempts).await {
-        Ok((pid, _)) => Ok(pid.unpin()),
+        Ok((pid, _)) => {
+            protect(pid.address().node);
+            Ok(pid.unpin())
+        }
         Err(ConnectError::Failed { cause, .. }) => Err(Rejection::unavailable(cause)),
         Err(error) => Err(Rejection::unavailable(error)),
     }

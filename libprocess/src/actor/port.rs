@@ -18,6 +18,7 @@ use crate::{
     },
     mailbox::{AnySlot, LocalActor, Slot, WhenFull},
     node::{NodeCore, role::Role},
+    transport::tls::certificate::Certificate,
 };
 
 /// The authenticated sender of a message.
@@ -31,7 +32,7 @@ pub struct Sender {
     pub executor: Option<Arc<str>>,
     /// Address of the sending node.
     pub address: Option<std::net::SocketAddr>,
-    pub(crate) principal: Option<Arc<str>>,
+    pub(crate) certificate: Option<Arc<Certificate>>,
     pub(crate) node: Option<Arc<NodeCore>>,
 }
 
@@ -47,7 +48,12 @@ impl std::fmt::Debug for Sender {
 impl Sender {
     /// The principal in the sending node's certificate. `None` for holders of the cluster key and for local senders.
     pub fn principal(&self) -> Option<&str> {
-        self.principal.as_deref()
+        Some(&self.certificate.as_ref()?.claims.as_ref()?.principal)
+    }
+
+    /// Identifies an enrolled node's own key. Unlike the principal, it differs between nodes that share a join token.
+    pub fn key_id(&self) -> Option<&str> {
+        self.principal().and(Some(self.certificate.as_ref()?.key_id.as_str()))
     }
 
     /// The sender as a pinned `Pid<M>`.

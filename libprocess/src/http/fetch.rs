@@ -73,6 +73,7 @@ pub(crate) struct Fetcher;
 pub(crate) enum Fetched {
     Whole(Sender, Fetch),
     Stream(Sender, FetchStream),
+    Identity(crate::identity::Poll),
 }
 
 impl Actor for Fetcher {
@@ -84,6 +85,7 @@ impl Actor for Fetcher {
         ctx.trap_exits();
         ctx.port(Fetched::Whole);
         ctx.port(Fetched::Stream);
+        ctx.port(|_, poll| Fetched::Identity(poll));
         Ok(Fetcher)
     }
 
@@ -91,6 +93,7 @@ impl Actor for Fetcher {
         let core = ctx.slot.head.node.clone();
         let worker = &ctx.slot.head.worker;
         match message {
+            Fetched::Identity(poll) => poll.answer(&core),
             Fetched::Whole(sender, fetch) => {
                 let (request, unproved) = proved(&core, fetch.request, &sender);
                 Job::start(worker, async move {

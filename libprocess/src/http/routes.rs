@@ -377,7 +377,9 @@ impl NodeCore {
             }
         }
         let was_restricted = request.restricted_user().is_some();
-        self.admit(&mut request, target.access, unproved).await?;
+        if request.peer_principal().is_none() || self.http().enrolled.read().get(&path).copied() != request.role {
+            self.admit(&mut request, target.access, unproved).await?;
+        }
         request.headers.remove(UNTRUSTED);
         let trusted = unproved == Unproved::All && was_restricted == request.restricted_user().is_some();
         if !trusted && !admits(Access::Write, request.role, Unproved::Nothing) {
@@ -457,6 +459,7 @@ impl NodeCore {
         let Some(authenticator) = authenticator else {
             return admits(access, request.role, unproved).then_some(()).ok_or_else(|| {
                 let why = match access {
+                    _ if request.peer_principal().is_some() => "this endpoint needs a join token with the role operator",
                     Access::Operate => "only operators may control actors; use the `mesos` command with the cluster's key",
                     _ => {
                         "this endpoint requires authentication; use the `mesos` command with the cluster's key, or connect to \
@@ -554,6 +557,12 @@ impl Node {
     /// policy apply. A route at `alias` itself takes precedence. See [`Request::original_path`].
     pub fn alias_route(&self, alias: &str, target: &str) {
         self.core.http().aliases.write().insert(trimmed(alias).to_owned(), trimmed(target).to_owned());
+    }
+
+    /// Lets enrolled nodes of this role call a route, whatever its access level. The handler must authorise them by
+    /// [`Request::peer_principal`].
+    pub fn admit_enrolled(&self, path: &str, role: Role) {
+        self.core.http().enrolled.write().insert(trimmed(path).to_owned(), role);
     }
 
     /// Replaces the response of `/version`.

@@ -15,6 +15,8 @@ pub(crate) struct State {
     pub(crate) routes: Routes,
     /// Target paths by alias.
     pub(crate) aliases: RwLock<BTreeMap<String, String>>,
+    /// Paths whose handlers authorise the enrolled nodes of a role.
+    pub(crate) enrolled: RwLock<BTreeMap<String, crate::Role>>,
     pub(crate) flags: OnceLock<BTreeMap<String, String>>,
     pub(crate) guards: Guards,
     /// Set once, while the node is built.

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, io, net::SocketAddr, path::PathBuf, sync::Arc, 
 use crate::{
     engine::{threads::Threads, time_slice::Slice},
     http::{self, RateLimit, routes::Unproved},
+    identity::{self, Identity, JoinToken, Stored},
     keys::{ClusterKey, ExecutorCredential},
     membership::Seed,
     node::{Node, NodeCore, Options, Parts, role::Role},
@@ -37,6 +38,7 @@ pub struct Builder {
     options: Options,
     key: Option<ClusterKey>,
     key_file: Option<PathBuf>,
+    identity: identity::Options,
     insecure: bool,
     credential: Option<ExecutorCredential>,
     settings: Settings,
@@ -61,6 +63,7 @@ impl Builder {
             options: Options::default(),
             key: None,
             key_file: None,
+            identity: identity::Options::default(),
             insecure: false,
             credential: None,
             settings: Settings::default(),
@@ -96,6 +99,26 @@ impl Builder {
     /// The cluster key itself, instead of a file.
     pub fn key(mut self, key: ClusterKey) -> Self {
         self.key = Some(key);
+        self
+    }
+
+    /// Enrols with this token instead of using the cluster key. The token's role must be the node's, except that an
+    /// operator node becomes a framework with a framework's token. Needs [`Builder::enrol_at`].
+    pub fn join_token(mut self, token: JoinToken) -> Self {
+        self.identity.token = Some(token);
+        self
+    }
+
+    /// Names the masters that issue and renew this node's certificate. `masters` is called for each attempt, and may block.
+    pub fn enrol_at(mut self, masters: impl Fn() -> Result<Vec<SocketAddr>, String> + Send + Sync + 'static) -> Self {
+        self.identity.masters = Some(Arc::new(masters));
+        self
+    }
+
+    /// Keeps the node's own key, which signs its executors' certificates, in this directory. An enrolled node also keeps its
+    /// certificate there, and then starts without a token, unless it is given a cluster key.
+    pub fn identity_dir(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.identity.directory = Some(directory.into());
         self
     }
 
@@ -251,14 +274,16 @@ impl Builder {
         let sockets = match &self.bind {
             Some(text) => {
                 let bound = bind(text, self.advertise)?;
-                let trust = self.trust(&bound)?;
-                Some((bound, trust))
+                let stored = self.stored()?;
+                let trust = self.trust(&bound, stored.as_ref())?;
+                Some((bound, trust, stored))
             }
             None => None,
         };
         let role = match &sockets {
-            Some((_, Trust::Nobody)) => Role::Anyone,
-            Some((_, Trust::Executor(credential))) => credential.role(),
+            Some((_, Trust::Nobody, _)) => Role::Anyone,
+            Some((_, Trust::Executor(credential), _)) => credential.role(),
+            Some((_, Trust::Enrolled(_), _)) => self.identity.token.as_ref().map_or(self.role, JoinToken::role),
             _ => self.role,
         };
         let threads = Threads::start(self.threads, role == Role::Executor)?;
@@ -287,21 +312,28 @@ impl Builder {
         opened.map(|()| node)
     }
 
-    async fn open(self, node: &Node, threads: &Arc<Threads>, sockets: Option<(Bound, Trust)>) -> io::Result<()> {
+    async fn open(
+        self,
+        node: &Node,
+        threads: &Arc<Threads>,
+        sockets: Option<(Bound, Trust, Option<Stored>)>,
+    ) -> io::Result<()> {
         let core = &node.core;
         let (listener, unproved) = match sockets {
-            Some((Bound { udp, tcp, local, advertised }, trust)) => {
-                let (now, valid) = (core.clock.since_epoch(), self.certificate_valid);
-                let (configs, issuer) = tls::configs(&trust, core.role, advertised, now, valid)?;
-                core.issuer.get_or_init(|| issuer);
+            Some((Bound { udp, tcp, local, advertised }, trust, stored)) => {
+                let valid = self.certificate_valid;
                 core.locate(advertised);
-                let carrier = Quic::start(threads, core, udp, configs).await?;
+                let identity = Identity::new(core, trust.clone(), stored, self.identity, valid);
+                core.identity.get_or_init(|| identity.clone());
+                let carrier = Quic::start(threads, core, udp, identity.configure(&trust)?).await?;
+                identity.join(carrier.clone(), self.role != Role::Operator).await?;
                 let network = Network::start(core, carrier.clone(), self.settings);
+                identity.refresh(core, &network);
                 core.bind(advertised, network.clone());
                 let unproved = match trust {
                     _ if local.ip().is_loopback() => Unproved::All,
                     Trust::Nobody => Unproved::Looks,
-                    Trust::Cluster(_) | Trust::Executor(_) => Unproved::Nothing,
+                    Trust::Cluster(_) | Trust::Enrolled(_) | Trust::Executor(_) => Unproved::Nothing,
                 };
                 renewal::start(core, &network, carrier, trust, advertised, valid);
                 (Some(tcp), unproved)
@@ -315,13 +347,39 @@ impl Builder {
         }
     }
 
+    fn stored(&self) -> io::Result<Option<Stored>> {
+        let Some(directory) = self.identity.directory.as_ref().filter(|_| !self.insecure) else { return Ok(None) };
+        match Stored::open(directory) {
+            // A holder of the cluster key can do without a key of its own.
+            Err(error) if self.identity.token.is_none() && !Stored::exists(directory) => {
+                tracing::debug!(%error, "deriving the key for executors from the cluster key");
+                Ok(None)
+            }
+            stored => stored.map(Some),
+        }
+    }
+
     /// Which network the node belongs to.
-    fn trust(&mut self, bound: &Bound) -> io::Result<Trust> {
+    fn trust(&mut self, bound: &Bound, stored: Option<&Stored>) -> io::Result<Trust> {
         if let Some(credential) = self.credential.take() {
             return Ok(Trust::Executor(credential));
         }
         if self.insecure {
             return Ok(Trust::Nobody);
+        }
+        let grant = stored.and_then(|stored| stored.grant.clone());
+        match (self.identity.token.as_ref().map(JoinToken::role), self.role) {
+            (None, _) if grant.is_none() || self.key.is_some() || self.key_file.is_some() => {}
+            (None, _) | (Some(Role::Framework), Role::Operator) | (Some(_), Role::Anyone) => {
+                return Ok(Trust::Enrolled(grant));
+            }
+            (Some(granted), role) if granted == role => return Ok(Trust::Enrolled(grant)),
+            (Some(_), Role::Master) => return Err(io::Error::other("a master needs the cluster key; remove --join_token")),
+            (Some(granted), role) => {
+                let why =
+                    format!("the join token has the role {granted}; create one with `mesos cluster token --role {role}`");
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+            }
         }
         let key = match self.key.take() {
             Some(key) => Some(key),
@@ -330,7 +388,7 @@ impl Builder {
         key.map(Trust::Cluster).ok_or_else(|| {
             let why = format!(
                 "{} can be reached from other machines, so a cluster key is needed: create one with `mesos cluster new-key \
-                 FILE`, copy it to all machines and set --cluster-key FILE, or disable authentication with --insecure",
+                 FILE` and set --cluster-key FILE, enrol with --join_token, or disable authentication with --insecure",
                 bound.local
             );
             io::Error::new(io::ErrorKind::PermissionDenied, why)

@@ -68,7 +68,9 @@ pub(crate) struct NodeCore {
     /// Peers that were refused.
     pub(crate) refusals: crate::transport::refusals::Refusals,
     /// Signs for executors.
-    pub(crate) issuer: OnceLock<crate::transport::tls::Issuer>,
+    pub(crate) issuer: parking_lot::Mutex<Option<Arc<crate::transport::tls::Issuer>>>,
+    /// Set when the node is bound to real sockets.
+    pub(crate) identity: OnceLock<Arc<crate::identity::Identity>>,
     address: OnceLock<SocketAddr>,
     transport: OnceLock<Arc<dyn Transport>>,
     counter: AtomicU64,
@@ -133,7 +135,8 @@ impl NodeCore {
             unanswered: AtomicU64::new(0),
             given_up: AtomicU64::new(0),
             refusals: crate::transport::refusals::Refusals::new(clock.clone()),
-            issuer: OnceLock::new(),
+            issuer: parking_lot::Mutex::default(),
+            identity: OnceLock::new(),
             address: OnceLock::new(),
             transport: OnceLock::new(),
             counter: AtomicU64::new(0),

@@ -195,9 +195,16 @@ pub(crate) fn local_sender(node: &Arc<NodeCore>) -> (u64, Sender) {
             let life = Life { node: slot.head().node.life, counter };
             (
                 counter,
-                Sender { pid: Some(slot.pid().with_life(Some(life))), role, executor: None, address, principal: None, node },
+                Sender {
+                    pid: Some(slot.pid().with_life(Some(life))),
+                    role,
+                    executor: None,
+                    address,
+                    certificate: None,
+                    node,
+                },
             )
         }
-        None => (0, Sender { pid: None, role, executor: None, address, principal: None, node }),
+        None => (0, Sender { pid: None, role, executor: None, address, certificate: None, node }),
     }
 }

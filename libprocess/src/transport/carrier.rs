@@ -15,7 +15,11 @@ use std::{
 
 use libprocess_wire::{Address, Name};
 
-use super::{Boxed, connections::LinkStats};
+use super::{
+    Boxed,
+    connections::LinkStats,
+    tls::certificate::{Certificate, Claims},
+};
 use crate::{engine::Worker, node::role::Role};
 
 /// The two streams of a link. What waits on one does not hold up the other.
@@ -38,11 +42,16 @@ pub(crate) struct PeerIdentity {
     pub(crate) seen_at: Option<SocketAddr>,
     /// The executor run that its certificate names, if it is an executor's.
     pub(crate) executor: Option<Arc<str>>,
-    /// The principal that its certificate names.
-    pub(crate) principal: Option<Arc<str>>,
+    /// `None` without peer authentication, and for executors.
+    pub(crate) certificate: Option<Arc<Certificate>>,
 }
 
 impl PeerIdentity {
+    /// What an enrolled node's token granted.
+    pub(crate) fn claims(&self) -> Option<&Claims> {
+        self.certificate.as_ref()?.claims.as_ref()
+    }
+
     /// True if a node that proved this may call itself so.
     pub(crate) fn admits(&self, node: SocketAddr) -> bool {
         match (self.node, self.seen_at) {

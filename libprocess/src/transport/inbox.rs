@@ -101,7 +101,7 @@ impl Inbox {
         reading.counting.begun = false;
         reading.role = Some(proof.role);
         reading.executor = proof.executor.clone();
-        reading.principal = proof.principal.clone();
+        reading.certificate = proof.certificate.clone();
         reading.life = life;
         drop(reading);
         let mut controls = self.controls.lock();

@@ -169,7 +169,7 @@ impl Network {
         self.keys.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    fn all(&self) -> Vec<Arc<Peer>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Peer>> {
         self.peers.lock().values().cloned().collect()
     }
 

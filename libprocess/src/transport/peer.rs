@@ -69,6 +69,8 @@ struct State {
     beats: u64,
     /// What it proved to be over its last link, if there ever was one.
     known: Option<Role>,
+    /// See [`NodeCore::restricts`].
+    restricted: bool,
     /// This node dialled it.
     sought: bool,
     ended: bool,
@@ -160,6 +162,11 @@ impl Peer {
     /// What it proved to be.
     pub(crate) fn role(&self) -> Role {
         self.state.lock().role.unwrap_or(Role::Anyone)
+    }
+
+    /// See [`NodeCore::restricts`].
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.state.lock().restricted
     }
 
     /// True if there ever was a link to it.

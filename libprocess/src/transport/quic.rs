@@ -9,6 +9,8 @@
     reason = "this is the edge to the machine's clock and to the threads of the I/O runtime"
 )]
 
+mod enrolment;
+
 use std::{
     future::{Future, poll_fn},
     io,
@@ -218,7 +220,8 @@ impl Listener {
                 tokio::task::spawn_local(async move {
                     let from = incoming.remote_address();
                     match timeout(HANDSHAKE, listener.greet(incoming)).await {
-                        Ok(Ok(link)) => {
+                        Ok(Ok(None)) => {}
+                        Ok(Ok(Some(link))) => {
                             if let Err(refused) = listener.links.try_send(link) {
                                 refused.into_inner().close("the accept queue is full");
                             }
@@ -238,10 +241,16 @@ impl Listener {
         }
     }
 
-    async fn greet(&self, incoming: Incoming) -> Result<Arc<dyn Link>, String> {
-        let server = self.shown.lock().servers[usize::from(on_loopback(incoming.remote_address().ip()))].clone();
+    /// Returns `None` after serving an enrolment.
+    async fn greet(&self, incoming: Incoming) -> Result<Option<Arc<dyn Link>>, String> {
+        let from = incoming.remote_address();
+        let server = self.shown.lock().servers[usize::from(on_loopback(from.ip()))].clone();
         let connecting = incoming.accept_with(server).map_err(|error| broken(&error).why)?;
         let connection = connecting.await.map_err(|error| broken(&error).why)?;
+        if enrolment::is_enrolment(&connection) {
+            enrolment::serve(self.core.upgrade(), &connection, from).await;
+            return Ok(None);
+        }
         let proof = match prove(&self.reader, &connection) {
             Ok(proof) => proof,
             Err(why) => {
@@ -263,15 +272,17 @@ impl Listener {
             }
         }
         let [Some(control), Some(bulk)] = lanes else { return Err("peer opened too few streams".to_owned()) };
-        Ok(QuicLink::over(connection, proof, control, bulk))
+        Ok(Some(QuicLink::over(connection, proof, control, bulk)))
     }
 }
 
 /// What the certificate of a connection proves.
 fn prove(reader: &IdentityReader, connection: &Connection) -> Result<PeerIdentity, String> {
-    let shown = connection.peer_identity().and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());
-    let certificate = shown.as_ref().and_then(|chain| chain.first());
-    reader.read(certificate, canonical(connection.remote_address()))
+    reader.read(peer_certificate(connection).as_ref(), canonical(connection.remote_address()))
+}
+
+fn peer_certificate(connection: &Connection) -> Option<CertificateDer<'static>> {
+    connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?.first().cloned()
 }
 
 fn canonical(address: SocketAddr) -> SocketAddr {
@@ -425,20 +436,29 @@ impl QuicLink {
     }
 }
 
-/// A broken connection as a sentence.
-fn broken(error: &ConnectionError) -> Broken {
+/// TLS alerts.
+const EXPIRED: u64 = 45;
+const NO_COMMON_PROTOCOL: u64 = 120;
+
+fn alert(error: &ConnectionError) -> Option<u64> {
     // TLS alerts travel as 0x100 plus their number.
     let alert = |code: quinn::TransportErrorCode| u64::from(code).checked_sub(0x100).filter(|alert| *alert <= 0xff);
-    let alert = match error {
+    match error {
         ConnectionError::TransportError(error) => alert(error.code),
         ConnectionError::ConnectionClosed(frame) => alert(frame.error_code),
         _ => None,
-    };
-    match (error, alert) {
-        (_, Some(120)) => {
+    }
+}
+
+/// A broken connection as a sentence.
+fn broken(error: &ConnectionError) -> Broken {
+    match (error, alert(error)) {
+        (_, Some(NO_COMMON_PROTOCOL)) => {
             denied("one of the two nodes has a cluster key and the other is --insecure, or their releases differ")
         }
-        (_, Some(45)) => denied("a certificate has expired, or the clocks of the two machines differ by more than a day"),
+        (_, Some(EXPIRED)) => {
+            denied("a certificate has expired, or the clocks of the two machines differ by more than a day")
+        }
         (_, Some(_)) => denied("the two nodes belong to different clusters: their cluster keys differ"),
         (ConnectionError::VersionMismatch, _) => denied("unsupported QUIC version"),
         (ConnectionError::ApplicationClosed(close), _) => Broken::new(String::from_utf8_lossy(&close.reason)),

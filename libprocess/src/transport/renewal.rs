@@ -3,7 +3,7 @@
 //! The wall clock is polled, because it can jump. A jump to before the issue date also triggers renewal.
 //!
 //! A node with the cluster key signs its own certificate. An executor asks its agent, which renews the same identity only
-//! while the current certificate is valid.
+//! while the current certificate is valid. An enrolled node asks a master; see [`crate::identity`].
 
 use std::{
     future::poll_fn,
@@ -52,11 +52,12 @@ pub(crate) fn start(
             };
             Job::start(worker, keep_valid(weak, ends, renew));
         }
+        Trust::Enrolled(_) => {}
         Trust::Cluster(_) | Trust::Nobody => {
             let ends = core.clock.since_epoch() + valid;
             let core = weak.clone();
             let renew = move || -> Boxed<Option<Duration>> {
-                let renewed = noted(&core, make(&core, &quic, &trust, node, valid));
+                let renewed = noted(&core, make(&core, valid));
                 Box::pin(std::future::ready(renewed))
             };
             Job::start(worker, keep_valid(weak, ends, renew));
@@ -96,11 +97,10 @@ async fn date_leaves(weak: &Weak<NodeCore>, dates: Range<Duration>) -> bool {
 }
 
 /// Makes a new certificate with the node's own key.
-fn make(weak: &Weak<NodeCore>, quic: &Quic, trust: &Trust, node: SocketAddr, valid: Duration) -> io::Result<Duration> {
+fn make(weak: &Weak<NodeCore>, valid: Duration) -> io::Result<Duration> {
     let core = weak.upgrade().ok_or_else(|| io::Error::other("the node is gone"))?;
     let now = core.clock.since_epoch();
-    let (configs, _) = tls::configs(trust, core.role, node, now, valid)?;
-    quic.show(configs)?;
+    core.identity.get().map_or(Ok(()), |identity| identity.present(None))?;
     Ok(now + valid)
 }
 
@@ -122,7 +122,8 @@ impl Executor {
         let renewed = self.credential.clone().with(proof);
         let ends = renewed.ends().ok_or_else(|| io::Error::other("the agent sent no certificate"))?;
         // Neither the time nor how long is asked for: the certificate says both.
-        let (configs, _) = tls::configs(&Trust::Executor(renewed), core.role, self.node, Duration::ZERO, Duration::ZERO)?;
+        let (configs, _) =
+            tls::configs(&Trust::Executor(renewed), None, core.role, self.node, Duration::ZERO, Duration::ZERO)?;
         self.quic.show(configs)?;
         Ok(ends)
     }
@@ -146,13 +147,14 @@ fn noted(weak: &Weak<NodeCore>, renewed: io::Result<Duration>) -> Option<Duratio
 
 /// What an executor that proved to be this run gets, as it travels.
 pub(crate) fn issue(core: &NodeCore, executor: &str) -> Option<Vec<u8>> {
-    let issued = core.issuer.get()?.executor(executor, core.clock.since_epoch());
+    let issuer = core.issuer.lock().clone()?;
+    let issued = issuer.executor(executor, core.clock.since_epoch());
     let written = issued.and_then(|proof| proof.as_ref().map(ExecutorCredentials::to_bytes).transpose());
     written.inspect_err(|error| tracing::error!(%executor, %error, "cannot renew the executor's certificate")).ok()?
 }
 
 /// Waits that long without keeping the node alive; false if it is gone.
-async fn pause(weak: &Weak<NodeCore>, time: Duration) -> bool {
+pub(crate) async fn pause(weak: &Weak<NodeCore>, time: Duration) -> bool {
     let Some(until) = weak.upgrade().map(|core| core.clock.now() + time) else { return false };
     poll_fn(|cx| {
         let Some(core) = weak.upgrade().filter(|core| !core.is_down()) else { return Poll::Ready(false) };
@@ -186,12 +188,12 @@ mod tests {
             let trust = Trust::Cluster(ClusterKey::generate());
             let core = node.core.clone();
             let now = move || core.clock.since_epoch();
-            let (_, issuer) = configs(&trust, Role::Agent, agent, now(), VALID).unwrap();
+            let (_, issuer) = configs(&trust, None, Role::Agent, agent, now(), VALID).unwrap();
             let issued = |at| issuer.executor("e1/run-1", at).unwrap().unwrap();
             let first = issued(now());
             let shown = Arc::new(Mutex::new((first.clone(), 0)));
             let (weak, held, clock) = (Arc::downgrade(&node.core), shown.clone(), now.clone());
-            let (_, own) = configs(&trust, Role::Agent, agent, now(), VALID).unwrap();
+            let (_, own) = configs(&trust, None, Role::Agent, agent, now(), VALID).unwrap();
             let ends = first.ends().unwrap();
             let mut attempts = 0;
             let renew = move || -> Boxed<Option<Duration>> {

@@ -295,8 +295,8 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
 }
 
 pub(crate) fn answered(peer: &Peer, core: &NodeCore, question: u64, result: Result<&[u8], libprocess_wire::AskError>) {
-    // An executor runs foreign tasks: it may answer only what it was asked.
-    if peer.role() == Role::Executor {
+    // An executor or an enrolled node may answer only what it was asked.
+    if peer.role() == Role::Executor || peer.is_restricted() {
         core.pending.complete_from(peer.address, question, result);
     } else {
         core.pending.complete(question, result);
@@ -382,6 +382,10 @@ async fn greet(
     if !peer.may_be(link.proof().role) {
         link.close(IN_ITS_PLACE);
         return Err(DialError::Denied(IN_ITS_PLACE.to_owned()));
+    }
+    if let Err(why) = core.admit_peer(link.proof(), peer.address) {
+        link.close(&why);
+        return Err(DialError::Denied(why));
     }
     if purpose == Purpose::Carry && peer.is_linked() {
         link.close("duplicate connection");
@@ -550,6 +554,10 @@ fn answer(
     }
     if !link.proof().admits(theirs.node) || theirs.node == core.address() {
         core.refusals.note(theirs.node, "peer claims an unauthenticated address");
+        return Err(Goodbye::Identity);
+    }
+    if let Err(why) = core.admit_peer(link.proof(), theirs.node) {
+        core.refusals.note(theirs.node, &why);
         return Err(Goodbye::Identity);
     }
     if theirs.to != core.address() {

@@ -343,7 +343,7 @@ impl SimCarrier {
             node: Some(self.address),
             seen_at: Some(self.address),
             executor: None,
-            principal: None,
+            certificate: None,
         }
     }
 }

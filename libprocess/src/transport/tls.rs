@@ -6,9 +6,12 @@
 //!                                                                                 renewed for whoever shows the last one
 //! ```
 //!
-//! All nodes trust the cluster CA, but only a node itself trusts its executor CA. A certificate's subject holds the
-//! identity. Without a key, certificates are not verified, and a different ALPN keeps such nodes from joining authenticated
-//! ones.
+//! All nodes trust the cluster CA, but only a node itself trusts its executor CA. A node with a key of its own uses that
+//! key as the executor CA, and its executors recognise it by that key. Without a cluster key, certificates are not verified,
+//! and a different ALPN keeps such nodes from joining authenticated ones.
+
+pub(crate) mod certificate;
+pub(crate) mod enrolment;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -16,6 +19,7 @@ use hkdf::Hkdf;
 use libprocess_wire::codec;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer as Signer, KeyPair, KeyUsagePurpose,
+    PublicKeyData, SanType,
 };
 use rustls::{
     DigitallySignedStruct, DistinguishedName as Subject, Error as TlsError, RootCertStore, SignatureScheme,
@@ -32,8 +36,11 @@ use rustls::{
 };
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
-use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
+use self::{
+    certificate::Certificate,
+    enrolment::{Grant, PublicKey},
+};
 use super::carrier::PeerIdentity;
 use crate::{
     keys::{ClusterKey, ExecutorCredential},
@@ -46,8 +53,7 @@ const ALPN: (&[u8], &[u8]) = (b"libprocess/1", b"libprocess/1-insecure");
 /// The name that every certificate bears: who a node is stands in the subject, since addresses are no names.
 pub(crate) const SERVER_NAME: &str = "node.libprocess";
 
-/// Prefix of the subject alternative name that holds the principal. Released nodes parse the common name strictly.
-const PRINCIPAL_URI: &str = "libprocess:principal:";
+const CLUSTER_NAME: &str = "libprocess cluster";
 
 /// How long a certificate is valid, unless a node's builder says otherwise: 30 days.
 pub(crate) const VALID: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -59,9 +65,12 @@ const SKEW: Duration = Duration::from_secs(24 * 3600);
 const EXECUTOR_MAX: usize = 1024;
 
 /// How a node takes part in the network.
+#[derive(Clone)]
 pub(crate) enum Trust {
     /// It has the key of its cluster.
     Cluster(ClusterKey),
+    /// It gets its certificate from a master, and has none before its enrolment.
+    Enrolled(Option<Grant>),
     /// It has no key, and proves and believes nothing.
     Nobody,
     /// It is an executor, and has what its agent gave it.
@@ -90,7 +99,10 @@ pub(crate) struct Issuer(Option<Executors>);
 struct Executors {
     authority: Authority,
     valid: Duration,
+    /// What executors verify this node with, if they do not pin its key. Released executors never do.
     cluster: CertificateDer<'static>,
+    /// `authority` is the node's own key.
+    pinned: bool,
 }
 
 impl Issuer {
@@ -100,9 +112,11 @@ impl Issuer {
         if executor.len() > EXECUTOR_MAX || executor.chars().any(char::is_control) {
             return Err(io::Error::other("the name of an executor run is too long, or holds control characters"));
         }
-        let (certificate, key) = executors.authority.issue(&format!("executor {executor}"), now, executors.valid)?;
+        let (key, signer) = (KeyPair::generate().map_err(failed)?, &executors.authority);
+        let pin = executors.pinned.then(|| format!("{}{}", certificate::AGENT_KEY, certificate::digest(&signer.public.0)));
+        let certificate = signer.sign(&format!("executor {executor}"), pin.as_slice(), &key, now, executors.valid)?;
         let (certificate, authority) = (certificate.to_vec(), executors.cluster.to_vec());
-        Ok(Some(ExecutorCredentials { certificate, key: key.secret_pkcs8_der().to_vec(), authority }))
+        Ok(Some(ExecutorCredentials { certificate, key: key.serialize_der(), authority }))
     }
 }
 
@@ -161,9 +175,29 @@ pub(crate) fn random_u64() -> u64 {
 struct Authority {
     signer: Signer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
+    public: PublicKey,
+    private: PrivatePkcs8KeyDer<'static>,
 }
 
 impl Authority {
+    fn of_cluster(secret: &[u8; 32]) -> io::Result<Authority> {
+        Authority::derive(secret, "authority of the cluster", CLUSTER_NAME)
+    }
+
+    /// A node's own key.
+    fn of_node(secret: &[u8; 32]) -> io::Result<Authority> {
+        Authority::derive(secret, "key of a node", "libprocess node")
+    }
+
+    fn private(&self) -> PrivatePkcs8KeyDer<'static> {
+        self.private.clone_key()
+    }
+
+    /// Names this authority in the certificates that it signs.
+    fn uri(&self) -> String {
+        format!("{}{}", certificate::ISSUER, self.public.id())
+    }
+
     /// The authority that this secret and purpose always give.
     fn derive(secret: &[u8; 32], purpose: &str, name: &str) -> io::Result<Authority> {
         let mut seed = [0; 32];
@@ -178,19 +212,41 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let certificate = params.self_signed(&key).map_err(failed)?.der().clone();
-        Ok(Authority { signer: Signer::new(params, key), certificate })
+        let public = PublicKey(key.public_key_raw().try_into().map_err(failed)?);
+        Ok(Authority { signer: Signer::new(params, key), certificate, public, private: pkcs8 })
     }
 
-    /// A certificate that says this, and its key.
+    /// A certificate that says this, and its new key.
     fn issue(&self, says: &str, now: Duration, valid: Duration) -> io::Result<Shown> {
         let key = KeyPair::generate().map_err(failed)?;
-        let mut params = CertificateParams::new(vec![SERVER_NAME.to_owned()]).map_err(failed)?;
+        Ok((self.sign(says, &[self.uri()], &key, now, valid)?, PrivatePkcs8KeyDer::from(key.serialize_der())))
+    }
+
+    /// The same for a node's own key, if it has one.
+    fn issue_for(&self, own: Option<&Authority>, says: &str, now: Duration, valid: Duration) -> io::Result<Shown> {
+        match own {
+            Some(own) => Ok((self.sign(says, &[self.uri()], &own.public, now, valid)?, own.private())),
+            None => self.issue(says, now, valid),
+        }
+    }
+
+    fn sign(
+        &self,
+        says: &str,
+        uris: &[String],
+        key: &impl PublicKeyData,
+        now: Duration,
+        valid: Duration,
+    ) -> io::Result<CertificateDer<'static>> {
+        let mut params = CertificateParams::new([SERVER_NAME.to_owned(), self.public.server_name()]).map_err(failed)?;
+        for uri in uris {
+            params.subject_alt_names.push(SanType::URI(uri.as_str().try_into().map_err(failed)?));
+        }
         params.distinguished_name = subject(says);
         let epoch = rcgen::date_time_ymd(1970, 1, 1);
         params.not_before = epoch + now.saturating_sub(SKEW);
         params.not_after = epoch + now.saturating_add(valid);
-        let certificate = params.signed_by(&key, &self.signer).map_err(failed)?;
-        Ok((certificate.der().clone(), PrivatePkcs8KeyDer::from(key.serialize_der())))
+        Ok(params.signed_by(key, &self.signer).map_err(failed)?.der().clone())
     }
 }
 
@@ -198,13 +254,6 @@ fn subject(says: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, says);
     name
-}
-
-fn principal<'a>(certificate: &X509Certificate<'a>) -> Option<&'a str> {
-    certificate.subject_alternative_name().ok()??.value.general_names.iter().find_map(|name| match name {
-        GeneralName::URI(uri) => uri.strip_prefix(PRINCIPAL_URI),
-        _ => None,
-    })
 }
 
 /// Reads what the certificate of a connection proves.
@@ -226,26 +275,18 @@ impl IdentityReader {
         seen_at: SocketAddr,
     ) -> Result<PeerIdentity, String> {
         if !self.proves {
-            return Ok(PeerIdentity { role: Role::Anyone, node: None, seen_at: None, executor: None, principal: None });
+            return Ok(PeerIdentity { role: Role::Anyone, node: None, seen_at: None, executor: None, certificate: None });
         }
         let certificate = certificate.ok_or("peer presented no certificate")?;
-        let (_, parsed) =
-            x509_parser::parse_x509_certificate(certificate).map_err(|_| "malformed peer certificate".to_owned())?;
-        let says = parsed.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-        let (role, who) = says.and_then(|says| says.split_once(' ')).ok_or("peer certificate has no role")?;
+        let parsed = Arc::new(Certificate::parse(certificate).ok_or("malformed peer certificate")?);
+        let (role, who) = parsed.common_name.split_once(' ').ok_or("peer certificate has no role")?;
         let role = Role::from_word(role).ok_or("peer certificate has an unknown role")?;
         let proof = if role == Role::Executor {
             // It chose its port after the certificate was made; it may claim only the address that it sends from.
-            PeerIdentity { role, node: None, seen_at: Some(seen_at), executor: Some(who.into()), principal: None }
+            PeerIdentity { role, node: None, seen_at: Some(seen_at), executor: Some(who.into()), certificate: None }
         } else {
             let node = who.parse().map_err(|_| "peer certificate has no address".to_owned())?;
-            PeerIdentity {
-                role,
-                node: Some(node),
-                seen_at: None,
-                executor: None,
-                principal: principal(&parsed).map(Arc::from),
-            }
+            PeerIdentity { role, node: Some(node), seen_at: None, executor: None, certificate: Some(parsed.clone()) }
         };
         match self.only {
             Some(only) if proof.node != Some(only) => {
@@ -256,34 +297,57 @@ impl IdentityReader {
     }
 }
 
-/// The configurations of a node with that role at that advertised address, and what signs for its executors.
+/// The configurations of a node with that role at that advertised address, and what signs for its executors. `secret` gives
+/// the node's own key.
 pub(crate) fn configs(
     trust: &Trust,
+    secret: Option<&[u8; 32]>,
     role: Role,
     node: SocketAddr,
     now: Duration,
     valid: Duration,
 ) -> io::Result<(Configs, Issuer)> {
-    let cluster = |key: &ClusterKey| Authority::derive(key.bytes(), "authority of the cluster", "libprocess cluster");
+    let (own, says) = (secret.map(Authority::of_node).transpose()?, format!("{role} {node}"));
     match trust {
         Trust::Cluster(key) => {
-            let authority = cluster(key)?;
-            let purpose = format!("authority for executors of {node}");
-            let executors = Authority::derive(key.bytes(), &purpose, &format!("libprocess executors of {node}"))?;
-            let shown = authority.issue(&format!("{role} {node}"), now, valid)?;
-            let trusted = [&authority.certificate, &executors.certificate];
+            let (purpose, name) = (format!("authority for executors of {node}"), format!("libprocess executors of {node}"));
+            let cluster = key.accepted().map(|key| Authority::of_cluster(&key)).collect::<io::Result<Vec<_>>>()?;
+            // Also with a key of its own, for the executors that an earlier release has started.
+            let mut derived =
+                key.accepted().map(|key| Authority::derive(&key, &purpose, &name)).collect::<io::Result<Vec<_>>>()?;
+            let trusted: Vec<_> = cluster.iter().chain(&derived).chain(&own).map(|one| one.certificate.clone()).collect();
+            let issue = |authority: &Authority| authority.issue_for(own.as_ref(), &says, now, valid);
+            let mut configs = Configs::believing(&trusted, issue(&cluster[0])?, None)?;
+            if role == Role::Master {
+                let certificates = cluster.iter().map(|authority| issue(authority).map(|shown| (authority.public, shown)));
+                enrolment::offer(&mut configs.server, certificates.collect::<io::Result<_>>()?)?;
+            }
+            let (pinned, authority) = (own.is_some(), own.unwrap_or_else(|| derived.remove(0)));
+            Ok((configs, Issuer(Some(Executors { authority, valid, cluster: cluster[0].certificate.clone(), pinned }))))
+        }
+        Trust::Enrolled(grant) => {
+            let own = own.ok_or_else(|| failed("the node has no key"))?;
+            // Before its enrolment, only the node's executors accept it.
+            let (shown, cluster) = match grant {
+                Some(grant) => ((grant.certificate.clone().into(), own.private()), grant.issuer.anchor(&own)?),
+                None => (own.issue_for(Some(&own), &says, now, valid)?, own.certificate.clone()),
+            };
+            let anchors = grant.iter().flat_map(|grant| &grant.authorities).map(|authority| authority.anchor(&own));
+            let trusted = anchors.chain([Ok(own.certificate.clone())]).collect::<io::Result<Vec<_>>>()?;
             let configs = Configs::believing(&trusted, shown, None)?;
-            Ok((configs, Issuer(Some(Executors { authority: executors, valid, cluster: authority.certificate }))))
+            Ok((configs, Issuer(Some(Executors { authority: own, valid, cluster, pinned: true }))))
         }
         Trust::Executor(ExecutorCredential { proof: Some(proof), node: agent, .. }) => {
-            let authority = CertificateDer::from(proof.authority.clone());
             let shown = (CertificateDer::from(proof.certificate.clone()), PrivatePkcs8KeyDer::from(proof.key.clone()));
-            Ok((Configs::believing(&[&authority], shown, Some(*agent))?, Issuer(None)))
+            let configs = match Certificate::parse(&proof.certificate).and_then(|parsed| parsed.agent_key) {
+                Some(pin) => Configs::by_key(Some(pin), shown, ALPN.0, IdentityReader { proves: true, only: Some(*agent) })?,
+                None => Configs::believing(&[proof.authority.clone().into()], shown, Some(*agent))?,
+            };
+            Ok((configs, Issuer(None)))
         }
         Trust::Nobody | Trust::Executor(ExecutorCredential { proof: None, .. }) => {
-            let secret = ClusterKey::generate();
-            let shown = cluster(&secret)?.issue("anyone", now, valid)?;
-            Ok((Configs::believing_all(shown)?, Issuer(None)))
+            let shown = Authority::of_cluster(ClusterKey::generate().bytes())?.issue("anyone", now, valid)?;
+            Ok((Configs::by_key(None, shown, ALPN.1, IdentityReader { proves: false, only: None })?, Issuer(None)))
         }
     }
 }
@@ -291,10 +355,10 @@ pub(crate) fn configs(
 type Shown = (CertificateDer<'static>, PrivatePkcs8KeyDer<'static>);
 
 impl Configs {
-    fn believing(trusted: &[&CertificateDer<'static>], shown: Shown, only: Option<SocketAddr>) -> io::Result<Configs> {
+    fn believing(trusted: &[CertificateDer<'static>], shown: Shown, only: Option<SocketAddr>) -> io::Result<Configs> {
         let mut roots = RootCertStore::empty();
         for authority in trusted {
-            roots.add((*authority).clone()).map_err(failed)?;
+            roots.add(authority.clone()).map_err(failed)?;
         }
         let roots = Arc::new(roots);
         let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build().map_err(failed)?;
@@ -302,9 +366,9 @@ impl Configs {
         Configs::new(clients, servers, shown, ALPN.0, IdentityReader { proves: true, only })
     }
 
-    fn believing_all(shown: Shown) -> io::Result<Configs> {
-        let all = Arc::new(AcceptAnyCertificate(provider()));
-        Configs::new(all.clone(), all, shown, ALPN.1, IdentityReader { proves: false, only: None })
+    fn by_key(pin: Option<String>, shown: Shown, alpn: &[u8], reader: IdentityReader) -> io::Result<Configs> {
+        let verifier = Arc::new(KeyVerifier(provider(), pin));
+        Configs::new(verifier.clone(), verifier, shown, alpn, reader)
     }
 
     fn new(
@@ -333,17 +397,22 @@ impl Configs {
     }
 }
 
-/// Takes every certificate, but checks that its owner signs the handshake: encryption without proof.
+/// Ignores who signed a certificate, but checks that its key signs the handshake. With a digest, it accepts only that key.
+/// Without one, it gives encryption without authentication.
 #[derive(Debug)]
-struct AcceptAnyCertificate(Arc<CryptoProvider>);
+struct KeyVerifier(Arc<CryptoProvider>, Option<String>);
 
-impl AcceptAnyCertificate {
+impl KeyVerifier {
     fn check(
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
+        let is_pinned = |pin: &String| Certificate::parse(certificate).is_some_and(|parsed| parsed.key_digest == *pin);
+        if !self.1.as_ref().is_none_or(is_pinned) {
+            return Err(rustls::CertificateError::UnknownIssuer.into());
+        }
         rustls::crypto::verify_tls13_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
     }
 }
@@ -375,7 +444,7 @@ macro_rules! any_signature_of_its_key {
     };
 }
 
-impl ServerCertVerifier for AcceptAnyCertificate {
+impl ServerCertVerifier for KeyVerifier {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,
@@ -390,7 +459,7 @@ impl ServerCertVerifier for AcceptAnyCertificate {
     any_signature_of_its_key!();
 }
 
-impl ClientCertVerifier for AcceptAnyCertificate {
+impl ClientCertVerifier for KeyVerifier {
     fn root_hint_subjects(&self) -> &[Subject] {
         &[]
     }
@@ -426,7 +495,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(1_767_225_600);
 
     fn proof(trust: &Trust, role: Role, node: &str) -> PeerIdentity {
-        let (configs, _) = configs(trust, role, at(node), NOW, VALID).unwrap();
+        let (configs, _) = configs(trust, None, role, at(node), NOW, VALID).unwrap();
         let Trust::Cluster(key) = trust else { panic!("only nodes with a key prove anything") };
         let authority = Authority::derive(key.bytes(), "authority of the cluster", "libprocess cluster").unwrap();
         let (certificate, _) = authority.issue(&format!("{role} {node}"), NOW, VALID).unwrap();
@@ -446,7 +515,7 @@ mod tests {
     #[test]
     fn an_executor_may_claim_only_the_address_it_sends_from() {
         let trust = Trust::Cluster(ClusterKey::generate());
-        let (agent, issuer) = configs(&trust, Role::Agent, at("10.0.0.7:5051"), NOW, VALID).unwrap();
+        let (agent, issuer) = configs(&trust, None, Role::Agent, at("10.0.0.7:5051"), NOW, VALID).unwrap();
         let given = issuer.executor("e1/run-1", NOW).unwrap().unwrap();
         let certificate = CertificateDer::from(given.certificate);
         let proof = agent.reader.read(Some(&certificate), at("10.0.0.7:40000")).unwrap();

@@ -12,7 +12,7 @@ use mesos_protocol::messages::{executors, master_agent, master_scheduler};
 use mesos_protocol::operation::Tracked;
 
 use super::agent_link::{AgentLink, Outgoing};
-use super::{Leader, Message};
+use super::{Leader, Message, enrolled};
 use crate::master::Returning;
 
 /// Messages that wait for one peer. A peer that lets more wait is treated as disconnected: it hears nothing more, and
@@ -218,8 +218,11 @@ impl Leader {
         match message {
             // They try again, and find the next master.
             ToMaster::Register { .. } | ToMaster::Reregister { .. } if master.closing => {}
-            ToMaster::Register { info, version } => master.on_register(from, *info, version),
+            ToMaster::Register { info, version } => master.on_register(from, *info, version, sender.key_id()),
             ToMaster::Reregister { agent_id, cluster_id, info, version, tasks, frameworks } => {
+                if let Err(why) = enrolled::check_agent(sender, &agent_id) {
+                    return master.turn_away(from, why, false);
+                }
                 let (info, version) = (std::sync::Arc::new(*info), version.into());
                 let agent = Returning { id: agent_id, from, info, version, tasks, frameworks, executors };
                 master.on_reregister(agent, &cluster_id);
@@ -238,8 +241,11 @@ impl Leader {
     }
 
     /// A scheduler speaks.
-    pub(super) fn on_scheduler(&mut self, sender: &Sender, message: master_scheduler::ToMaster) {
+    pub(super) fn on_scheduler(&mut self, sender: &Sender, mut message: master_scheduler::ToMaster) {
         if let Some(pid) = &sender.pid {
+            if let Err(why) = enrolled::bind_framework(sender, &mut message) {
+                return self.master.refuse(pid.address(), why);
+            }
             self.on_scheduler_at(pid.address(), message);
         }
     }

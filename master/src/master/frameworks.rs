@@ -41,7 +41,7 @@ impl Master {
         self.connect_framework(&id, from);
     }
 
-    fn refuse(&mut self, from: Address, message: String) {
+    pub(crate) fn refuse(&mut self, from: Address, message: String) {
         let term = self.settings.term;
         self.effect(Effect::AnswerFramework(from, ToScheduler::Error { term, message }));
     }

@@ -44,8 +44,8 @@ enum Fate {
 }
 
 impl Master {
-    /// A new agent wants to join.
-    pub(crate) fn on_register(&mut self, from: Address, info: AgentInfo, version: String) {
+    /// A new agent wants to join. The id of an enrolled agent ends with the id of its `key`.
+    pub(crate) fn on_register(&mut self, from: Address, info: AgentInfo, version: String, key: Option<&str>) {
         self.metrics.messages_register_slave.increment();
         if let Err(reason) = validation::agent(&info).and_then(|()| self.require_machine_up(&info.hostname, &from)) {
             return self.turn_away(from, reason, false);
@@ -61,7 +61,8 @@ impl Master {
             // Another life holds the address: the former one is over, and so are its tasks.
             self.replace_later(&id);
         }
-        let Some(id) = given::<AgentId>(format!("{}-S{}", self.settings.master_id, self.agents_made)) else { return };
+        let key = key.map(|key| format!("-{key}")).unwrap_or_default();
+        let Some(id) = given::<AgentId>(format!("{}-S{}{key}", self.settings.master_id, self.agents_made)) else { return };
         self.agents_made += 1;
         let info = Arc::new(AgentInfo { id: Some(id.clone()), ..info });
         self.change(Change::Admit { id: id.clone(), info: info.clone() });
@@ -72,7 +73,7 @@ impl Master {
         self.waiting.insert(id, Waiting::Joining(joining));
     }
 
-    fn turn_away(&mut self, from: Address, reason: String, shutdown: bool) {
+    pub(crate) fn turn_away(&mut self, from: Address, reason: String, shutdown: bool) {
         tracing::warn!(%from, %reason, "an agent is refused");
         let term = self.settings.term;
         self.effect(Effect::AnswerAgent(from, ToAgent::Refused { term, reason, shutdown }));

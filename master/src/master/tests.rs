@@ -157,7 +157,7 @@ impl World {
         match step {
             Step::Join(n) => {
                 let from = self.new_address(&format!("agent-{n}"));
-                self.master.on_register(from, info(n), "0.1.0".into());
+                self.master.on_register(from, info(n), "0.1.0".into(), None);
             }
             Step::Leave(n) => self.of_agent(n, |master, id, from| master.on_unregister(&from, &id)),
             Step::Cut(n) => self.of_agent(n, |master, id, from| master.on_agent_lost(&id, &from)),

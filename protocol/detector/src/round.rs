@@ -77,6 +77,7 @@ impl<'a> Round<'a> {
 
     fn ask(&mut self, master: SocketAddr) {
         self.pending += 1;
+        self.node.require_cluster_key(master);
         let reply = self.node.pid(&Address::new(ACTOR, master)).ask(|reply| Request::Status { reply }, ROUND_TIMEOUT);
         self.steps.push(reply.map(move |reply| Step::Replied(master, reply)).boxed());
     }

@@ -15,6 +15,10 @@ impl Agent {
     pub(super) fn on_query(&self, query: Query, ctx: &Context<Self>) {
         match query {
             Query::Id(reply) => reply.send(self.membership.agent_id.clone()),
+            Query::Principal(id, reply) => {
+                let active = self.state.frameworks.get(&id).map(|framework| &*framework.info);
+                reply.send(active.or_else(|| self.state.history.framework(&id)).and_then(|info| info.principal.clone()));
+            }
             Query::Snapshot(_) if self.phase == Phase::Recovering => {}
             Query::Snapshot(reply) => reply.send(self.snapshot()),
             Query::Containers(reply) => reply.send(self.executor_containers(ctx.node().address().ip())),

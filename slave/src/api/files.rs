@@ -10,6 +10,7 @@ use std::{
 
 use futures_util::TryFutureExt;
 use libprocess::{
+    Role,
     http::{Request, Response, pipe},
     os::blocking,
 };
@@ -65,12 +66,22 @@ impl Api {
     async fn resolve(&self, path: Option<&String>, request: &Request) -> Result<Source, Response> {
         let missing = || Response::error(400, "missing path, such as /frameworks/F/executors/E/runs/latest/stdout");
         let path = path.filter(|path| !path.is_empty()).ok_or_else(missing)?;
-        if path == LOG {
+        let framework = request.peer_principal().filter(|_| request.role == Some(Role::Framework));
+        if path == LOG && framework.is_none() {
             mesos_http::daemon::require_full_access(request, "read the agent's log")?;
             return self.log().await.map(Source::Log).ok_or_else(|| Response::error(404, "no log file; set --log_dir"));
         }
         let sandbox = parse(path, &self.work_dir, self.query(Query::Id).await?);
         let sandbox = sandbox.ok_or_else(|| Response::error(404, &format!("{path} is not in a sandbox of this agent")))?;
+        if let Some(principal) = framework {
+            let id = sandbox.framework_id.clone();
+            if self.query(|reply| Query::Principal(id, reply)).await?.as_deref() != Some(principal) {
+                return Err(Response::error(
+                    403,
+                    &format!("{path} does not belong to a framework of the principal {principal}"),
+                ));
+            }
+        }
         sandbox_access::authorize(request.restricted_user(), sandbox).await.map(Source::Sandbox)
     }
 

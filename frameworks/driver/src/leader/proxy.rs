@@ -77,10 +77,11 @@ pub(super) fn forward(node: &Node, leader: SocketAddr, HttpCall { mut request, r
     });
 }
 
-/// Restores a forwarded request, if it comes from a framework's node.
+/// Restores a forwarded request, if it comes from a framework's node with the cluster key or this node's principal.
 pub(super) fn unwrap(node: &Node, request: &mut Request) -> Result<(), Response> {
     // With --insecure, every node has the role `Anyone`.
-    let is_peer = request.role == Some(node.role());
+    let is_peer = request.role == Some(node.role())
+        && request.peer_principal().is_none_or(|principal| node.principal().as_deref() == Some(principal));
     let origin = request.headers.remove(ORIGIN).filter(|_| is_peer).and_then(|text| serde_json::from_str(&text).ok());
     let Origin { path, rest, asker, role, principal } =
         origin.ok_or_else(|| error(403, "only followers may forward requests"))?;

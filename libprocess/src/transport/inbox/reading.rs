@@ -81,7 +81,7 @@ pub(crate) struct Reading {
     pub(super) link: u64,
     pub(super) role: Option<Role>,
     pub(super) executor: Option<Arc<str>>,
-    pub(super) principal: Option<Arc<str>>,
+    pub(super) certificate: Option<Arc<crate::transport::tls::certificate::Certificate>>,
     pub(super) life: NodeLife,
     pub(super) channels: VecDeque<Open>,
     /// Number of the first channel in `channels`.
@@ -181,8 +181,8 @@ impl Reading {
         });
         let role = self.role.ok_or(Unexpected("a channel was opened before the hello"))?;
         let origin = core.remote_senders.enter(core, pid.as_ref(), peer.address);
-        let (executor, principal) = (self.executor.clone(), self.principal.clone());
-        let sender = Sender { pid, role, executor, address: Some(peer.address), principal, node: Some(core.clone()) };
+        let (executor, certificate) = (self.executor.clone(), self.certificate.clone());
+        let sender = Sender { pid, role, executor, address: Some(peer.address), certificate, node: Some(core.clone()) };
         // Never the present number, so that the port is looked up when the first message comes.
         let port = Mutex::new((core.ports.changes().wrapping_sub(1), Err(AskError::NoSuchActor)));
         let channel = Arc::new(Channel { receiver, life, protocol, version, sender, origin, port });

@@ -67,8 +67,10 @@ impl Peer {
         self.meet(&core, hello);
         self.heard_now(&core);
         self.inbox.link_up(hello.link, link.proof(), hello.life);
+        let restricted = core.restricts(link.proof());
         let mut state = self.state.lock();
-        if state.ended || state.mine != said {
+        // Under the lock, so that a revocation during the handshake is seen here or finds the session.
+        if state.ended || state.mine != said || core.admit_peer(link.proof(), self.address).is_err() {
             let why = if state.ended { "the node is shutting down" } else { "the association has ended" };
             drop(state);
             link.close(why);
@@ -78,6 +80,7 @@ impl Peer {
         state.theirs = hello.association;
         state.role = Some(link.proof().role);
         state.known = state.role;
+        state.restricted = restricted;
         state.last_link = hello.link;
         state.since = None;
         state.missed = false;
@@ -117,7 +120,6 @@ impl Peer {
     }
 
     /// The current link.
-    #[cfg(test)]
     pub(crate) fn link(&self) -> Option<Arc<dyn Link>> {
         self.state.lock().session.as_ref().map(|session| session.link.clone())
     }

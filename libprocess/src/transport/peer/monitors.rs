@@ -163,7 +163,7 @@ impl Peer {
         if held.counter == 0 || life.is_some_and(|life| life != held) {
             return refuse(Exit::NoSuchActor);
         }
-        if let Some(from) = linking {
+        if let Some(from) = linking.filter(|_| !self.is_restricted()) {
             self.linked(core, &slot, held, from);
         }
         let peer = Arc::downgrade(self);

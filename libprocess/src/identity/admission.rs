@@ -1,0 +1,105 @@
+//! Refuses enrolled nodes whose certificate is valid, but revoked or for the address of a master.
+
+use std::{
+    collections::BTreeSet,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+};
+
+use super::{Identity, Revocations};
+use crate::{
+    node::{NodeCore, role::Role},
+    transport::{
+        carrier::{Link, PeerIdentity},
+        peer::{Loss, Peer},
+        tls::certificate::Claims,
+    },
+};
+
+const RESERVED_MAX: usize = 4096;
+
+pub(super) struct Admission {
+    pub(super) revoked: Revocations,
+    /// Addresses of masters.
+    reserved: BTreeSet<SocketAddr>,
+}
+
+impl Admission {
+    pub(super) fn new(revoked: Revocations) -> Admission {
+        Admission { revoked, reserved: BTreeSet::new() }
+    }
+
+    pub(super) fn check(&self, claims: &Claims, address: SocketAddr) -> Result<(), String> {
+        if self.revoked.get(&claims.principal).is_some_and(|revoked| claims.token_issued <= *revoked) {
+            return Err(format!("the principal {} was revoked; create a new token", claims.principal));
+        }
+        if self.reserved.contains(&address) {
+            return Err(format!("{address} is the address of a master; choose another port"));
+        }
+        Ok(())
+    }
+}
+
+impl NodeCore {
+    /// Whether this peer may be the node at `address`.
+    pub(crate) fn admit_peer(&self, peer: &PeerIdentity, address: SocketAddr) -> Result<(), String> {
+        match (self.identity.get(), peer.claims()) {
+            (Some(identity), Some(claims)) => identity.admission.lock().check(claims, address),
+            _ => Ok(()),
+        }
+    }
+
+    /// An enrolled peer cannot link to actors, and replies only to what it was asked. Instances of one framework are exempt.
+    pub(crate) fn restricts(&self, peer: &PeerIdentity) -> bool {
+        let own =
+            || self.identity.get()?.principal().filter(|_| (self.role, peer.role) == (Role::Framework, Role::Framework));
+        peer.claims().is_some_and(|claims| own().as_ref() != Some(&claims.principal))
+    }
+}
+
+impl Identity {
+    /// The connections to all nodes but executors.
+    pub(super) fn links(&self) -> Vec<(Arc<Peer>, Arc<dyn Link>)> {
+        let peers = self.network().map(|network| network.all()).unwrap_or_default();
+        let links = peers.into_iter().filter_map(|peer| peer.link().map(|link| (peer, link)));
+        links.filter(|(_, link)| link.proof().role != Role::Executor).collect()
+    }
+
+    /// Returns whether any of them is new. Revocations only grow, so a master that lags behind cannot undo one.
+    pub(super) fn revoke(&self, revocations: &Revocations) -> bool {
+        let (mut admission, mut changed) = (self.admission.lock(), false);
+        for (principal, time) in revocations {
+            if admission.revoked.get(principal).is_none_or(|known| known < time) {
+                admission.revoked.insert(principal.clone(), *time);
+                changed = true;
+            }
+        }
+        drop(admission);
+        if changed {
+            self.version.fetch_add(1, Ordering::SeqCst);
+            self.disconnect_refused();
+        }
+        changed
+    }
+
+    pub(super) fn reserve(&self, address: SocketAddr) {
+        let mut admission = self.admission.lock();
+        if admission.reserved.insert(address) {
+            if admission.reserved.len() > RESERVED_MAX {
+                admission.reserved = BTreeSet::from([address]);
+            }
+            drop(admission);
+            self.disconnect_refused();
+        }
+    }
+
+    fn disconnect_refused(&self) {
+        let Ok(core) = self.core() else { return };
+        for (peer, link) in self.links() {
+            if let Err(why) = core.admit_peer(link.proof(), peer.address) {
+                core.refusals.note(peer.address, &why);
+                peer.lost(&core, Loss::Denied);
+            }
+        }
+    }
+}

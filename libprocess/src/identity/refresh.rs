@@ -1,0 +1,213 @@
+//! Keeps an identity current: rereads the key file, polls a master, and renews an enrolled node's certificate.
+
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use libprocess_wire::{Address, Reply, Wire};
+use serde::{Deserialize, Serialize};
+
+use super::{Identity, Revocations};
+use crate::{
+    engine::Job,
+    http::fetch::FETCHER,
+    keys::ClusterKey,
+    node::{Node, NodeCore, role::Role, within},
+    os::blocking,
+    transport::{
+        carrier::PeerIdentity,
+        network::Network,
+        renewal::pause,
+        tls::{
+            Trust,
+            enrolment::{Grant, PublicKey},
+        },
+    },
+};
+
+const TICK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay after a failed renewal.
+const RETRY_DELAY: Duration = Duration::from_secs(15);
+
+/// Asks a master what it accepts. The reply is `None` if nothing has changed since the version `known`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Poll {
+    known: Option<u64>,
+    reply: Reply<Option<Update>>,
+}
+
+impl Wire for Poll {
+    const NAME: &'static str = "libprocess.identity";
+    const VERSION: u16 = 1;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Update {
+    version: u64,
+    authorities: Vec<PublicKey>,
+    revoked: Revocations,
+}
+
+impl Poll {
+    pub(crate) fn answer(self, core: &NodeCore) {
+        let Some(identity) = core.identity.get() else { return };
+        let version = identity.version.load(Ordering::SeqCst);
+        self.reply.send((self.known != Some(version)).then(|| {
+            let revoked = identity.admission.lock().revoked.clone();
+            Update { version, authorities: identity.authorities(), revoked }
+        }));
+    }
+}
+
+struct Refresher {
+    identity: Arc<Identity>,
+    /// The version of the last update.
+    known: Option<u64>,
+    next_poll: Duration,
+    next_renewal: Duration,
+    /// The node's count of refused connections at the last renewal.
+    refusals: u64,
+    /// The last error about the key file, which is logged once.
+    key_error: Option<String>,
+}
+
+impl Identity {
+    /// Starts refreshing, for as long as the node runs.
+    pub(crate) fn refresh(self: &Arc<Self>, core: &NodeCore, network: &Arc<Network>) {
+        self.network.get_or_init(|| Arc::downgrade(network));
+        if !matches!(*self.trust.lock(), Trust::Cluster(_) | Trust::Enrolled(_)) {
+            return;
+        }
+        let (weak, zero) = (self.core.clone(), Duration::ZERO);
+        let mut refresher = Refresher {
+            identity: self.clone(),
+            known: None,
+            next_poll: zero,
+            next_renewal: zero,
+            refusals: 0,
+            key_error: None,
+        };
+        Job::start(core.engine.main_worker(), async move {
+            while pause(&weak, TICK).await {
+                let Some(core) = weak.upgrade() else { return };
+                refresher.tick(&core).await;
+            }
+        });
+    }
+
+    /// Closes connections, so that both sides verify each other again. The next connection resends what was in flight.
+    fn reconnect(&self, selects: impl Fn(&PeerIdentity) -> bool) {
+        for (_, link) in self.links().into_iter().filter(|(_, link)| selects(link.proof())) {
+            link.close("the cluster key has changed");
+        }
+    }
+
+    /// If one of the authorities `before` is no longer accepted, no connection may rely on it.
+    fn drop_retired(&self, before: &[PublicKey]) {
+        let accepted = self.authorities();
+        if before.iter().any(|authority| !accepted.contains(authority)) {
+            self.reconnect(|_| true);
+        }
+    }
+
+    async fn reload_key(&self) -> io::Result<()> {
+        let Some(old) = self.cluster_key() else { return Ok(()) };
+        let Some(file) = old.file().map(ToOwned::to_owned) else { return Ok(()) };
+        let new = blocking::run(move || ClusterKey::load(file)).await?;
+        if new == old {
+            return Ok(());
+        }
+        if !new.accepted().any(|key| old.accepted().any(|known| known == key)) {
+            return Err(io::Error::other("it holds an unrelated key; restart the node to use that key"));
+        }
+        let (before, switched) = (self.authorities(), new.bytes() != old.bytes());
+        self.present(Some(Trust::Cluster(new)))?;
+        self.version.fetch_add(1, Ordering::SeqCst);
+        let keys: Vec<_> = self.authorities().iter().map(PublicKey::id).collect();
+        tracing::info!(?keys, "reloaded the cluster key");
+        // Enrolled peers may not know the new key yet. They reconnect after their renewal.
+        self.reconnect(|peer| switched && peer.claims().is_none());
+        self.drop_retired(&before);
+        Ok(())
+    }
+
+    async fn apply(&self, update: Update) -> io::Result<()> {
+        let mut changed = self.revoke(&update.revoked);
+        if let Some((grant, _)) = self.grant().filter(|(grant, _)| grant.authorities != update.authorities) {
+            self.present(Some(Trust::Enrolled(Some(Grant { authorities: update.authorities, ..grant.clone() }))))?;
+            self.drop_retired(&grant.authorities);
+            changed = true;
+        }
+        if changed { self.save().await } else { Ok(()) }
+    }
+}
+
+impl Refresher {
+    async fn tick(&mut self, core: &Arc<NodeCore>) {
+        let error = self.identity.reload_key().await.err().map(|error| error.to_string());
+        if let Some(error) = error.as_ref().filter(|_| error != self.key_error) {
+            tracing::warn!(%error, "cannot reload the cluster key file; keeping the current key");
+        }
+        self.key_error = error;
+        if core.role == Role::Master {
+            return;
+        }
+        let master =
+            self.identity.links().iter().find(|(_, link)| link.proof().role == Role::Master).map(|(peer, _)| peer.address);
+        if let Some(master) = master.filter(|_| core.clock.now() >= self.next_poll) {
+            self.next_poll = core.clock.now() + POLL_INTERVAL;
+            self.poll(core, master).await;
+        }
+        if core.clock.now() >= self.next_renewal {
+            self.renew_if_due(core, master).await;
+        }
+    }
+
+    async fn poll(&mut self, core: &Arc<NodeCore>, master: SocketAddr) {
+        let (node, known) = (Node::from_core(core.clone()), self.known);
+        let ask = async move {
+            // Connecting first spares a released master a dead letter.
+            let pid = node.connect::<Poll>(Address::new(FETCHER, master).to_string()).await;
+            match pid {
+                Ok(pid) => pid.ask(|reply| Poll { known, reply }, POLL_INTERVAL).await,
+                Err(_) => Ok(None),
+            }
+        };
+        if let Ok(Some(update)) = within(core, POLL_INTERVAL, ask).await {
+            self.known = Some(update.version);
+            if let Err(error) = self.identity.apply(update).await {
+                tracing::error!(%error, "cannot update the node's identity");
+            }
+        }
+    }
+
+    async fn renew_if_due(&mut self, core: &Arc<NodeCore>, master: Option<SocketAddr>) {
+        let Some((old, certificate)) = self.identity.grant() else { return };
+        let aged =
+            core.clock.since_epoch() >= certificate.expires - certificate.expires.saturating_sub(certificate.issued) / 3;
+        let switched = old.authorities.first() != Some(&old.issuer);
+        // The node may have missed a step of a key rotation. If it was revoked, the error says so.
+        let locked_out = master.is_none() && core.refusals.count() > self.refusals;
+        if !(aged || switched || locked_out) {
+            return;
+        }
+        let renewed = self.identity.renew(master).await;
+        self.refusals = core.refusals.count();
+        if locked_out || renewed.is_err() {
+            self.next_renewal = core.clock.now() + RETRY_DELAY;
+        }
+        if let Err(error) = renewed {
+            return tracing::error!(%error, "cannot renew the node's certificate");
+        }
+        core.metrics.counter("transport/certificates_renewed").increment();
+        self.identity.reconnect(|peer| switched && peer.role == Role::Master);
+        self.identity.drop_retired(&old.authorities);
+        if let Err(error) = self.identity.save().await {
+            tracing::error!(%error, "cannot store the renewed certificate");
+        }
+    }
+}

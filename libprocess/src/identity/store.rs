@@ -1,0 +1,85 @@
+//! A node's identity directory: its own key in `key`, and its certificate and the revocations in `identity.json`.
+
+use std::{
+    fs,
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Identity, Revocations};
+use crate::{keys::ClusterKey, os::blocking, transport::tls::enrolment::Grant};
+
+const KEY: &str = "key";
+const STATE: &str = "identity.json";
+const VERSION: u32 = 1;
+
+#[derive(Default, Serialize, Deserialize)]
+struct State {
+    version: u32,
+    /// `None` for a holder of the cluster key.
+    grant: Option<Grant>,
+    revoked: Revocations,
+}
+
+/// The contents of an identity directory.
+pub(crate) struct Stored {
+    pub(super) secret: [u8; 32],
+    pub(crate) grant: Option<Grant>,
+    pub(super) revoked: Revocations,
+}
+
+impl Stored {
+    /// Whether a node has used the directory before.
+    pub(crate) fn exists(directory: &Path) -> bool {
+        directory.join(KEY).exists()
+    }
+
+    /// Reads the directory, and generates the node's key if it has none.
+    pub(crate) fn open(directory: &Path) -> io::Result<Stored> {
+        let read = || -> io::Result<Stored> {
+            let secret = *ClusterKey::of_user(&directory.join(KEY))?.bytes();
+            let State { grant, revoked, .. } = match fs::read(directory.join(STATE)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => State::default(),
+                bytes => parse(&bytes?)?,
+            };
+            Ok(Stored { secret, grant, revoked })
+        };
+        read().map_err(|error| {
+            let cause = error.to_string().replace("cluster key", "node key");
+            let fix = "repair the directory, or remove it to start with a new identity";
+            io::Error::new(error.kind(), format!("cannot use the identity in {}: {cause}; {fix}", directory.display()))
+        })
+    }
+}
+
+fn parse(bytes: &[u8]) -> io::Result<State> {
+    let json: serde_json::Value = serde_json::from_slice(bytes)?;
+    if json["version"] != VERSION {
+        return Err(io::Error::other(format!("{STATE} has version {}, which needs a newer release", json["version"])));
+    }
+    Ok(serde_json::from_value(json)?)
+}
+
+impl Identity {
+    /// Stores the certificate and the revocations, if the node has a directory.
+    pub(super) async fn save(&self) -> io::Result<()> {
+        let Some(directory) = self.options.directory.clone() else { return Ok(()) };
+        let (grant, revoked) = (self.grant().map(|(grant, _)| grant), self.admission.lock().revoked.clone());
+        let bytes = serde_json::to_vec(&State { version: VERSION, grant, revoked })?;
+        blocking::run(move || {
+            let (draft, path) = (directory.join("identity.new"), directory.join(STATE));
+            let write = || -> io::Result<()> {
+                let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
+                file.write_all(&bytes)?;
+                file.sync_all()?;
+                fs::rename(&draft, &path)?;
+                fs::File::open(&directory)?.sync_all()
+            };
+            write().map_err(|error| io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display())))
+        })
+        .await
+    }
+}

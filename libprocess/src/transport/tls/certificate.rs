@@ -1,0 +1,91 @@
+//! What a certificate says. The common name holds the role and the address. Everything else is a URI among the subject
+//! alternative names, because released nodes parse the common name strictly.
+
+use std::{net::IpAddr, time::Duration};
+
+use sha2::{Digest, Sha256};
+use x509_parser::{extensions::GeneralName, time::ASN1Time};
+
+const PRINCIPAL: &str = "libprocess:principal:";
+const TOKEN_ISSUED: &str = "libprocess:token-issued:";
+const ADDRESS: &str = "libprocess:address:";
+/// The id of the cluster key that signed.
+pub(super) const ISSUER: &str = "libprocess:issuer:";
+/// In an executor's certificate, the digest of its agent's public key.
+pub(super) const AGENT_KEY: &str = "libprocess:agent-key:";
+
+/// What a join token grants. Every certificate that descends from the token repeats it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Claims {
+    pub(crate) principal: String,
+    /// When the token was created, in milliseconds since the Unix epoch. A revocation covers the tokens before it.
+    pub(crate) token_issued: u64,
+    /// The only IP address that the node may advertise. Without it, a node gets the address that it sends from.
+    pub(crate) address: Option<IpAddr>,
+}
+
+impl Claims {
+    pub(super) fn uris(&self) -> Vec<String> {
+        let always = [format!("{PRINCIPAL}{}", self.principal), format!("{TOKEN_ISSUED}{}", self.token_issued)];
+        always.into_iter().chain(self.address.map(|address| format!("{ADDRESS}{address}"))).collect()
+    }
+}
+
+/// The contents of a certificate. Parsing does not verify it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Certificate {
+    pub(crate) common_name: String,
+    /// `None` for holders of the cluster key and for executors.
+    pub(crate) claims: Option<Claims>,
+    pub(crate) key_id: String,
+    /// `None` if a released node signed it.
+    pub(crate) issuer: Option<String>,
+    pub(super) key_digest: String,
+    pub(super) agent_key: Option<String>,
+    /// Since the Unix epoch, like `expires`.
+    pub(crate) issued: Duration,
+    pub(crate) expires: Duration,
+}
+
+impl Certificate {
+    pub(crate) fn parse(der: &[u8]) -> Option<Certificate> {
+        let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
+        let names = parsed.subject_alternative_name().ok()?.map_or(&[][..], |names| &names.value.general_names[..]);
+        let uri = |prefix: &str| {
+            names.iter().find_map(|name| match name {
+                GeneralName::URI(uri) => uri.strip_prefix(prefix).map(str::to_owned),
+                _ => None,
+            })
+        };
+        let claims = match uri(PRINCIPAL) {
+            Some(principal) => Some(Claims {
+                principal,
+                token_issued: uri(TOKEN_ISSUED)?.parse().ok()?,
+                address: uri(ADDRESS).map(|address| address.parse()).transpose().ok()?,
+            }),
+            None => None,
+        };
+        let time = |time: ASN1Time| u64::try_from(time.timestamp()).ok().map(Duration::from_secs);
+        let key: &[u8] = &parsed.public_key().subject_public_key.data;
+        let common_name = parsed.subject().iter_common_name().next()?.as_str().ok()?.to_owned();
+        Some(Certificate {
+            common_name,
+            claims,
+            key_id: key_id(key),
+            issuer: uri(ISSUER),
+            key_digest: digest(key),
+            agent_key: uri(AGENT_KEY),
+            issued: time(parsed.validity().not_before)? + super::SKEW,
+            expires: time(parsed.validity().not_after)?,
+        })
+    }
+}
+
+pub(super) fn digest(public_key: &[u8]) -> String {
+    Sha256::digest(public_key).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A short name of a public key: 80 bits of its digest.
+pub(crate) fn key_id(public_key: &[u8]) -> String {
+    digest(public_key)[..20].to_owned()
+}
