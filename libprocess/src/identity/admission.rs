@@ -49,7 +49,8 @@ impl NodeCore {
         }
     }
 
-    /// An enrolled peer cannot link to actors, and replies only to what it was asked. Instances of one framework are exempt.
+    /// An enrolled peer cannot link to actors, forward requests, or reply to forwarded ones. Instances of one framework are
+    /// exempt.
     pub(crate) fn restricts(&self, peer: &PeerIdentity) -> bool {
         let own =
             || self.identity.get()?.principal().filter(|_| (self.role, peer.role) == (Role::Framework, Role::Framework));

@@ -37,6 +37,8 @@ pub(super) struct Channel {
     pub(super) protocol: String,
     pub(super) version: u16,
     pub(super) sender: Sender,
+    /// The sender is an executor or a restricted enrolled node.
+    pub(super) asks_for_itself: bool,
     /// Number of the sender in the node's table of senders elsewhere.
     pub(super) origin: Origin,
     /// The port, as of that many changes of ports.
@@ -65,11 +67,11 @@ impl Channel {
         way(self) == way(closed) && self.protocol == closed.protocol && self.sender.pid == closed.sender.pid
     }
 
-    /// Runs what reads a message of this channel. Executors run foreign tasks: they ask in no other's name.
+    /// Runs what reads a message of this channel. Executors and enrolled nodes ask in no other's name.
     #[inline]
     pub(super) fn reads<R>(&self, read: impl FnOnce() -> R) -> R {
         match self.sender.address {
-            Some(node) if self.sender.role == Role::Executor => asking_for_itself(node, read),
+            Some(node) if self.asks_for_itself => asking_for_itself(node, read),
             _ => read(),
         }
     }

@@ -185,7 +185,8 @@ impl Reading {
         let sender = Sender { pid, role, executor, address: Some(peer.address), certificate, node: Some(core.clone()) };
         // Never the present number, so that the port is looked up when the first message comes.
         let port = Mutex::new((core.ports.changes().wrapping_sub(1), Err(AskError::NoSuchActor)));
-        let channel = Arc::new(Channel { receiver, life, protocol, version, sender, origin, port });
+        let asks_for_itself = role == Role::Executor || peer.is_restricted();
+        let channel = Arc::new(Channel { receiver, life, protocol, version, sender, asks_for_itself, origin, port });
         let open = Open { channel, granted, next: 0, touched: 0 };
         open.name(peer, number);
         self.channels.push_back(open);

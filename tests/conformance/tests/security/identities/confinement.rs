@@ -2,11 +2,13 @@
 
 use std::fmt::Debug;
 
-use libprocess::{Actor, Address, AskError, ConnectError, Context, Exit, Pid, Wire, http::Request};
+use libprocess::{Actor, Address, AskError, ConnectError, Context, Exit, Pid, Reply, Wire, http::Request, testing::Probe};
 use mesos_driver::state::Store;
 use mesos_protocol::{
+    ids::{TaskId, Term},
     messages::{master_agent, master_scheduler, state},
     prelude::{AgentId, AgentInfo, ClusterId, FrameworkId, FrameworkInfo},
+    task::TaskInfo,
 };
 use serde::{Deserialize, Serialize};
 
@@ -90,7 +92,7 @@ fn agent_cannot_vote() {
 fn agent_cannot_launch_tasks_or_read_state() {
     let (site, port) = (Site::new(1), ports::free());
     let (master, token) = (site.addresses[0], site.token("agent", "fleet"));
-    let _other = site.agent("other", port, &[&token]);
+    let mut other = site.agent("other", port, &[&token, "--log-level=info,mesos_slave=debug"]);
     let (agent, framework) = (site.node(&token), site.node(&site.token("framework", "f")));
     for (node, expected) in [(&framework.0, Ok(())), (&agent.0, Err(AskError::Refused))] {
         assert_eq!(connect::<master_scheduler::ToMaster>(node, "master", master), expected);
@@ -106,6 +108,51 @@ fn agent_cannot_launch_tasks_or_read_state() {
     for path in ["/api/v1", "/files/read"] {
         assert_eq!(status(&agent.0, ([127, 0, 0, 1], port).into(), post(path)), 403, "{path}");
     }
+
+    let id = AgentId::new(site.active_agent("other").unwrap()["id"].as_str().unwrap()).unwrap();
+    let launch = master_agent::ToAgent::RunTask {
+        term: Term(99),
+        after_ping: 0,
+        framework: Box::new(FrameworkInfo::named("f").id(FrameworkId::new("f").unwrap())),
+        task: Box::new(TaskInfo::command("true").on(id, TaskId::new("t").unwrap())),
+    };
+    agent.0.pid(&Address::new("agent", ([127, 0, 0, 1], port).into())).tell(launch).unwrap();
+    other.wait_for("not from the leading master", SOON);
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Vote(Reply<bool>);
+
+impl Wire for Vote {
+    const NAME: &'static str = "test.vote";
+    const VERSION: u16 = 1;
+}
+
+#[test]
+fn agent_cannot_reply_in_place_of_another_node() {
+    let site = Site::new(1);
+    let holder = || Node::builder().bind("127.0.0.1:0").threads(1).cluster_key(site.room.path("key"));
+    let [caller, voter, other] = [(); 3].map(|()| Running::start(holder()).unwrap());
+    let agent = site.node(&site.token("agent", "a"));
+    // The request goes to `first`, which forwards it to `second`, which replies.
+    let is_answered = |name: &str, first: &Node, second: &Node, timeout| {
+        wait(async {
+            let mut at_first = Probe::<Vote>::at_door(first, name.to_owned()).await;
+            let mut at_second = Probe::<Vote>::at_door(second, name.to_owned()).await;
+            let relay = async {
+                let vote = at_first.next(SOON).await;
+                first.pid(&Address::new(name.to_owned(), second.address())).tell(vote).unwrap();
+                if let Some(heard) = at_second.try_next(timeout).await {
+                    heard.message.0.send(true);
+                }
+            };
+            let to = caller.0.pid::<Vote>(&Address::new(name.to_owned(), first.address()));
+            futures_util::future::join(to.ask(Vote, timeout), relay).await.0.is_ok()
+        })
+    };
+    assert!(is_answered("holders", &voter.0, &other.0, SOON));
+    assert!(!is_answered("replies", &voter.0, &agent.0, secs(2)));
+    assert!(!is_answered("forwards", &agent.0, &voter.0, secs(2)));
 }
 
 #[test]
