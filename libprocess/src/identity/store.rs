@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::Path,
 };
 
@@ -40,6 +40,7 @@ impl Stored {
     /// Reads the directory, and generates the node's key if it has none.
     pub(crate) fn open(directory: &Path) -> io::Result<Stored> {
         let read = || -> io::Result<Stored> {
+            create_parents(directory)?;
             let secret = *ClusterKey::of_user(&directory.join(KEY))?.bytes();
             let State { grant, revoked, .. } = match fs::read(directory.join(STATE)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => State::default(),
@@ -53,6 +54,16 @@ impl Stored {
             io::Error::new(error.kind(), format!("cannot use the identity in {}: {cause}; {fix}", directory.display()))
         })
     }
+}
+
+/// Creates the missing parents with mode 0755 whatever the umask: an agent's work directory must stay open to its tasks' users.
+fn create_parents(directory: &Path) -> io::Result<()> {
+    let Some(parent) = directory.parent().filter(|parent| !parent.as_os_str().is_empty() && !parent.exists()) else {
+        return Ok(());
+    };
+    create_parents(parent)?;
+    fs::create_dir_all(parent)?;
+    fs::set_permissions(parent, fs::Permissions::from_mode(0o755))
 }
 
 fn parse(bytes: &[u8]) -> io::Result<State> {
