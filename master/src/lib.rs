@@ -6,6 +6,7 @@
 //!  ├─ admin         /master/masters, /master/registry/backup
 //!  ├─ files         /files
 //!  ├─ zookeeper     with --zk: finds the other masters and publishes the leader
+//!  ├─ identities    /master/identities; enforces revocations
 //!  └─ leadership    leader discovery and redirects
 //!     └─ leader (rest_for_one), only while this master leads
 //!        ├─ registrar   commits registry changes
@@ -40,6 +41,7 @@ mod allocator;
 mod config;
 mod flags;
 mod http;
+mod identities;
 mod leader;
 mod leadership;
 mod master;
@@ -113,6 +115,9 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
             .start()
             .await
             .map_err(start_failure)?;
+    }
+    if !node.cluster_key_ids().is_empty() {
+        control.child::<identities::Server>("identities", replica.clone()).start().await.map_err(start_failure)?;
     }
     http::paths::add_aliases(node);
     http::ui::serve_pages(node, replica.clone());

@@ -18,6 +18,7 @@ use crate::{
     },
     mailbox::{AnySlot, LocalActor, Slot, WhenFull},
     node::{NodeCore, role::Role},
+    transport::tls::certificate::Certificate,
 };
 
 /// The authenticated sender of a message.
@@ -31,6 +32,7 @@ pub struct Sender {
     pub executor: Option<Arc<str>>,
     /// Address of the sending node.
     pub address: Option<std::net::SocketAddr>,
+    pub(crate) certificate: Option<Arc<Certificate>>,
     pub(crate) node: Option<Arc<NodeCore>>,
 }
 
@@ -44,6 +46,16 @@ impl std::fmt::Debug for Sender {
 }
 
 impl Sender {
+    /// The principal in the sending node's certificate. `None` for holders of the cluster key and for local senders.
+    pub fn principal(&self) -> Option<&str> {
+        Some(&self.certificate.as_ref()?.claims.as_ref()?.principal)
+    }
+
+    /// Identifies an enrolled node's own key. Unlike the principal, it differs between nodes that share a join token.
+    pub fn key_id(&self) -> Option<&str> {
+        self.principal().and(Some(self.certificate.as_ref()?.key_id.as_str()))
+    }
+
     /// The sender as a pinned `Pid<M>`.
     pub fn as_pid<M: Wire + Debug>(&self) -> Option<Pid<M>> {
         let (pid, node) = (self.pid.as_ref()?, self.node.as_ref()?);

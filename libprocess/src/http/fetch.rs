@@ -8,7 +8,7 @@ use std::{future::poll_fn, net::SocketAddr, sync::Arc, task::Poll, time::Duratio
 use libprocess_wire::{Address, AskError, Pid, Reply};
 use serde::{Deserialize, Serialize};
 
-use super::{Reader, Request, Response, Writer, pipe, routes::Unproved};
+use super::{PEER_PRINCIPAL, Reader, Request, Response, Writer, pipe, routes::Unproved};
 use crate::{
     Wire,
     actor::{Actor, Exit, ExitNotice, Relation, context::Context, port::Sender},
@@ -73,6 +73,7 @@ pub(crate) struct Fetcher;
 pub(crate) enum Fetched {
     Whole(Sender, Fetch),
     Stream(Sender, FetchStream),
+    Identity(crate::identity::Poll),
 }
 
 impl Actor for Fetcher {
@@ -84,6 +85,7 @@ impl Actor for Fetcher {
         ctx.trap_exits();
         ctx.port(Fetched::Whole);
         ctx.port(Fetched::Stream);
+        ctx.port(|_, poll| Fetched::Identity(poll));
         Ok(Fetcher)
     }
 
@@ -91,6 +93,7 @@ impl Actor for Fetcher {
         let core = ctx.slot.head.node.clone();
         let worker = &ctx.slot.head.worker;
         match message {
+            Fetched::Identity(poll) => poll.answer(&core),
             Fetched::Whole(sender, fetch) => {
                 let (request, unproved) = proved(&core, fetch.request, &sender);
                 Job::start(worker, async move {
@@ -122,7 +125,9 @@ impl Actor for Fetcher {
 }
 
 /// The request with what the connection proved of its sender.
-fn proved(core: &NodeCore, request: Request, sender: &Sender) -> (Request, Unproved) {
+fn proved(core: &NodeCore, mut request: Request, sender: &Sender) -> (Request, Unproved) {
+    request.headers.remove(PEER_PRINCIPAL);
+    request.headers.extend(sender.principal().map(|principal| (PEER_PRINCIPAL.to_owned(), principal.to_owned())));
     let role = Some(sender.role);
     let asker = sender.address.map(|address| address.to_string());
     // On an --insecure network nobody is proved, and everybody who speaks its protocol may do all.

@@ -81,6 +81,7 @@ pub(crate) struct Reading {
     pub(super) link: u64,
     pub(super) role: Option<Role>,
     pub(super) executor: Option<Arc<str>>,
+    pub(super) certificate: Option<Arc<crate::transport::tls::certificate::Certificate>>,
     pub(super) life: NodeLife,
     pub(super) channels: VecDeque<Open>,
     /// Number of the first channel in `channels`.
@@ -180,11 +181,12 @@ impl Reading {
         });
         let role = self.role.ok_or(Unexpected("a channel was opened before the hello"))?;
         let origin = core.remote_senders.enter(core, pid.as_ref(), peer.address);
-        let sender =
-            Sender { pid, role, executor: self.executor.clone(), address: Some(peer.address), node: Some(core.clone()) };
+        let (executor, certificate) = (self.executor.clone(), self.certificate.clone());
+        let sender = Sender { pid, role, executor, address: Some(peer.address), certificate, node: Some(core.clone()) };
         // Never the present number, so that the port is looked up when the first message comes.
         let port = Mutex::new((core.ports.changes().wrapping_sub(1), Err(AskError::NoSuchActor)));
-        let channel = Arc::new(Channel { receiver, life, protocol, version, sender, origin, port });
+        let asks_for_itself = role == Role::Executor || peer.is_restricted();
+        let channel = Arc::new(Channel { receiver, life, protocol, version, sender, asks_for_itself, origin, port });
         let open = Open { channel, granted, next: 0, touched: 0 };
         open.name(peer, number);
         self.channels.push_back(open);
