@@ -245,6 +245,8 @@ pub(crate) struct LocalArgs {
 #[derive(Args, Debug)]
 pub(crate) struct MasterArgs {
     #[command(flatten)]
+    pub(crate) security: crate::security_flags::MasterSecurityFlags,
+    #[command(flatten)]
     pub(crate) bind: BindFlags,
     #[command(flatten)]
     pub(crate) master: mesos_master::Config,
@@ -253,6 +255,8 @@ pub(crate) struct MasterArgs {
 /// An agent.
 #[derive(Args, Debug)]
 pub(crate) struct AgentArgs {
+    #[command(flatten)]
+    pub(crate) security: crate::security_flags::AgentSecurityFlags,
     #[command(flatten)]
     pub(crate) bind: BindFlags,
     #[command(flatten)]

@@ -15,6 +15,7 @@ use crate::{
     embedded::PATIENCE,
     failure::Failure,
     output,
+    security_flags::DaemonSecurity,
     signals::{LEISURELY, hold_back, hold_back_all},
 };
 
@@ -28,7 +29,8 @@ pub(crate) fn master(args: MasterArgs, shown: ShownFlags, as_json: bool) -> Resu
     let _lock = args.master.flags().work_dir.as_deref().map(lock_master_dir).transpose()?;
     hold_back()?;
     live(as_json, "master", None, async {
-        let node = args.bind.start(Role::Master, mesos_driver::MASTER_PORT, shown).await?;
+        let node =
+            args.bind.start(Role::Master, mesos_driver::MASTER_PORT, shown, DaemonSecurity::Master(args.security)).await?;
         let started = mesos_master::start_with(&node, args.master).await;
         Ok((node, started?))
     })
@@ -49,7 +51,7 @@ pub(crate) fn agent(mut args: AgentArgs, shown: ShownFlags, as_json: bool) -> Re
     let machine = launcher.clone();
     let wind_down: WindDown = |node| Box::pin(async move { mesos_slave::wind_down(&node).await });
     let lived = live(as_json, "agent", Some(wind_down), async {
-        let node = args.bind.start(Role::Agent, AGENT_PORT, shown).await?;
+        let node = args.bind.start(Role::Agent, AGENT_PORT, shown, DaemonSecurity::Agent(args.security)).await?;
         let started = mesos_slave::start_with(&node, args.agent, machine).await;
         Ok((node, started?))
     });

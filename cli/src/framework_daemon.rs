@@ -3,12 +3,17 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use clap::Args;
-use libprocess::{Exit, Node, Pid, Role, http::Basic, os::blocking};
+use libprocess::{
+    Exit, Node, Pid, Role,
+    http::{Basic, Credential},
+    os::blocking,
+};
 use mesos_detector::local_ip_towards;
 
 use crate::{
     args::ShownFlags, config::ConfigFlags, daemons::announce, embedded::PATIENCE, failure::Failure,
     local_users::LoopbackFlags, logging::LogFlags, node_flags::KeyFlags, remote::node_at, signals,
+    tls_flags::FrameworkTlsFlags,
 };
 
 /// Flags of a framework daemon's node.
@@ -29,6 +34,17 @@ pub(crate) struct DaemonFlags {
     /// Realm of HTTP basic authentication.
     #[arg(long = "http_realm", value_name = "NAME", default_value = "Mesosphere")]
     http_realm: String,
+    /// Secret of --mesos_authentication_principal, as an alternative to --credential.
+    #[arg(long = "mesos_authentication_secret", value_name = "SECRET", conflicts_with = "secret_file")]
+    secret: Option<String>,
+
+    /// File with the secret of --mesos_authentication_principal.
+    #[arg(long = "mesos_authentication_secret_file", value_name = "FILE")]
+    secret_file: Option<std::path::PathBuf>,
+
+    #[command(flatten)]
+    tls: FrameworkTlsFlags,
+
     #[command(flatten)]
     key: KeyFlags,
     #[command(flatten)]
@@ -58,6 +74,14 @@ impl DaemonFlags {
         run_until_stopped(name, &node, &top)
     }
 
+    fn credential(&self, principal: Option<&String>) -> Result<Option<Credential>, String> {
+        let from_file =
+            self.secret_file.as_ref().map(|file| crate::http_flags::read_text(file, "--mesos_authentication_secret_file"));
+        let Some(secret) = from_file.transpose()?.or_else(|| self.secret.clone()) else { return Ok(None) };
+        Credential::new(principal.ok_or("a secret needs its principal; set --mesos_authentication_principal")?, &secret)
+            .map(Some)
+    }
+
     async fn start_node(&self, default_port: u16, shown: ShownFlags) -> Result<Node, Failure> {
         let master = node_at(&self.master)?;
         let routed = if master.ip().is_loopback() && master.is_ipv4() {
@@ -66,8 +90,10 @@ impl DaemonFlags {
             local_ip_towards(master)
         };
         let bind = SocketAddr::new(self.http_address.unwrap_or(routed), self.http_port.unwrap_or(default_port));
-        let mut builder =
-            self.loopback.apply_to_framework(self.key.enrol_at(&self.master).builder(bind, Role::Framework)?).flags(shown);
+        let credential = self.credential(shown.get("mesos_authentication_principal")).map_err(Failure::new)?;
+        let builder = self.tls.apply(self.key.enrol_at(&self.master).builder(bind, Role::Framework)?)?;
+        let builder = credential.into_iter().fold(builder, libprocess::Builder::credential);
+        let mut builder = self.loopback.apply_to_framework(builder).flags(shown);
         if let Some(credentials) = &self.http_credentials {
             let (user, password) = credentials
                 .split_once(':')

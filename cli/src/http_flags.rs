@@ -11,7 +11,7 @@ use std::{
 use clap::{ArgAction, Args, ValueEnum};
 use libprocess::{
     Node, Role,
-    http::{AnyOf, Authenticator, Basic, Jwt},
+    http::{AnyOf, Authenticator, Basic, Credential, Jwt},
 };
 use serde::Deserialize;
 
@@ -19,7 +19,7 @@ use crate::failure::Failure;
 
 /// An HTTP authentication scheme.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-enum Scheme {
+pub(crate) enum Scheme {
     /// A principal and secret from --http_credentials.
     Basic,
     /// A bearer token signed with --jwt_secret_key.
@@ -48,8 +48,8 @@ pub(crate) struct HttpFlags {
         default_value = "basic"
     )]
     authenticators: Vec<Scheme>,
-    /// Credentials for basic authentication, in a file or inline: `{"credentials": [{"principal": NAME, "secret":
-    /// SECRET}]}`.
+    /// Credentials for HTTP basic authentication and for nodes with --credential, in a file or inline: `{"credentials":
+    /// [{"principal": NAME, "secret": SECRET}]}`.
     #[arg(long = "http_credentials", alias = "credentials", env = "MESOS_HTTP_CREDENTIALS", value_name = "FILE")]
     credentials: Option<PathBuf>,
     /// File with the HS256 key for JWT authentication, at least 32 bytes long.
@@ -92,13 +92,49 @@ impl HttpFlags {
         Ok(Guard { realms, schemes: schemes.map_err(Failure::new)? })
     }
 
+    /// `--credentials`, if it is set.
+    pub(crate) fn credentials(&self) -> Result<BTreeMap<String, Credential>, String> {
+        let Some(Secret::Credentials(all)) = self.credentials.as_ref().map(|_| self.secret(Scheme::Basic)).transpose()?
+        else {
+            return Ok(BTreeMap::new());
+        };
+        all.into_iter().map(|(name, secret)| Credential::new(&name, &secret).map(|credential| (name, credential))).collect()
+    }
+
+    pub(crate) fn jwt_key(&self, needed_by: &str) -> Result<Vec<u8>, String> {
+        let file =
+            self.jwt_secret_key.as_ref().ok_or_else(|| format!("{needed_by} needs a signing key; set --jwt_secret_key"))?;
+        Ok(read(file, "--jwt_secret_key")?.trim_ascii_end().to_vec())
+    }
+
+    pub(crate) fn authenticator(
+        &self,
+        realm: &str,
+        schemes: &[Scheme],
+        node: &Node,
+    ) -> Result<Arc<dyn Authenticator>, String> {
+        let secrets = schemes.iter().map(|scheme| self.secret(*scheme)).collect::<Result<Vec<_>, _>>()?;
+        Ok(Arc::new(any_of(realm, &secrets, node)?))
+    }
+
+    /// An authenticator for those schemes of `--http_authenticators` that have their secrets.
+    pub(crate) fn configured_authenticator(
+        &self,
+        realm: &str,
+        node: &Node,
+    ) -> Result<Option<Arc<dyn Authenticator>>, String> {
+        let mut schemes = self.authenticators.clone();
+        schemes.retain(|scheme| if *scheme == Scheme::Basic { &self.credentials } else { &self.jwt_secret_key }.is_some());
+        (!schemes.is_empty()).then(|| self.authenticator(realm, &schemes, node)).transpose()
+    }
+
     fn secret(&self, scheme: Scheme) -> Result<Secret, String> {
         match scheme {
             Scheme::Basic => {
                 let file = self
                     .credentials
                     .as_ref()
-                    .ok_or("--http_authenticators=basic needs credentials; set --http_credentials")?;
+                    .ok_or("HTTP basic authentication needs credentials; set --http_credentials")?;
                 if let Some(json) = file.to_str().filter(|text| text.starts_with('{')) {
                     return credentials(json.as_bytes())
                         .map(Secret::Credentials)
@@ -108,15 +144,7 @@ impl HttpFlags {
                     .map(Secret::Credentials)
                     .map_err(|why| format!("--http_credentials: {} cannot be used: {why}", file.display()))
             }
-            Scheme::Jwt => {
-                let file = self
-                    .jwt_secret_key
-                    .as_ref()
-                    .ok_or("--http_authenticators=jwt needs a signing key; set --jwt_secret_key")?;
-                let mut key = read(file, "--jwt_secret_key")?;
-                key.truncate(key.trim_ascii_end().len());
-                Ok(Secret::Key(key))
-            }
+            Scheme::Jwt => self.jwt_key("JWT authentication").map(Secret::Key),
         }
     }
 }
@@ -128,20 +156,29 @@ impl Guard {
     /// The JWT key is too short.
     pub(crate) fn set(&self, node: &Node) -> Result<(), String> {
         for realm in &self.realms {
-            let one = |secret: &Secret| -> Result<Arc<dyn Authenticator>, String> {
-                match secret {
-                    Secret::Credentials(all) => Ok(Arc::new(Basic::new(realm, all.clone()))),
-                    Secret::Key(key) => match Jwt::new(realm, key, node.clock()) {
-                        Ok(jwt) => Ok(Arc::new(jwt)),
-                        Err(why) => Err(format!("--jwt_secret_key: {why}")),
-                    },
-                }
-            };
-            let all = self.schemes.iter().map(one).collect::<Result<_, _>>()?;
-            node.set_authenticator(realm, AnyOf::new(all));
+            node.set_authenticator(realm, any_of(realm, &self.schemes, node)?);
         }
         Ok(())
     }
+}
+
+fn any_of(realm: &str, secrets: &[Secret], node: &Node) -> Result<AnyOf, String> {
+    let one = |secret: &Secret| -> Result<Arc<dyn Authenticator>, String> {
+        match secret {
+            Secret::Credentials(all) => Ok(Arc::new(Basic::new(realm, all.clone()))),
+            Secret::Key(key) => match Jwt::new(realm, key, node.clock()) {
+                Ok(jwt) => Ok(Arc::new(jwt)),
+                Err(why) => Err(format!("--jwt_secret_key: {why}")),
+            },
+        }
+    };
+    secrets.iter().map(one).collect::<Result<_, _>>().map(AnyOf::new)
+}
+
+/// Reads a text file that holds a secret.
+pub(crate) fn read_text(file: &Path, flag: &str) -> Result<String, String> {
+    crate::config::values::decode(&read(file, flag)?)
+        .map_err(|why| format!("{flag}: {} cannot be used: {why}", file.display()))
 }
 
 /// Reads a file that holds a secret; `file://` before its path is understood.

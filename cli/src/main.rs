@@ -27,10 +27,12 @@ mod output;
 mod remote;
 mod rest;
 mod run;
+mod security_flags;
 mod signals;
 mod spelling;
 mod table;
 mod tail;
+mod tls_flags;
 mod top;
 
 use std::{ffi::OsString, process::ExitCode};

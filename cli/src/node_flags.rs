@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Args;
-use libprocess::{Builder, Node, Role, membership::Seed, spans::OtlpHttp};
+use libprocess::{Builder, Node, Role, http::Credential, membership::Seed, spans::OtlpHttp};
 use mesos_detector::local_ip_towards;
 
 use crate::{
@@ -17,6 +17,8 @@ use crate::{
     http_flags::{self, HttpFlags},
     local_users::LoopbackFlags,
     logging::LogFlags,
+    security_flags::{self, AccessFlags, DaemonSecurity},
+    tls_flags::TlsFlags,
 };
 
 /// How a node authenticates to its peers.
@@ -30,6 +32,10 @@ pub(crate) struct KeyFlags {
     /// cluster that uses a key.
     #[arg(long, env = "MESOS_INSECURE")]
     insecure: bool,
+    /// The principal and secret to authenticate with, in a file or inline: `{"principal": NAME, "secret": SECRET}`. Masters
+    /// ignore it.
+    #[arg(long, value_name = "FILE", value_parser = security_flags::credential)]
+    pub(crate) credential: Option<Credential>,
     /// Join token from `mesos cluster token`, or file://PATH, instead of the cluster key. An agent needs it only for its
     /// first start. Masters cannot use one.
     #[arg(long = "join_token", env = "MESOS_JOIN_TOKEN", value_name = "TOKEN", hide_env_values = true)]
@@ -68,6 +74,8 @@ impl KeyFlags {
         let masters = self.masters.clone().or_else(|| std::env::var("MESOS_MASTER").ok());
         let mut builder =
             Node::builder().bind(bind.to_string()).role(role).insecure(self.insecure).when_idle(crate::memory::give_back);
+        // A master relays requests of others, which must not gain its principal.
+        builder = self.credential.iter().filter(|_| role != Role::Master).cloned().fold(builder, Builder::credential);
         builder = builder.enrol_at(move || mesos_driver::masters(masters.as_deref().unwrap_or("127.0.0.1")));
         if let Some(file) = &self.cluster_key {
             builder = builder.cluster_key(file);
@@ -114,6 +122,12 @@ pub(crate) struct BindFlags {
     pub(crate) key: KeyFlags,
     #[command(flatten)]
     http: HttpFlags,
+
+    #[command(flatten)]
+    access: AccessFlags,
+
+    #[command(flatten)]
+    tls: TlsFlags,
     #[command(flatten)]
     spans: SpanFlags,
     #[command(flatten)]
@@ -147,7 +161,13 @@ impl SpanFlags {
 
 impl BindFlags {
     /// Starts the node of a daemon.
-    pub(crate) async fn start(&self, role: Role, default_port: u16, flags: ShownFlags) -> Result<Node, Failure> {
+    pub(crate) async fn start(
+        &self,
+        role: Role,
+        default_port: u16,
+        flags: ShownFlags,
+        security: DaemonSecurity,
+    ) -> Result<Node, Failure> {
         let ip = self.ip_discovery_command.as_deref().map_or(Ok(self.ip), discover_ip)?;
         let bind = SocketAddr::new(ip, self.port.unwrap_or(default_port));
         let mut builder = self.key.builder(bind, role)?.flags(flags).join_through(self.join.iter().cloned());
@@ -157,10 +177,12 @@ impl BindFlags {
         }
         let [readonly, readwrite] = http_flags::realms(role);
         let (guard, sink, sample) = (self.http.guard(role)?, self.spans.sink(role)?, self.spans.sample);
-        let builder = builder.realms(readonly, readwrite).prepare(move |node| {
+        let (access, http) = (self.access.clone(), self.http.clone());
+        let builder = self.tls.apply(builder)?.realms(readonly, readwrite).prepare(move |node| {
             if let Some(sink) = sink {
                 node.export_spans(sample, sink);
             }
+            access.install(&security, &http, node)?;
             guard.set(node)
         });
         self.loopback.apply(builder).start().await.map_err(Failure::new)

@@ -12,8 +12,10 @@
 mod bodies;
 mod client;
 mod connection;
+mod credential;
 pub(crate) mod fetch;
 mod files;
+mod gate;
 mod guards;
 mod help;
 mod jwt;
@@ -24,6 +26,7 @@ mod pipe;
 pub(crate) mod routes;
 pub(crate) mod server;
 mod state;
+mod tls;
 
 use std::{collections::BTreeMap, fmt};
 
@@ -31,8 +34,10 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     client::Client,
+    credential::Credential,
     fetch::{Fetch, FetchStream, Piece},
     files::Files,
+    gate::Gate,
     guards::{
         AnyOf, Authentication, Authenticator, Authorization, Basic, Deciding, DisabledEndpoints, FirewallRule, Principal,
     },
@@ -40,6 +45,7 @@ pub use self::{
     limit::RateLimit,
     local_users::{LocalUser, LocalUsers},
     pipe::{Reader, ReaderGone, Writer, pipe},
+    tls::Https,
 };
 pub(crate) use self::{
     guards::{Guards, Realms},
@@ -81,12 +87,22 @@ pub(crate) struct Settings {
     pub(crate) log_level: tracing::Level,
     /// Without a policy, every caller on loopback has full access.
     pub(crate) local_users: Option<LocalUsers>,
+    pub(crate) https: Option<Https>,
+    pub(crate) credential: Option<Credential>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         let (realms, snapshots) = (Realms::default(), Some(RateLimit::default()));
-        Settings { realms, delegate: None, snapshots, log_level: tracing::Level::INFO, local_users: None }
+        Settings {
+            realms,
+            delegate: None,
+            snapshots,
+            log_level: tracing::Level::INFO,
+            local_users: None,
+            https: None,
+            credential: None,
+        }
     }
 }
 

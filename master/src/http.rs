@@ -24,6 +24,7 @@ use std::sync::Arc;
 use libprocess::http::{Access, Request, Response};
 use libprocess::metrics::Counter;
 use libprocess::prelude::*;
+use mesos_http::acl::Approver;
 use mesos_http::model::Detail;
 
 use crate::{Flags, leader, view};
@@ -41,7 +42,7 @@ pub(crate) struct Args {
     pub(crate) flags: Flags,
 }
 
-type Read = (Query, Detail);
+type Read = (Query, Detail, Approver);
 
 /// A rendered read, and the sequence number of the first event after it.
 type Rendered = Result<(Arc<Body>, u64), Response>;
@@ -53,7 +54,7 @@ pub(crate) enum Message {
     Ui(Request, Reply<Response>),
     AgentProxy(Request, Reply<Response>),
     Responded,
-    Render(Query, Detail, Reply<Rendered>),
+    Render(Query, Detail, Approver, Reply<Rendered>),
     /// The queue with this index has finished a read.
     Rendered(usize),
 }
@@ -85,7 +86,8 @@ struct Services {
 
 impl Services {
     async fn read(&self, query: Query, request: &Request) -> Result<Response, Response> {
-        let (body, _) = call(&self.views, |reply| Message::Render(query, Detail::of(request), reply)).await??;
+        let approver = Approver::of(&self.node, request);
+        let (body, _) = call(&self.views, |reply| Message::Render(query, Detail::of(request), approver, reply)).await??;
         Ok(body.respond(&self.node, request).await)
     }
 }
@@ -154,7 +156,7 @@ impl Actor for Views {
             Message::Ui(request, reply) => self.serve(reply, ctx, ui::serve(services, request)),
             Message::AgentProxy(request, reply) => self.serve(reply, ctx, agent_proxy::serve(services, request)),
             Message::Responded => self.requests -= 1,
-            Message::Render(query, detail, reply) => self.enqueue((query, detail), reply, ctx),
+            Message::Render(query, detail, approver, reply) => self.enqueue((query, detail, approver), reply, ctx),
             Message::Rendered(queue) => {
                 self.queues[queue].busy = false;
                 self.render_next(queue, ctx);
@@ -206,13 +208,16 @@ impl Views {
 
     fn render_next(&mut self, index: usize, ctx: &mut Context<Self>) {
         let queue = &mut self.queues[index];
-        let Some(((query, detail), replies)) = queue.waiting.pop_front_if(|_| !queue.busy) else { return };
+        let Some(((query, detail, approver), replies)) = queue.waiting.pop_front_if(|_| !queue.busy) else { return };
         queue.busy = true;
         let (Services { node, master, .. }, process, budget) =
             (self.services.clone(), self.process.clone(), self.budget.clone());
         let render = async move {
             let snapshot = call(&master, |reply| leader::Message::View(view::Request::Snapshot(reply))).await?;
-            let work = move || Ok((budget.admit(query.render(&process, &snapshot, detail))?, snapshot.next_event));
+            let work = move || {
+                let snapshot = snapshot.visible_to(&approver);
+                Ok((budget.admit(query.render(&process, &snapshot, detail))?, snapshot.next_event))
+            };
             node.offload(work).await.map_err(|error| Response::error(503, &error.to_string()))?
         };
         let render_and_reply = async move {

@@ -6,12 +6,14 @@
 //! Waits     for nobody: what has no room waits in a bounded line. A peer whose line is full is treated as disconnected.
 //! Fails     when the registry cannot be written; the next life recovers from it.
 
+mod admission;
 mod agent_link;
 mod enrolled;
 mod http_schedulers;
 mod links;
 mod observers;
 mod operator;
+mod throttle;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -34,6 +36,7 @@ use crate::registrar::{
 };
 use crate::replicated::Replica;
 use crate::view::{self, Publisher};
+pub(crate) use admission::bind_principal;
 use agent_link::Outgoing;
 pub(crate) use http_schedulers::HttpCall;
 use links::Links;
@@ -80,6 +83,12 @@ pub(crate) enum Message {
     },
     /// From a scheduler that uses the HTTP API.
     HttpScheduler(Box<HttpCall>, Reply<Response>),
+    /// A registration or subscription from a node that has a credential.
+    WithCredential(admission::Proof, Box<Message>),
+    /// The rate limit with this index allows the next call.
+    RateLimitDue(usize),
+    /// A disconnection that waited behind the framework's rate-limited calls.
+    FrameworkLost(FrameworkId, Address),
     /// An agent's resources and operations.
     Report(Sender, operations::Report),
     /// A call of the operator API that writes, or that reads roles, quota, weights, operations or maintenance.
@@ -169,6 +178,7 @@ pub(crate) struct Leader {
     args: Args,
     master: Master,
     links: Links,
+    admission: admission::Admission,
     requests: operator::Requests,
     observers: Observers,
     allocator: Option<Pid<allocator::Message>>,
@@ -202,7 +212,8 @@ impl Actor for Leader {
             cluster = %settings.cluster_id, term = %settings.term, agents = registry.agents.len(), "elected as the leader"
         );
         let metrics = Metrics::of(ctx.node().metrics());
-        let master = Master::new(settings, registry, metrics);
+        let mut master = Master::new(settings, registry, metrics);
+        master.approver = mesos_http::acl::Approver::on(&ctx.node());
         // The nodes of an embedded cluster are masters; whoever may steer the cluster may bring tasks too.
         ctx.port_for(&[Role::Master, Role::Agent], |sender, message| Message::Agent { sender, message });
         ctx.port_for(&[Role::Master, Role::Agent], Message::Report);
@@ -226,6 +237,7 @@ impl Actor for Leader {
             args,
             master,
             links: Links::default(),
+            admission: admission::Admission::start(ctx),
             requests: operator::Requests::default(),
             observers: Observers::default(),
             allocator: None,
@@ -246,7 +258,13 @@ impl Actor for Leader {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         self.begin_event(ctx)?;
+        let Some(message) = self.admit(message, ctx) else {
+            self.carry_out(ctx);
+            return Ok(());
+        };
         match message {
+            Message::WithCredential(..) | Message::RateLimitDue(_) => {}
+            Message::FrameworkLost(id, address) => self.master.on_framework_lost(&id, &address),
             Message::Agent { sender, message } => self.on_agent(&sender, message, Vec::new()),
             Message::Executors(sender, message) => self.on_executors(&sender, message),
             Message::Scheduler { sender, message } => self.on_scheduler(&sender, message),
@@ -449,8 +467,15 @@ impl Leader {
             Effect::AnswerFramework(address, message) => drop(ctx.node().pid(&address).tell(message)),
             Effect::AgentConnected(id, address) => self.links.connect_agent(id, address, ctx),
             Effect::AgentDisconnected(id) => self.links.disconnect_agent(&id, ctx),
-            Effect::FrameworkConnected(id, address) => self.links.connect_framework(id, address, ctx),
-            Effect::FrameworkDisconnected(id) => self.links.disconnect_framework(&id, ctx),
+            Effect::FrameworkConnected(id, address) => {
+                let principal = self.master.state.frameworks.get(&id).and_then(|known| known.info.principal.as_deref());
+                self.admission.throttle.connect(&id, &address, principal);
+                self.links.connect_framework(id, address, ctx);
+            }
+            Effect::FrameworkDisconnected(id) => {
+                self.admission.throttle.disconnect(&id);
+                self.links.disconnect_framework(&id, ctx);
+            }
             Effect::Watch(id) => self.watch(id, ctx),
             Effect::Unwatch(id) => self.observers.end(&id, ctx),
             Effect::Pong(id) => self.observers.pong(&id, ctx),

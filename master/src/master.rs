@@ -9,6 +9,7 @@
 
 mod accept;
 mod agents;
+mod authorization;
 mod calls;
 mod drain;
 mod executors;
@@ -177,6 +178,8 @@ pub(crate) struct Master {
     /// When the present message is handled.
     pub(crate) moment: Moment,
     pub(crate) metrics: Metrics,
+    /// Holds `--acls`.
+    pub(crate) approver: mesos_http::acl::Approver,
     /// Agents of which a change is being written, and what follows it.
     waiting: BTreeMap<AgentId, Waiting>,
     /// Those among them whose address another agent took meanwhile: they are removed next.

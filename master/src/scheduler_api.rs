@@ -13,6 +13,7 @@ use libprocess::Shutdown;
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
 use mesos_http::RecordStream;
+use mesos_http::acl::Approver;
 use mesos_protocol::ids::{FrameworkId, UpdateUuid};
 use mesos_protocol::messages::master_scheduler::ToMaster;
 
@@ -87,7 +88,7 @@ impl Actor for SchedulerApi {
 impl SchedulerApi {
     async fn admit(&mut self, request: &Request, ctx: &mut Context<Self>) -> Result<HttpCall, Response> {
         let decode::Decoded { framework, mut message, invalid_tasks } = decode::call(request)?;
-        access::authorize(request, &mut message)?;
+        access::authorize(request, &mut message, &Approver::on(&ctx.node()))?;
         let is_subscribe = matches!(message, ToMaster::Subscribe { .. } | ToMaster::SubscribeConstrained { .. });
         let Some(framework) = framework.filter(|_| !is_subscribe) else {
             return self.open(request, message, ctx).await;

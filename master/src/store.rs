@@ -4,6 +4,7 @@
 //! bounded size is in flight, so frameworks cannot starve the registrar. Leases expire by the leader's monotonic clock,
 //! through a log entry.
 
+mod access;
 pub(crate) mod data;
 mod limits;
 mod sessions;
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use libprocess::prelude::*;
 use libprocess_raft::Error;
+use mesos_protocol::messages::authentication::Authenticated;
 use mesos_protocol::messages::state::{Request, StateError};
 use serde_json::json;
 
@@ -35,9 +37,8 @@ const STALLED: Key = Key("stalled");
 
 #[derive(Debug)]
 pub(crate) enum Message {
-    Client(Request),
-    /// From an enrolled framework with this principal.
-    Enrolled(String, Request),
+    Client(Sender, Request),
+    WithCredential(Sender, Authenticated<Request>),
     /// The claim in flight has ended.
     Claimed,
     /// The entry in flight was applied.
@@ -84,12 +85,8 @@ impl Actor for Server {
     type Message = Message;
 
     async fn start(replica: Replica, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], |sender, request| {
-            match sender.principal().filter(|_| sender.role == Role::Framework) {
-                Some(principal) => Message::Enrolled(principal.to_owned(), request),
-                None => Message::Client(request),
-            }
-        });
+        ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], Message::Client);
+        ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], Message::WithCredential);
         let names: Vec<String> = replica.read(|state| state.store.namespaces().map(|(name, ..)| name.to_owned()).collect());
         let mut server = Server {
             replica,
@@ -111,11 +108,10 @@ impl Actor for Server {
         // A batch must not inherit the deadline of the one request that starts it.
         ctx.on_own_time(|ctx| {
             match message {
-                Message::Client(request) => self.on_request(request, ctx),
-                Message::Enrolled(principal, request) => match self.check_owner(principal, &request, ctx) {
-                    Ok(()) => self.on_request(request, ctx),
-                    Err(error) => refuse(request, error),
-                },
+                Message::Client(sender, request) => self.on_request(&sender, None, request, ctx),
+                Message::WithCredential(sender, wrapped) => {
+                    self.on_request(&sender, Some(&wrapped.proof), wrapped.message, ctx)
+                }
                 Message::Claimed => self.claiming = false,
                 Message::Committed(outcomes) => self.on_committed(outcomes, ctx),
                 Message::Confirmed(outcome) => self.on_confirmed(outcome),
@@ -147,15 +143,7 @@ impl Actor for Server {
 
 impl Server {
     /// The first principal that uses a namespace becomes its owner. Its client retries until the claim is committed.
-    fn check_owner(&mut self, principal: String, request: &Request, ctx: &mut Context<Self>) -> Result<(), StateError> {
-        let (Request::Get { namespace, .. }
-        | Request::List { namespace, .. }
-        | Request::Commit { namespace, .. }
-        | Request::Acquire { namespace, .. }
-        | Request::Release { namespace, .. }) = request
-        else {
-            return Err(StateError::Invalid("unknown request".to_owned()));
-        };
+    fn check_owner(&mut self, principal: String, namespace: &str, ctx: &mut Context<Self>) -> Result<(), StateError> {
         limits::check_names(namespace, [])?;
         match self.replica.read(|state| state.identities.owners.get(namespace).map(|owner| *owner == principal)) {
             Some(true) => Ok(()),
@@ -165,7 +153,7 @@ impl Server {
             ))),
             None if self.claiming => Err(StateError::Busy),
             None => {
-                let (replica, claim) = (self.replica.clone(), Edit::Claim { namespace: namespace.clone(), principal });
+                let (replica, claim) = (self.replica.clone(), Edit::Claim { namespace: namespace.to_owned(), principal });
                 replica.read(|state| state.identities.check(&claim)).map_err(StateError::Invalid)?;
                 tracing::info!(?claim, "a framework claims a state namespace");
                 self.claiming = true;
@@ -175,7 +163,14 @@ impl Server {
         }
     }
 
-    fn on_request(&mut self, request: Request, ctx: &mut Context<Self>) {
+    fn on_request(&mut self, sender: &Sender, proof: Option<&str>, request: Request, ctx: &mut Context<Self>) {
+        let Some(namespace) = access::namespace(&request) else { return };
+        let enrolled = sender.principal().filter(|_| sender.role == Role::Framework);
+        let admitted = access::check(&ctx.node(), sender, proof, namespace, &request)
+            .and_then(|()| enrolled.map_or(Ok(()), |principal| self.check_owner(principal.to_owned(), namespace, ctx)));
+        if let Err(error) = admitted {
+            return refuse(request, error);
+        }
         match request {
             Request::Get { namespace, key, reply } => {
                 self.read(limits::check_names(&namespace, [&key]), reply, move |store| store.get(&namespace, &key));

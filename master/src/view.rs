@@ -5,6 +5,7 @@
 //! with the state.
 
 mod check;
+mod filter;
 mod publisher;
 mod ranked;
 mod totals;

@@ -8,6 +8,7 @@
 pub const MASTER_PORT: u16 = 5050;
 
 pub mod agent_executor;
+pub mod authentication;
 pub mod executors;
 pub mod leadership;
 pub mod master_agent;

@@ -3,6 +3,7 @@
 //! Each request runs as a future of that actor, which queries the agent for state and calls the launcher.
 
 mod attach;
+mod authorization;
 mod container_access;
 mod containers;
 mod files;
@@ -11,7 +12,13 @@ mod operator;
 mod sandbox_access;
 mod usage;
 
-use std::{collections::BTreeMap, path::PathBuf, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::{Either, select};
 use libprocess::{
@@ -75,6 +82,7 @@ pub(crate) async fn start(args: &agent::Args, ctx: &mut Context<Agent>) -> Resul
         sessions: attach::Claims::default(),
         inputs: attach::Claims::default(),
         launched_by: Mutex::default(),
+        launched_by_token: Mutex::default(),
     };
     // The backoff keeps the restart rate below the intensity.
     let supervisor = ctx.supervisor("endpoints").intensity(100, secs(1)).backoff(millis(50)..=secs(1)).start().await?;
@@ -96,6 +104,8 @@ struct Api {
     inputs: attach::Claims,
     /// The uids of the restricted local users that launched nested containers.
     launched_by: Mutex<BTreeMap<ContainerId, u32>>,
+    /// The nested containers that executors launched with their tokens.
+    launched_by_token: Mutex<BTreeSet<ContainerId>>,
 }
 
 /// A response, and the future that writes its body if it is streamed.
@@ -114,11 +124,11 @@ impl Api {
             Route::Download => return self.download(&request).await,
             Route::State => self.state(&request).await?,
             Route::Containers => self.legacy_containers(&request).await?,
-            Route::Statistics => self.statistics().await?,
-            Route::Pending => self.pending().await?,
+            Route::Statistics => self.statistics(&request).await?,
+            Route::Pending => self.pending(&request).await?,
             Route::Read => self.read(&request).await?,
             Route::Browse => self.browse(&request).await?,
-            Route::Paths => self.paths().await?,
+            Route::Paths => self.paths(&request).await?,
         };
         Ok(mesos_http::legacy::jsonp(&request, response).into())
     }

@@ -60,7 +60,7 @@ pub(crate) struct FrameworkView {
     pub(crate) completed_executors: VecDeque<Arc<ExecutorView>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ExecutorView {
     pub(crate) framework_id: FrameworkId,
     pub(crate) info: ExecutorInfo,
@@ -104,6 +104,7 @@ pub(crate) struct ExecutorContainer {
     pub(crate) id: ContainerId,
     pub(crate) framework_id: FrameworkId,
     pub(crate) executor_id: ExecutorId,
+    pub(crate) user: String,
     pub(crate) name: String,
     pub(crate) source: String,
     pub(crate) status: ContainerStatus,
@@ -121,6 +122,10 @@ impl CompletedTasks {
             task.state = TaskState::Killed;
         }
         push_bounded(&mut self.0, Arc::new(task), COMPLETED_TASKS_MAX);
+    }
+
+    pub(crate) fn retain(&mut self, keep: impl Fn(&Task) -> bool) {
+        self.0.retain(|task| keep(task));
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Task> {

@@ -21,7 +21,7 @@ const KILL: Key = Key("kill");
 
 pub(super) fn run(args: &ExecuteArgs, as_json: bool) -> Result<(), Failure> {
     let plan = args.plan(as_json).map_err(Failure::new)?;
-    on(&args.remote, async |cluster| {
+    on(&args.authenticated_remote().map_err(Failure::new)?, async |cluster| {
         let flags = Flags::of_master(cluster.master_list());
         let (failures, failure) = mpsc::channel();
         match mesos_driver::run_with_farewell::<Execute>(&cluster.node, flags, (plan, failures), TEARDOWN_TIMEOUT).await {

@@ -2,18 +2,14 @@
 
 use super::unsupported::{
     Group,
-    Policy::{Ignored, Off, Refused},
+    Policy::{Ignored, Refused},
     group,
 };
 
-const TLS: &str = "HTTP is served without TLS; terminate TLS in a reverse proxy";
-const KEY: &str = "frameworks authenticate with the cluster key";
-
 pub(super) const UNSUPPORTED: &[Group] = &[
-    group(Refused, TLS, "ssl_keystore_path ssl_keystore_password"),
-    group(Off, TLS, "disable_http libprocess_ssl_enabled"),
-    group(Ignored, TLS, "https_address https_port"),
-    group(Ignored, KEY, "mesos_authentication mesos_authentication_secret mesos_authentication_secret_file"),
+    group(Ignored, "the keystore is an unencrypted PEM file", "ssl_keystore_password"),
+    group(Ignored, "HTTPS listens on --http_address", "https_address"),
+    group(Ignored, "a framework authenticates whenever it has a secret", "mesos_authentication"),
     group(Refused, "plugins cannot be loaded", "plugin_conf plugin_dir"),
     group(Refused, "there is no artifact store; serve the files over HTTP", "artifact_store"),
     group(Ignored, "cross-site requests are refused", "access_control_allow_origin"),

@@ -113,8 +113,11 @@ impl<'a> Scope<'a> {
         if let Some(flag) = self.flags().find(|flag| flag.get_env().is_some_and(|own| own == variable)) {
             return flag.get_long().map(str::to_owned);
         }
-        if variable == "LIBPROCESS_SSL_ENABLED" {
+        if variable.starts_with("LIBPROCESS_SSL_") {
             return Some(variable.to_lowercase());
+        }
+        if variable == "SSL_ENABLED" && matches!(self.daemon, Some(Daemon::Master | Daemon::Agent)) {
+            return Some("ssl_enabled".to_owned());
         }
         if self.framework().is_some() {
             // Tasks get `MARATHON_APP_*`, `CHRONOS_JOB_*` and `CHRONOS_RESOURCE_*`, and a framework may run as a task.

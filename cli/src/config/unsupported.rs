@@ -51,7 +51,10 @@ pub(super) fn groups(daemon: Daemon) -> impl Iterator<Item = &'static Group> {
     let master = MASTER.iter().filter(move |_| daemon != Daemon::Agent);
     let mesos = BOTH.iter().chain(master).chain(AGENT.iter().filter(move |_| daemon != Daemon::Master));
     let is_framework = matches!(daemon, Daemon::Framework(_));
-    mesos.filter(move |_| !is_framework).chain(super::frameworks::UNSUPPORTED.iter().filter(move |_| is_framework))
+    mesos
+        .filter(move |_| !is_framework)
+        .chain(super::frameworks::UNSUPPORTED.iter().filter(move |_| is_framework))
+        .chain(TLS)
 }
 
 pub(super) fn find(daemon: Daemon, name: &str) -> Option<(&'static str, &'static Group)> {
@@ -63,21 +66,41 @@ pub(super) const fn group(policy: Policy, reason: &'static str, names: &'static 
     Group { policy, reason, names }
 }
 
-const KEY: &str = "nodes authenticate with the cluster key, not with per-principal credentials";
+const KEY: &str = "a credential is proved inside the TLS connection, with HMAC-SHA256";
+const EMBEDDED: &str = "an embedded cluster has no access control or HTTPS; run mesos master and mesos agent";
 const ISOLATION: &str = "this isolation feature is not implemented";
-const ACLS: &str = "access control lists, allow lists and rate limits are not enforced";
+const ACLS: &str = "the local authorizer is built in; set --acls";
 const MODULES: &str = "modules cannot be loaded";
 const NETWORK: &str = "tasks use the host network, without port or bandwidth isolation";
 
+const TLS_VERSIONS: &str = "HTTPS always offers TLS 1.2 and 1.3, with the cipher suites of rustls";
+
+const TLS: &[Group] = &[
+    group(
+        Off,
+        "HTTPS does not check client certificates; use --credentials",
+        "libprocess_ssl_require_cert libprocess_ssl_require_client_cert",
+    ),
+    group(Refused, TLS_VERSIONS, "libprocess_ssl_ciphers"),
+    group(Only(&["auto"]), TLS_VERSIONS, "libprocess_ssl_ecdh_curve libprocess_ssl_ecdh_curves"),
+    group(Only(&["true", "1"]), TLS_VERSIONS, "libprocess_ssl_enable_tls_v1_2"),
+    group(Ignored, TLS_VERSIONS, "libprocess_ssl_enable_*"),
+    group(
+        Ignored,
+        "nodes talk over QUIC, and always verify each other with the cluster's own certificates",
+        "libprocess_ssl_ca_* libprocess_ssl_hostname_validation_scheme libprocess_ssl_verify_*",
+    ),
+];
+
 const BOTH: &[Group] = &[
-    group(Refused, ACLS, "acls firewall_rules"),
+    group(Refused, EMBEDDED, "acls firewall_rules ssl_cert_file ssl_key_file"),
     group(Refused, MODULES, "hooks master_detector modules modules_dir"),
     group(
         Off,
         "an embedded cluster has no HTTP authentication; run mesos master and mesos agent",
         "authenticate_http_readonly authenticate_http_readwrite",
     ),
-    group(Off, "HTTP is served without TLS; traffic between nodes is always encrypted", "libprocess_ssl_enabled"),
+    group(Off, EMBEDDED, "libprocess_ssl_enabled ssl_enabled"),
     group(
         Ignored,
         "logs are written unbuffered to stderr and --log_dir",
@@ -90,12 +113,13 @@ const BOTH: &[Group] = &[
 ];
 
 const MASTER: &[Group] = &[
-    group(Refused, ACLS, "rate_limits roles"),
+    group(Refused, EMBEDDED, "rate_limits"),
+    group(Refused, "there is no list of allowed roles; use register_frameworks in --acls", "roles"),
     group(Only(&["local"]), ACLS, "authorizers"),
     group(Refused, MODULES, "master_contender"),
-    group(Off, KEY, "authenticate_agents authenticate_frameworks authenticate_http_frameworks"),
+    group(Off, EMBEDDED, "authenticate_agents authenticate_frameworks authenticate_http_frameworks"),
     group(Only(&["crammd5"]), KEY, "authenticators"),
-    group(Only(&["basic"]), KEY, "http_framework_authenticators"),
+    group(Only(&["basic"]), EMBEDDED, "http_framework_authenticators"),
     group(Ignored, KEY, "authentication_v0_timeout"),
     group(Off, "the strict registry was removed from Mesos", "registry_strict"),
     group(Off, "fault domains are not implemented", "require_agent_domain"),
@@ -110,7 +134,7 @@ const MASTER: &[Group] = &[
 ];
 
 const AGENT: &[Group] = &[
-    group(Refused, KEY, "credential"),
+    group(Ignored, EMBEDDED, "credential"),
     group(Only(&["crammd5"]), KEY, "authenticatee"),
     group(Ignored, KEY, "authentication_backoff_factor authentication_timeout_max authentication_timeout_min"),
     group(Only(&["local"]), ACLS, "authorizer"),
@@ -151,11 +175,7 @@ const AGENT: &[Group] = &[
          network_enable_socket_statistics network_enable_socket_statistics_details \
          network_enable_socket_statistics_summary",
     ),
-    group(
-        Off,
-        "executors are always authenticated, by certificate or by their socket's owner",
-        "authenticate_http_executors",
-    ),
+    group(Off, EMBEDDED, "authenticate_http_executors"),
     group(
         Ignored,
         "the executor is built in, and reconnects by itself over QUIC",

@@ -76,7 +76,7 @@ pub(crate) fn read_value(path: &Path) -> Result<String, String> {
     Ok(unquoted('"').or_else(|| unquoted('\'')).unwrap_or(text).to_owned())
 }
 
-pub(super) fn read_text(path: &Path) -> Result<String, String> {
+pub(crate) fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let text = match File::open(path).and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes)) {
         Ok(length) if length as u64 > FILE_MAX => Err("it is larger than 1 MiB".to_owned()),
@@ -108,9 +108,9 @@ fn normalize(text: &str) -> String {
 /// Hides values that hold secrets.
 pub(super) fn redact(name: &str, value: String) -> String {
     let is_secret = match name {
-        "docker_config" | "executor_environment_variables" | "join_token" => true,
+        "docker_config" | "executor_environment_variables" | "join_token" | "mesos_authentication_secret" => true,
         "http_notification_credentials" | "http_notification_url" | "mail_password" | "mattermost_url" | "slack_url" => true,
-        "http_credentials" => value.starts_with('{') || value.contains(':'),
+        "credential" | "http_credentials" => value.starts_with('{') || value.contains(':'),
         _ => value.contains("://") && value.contains('@'),
     };
     if is_secret { "(hidden)".to_owned() } else { value }

@@ -155,6 +155,10 @@ impl HttpAgent {
         let protobuf = Encoding::Protobuf.media_type();
         let request = self.client.post(format!("http://{agent}/api/v1/executor")).body(Encoding::Protobuf.encode(&call));
         let request = request.header("content-type", protobuf).header("accept", protobuf);
+        let request = match std::env::var("MESOS_EXECUTOR_AUTHENTICATION_TOKEN") {
+            Ok(token) => request.bearer_auth(token),
+            Err(_) => request,
+        };
         if subscribes {
             self.streaming = true;
             ctx.pipe(blocking::run(move || Stream::open(request)), Message::Read);

@@ -3,7 +3,7 @@
 use std::{future::poll_fn, pin::pin, process::ExitCode, task::Poll, time::Duration};
 
 use clap::{Args, Command, FromArgMatches};
-use libprocess::{Actor, Exit, Node, Role, os::blocking, time::secs};
+use libprocess::{Actor, Exit, Node, Role, http::Credential, os::blocking, time::secs};
 
 use crate::{
     Event,
@@ -14,8 +14,8 @@ use crate::{
 /// Runs a framework as the whole program. The exit status is 0 after [`Exit::Normal`], 1 after any other exit (with the
 /// reason on stderr), and 2 for invalid flags.
 ///
-/// It reads [`Flags`], `--ip`, `--port`, `--cluster_key`, `--join_token` and `--log_level`, also from `MESOS_MASTER` and so on, and
-/// `--insecure`.
+/// It reads [`Flags`], `--ip`, `--port`, `--cluster_key`, `--join_token`, `--credential` and `--log_level`, also from
+/// `MESOS_MASTER` and so on, and `--insecure`.
 pub fn main<F>(args: F::Args) -> ExitCode
 where
     F: Actor,
@@ -61,12 +61,20 @@ struct Program {
     /// Join token from `mesos cluster token`, or file://PATH, instead of the cluster key.
     #[arg(long = "join_token", env = "MESOS_JOIN_TOKEN", value_name = "TOKEN", hide_env_values = true)]
     join_token: Option<String>,
+    /// File with the principal and secret to authenticate with: `{"principal": NAME, "secret": SECRET}`.
+    #[arg(long, env = "MESOS_CREDENTIAL", value_name = "FILE", value_parser = read_credential)]
+    credential: Option<Credential>,
     /// Disable peer authentication, for a cluster that runs with --insecure.
     #[arg(long)]
     insecure: bool,
     /// Log level: error, warn, info, debug or trace, or a filter such as `libprocess=debug,warn`.
     #[arg(long = "log_level", env = "MESOS_LOG_LEVEL", default_value = "warn")]
     log_level: logging::Level,
+}
+
+fn read_credential(path: &str) -> Result<Credential, String> {
+    let text = std::fs::read_to_string(path.strip_prefix("file://").unwrap_or(path));
+    Credential::from_json(&text.map_err(|error| format!("cannot read it: {error}"))?)
 }
 
 fn read() -> Result<Program, clap::Error> {
@@ -87,6 +95,9 @@ async fn start_node(program: &Program) -> Result<Node, Exit> {
     if let Some(token) = &program.join_token {
         let masters = program.framework.master.clone();
         builder = builder.join_token(token.parse().map_err(Exit::failed)?).enrol_at(move || crate::masters(&masters));
+    }
+    if let Some(credential) = &program.credential {
+        builder = builder.credential(credential.clone());
     }
     builder.start().await.map_err(Exit::failed)
 }

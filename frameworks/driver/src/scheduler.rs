@@ -11,6 +11,7 @@ use libprocess::{
     time::{mins, secs},
 };
 use mesos_detector::Detector;
+use mesos_protocol::messages::authentication::Authenticated;
 use mesos_protocol::{
     framework::FrameworkInfo,
     messages::master_scheduler::{ToMaster, ToScheduler},
@@ -237,7 +238,11 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
         let cause = match leader {
             Ok(leader) => {
                 // A lost request is repeated below.
-                let _ = ctx.node().pid(&Address::new(MASTER, leader)).tell(self.session.subscribe());
+                let (node, master, subscribe) = (ctx.node(), Address::new(MASTER, leader), self.session.subscribe());
+                match node.credential_proof() {
+                    Some(proof) => drop(node.pid(&master).tell(Authenticated::new(proof, subscribe))),
+                    None => drop(node.pid(&master).tell(subscribe)),
+                }
                 format!("the master at {leader} has not replied")
             }
             Err(error) => error.to_string(),

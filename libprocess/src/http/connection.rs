@@ -11,6 +11,7 @@ use nix::{
     sys::socket::{MsgFlags, recv},
 };
 
+use super::tls::Stream;
 use crate::os::{
     limits::{self, Permit},
     socket_owner,
@@ -24,17 +25,19 @@ pub(super) struct Connection {
     /// The client's user, if it was looked up and found.
     pub(super) uid: Option<u32>,
     pub(super) socket: Socket,
+    pub(super) encrypted: bool,
     _permit: Permit,
 }
 
 impl Connection {
     /// Returns `None` if there are too many connections.
-    pub(super) fn accept(stream: &TcpStream, identify: bool) -> Option<Connection> {
+    pub(super) fn accept(stream: &Stream, identify: bool) -> Option<Connection> {
+        let (encrypted, stream) = (matches!(stream, Stream::Tls(_)), stream.tcp());
         let permit = limits::HTTP.acquire()?;
         let ends = stream.peer_addr().ok().zip(stream.local_addr().ok());
         let same_host = ends.is_some_and(|(peer, local)| peer.ip() == local.ip() || peer.ip().is_loopback());
         let uid = if identify || same_host { client_uid(stream) } else { None };
-        Some(Connection { uid, socket: Socket(stream.as_raw_fd()), _permit: permit })
+        Some(Connection { uid, socket: Socket(stream.as_raw_fd()), encrypted, _permit: permit })
     }
 }
 

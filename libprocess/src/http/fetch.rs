@@ -279,7 +279,7 @@ impl Node {
         if node == self.address() {
             return within(&self.core, timeout, async { Ok(whole(self.serve(request).await).await) }).await;
         }
-        let pid = self.pid::<Fetch>(&Address::new(FETCHER, node));
+        let (pid, request) = (self.pid::<Fetch>(&Address::new(FETCHER, node)), self.with_proof(request));
         self.ask_with_backpressure(&pid, |reply| Fetch { request, reply }, timeout).await
     }
 
@@ -330,7 +330,7 @@ impl Node {
         });
         let door = Address::new(taker.address().name, self.address());
         let pieces = self.pid::<Piece>(&door);
-        let pid = self.pid::<FetchStream>(&http);
+        let (pid, request) = (self.pid::<FetchStream>(&http), self.with_proof(request));
         let mut response = self.ask_with_backpressure(&pid, |reply| FetchStream { request, pieces, reply }, timeout).await?;
         // Without it the body is in the response, and dropping the reader ends the taker.
         if response.headers.remove(IN_PIECES).is_some() {

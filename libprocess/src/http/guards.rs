@@ -85,7 +85,7 @@ impl Basic {
 }
 
 /// Compares without ending at the first difference.
-fn same_bytes(one: &[u8], two: &[u8]) -> bool {
+pub(super) fn same_bytes(one: &[u8], two: &[u8]) -> bool {
     one.len() == two.len() && one.iter().zip(two).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
 }
 

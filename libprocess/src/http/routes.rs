@@ -378,6 +378,9 @@ impl NodeCore {
                 return Err(objection);
             }
         }
+        if request.headers.contains_key(super::tls::PLAINTEXT) && target.access != Access::Open {
+            return Err(Response::error(403, "this endpoint requires TLS; use https://"));
+        }
         let was_restricted = request.restricted_user().is_some();
         if request.peer_principal().is_none() || self.http().enrolled.read().get(&path).copied() != request.role {
             self.admit(&mut request, target.access, unproved).await?;
@@ -392,6 +395,9 @@ impl NodeCore {
             && self.settings().local_users.as_ref().is_some_and(|policy| !policy.allows(&path))
         {
             return Err(user.refuse(&format!("use {path}")));
+        }
+        if let Some(gate) = self.http().gate.get() {
+            gate.authorize(&Node::from_core(self.clone()), &path, target.access, &mut request)?;
         }
         for may in self.http().guards.callbacks(&path) {
             if !may(&request).await {
@@ -455,9 +461,13 @@ impl NodeCore {
             && request.headers.contains_key("authorization")
             && (request.restricted_user().is_some() || !admits(access, request.role, unproved));
         let fallback = || self.http().guards.authenticator(self.settings().realms.of(Access::Write)).filter(|_| elevates);
+        let of_gate = || self.http().gate.get()?.authenticator(request);
         // A certificate is a proof already.
-        let authenticator =
-            if request.role.is_none() { self.http().guards.authenticator(realm).or_else(fallback) } else { None };
+        let authenticator = if request.role.is_none() {
+            of_gate().or_else(|| self.http().guards.authenticator(realm)).or_else(fallback)
+        } else {
+            None
+        };
         let Some(authenticator) = authenticator else {
             return admits(access, request.role, unproved).then_some(()).ok_or_else(|| {
                 let why = match access {
@@ -566,6 +576,12 @@ impl Node {
     /// [`Request::peer_principal`].
     pub fn admit_enrolled(&self, path: &str, role: Role) {
         self.core.http().enrolled.write().insert(trimmed(path).to_owned(), role);
+    }
+
+    /// The path that a request for `path` has once aliases are resolved, or `None` if nothing serves it.
+    pub fn canonical_path(&self, path: &str) -> Option<String> {
+        let Found { path, rest, .. } = self.core.route(trimmed(path))?;
+        Some(if path == "/" { rest } else { path + &rest })
     }
 
     /// Replaces the response of `/version`.

@@ -10,15 +10,19 @@
 
 use std::{
     io::{self, Write},
-    net::TcpListener,
+    net::{SocketAddr, TcpListener},
     pin::pin,
     sync::{Arc, Weak},
     time::Duration,
 };
 
+use actix_http::{HttpService, error::DispatchError};
+use actix_rt::net::TcpStream;
+use actix_server::{Server, ServerBuilder, ServerHandle};
+use actix_service::{ServiceFactoryExt, fn_service, map_config};
 use actix_web::{
-    App, HttpMessage, HttpRequest, HttpResponse, HttpServer,
-    dev::ServerHandle,
+    App, HttpMessage, HttpRequest, HttpResponse,
+    dev::AppConfig,
     http::{
         StatusCode,
         header::{ACCEPT, AcceptEncoding, ContentEncoding, Encoding, VARY},
@@ -34,11 +38,12 @@ use futures_util::{
 use parking_lot::Mutex;
 
 use super::{
-    Reader, Request, Response, Writer,
+    Https, Reader, Request, Response, Writer,
     bodies::Bodies,
     connection::{Connection, Socket},
     page, pipe,
     routes::{Admitted, Takes, Unproved},
+    tls::{PLAINTEXT, Stream},
 };
 use crate::{
     node::NodeCore,
@@ -81,37 +86,25 @@ pub(crate) fn start(core: &Arc<NodeCore>, listener: TcpListener, unproved: Unpro
     blocking::reserve_thread()?;
     let identify = unproved == Unproved::All && core.settings().local_users.is_some();
     let connections = CONNECTIONS_MAX.min(limits::HTTP.capacity() + limits::HTTP_REFUSALS.capacity());
-    let (weak, bodies) = (Arc::downgrade(core), Arc::new(Bodies::default()));
+    let https = core.settings().https.clone();
+    let ip = listener.local_addr()?.ip();
+    let second =
+        https.as_ref().and_then(|https| https.second_port).map(|port| bind(SocketAddr::new(ip, port))).transpose()?;
+    let site = Site { core: Arc::downgrade(core), bodies: Arc::default(), unproved, identify, https };
     let (sender, receiver) = std::sync::mpsc::sync_channel(1);
     std::thread::Builder::new().name("libprocess-http".into()).spawn(move || {
         let served = actix_rt::System::new().block_on(async move {
-            let server = HttpServer::new(move || {
-                let (weak, bodies) = (weak.clone(), bodies.clone());
-                App::new().default_service(web::to(move |request: HttpRequest, body: web::Payload| {
-                    answer(weak.clone(), request, body, unproved, bodies.clone())
-                }))
-            })
-            .on_connect(move |stream, data| {
-                if let Some(connection) = stream.downcast_ref().and_then(|stream| Connection::accept(stream, identify)) {
-                    data.insert(connection);
-                }
-            })
-            .workers(1)
-            .max_connections(connections)
-            .backlog(1024)
-            .keep_alive(Duration::from_secs(75))
-            .client_request_timeout(Duration::from_secs(10))
-            .client_disconnect_timeout(Duration::from_secs(5))
-            .h1_allow_half_closed(true)
-            .shutdown_timeout(1)
-            .disable_signals()
-            .listen(listener)
-            .map(HttpServer::run)
-            // The first poll starts the workers. They must have their descriptors before the node counts as started.
-            .and_then(|mut server| match (&mut server).now_or_never() {
-                None => Ok(server),
-                Some(ended) => ended.and(Err(io::Error::other("the HTTP server stopped while starting"))),
-            });
+            let builder =
+                Server::build().workers(1).max_concurrent_connections(connections).shutdown_timeout(1).disable_signals();
+            let server = std::iter::once((listener, false))
+                .chain(second.map(|listener| (listener, true)))
+                .try_fold(builder, |builder, (listener, tls_only)| site.clone().listen(builder, listener, tls_only))
+                .map(ServerBuilder::run)
+                // The first poll starts the workers. They must have their descriptors before the node counts as started.
+                .and_then(|mut server| match (&mut server).now_or_never() {
+                    None => Ok(server),
+                    Some(ended) => ended.and(Err(io::Error::other("the HTTP server stopped while starting"))),
+                });
             match server {
                 Ok(server) => {
                     let _ = sender.send(Ok(server.handle()));
@@ -131,6 +124,50 @@ pub(crate) fn start(core: &Arc<NodeCore>, listener: TcpListener, unproved: Unpro
     Ok(Handle::Server(handle))
 }
 
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    TcpListener::bind(address).map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot listen for HTTPS on {address}: {error}; choose another port"))
+    })
+}
+
+/// What a node's listeners share.
+#[derive(Clone)]
+struct Site {
+    core: Weak<NodeCore>,
+    bodies: Arc<Bodies>,
+    unproved: Unproved,
+    identify: bool,
+    https: Option<Https>,
+}
+
+impl Site {
+    /// actix-web's own server cannot take TLS and plain HTTP on one port.
+    fn listen(self, builder: ServerBuilder, listener: TcpListener, tls_only: bool) -> io::Result<ServerBuilder> {
+        builder.listen("http", listener, move || {
+            let Site { core, bodies, unproved, identify, https } = self.clone();
+            let app = App::new().default_service(web::to(move |request: HttpRequest, body: web::Payload| {
+                answer(core.clone(), request, body, unproved, bodies.clone())
+            }));
+            let http = HttpService::build()
+                .keep_alive(Duration::from_secs(75))
+                .client_request_timeout(Duration::from_secs(10))
+                .client_disconnect_timeout(Duration::from_secs(5))
+                .h1_allow_half_closed(true)
+                .on_connect_ext(move |stream: &Stream, data| {
+                    if let Some(connection) = Connection::accept(stream, identify) {
+                        data.insert(connection);
+                    }
+                })
+                .h1(map_config(app, |()| AppConfig::default()));
+            let accept = move |tcp: TcpStream| {
+                let (peer, stream) = (tcp.peer_addr().ok(), Stream::accept(tcp, https.clone(), tls_only));
+                async move { Ok::<_, DispatchError>((stream.await?, peer)) }
+            };
+            fn_service(accept).and_then(http)
+        })
+    }
+}
+
 async fn answer(
     core: Weak<NodeCore>,
     request: HttpRequest,
@@ -147,7 +184,12 @@ async fn answer(
     let Some(core) = core.upgrade() else {
         return write(Response::error(503, "the node is shutting down"), &request, connection.socket).await;
     };
-    let admitted = match read(&request) {
+    let lacks_tls = !connection.encrypted && core.settings().https.as_ref().is_some_and(|https| !https.allows_plaintext);
+    let head = read(&request).map(|mut head| {
+        head.headers.extend(lacks_tls.then(|| (PLAINTEXT.to_owned(), String::new())));
+        head
+    });
+    let admitted = match head {
         // Whoever is on this machine may do much, and so could a page that had its own name pointed here.
         Ok(request)
             if unproved == Unproved::All && request.headers.get("host").is_some_and(|host| !names_this_machine(host)) =>

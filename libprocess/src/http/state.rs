@@ -1,10 +1,14 @@
 //! A node's endpoint state, which the core sees only as an [`Extension`].
 
-use std::{any::Any, collections::BTreeMap, sync::OnceLock};
+use std::{
+    any::Any,
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 use parking_lot::RwLock;
 
-use super::{Guards, Settings, limit::Turns, routes::Routes, server::Handle};
+use super::{Gate, Guards, Settings, limit::Turns, routes::Routes, server::Handle};
 use crate::{
     inspect::{LifeSizes, control::Acts},
     node::{Extension, NodeCore},
@@ -19,6 +23,7 @@ pub(crate) struct State {
     pub(crate) enrolled: RwLock<BTreeMap<String, crate::Role>>,
     pub(crate) flags: OnceLock<BTreeMap<String, String>>,
     pub(crate) guards: Guards,
+    pub(crate) gate: OnceLock<Arc<dyn Gate>>,
     /// Set once, while the node is built.
     pub(crate) settings: OnceLock<Settings>,
     pub(crate) server: OnceLock<Handle>,

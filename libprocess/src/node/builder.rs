@@ -203,6 +203,18 @@ impl Builder {
         self
     }
 
+    /// Serves HTTPS on the node's port.
+    pub fn https(mut self, https: http::Https) -> Self {
+        self.http.https = Some(https);
+        self
+    }
+
+    /// Sets the credential with which this node authenticates as a principal, in addition to its certificate.
+    pub fn credential(mut self, credential: http::Credential) -> Self {
+        self.http.credential = Some(credential);
+        self
+    }
+
     /// Routes unmatched paths to this actor: with `master`, `/state` becomes `/master/state`.
     pub fn delegate(mut self, actor: impl Into<String>) -> Self {
         self.http.delegate = Some(actor.into());

@@ -101,7 +101,7 @@ impl Admin {
             Ok(address) => address,
             Err(why) => return reply.send(Response::error(400, &why)),
         };
-        tracing::info!(?action, address, caller = request.asked_by(), "operator request");
+        tracing::info!(target: "audit", ?action, address, caller = request.asked_by(), "operator request");
         self.running += 1;
         let (node, replica) = (ctx.node(), self.replica.clone());
         let operation = async move {

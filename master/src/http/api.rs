@@ -1,6 +1,7 @@
 //! `POST /api/v1`: checks an operator call and dispatches it.
 
 use libprocess::http::{Request, Response};
+use mesos_http::acl::Approver;
 use mesos_http::daemon;
 use mesos_http::model::Detail;
 use mesos_v1::Enumeration;
@@ -25,6 +26,7 @@ pub(super) async fn serve(services: Services, mut request: Request) -> Result<Re
         Type::GetFlags => reply.get_flags = Some(response::GetFlags { flags: daemon::flags(node, &request)? }),
         Type::GetVersion => reply.get_version = Some(response::GetVersion { version_info: Some(daemon::version().into()) }),
         Type::GetMetrics => {
+            daemon::authorize_metrics(node, &request)?;
             let metrics = daemon::metrics(node, call.get_metrics.unwrap_or_default().timeout).await;
             reply.get_metrics = Some(response::GetMetrics { metrics });
         }
@@ -41,7 +43,7 @@ pub(super) async fn serve(services: Services, mut request: Request) -> Result<Re
             return services.read(Query::Call(response_kind, encoding), &request).await;
         }
         Type::Subscribe => {
-            let (format, views) = ((encoding, Detail::of(&request)), services.views.clone());
+            let (format, views) = ((encoding, Detail::of(&request), Approver::of(node, &request)), services.views.clone());
             return super::call(&services.events, |reply| events::Message::Subscribe { format, views, reply }).await;
         }
         Type::GetOperations

@@ -10,6 +10,7 @@ use std::time::Duration;
 use libprocess::http::{self, Response, Writer};
 use libprocess::metrics::Gauge;
 use libprocess::prelude::*;
+use mesos_http::acl::Approver;
 use mesos_http::model::Detail;
 use mesos_v1::Encoding;
 use mesos_v1::master::{Event, event};
@@ -28,7 +29,7 @@ const BACKLOG_BATCHES: usize = 10_000;
 /// The pause after a batch, during which the next one grows.
 const POLL_INTERVAL: Duration = millis(10);
 
-type Format = (Encoding, Detail);
+type Format = (Encoding, Detail, Approver);
 
 #[derive(Debug)]
 pub(crate) enum Message {
@@ -134,7 +135,7 @@ impl Events {
         }
         let (number, backlog) = (self.next_number, Arc::<AtomicUsize>::default());
         self.next_number += 1;
-        let stream = ctx.spawn::<Stream>(format!("subscriber({number})"), (format, backlog.clone()));
+        let stream = ctx.spawn::<Stream>(format!("subscriber({number})"), (format.clone(), backlog.clone()));
         let stream = stream.capacity(BACKLOG_BATCHES).shutdown(millis(100)).await?.pin();
         self.subscriptions.insert(number, Subscription { stream: stream.clone(), format, backlog });
         // The master must record events from before the stream takes its snapshot.
@@ -147,7 +148,7 @@ impl Events {
         let mut formats = Vec::new();
         for subscription in self.subscriptions.values() {
             if !formats.contains(&subscription.format) {
-                formats.push(subscription.format);
+                formats.push(subscription.format.clone());
             }
         }
         let encode = move || formats.into_iter().map(|format| Arc::new(Records::encode(&batch, format))).collect();
@@ -175,8 +176,10 @@ struct Records {
 
 impl Records {
     fn encode(batch: &Batch, format: Format) -> Records {
+        // A hidden event leaves an empty record, which keeps the sequence numbers.
+        let record = |event: view::Event| mesos_http::record(format.0, &v1::event(&event, format.1));
         let records: Vec<_> =
-            batch.events.iter().map(|event| mesos_http::record(format.0, &v1::event(event, format.1))).collect();
+            batch.events.iter().map(|event| event.visible_to(&format.2).map_or_else(Vec::new, record)).collect();
         Records { format, first: batch.first, bytes: records.iter().map(Vec::len).sum(), records }
     }
 }
@@ -242,8 +245,9 @@ impl Stream {
         reply: Reply<Response>,
         ctx: &mut Context<Self>,
     ) -> Result<(), Exit> {
-        let (encoding, detail) = self.format;
-        let rendered = call(views, |reply| super::Message::Render(Query::Subscribed(encoding), detail, reply)).await;
+        let (encoding, detail, approver) = self.format.clone();
+        let rendered =
+            call(views, |reply| super::Message::Render(Query::Subscribed(encoding), detail, approver, reply)).await;
         let (subscribed, next) = match rendered.flatten() {
             Ok(rendered) => rendered,
             Err(refusal) => {

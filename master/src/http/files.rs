@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use libprocess::http::{self, Access, Request, Response};
 use libprocess::prelude::*;
+use mesos_http::acl::{Action, Approver};
 use mesos_http::files::{READ_MAX, browse, number, text_page};
 use mesos_v1::master::{call, response};
 
@@ -84,6 +85,7 @@ fn log(node: &Node) -> Option<PathBuf> {
 /// The log file, if the caller may read it and `path` is the `expected` virtual path.
 fn resolve(node: &Node, request: &Request, path: Option<String>, expected: &str) -> Result<PathBuf, Response> {
     mesos_http::daemon::require_full_access(request, "read the master's log")?;
+    Approver::of(node, request).check_all(Action::AccessMesosLogs)?;
     match path.as_deref().unwrap_or_default().trim_end_matches('/') {
         path if path == expected => log(node).ok_or_else(|| Response::error(404, "no log file; set --log_dir")),
         "" | DIRECTORY | LOG => Err(Response::error(400, &format!("expected the path {expected}"))),

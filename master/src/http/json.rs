@@ -89,7 +89,7 @@ fn select<'a, K: Ord + std::str::FromStr, V>(map: &'a OrdMap<K, V>, id: Option<&
 impl<'a> Renderer<'a> {
     fn master(self, process: &Process, snapshot: &Snapshot) -> Value {
         let (pid, totals, extended) = (format!("master@{}", process.address), &self.view.totals, self.query.extended);
-        let flags = (self.detail == Detail::Full).then_some(&process.flags);
+        let flags = (self.detail == Detail::Full && snapshot.shows_flags).then_some(&process.flags);
         let started_at = if extended { snapshot.elected_at } else { process.started_at };
         let (id, hostname) = (&snapshot.master_id, &process.hostname);
         let members = json!({

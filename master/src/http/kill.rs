@@ -1,6 +1,7 @@
 //! `POST /master/kill`: kills a task. A restricted local user may kill only their own tasks.
 
 use libprocess::http::{Request, Response};
+use mesos_http::acl::Action;
 use mesos_protocol::ids::{FrameworkId, TaskId};
 use serde::Deserialize;
 
@@ -32,6 +33,11 @@ pub(crate) fn answer(master: &mut Master, request: &Request) -> Response {
             {
                 return caller.refuse("kill another user's task");
             }
+            let owner = master.state.frameworks.get(&framework).and_then(|known| known.info.principal.as_deref());
+            if let Err(denied) = master.approver_of(request).check_owner(Action::TeardownFrameworks, owner) {
+                return denied.into();
+            }
+            mesos_http::security::audit(request, "killing a task", &kill.task_id);
             master.kill((framework.clone(), kill.task_id.clone()), None, None);
             Response::json(&serde_json::json!({ "framework_id": framework, "task_id": kill.task_id }))
         }

@@ -44,11 +44,11 @@ pub(super) fn subscribed(view: &View, detail: Detail) -> master::Event {
 pub(super) fn event(change: &Event, detail: Detail) -> master::Event {
     let mut message = master::Event::default();
     message.r#type = Some(match change {
-        Event::TaskAdded(task) => {
+        Event::TaskAdded(task, _) => {
             message.task_added = Some(event::TaskAdded { task: Some(Box::new(model::task(task, detail))) });
             event::Type::TaskAdded
         }
-        Event::TaskUpdated(task) => {
+        Event::TaskUpdated(task, _) => {
             // An agent that reregisters can report a new state before the first status update arrives.
             let reported = TaskStatus::new(task.task_id.clone(), task.state, Source::Master).agent(task.agent_id.clone());
             message.task_updated = Some(event::TaskUpdated {

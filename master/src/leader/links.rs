@@ -189,6 +189,7 @@ impl Leader {
         tracing::debug!(peer = %notice.pid, why = %notice.reason, "a peer ended");
         match peer {
             Peer::Agent(id, address) => self.master.on_agent_lost(&id, &address),
+            Peer::Framework(id, address) if self.admission.throttle.defer_loss(&id, &address) => {}
             Peer::Framework(id, address) => self.master.on_framework_lost(&id, &address),
         }
     }
@@ -252,6 +253,7 @@ impl Leader {
 
     pub(super) fn on_scheduler_at(&mut self, from: Address, message: master_scheduler::ToMaster) {
         use master_scheduler::ToMaster;
+        self.audit_scheduler(&from, &message);
         let master = &mut self.master;
         match message {
             // As agents, they try again and find the next master.

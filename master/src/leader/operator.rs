@@ -118,12 +118,13 @@ impl Leader {
     }
 
     fn read_endpoint(&mut self, endpoint: &Endpoint, request: Request, reply: Reply<Response>) {
-        let state = &self.master.state;
+        let (state, approver) = (&self.master.state, self.master.approver_of(&request));
+        let policy = reads::visible(&state.policy, &approver);
         let response = match endpoint.name {
-            "quota" => mesos_http::reply(Encoding::Json, &reads::quota(&state.policy)),
-            "weights" => Response::json(&reads::weights(&state.policy)),
-            "maintenance/schedule" => mesos_http::reply(Encoding::Json, &reads::schedule(&state.policy)),
-            "maintenance/status" => mesos_http::reply(Encoding::Json, &reads::maintenance_status(state)),
+            "quota" => mesos_http::reply(Encoding::Json, &reads::quota(&policy)),
+            "weights" => Response::json(&reads::weights(&policy)),
+            "maintenance/schedule" => mesos_http::reply(Encoding::Json, &reads::schedule(&policy)),
+            "maintenance/status" => mesos_http::reply(Encoding::Json, &reads::maintenance_status(state, &approver)),
             "why" => match reads::question(&request, state) {
                 Ok(question) => {
                     return self.requests.query(reply, move |allocator, now| reads::why(allocator, &question, now));
@@ -131,9 +132,10 @@ impl Leader {
                 Err(refusal) => refusal.into(),
             },
             _ => {
-                let quotas = state.policy.quotas.clone();
-                let read =
-                    move |allocator: &Allocator, _| jsonp(&request, Response::json(&reads::roles(allocator, &quotas)));
+                let quotas = policy.quotas;
+                let read = move |allocator: &Allocator, _| {
+                    jsonp(&request, Response::json(&reads::roles(allocator, &quotas, &approver)))
+                };
                 return self.requests.query(reply, read);
             }
         };
@@ -143,12 +145,13 @@ impl Leader {
     /// Answers a call of the operator API. A writing call has passed `Node::require_write`.
     pub(super) fn on_operator(&mut self, call: Call, request: &Request, reply: Reply<Response>, ctx: &mut Context<Self>) {
         let (kind, encoding) = (call.r#type.unwrap_or(Type::Unknown), mesos_http::accepted(request).unwrap_or_default());
+        let approver = self.master.approver_of(request);
         if kind == Type::GetRoles {
             return self
                 .requests
-                .query(reply, move |allocator, _| mesos_http::reply(encoding, &reads::get_roles(allocator)));
+                .query(reply, move |allocator, _| mesos_http::reply(encoding, &reads::get_roles(allocator, &approver)));
         }
-        if let Some(response) = reads::response(kind, &self.master.state) {
+        if let Some(response) = reads::response(kind, &self.master.state, &approver) {
             return reply.send(mesos_http::reply(encoding, &response));
         }
         if let Some(caller) = request.restricted_user() {
@@ -159,7 +162,11 @@ impl Leader {
             Ok(action) => action,
             Err(refusal) => return reply.send(refusal.into()),
         };
-        tracing::info!(call = ?kind, caller = request.asked_by(), "operator call");
+        if let Err(denied) = self.master.authorize_call(request, &action) {
+            tracing::info!(target: "audit", call = ?kind, caller = request.asked_by(), "denied");
+            return reply.send(denied.into());
+        }
+        mesos_http::security::audit(request, "operator call", format_args!("{kind:?} {}", action.object()));
         self.requests.last_ticket += 1;
         let ticket = self.requests.last_ticket;
         self.requests.writes.insert(ticket, (reply, if matches!(action, Action::Convert(..)) { 202 } else { 200 }));

@@ -19,7 +19,7 @@ impl Master {
     pub(crate) fn on_update_framework(
         &mut self,
         from: &Address,
-        info: FrameworkInfo,
+        mut info: FrameworkInfo,
         suppressed: Vec<Role>,
         constraints: &OfferConstraints,
     ) {
@@ -27,6 +27,8 @@ impl Master {
         let Some(known) = self.state.framework_at(&id, from).map(|framework| framework.info.clone()) else {
             return self.drop_message("update framework", &id);
         };
+        // The master may have filled in the principal at the subscription.
+        info.principal = info.principal.or_else(|| known.principal.clone());
         let wants = self.wants(&info, suppressed, constraints);
         let wants = match wants.and_then(|wants| may_update(&known, &info).map(|()| wants)) {
             Ok(wants) => wants,
@@ -47,6 +49,7 @@ impl Master {
         constraints: &OfferConstraints,
     ) -> Result<Wants, String> {
         validation::framework(info, &suppressed, self.settings.root_submissions)?;
+        self.authorize_roles(info).map_err(|denied| denied.to_string())?;
         let declared = std::sync::Arc::new(constraints.clone());
         let constraints = validation::constraints(info, constraints, self.settings.pattern_limits)?;
         Ok(Wants { suppressed: suppressed.into_iter().collect(), constraints, declared })

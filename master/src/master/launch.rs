@@ -58,6 +58,11 @@ impl Master {
         }
         let Some((framework, agent)) = self.state.frameworks.get(id).zip(self.state.agents.get(&pool.agent)) else { return };
         let decided = tasks.iter().try_for_each(|task| check_id(framework, &task.task_id, pool)).and_then(|()| {
+            self.authorize_launch(&framework.info, executor.as_ref(), &tasks).map_err(|denied| Refusal {
+                state: TaskState::Error,
+                reason: if is_group { Reason::TaskGroupUnauthorized } else { Reason::TaskUnauthorized },
+                why: denied.to_string(),
+            })?;
             validation::launch(
                 &tasks,
                 executor.as_ref(),

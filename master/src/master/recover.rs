@@ -28,6 +28,7 @@ impl Master {
             state,
             moment: super::Moment::default(),
             metrics,
+            approver: Default::default(),
             waiting: BTreeMap::new(),
             replaced: BTreeSet::new(),
             effects: Vec::new(),

@@ -27,6 +27,7 @@ impl Master {
         let info = &self.state.frameworks.get(framework).ok_or("the framework is unknown")?.info;
         let operation = validation::unallocated(operation, Some(&pool.role))?;
         validation::of_framework(&operation, info, &pool.role)?;
+        self.approver_for(info).check_operation(&operation).map_err(|denied| denied.to_string())?;
         if let Some(id) = id.as_ref().filter(|id| self.find_operation(framework, id).is_some()) {
             return Err(format!("the operation id {id} is in use; acknowledge its status, or choose another id"));
         }

@@ -28,6 +28,24 @@ pub(crate) enum Action {
     Teardown(FrameworkId),
 }
 
+impl Action {
+    /// What the call changes, for the audit log.
+    pub(crate) fn object(&self) -> String {
+        match self {
+            Action::Convert(agent, _) | Action::MarkGone(agent) => agent.to_string(),
+            Action::Teardown(framework) => framework.to_string(),
+            Action::Quotas { quotas, .. } | Action::Edit(Edit::Quotas(quotas)) => {
+                Vec::from_iter(quotas.keys().map(Role::as_str)).join(",")
+            }
+            Action::Edit(Edit::Weights(weights)) => Vec::from_iter(weights.keys().map(Role::as_str)).join(","),
+            Action::Edit(Edit::Down(machines) | Edit::Up(machines)) => {
+                Vec::from_iter(machines.iter().map(Machine::to_string)).join(",")
+            }
+            Action::Edit(edit) => edit.agent().map(ToString::to_string).unwrap_or_default(),
+        }
+    }
+}
+
 /// `now` is the time since the Unix epoch.
 pub(crate) fn parse(call: Call, policy: &Policy, now: Duration) -> Result<Action, String> {
     let agent = |id: Option<v1::AgentId>| field::<_, AgentId>(id, "agent_id");

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use libprocess::http::{Request, Response};
 use mesos_allocator::{Allocator, InverseAnswer, Question};
+use mesos_http::acl::{Action, Approver};
 use mesos_protocol::ids::FrameworkId;
 use mesos_protocol::operation::Tracked;
 use mesos_protocol::resources::{Name, Resource, ResourceQuantities, Resources};
@@ -20,31 +21,41 @@ use super::Refusal;
 use crate::registrar::policy::{Drain, Machine, Policy, Quota};
 use crate::state::{Stage, State};
 
+/// The quotas, weights and maintenance schedule that the caller may read.
+pub(crate) fn visible(policy: &Policy, approver: &Approver) -> Policy {
+    let (mut quotas, mut weights) = (policy.quotas.clone(), policy.weights.clone());
+    quotas.retain(|role, _| approver.allows(Action::GetQuotas, role.as_str()));
+    weights.retain(|role, _| approver.sees_role(role));
+    let schedule = if approver.allows_all(Action::GetMaintenanceSchedules) { policy.schedule.clone() } else { Vec::new() };
+    Policy { quotas, weights, schedule, ..Policy::default() }
+}
+
 /// The response to a call that the master can answer without the allocator.
-pub(crate) fn response(kind: call::Type, state: &State) -> Option<v1::master::Response> {
+pub(crate) fn response(kind: call::Type, state: &State, approver: &Approver) -> Option<v1::master::Response> {
+    let policy = || visible(&state.policy, approver);
     let mut reply = v1::master::Response::default();
     reply.r#type = Some(match kind {
         call::Type::GetQuota => {
-            reply.get_quota = Some(response::GetQuota { status: Some(quota(&state.policy)) });
+            reply.get_quota = Some(response::GetQuota { status: Some(quota(&policy())) });
             response::Type::GetQuota
         }
         call::Type::GetWeights => {
             let info =
                 |(role, weight): (&Role, &f64)| v1::WeightInfo { role: Some(role.to_string()), weight: Some(*weight) };
-            reply.get_weights = Some(response::GetWeights { weight_infos: state.policy.weights.iter().map(info).collect() });
+            reply.get_weights = Some(response::GetWeights { weight_infos: policy().weights.iter().map(info).collect() });
             response::Type::GetWeights
         }
         call::Type::GetOperations => {
-            reply.get_operations = Some(response::GetOperations { operations: operations(state) });
+            reply.get_operations = Some(response::GetOperations { operations: operations(state, approver) });
             response::Type::GetOperations
         }
         call::Type::GetMaintenanceSchedule => {
-            reply.get_maintenance_schedule =
-                Some(response::GetMaintenanceSchedule { schedule: Some(schedule(&state.policy)) });
+            reply.get_maintenance_schedule = Some(response::GetMaintenanceSchedule { schedule: Some(schedule(&policy())) });
             response::Type::GetMaintenanceSchedule
         }
         call::Type::GetMaintenanceStatus => {
-            reply.get_maintenance_status = Some(response::GetMaintenanceStatus { status: Some(maintenance_status(state)) });
+            reply.get_maintenance_status =
+                Some(response::GetMaintenanceStatus { status: Some(maintenance_status(state, approver)) });
             response::Type::GetMaintenanceStatus
         }
         _ => return None,
@@ -78,8 +89,9 @@ pub(crate) fn weights(policy: &Policy) -> Value {
     policy.weights.iter().map(|(role, weight)| json!({ "role": role, "weight": weight })).collect()
 }
 
-fn operations(state: &State) -> Vec<v1::Operation> {
+fn operations(state: &State, approver: &Approver) -> Vec<v1::Operation> {
     let all = state.agents.iter().flat_map(|(id, agent)| agent.operations.tracked.values().map(move |one| (id, one)));
+    let all = all.filter(|(_, tracked)| approver.sees_operation(&tracked.record.operation));
     let listed = all.filter(|(_, tracked)| tracked.stage != Stage::Acknowledged).map(|(agent, tracked)| {
         let (record, status) = (&tracked.record, v1::OperationStatus::from(&tracked.status(agent)));
         v1::Operation {
@@ -114,7 +126,10 @@ pub(crate) fn schedule(policy: &Policy) -> Schedule {
     Schedule { windows: windows.collect() }
 }
 
-pub(crate) fn maintenance_status(state: &State) -> ClusterStatus {
+pub(crate) fn maintenance_status(state: &State, approver: &Approver) -> ClusterStatus {
+    if !approver.allows_all(Action::GetMaintenanceStatuses) {
+        return ClusterStatus::default();
+    }
     let mut statuses: BTreeMap<Machine, Vec<InverseOfferStatus>> = BTreeMap::new();
     for agent in state.agents.values().filter(|agent| agent.unavailability.is_some()) {
         let Some(machine) = agent.machines().into_iter().find(|id| state.machines.contains_key(id)) else { continue };
@@ -139,42 +154,44 @@ fn weight_of(allocator: &Allocator, role: &Role) -> f64 {
 }
 
 /// GET_ROLES.
-pub(crate) fn get_roles(allocator: &Allocator) -> v1::master::Response {
-    let roles = allocator.role_summaries().into_iter().map(|(role, mut summary)| {
-        summary.allocated.add(&summary.offered);
-        v1::Role {
-            name: Some(role.to_string()),
-            weight: Some(weight_of(allocator, &role)),
-            frameworks: summary.frameworks.iter().map(Into::into).collect(),
-            resources: resources(&summary.allocated),
-        }
-    });
+pub(crate) fn get_roles(allocator: &Allocator, approver: &Approver) -> v1::master::Response {
+    let roles =
+        allocator.role_summaries().into_iter().filter(|(role, _)| approver.sees_role(role)).map(|(role, mut summary)| {
+            summary.allocated.add(&summary.offered);
+            v1::Role {
+                name: Some(role.to_string()),
+                weight: Some(weight_of(allocator, &role)),
+                frameworks: summary.frameworks.iter().map(Into::into).collect(),
+                resources: resources(&summary.allocated),
+            }
+        });
     let get_roles = Some(response::GetRoles { roles: roles.collect() });
     v1::master::Response { r#type: Some(response::Type::GetRoles), get_roles, ..Default::default() }
 }
 
 /// `/roles`.
-pub(crate) fn roles(allocator: &Allocator, quotas: &BTreeMap<Role, Quota>) -> Value {
-    let roles = allocator.role_summaries().into_iter().map(|(role, summary)| {
-        let (quota, mut held) = (quotas.get(&role).cloned().unwrap_or_default(), summary.allocated.clone());
-        held.add(&summary.offered);
-        let standard = [Name::CPUS, Name::MEM, Name::DISK, Name::GPUS];
-        json!({
-            "name": role,
-            "weight": weight_of(allocator, &role),
-            "quota": {
-                "role": role,
-                "guarantee": numbers(quota.guarantees.iter()),
-                "limit": numbers(quota.limits.iter()),
-                "consumed": numbers(summary.consumed.iter()),
-            },
-            "resources": numbers(standard.iter().map(|name| (name, Scalar::ZERO)).chain(held.iter())),
-            "allocated": numbers(summary.allocated.iter()),
-            "offered": numbers(summary.offered.iter()),
-            "reserved": numbers(summary.reserved.iter()),
-            "frameworks": summary.frameworks,
-        })
-    });
+pub(crate) fn roles(allocator: &Allocator, quotas: &BTreeMap<Role, Quota>, approver: &Approver) -> Value {
+    let roles =
+        allocator.role_summaries().into_iter().filter(|(role, _)| approver.sees_role(role)).map(|(role, summary)| {
+            let (quota, mut held) = (quotas.get(&role).cloned().unwrap_or_default(), summary.allocated.clone());
+            held.add(&summary.offered);
+            let standard = [Name::CPUS, Name::MEM, Name::DISK, Name::GPUS];
+            json!({
+                "name": role,
+                "weight": weight_of(allocator, &role),
+                "quota": {
+                    "role": role,
+                    "guarantee": numbers(quota.guarantees.iter()),
+                    "limit": numbers(quota.limits.iter()),
+                    "consumed": numbers(summary.consumed.iter()),
+                },
+                "resources": numbers(standard.iter().map(|name| (name, Scalar::ZERO)).chain(held.iter())),
+                "allocated": numbers(summary.allocated.iter()),
+                "offered": numbers(summary.offered.iter()),
+                "reserved": numbers(summary.reserved.iter()),
+                "frameworks": summary.frameworks,
+            })
+        });
     json!({ "roles": roles.collect::<Value>() })
 }
 

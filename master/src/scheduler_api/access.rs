@@ -2,6 +2,7 @@
 
 use libprocess::http::{Request, Response};
 use mesos_http::RESTRICTED_LABEL;
+use mesos_http::acl::Approver;
 use mesos_protocol::container::{ContainerInfo, ContainerKind};
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::framework::FrameworkInfo;
@@ -25,12 +26,12 @@ impl Caller {
 }
 
 /// Checks a call against its caller, and records the caller in any `FrameworkInfo`.
-pub(super) fn authorize(request: &Request, message: &mut ToMaster) -> Result<(), Response> {
+pub(super) fn authorize(request: &Request, message: &mut ToMaster, approver: &Approver) -> Result<(), Response> {
     let operations: Vec<&Operation> = match message {
         ToMaster::Subscribe { info, .. }
         | ToMaster::SubscribeConstrained { info, .. }
         | ToMaster::UpdateFramework { info, .. } => {
-            return framework(request, info);
+            return framework(request, info, approver);
         }
         ToMaster::Accept { operations, .. } => operations.iter().collect(),
         ToMaster::AcceptTracked { operations, .. } => operations.iter().map(|tracked| &tracked.operation).collect(),
@@ -40,16 +41,11 @@ pub(super) fn authorize(request: &Request, message: &mut ToMaster) -> Result<(),
     operations.into_iter().try_for_each(|each| operation(user.name(), each)).map_err(|action| user.refuse(action))
 }
 
-fn framework(request: &Request, info: &mut FrameworkInfo) -> Result<(), Response> {
-    if let Some(principal) = &request.principal {
-        let name =
-            principal.value.as_ref().ok_or_else(|| Response::error(403, "A framework's principal must have a name"))?;
-        let claimed = info.principal.get_or_insert_with(|| name.clone());
-        if claimed != name {
-            let why = format!("Authenticated principal '{name}' does not match principal '{claimed}' set in FrameworkInfo");
-            return Err(Response::error(400, &why));
-        }
-    }
+fn framework(request: &Request, info: &mut FrameworkInfo, approver: &Approver) -> Result<(), Response> {
+    let nameless = || Response::error(403, "A framework's principal must have a name");
+    let name = request.principal.as_ref().map(|principal| principal.value.as_deref().ok_or_else(nameless)).transpose()?;
+    crate::leader::bind_principal(info, name, approver)
+        .map_err(|why| Response::error(if name.is_some() { 400 } else { 403 }, &why))?;
     if let Some(user) = request.restricted_user() {
         let name = user.name().filter(|name| info.user.is_empty() || info.user == *name);
         info.user = name.ok_or_else(|| user.refuse(&format!("run a framework as user {}", info.user)))?.to_owned();

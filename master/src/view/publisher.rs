@@ -10,6 +10,7 @@ use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, ClusterId, Term};
 use mesos_protocol::task::Task;
 
+use super::filter::Unfiltered;
 use super::{AgentUsage, AgentView, FrameworkView, View};
 use crate::master::Master;
 use crate::state::State;
@@ -19,7 +20,7 @@ const EVENTS_MAX: usize = 200_000;
 
 #[derive(Debug)]
 pub(crate) enum Request {
-    Snapshot(Reply<Snapshot>),
+    Snapshot(Reply<Unfiltered>),
     /// Replies once there are events. They are recorded only while `wanted` is set.
     Poll {
         wanted: Arc<AtomicBool>,
@@ -33,6 +34,8 @@ pub(crate) struct Snapshot {
     pub(crate) view: View,
     /// The sequence number of the first event that the view does not include.
     pub(crate) next_event: u64,
+    /// Whether the ACLs let the reader see the master's flags.
+    pub(crate) shows_flags: bool,
     pub(crate) master_id: String,
     pub(crate) cluster_id: ClusterId,
     pub(crate) term: Term,
@@ -40,9 +43,10 @@ pub(crate) struct Snapshot {
     pub(crate) elected_at: Duration,
 }
 
+#[derive(Clone)]
 pub(crate) enum Event {
-    TaskAdded(Arc<Task>),
-    TaskUpdated(Arc<Task>),
+    TaskAdded(Arc<Task>, Arc<FrameworkInfo>),
+    TaskUpdated(Arc<Task>, Arc<FrameworkInfo>),
     AgentAdded(Arc<AgentView>, Arc<AgentUsage>),
     AgentRemoved(AgentId),
     FrameworkAdded(Arc<FrameworkView>, Box<View>),
@@ -112,14 +116,15 @@ impl Publisher {
                 if cfg!(debug_assertions) {
                     self.view.assert_matches(&master.state);
                 }
-                reply.send(Snapshot {
+                reply.send(Unfiltered(Snapshot {
+                    shows_flags: false,
                     view: self.view.clone(),
                     next_event: self.buffered.end(),
                     master_id: master.settings.master_id.clone(),
                     cluster_id: master.settings.cluster_id.clone(),
                     term: master.settings.term,
                     elected_at: self.elected_at,
-                });
+                }));
             }
         }
     }

@@ -125,7 +125,7 @@ impl View {
         let framework = self.frameworks.get(&task.framework_id)?;
         let previous = match (framework.task(List::Active, &task.task_id), list) {
             (Some(previous), _) => previous,
-            (None, List::Active) => return Some(Event::TaskAdded(task.clone())),
+            (None, List::Active) => return Some(Event::TaskAdded(task.clone(), framework.info.clone())),
             (None, _) => framework.task(List::Unreachable, &task.task_id)?,
         };
         let (before, after) = (previous.statuses.last(), task.statuses.last());
@@ -134,7 +134,7 @@ impl View {
         let changed = previous.state != task.state
             || before.map(|status| status.state) != after.map(|status| status.state)
             || (is_check && before != after);
-        changed.then(|| Event::TaskUpdated(task.clone()))
+        changed.then(|| Event::TaskUpdated(task.clone(), framework.info.clone()))
     }
 
     fn set_task(&mut self, framework_id: &FrameworkId, list: List, id: TaskId, new: Option<Arc<Task>>) {

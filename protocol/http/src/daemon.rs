@@ -7,6 +7,7 @@ use libprocess::{Node, logging};
 use mesos_v1 as v1;
 use serde_json::json;
 
+use crate::acl::{Action, Approver};
 use crate::legacy;
 
 /// The level of the Mesos API. Clients choose features by it, so every `version` in a response has this value.
@@ -39,7 +40,13 @@ pub fn require_full_access(request: &Request, action: &str) -> Result<(), Respon
 /// GET_FLAGS. Like `/flags`, it is closed to restricted local users.
 pub fn flags(node: &Node, request: &Request) -> Result<Vec<v1::Flag>, Response> {
     require_full_access(request, "read the flags")?;
+    Approver::of(node, request).check_all(Action::ViewFlags)?;
     Ok(node.flags().into_iter().map(|(name, value)| v1::Flag { name: Some(name), value: Some(value) }).collect())
+}
+
+/// GET_METRICS follows the ACL of `/metrics/snapshot`.
+pub fn authorize_metrics(node: &Node, request: &Request) -> Result<(), Response> {
+    Ok(Approver::of(node, request).check(Action::GetEndpoints, "/metrics/snapshot")?)
 }
 
 /// GET_METRICS.
@@ -69,6 +76,7 @@ pub async fn set_logging_level(
     require_full_access(&request, "set the logging level")?;
     let time = duration(time).filter(|time| !time.is_zero());
     let millis = time.ok_or_else(|| crate::invalid("'set_logging_level.duration' must be positive"))?.as_millis().max(1);
+    request.headers.insert(crate::security::SET_LOGGING_LEVEL.to_owned(), String::new());
     let toggle = Request::get(&format!("/logging/toggle?level={}&duration={millis}ms", level.unwrap_or(0)));
     let response = node.serve(Request { path: toggle.path, query: toggle.query, ..request }).await;
     if response.is_success() { Ok(crate::empty(200)) } else { Err(response) }

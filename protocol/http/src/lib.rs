@@ -1,11 +1,13 @@
 //! What the HTTP APIs of masters and agents share: decoding calls, content negotiation and RecordIO streams.
 
+pub mod acl;
 mod call;
 pub mod daemon;
 pub mod files;
 pub mod legacy;
 pub mod model;
 mod records;
+pub mod security;
 
 pub use call::{accepted, accepts, decode, empty, form, invalid, parse, reply, require_method};
 pub use records::{RecordStream, StreamError, record};

@@ -82,7 +82,7 @@ impl Agent {
         };
         let directory = sandbox.path();
         let agent = ctx.node().address();
-        let environment = environment::of_executor(
+        let mut environment = environment::of_executor(
             Whose {
                 framework_id,
                 executor_id: &executor_id,
@@ -96,6 +96,14 @@ impl Agent {
             },
             flags.executor_environment_variables.as_ref(),
         );
+        // Built-in executors have a certificate instead.
+        if let Some(tokens) = &mesos_http::security::Security::of(&ctx.node()).executor_tokens
+            && run.is_some()
+            && info.command.is_some()
+        {
+            let token = tokens.issue(framework_id, &executor_id, &container_id);
+            environment.push(("MESOS_EXECUTOR_AUTHENTICATION_TOKEN".to_owned(), token));
+        }
         let config = ContainerConfig {
             framework_id: framework_id.clone(),
             executor_id: executor_id.clone(),

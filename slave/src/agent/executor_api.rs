@@ -1,7 +1,8 @@
 //! The v1 executor API, `POST /api/v1/executor`.
 //!
-//! Existing executors send no credentials, so the owner of the caller's socket authenticates them. Each event stream is a child
-//! actor, which the rest of the agent treats as the executor.
+//! Existing executors send no credentials, so the owner of the caller's socket authenticates them. With
+//! `--authenticate_http_executors` they need their token too. Each event stream is a child actor,
+//! which the rest of the agent treats as the executor.
 
 use std::time::Duration;
 
@@ -76,6 +77,15 @@ impl Agent {
             Err(response) => return reply.send(response),
         };
         let container_id = executor.container_id.clone();
+        if request
+            .principal
+            .as_ref()
+            .and_then(|principal| principal.claims.get("cid"))
+            .is_some_and(|id| id != container_id.as_str())
+        {
+            self.metrics.refused_executors.increment();
+            return reply.send(Response::error(403, "the token belongs to another executor"));
+        }
         let allowed = [Some(0), Some(nix::unistd::geteuid().as_raw()), executor.uid];
         if request.socket_owner().is_none_or(|owner| allowed.contains(&Some(owner))) {
             return reply

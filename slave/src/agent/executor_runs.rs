@@ -2,6 +2,7 @@
 
 use libprocess::prelude::*;
 use mesos_protocol::messages::{
+    authentication::Authenticated,
     executors::{RunId, ToAgent, ToMaster},
     master_agent,
 };
@@ -39,7 +40,12 @@ impl Agent {
             self.state.executors().filter_map(|(_, _, executor)| Some((executor.run.clone()?, executor.info.clone())));
         let executors: Vec<_> = executors.filter(|(run, _)| self.state.has_run(run)).collect();
         self.runs.waiting().retain(|waiting| !matches!(waiting, ToMaster::Reregister { .. }));
-        if executors.is_empty() {
+        if let Some((proof, leader)) = ctx.node().credential_proof().zip(self.leader) {
+            let message =
+                Authenticated::new(proof, ToMaster::Reregister { registration: Box::new(registration), executors });
+            // A lost registration is repeated.
+            let _ = ctx.node().pid(&Address::new("master", leader)).tell(message);
+        } else if executors.is_empty() {
             self.master.post(registration, ctx);
         } else {
             self.runs.post(ToMaster::Reregister { registration: Box::new(registration), executors }, ctx);

@@ -51,7 +51,9 @@ impl Agent {
             status
         };
         let alive = self.state.executors().filter(|(_, _, executor)| executor.phase() != state::Phase::Terminated);
-        let containers = alive.map(|(framework_id, executor_id, executor)| ExecutorContainer {
+        let alive = alive.filter_map(|found| Some((&self.state.frameworks.get(found.0)?.info, found)));
+        let containers = alive.map(|(framework, (framework_id, executor_id, executor))| ExecutorContainer {
+            user: mesos_http::acl::executor_user(&executor.info, framework).to_owned(),
             id: executor.container_id.clone(),
             framework_id: framework_id.clone(),
             executor_id: executor_id.clone(),

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 
 use super::{
     Api, Served,
+    authorization::Use,
     containers::{SIGKILL, container_id, describe, refusal},
     until,
 };
@@ -242,6 +243,7 @@ impl Api {
         let id = container_id(call.attach_container_output.unwrap_or_default().container_id, false)?;
         self.recovered().await?;
         self.require_creator(request, &id).await?;
+        self.authorize_container(request, &id, Use::Output).await?;
         if self.sessions.contains(&id) {
             return Err(Response::error(409, "the output of a session goes only to the client that launched it"));
         }
@@ -262,6 +264,8 @@ impl Api {
         let id =
             container_id(first.ok_or_else(|| invalid("Expecting CONTAINER_ID as the first record"))?.container_id, false)?;
         self.require_creator(&request, &id).await?;
+        self.authorize_container(&request, &id, Use::Input).await?;
+        mesos_http::security::audit(&request, "attaching to a container's input", &id);
         let io = self.attach(&id).await?;
         let _claim =
             self.inputs.claim(&id).ok_or_else(|| Response::error(409, "another client is attached to this input"))?;

@@ -2,7 +2,7 @@
 
 use libprocess::http::{Request, Response, pipe};
 use mesos_containerizer::{ContainerError, ContainerLaunch, Termination};
-use mesos_http::{daemon, empty, invalid, model};
+use mesos_http::{acl::Action, daemon, empty, invalid, model, security::audit};
 use mesos_protocol::{
     container::{ContainerKind, Image},
     ids::ContainerId,
@@ -13,7 +13,7 @@ use mesos_v1::{
     agent::{self, Call, call, call::Type, response},
 };
 
-use super::{Api, Served, until};
+use super::{Api, Served, authorization::Use, until};
 use crate::snapshot::Query;
 
 pub(super) const SIGKILL: i32 = 9;
@@ -104,11 +104,15 @@ impl Api {
 
     /// Returns false if the container already exists.
     pub(super) async fn start_container(&self, mut launch: ContainerLaunch, request: &Request) -> Result<bool, Response> {
+        self.authorize_new_container(request, &mut launch).await?;
         self.authorize_launch(request, &mut launch).await?;
         let id = launch.id.clone();
-        tracing::info!(container = %id, user = launch.command.user, caller = request.asked_by(), "launching a container");
+        tracing::info!(target: "audit", container = %id, user = launch.command.user, caller = request.asked_by(), "launching a container");
         match self.launcher.launch_container(&self.work_dir, launch).await {
-            Ok(()) => self.record_creator(request, id),
+            Ok(()) => {
+                self.record_token_launch(request, &id);
+                self.record_creator(request, id);
+            }
             Err(ContainerError::AlreadyLaunched(_)) => return Ok(false),
             Err(error) => return Err(refusal(&error, 400)),
         }
@@ -123,6 +127,7 @@ impl Api {
         };
         self.recovered().await?;
         self.require_owner(request, &id).await?;
+        self.authorize_container(request, &id, Use::Wait).await?;
         let ended = self.launcher.wait_container(&self.work_dir, &id);
         if !self.launcher.containers(&self.work_dir).iter().any(|running| running.id == id) {
             let ended = ended.await.map_err(|error| refusal(&error, 400))?;
@@ -151,7 +156,8 @@ impl Api {
             return Err(invalid(format!("'signal' must be from 1 to {SIGNAL_MAX}")));
         }
         self.require_owner(&request, &id).await?;
-        tracing::info!(container = %id, signal, caller = request.asked_by(), "signalling a container");
+        self.authorize_container(&request, &id, Use::Kill).await?;
+        tracing::info!(target: "audit", container = %id, signal, caller = request.asked_by(), "signalling a container");
         self.launcher.signal_container(&self.work_dir, &id, signal).await.map_err(|error| refusal(&error, 400))?;
         Ok(empty(200))
     }
@@ -165,6 +171,8 @@ impl Api {
             _ => container_id(call.remove_container.unwrap_or_default().container_id, false)?,
         };
         self.require_owner(&request, &id).await?;
+        self.authorize_container(&request, &id, Use::Remove).await?;
+        audit(&request, "removing a container", &id);
         self.launcher.remove_container(&self.work_dir, &id).await.map_err(|error| refusal(&error, 409))?;
         Ok(empty(200))
     }
@@ -172,6 +180,8 @@ impl Api {
     pub(super) async fn prune_images(&self, call: Call, mut request: Request) -> Result<Response, Response> {
         self.require_write(&mut request).await?;
         daemon::require_full_access(&request, "prune images")?;
+        self.approver(&request).check_all(Action::PruneImages)?;
+        audit(&request, "pruning images", "unused images");
         let excluded = call.prune_images.unwrap_or_default().excluded_images;
         let excluded = excluded.into_iter().map(Image::try_from).collect::<Result<_, _>>().map_err(invalid)?;
         self.launcher.prune_images(&self.work_dir, excluded).await.map_err(|error| refusal(&error, 400))?;

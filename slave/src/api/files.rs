@@ -15,6 +15,7 @@ use libprocess::{
     os::blocking,
 };
 use mesos_containerizer::{Chunk, FileError, READ_MAX, SandboxPath};
+use mesos_http::acl::Action;
 use mesos_http::files::{browse, number, text_page};
 use mesos_protocol::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
 use mesos_v1::{
@@ -69,6 +70,7 @@ impl Api {
         let framework = request.peer_principal().filter(|_| request.role == Some(Role::Framework));
         if path == LOG && framework.is_none() {
             mesos_http::daemon::require_full_access(request, "read the agent's log")?;
+            self.approver(request).check_all(Action::AccessMesosLogs)?;
             return self.log().await.map(Source::Log).ok_or_else(|| Response::error(404, "no log file; set --log_dir"));
         }
         let sandbox = parse(path, &self.work_dir, self.query(Query::Id).await?);
@@ -82,6 +84,7 @@ impl Api {
                 ));
             }
         }
+        let sandbox = self.authorize_sandbox(request, sandbox).await?;
         sandbox_access::authorize(request.restricted_user(), sandbox).await.map(Source::Sandbox)
     }
 
@@ -192,9 +195,9 @@ impl Api {
         self.list_files(request.query.get("path"), request).await.map(browse)
     }
 
-    pub(super) async fn paths(&self) -> Result<Response, Response> {
+    pub(super) async fn paths(&self, request: &Request) -> Result<Response, Response> {
         let mut paths = BTreeMap::from_iter(self.log().await.map(|log| (LOG.to_owned(), log.display().to_string())));
-        let snapshot = self.query(Query::Snapshot).await?;
+        let snapshot = self.visible_state(request).await?;
         for executor in snapshot.completed_executors().chain(snapshot.executors()) {
             let real = &executor.directory;
             let short = format!("/frameworks/{}/executors/{}/runs/latest", executor.framework_id, executor.info.executor_id);

@@ -2,6 +2,7 @@
 
 use libprocess::http::{Request, Response};
 use mesos_http::{
+    acl::Action,
     daemon,
     legacy::{self, merge},
     model::Detail,
@@ -10,12 +11,12 @@ use mesos_protocol::task::Task;
 use serde_json::{Value, json};
 
 use super::Api;
-use crate::snapshot::{ExecutorContainer, ExecutorView, FrameworkView, Query, Snapshot};
+use crate::snapshot::{ExecutorContainer, ExecutorView, FrameworkView, Snapshot};
 
 impl Api {
     pub(super) async fn state(&self, request: &Request) -> Result<Response, Response> {
         let Snapshot { info, total, used, master, frameworks, completed_frameworks, .. } =
-            self.query(Query::Snapshot).await?;
+            self.visible_state(request).await?;
         let (clock, detail) = (self.node.clock(), Detail::of(request));
         let mut state = json!({
             "start_time": clock.since_epoch().saturating_sub(clock.now()).as_secs_f64(),
@@ -38,7 +39,8 @@ impl Api {
         for (name, views) in [("frameworks", frameworks), ("completed_frameworks", completed_frameworks)] {
             state[name] = views.iter().map(|view| framework(view, detail)).collect();
         }
-        let flags = json!((detail == Detail::Full).then(|| self.node.flags()));
+        let shows_flags = detail == Detail::Full && self.approver(request).allows_all(Action::ViewFlags);
+        let flags = json!(shows_flags.then(|| self.node.flags()));
         let optional =
             json!({ "domain": info.domain.as_ref().map(legacy::domain), "log_dir": flags["log_dir"], "flags": flags });
         Ok(Response::json(&merge(merge(state, optional), legacy::message(&daemon::version()))))
@@ -52,7 +54,7 @@ impl Api {
                 "filter by container_id alone, or by framework_id with or without executor_id",
             ));
         }
-        let mut containers = self.query(Query::Containers).await?;
+        let mut containers = self.visible_containers(request).await?;
         containers.retain(|container| {
             let ids = [container.id.as_str(), container.framework_id.as_str(), container.executor_id.as_str()];
             filter.iter().zip(ids).all(|(wanted, id)| wanted.is_none_or(|wanted| wanted == id))
@@ -64,8 +66,8 @@ impl Api {
         Ok(Response::json(&entries.collect::<Value>()))
     }
 
-    pub(super) async fn statistics(&self) -> Result<Response, Response> {
-        let mut entries = self.with_usage(&self.query(Query::Containers).await?).await;
+    pub(super) async fn statistics(&self, request: &Request) -> Result<Response, Response> {
+        let mut entries = self.with_usage(&self.visible_containers(request).await?).await;
         entries.retain(|entry| entry.get("statistics").is_some());
         Ok(Response::json(&entries))
     }
@@ -81,8 +83,8 @@ impl Api {
         entries.collect()
     }
 
-    pub(super) async fn pending(&self) -> Result<Response, Response> {
-        let containers = self.query(Query::Containers).await?.into_iter();
+    pub(super) async fn pending(&self, request: &Request) -> Result<Response, Response> {
+        let containers = self.visible_containers(request).await?.into_iter();
         let pending = containers.filter(|container| container.destroying || container.status.executor_pid.is_none());
         let pending = pending.map(|container| {
             let operation = if container.destroying { "destroy" } else { "launch" };

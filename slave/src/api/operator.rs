@@ -1,9 +1,13 @@
 //! The operator API: dispatch, and the calls that read the agent's state.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use libprocess::http::{Request, Response};
 use mesos_http::{
+    acl::Action,
     daemon,
     model::{self, Detail},
 };
@@ -16,7 +20,7 @@ use mesos_v1::{
 };
 
 use super::{Api, Served, attach, container_access::root_of};
-use crate::snapshot::{ExecutorView, FrameworkView, Query, Snapshot};
+use crate::snapshot::{ExecutorView, FrameworkView, Snapshot};
 
 impl Api {
     pub(super) async fn operator(self: &Arc<Self>, mut request: Request) -> Result<Served, Response> {
@@ -26,6 +30,7 @@ impl Api {
         let call: Call = mesos_http::decode(&request)?;
         request.body = Vec::new();
         let kind = call.r#type.unwrap_or_default();
+        self.confine_token(&request, kind)?;
         let response = match kind {
             Type::LaunchNestedContainerSession => return self.launch_session(call, request).await,
             Type::AttachContainerOutput => return self.attach_output(call, &request).await,
@@ -52,7 +57,7 @@ impl Api {
 
     async fn get(&self, kind: Type, call: Call, request: &Request) -> Result<agent::Response, Response> {
         let mut out = agent::Response { r#type: response::Type::from_name(kind.name()), ..Default::default() };
-        let (detail, snapshot) = (Detail::of(request), self.query(Query::Snapshot));
+        let (detail, snapshot) = (Detail::of(request), self.visible_state(request));
         match kind {
             Type::GetHealth => out.get_health = Some(response::GetHealth { healthy: Some(true) }),
             Type::GetFlags => out.get_flags = Some(response::GetFlags { flags: daemon::flags(&self.node, request)? }),
@@ -60,6 +65,7 @@ impl Api {
                 out.get_version = Some(response::GetVersion { version_info: Some(daemon::version().into()) })
             }
             Type::GetMetrics => {
+                daemon::authorize_metrics(&self.node, request)?;
                 let metrics = daemon::metrics(&self.node, call.get_metrics.unwrap_or_default().timeout).await;
                 out.get_metrics = Some(response::GetMetrics { metrics });
             }
@@ -72,7 +78,7 @@ impl Api {
             }
             Type::ReadFile => out.read_file = Some(self.read_file(call.read_file.unwrap_or_default(), request).await?),
             Type::GetContainers => {
-                out.get_containers = Some(self.containers(call.get_containers.unwrap_or_default()).await?)
+                out.get_containers = Some(self.containers(call.get_containers.unwrap_or_default(), request).await?)
             }
             Type::GetFrameworks => out.get_frameworks = Some(frameworks(&snapshot.await?)),
             Type::GetExecutors => out.get_executors = Some(executors(&snapshot.await?, detail)),
@@ -100,15 +106,20 @@ impl Api {
         Ok(out)
     }
 
-    async fn containers(&self, wanted: call::GetContainers) -> Result<response::GetContainers, Response> {
-        let executors = self.query(Query::Containers).await?;
+    async fn containers(&self, wanted: call::GetContainers, request: &Request) -> Result<response::GetContainers, Response> {
+        let executors = self.visible_containers(request).await?;
+        let sees_standalone = self.approver(request).allows_all(Action::ViewStandaloneContainers);
+        let running = self.launcher.containers(&self.work_dir);
+        let of_executors: BTreeSet<_> =
+            running.iter().filter(|one| !one.standalone && one.id.parent().is_none()).map(|one| one.id.clone()).collect();
         let executors: BTreeMap<_, _> = executors.iter().map(|executor| (&executor.id, executor)).collect();
         let mut statuses: BTreeMap<ContainerId, _> =
             executors.values().map(|executor| (executor.id.clone(), executor.status.clone())).collect();
-        for container in self.launcher.containers(&self.work_dir) {
+        for container in running {
             let executor = executors.get(&root_of(&container.id));
             let listed = container.standalone || container.id.parent().is_some() && wanted.show_nested == Some(true);
-            if listed && (executor.is_some() || wanted.show_standalone == Some(true)) {
+            let is_standalone = !of_executors.contains(&root_of(&container.id));
+            if listed && (executor.is_some() || is_standalone && sees_standalone && wanted.show_standalone == Some(true)) {
                 let status = ContainerStatus {
                     container_id: Some(container.id.clone()),
                     executor_pid: container.pid.map(i32::cast_unsigned),

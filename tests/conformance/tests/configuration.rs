@@ -165,11 +165,11 @@ fn settings_without_effect_warn_once() {
 fn unenforced_security_is_refused() {
     let Some(room) = room() else { return };
     for (line, cause) in [
-        ("master --acls=file:///acls", "not enforced"),
-        ("master --authenticate", "cluster key"),
-        ("master MESOS_AUTHENTICATE_SLAVES=1", "variable MESOS_AUTHENTICATE_SLAVES"),
+        ("local --acls=file:///acls", "no access control"),
+        ("local --authenticate", "no access control"),
+        ("local MESOS_AUTHENTICATE_SLAVES=1", "variable MESOS_AUTHENTICATE_SLAVES"),
         ("master MESOS_AUTHENTICATE_HTTP_READ_ONLY=1", "security setting"),
-        ("master LIBPROCESS_SSL_ENABLED=true", "without TLS"),
+        ("local LIBPROCESS_SSL_ENABLED=true", "no access control or HTTPS"),
         ("master --registry_strict", "only false"),
         ("agent --isolation=posix/cpu,gpu/nvidia", "\"gpu/nvidia\" is not supported"),
         ("agent --containerizers=external", "not implemented"),

@@ -1,5 +1,6 @@
 //! Strangers: who is let in, what they can find out, and what they can hold up.
 
+mod access;
 mod credentials;
 mod identities;
 mod local_users;

@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::Plan;
-use crate::{commands::complain, remote::RemoteFlags};
+use crate::remote::RemoteFlags;
 
 pub(crate) const EXAMPLES: &str = "\
 The exit status is 0 if all tasks reach TASK_FINISHED, and 1 otherwise. A JSON value can also be file://PATH.
@@ -117,7 +117,7 @@ pub(crate) struct ExecuteArgs {
     /// The framework's principal.
     #[arg(long)]
     principal: Option<String>,
-    /// Has no effect: the cluster key authenticates this command.
+    /// The secret of --principal, as an alternative to --credential.
     #[arg(long)]
     secret: Option<String>,
     /// Has no effect: this command does not use HTTP.
@@ -155,10 +155,17 @@ fn task(mut task: mesos_v1::TaskInfo) -> Result<TaskInfo, String> {
 }
 
 impl ExecuteArgs {
-    pub(super) fn plan(&self, as_json: bool) -> Result<Plan, String> {
-        if self.secret.is_some() {
-            complain("warning: --secret has no effect; the cluster key authenticates this command", as_json);
+    /// The connection flags, with the credential from --principal and --secret.
+    pub(super) fn authenticated_remote(&self) -> Result<RemoteFlags, String> {
+        let mut remote = self.remote.clone();
+        if let Some(secret) = &self.secret {
+            let principal = self.principal.as_deref().ok_or("--secret needs its principal; set --principal")?;
+            remote.key.credential = Some(libprocess::http::Credential::new(principal, secret)?);
         }
+        Ok(remote)
+    }
+
+    pub(super) fn plan(&self, as_json: bool) -> Result<Plan, String> {
         let (executor, tasks) = match (&self.task, &self.task_group) {
             (Some(given), _) => (None, vec![task(decode(given)?)?]),
             (_, Some(group)) => {

@@ -41,7 +41,10 @@ pub(super) async fn authorize(node: &Node, request: &mut Request) -> Result<(), 
         return Ok(());
     }
     node.require_write(request).await?;
-    request.restricted_user().map_or(Ok(()), |user| Err(user.refuse(&format!("{} {}", request.method, request.path))))
+    request.restricted_user().map_or(Ok(()), |user| Err(user.refuse(&format!("{} {}", request.method, request.path))))?;
+    let (principal, uid) = (request.peer_principal(), request.socket_owner());
+    tracing::info!(target: "audit", caller = request.asked_by(), principal, uid, method = request.method, path = request.path, "API call");
+    Ok(())
 }
 
 /// Hands a request to the leading actor on this node.

@@ -8,6 +8,7 @@ use libprocess::{
     time::{millis, secs},
 };
 use mesos_detector::{Detector, Error as SearchError};
+use mesos_protocol::messages::authentication::Authenticated;
 use mesos_protocol::messages::state::{ACTOR, MAX_BATCH_BYTES, Request, StateError};
 use parking_lot::Mutex;
 
@@ -78,7 +79,12 @@ impl Client {
             },
         };
         let (address, sent) = (leader.address().node, self.now());
-        let reason = match until(self.replaced(address), leader.ask(request, ATTEMPT_TIMEOUT)).await {
+        let asked = async {
+            let Some(proof) = self.node.credential_proof() else { return leader.ask(request, ATTEMPT_TIMEOUT).await };
+            let leader = self.node.pid::<Authenticated<Request>>(&leader.address());
+            leader.ask(|reply| Authenticated::new(proof, request(reply)), ATTEMPT_TIMEOUT).await
+        };
+        let reason = match until(self.replaced(address), asked).await {
             Some(Ok(Err(StateError::Busy)) | Err(AskError::Full)) => return Err(StateError::Busy.to_string()),
             Some(Ok(Err(StateError::Unavailable(cause)))) => cause,
             Some(Ok(Err(StateError::NotLeader))) | None => format!("the master at {address} is no longer the leader"),

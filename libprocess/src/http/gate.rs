@@ -1,0 +1,31 @@
+//! A program's own policy for all endpoints of a node.
+
+use std::{any::Any, sync::Arc};
+
+use super::{Access, Authenticator, Request, Response};
+use crate::Node;
+
+/// Sees every request over HTTP and QUIC, including those to routes that are added later.
+pub trait Gate: Any + Send + Sync {
+    /// The authenticator for an HTTP request, in place of its realm's.
+    fn authenticator(&self, request: &Request) -> Option<Arc<dyn Authenticator>>;
+
+    /// Decides on a request that the route's access level admits. It may set the request's principal.
+    ///
+    /// # Errors
+    /// The response for the caller.
+    fn authorize(&self, node: &Node, route: &str, access: Access, request: &mut Request) -> Result<(), Response>;
+}
+
+impl Node {
+    /// Installs the node's gate. Only the first call has an effect; make it in [`Builder::prepare`](crate::Builder::prepare).
+    pub fn set_gate(&self, gate: impl Gate) {
+        self.core.http().gate.get_or_init(|| Arc::new(gate));
+    }
+
+    /// The node's gate, if it has this type.
+    pub fn gate<G: Gate>(&self) -> Option<Arc<G>> {
+        let gate: Arc<dyn Any + Send + Sync> = self.core.http().gate.get()?.clone();
+        gate.downcast().ok()
+    }
+}

@@ -1,0 +1,130 @@
+//! Removes from snapshots and events what the ACLs hide from a caller. Every reader of the view passes through here.
+
+use std::sync::Arc;
+
+use mesos_http::acl::{Action, Approver};
+
+use super::{AgentUsage, AgentView, Event, FrameworkView, List, RankedSet, Snapshot, TaskEntry, View};
+
+/// A snapshot that cannot be read before it is filtered.
+#[derive(Debug)]
+pub(crate) struct Unfiltered(pub(super) Snapshot);
+
+impl Unfiltered {
+    /// Takes time in proportion to the cluster unless the caller sees everything, so call it off the actors' threads.
+    pub(crate) fn visible_to(self, approver: &Approver) -> Snapshot {
+        let mut snapshot = self.0;
+        snapshot.shows_flags = approver.allows_all(Action::ViewFlags);
+        if !approver.sees_everything() {
+            snapshot.view = snapshot.view.filtered(approver);
+        }
+        snapshot
+    }
+}
+
+impl View {
+    /// An agent's usage keeps the resources of hidden frameworks, so that it does not look idle.
+    fn filtered(&self, approver: &Approver) -> View {
+        let mut view = View { completed: self.completed.clone(), totals: self.totals.clone(), ..View::default() };
+        for framework in self.frameworks.values().filter(|framework| approver.sees_framework(&framework.info)) {
+            let framework = framework.filtered(approver);
+            framework.tasks.page(0, usize::MAX, true).for_each(|entry| view.tasks.insert(entry.clone()));
+            view.frameworks.insert(framework.id.clone(), Arc::new(framework));
+        }
+        for (id, agent) in &self.agents {
+            view.agents.insert(id.clone(), Arc::new(agent.filtered(approver)));
+        }
+        for (id, info) in &self.recovered {
+            let mut info = info.clone();
+            Arc::make_mut(&mut info).resources = approver.visible_resources(&info.resources);
+            view.recovered.insert(id.clone(), info);
+        }
+        for (id, usage) in &self.usage {
+            let usage = view.filtered_usage(usage, approver);
+            for (id, offer) in
+                usage.iter().filter(|(id, _)| view.frameworks.contains_key(*id)).flat_map(|(_, one)| &one.offers)
+            {
+                view.offers.insert(id.clone(), offer.clone());
+            }
+            view.usage.insert(id.clone(), usage);
+        }
+        view
+    }
+
+    /// This view holds only visible frameworks.
+    fn filtered_usage(&self, usage: &AgentUsage, approver: &Approver) -> Arc<AgentUsage> {
+        let mut usage = usage.clone();
+        for (id, one) in &mut usage {
+            let (framework, one) = (self.frameworks.get(id), Arc::make_mut(one));
+            one.executors.retain(|_, executor| framework.is_some_and(|known| approver.sees_executor(executor, &known.info)));
+            one.used = approver.visible_resources(&one.used);
+            for (_, offer) in &mut one.offers {
+                Arc::make_mut(offer).resources = approver.visible_resources(&offer.resources);
+            }
+            if framework.is_none() {
+                one.tasks = Default::default();
+            }
+        }
+        Arc::new(usage)
+    }
+}
+
+impl AgentView {
+    fn filtered(&self, approver: &Approver) -> AgentView {
+        let mut agent = AgentView { terminating: approver.visible_resources(&self.terminating), ..self.clone() };
+        Arc::make_mut(&mut agent.info).resources = approver.visible_resources(&self.info.resources);
+        agent
+    }
+}
+
+impl FrameworkView {
+    fn filtered(&self, approver: &Approver) -> FrameworkView {
+        if approver.allows_all(Action::ViewTasks) {
+            return self.clone();
+        }
+        let mut framework = FrameworkView { lists: Default::default(), tasks: RankedSet::default(), ..self.clone() };
+        for list in List::ALL {
+            for (id, entry) in self.lists[list as usize].iter().filter(|(_, (_, task))| approver.sees_task(task, &self.info))
+            {
+                framework.lists[list as usize].insert(id.clone(), entry.clone());
+                framework.tasks.insert(TaskEntry::new(list, entry.1.clone()));
+            }
+        }
+        framework
+    }
+}
+
+impl Event {
+    /// The event as the caller may see it.
+    pub(crate) fn visible_to(&self, approver: &Approver) -> Option<Event> {
+        if approver.sees_everything() {
+            return Some(self.clone());
+        }
+        let context = |framework: &Arc<FrameworkView>, view: &View| {
+            let mut own = View::default();
+            own.frameworks.insert(framework.id.clone(), framework.clone());
+            for id in &framework.agents {
+                own.agents.extend(view.agents.get(id).map(|agent| (id.clone(), agent.clone())));
+                let usage = own.filtered_usage(&view.usage_on(id), approver);
+                own.usage.insert(id.clone(), usage);
+            }
+            approver.sees_framework(&framework.info).then(|| Box::new(own))
+        };
+        match self {
+            Event::TaskAdded(task, framework) | Event::TaskUpdated(task, framework) => {
+                approver.sees_task(task, framework).then(|| self.clone())
+            }
+            Event::AgentAdded(agent, usage) => {
+                Some(Event::AgentAdded(Arc::new(agent.filtered(approver)), View::default().filtered_usage(usage, approver)))
+            }
+            Event::AgentRemoved(_) => Some(self.clone()),
+            Event::FrameworkAdded(framework, view) => {
+                Some(Event::FrameworkAdded(framework.clone(), context(framework, view)?))
+            }
+            Event::FrameworkUpdated(framework, view) => {
+                Some(Event::FrameworkUpdated(framework.clone(), context(framework, view)?))
+            }
+            Event::FrameworkRemoved(framework) => approver.sees_framework(framework).then(|| self.clone()),
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The security settings of a master or an agent. They are the node's [`Gate`], so they hold over HTTP and QUIC alike.
+
+mod executors;
+mod rate_limits;
+mod routes;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use libprocess::http::{Access, Authentication, Authenticator, Credential, Gate, Principal, Request, Response};
+use libprocess::{Node, Role, Sender};
+
+pub use executors::{ExecutorTokens, executor_container};
+pub use rate_limits::{Limit, RateLimits};
+
+use crate::acl::{Acls, Approver};
+
+const SCHEDULER_API: &str = "/master/api/v1/scheduler";
+
+/// Marks the request to `/logging/toggle` that serves SET_LOGGING_LEVEL. Forging it gains only what that call grants.
+pub(crate) const SET_LOGGING_LEVEL: &str = ":set-logging-level";
+
+/// What the security flags ask for. The default asks for nothing.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Security {
+    /// `--acls`.
+    pub acls: Option<Arc<Acls>>,
+    /// `--credentials`, by principal.
+    pub credentials: BTreeMap<String, Credential>,
+    /// Identifies HTTP callers that send credentials where none are required.
+    pub optional_authenticator: Option<Arc<dyn Authenticator>>,
+    /// The paths of `--firewall_rules`.
+    pub disabled_endpoints: Vec<String>,
+    /// `--authenticate_agents`.
+    pub authenticate_agents: bool,
+    /// `--authenticate_frameworks`.
+    pub authenticate_frameworks: bool,
+    /// Set by `--authenticate_http_frameworks`.
+    pub scheduler_authenticator: Option<Arc<dyn Authenticator>>,
+    /// Set by `--authenticate_http_executors`.
+    pub executor_tokens: Option<ExecutorTokens>,
+    /// `--rate_limits`.
+    pub rate_limits: Option<RateLimits>,
+}
+
+impl Security {
+    /// The settings of a node.
+    pub fn of(node: &Node) -> Arc<Security> {
+        node.gate().unwrap_or_default()
+    }
+
+    /// The principal of a message's sender: that of its certificate, or else of its credential.
+    ///
+    /// # Errors
+    /// The credential is wrong.
+    pub fn authenticate(&self, sender: &Sender, proof: Option<&str>) -> Result<Option<String>, String> {
+        self.peer_principal(sender.principal(), proof, sender.role, sender.address)
+    }
+
+    fn peer_principal(
+        &self,
+        certified: Option<&str>,
+        proof: Option<&str>,
+        role: Role,
+        address: Option<SocketAddr>,
+    ) -> Result<Option<String>, String> {
+        let Some(proof) = proof.filter(|_| certified.is_none() && !self.credentials.is_empty()) else {
+            return Ok(certified.map(str::to_owned));
+        };
+        let claimed = Credential::claimed_by(proof);
+        match self.credentials.get(claimed).zip(address) {
+            Some((credential, address)) if credential.verifies(proof, role, address) => Ok(Some(claimed.to_owned())),
+            _ => Err(format!("authentication as {claimed:?} failed; check the principal and secret against --credentials")),
+        }
+    }
+
+    /// Sets the principal of a caller that no realm has authenticated.
+    fn identify(&self, access: Access, request: &mut Request) -> Result<(), Response> {
+        if let Some(role) = request.role {
+            let address = request.asker.as_deref().and_then(|asker| asker.parse().ok());
+            match self.peer_principal(request.peer_principal(), request.credential_proof(), role, address) {
+                Ok(name) => request.principal = name.map(|name| Principal { value: Some(name), claims: BTreeMap::new() }),
+                // Without ACLs the principal decides nothing, and a command may reach nodes that do not know it.
+                Err(why) if self.acls.is_some() && access != Access::Open => return Err(Response::error(401, &why)),
+                Err(_) => {}
+            }
+        } else if let Some(authenticator) = &self.optional_authenticator
+            && access != Access::Open
+            && request.headers.contains_key("authorization")
+        {
+            match authenticator.authenticate(request).now_or_never() {
+                Some(Authentication::Principal(principal)) => request.principal = Some(principal),
+                _ => return Err(self.challenge(Response::error(401, "invalid credentials"), request)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Turns the refusal of an anonymous HTTP caller into a request for credentials, which makes a browser ask for them.
+    fn challenge(&self, mut refusal: Response, request: &Request) -> Response {
+        let authenticator =
+            self.optional_authenticator.as_ref().filter(|_| request.principal.is_none() && request.role.is_none());
+        if let Some(Authentication::Unauthorized(challenge)) =
+            authenticator.and_then(|one| one.authenticate(request).now_or_never())
+        {
+            refusal.status = 401;
+            refusal.headers.insert("www-authenticate".to_owned(), challenge);
+        }
+        refusal
+    }
+
+    /// A rule covers every spelling of its endpoint, and the paths below it that the same route serves.
+    fn is_disabled(&self, node: &Node, route: &str, request: &Request) -> bool {
+        self.disabled_endpoints
+            .iter()
+            .filter_map(|path| node.canonical_path(path))
+            .any(|disabled| [route, request.path.as_str()].map(routes::unprefixed).contains(&routes::unprefixed(&disabled)))
+    }
+}
+
+impl Gate for Security {
+    fn authenticator(&self, request: &Request) -> Option<Arc<dyn Authenticator>> {
+        match request.path.starts_with(SCHEDULER_API) {
+            true => self.scheduler_authenticator.clone(),
+            false => self.executor_tokens.as_ref()?.authenticator(request),
+        }
+    }
+
+    fn authorize(&self, node: &Node, route: &str, access: Access, request: &mut Request) -> Result<(), Response> {
+        if self.is_disabled(node, route, request) {
+            return Err(Response::error(403, &format!("Endpoint '{}' is disabled", request.original_path())));
+        }
+        if request.principal.is_none() {
+            self.identify(access, request)?;
+        }
+        if route == SCHEDULER_API && self.scheduler_authenticator.is_some() && request.principal.is_none() {
+            return Err(Response::error(401, "the master requires frameworks to authenticate; set --credential"));
+        }
+        routes::check(&Approver::of(node, request), route, access, request).map_err(|denied| {
+            tracing::info!(target: "audit", caller = request.asked_by(), path = ?request.path, "denied");
+            self.challenge(denied.into(), request)
+        })
+    }
+}
+
+/// Logs a change with the caller that asked for it.
+pub fn audit(request: &Request, action: &str, object: impl std::fmt::Display) {
+    let (caller, uid) = (request.asked_by(), request.socket_owner());
+    tracing::info!(target: "audit", caller, uid, object = object.to_string(), "{action}");
+}

@@ -1,0 +1,195 @@
+//! Asks every route that the daemons list, and every call of their APIs, as an anonymous, a denied and an allowed caller.
+
+use mesos_conformance::{http, workspace};
+
+use super::*;
+
+/// Part of every name that a denied caller must not learn.
+const HIDDEN: &str = "classified";
+
+/// Every caller gets an answer.
+const PUBLIC: &[&str] =
+    &["/help", "/master", "/master/masters", "/system/stats.json", "GET_HEALTH", "GET_VERSION", "GET_MASTER"];
+
+/// Every caller gets 200, but only the allowed one sees the hidden names.
+const FILTERED: &str = "/state /slave(1)/state /master/state /master/state-summary /master/tasks /master/slaves /master/frameworks \
+    /master/roles /master/quota /master/weights /master/maintenance/schedule /master/maintenance/status GET_STATE GET_TASKS \
+    GET_FRAMEWORKS GET_AGENTS GET_AGENT GET_ROLES GET_WEIGHTS GET_QUOTA GET_MAINTENANCE_SCHEDULE GET_MAINTENANCE_STATUS \
+    GET_CONTAINERS";
+
+/// Allows `ops` each action in the manual's table, and nobody anything else.
+fn acls() -> String {
+    let manual = fs::read_to_string(workspace::root().join("docs/access-control.md")).unwrap();
+    let table = manual.split("### Actions").nth(1).unwrap().split("\n#").next().unwrap();
+    let mut acls = json!({ "permissive": false });
+    for row in table.lines().filter(|line| line.starts_with("| `")) {
+        let cells: Vec<Vec<&str>> = row.split('|').map(|cell| cell.split('`').skip(1).step_by(2).collect()).collect();
+        for action in &cells[1] {
+            acls[action] = json!([{ "principals": { "values": ["ops"] }, cells[2][0]: { "type": "ANY" } }]);
+        }
+    }
+    format!("--acls={acls}")
+}
+
+fn reserved(disk: Value) -> Value {
+    let reservations = json!([{ "type": "DYNAMIC", "role": "other" }]);
+    json!({ "name": "disk", "type": "SCALAR", "scalar": { "value": 1 }, "reservations": reservations, "disk": disk })
+}
+
+fn volume() -> Value {
+    reserved(json!({ "persistence": { "id": "v" }, "volume": { "container_path": "v", "mode": "RW" } }))
+}
+
+fn schedule() -> Value {
+    let machines = json!([{ "hostname": "classified-host" }]);
+    json!({ "windows": [{ "machine_ids": machines, "unavailability": { "start": { "nanoseconds": 1 } } }] })
+}
+
+/// Requests that get past validation, for the routes that a plain GET does not exercise.
+fn samples(route: &str, sandbox: &str) -> Vec<Request> {
+    let post = |body: Value| Request::post(route, &body);
+    let form = |body: String| Request { body: body.into_bytes(), ..post(Value::Null) };
+    let get = |query: &str| Request::get(&format!("{route}{query}"));
+    match route {
+        "/api/v1" => agent_calls(sandbox),
+        "/master/api/v1" => master_calls(),
+        "/files" => vec![
+            get("/debug"),
+            get("/read?path=/master/log"),
+            get("/download?path=/master/log"),
+            get("/browse?path=/master"),
+        ],
+        "/files/browse" => vec![get(&format!("?path={sandbox}"))],
+        "/files/read" | "/files/download" => vec![get(&format!("?path={sandbox}/stdout")), get("?path=/slave/log")],
+        "/master/kill" => vec![post(json!({ "task_id": "classified-task" }))],
+        "/master/teardown" => vec![form("frameworkId=unknown".into())],
+        "/master/reserve" | "/master/unreserve" => {
+            vec![form(format!("slaveId=unknown&resources=[{}]", reserved(Value::Null)))]
+        }
+        "/master/create-volumes" | "/master/destroy-volumes" => {
+            vec![form(format!("slaveId=unknown&volumes=[{}]", volume()))]
+        }
+        "/master/machine/down" | "/master/machine/up" => vec![post(json!([{ "hostname": "unknown" }]))],
+        "/master/maintenance/schedule" => vec![get(""), post(schedule())],
+        "/master/weights" => {
+            vec![get(""), Request { method: "PUT".into(), ..post(json!([{ "role": "other", "weight": 2 }])) }]
+        }
+        _ => vec![get("")],
+    }
+}
+
+fn common_calls(log: &str) -> Vec<Request> {
+    let reads = "GET_HEALTH GET_VERSION GET_FLAGS GET_METRICS GET_STATE GET_TASKS GET_FRAMEWORKS";
+    let mut calls: Vec<_> = reads.split(' ').map(|kind| call(kind, json!({}))).collect();
+    calls.push(call("READ_FILE", json!({ "path": log, "offset": 0 })));
+    calls.push(call("SET_LOGGING_LEVEL", json!({ "level": 0, "duration": { "nanoseconds": 1 } })));
+    calls
+}
+
+fn master_calls() -> Vec<Request> {
+    let reads = "GET_MASTER GET_AGENTS GET_ROLES GET_WEIGHTS GET_QUOTA GET_MAINTENANCE_SCHEDULE GET_MAINTENANCE_STATUS";
+    let (agent_id, machines) = (json!({ "value": "unknown" }), json!({ "machines": [{ "hostname": "unknown" }] }));
+    let mut calls = common_calls("/master/log");
+    calls.extend(reads.split(' ').map(|kind| call(kind, json!({}))));
+    calls.extend(
+        ["DRAIN_AGENT", "DEACTIVATE_AGENT", "REACTIVATE_AGENT", "MARK_AGENT_GONE"]
+            .map(|kind| call(kind, json!({ "agent_id": agent_id }))),
+    );
+    calls.extend(["START_MAINTENANCE", "STOP_MAINTENANCE"].map(|kind| call(kind, machines.clone())));
+    calls.push(call("UPDATE_QUOTA", json!({ "quota_configs": [{ "role": "other" }] })));
+    calls.push(call("GROW_VOLUME", json!({ "agent_id": agent_id, "volume": volume(), "addition": reserved(Value::Null) })));
+    calls.push(call("SHRINK_VOLUME", json!({ "agent_id": agent_id, "volume": volume(), "subtract": { "value": 1 } })));
+    calls
+}
+
+fn agent_calls(sandbox: &str) -> Vec<Request> {
+    let nested = json!({ "value": "nested", "parent": { "value": sandbox.rsplit('/').next() } });
+    let (standalone, command) = (json!({ "value": "standalone" }), json!({ "value": "true" }));
+    let mut calls = common_calls("/slave/log");
+    calls.extend(["GET_AGENT", "GET_CONTAINERS", "PRUNE_IMAGES"].map(|kind| call(kind, json!({}))));
+    calls.push(call("LIST_FILES", json!({ "path": sandbox })));
+    for kind in ["WAIT", "KILL", "REMOVE"] {
+        calls.push(call(&format!("{kind}_NESTED_CONTAINER"), json!({ "container_id": nested })));
+        calls.push(call(&format!("{kind}_CONTAINER"), json!({ "container_id": standalone })));
+    }
+    calls.push(call("ATTACH_CONTAINER_OUTPUT", json!({ "container_id": nested })));
+    calls.push(call("LAUNCH_CONTAINER", json!({ "container_id": standalone, "command": command })));
+    for kind in ["LAUNCH_NESTED_CONTAINER", "LAUNCH_NESTED_CONTAINER_SESSION"] {
+        calls.push(call(kind, json!({ "container_id": nested, "command": command })));
+    }
+    calls
+}
+
+/// Reads only the status, because the response may never end.
+fn stream_status(daemon: &str, caller: Option<&str>, path: &str) -> u16 {
+    use std::io::{Read, Write};
+    let header = PRINCIPALS.iter().find(|(name, _)| Some(*name) == caller);
+    let header = header.map(|(_, value)| format!("Authorization: {value}\r\n")).unwrap_or_default();
+    let (mut stream, mut line) = (http::connect(daemon, TIMEOUT).unwrap(), [0; 12]);
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {daemon}\r\n{header}\r\n").unwrap();
+    stream.read_exact(&mut line).unwrap();
+    str::from_utf8(&line[9..]).unwrap().parse().unwrap()
+}
+
+#[test]
+fn every_route_as_anonymous_denied_and_allowed_caller() {
+    let acls = acls();
+    let site = Site::new(&[&acls, "--log_dir=logs", "--weights=classified-role=2"]);
+    let resources = "--resources=cpus:1;mem:256;cpus(classified-role):1";
+    let (_agent, agent) = site.agent(&[&acls, "--credentials=credentials", "--credential=ops", "--log_dir=logs", resources]);
+    let _task = site.task("classified-task", &["--role=classified-role"]);
+    let quota = json!({ "quota_configs": [{ "role": "classified-role", "limits": { "cpus": { "value": 9 } } }] });
+    for setup in [call("UPDATE_QUOTA", quota), Request::post("/maintenance/schedule", &schedule())] {
+        assert_eq!(site.http(&site.master, Some("ops"), setup), (200, String::new()));
+    }
+    let state = site.json(&agent, "ops", "/state");
+    let sandbox = state["frameworks"][0]["executors"][0]["directory"].as_str().unwrap();
+    let callers = [None, Some("eve"), Some("ops")].map(|caller| (caller, site.operator(caller)));
+    let mut wrong = Vec::new();
+    for daemon in [&agent, &site.master] {
+        let mut routes = site.json(daemon, "ops", "/help?format=json").as_array().unwrap().clone();
+        assert!(routes.len() > 30, "{routes:?}");
+        // The scheduler API refuses inside its stream, and has its own tests. Killing the task must come last.
+        routes.retain(|route| route["path"] != "/master/api/v1/scheduler");
+        routes.sort_by_key(|route| route["path"] == "/master/kill");
+        for route in &routes {
+            let path = route["path"].as_str().unwrap();
+            for request in samples(path, sandbox) {
+                let body = serde_json::from_slice::<Value>(&request.body).unwrap_or_default();
+                let name = body["type"].as_str().unwrap_or(path);
+                let is_filtered =
+                    FILTERED.split(' ').any(|known| known == name) && (request.method == "GET" || name != path);
+                for ((caller, operator), over_quic) in callers.iter().flat_map(|caller| [(caller, false), (caller, true)]) {
+                    let (status, body) = match over_quic {
+                        true => operator.send(daemon, request.clone()),
+                        false if request.method == "GET" && !is_filtered && !path.starts_with("/files") => {
+                            (stream_status(daemon, *caller, path), String::new())
+                        }
+                        false => site.http(daemon, *caller, request.clone()),
+                    };
+                    let (allowed, refused) = (*caller == Some("ops"), matches!(status, 401 | 403));
+                    let correct = match route["access"].as_str().unwrap() {
+                        _ if path == "/api/v1/executor" => refused == over_quic,
+                        "open" => !refused,
+                        "operate" if !over_quic => refused,
+                        _ if PUBLIC.contains(&name) || path == "/master/offers" => !refused && !body.contains(HIDDEN),
+                        _ if is_filtered => status == 200 && body.contains(HIDDEN) == allowed,
+                        _ => refused != allowed,
+                    };
+                    if !correct {
+                        let body: String = body.chars().take(200).collect();
+                        wrong.push(format!(
+                            "{} {} {name} as {caller:?}, QUIC {over_quic}: {status} {body}",
+                            request.method, request.path
+                        ));
+                    }
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    let log = site.daemon.stderr();
+    for change in ["UpdateQuota classified-role", "killing a task"] {
+        assert!(log.lines().any(|line| line.contains(change) && line.contains("ops at 127.0.0.1")), "{change}: {log}");
+    }
+}
