@@ -163,6 +163,9 @@ const SOCKET_OWNER: &str = ":uid";
 /// Carries the principal in a QUIC caller's certificate. The receiving node overwrites what the caller sent.
 const PEER_PRINCIPAL: &str = ":peer-principal";
 
+/// Carries the principal for which a master relays a request.
+const ON_BEHALF_OF: &str = ":on-behalf-of";
+
 fn percent_decode(text: &str) -> String {
     libprocess_wire::address::unescape(text).unwrap_or_else(|_| text.into())
 }

@@ -144,7 +144,7 @@ impl Actor for Server {
 impl Server {
     /// The first principal that uses a namespace becomes its owner. Its client retries until the claim is committed.
     fn check_owner(&mut self, principal: String, namespace: &str, ctx: &mut Context<Self>) -> Result<(), StateError> {
-        limits::check_names(namespace, [])?;
+        limits::check_names(&namespace.to_owned(), [])?;
         match self.replica.read(|state| state.identities.owners.get(namespace).map(|owner| *owner == principal)) {
             Some(true) => Ok(()),
             Some(false) => Err(StateError::Invalid(format!(

@@ -8,7 +8,7 @@ use std::{future::poll_fn, net::SocketAddr, sync::Arc, task::Poll, time::Duratio
 use libprocess_wire::{Address, AskError, Pid, Reply};
 use serde::{Deserialize, Serialize};
 
-use super::{PEER_PRINCIPAL, Reader, Request, Response, Writer, pipe, routes::Unproved};
+use super::{ON_BEHALF_OF, PEER_PRINCIPAL, Principal, Reader, Request, Response, Writer, pipe, routes::Unproved};
 use crate::{
     Wire,
     actor::{Actor, Exit, ExitNotice, Relation, context::Context, port::Sender},
@@ -135,7 +135,9 @@ fn proved(core: &NodeCore, mut request: Request, sender: &Sender) -> (Request, U
     let unproved = if insecure { Unproved::All } else { Unproved::Nothing };
     // An executor's only peer is its agent, which relays inspection requests.
     let unproved = if (core.role, sender.role) == (Role::Executor, Role::Agent) { Unproved::Looks } else { unproved };
-    (Request { role, asker, stream: None, principal: None, ..request }, unproved)
+    let relayed = request.headers.remove(ON_BEHALF_OF).filter(|_| sender.role == Role::Master);
+    let principal = relayed.map(|name| Principal { value: Some(name), claims: Default::default() });
+    (Request { role, asker, stream: None, principal, ..request }, unproved)
 }
 
 /// Most bytes of a body that is asked for whole but made piece by piece.

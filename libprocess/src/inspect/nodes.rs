@@ -71,7 +71,7 @@ impl Target {
         let request = Request::get(&format!("/inspect/{hop}{view}"));
         let response = match self.via.unwrap_or(self.address) {
             here if here == node.address() => Ok(node.core.read_as(caller, request).await),
-            peer => node.fetch(peer, request, SURVEY_TIMEOUT).await,
+            peer => node.fetch(peer, request.on_behalf_of(caller), SURVEY_TIMEOUT).await,
         };
         match response.map_err(|error| error.to_string())? {
             response if response.is_success() => serde_json::from_slice(&response.body).map_err(|error| error.to_string()),
@@ -108,8 +108,8 @@ async fn relay(node: Node, request: Request) -> Result<Response, Response> {
     let streams = view.starts_with("trace") || view == "deadletters/follow";
     let response = match streams {
         _ if target == node.address() => Ok(node.core.read_as(&request, inner).await),
-        true => node.fetch_stream(target, inner, RELAY_TIMEOUT).await,
-        false => node.fetch(target, inner, RELAY_TIMEOUT).await,
+        true => node.fetch_stream(target, inner.on_behalf_of(&request), RELAY_TIMEOUT).await,
+        false => node.fetch(target, inner.on_behalf_of(&request), RELAY_TIMEOUT).await,
     };
     let response = response.map_err(|error| Response::error(502, &format!("{address} did not respond: {error}")))?;
     // Another node's response must not become a page of this origin.

@@ -24,7 +24,7 @@ pub(super) async fn serve(Services { node, .. }: Services, request: Request) -> 
     let address = agents["slaves"][0]["agent_address"].as_str().and_then(|address| address.parse().ok());
     let address = address.ok_or_else(|| Response::error(404, &format!("the agent {id} is not registered")))?;
 
-    let mut inner = Request { path: format!("/{path}"), rest: String::new(), ..request.clone() };
+    let mut inner = Request { path: format!("/{path}"), rest: String::new(), ..request.clone() }.on_behalf_of(&request);
     // Names that start with a colon carry the identity. Credentials stay on this master.
     inner.headers.retain(|name, _| name.starts_with(':') && name != ":query");
     inner.query.remove("jsonp");

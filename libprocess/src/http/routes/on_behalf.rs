@@ -4,9 +4,20 @@ use std::sync::Arc;
 
 use super::{Access, Admitted, Request, Response, Unproved};
 use crate::{
-    http::{ORIGINAL_PATH, RAW_QUERY},
+    http::{ON_BEHALF_OF, ORIGINAL_PATH, RAW_QUERY},
     node::{Node, NodeCore},
 };
+
+impl Request {
+    /// Passes the principal of `caller` on to another node, which accepts it only from a master.
+    #[must_use]
+    pub fn on_behalf_of(mut self, caller: &Request) -> Request {
+        let principal = caller.principal.as_ref().and_then(|principal| principal.value.clone());
+        self.headers.remove(ON_BEHALF_OF);
+        self.headers.extend(principal.map(|name| (ON_BEHALF_OF.to_owned(), name)));
+        self
+    }
+}
 
 impl NodeCore {
     /// `caller` has passed the checks of a read endpoint. `target` supplies the path and query.

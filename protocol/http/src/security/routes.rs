@@ -6,7 +6,7 @@ use super::SET_LOGGING_LEVEL;
 use crate::acl::{Action, Approver, Denied};
 
 /// They show nothing that an ACL can hide.
-const PUBLIC: &[&str] = &["/help", "/master", "/master/masters", "/system/stats.json"];
+const PUBLIC: &[&str] = &["/help", "/master", "/master/masters", "/system/stats.json", "/ui"];
 
 /// Their handlers consult an [`Approver`], and filter or refuse.
 const SELF_CHECKED: &[&str] = &[
@@ -15,6 +15,7 @@ const SELF_CHECKED: &[&str] = &[
     "/files/browse",
     "/files/download",
     "/files/read",
+    "/inspect/watch",
     "/master/api/v1",
     "/master/api/v1/scheduler",
     "/master/create-volumes",
@@ -34,6 +35,7 @@ const SELF_CHECKED: &[&str] = &[
     "/master/state-summary",
     "/master/tasks",
     "/master/teardown",
+    "/master/ui",
     "/master/unreserve",
     "/master/weights",
     "/state",
@@ -57,6 +59,8 @@ pub(super) fn check(approver: &Approver, route: &str, access: Access, request: &
         | "/logging/toggle"
         | "/metrics/snapshot"
         | "/monitor/statistics") => approver.check(Action::GetEndpoints, path),
+        // The agent may have no ACLs of its own.
+        "/master/agent" => approver.check_all(Action::AccessSandboxes),
         // An explanation names the frameworks and roles that hold the resources.
         "/master/why" => approver.check_all(Action::ViewFrameworks).and_then(|()| approver.check_all(Action::ViewRoles)),
         path if PUBLIC.contains(&path) || SELF_CHECKED.contains(&path) => Ok(()),

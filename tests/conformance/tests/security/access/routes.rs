@@ -8,12 +8,21 @@ use super::*;
 const HIDDEN: &str = "classified";
 
 /// Every caller gets an answer.
-const PUBLIC: &[&str] =
-    &["/help", "/master", "/master/masters", "/system/stats.json", "GET_HEALTH", "GET_VERSION", "GET_MASTER"];
+const PUBLIC: &[&str] = &[
+    "/help",
+    "/master",
+    "/master/masters",
+    "/system/stats.json",
+    "/ui",
+    "/inspect/watch",
+    "GET_HEALTH",
+    "GET_VERSION",
+    "GET_MASTER",
+];
 
 /// Every caller gets 200, but only the allowed one sees the hidden names.
 const FILTERED: &str = "/state /slave(1)/state /master/state /master/state-summary /master/tasks /master/slaves /master/frameworks \
-    /master/roles /master/quota /master/weights /master/maintenance/schedule /master/maintenance/status GET_STATE GET_TASKS \
+    /master/ui /master/roles /master/quota /master/weights /master/maintenance/schedule /master/maintenance/status GET_STATE GET_TASKS \
     GET_FRAMEWORKS GET_AGENTS GET_AGENT GET_ROLES GET_WEIGHTS GET_QUOTA GET_MAINTENANCE_SCHEDULE GET_MAINTENANCE_STATUS \
     GET_CONTAINERS";
 
@@ -61,6 +70,11 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
         ],
         "/files/browse" => vec![get(&format!("?path={sandbox}"))],
         "/files/read" | "/files/download" => vec![get(&format!("?path={sandbox}/stdout")), get("?path=/slave/log")],
+        "/master/ui" => ["/tasks", "/frameworks", "/roles", "/map", "/maintenance"].map(get).into(),
+        "/master/agent" => {
+            let agent = sandbox.split('/').skip_while(|name| *name != "slaves").nth(1).unwrap();
+            vec![get(&format!("/{agent}/files/read?path={sandbox}/stdout"))]
+        }
         "/master/kill" => vec![post(json!({ "task_id": "classified-task" }))],
         "/master/teardown" => vec![form("frameworkId=unknown".into())],
         "/master/reserve" | "/master/unreserve" => {
@@ -162,7 +176,12 @@ fn every_route_as_anonymous_denied_and_allowed_caller() {
                 for ((caller, operator), over_quic) in callers.iter().flat_map(|caller| [(caller, false), (caller, true)]) {
                     let (status, body) = match over_quic {
                         true => operator.send(daemon, request.clone()),
-                        false if request.method == "GET" && !is_filtered && !path.starts_with("/files") => {
+                        false
+                            if request.method == "GET"
+                                && !is_filtered
+                                && request.query.is_empty()
+                                && request.path == path =>
+                        {
                             (stream_status(daemon, *caller, path), String::new())
                         }
                         false => site.http(daemon, *caller, request.clone()),
