@@ -160,10 +160,10 @@ impl Round {
             Some(outdated) => match own.cluster_id.as_deref().filter(|_| status.leading) {
                 None => session.withdraw_leader().await?,
                 Some(cluster_id) => {
-                    session.publish_leader(&self.master_info(cluster_id, &status)).await?;
                     if outdated != own {
                         session.replace_members(&own).await?;
                     }
+                    session.publish_leader(&self.master_info(cluster_id, &status)).await?;
                     return Ok(Ok(self.newcomer(&own, &running)));
                 }
             },

@@ -159,7 +159,8 @@ fn a_path_belongs_to_one_cluster() {
     assert_eq!(site.leader(&url("a/b")), format!("127.0.0.1:{old}"));
     master(ports::free(), "a/b").wait_for("all that --quorum=1 allows", SOON);
 
-    // The same cluster takes its path along to another address.
+    // The same cluster takes its path along to another address, once its leader has published the cluster id.
+    assert!(site.room.eventually(SOON, || site.kazoo(&["/a/b"]).stdout.contains("json.info_")));
     drop(first);
     fs::rename(site.room.path(&old.to_string()), site.room.path(&new.to_string())).unwrap();
     let moved = master(new, "a/b");
