@@ -30,6 +30,8 @@ use crate::{
 
 const TICK: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Longer than the timeouts of a TLS handshake and of the hellos together.
+const HANDSHAKES_ENDED: Duration = Duration::from_secs(11);
 /// Delay after a failed renewal.
 const RETRY_DELAY: Duration = Duration::from_secs(15);
 
@@ -100,7 +102,20 @@ impl Identity {
     }
 
     /// Closes connections, so that both sides verify each other again. The next connection resends what was in flight.
-    fn reconnect(&self, selects: impl Fn(&PeerIdentity) -> bool) {
+    fn reconnect(&self, selects: fn(&PeerIdentity) -> bool) {
+        self.close_links(selects);
+        let (Ok(core), weak) = (self.core(), self.core.clone()) else { return };
+        // A handshake that is in progress still uses the old settings, and has no link to close yet.
+        Job::start(core.engine.main_worker(), async move {
+            if pause(&weak, HANDSHAKES_ENDED).await
+                && let Some(identity) = weak.upgrade().and_then(|core| core.identity.get().cloned())
+            {
+                identity.close_links(selects);
+            }
+        });
+    }
+
+    fn close_links(&self, selects: fn(&PeerIdentity) -> bool) {
         for (_, link) in self.links().into_iter().filter(|(_, link)| selects(link.proof())) {
             link.close("the cluster key has changed");
         }
@@ -130,7 +145,9 @@ impl Identity {
         let keys: Vec<_> = self.authorities().iter().map(PublicKey::id).collect();
         tracing::info!(?keys, "reloaded the cluster key");
         // Enrolled peers may not know the new key yet. They reconnect after their renewal.
-        self.reconnect(|peer| switched && peer.claims().is_none());
+        if switched {
+            self.reconnect(|peer| peer.claims().is_none());
+        }
         self.drop_retired(&before);
         Ok(())
     }
@@ -204,7 +221,9 @@ impl Refresher {
             return tracing::error!(%error, "cannot renew the node's certificate");
         }
         core.metrics.counter("transport/certificates_renewed").increment();
-        self.identity.reconnect(|peer| switched && peer.role == Role::Master);
+        if switched {
+            self.identity.reconnect(|peer| peer.role == Role::Master);
+        }
         self.identity.drop_retired(&old.authorities);
         if let Err(error) = self.identity.save().await {
             tracing::error!(%error, "cannot store the renewed certificate");
