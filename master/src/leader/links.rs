@@ -242,11 +242,8 @@ impl Leader {
     }
 
     /// A scheduler speaks.
-    pub(super) fn on_scheduler(&mut self, sender: &Sender, mut message: master_scheduler::ToMaster) {
+    pub(super) fn on_scheduler(&mut self, sender: &Sender, message: master_scheduler::ToMaster) {
         if let Some(pid) = &sender.pid {
-            if let Err(why) = enrolled::bind_framework(sender, &mut message) {
-                return self.master.refuse(pid.address(), why);
-            }
             self.on_scheduler_at(pid.address(), message);
         }
     }
