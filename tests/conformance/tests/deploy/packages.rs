@@ -73,3 +73,11 @@ fn images_run_the_compose_file_and_docker_tasks() {
     assert_eq!(shell(room, "find agent -name proof -exec cat {} +"), "seen\n");
     shell(room, &format!("{docker} docker-compose -f packages/compose.yaml down -t 1"));
 }
+
+#[test]
+fn deb_under_systemd() {
+    let Some(room) = &room(&["qemu-system-x86_64", "debootstrap", "mke2fs", "dpkg-deb"]) else { return };
+    if mesos_conformance::skip::needs_root() {
+        shell(room, &format!("{BUILD} deb; $REPOSITORY/tests/vm/systemd packages $REPOSITORY/tests/vm/deb.sh"));
+    }
+}
