@@ -674,8 +674,11 @@ fn launches_wait_while_many_executors_start() {
         assert_eq!(bench.update(SOON).await.state, TaskState::Killed);
         assert!(bench.nothing_launched());
         let _executor = bench.executor(&starting[0], "executor").await;
+        sim.settle().await;
+        let next = bench.container();
+        assert!(bench.nothing_launched());
         starting[1].end(9);
         sim.settle().await;
-        assert_eq!([(); 2].map(|()| bench.container().config.executor_id.to_string()), ["t33", "t34"]);
+        assert_eq!([next, bench.container()].map(|container| container.config.executor_id.to_string()), ["t33", "t34"]);
     });
 }
