@@ -136,6 +136,12 @@ test("pages have a strict policy, and their helpers only read", async ({ cluster
 
 test("offers and maintenance windows have lists and detail pages", async ({ page, cluster }) => {
   const leader = await cluster.leader();
+  // Resources that earlier tests still hold would come in a separate offer.
+  await eventually(async () => {
+    for (const agent of (await call("GET", `${leader}/master/slaves`)).slaves) {
+      expect([agent.used_resources.cpus, agent.offered_resources.cpus], JSON.stringify(agent)).toEqual([0, 0]);
+    }
+  });
   const body = JSON.stringify({ type: "SUBSCRIBE", subscribe: { framework_info: { user: "nobody", name: "hoarder" } } });
   const events = await fetch(`${leader}/api/v1/scheduler`, {
     method: "POST",
