@@ -15,7 +15,8 @@ use crate::figure::{Figure, Goal};
 const WATCHED: [&str; 3] = ["/master/masters", "/master/ui/summary", "/master/ui/tasks?limit=50"];
 
 pub(super) fn figures(quick: bool) -> Outcome<Vec<Figure>> {
-    let (large, small, rounds) = if quick { (2_000, 100, 10) } else { (100_000, 1_000, 200) };
+    // A master allows 128 streams, and takes seconds to notice that one was closed.
+    let (large, small, rounds) = if quick { (2_000, 100, 10) } else { (100_000, 1_000, 101) };
     let masters = [Master::with_tasks(large, "1secs")?, Master::with_tasks(small, "1secs")?];
     let measure = |name: &str, unit, rounds, part: usize| -> Outcome<Figure> {
         let [ours, smaller] = interleaved(rounds, |side| Ok(show_tasks(&masters[side], [large, small][side])?[part]))?;
