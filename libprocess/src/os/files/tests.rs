@@ -31,11 +31,13 @@ async fn keeps_alone(disk: &dyn Disk, folder: &Path) {
 async fn a_file_that_is_replaced_again_before_that_is_done_has_what_was_begun_last() {
     let folder = tempfile::tempdir().unwrap();
     let (disk, file) = (RealDisk::default(), |n: u8| folder.path().join(n.to_string()));
+    let mut overlaps = 0;
     for n in 0..100 {
-        let given_up = disk.write_atomic(&file(n), vec![0; 1 << 20]);
-        assert!(given_up.now_or_never().is_none());
+        // If this thread is preempted, the first write may finish before it is polled.
+        overlaps += usize::from(disk.write_atomic(&file(n), vec![0; 1 << 20]).now_or_never().is_none());
         disk.write_atomic(&file(n), vec![n]).await.unwrap();
     }
+    assert!(overlaps > 0);
     for n in 0..100 {
         assert_eq!(disk.read(&file(n)).await.unwrap(), [n]);
     }
