@@ -137,9 +137,9 @@ impl Registry {
         if !is_known {
             return;
         }
-        // Forgotten ones are swept when as many ended as there are entries: constant cost per end.
+        // Forgotten ones are swept when half of the entries are new, which costs a constant amount per exit.
         let since = self.ended_since_sweep.fetch_add(1, Ordering::Relaxed);
-        if since > self.ended.len().max(256) {
+        if since > (self.ended.len() / 2).max(256) {
             self.sweep();
         }
     }
@@ -212,6 +212,20 @@ mod tests {
         testing::{Probe, seeds, simulate},
         time::secs,
     };
+
+    #[test]
+    fn forgets_exited_actors_while_others_are_still_known() {
+        simulate(seeds(1), async |sim| {
+            let node = sim.node("10.0.0.1:5050").start().await;
+            let mut known = std::collections::VecDeque::new();
+            for n in 0..2000 {
+                known.push_back(Probe::<u8>::new(&node, format!("actor-{n}")).await.pid());
+                node.stop(&known[known.len() - 1], secs(1)).await;
+                known.drain(..known.len().saturating_sub(10));
+            }
+            assert!(node.core.registry.ended.len() < 600, "{} entries", node.core.registry.ended.len());
+        });
+    }
 
     #[test]
     fn a_name_gets_the_mailbox_that_was_kept_after_its_next_holder_had_looked_for_one() {
