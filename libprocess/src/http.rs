@@ -89,6 +89,8 @@ pub(crate) struct Settings {
     pub(crate) local_users: Option<LocalUsers>,
     pub(crate) https: Option<Https>,
     pub(crate) credential: Option<Credential>,
+    /// No HTTP server runs, so endpoints are served over QUIC only.
+    pub(crate) is_silent: bool,
 }
 
 impl Default for Settings {
@@ -102,6 +104,7 @@ impl Default for Settings {
             local_users: None,
             https: None,
             credential: None,
+            is_silent: false,
         }
     }
 }

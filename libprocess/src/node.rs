@@ -219,6 +219,11 @@ impl Node {
         crate::transport::connections::connections(&self.core)
     }
 
+    /// The interval of [`Builder::heartbeat`]; `None` for a node without an address.
+    pub fn heartbeat(&self) -> Option<Duration> {
+        self.core.transport().map(|transport| transport.heartbeat())
+    }
+
     /// Undeliverable messages.
     pub fn dead_letters(&self) -> &DeadLetters {
         &self.core.dead_letters

@@ -67,6 +67,7 @@ pub(crate) trait Transport: Send + Sync + 'static {
     fn vanish(&self);
     /// Most bytes of a message or a reply.
     fn message_max(&self) -> usize;
+    fn heartbeat(&self) -> std::time::Duration;
     /// All connections that there are or were.
     fn connections(&self) -> Vec<connections::ConnectionInfo>;
     /// What makes its links.

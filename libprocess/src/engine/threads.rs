@@ -37,7 +37,7 @@ const BLOCKING_THREADS_MAX: usize = 64;
 
 struct Arbiter {
     worker: Arc<Worker>,
-    arbiter: actix::Arbiter,
+    arbiter: actix::ArbiterHandle,
     /// Actors placed here, if they want a thread for themselves: it is made for the first one.
     tenants: AtomicUsize,
     /// None for the runtime's own sockets, where no actor lives.
@@ -225,6 +225,23 @@ impl Threads {
     /// # Errors
     /// When the operating system gives no thread.
     pub(crate) fn start(shared: Option<usize>, frugal: bool) -> std::io::Result<Arc<Threads>> {
+        let mut threads = Threads::without_workers(frugal)?;
+        for _ in 0..shared.unwrap_or_else(cores).max(1) {
+            let worker = threads.arbiter(Some(Placement::Spread))?;
+            threads.shared.push(worker);
+        }
+        Ok(Arc::new(threads))
+    }
+
+    /// Like a frugal start, with the only shared worker on the system's own thread.
+    pub(crate) fn start_minimal() -> std::io::Result<Arc<Threads>> {
+        let mut threads = Threads::without_workers(true)?;
+        let worker = threads.host_on(threads.system.arbiter().clone(), Some(Placement::Spread));
+        threads.shared.push(worker);
+        Ok(Arc::new(threads))
+    }
+
+    fn without_workers(frugal: bool) -> std::io::Result<Threads> {
         let clock = Arc::new(ClockSource::real());
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         let own = std::thread::Builder::new().name("libprocess".into()).spawn(move || {
@@ -233,7 +250,7 @@ impl Threads {
             let _ = runner.run();
         })?;
         let system = receiver.recv().map_err(|_| std::io::Error::other("the actor system did not start"))?;
-        let mut threads = Threads {
+        Ok(Threads {
             clock,
             system,
             shared: Vec::new(),
@@ -244,34 +261,38 @@ impl Threads {
             node: OnceLock::new(),
             own_thread: Mutex::new(Some(own)),
             frugal,
-        };
-        for _ in 0..shared.unwrap_or_else(cores).max(1) {
-            let worker = threads.arbiter(Some(Placement::Spread))?;
-            threads.shared.push(worker);
-        }
-        Ok(Arc::new(threads))
+        })
     }
 
     fn arbiter(&self, kind: Option<Placement>) -> std::io::Result<Arc<Worker>> {
         // An arbiter belongs to the system of the thread that makes it: that must be ours, not the caller's. No lock is
         // held meanwhile, since that thread looks at the arbiters too.
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
-        self.system.arbiter().spawn_fn(move || {
-            let _ = sender.send(actix::Arbiter::try_with_tokio_rt(runtime));
-        });
+        let create = move || drop(sender.send(actix::Arbiter::try_with_tokio_rt(runtime)));
+        let here = std::thread::current().id();
+        if self.own_thread.lock().as_ref().is_some_and(|own| own.thread().id() == here) {
+            create();
+        } else {
+            self.system.arbiter().spawn_fn(create);
+        }
         let arbiter = receiver.recv().map_err(|_| std::io::Error::other("the node's threads have stopped"))??;
+        Ok(self.host_on(arbiter.handle(), kind))
+    }
+
+    fn host_on(&self, arbiter: actix::ArbiterHandle, kind: Option<Placement>) -> Arc<Worker> {
         let mut arbiters = self.arbiters.write();
         let worker = Worker::new(arbiters.len() as u32, self.clock.clone());
         if let Some(node) = self.node.get() {
             let _ = worker.scope.set(node.clone());
         }
         let host = worker.clone();
+        // On a thread that serves sockets, replies come through the kernel, and polling the queue only delays them.
+        let linger = kind.is_some() && !self.frugal;
         arbiter.spawn_fn(move || {
-            // Where sockets are served, answers come by way of the kernel: looking for them in the queue only delays them.
-            Host { worker: host, linger: kind.is_some() }.start();
+            Host { worker: host, linger }.start();
         });
         arbiters.push(Arbiter { worker: worker.clone(), arbiter, tenants: AtomicUsize::new(1), kind });
-        Ok(worker)
+        worker
     }
 
     /// A thread of this kind without tenants, a new one, or (when there are too many) the least used.

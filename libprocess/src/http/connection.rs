@@ -1,6 +1,7 @@
 //! What the HTTP server records about each TCP connection.
 
 use std::{
+    cell::OnceCell,
     os::fd::{AsRawFd, RawFd},
     time::Duration,
 };
@@ -27,6 +28,7 @@ pub(super) struct Connection {
     pub(super) socket: Socket,
     pub(super) encrypted: bool,
     _permit: Permit,
+    probe: OnceCell<Option<Permit>>,
 }
 
 impl Connection {
@@ -37,7 +39,12 @@ impl Connection {
         let ends = stream.peer_addr().ok().zip(stream.local_addr().ok());
         let same_host = ends.is_some_and(|(peer, local)| peer.ip() == local.ip() || peer.ip().is_loopback());
         let uid = if identify || same_host { client_uid(stream) } else { None };
-        Some(Connection { uid, socket: Socket(stream.as_raw_fd()), encrypted, _permit: permit })
+        Some(Connection { uid, socket: Socket(stream.as_raw_fd()), encrypted, _permit: permit, probe: OnceCell::new() })
+    }
+
+    /// Whether this connection may stay open as an agent's probe.
+    pub(super) fn keep_as_probe(&self) -> bool {
+        self.probe.get_or_init(|| limits::PROBES_FROM_AGENTS.acquire()).is_some()
     }
 }
 

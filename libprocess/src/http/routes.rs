@@ -542,14 +542,13 @@ impl Node {
         crate::ui::serve(&self.core);
         let fetcher = self.spawn::<Fetcher>(FETCHER, ());
         // An actor that blocks its thread must not keep out who looks for it. Executors are many, and spare that thread.
-        let is_apart = listener.is_some() && self.core.role != Role::Executor;
+        let is_apart = listener.is_some() && !self.core.settings().is_silent;
         let fetcher = if is_apart { fetcher.pinned() } else { fetcher };
         fetcher.await.map_err(std::io::Error::other)?;
         if let Some(listener) = listener {
-            let server = match self.core.role {
-                // A short life with few secrets: whoever may look into it does so over QUIC, and its start costs half.
-                Role::Executor => super::server::Handle::silent(listener),
-                _ => super::server::start(&self.core, listener, unproved)?,
+            let server = match self.core.settings().is_silent {
+                true => super::server::Handle::silent(listener),
+                false => super::server::start(&self.core, listener, unproved)?,
             };
             self.core.http().server.get_or_init(|| server);
         }

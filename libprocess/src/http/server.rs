@@ -53,8 +53,8 @@ use crate::{
 /// Bodies of this length or more are compressed for clients that accept it, as in Mesos.
 const COMPRESSED_FROM: usize = 1024;
 
-/// Connections that may be open at once: each peer keeps one for its watch, the others are for readers.
-const CONNECTIONS_MAX: usize = crate::transport::network::PEERS_MAX + 4096;
+/// Connections that may be open at once, including the probes of peers.
+const CONNECTIONS_MAX: usize = 20 << 10;
 
 /// What is behind a node's port.
 pub(crate) enum Handle {
@@ -181,6 +181,9 @@ async fn answer(
             format!("too many HTTP connections (limit {limit}); retry later, or raise the server's open files limit\n");
         return HttpResponse::ServiceUnavailable().force_close().content_type("text/plain; charset=utf-8").body(why);
     };
+    if request.headers().contains_key(limits::OPTIONAL_PROBE) && !connection.keep_as_probe() {
+        return HttpResponse::TooManyRequests().force_close().finish();
+    }
     let Some(core) = core.upgrade() else {
         return write(Response::error(503, "the node is shutting down"), &request, connection.socket).await;
     };

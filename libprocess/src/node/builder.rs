@@ -35,6 +35,7 @@ pub struct Builder {
     pub(crate) advertise: Option<SocketAddr>,
     pub(crate) role: Role,
     pub(crate) threads: Option<usize>,
+    minimal: bool,
     options: Options,
     key: Option<ClusterKey>,
     key_file: Option<PathBuf>,
@@ -60,6 +61,7 @@ impl Builder {
             advertise: None,
             role: Role::Anyone,
             threads: None,
+            minimal: false,
             options: Options::default(),
             key: None,
             key_file: None,
@@ -247,6 +249,13 @@ impl Builder {
         self
     }
 
+    /// Runs actors, timers and sockets on one thread, and serves endpoints over QUIC only. This suits hosts with hundreds of
+    /// nodes. A handler that blocks stalls the whole node, including its heartbeats. Overrides [`Builder::threads`].
+    pub fn minimal(mut self) -> Self {
+        self.minimal = true;
+        self
+    }
+
     /// Overrides the capacity of every mailbox, for testing backpressure.
     pub fn every_capacity(mut self, messages: usize) -> Self {
         self.options.capacity = Some(messages);
@@ -298,7 +307,11 @@ impl Builder {
             Some((_, Trust::Enrolled(_), _)) => self.identity.token.as_ref().map_or(self.role, JoinToken::role),
             _ => self.role,
         };
-        let threads = Threads::start(self.threads, role == Role::Executor)?;
+        let threads = match self.minimal {
+            true => Threads::start_minimal()?,
+            false => Threads::start(self.threads, role == Role::Executor)?,
+        };
+        self.http.is_silent = self.minimal || role == Role::Executor;
         let leave = {
             let threads = threads.clone();
             Box::new(move |worker: &crate::engine::Worker| threads.leave(worker))

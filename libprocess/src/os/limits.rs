@@ -1,7 +1,8 @@
 //! The limit on open files, and how it is divided.
 //!
 //! Of the descriptors that are free when the first node starts, HTTP connections may use half and liveness probes of peers a
-//! quarter. The rest stays available for files, threads and child processes, however many clients connect.
+//! quarter. The rest stays available for files, threads and child processes, however many clients connect. Probes between
+//! masters and agents have small budgets of their own, so that agents cannot crowd out clients or other masters.
 
 use std::{
     fs, io,
@@ -50,6 +51,7 @@ fn spare() -> usize {
 /// A fraction of the spare descriptors, shared by all nodes of the process.
 pub(crate) struct Budget {
     sixteenths: usize,
+    most: usize,
     used: AtomicUsize,
 }
 
@@ -60,18 +62,29 @@ pub(crate) static HTTP: Budget = Budget::new(7);
 pub(crate) static HTTP_REFUSALS: Budget = Budget::new(1);
 
 /// TCP connections that detect a peer's exit early. Without one, heartbeats detect it.
-pub(crate) static PROBES: Budget = Budget::new(4);
+pub(crate) static PROBES: Budget = Budget::new(3);
+
+/// A master's probes of its agents.
+pub(crate) static PROBES_OF_AGENTS: Budget = Budget { most: AGENT_PROBES_MAX, ..Budget::new(1) };
+
+/// The part of [`HTTP`] that agents may hold as probes.
+pub(crate) static PROBES_FROM_AGENTS: Budget = Budget { most: AGENT_PROBES_MAX, ..Budget::new(2) };
+
+const AGENT_PROBES_MAX: usize = 1024;
+
+/// The header of a probe that the server may decline with status 429.
+pub(crate) const OPTIONAL_PROBE: &str = "libprocess-optional-probe";
 
 /// The right to hold one descriptor.
 pub(crate) struct Permit(&'static Budget);
 
 impl Budget {
     const fn new(sixteenths: usize) -> Budget {
-        Budget { sixteenths, used: AtomicUsize::new(0) }
+        Budget { sixteenths, most: usize::MAX, used: AtomicUsize::new(0) }
     }
 
     pub(crate) fn capacity(&self) -> usize {
-        (spare() * self.sixteenths / 16).max(1)
+        (spare() * self.sixteenths / 16).clamp(1, self.most)
     }
 
     /// Returns `None` if the budget is used up.

@@ -105,6 +105,16 @@ pub(crate) enum Watched {
     Refused,
     /// It never came about, or ended for a cause that says nothing about the process.
     Unknown,
+    /// One side has too many. Heartbeats alone detect the loss of this link.
+    Declined,
+}
+
+/// Which budget pays for a watch connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Probe {
+    MasterToAgent,
+    AgentToMaster,
+    Other,
 }
 
 /// One connection to another node. Each direction of a lane is polled by one task at a time.
@@ -132,7 +142,7 @@ pub(crate) trait Carrier: Send + Sync + 'static {
     /// The next link that another node dialled; `None` once the carrier is shut down.
     fn accept(&self) -> Boxed<Option<Arc<dyn Link>>>;
     /// Stays open while the process at that address lives: ends when its machine closes it.
-    fn watch(&self, node: SocketAddr) -> Boxed<Watched>;
+    fn watch(&self, node: SocketAddr, probe: Probe) -> Boxed<Watched>;
     /// Closes all links and accepts no more.
     fn shut_down(&self) -> Boxed<()>;
 }

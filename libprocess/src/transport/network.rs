@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Most nodes that are known at once.
-pub(crate) const PEERS_MAX: usize = 16 << 10;
+const PEERS_MAX: usize = 256 << 10;
 
 /// From so many on, idle ones are looked for before another is added.
 const PEERS_MANY: usize = 1 << 10;
@@ -384,6 +384,10 @@ impl Transport for Network {
 
     fn message_max(&self) -> usize {
         self.settings.message_max
+    }
+
+    fn heartbeat(&self) -> Duration {
+        self.settings.heartbeat
     }
 
     fn connections(&self) -> Vec<ConnectionInfo> {

@@ -41,7 +41,7 @@ use tokio::{
 
 use super::{
     Boxed,
-    carrier::{Broken, Carrier, DialError, Lane, Link, PeerIdentity, Watched},
+    carrier::{Broken, Carrier, DialError, Lane, Link, PeerIdentity, Probe, Watched},
     connections::LinkStats,
     socket::CountingSocket,
     tls::{Configs, IdentityReader, SERVER_NAME},
@@ -49,6 +49,7 @@ use super::{
 use crate::{
     engine::{Worker, threads::Threads},
     node::NodeCore,
+    os::limits,
 };
 
 /// Payload of a datagram that every path carries, and on loopback.
@@ -324,7 +325,7 @@ impl Carrier for Quic {
             let connecting = endpoint.connect_with(client, node, SERVER_NAME);
             let connecting = connecting.map_err(|error| DialError::Unreachable(error.to_string()))?;
             let refused = async {
-                let Some(_permit) = crate::os::limits::PROBES.acquire() else { return std::future::pending().await };
+                let Some(_permit) = limits::PROBES.acquire() else { return std::future::pending().await };
                 let mut hold = ASK_AGAIN_MAX;
                 loop {
                     let asked = Instant::now();
@@ -359,11 +360,15 @@ impl Carrier for Quic {
         Box::pin(async move { accepted.lock().await.recv().await })
     }
 
-    fn watch(&self, node: SocketAddr) -> Boxed<Watched> {
+    fn watch(&self, node: SocketAddr, probe: Probe) -> Boxed<Watched> {
         Box::pin(async move {
-            let Some(_permit) = crate::os::limits::PROBES.acquire() else { return Watched::Unknown };
+            let (budget, exhausted) = match probe {
+                Probe::MasterToAgent => (&limits::PROBES_OF_AGENTS, Watched::Declined),
+                _ => (&limits::PROBES, Watched::Unknown),
+            };
+            let Some(_permit) = budget.acquire() else { return exhausted };
             match TcpStream::connect(node).await {
-                Ok(stream) => watch(stream, node).await,
+                Ok(stream) => watch(stream, node, probe == Probe::AgentToMaster).await,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Watched::Refused,
                 Err(_) => Watched::Unknown,
             }
@@ -380,8 +385,9 @@ impl Carrier for Quic {
 }
 
 /// Keeps the connection open and waits until the other side closes it.
-async fn watch(mut stream: TcpStream, node: SocketAddr) -> Watched {
-    let ask = format!("GET /health HTTP/1.1\r\nhost: {node}\r\n\r\n");
+async fn watch(mut stream: TcpStream, node: SocketAddr, optional: bool) -> Watched {
+    let header = if optional { format!("{}: 1\r\n", limits::OPTIONAL_PROBE) } else { String::new() };
+    let ask = format!("GET /health HTTP/1.1\r\nhost: {node}\r\n{header}\r\n");
     let mut answer = [0; 1024];
     loop {
         if stream.write_all(ask.as_bytes()).await.is_err() {
@@ -391,6 +397,7 @@ async fn watch(mut stream: TcpStream, node: SocketAddr) -> Watched {
             loop {
                 match stream.read(&mut answer).await {
                     Ok(0) => return Watched::Closed,
+                    Ok(count) if optional && answer[..count].starts_with(b"HTTP/1.1 429") => return Watched::Declined,
                     Ok(_) => {}
                     Err(error) if error.kind() == io::ErrorKind::TimedOut => return Watched::Unknown,
                     Err(_) => return Watched::Closed,

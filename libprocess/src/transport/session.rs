@@ -12,7 +12,7 @@ use futures_util::future::{Either, select};
 use libprocess_wire::{Address, with_scope};
 
 use super::{
-    carrier::{Broken, DialError, Lane, Link, Watched},
+    carrier::{Broken, DialError, Lane, Link, Probe, Watched},
     credit::MESSAGE_COST,
     frame::{self, BYE_HEARD, Control, Decoder, Frame, Goodbye, Hello, Purpose},
     network::Network,
@@ -583,7 +583,7 @@ async fn check(
 ) -> Result<(Arc<dyn Link>, Decoder, Greeted), DialError> {
     let gone = async {
         loop {
-            let refused = network.carrier.watch(peer.reach()).await == Watched::Refused;
+            let refused = network.carrier.watch(peer.reach(), Probe::Other).await == Watched::Refused;
             core.sleep(PROVES_ITSELF).await;
             if refused {
                 return Err(DialError::Refused);
@@ -598,10 +598,15 @@ async fn check(
 
 /// Notices at once when the peer's process ends: its kernel closes the watch connection, then the peer is asked again.
 async fn watch_over(network: Arc<Network>, peer: Arc<Peer>, number: u64) {
+    let probe = match (network.core().map(|core| core.role), peer.role()) {
+        (Some(Role::Master), Role::Agent) => Probe::MasterToAgent,
+        (Some(Role::Agent), Role::Master) => Probe::AgentToMaster,
+        _ => Probe::Other,
+    };
     loop {
-        let watched = network.carrier.watch(peer.reach()).await;
+        let watched = network.carrier.watch(peer.reach(), probe).await;
         let Some(core) = network.core() else { return };
-        if !peer.is_current(number) {
+        if watched == Watched::Declined || !peer.is_current(number) {
             return;
         }
         if watched != Watched::Unknown {

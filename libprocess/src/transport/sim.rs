@@ -372,7 +372,7 @@ impl Carrier for SimCarrier {
         }))
     }
 
-    fn watch(&self, node: SocketAddr) -> Boxed<Watched> {
+    fn watch(&self, node: SocketAddr, _: super::carrier::Probe) -> Boxed<Watched> {
         Box::pin(self.net.clone().watch(self.address, node))
     }
 

@@ -46,6 +46,33 @@ async fn block_beside_others(node: &Node, blocks: &Pid<Receiver<()>>) -> Sender<
     holds
 }
 
+/// Starts a pinned child from its own handler's thread.
+struct Parent;
+
+impl Actor for Parent {
+    type Args = ();
+    type Message = ();
+
+    async fn start(_: (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.spawn::<Blocks>("blocks", ()).pinned().await?;
+        Ok(Parent)
+    }
+
+    async fn handle(&mut self, (): (), _: &mut Context<Self>) -> Result<(), Exit> {
+        Ok(())
+    }
+}
+
+#[test]
+fn minimal_node_can_pin_an_actor() {
+    block_on(async {
+        let node = Node::builder().minimal().start().await.unwrap();
+        node.spawn::<Parent>("parent", ()).await.unwrap();
+        drop(block_beside_others(&node, &node.find("blocks").unwrap()).await);
+        node.shut_down(secs(5)).await;
+    });
+}
+
 #[test]
 fn a_handler_that_blocks_its_thread_is_counted_and_its_mailbox_stays_readable() {
     block_on(async {

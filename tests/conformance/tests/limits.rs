@@ -56,6 +56,24 @@ fn agent_raises_its_limit_and_tasks_get_the_original() {
 }
 
 #[test]
+fn probes_of_agents_leave_connections_for_clients() {
+    let Some(room) = room() else { return };
+    let port = ports::free().to_string();
+    let address = format!("127.0.0.1:{port}");
+    let _master = start_limited(&room, "-n 512", &["master", "--port", &port, "--work_dir=master"]);
+    let probe = |_| {
+        let (mut stream, mut status) = (send(&address, "/health", "libprocess-optional-probe: 1\r\n"), [0; 12]);
+        stream.read_exact(&mut status).unwrap();
+        (&status == b"HTTP/1.1 200").then_some(stream)
+    };
+    let kept: Vec<_> = (0..400).filter_map(probe).collect();
+    assert!((1..=64).contains(&kept.len()), "{} probes were kept", kept.len());
+    assert_eq!(http::get(&address, "/health", SOON).unwrap().status, 200);
+    let _agent = room.agent(&address, "cpus:1;mem:64", 1);
+    assert_eq!(run(&room, &address, "echo alive"), "alive\n");
+}
+
+#[test]
 fn idle_connections_do_not_starve_the_master() {
     let Some(room) = room() else { return };
     // Each worker thread needs a few descriptors.

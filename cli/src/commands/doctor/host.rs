@@ -29,7 +29,8 @@ fn flag<'a>(flags: &'a ShownFlags, name: &str) -> &'a str {
 }
 
 pub(super) fn descriptors(agents: usize) -> Finding {
-    let needed = (4 * agents as u64 + 1024).max(4096);
+    // A master probes at most 1,024 agents, with a sixteenth of its descriptors.
+    let needed = (16 * agents as u64).clamp(4096, 16_384);
     match getrlimit(Resource::RLIMIT_NOFILE) {
         Ok((_, hard)) if hard >= needed => Finding::ok("descriptors", format!("the hard limit is {hard} open files")),
         Ok((_, hard)) => Finding::warning(

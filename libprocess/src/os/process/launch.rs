@@ -174,7 +174,10 @@ impl Launch {
     pub fn spawn(self) -> io::Result<Child> {
         wait::prepare()?;
         // The kernel sends the parent-death signal when the *thread* ends that started the child, so all children are
-        // started by one thread that lives as long as the process.
+        // started by a thread that lives as long as the process.
+        if nix::unistd::gettid() == nix::unistd::getpid() {
+            return self.start();
+        }
         let (reply, started) = sync_channel(1);
         starter()?.lock().send((self, reply)).map_err(|_| io::Error::other("the thread that starts processes is gone"))?;
         started.recv().map_err(|_| io::Error::other("the thread that starts processes is gone"))?

@@ -122,12 +122,13 @@ fn a_killed_process_is_told_at_once_and_a_power_cut_is_not() {
             sim.clock().advance(secs(5)).await;
             net.killed(at(2));
         };
-        let (watched, ()) = futures_util::future::join(a.watch(at(2)), killer).await;
+        let (watched, ()) =
+            futures_util::future::join(a.watch(at(2), crate::transport::carrier::Probe::Other), killer).await;
         assert_eq!(watched, Watched::Closed);
         assert!(sim.clock().now() < secs(6));
         assert!(read(&here, Lane::Bulk, 1).await.is_err());
         assert_eq!(a.dial(at(2)).await.err(), Some(DialError::Refused));
-        assert_eq!(a.watch(at(2)).await, Watched::Refused);
+        assert_eq!(a.watch(at(2), crate::transport::carrier::Probe::Other).await, Watched::Refused);
 
         let b = net.station(at(2), Role::Master, sim.worker());
         let (here, there) = (a.dial(at(2)).await.ok().unwrap(), b.accept().await.unwrap());
