@@ -10,10 +10,7 @@ use std::{
 use libprocess::{
     Address, Exit, Node, Role,
     keys::ExecutorCredential,
-    os::{
-        blocking,
-        process::{Signal, become_subreaper, forbid_dumping, kill_descendants, me},
-    },
+    os::process::{Signal, become_subreaper, forbid_dumping, kill_descendants, me},
 };
 use mesos_protocol::{
     ids::{ContainerId, ExecutorId, FrameworkId},
@@ -23,7 +20,7 @@ use nix::sys::signal::SigSet;
 
 use crate::{
     command::{Args, Executor, Message},
-    driver, group,
+    driver, group, main_thread,
     runner::{DockerRunner, NestedContainers, ProcessRunner, take_container_settings},
     session::variable,
     supervisor,
@@ -67,34 +64,20 @@ fn run(mut environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Ex
     supervisor::connect().map_err(told)?;
     forbid_dumping().map_err(told)?;
     become_subreaper().map_err(told)?;
-    watch_signals()?;
     take_container_settings(&mut environment)?;
     let identity = Identity::of(&environment)?;
-    blocking::wait(live(identity, environment, credential))
+    main_thread::serve(Signal::SIGTERM | Signal::SIGURG, on_signal, live(identity, environment, credential)).map_err(told)?
 }
 
 /// SIGTERM, which the kernel sends when the supervisor dies, ends the task and this process. A restarted agent sends SIGURG.
-fn watch_signals() -> Result<(), String> {
-    let mut signals = SigSet::empty();
-    signals.add(Signal::SIGTERM);
-    signals.add(Signal::SIGURG);
-    // Threads that come later inherit this, so the signal reaches nobody but that thread.
-    signals.thread_block().map_err(|error| format!("cannot block SIGTERM: {error}"))?;
-    let wait = move || {
-        while let Ok(signal) = signals.wait() {
-            if signal == Signal::SIGURG {
-                reconnect();
-                continue;
-            }
-            let killed = me().and_then(|me| kill_descendants(me, KILL_MAX));
-            if let Err(error) = killed {
-                supervisor::save_error(&error.to_string());
-            }
-            std::process::exit(ORPHANED);
-        }
-    };
-    let thread = std::thread::Builder::new().name("parent".into()).spawn(wait);
-    thread.map(drop).map_err(|error| format!("cannot start a thread: {error}"))
+fn on_signal(signal: Signal) {
+    if signal == Signal::SIGURG {
+        return reconnect();
+    }
+    if let Err(error) = me().and_then(|me| kill_descendants(me, KILL_MAX)) {
+        supervisor::save_error(&error.to_string());
+    }
+    std::process::exit(ORPHANED);
 }
 
 fn reconnect() {
@@ -174,7 +157,7 @@ async fn start_node(agent: SocketAddr, mut credential: Vec<u8>) -> Result<Node, 
     let proof = ExecutorCredential::from_bytes(&credential);
     credential.fill(0);
     std::hint::black_box(&credential);
-    let builder = Node::builder().bind(SocketAddr::new(agent.ip(), 0).to_string()).role(Role::Executor).threads(1);
+    let builder = Node::builder().bind(SocketAddr::new(agent.ip(), 0).to_string()).role(Role::Executor).minimal();
     builder.executor(proof.map_err(|error| error.to_string())?).start().await.map_err(|error| error.to_string())
 }
 

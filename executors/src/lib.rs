@@ -20,6 +20,7 @@ mod entry;
 mod exit;
 pub mod group;
 pub mod kill_policy;
+mod main_thread;
 pub mod runner;
 mod session;
 mod supervisor;

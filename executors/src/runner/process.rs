@@ -8,14 +8,13 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::{
-    blocking,
-    process::{Launch, Output, Signal, descendants, has_children, kill_descendants, me, reap_orphans, signal},
+use libprocess::os::process::{
+    Launch, Output, Signal, descendants, has_children, kill_descendants, me, reap_orphans, signal,
 };
 use mesos_protocol::{status::TaskStatus, task::CommandInfo};
 
 use super::{Boxed, Runner, Started, TaskCommand};
-use crate::supervisor;
+use crate::{main_thread, supervisor};
 
 /// So long it tries to kill what is left; beyond that the process above this one goes on.
 pub(super) const KILL_MAX: Duration = Duration::from_secs(5);
@@ -54,7 +53,7 @@ impl Runner for ProcessRunner {
             // The kernel ends it with this process, also when nobody is left who could.
             let launch = launch.dies_with_parent(Signal::SIGKILL);
             let launch = launch.stdout(Output::Inherit).stderr(Output::Inherit);
-            let child = blocking::run(move || launch.spawn()).await.map_err(|error| error.to_string())?;
+            let child = main_thread::run(move || launch.spawn()).await.map_err(|error| error.to_string())?;
             let pid = Some(child.id().pid);
             let ended = Box::pin(async move { child.wait().await.map_err(|error| error.to_string()) });
             Ok(Started { pid, ended })
@@ -81,7 +80,7 @@ impl Runner for ProcessRunner {
     }
 
     fn has_processes(&self) -> Boxed<bool> {
-        let found = blocking::run(|| reap_orphans(&[]).map(|_| has_children()));
+        let found = main_thread::run(|| reap_orphans(&[]).map(|_| has_children()));
         Box::pin(async move { found.await.unwrap_or(true) })
     }
 
@@ -113,7 +112,7 @@ pub(super) fn launch(command: &CommandInfo) -> Result<Launch, String> {
 
 /// Runs what blocks, and logs why it failed.
 pub(super) fn told(what: &'static str, call: impl FnOnce() -> io::Result<()> + Send + 'static) -> Boxed<()> {
-    let done = blocking::run(call);
+    let done = main_thread::run(call);
     Box::pin(async move {
         if let Err(error) = done.await {
             tracing::warn!(%error, "{what}");
