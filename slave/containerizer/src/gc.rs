@@ -20,12 +20,38 @@ const DEPTH: usize = 7;
 /// Nesting limit for making a sandbox writable, which bounds the stack.
 const NESTING_MAX: usize = 256;
 
+/// Sandboxes that are remembered by path. Younger ones are found on disk when their time comes.
+const LISTED_MAX: usize = if cfg!(test) { 4 } else { 4096 };
+
+/// A sandbox, and when its retention period began.
+type Entry = (SystemTime, PathBuf);
+
+#[derive(Default)]
+struct Garbage {
+    /// Oldest first.
+    listed: BTreeSet<Entry>,
+    unlisted: u64,
+    /// The time of the oldest unlisted sandbox.
+    unlisted_since: Option<SystemTime>,
+}
+
+impl Garbage {
+    fn add(&mut self, entry: Entry) {
+        self.listed.insert(entry);
+        if self.listed.len() > LISTED_MAX
+            && let Some((since, _)) = self.listed.pop_last()
+        {
+            self.unlisted += 1;
+            self.unlisted_since = Some(self.unlisted_since.map_or(since, |oldest| oldest.min(since)));
+        }
+    }
+}
+
 pub(crate) struct Collector {
     /// The `slaves` directory, without symbolic links.
     root: PathBuf,
     scanned: Mutex<bool>,
-    /// Oldest first.
-    garbage: Mutex<BTreeSet<(SystemTime, PathBuf)>>,
+    garbage: Mutex<Garbage>,
     parents: Mutex<()>,
 }
 
@@ -46,7 +72,7 @@ impl Collector {
             let now = SystemTime::now();
             // If this fails, the sandbox ages from its last change after a restart.
             let _ = File::open(&path).and_then(|directory| directory.set_modified(now));
-            self.garbage.lock().insert((modified(&path).unwrap_or(now), path));
+            self.garbage.lock().add((modified(&path).unwrap_or(now), path));
         }
     }
 
@@ -57,37 +83,39 @@ impl Collector {
         in_use: &dyn Fn(&Path) -> bool,
     ) -> io::Result<Collected> {
         let mut scanned = self.scanned.lock();
-        if !*scanned {
-            *scanned = self.scan(&self.root, DEPTH, in_use);
-        }
         let disk = nix::sys::statvfs::statvfs(&self.root)?;
         let usage = (disk.blocks().saturating_sub(disk.blocks_available())) as f64 / disk.blocks().max(1) as f64;
         let cutoff = SystemTime::now().checked_sub(max_age(usage)).unwrap_or(SystemTime::UNIX_EPOCH);
-        let due: Vec<_> = self.garbage.lock().iter().take_while(|(since, _)| *since <= cutoff).cloned().collect();
-        let mounts = mount_points()?;
-        let mut collected = Collected::default();
-        for entry in due {
-            match self.remove(&entry.1, &mounts) {
-                Ok(()) => {
-                    collected.removed += 1;
-                    self.garbage.lock().remove(&entry);
-                }
-                Err(error) => {
-                    collected.failed += 1;
-                    tracing::warn!(path = %entry.1.display(), %error, "cannot remove a sandbox; will retry");
+        let (mounts, mut collected) = (mount_points()?, Collected::default());
+        let mut visit = |entry: Entry| {
+            if entry.0 <= cutoff && !in_use(&entry.1) {
+                match self.remove(&entry.1, &mounts) {
+                    Ok(()) => {
+                        collected.removed += 1;
+                        return;
+                    }
+                    Err(error) => {
+                        collected.failed += 1;
+                        tracing::warn!(path = %entry.1.display(), %error, "cannot remove a sandbox; will retry");
+                    }
                 }
             }
+            self.garbage.lock().add(entry);
+        };
+        let mut garbage = self.garbage.lock();
+        if !*scanned || garbage.unlisted_since.is_some_and(|since| since <= cutoff) {
+            let released = std::mem::take(&mut *garbage).listed;
+            drop(garbage);
+            // A sandbox is scheduled just before its record is removed, so the scan may take it for one in use.
+            released.into_iter().filter(|(_, path)| in_use(path)).for_each(&mut visit);
+            *scanned = scan(&self.root, DEPTH, in_use, &mut visit);
+        } else {
+            let due: Vec<_> = garbage.listed.extract_if(.., |(since, _)| *since <= cutoff).collect();
+            drop(garbage);
+            due.into_iter().for_each(visit);
         }
-        collected.pending = self.garbage.lock().len() as u64;
-        Ok(collected)
-    }
-
-    /// Returns whether every directory could be read.
-    fn scan(&self, path: &Path, depth: usize, in_use: &dyn Fn(&Path) -> bool) -> bool {
-        if depth == 0 {
-            return in_use(path) || modified(path).map(|since| self.garbage.lock().insert((since, path.to_owned()))).is_ok();
-        }
-        subdirectories(path).is_ok_and(|all| all.iter().filter(|child| !self.scan(child, depth - 1, in_use)).count() == 0)
+        let garbage = self.garbage.lock();
+        Ok(Collected { pending: garbage.listed.len() as u64 + garbage.unlisted, ..collected })
     }
 
     fn remove(&self, sandbox: &Path, mounts: &[PathBuf]) -> io::Result<()> {
@@ -114,6 +142,14 @@ impl Collector {
         }
         Ok(())
     }
+}
+
+/// Visits the sandboxes that are not in use. Returns whether every directory could be read.
+fn scan(path: &Path, depth: usize, in_use: &dyn Fn(&Path) -> bool, visit: &mut dyn FnMut(Entry)) -> bool {
+    if depth == 0 {
+        return in_use(path) || modified(path).map(|since| visit((since, path.to_owned()))).is_ok();
+    }
+    subdirectories(path).is_ok_and(|all| all.iter().filter(|child| !scan(child, depth - 1, in_use, visit)).count() == 0)
 }
 
 fn modified(path: &Path) -> io::Result<SystemTime> {
@@ -145,6 +181,24 @@ mod tests {
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn removes_sandboxes_that_it_no_longer_lists() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        let collector = Collector::new(root.clone());
+        collector.collect(|_| HOUR, &|_| false).unwrap();
+        for n in 0..10 {
+            let path = root.join(format!("a/frameworks/f/executors/{n}/runs/c"));
+            fs::create_dir_all(&path).unwrap();
+            collector.schedule(&path);
+        }
+        assert_eq!(collector.garbage.lock().listed.len(), LISTED_MAX);
+        assert_eq!(collector.collect(|_| HOUR, &|_| false).unwrap(), Collected { removed: 0, failed: 0, pending: 10 });
+        let collected = collector.collect(|_| Duration::ZERO, &|_| false).unwrap();
+        assert_eq!(collected, Collected { removed: 10, failed: 0, pending: 0 });
+        assert!(!root.join("a").exists());
+    }
 
     #[test]
     fn removes_only_old_unused_sandboxes() {
