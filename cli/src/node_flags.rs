@@ -4,6 +4,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     process::Command,
+    time::Duration,
 };
 
 use clap::Args;
@@ -118,6 +119,10 @@ pub(crate) struct BindFlags {
     /// resolved on every attempt.
     #[arg(long, env = "MESOS_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
     join: Vec<Seed>,
+    /// Interval between heartbeats to each connected node, from 1secs to 5secs. A node that is silent for ten intervals is
+    /// lost. Raise it on masters and agents in clusters with tens of thousands of agents.
+    #[arg(long = "node_heartbeat_interval", value_name = "DURATION", default_value = "1secs", value_parser = heartbeat)]
+    heartbeat: Duration,
     #[command(flatten)]
     pub(crate) key: KeyFlags,
     #[command(flatten)]
@@ -171,6 +176,7 @@ impl BindFlags {
         let ip = self.ip_discovery_command.as_deref().map_or(Ok(self.ip), discover_ip)?;
         let bind = SocketAddr::new(ip, self.port.unwrap_or(default_port));
         let mut builder = self.key.builder(bind, role)?.flags(flags).join_through(self.join.iter().cloned());
+        builder = builder.heartbeat(self.heartbeat).node_lost_after(10 * self.heartbeat);
         if self.advertise_ip.is_some() || self.advertise_port.is_some() {
             let ip = self.advertise_ip.unwrap_or(ip);
             builder = builder.advertise(SocketAddr::new(ip, self.advertise_port.unwrap_or(bind.port())));
@@ -186,6 +192,15 @@ impl BindFlags {
             guard.set(node)
         });
         self.loopback.apply(builder).start().await.map_err(Failure::new)
+    }
+}
+
+/// Nodes with the default, such as frameworks and executors, would give up a peer whose interval is close to ten seconds.
+fn heartbeat(text: &str) -> Result<Duration, String> {
+    let interval = mesos_protocol::units::parse_duration(text).map_err(|error| error.to_string())?;
+    match (Duration::from_secs(1)..=Duration::from_secs(5)).contains(&interval) {
+        true => Ok(interval),
+        false => Err("choose an interval from 1secs to 5secs".to_owned()),
     }
 }
 
@@ -214,6 +229,14 @@ mod tests {
         let why = sink("https://collector.example:4318").unwrap_err();
         assert!(why.contains("--trace_endpoint") && why.contains("https is not supported"), "{why}");
         assert!(SpanFlags { endpoint: None, sample: 0 }.sink(Role::Agent).is_ok_and(|sink| sink.is_none()));
+    }
+
+    #[test]
+    fn heartbeat_interval_is_bounded() {
+        assert_eq!(heartbeat("5secs"), Ok(Duration::from_secs(5)));
+        for text in ["0secs", "6secs"] {
+            assert!(heartbeat(text).unwrap_err().contains("from 1secs to 5secs"));
+        }
     }
 
     #[test]

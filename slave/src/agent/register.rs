@@ -29,9 +29,6 @@ const RETRY_WITHOUT_CHANCE: Duration = millis(200);
 /// Bounds of the delay between searches while there is no leader.
 const SEARCH_DELAY: std::ops::Range<Duration> = millis(200)..millis(600);
 
-/// Longer than the transport's heartbeat interval.
-const LEADER_SILENCE: Duration = millis(1200);
-
 /// Attempts to register since the agent was last connected.
 #[derive(Default)]
 pub(super) struct Attempts {
@@ -130,7 +127,8 @@ impl Agent {
         if received == before {
             self.search(ctx);
         }
-        ctx.after(LEADER_SILENCE, Key("leader"), Message::CheckLeader(received));
+        let heartbeat = ctx.node().heartbeat().unwrap_or(secs(1)).max(secs(1));
+        ctx.after(heartbeat + heartbeat / 5, Key("leader"), Message::CheckLeader(received));
     }
 
     fn search(&mut self, ctx: &mut Context<Self>) {
