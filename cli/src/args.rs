@@ -430,7 +430,7 @@ pub(crate) enum ActorCommand {
     #[command(after_help = "Example:\n  mesos actor resume allocator")]
     Resume(ActorArgs),
     /// Stop an actor gracefully. Its supervisor may restart it.
-    #[command(after_help = "Example:\n  mesos actor stop 'observer(5f3c-S2)'")]
+    #[command(after_help = "Example:\n  mesos actor stop allocator")]
     Stop(ActorArgs),
     /// Change an actor's log level temporarily.
     #[command(

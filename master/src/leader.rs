@@ -1,8 +1,8 @@
 //! The actor `master`: gives what comes in to [`Master`], and carries out what it decides.
 //!
-//! Receives  from agents and schedulers through its doors; from allocator, observers, timers; requests for `/master/...`.
+//! Receives  from agents and schedulers through its doors; from allocator, timers; requests for `/master/...`.
 //! Sends     over one [`Outbox`] per agent and framework; facts to the allocator and changes to the registrar, of each one
-//!           message at a time; pings when an observer asks for them.
+//!           message at a time.
 //! Waits     for nobody: what has no room waits in a bounded line. A peer whose line is full is treated as disconnected.
 //! Fails     when the registry cannot be written; the next life recovers from it.
 
@@ -11,7 +11,6 @@ mod agent_link;
 mod enrolled;
 mod http_schedulers;
 mod links;
-mod observers;
 mod operator;
 mod throttle;
 
@@ -29,7 +28,6 @@ use crate::flags::Flags;
 use crate::http;
 use crate::master::{Effect, Master, Moment, Settings, Timer};
 use crate::metrics::Metrics;
-use crate::observer;
 use crate::registrar::{
     self,
     registry::{Change, Refused},
@@ -40,7 +38,6 @@ pub(crate) use admission::bind_principal;
 use agent_link::Outgoing;
 pub(crate) use http_schedulers::HttpCall;
 use links::Links;
-use observers::Observers;
 
 /// How often the master says to frameworks that it is there.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -50,6 +47,9 @@ const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How often levels are shown as metrics.
 const LEVELS_EVERY: Duration = Duration::from_secs(1);
+
+/// Every blocked connection is woken when half of it is free, so a large mailbox keeps that work rare.
+pub(crate) const MAILBOX_CAPACITY: usize = 4096;
 
 /// What a master needs to start.
 #[derive(Clone)]
@@ -116,34 +116,10 @@ pub(crate) enum Message {
         /// One outcome each.
         outcomes: Result<Vec<Result<(), Refused>>, AskError>,
     },
-    /// An observer wants its agent pinged.
-    PingDue {
-        /// Which.
-        agent: AgentId,
-    },
-    /// An observer has not heard of its agent for too long.
-    AgentSilent {
-        /// Which.
-        agent: AgentId,
-    },
-    /// An observer has started, or not.
-    Observing {
-        /// Whom it watches.
-        agent: AgentId,
-        /// Where it is; absent if it could not start yet.
-        observer: Option<Pid<observer::Message>>,
-    },
-    /// An observer that could not start is to be tried again.
-    ObserveAgain {
-        /// Whom it would watch.
-        agent: AgentId,
-    },
     /// There is room for what waits for an agent.
     AgentRoom(AgentId, Room),
     /// There is room for what waits for a framework.
     FrameworkRoom(FrameworkId, Room),
-    /// There is room for what waits for an observer.
-    ObserverRoom(AgentId, Room),
     /// A time has run out.
     Due(Timer),
     /// All frameworks are to hear that the master is there.
@@ -180,7 +156,6 @@ pub(crate) struct Leader {
     links: Links,
     admission: admission::Admission,
     requests: operator::Requests,
-    observers: Observers,
     allocator: Option<Pid<allocator::Message>>,
     feed: Feed,
     /// The present life of the allocator has been told of nothing yet.
@@ -239,7 +214,6 @@ impl Actor for Leader {
             links: Links::default(),
             admission: admission::Admission::start(ctx),
             requests: operator::Requests::default(),
-            observers: Observers::default(),
             allocator: None,
             feed: Feed::default(),
             tell_all: false,
@@ -280,10 +254,6 @@ impl Actor for Leader {
             Message::Allocated(allocation) => self.master.on_allocated(allocation),
             Message::FactsTaken { generation, understood } => self.on_facts_taken(generation, understood),
             Message::Applied { changes, outcomes } => self.on_applied(changes, outcomes, ctx)?,
-            Message::PingDue { agent } => self.master.on_ping_due(&agent),
-            Message::AgentSilent { agent } => self.master.on_agent_silent(&agent),
-            Message::Observing { agent, observer } => self.on_observing(agent, observer, ctx),
-            Message::ObserveAgain { agent } => self.on_observe_again(agent, ctx),
             Message::AgentRoom(id, room) => self.links.agent_has_room(&id, room, ctx),
             Message::FrameworkRoom(id, room) => {
                 self.links.framework_has_room(&id, room, ctx);
@@ -291,12 +261,17 @@ impl Actor for Leader {
                     self.asking.insert(id);
                 }
             }
-            Message::ObserverRoom(id, room) => self.observers.go_on(&id, room, ctx),
-            Message::Due(timer) => self.master.on_timer(timer),
+            Message::Due(timer) => {
+                self.master.is_overloaded = ctx.waiting() >= MAILBOX_CAPACITY / 4;
+                self.master.on_timer(timer);
+            }
             Message::HeartbeatDue => self.on_heartbeat_due(),
             Message::RegistryGcDue => self.master.on_registry_gc_due(),
-            Message::LevelsDue => self.master.metrics.show(&self.publisher.view),
-            Message::View(request) => self.publisher.handle(request, &self.master),
+            Message::LevelsDue => {
+                self.publisher.update(&mut self.master.state);
+                self.master.metrics.show(&self.publisher.view);
+            }
+            Message::View(request) => self.publisher.handle(request, &mut self.master),
             Message::StopAccepting { done } => self.on_stop_accepting(done),
             Message::Drain { done } => self.drained = Some(done),
             Message::Http { request, reply } => reply.send(http::kill::answer(&mut self.master, &request)),
@@ -309,9 +284,8 @@ impl Actor for Leader {
         self.begin_event(ctx)?;
         match notice.relation {
             Relation::Monitor(reference) => self.on_peer_ended(reference, &notice),
-            Relation::Child => self.on_observer_ended(&notice, ctx),
             // Whoever may speak to the master may link itself to it: that end is not the master's.
-            Relation::Link => {}
+            Relation::Link | Relation::Child => {}
         }
         self.carry_out(ctx);
         self.check()
@@ -340,6 +314,8 @@ fn settings(flags: &Flags, registry: &registrar::registry::Registry, random: &li
         master_id: UpdateUuid::from_random(random.bytes()).to_string(),
         cluster_id: registry.cluster_id.clone(),
         term: registry.term,
+        ping_interval: flags.agent_ping_timeout,
+        missed_pings_max: flags.max_agent_ping_timeouts,
         ping_timeout: flags.ping_timeout(),
         agent_reregister_timeout: flags.agent_reregister_timeout,
         offer_timeout: flags.offer_timeout,
@@ -383,12 +359,10 @@ impl Leader {
     ) -> Result<(), Exit> {
         self.writing = false;
         let outcomes = outcomes.map_err(|why| Exit::failed(format_args!("cannot write the registry: {why}")))?;
-        self.links.bursting = true;
         for (change, outcome) in changes.into_iter().zip(outcomes) {
             self.master.on_applied(change, outcome);
             self.do_all(ctx);
         }
-        self.links.bursting = false;
         Ok(())
     }
 
@@ -413,7 +387,7 @@ impl Leader {
         self.tell_allocator(ctx);
         self.ask_registrar(ctx);
         self.end_drain();
-        self.publisher.update(&mut self.master.state);
+        self.publisher.update_if_due(&mut self.master.state, self.master.moment.now);
     }
 
     /// While the node ends: whether agents have been told of all that was accepted, and the registry has it. What frameworks
@@ -457,6 +431,10 @@ impl Leader {
                 let node = ctx.node();
                 node.kill(&node.untyped(&Address::new("control", node.address())));
             }
+            // Executors' messages are best effort, and the only events whose number nothing bounds.
+            Effect::ToFramework(id, master_scheduler::ToScheduler::Message { .. }) if !self.links.takes_more(&id) => {
+                self.master.metrics.dropped_messages.increment();
+            }
             Effect::ToFramework(id, message) => {
                 if let Some(address) = self.links.tell_framework(&id, message, ctx) {
                     self.master.on_framework_lost(&id, &address);
@@ -476,9 +454,6 @@ impl Leader {
                 self.admission.throttle.disconnect(&id);
                 self.links.disconnect_framework(&id, ctx);
             }
-            Effect::Watch(id) => self.watch(id, ctx),
-            Effect::Unwatch(id) => self.observers.end(&id, ctx),
-            Effect::Pong(id) => self.observers.pong(&id, ctx),
             Effect::Answer(id) => drop(self.asking.insert(id)),
             Effect::Fact(fact) => self.feed.push(fact),
             Effect::Change(change) => self.changes.push_back(change),

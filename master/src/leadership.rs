@@ -226,7 +226,8 @@ async fn start_leader(
         ..policy.options()
     };
     let args = leader::Args { flags: flags.clone(), policy: policy.clone(), registrar, replica: replica.clone() };
-    let master = leader.child::<leader::Leader>("master", args).start().await.map_err(start_failure)?;
+    let master = leader.child::<leader::Leader>("master", args).capacity(leader::MAILBOX_CAPACITY);
+    let master = master.start().await.map_err(start_failure)?;
     leader.child::<SchedulerApi>("schedulers", master.clone()).spread().start().await.map_err(start_failure)?;
     // Before the allocator, so that the views stay up when it crashes.
     let events = leader.child::<Events>("events", (master.clone(), max_subscribers)).spread();

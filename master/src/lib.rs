@@ -10,7 +10,7 @@
 //!  └─ leadership    leader discovery and redirects
 //!     └─ leader (rest_for_one), only while this master leads
 //!        ├─ registrar   commits registry changes
-//!        ├─ master      talks to agents and schedulers; has one observer per agent
+//!        ├─ master      talks to agents and schedulers
 //!        ├─ schedulers  /api/v1/scheduler; has one child per event stream
 //!        ├─ events      has one actor per operator event stream
 //!        ├─ views       /api/v1, /state, /tasks, ...
@@ -26,7 +26,7 @@
 //! | What does an operator's call do? | `leader/operator.rs`, `master/policy.rs` |
 //! | What survives a failover? | `replicated.rs` |
 //! | How is a registry migrated or restored? | `work_dir.rs`, `master/terms.rs` |
-//! | When is an agent unreachable? | `observer.rs`, `master/agents.rs` |
+//! | When is an agent unreachable? | `master/pings.rs`, `master/removals.rs` |
 //! | What happens to the tasks of an agent that returns? | `master/returns.rs` |
 //! | How is the allocator kept up to date? | `allocator/facts.rs`, `master/recover.rs` |
 //!
@@ -46,7 +46,6 @@ mod leader;
 mod leadership;
 mod master;
 mod metrics;
-mod observer;
 mod operator;
 mod registrar;
 mod replicated;

@@ -4,7 +4,7 @@
 //!   from agents ─ on_register, on_pong, ... ┐            ┌ Effect::ToAgent, ToFramework ─▶ lines
 //!   from schedulers ─ on_subscribe, ... ────┼─▶ State ──▶┤ Effect::Fact ─────────────────▶ allocator
 //!   from allocator ─ on_allocated ──────────┤            ├ Effect::Change ───────────────▶ registrar
-//!   from registrar ─ on_applied ────────────┘            └ Effect::After, Watch, ... ────▶ timers, observers
+//!   from registrar ─ on_applied ────────────┘            └ Effect::After, Cancel ────────▶ timers
 //! ```
 
 mod accept;
@@ -18,6 +18,7 @@ mod launch;
 mod maintenance;
 mod offers;
 mod operations;
+mod pings;
 mod policy;
 mod reconcile;
 mod recover;
@@ -42,7 +43,7 @@ use mesos_protocol::messages::{master_agent, master_scheduler};
 pub(crate) use offers::Rescind;
 pub(crate) use returns::Returning;
 
-use crate::allocator::Fact;
+use crate::allocator::{Allocation, Fact};
 use crate::metrics::Metrics;
 use crate::operator::Refusal;
 use crate::registrar::registry::Change;
@@ -55,6 +56,8 @@ pub(crate) struct Settings {
     pub(crate) master_id: String,
     pub(crate) cluster_id: ClusterId,
     pub(crate) term: Term,
+    pub(crate) ping_interval: Duration,
+    pub(crate) missed_pings_max: u32,
     /// So long without a pong makes an agent unreachable.
     pub(crate) ping_timeout: Duration,
     pub(crate) agent_reregister_timeout: Duration,
@@ -101,12 +104,6 @@ pub(crate) enum Effect {
     FrameworkConnected(FrameworkId, Address),
     /// The line to the framework ends.
     FrameworkDisconnected(FrameworkId),
-    /// Ping this agent from now on.
-    Watch(AgentId),
-    /// Ping this agent no more.
-    Unwatch(AgentId),
-    /// This agent answered a ping.
-    Pong(AgentId),
     /// A framework has questions: [`Master::answer_some`] as its line has room.
     Answer(FrameworkId),
     /// Tell the allocator.
@@ -144,6 +141,10 @@ pub(crate) enum Timer {
     Eviction(TaskKey),
     /// `--agent_removal_rate_limit` allows the next removal.
     RemovalPermit,
+    /// Some agents are due for a ping.
+    Pings,
+    /// The next part of a large allocation becomes offers.
+    Allocation,
 }
 
 impl fmt::Display for Timer {
@@ -156,6 +157,8 @@ impl fmt::Display for Timer {
             Timer::InverseOffer(_, id) => write!(f, "inverse offer {id}"),
             Timer::Eviction((framework, task)) => write!(f, "eviction of {framework}/{task}"),
             Timer::RemovalPermit => f.write_str("removal permit"),
+            Timer::Pings => f.write_str("pings"),
+            Timer::Allocation => f.write_str("allocation"),
         }
     }
 }
@@ -213,6 +216,11 @@ pub(crate) struct Master {
     /// Revocation plans from before this fact are stale.
     replan_at: u64,
     pub(crate) removals: removals::Removals,
+    pings: pings::Schedule,
+    /// Whether the mailbox was backed up when the last timer fired.
+    pub(crate) is_overloaded: bool,
+    /// The part of the allocator's last decision that is not offered yet.
+    unoffered: Option<Allocation>,
 }
 
 impl Master {
@@ -231,6 +239,8 @@ impl Master {
             Timer::InverseOffer(framework, id) => self.rescind_inverse(&framework, id),
             Timer::Eviction(task) => self.on_eviction_due(task),
             Timer::RemovalPermit => self.on_removal_permit(),
+            Timer::Pings => self.on_pings_due(),
+            Timer::Allocation => self.offer_some(),
         }
     }
 
@@ -270,7 +280,7 @@ impl Master {
         let (active, unavailability) = (agent.is_active(), agent.unavailability);
         self.fact(added(id, agent, used.into_iter().collect()));
         let fed_at = self.facts;
-        if let Some(agent) = self.state.agents.get_mut(id) {
+        if let Some(agent) = self.state.agents.get_hidden_mut(id) {
             agent.fed_at = fed_at;
         }
         if unavailability.is_some() {

@@ -8,24 +8,25 @@ mod framework;
 mod operations;
 mod tracked;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use indexmap::IndexSet;
+use hashlink::LinkedHashSet;
 use libprocess::Address;
 use mesos_protocol::agent::{AgentInfo, Unavailability};
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use mesos_protocol::resources::Resources;
 use mesos_protocol::roles::Role;
+use mesos_protocol::task::Task;
 
 use crate::registrar::policy::{Machine, Policy};
 
-pub(crate) use agent::{Agent, Executor, Ghost, TaskKey};
+pub(crate) use agent::{Agent, Executor, Ghost, PingSlot, TaskKey};
 pub(crate) use framework::{Active, Framework, Wants};
 pub(crate) use operations::{Stage, TrackedOperation, supports_operations};
-pub(crate) use tracked::{History, TrackedMap, keep};
+pub(crate) use tracked::{History, IdMap, TrackedMap, keep};
 
 /// Ids of removed agents that are remembered.
 const REMOVED_MAX: usize = 100_000;
@@ -46,7 +47,7 @@ pub(crate) struct State {
     /// The policy's maintenance schedule, by machine.
     pub(crate) machines: BTreeMap<Machine, Unavailability>,
     /// Agents that left or were replaced, newest last.
-    pub(crate) removed: IndexSet<AgentId>,
+    pub(crate) removed: LinkedHashSet<AgentId>,
     /// Who was last seen at an address (without a life), or joins from there.
     pub(crate) places: BTreeMap<Address, AgentId>,
     /// Frameworks that take part, or may come back.
@@ -55,6 +56,8 @@ pub(crate) struct State {
     pub(crate) completed: VecDeque<Completed>,
     /// Tasks and executors of completed frameworks that still hold resources, counted: the allocator keeps their frameworks so long.
     pub(crate) leaving: BTreeMap<FrameworkId, usize>,
+    /// The agents on which each framework has executors or ghosts.
+    pub(crate) holders: BTreeMap<FrameworkId, BTreeSet<AgentId>>,
     /// Offers that are neither answered nor taken back.
     pub(crate) offers: TrackedMap<OfferId, Offer>,
 }
@@ -66,6 +69,8 @@ pub(crate) struct Unreachable {
     pub(crate) since: Duration,
     /// Where it was last seen (without a life); absent if that was by a former master.
     pub(crate) place: Option<Address>,
+    /// The tasks that it had. Their frameworks may have forgotten some since.
+    pub(crate) tasks: Vec<TaskKey>,
 }
 
 /// A framework that cannot come back.
@@ -127,10 +132,42 @@ impl State {
         }
     }
 
+    /// Stops counting an agent as unreachable, and returns the tasks that it had.
+    pub(crate) fn forget_unreachable(&mut self, id: &AgentId) -> Vec<TaskKey> {
+        let Some(Unreachable { place, tasks, .. }) = self.unreachable.remove(id) else { return Vec::new() };
+        place.iter().for_each(|place| self.leave_place(place, id));
+        tasks
+    }
+
+    /// Removes an unreachable task, if it was on that agent.
+    pub(crate) fn take_unreachable_task(&mut self, agent: &AgentId, (framework, task): &TaskKey) -> Option<Arc<Task>> {
+        let unreachable = &mut self.frameworks.get_mut(framework)?.unreachable;
+        unreachable.get(task).filter(|task| task.agent_id == *agent)?;
+        unreachable.remove(task)
+    }
+
+    /// Updates the index behind [`State::held_by`]. Call it after adding or removing an executor, a ghost or their agent.
+    pub(crate) fn index_holder(&mut self, id: &AgentId, framework: &FrameworkId) {
+        let holds = self.agents.get(id).is_some_and(|agent| agent.holders().any(|holder| holder == framework));
+        let agents = self.holders.entry(framework.clone()).or_default();
+        match holds {
+            true => agents.insert(id.clone()),
+            false => agents.remove(id),
+        };
+        if agents.is_empty() {
+            self.holders.remove(framework);
+        }
+    }
+
+    /// The agents on which a framework has executors or ghosts.
+    pub(crate) fn held_by(&self, framework: &FrameworkId) -> impl Iterator<Item = (&AgentId, &Agent)> {
+        self.holders.get(framework).into_iter().flatten().filter_map(|id| self.agents.get_key_value(id))
+    }
+
     /// Remembers an agent that was removed.
     pub(crate) fn forget_agent(&mut self, id: AgentId) {
         if self.removed.len() == REMOVED_MAX {
-            self.removed.shift_remove_index(0);
+            self.removed.pop_front();
         }
         self.removed.insert(id);
     }

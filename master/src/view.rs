@@ -1,7 +1,7 @@
 //! The read view: an indexed copy of the master's state in persistent collections.
 //!
-//! After each message, [`Publisher::update`] applies the changes that the state's collections recorded
-//! (`state/tracked.rs`). A reader gets a clone in O(1) and renders it on another thread. Tasks and descriptions are shared
+//! [`Publisher::update`] applies the changes that the state's collections recorded (`state/tracked.rs`), at the latest before
+//! a read. A reader gets a clone in O(1) and renders it on another thread. Tasks and descriptions are shared
 //! with the state.
 
 mod check;
@@ -46,10 +46,12 @@ pub(crate) struct View {
     completed: Vector<FrameworkId>,
     pub(crate) offers: OrdMap<OfferId, Arc<Offer>>,
     /// An entry outlives its agent while tasks that ran there are remembered.
-    usage: OrdMap<AgentId, Arc<AgentUsage>>,
+    usage: imbl::HashMap<AgentId, Arc<AgentUsage>>,
     /// All tasks, by the time of their first status.
     pub(crate) tasks: RankedSet<TaskEntry>,
     pub(crate) totals: Totals,
+    /// Resources that are added to the usage at the end of an update, because one port may be released and taken in it.
+    acquired: Vec<(AgentId, FrameworkId, Resources)>,
 }
 
 impl fmt::Debug for View {

@@ -14,22 +14,17 @@ use mesos_protocol::operation::Tracked;
 use super::agent_link::{AgentLink, Outgoing};
 use super::{Leader, Message, enrolled};
 use crate::master::Returning;
+use crate::state::IdMap;
 
-/// Messages that wait for one peer. A peer that lets more wait is treated as disconnected: it hears nothing more, and
-/// finds out by itself.
-const WAITING_MAX: usize = 10_000;
+/// High-water mark of a framework's queue. Above it, reconciliation pauses and executors' messages are dropped.
+const CROWDED: usize = 5_000;
 
-/// From so many on a line has no room for more than what comes of itself: the other half is kept for that.
-const CROWDED: usize = WAITING_MAX / 2;
-
-/// Queue limit for a framework during a burst. The loss of many agents causes one event per agent and task at once.
-const BURST_MAX: usize = 2_000_000;
+/// A framework with more queued events is disconnected. Many tasks or agents can change at once, with an event for each.
+const QUEUED_MAX: usize = 2_000_000;
 
 /// A framework's queue above [`CROWDED`].
 #[derive(Default)]
 struct Backlog {
-    /// Events queued in bursts, which do not count towards [`WAITING_MAX`].
-    burst: usize,
     /// Nothing was read since the last heartbeat.
     stalled: bool,
 }
@@ -37,12 +32,10 @@ struct Backlog {
 /// The lines to all connected peers.
 #[derive(Default)]
 pub(super) struct Links {
-    agents: BTreeMap<AgentId, AgentLink>,
-    frameworks: BTreeMap<FrameworkId, Link<master_scheduler::ToScheduler>>,
+    agents: IdMap<AgentId, AgentLink>,
+    frameworks: IdMap<FrameworkId, Link<master_scheduler::ToScheduler>>,
     /// The frameworks whose lines have no room, kept with each message that joins or leaves such a line.
     crowded: BTreeMap<FrameworkId, Backlog>,
-    /// Set while registry results are applied, which never wait for a framework.
-    pub(super) bursting: bool,
     /// Who is meant by the number of a monitor.
     monitors: BTreeMap<u64, Peer>,
 }
@@ -100,7 +93,7 @@ impl Links {
     }
 
     pub(super) fn disconnect_agent(&mut self, id: &AgentId, ctx: &mut Context<Leader>) {
-        if let Some(link) = self.agents.remove(id) {
+        if let Some(link) = self.agents.swap_remove(id) {
             self.monitors.remove(&link.end(ctx));
         }
     }
@@ -111,14 +104,14 @@ impl Links {
         }
         self.disconnect_framework(&id, ctx);
         let room = id.clone();
-        let link = Link::new(address.clone(), BURST_MAX, move |answer| Message::FrameworkRoom(room.clone(), answer), ctx);
+        let link = Link::new(address.clone(), QUEUED_MAX, move |answer| Message::FrameworkRoom(room.clone(), answer), ctx);
         self.monitors.insert(link.monitor, Peer::Framework(id.clone(), address));
         self.frameworks.insert(id, link);
     }
 
     pub(super) fn disconnect_framework(&mut self, id: &FrameworkId, ctx: &mut Context<Leader>) {
         self.crowded.remove(id);
-        if let Some(link) = self.frameworks.remove(id) {
+        if let Some(link) = self.frameworks.swap_remove(id) {
             self.monitors.remove(&link.end(ctx));
         }
     }
@@ -138,11 +131,7 @@ impl Links {
         let link = self.frameworks.get_mut(id)?;
         let dropped = link.tell(message, ctx);
         if link.is_crowded() {
-            let backlog = self.crowded.entry(id.clone()).or_default();
-            backlog.burst += usize::from(self.bursting);
-            if link.outbox.waiting().len() > WAITING_MAX + backlog.burst {
-                return Some(link.address.clone());
-            }
+            self.crowded.entry(id.clone()).or_default();
         }
         dropped
     }

@@ -1,4 +1,4 @@
-//! Agents: pinged, disconnected, unreachable, removed. How they come and come back is in `returns.rs`.
+//! Agents: pongs, disconnected, unreachable, removed. How they come and come back is in `returns.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use mesos_protocol::task::Task;
 use super::{Effect, Master, Rescind, Timer, Waiting};
 use crate::allocator::Fact;
 use crate::registrar::registry::{Change, Refused};
-use crate::state::{Agent, Unreachable, keep};
+use crate::state::{Agent, TaskKey, Unreachable, keep};
 
 /// The terminal state of a task that is known to be gone, with the reason and the message.
 pub(super) type Loss = (TaskState, Reason, &'static str);
@@ -24,28 +24,28 @@ const AGENT_REMOVED: Loss = (TaskState::Lost, Reason::AgentRemoved, "its agent i
 const AGENT_GONE: Loss = (TaskState::GoneByOperator, Reason::AgentRemovedByOperator, "an operator marked its agent gone");
 
 impl Master {
-    /// The observer of an agent wants it pinged.
-    pub(crate) fn on_ping_due(&mut self, id: &AgentId) {
-        let Some(agent) = self.state.agents.get_mut(id) else { return };
-        agent.pings += 1;
-        let ping = ToAgent::Ping { term: self.settings.term, seq: agent.pings, connected: agent.connected };
-        let effect = match agent.connected {
-            true => Effect::ToAgent(id.clone(), ping),
-            // Whoever holds its name now: it may not know that it was lost from sight.
-            false => Effect::AnswerAgent(agent.place(), ping),
-        };
-        self.effect(effect);
-    }
-
     /// An agent answered a ping, and names its tasks.
-    pub(crate) fn on_pong(&mut self, from: &Address, id: &AgentId, seq: u64, named: Vec<(FrameworkId, TaskId)>) {
+    pub(crate) fn on_pong(&mut self, from: &Address, id: &AgentId, seq: u64, mut named: Vec<(FrameworkId, TaskId)>) {
         let Some(agent) = self.state.agents.get(id).filter(|agent| agent.address == *from) else {
             return self.drop_message("pong", id);
         };
         if !agent.connected {
             return self.heard_of(id);
         }
-        let named: BTreeSet<_> = named.into_iter().collect();
+        named.sort_unstable();
+        if !(agent.ghosts.is_empty() && agent.kills.is_empty() && named.iter().eq(&agent.tasks)) {
+            self.reconcile_tasks(id, seq, named.into_iter().collect());
+        }
+        self.heard_of(id);
+        self.cancel_removal(id);
+        self.retry_operations(id);
+        self.check_drained(id);
+        self.reconcile_executors(id, seq);
+    }
+
+    /// Settles the differences between the tasks that a pong names and those that the master knows.
+    fn reconcile_tasks(&mut self, id: &AgentId, seq: u64, named: BTreeSet<TaskKey>) {
+        let Some(agent) = self.state.agents.get(id) else { return };
         let over = |after_ping: u64| seq > after_ping && seq <= agent.pings;
         let ended = agent.ghosts.iter().filter(|(key, ghost)| over(ghost.after_ping) && !named.contains(*key));
         let ended: Vec<_> = ended.map(|(key, _)| key.clone()).collect();
@@ -55,21 +55,9 @@ impl Master {
             active.is_some_and(|active| active.after_ping.is_some_and(over))
         });
         let lost: Vec<_> = lost.cloned().collect();
-        self.heard_of(id);
         ended.iter().for_each(|key| self.ghost_ends(id, key));
         lost.into_iter().for_each(|(framework, task)| self.launch_was_lost(&framework, &task));
         self.end_what_should_not_run(id, named);
-        self.cancel_removal(id);
-        self.retry_operations(id);
-        self.check_drained(id);
-        self.reconcile_executors(id, seq);
-    }
-
-    fn heard_of(&mut self, id: &AgentId) {
-        self.effects.push(Effect::Pong(id.clone()));
-        if let Some(agent) = self.state.agents.get_mut(id) {
-            agent.heard_at = self.moment.now;
-        }
     }
 
     /// Kills again what is to be killed, and what nobody knows to run there.
@@ -130,15 +118,6 @@ impl Master {
             self.rescind(&offer, Rescind::AgentLost);
         }
         inverse_offers.into_iter().for_each(|(framework, offer)| self.rescind_inverse(&framework, offer.id));
-    }
-
-    /// The observer of an agent has not heard of it for too long.
-    pub(crate) fn on_agent_silent(&mut self, id: &AgentId) {
-        let Some(agent) = self.state.agents.get(id) else { return };
-        // It may have come back while this was under way.
-        if self.moment.now.saturating_sub(agent.heard_at) >= self.settings.ping_timeout {
-            self.give_up_later(id);
-        }
     }
 
     /// An agent leaves for good.
@@ -207,9 +186,10 @@ impl Master {
         let agent = self.state.agents.remove(id)?;
         self.effect(Effect::Cancel(Timer::Reregister(id.clone())));
         self.effect(Effect::AgentDisconnected(id.clone()));
-        self.effect(Effect::Unwatch(id.clone()));
+        self.stop_pinging(agent.ping_slot);
         self.fact(Fact::AgentRemoved { id: id.clone() });
         for framework in agent.holders() {
+            self.state.index_holder(id, framework);
             self.ghost_left(framework);
         }
         self.abandon_operations(id, agent.operations.tracked.values().cloned(), pending, "the agent was lost");
@@ -224,8 +204,9 @@ impl Master {
         let agent = self.take_agent(id, OperationState::Unreachable);
         self.state.recovered.remove(id);
         let place = agent.as_ref().map(Agent::place);
-        self.state.unreachable.insert(id.clone(), Unreachable { since, place });
-        for (framework_id, task_id) in agent.into_iter().flat_map(|agent| agent.tasks) {
+        let tasks = Vec::from_iter(agent.into_iter().flat_map(|agent| agent.tasks));
+        self.state.unreachable.insert(id.clone(), Unreachable { since, place, tasks: tasks.clone() });
+        for (framework_id, task_id) in tasks {
             let Some(framework) = self.state.frameworks.get_mut(&framework_id) else { continue };
             let state = framework.hears(TaskState::Unreachable);
             let Some(mut active) = framework.tasks.remove(&task_id) else { continue };
@@ -254,8 +235,8 @@ impl Master {
         let agent = self.take_agent(id, pending);
         self.state.policy.deactivated.remove(id);
         self.state.recovered.remove(id);
-        let place = self.state.unreachable.remove(id).and_then(|agent| agent.place);
-        if let Some(place) = agent.as_ref().map(Agent::place).or(place) {
+        let unreachable_tasks = self.state.forget_unreachable(id);
+        if let Some(place) = agent.as_ref().map(Agent::place) {
             self.state.leave_place(&place, id);
         }
         self.state.forget_agent(id.clone());
@@ -266,7 +247,7 @@ impl Master {
         for (framework, task) in agent.into_iter().flat_map(|agent| agent.tasks) {
             self.lose_task(&framework, &task, loss);
         }
-        self.lose_unreachable_tasks(id, loss);
+        self.lose_unreachable_tasks(id, unreachable_tasks, loss);
         self.tell_failure(id);
     }
 
@@ -287,10 +268,9 @@ impl Master {
             return;
         }
         tracing::info!(agents = forgotten.len(), "pruning absent agents from the registry");
-        for framework in self.state.frameworks.values_mut() {
-            framework.unreachable.retain(|_, task| !forgotten.contains(&task.agent_id));
-        }
         for id in forgotten {
+            let tasks = self.state.unreachable.get_mut(&id).map(|agent| std::mem::take(&mut agent.tasks));
+            tasks.iter().flatten().for_each(|key| drop(self.state.take_unreachable_task(&id, key)));
             self.waiting.insert(id.clone(), Waiting::Leaving);
             self.change(Change::Forget { id });
         }
@@ -299,9 +279,7 @@ impl Master {
     fn agent_is_forgotten(&mut self, id: &AgentId) {
         self.state.gone.remove(id);
         self.state.policy.deactivated.remove(id);
-        if let Some(place) = self.state.unreachable.remove(id).and_then(|agent| agent.place) {
-            self.state.leave_place(&place, id);
-        }
+        self.state.forget_unreachable(id);
     }
 
     /// A task's agent is gone for good: so is the task, unless it is over already.
@@ -313,19 +291,10 @@ impl Master {
     }
 
     /// Tasks that might have come back with their agent will not.
-    pub(super) fn lose_unreachable_tasks(&mut self, id: &AgentId, loss: Loss) {
-        let most = self.settings.completed_tasks_max;
-        let ids: Vec<FrameworkId> = self.state.frameworks.keys().cloned().collect();
-        for framework_id in ids {
-            let Some(framework) = self.state.frameworks.get_mut(&framework_id) else { continue };
-            let there = |task: &Task| task.agent_id == *id;
-            let lost: Vec<TaskId> =
-                framework.unreachable.iter().filter(|(_, task)| there(task)).map(|(task_id, _)| task_id.clone()).collect();
-            for task_id in lost {
-                let framework = self.state.frameworks.get_mut(&framework_id);
-                if let Some(task) = framework.and_then(|framework| framework.unreachable.shift_remove(&task_id)) {
-                    self.lose(&framework_id, task, most, loss);
-                }
+    pub(super) fn lose_unreachable_tasks(&mut self, id: &AgentId, tasks: Vec<TaskKey>, loss: Loss) {
+        for key in tasks {
+            if let Some(task) = self.state.take_unreachable_task(id, &key) {
+                self.lose(&key.0, task, self.settings.completed_tasks_max, loss);
             }
         }
     }

@@ -27,23 +27,27 @@ impl Master {
             return Some((executor.run.clone(), false));
         }
         self.executors_made += 1;
-        let (framework_id, executor_id) = key.clone();
-        let run = RunId { framework_id, executor_id, term: self.settings.term, sequence: self.executors_made };
+        let (framework, executor_id) = key.clone();
+        let run = RunId { framework_id: framework, executor_id, term: self.settings.term, sequence: self.executors_made };
         agent.executors.insert(key, Executor { run: run.clone(), info: Arc::new(info.clone()), after_ping: agent.pings });
+        self.state.index_holder(id, framework_id);
         Some((run, true))
     }
 
     /// Adds the unknown executors of a reregistering agent, and returns whether there were any.
     pub(super) fn adopt_executors(&mut self, id: &AgentId, executors: Vec<(RunId, ExecutorInfo)>) -> bool {
-        let Some(agent) = self.state.agents.get_mut(id) else { return false };
-        let before = agent.executors.len();
+        let mut adopted = false;
         for (run, info) in executors {
-            agent.executors.entry((run.framework_id.clone(), run.executor_id.clone())).or_insert_with(|| {
-                self.state.leaving.get_mut(&run.framework_id).into_iter().for_each(|count| *count += 1);
-                Executor { run, info: Arc::new(info), after_ping: 0 }
-            });
+            let key = (run.framework_id.clone(), run.executor_id.clone());
+            let Some(agent) = self.state.agents.get_mut(id).filter(|agent| !agent.executors.contains_key(&key)) else {
+                continue;
+            };
+            agent.executors.insert(key.clone(), Executor { run, info: Arc::new(info), after_ping: 0 });
+            self.state.leaving.get_mut(&key.0).into_iter().for_each(|count| *count += 1);
+            self.state.index_holder(id, &key.0);
+            adopted = true;
         }
-        agent.executors.len() > before
+        adopted
     }
 
     /// Asks an agent about the executors that were launched before ping `seq`, and shuts down those of removed frameworks.
@@ -72,6 +76,7 @@ impl Master {
         if let Some(agent) = self.state.agents.get_mut(&id) {
             agent.executors.remove(&key);
         }
+        self.state.index_holder(&id, &key.0);
         if !resources.is_empty() {
             self.fact(Fact::Recovered { framework: key.0, agent: id.clone(), resources, filters: None, used: true });
         }

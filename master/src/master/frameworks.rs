@@ -198,7 +198,7 @@ impl Master {
         let (term, epoch) = (self.settings.term, self.moment.epoch);
         self.effect(Effect::Cancel(Timer::Failover(id.clone())));
         self.effect(Effect::FrameworkDisconnected(id.clone()));
-        let with_executors = self.state.agents.iter().filter(|(_, agent)| agent.executors.keys().any(|key| key.0 == *id));
+        let with_executors = self.state.held_by(id).filter(|(_, agent)| agent.executors.keys().any(|key| key.0 == *id));
         let mut agents: BTreeSet<_> = with_executors.map(|(agent_id, _)| agent_id.clone()).collect();
         let mut kept = std::mem::take(&mut framework.completed);
         let most = self.settings.completed_tasks_max;
@@ -220,7 +220,7 @@ impl Master {
         for agent in agents.into_iter().filter(|agent| self.state.connected_agent(agent).is_some()) {
             self.effects.push(Effect::ToAgent(agent, ToAgent::ShutdownFramework { term, framework_id: id.clone() }));
         }
-        let ghosts = self.state.agents.values().flat_map(|agent| agent.holders());
+        let ghosts = self.state.held_by(id).flat_map(|(_, agent)| agent.holders());
         match ghosts.filter(|framework| *framework == id).count() {
             0 => self.fact(Fact::FrameworkRemoved { id: id.clone() }),
             ghosts => {

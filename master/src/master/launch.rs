@@ -92,9 +92,10 @@ impl Master {
         let known = self.state.frameworks.get(id);
         if known.is_some_and(|framework| tasks.iter().any(|task| framework.completed.contains_key(&task.task_id))) {
             // A ping in between lets the agent tell a reused id from a duplicate of the earlier launch.
-            self.on_ping_due(&agent_id);
+            self.ping(&agent_id);
         }
-        let Some((agent, framework)) = self.state.agents.get_mut(&agent_id).zip(self.state.frameworks.get_mut(id)) else {
+        let Some((agent, framework)) = self.state.agents.get_hidden_mut(&agent_id).zip(self.state.frameworks.get_mut(id))
+        else {
             return;
         };
         tracing::debug!("sending the task to its agent");
@@ -103,12 +104,13 @@ impl Master {
             // The message carries the executor once.
             info.executor = None;
             let mut task = Task::staging(id.clone(), info);
+            task.agent_id = agent.info.id.clone().unwrap_or(task.agent_id);
             task.executor_id = executor.as_ref().map(|executor| executor.executor_id.clone());
             let command = executor.as_ref().and_then(|executor| executor.command.as_ref()).or(info.command.as_ref());
             task.user = Some(command.and_then(|command| command.user.as_ref()).unwrap_or(&framework.info.user).clone());
             agent.tasks.insert((id.clone(), info.task_id.clone()));
-            framework.answered.shift_remove(&info.task_id);
-            framework.completed.shift_remove(&info.task_id);
+            framework.answered.remove(&info.task_id);
+            framework.completed.remove(&info.task_id);
             let active = Active { task: Arc::new(task), after_ping: Some(after_ping), shown: Vec::new() };
             framework.tasks.insert(info.task_id.clone(), active);
             self.metrics.tasks_launched.increment();

@@ -1,6 +1,8 @@
 //! Offers: made from what the allocator decided, declined, taken back.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::time::Duration;
 
 use libprocess::Address;
 use mesos_protocol::ids::{FrameworkId, OfferId};
@@ -15,6 +17,9 @@ use crate::state;
 
 /// Offers in one message at most, so that it stays small.
 const OFFERS_AT_ONCE: usize = 200;
+
+/// Offers that are made before other messages have their turn.
+const OFFERS_PER_TURN: usize = 1000;
 
 /// Why an offer ends without an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,14 +51,21 @@ impl Rescind {
 
 impl Master {
     /// Makes offers of what the allocator decided; what can not be offered goes straight back.
-    pub(crate) fn on_allocated(&mut self, allocation: Allocation) {
+    pub(crate) fn on_allocated(&mut self, mut allocation: Allocation) {
         if allocation.generation != self.generation || self.closing {
             return;
         }
-        self.taken = allocation.number;
-        self.revoke(allocation.victims, allocation.consumed, allocation.seen);
+        self.revoke(take(&mut allocation.victims), take(&mut allocation.consumed), allocation.seen);
+        allocation.allocated.reverse();
+        self.unoffered = Some(allocation);
+        self.offer_some();
+    }
+
+    /// The allocator does not decide again until all of its last decision is taken.
+    pub(super) fn offer_some(&mut self) {
+        let Some(mut allocation) = self.unoffered.take().filter(|_| !self.closing) else { return };
         let mut made: BTreeMap<FrameworkId, Vec<Offer>> = BTreeMap::new();
-        for allocated in allocation.allocated {
+        for allocated in std::iter::from_fn(|| allocation.allocated.pop()).take(OFFERS_PER_TURN) {
             let (framework, agent) =
                 (self.state.frameworks.get(&allocated.framework), self.state.agents.get(&allocated.agent));
             let told_later = framework.is_some_and(|framework| framework.fed_at > allocation.seen)
@@ -80,13 +92,18 @@ impl Master {
         for (framework, offers) in made {
             self.send_offers(&framework, offers);
         }
+        if !allocation.allocated.is_empty() {
+            self.unoffered = Some(allocation);
+            return self.effect(Effect::After(Timer::Allocation, Duration::ZERO));
+        }
+        self.taken = allocation.number;
         allocation.inverse_offers.into_iter().for_each(|offer| self.make_inverse_offer(offer.framework, offer.agent));
     }
 
     fn make_offer(&mut self, allocated: &mesos_allocator::Allocated) -> Option<Offer> {
         let connected = self.state.frameworks.get(&allocated.framework).filter(|framework| framework.connected);
         connected.filter(|framework| framework.info.roles.contains(&allocated.role))?;
-        let agent = self.state.agents.get_mut(&allocated.agent).filter(|agent| agent.is_active())?;
+        let agent = self.state.agents.get_hidden_mut(&allocated.agent).filter(|agent| agent.is_active())?;
         let id: OfferId = given(format!("{}-O{}", self.settings.master_id, self.offers_made))?;
         self.offers_made += 1;
         agent.offers.insert(id.clone());
@@ -109,7 +126,7 @@ impl Master {
             domain: agent.info.domain.clone(),
             unavailability: agent.unavailability,
         };
-        if let Some(framework) = self.state.frameworks.get_mut(&allocated.framework) {
+        if let Some(framework) = self.state.frameworks.get_hidden_mut(&allocated.framework) {
             framework.offers.insert(id.clone());
         }
         let kept = state::Offer {
@@ -192,10 +209,10 @@ impl Master {
     /// Ends an offer, and all that refers to it.
     pub(super) fn take_offer(&mut self, id: &OfferId) -> Option<state::Offer> {
         let offer = self.state.offers.remove(id)?;
-        if let Some(agent) = self.state.agents.get_mut(&offer.agent) {
+        if let Some(agent) = self.state.agents.get_hidden_mut(&offer.agent) {
             agent.offers.remove(id);
         }
-        if let Some(framework) = self.state.frameworks.get_mut(&offer.framework) {
+        if let Some(framework) = self.state.frameworks.get_hidden_mut(&offer.framework) {
             framework.offers.remove(id);
         }
         if self.settings.offer_timeout.is_some() {

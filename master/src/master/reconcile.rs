@@ -62,7 +62,7 @@ impl Master {
         let Some(framework) = self.state.framework_at(id, from) else { return self.drop_message("reconcile", id) };
         self.metrics.messages_reconcile_tasks.increment();
         let tasks = match tasks.is_empty() {
-            true => framework.tasks.keys().map(|task| (task.clone(), None)).collect(),
+            true => BTreeSet::from_iter(framework.tasks.keys()).into_iter().map(|task| (task.clone(), None)).collect(),
             false => tasks,
         };
         let questions = self.questions.entry(id.clone()).or_default();
@@ -106,7 +106,7 @@ impl Master {
                 {
                     framework.answered.insert(task.clone(), (state, now));
                     if framework.answered.len() > ANSWERED_MAX {
-                        framework.answered.shift_remove_index(0);
+                        framework.answered.pop_front();
                     }
                 }
                 (state, agent, None)

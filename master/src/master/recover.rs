@@ -16,7 +16,7 @@ impl Master {
     /// A master that has just read the registry: its agents are known, and not back yet.
     pub(crate) fn new(settings: Settings, registry: Registry, metrics: Metrics) -> Master {
         let state = State {
-            recovered: registry.agents.into(),
+            recovered: registry.agents.into_iter().collect(),
             unreachable: registry.unreachable.into_iter().map(|(id, absent)| (id, seen_by_another(&absent))).collect(),
             gone: registry.gone.into_iter().map(|(id, absent)| (id, absent.since)).collect(),
             machines: policy::index(&registry.policy.schedule),
@@ -49,6 +49,9 @@ impl Master {
             revoking: BTreeSet::new(),
             replan_at: 0,
             removals: Default::default(),
+            pings: Default::default(),
+            is_overloaded: false,
+            unoffered: None,
         };
         if !master.state.recovered.is_empty() {
             master.effect(Effect::After(Timer::Recovery, master.settings.agent_reregister_timeout));
@@ -59,7 +62,7 @@ impl Master {
     /// A life of the allocator begins, knowing nothing. What is offered stays offered: the new life counts it as used.
     pub(crate) fn on_allocator_started(&mut self) {
         self.generation += 1;
-        self.taken = 0;
+        (self.taken, self.unoffered) = (0, None);
         self.feed_policy();
         for offer in self.state.offers.values_mut() {
             offer.adopted = true;
@@ -94,5 +97,5 @@ impl Master {
 
 /// An agent that was found to be unreachable before this master led.
 fn seen_by_another(absent: &Absent) -> Unreachable {
-    Unreachable { since: absent.since, place: None }
+    Unreachable { since: absent.since, place: None, tasks: Vec::new() }
 }

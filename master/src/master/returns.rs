@@ -95,13 +95,13 @@ impl Master {
         self.feed_agent(&id);
         self.greet(&id);
         self.on_agent_admitted(&id);
+        self.start_pinging(&id);
     }
 
     /// An agent speaks from there from now on.
     fn appear(&mut self, id: &AgentId, from: Address) {
         self.state.places.insert(from.clone().with_life(None), id.clone());
         self.effect(Effect::AgentConnected(id.clone(), from));
-        self.effect(Effect::Watch(id.clone()));
         self.effect(Effect::Cancel(Timer::Reregister(id.clone())));
     }
 
@@ -154,9 +154,7 @@ impl Master {
         let was_known = self.state.agents.contains_key(&id);
         // Of one that the registry did not know any more, the tasks were reported as lost, too.
         let was_unreachable = self.state.recovered.remove(&id).is_none() && !was_known;
-        if let Some(place) = self.state.unreachable.remove(&id).and_then(|agent| agent.place) {
-            self.state.leave_place(&place, &id);
-        }
+        let unreachable_tasks = self.state.forget_unreachable(&id);
         let changed = self.take_description(&id, &from, info, version);
         self.appear(&id, from);
         let reported: BTreeSet<TaskKey> =
@@ -171,9 +169,8 @@ impl Master {
             }
             holds_more |= !held && self.holds(&id, &key);
         }
-        if was_unreachable {
-            self.lose_unreachable_tasks(&id, (TaskState::Gone, Reason::AgentReregistered, "its agent returned without it"));
-        }
+        let loss = (TaskState::Gone, Reason::AgentReregistered, "its agent returned without it");
+        self.lose_unreachable_tasks(&id, unreachable_tasks, loss);
         let reconcile = self.unreported(&id, &reported);
         match was_known {
             // The allocator cannot be told that an agent it knows uses more than it said.
@@ -192,6 +189,7 @@ impl Master {
         self.end_again(&id, ends);
         self.on_agent_admitted(&id);
         self.reconcile_executors(&id, u64::MAX);
+        self.start_pinging(&id);
     }
 
     /// Frameworks that only agents told of so far are known from now on, without being connected.
@@ -308,7 +306,7 @@ impl Master {
         let resumed = sent.filter(|_| was_unreachable && !task.state.is_terminal());
         let task = Arc::new(task);
         let Some(framework) = self.state.frameworks.get_mut(&framework_id) else { return };
-        framework.unreachable.shift_remove(&task_id);
+        framework.unreachable.remove(&task_id);
         framework.tasks.insert(task_id, Active { task: task.clone(), after_ping: None, shown: Vec::new() });
         if let Some(agent) = self.state.agents.get_mut(id) {
             agent.tasks.insert(key);
@@ -338,8 +336,9 @@ impl Master {
         }
         if let Some(agent) = self.state.agents.get_mut(id) {
             let after_ping = agent.pings;
-            agent.ghosts.insert(key, Ghost { resources: task.resources, after_ping });
+            agent.ghosts.insert(key.clone(), Ghost { resources: task.resources, after_ping });
         }
+        self.state.index_holder(id, &key.0);
     }
 
     /// A task that both know: the agent knows better how it is.

@@ -132,7 +132,7 @@ impl Master {
 
     /// Runs when a task leaves its agent's list.
     pub(super) fn on_task_removed(&mut self, agent: &AgentId, key: &TaskKey) {
-        let reason = self.state.agents.get_mut(agent).and_then(|agent| agent.evictions.remove(key));
+        let reason = self.state.agents.get_hidden_mut(agent).and_then(|agent| agent.evictions.remove(key));
         if reason.is_some() {
             self.end_eviction(key);
         }

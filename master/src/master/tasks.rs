@@ -246,7 +246,7 @@ impl Master {
     pub(super) fn release(&mut self, key: &TaskKey) {
         let Some(active) = self.state.task(&key.0, &key.1) else { return };
         let (agent, resources) = (active.task.agent_id.clone(), active.task.resources.clone());
-        if let Some(agent) = self.state.agents.get_mut(&agent) {
+        if let Some(agent) = self.state.agents.get_hidden_mut(&agent) {
             agent.kills.remove(key);
         }
         self.fact(Fact::Recovered { framework: key.0.clone(), agent, resources, filters: None, used: true });
@@ -257,7 +257,7 @@ impl Master {
         let most = self.settings.completed_tasks_max;
         let Some(framework) = self.state.frameworks.get_mut(&key.0) else { return };
         let Some(active) = framework.tasks.remove(&key.1) else { return };
-        if let Some(agent) = self.state.agents.get_mut(&active.task.agent_id) {
+        if let Some(agent) = self.state.agents.get_hidden_mut(&active.task.agent_id) {
             agent.tasks.remove(key);
             agent.kills.remove(key);
         }
@@ -276,6 +276,7 @@ impl Master {
         agent.kills.remove(&key);
         if runs {
             agent.ghosts.insert(key.clone(), Ghost { resources: task.resources.clone(), after_ping: agent.pings });
+            self.state.index_holder(&task.agent_id, framework);
         }
         self.on_task_removed(&task.agent_id, &key);
     }
@@ -284,6 +285,7 @@ impl Master {
     pub(super) fn ghost_ends(&mut self, id: &AgentId, key: &TaskKey) {
         let Some(agent) = self.state.agents.get_mut(id) else { return };
         let Some(ghost) = agent.ghosts.remove(key) else { return };
+        self.state.index_holder(id, &key.0);
         let (framework, agent) = (key.0.clone(), id.clone());
         self.fact(Fact::Recovered { framework, agent, resources: ghost.resources, filters: None, used: true });
         self.ghost_left(&key.0);
@@ -313,9 +315,28 @@ fn is_late(active: &Active, status: &TaskStatus) -> bool {
 pub(super) fn remember(task: &mut Task, status: &TaskStatus) {
     let mut status = status.clone();
     status.data = None;
+    // A master holds millions of statuses, so equal ids share their memory.
+    if status.task_id == task.task_id {
+        status.task_id = task.task_id.clone();
+    }
+    share(&mut status.agent_id, Some(&task.agent_id));
+    share(&mut status.executor_id, Some(&task.executor_id.clone().unwrap_or_else(|| task.task_id.clone().into())));
+    let earlier = task.statuses.last().and_then(|last| last.container_status.as_ref());
+    if let Some((container, earlier)) = status.container_status.as_mut().zip(earlier) {
+        share(&mut container.container_id, earlier.container_id.as_ref());
+    }
     let full = task.statuses.len() >= HISTORY_MAX;
     match task.statuses.last_mut() {
         Some(last) if full || last.state == status.state => *last = status,
-        _ => task.statuses.push(status),
+        _ => {
+            task.statuses.reserve_exact(1);
+            task.statuses.push(status);
+        }
+    }
+}
+
+fn share<Id: Clone + PartialEq>(id: &mut Option<Id>, known: Option<&Id>) {
+    if id.as_ref() == known {
+        *id = known.cloned();
     }
 }

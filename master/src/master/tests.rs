@@ -1,5 +1,7 @@
 //! Whatever happens in whatever order: master, allocator and registry agree after each step.
 
+mod scale;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use libprocess::Address;
@@ -98,6 +100,8 @@ impl World {
             master_id: "m".to_owned(),
             cluster_id: registry.cluster_id.clone(),
             term: registry.term,
+            ping_interval: Duration::from_secs(15),
+            missed_pings_max: 5,
             ping_timeout: Duration::from_secs(75),
             agent_reregister_timeout: Duration::from_secs(600),
             offer_timeout: Some(Duration::from_secs(60)),
@@ -332,7 +336,7 @@ impl World {
     }
 
     fn pong(&mut self, n: u8) {
-        self.of_agent(n, |master, id, _| master.on_ping_due(&id));
+        self.of_agent(n, |master, id, _| master.ping(&id));
         self.carry_out();
         let Some(id) = self.agents.get(&n).cloned() else { return };
         let Some(pings) = self.master.state.agents.get(&id).map(|agent| agent.pings) else { return };

@@ -23,6 +23,9 @@ use crate::registrar::policy::{Drain, Machine};
 /// Names a task among all.
 pub(crate) type TaskKey = (FrameworkId, TaskId);
 
+/// When an agent's next ping is due, and a number that makes this unique.
+pub(crate) type PingSlot = (Duration, u64);
+
 /// An agent that registered since this master leads.
 #[derive(Clone, Debug)]
 pub(crate) struct Agent {
@@ -41,6 +44,9 @@ pub(crate) struct Agent {
     pub(crate) heard_at: Duration,
     /// Number of the last ping that was sent to it; 0 if there was none.
     pub(crate) pings: u64,
+    pub(crate) ping_slot: PingSlot,
+    /// Periodic pings since its last pong.
+    pub(crate) unanswered_pings: u32,
     /// Number of the fact with which the allocator got to know it: what was decided before that is void.
     pub(crate) fed_at: u64,
     /// Tasks that are there as far as the frameworks know.
@@ -95,6 +101,8 @@ impl Agent {
             reregistered_at: None,
             heard_at: moment.now,
             pings: 0,
+            ping_slot: PingSlot::default(),
+            unanswered_pings: 0,
             fed_at: 0,
             tasks: BTreeSet::new(),
             ghosts: BTreeMap::new(),

@@ -1,5 +1,7 @@
 //! Whether the parts of the state agree. Called after each message in tests and debug builds.
 
+use std::collections::BTreeSet;
+
 use super::State;
 
 impl State {
@@ -73,6 +75,9 @@ impl State {
             let elsewhere = self.agents.get(id).is_some_and(|agent| agent.place() != *place);
             ensure(!elsewhere && !self.removed.contains(id), || format!("agent {id} is not at {place}"))?;
         }
+        let held = self.agents.iter().flat_map(|(id, agent)| agent.holders().map(move |framework| (framework, id)));
+        let indexed = self.holders.iter().flat_map(|(framework, agents)| agents.iter().map(move |id| (framework, id)));
+        ensure(indexed.eq(BTreeSet::from_iter(held)), || "the index of executors and ghosts is stale".to_owned())?;
         for (id, count) in &self.leaving {
             let ghosts = self.agents.values().flat_map(|agent| agent.holders()).filter(|framework| *framework == id);
             let ghosts = ghosts.count();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use indexmap::IndexMap;
+use hashlink::LinkedHashMap;
 use libprocess::Address;
 use mesos_allocator::constraints::Constraints;
 use mesos_protocol::constraints::OfferConstraints;
@@ -41,7 +41,7 @@ pub(crate) struct Framework {
     pub(crate) completed: History,
     /// Tasks that the framework asked about, that nobody knew and that were reported as over, oldest first: when that was,
     /// on the node's clock. A launch on an offer made before may be older than the report.
-    pub(crate) answered: IndexMap<TaskId, (TaskState, Duration)>,
+    pub(crate) answered: LinkedHashMap<TaskId, (TaskState, Duration)>,
 }
 
 /// Which offers a framework wants.
@@ -83,7 +83,7 @@ impl Framework {
             tasks: TrackedMap::default(),
             unreachable: History::default(),
             completed: History::default(),
-            answered: IndexMap::new(),
+            answered: LinkedHashMap::new(),
         }
     }
 

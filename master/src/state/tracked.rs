@@ -1,81 +1,118 @@
 //! Collections that record their changes for the read view. They have no `DerefMut`, so no change goes unrecorded.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::hash::Hash;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use hashlink::LinkedHashMap;
 use indexmap::IndexMap;
 use mesos_protocol::ids::TaskId;
 use mesos_protocol::task::Task;
 
+/// A hash map whose order depends only on its history, so that simulated runs repeat.
+pub(crate) type IdMap<K, V> = IndexMap<K, V, hashlink::DefaultHashBuilder>;
+
 /// A map that records the keys of all entries that were inserted, removed or borrowed mutably.
 #[derive(Clone, Debug)]
 pub(crate) struct TrackedMap<K, V> {
-    entries: BTreeMap<K, V>,
-    changed: BTreeSet<K>,
+    entries: IdMap<K, V>,
+    /// For each entry, whether its key is in `changed`.
+    is_changed: Vec<bool>,
+    changed: Vec<K>,
+    /// Whether an entry was added or removed.
+    has_new_keys: bool,
 }
 
-impl<K: Ord + Clone, V> TrackedMap<K, V> {
+impl<K: Hash + Ord + Clone, V> TrackedMap<K, V> {
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        self.changed.insert(key.clone());
-        self.entries.insert(key, value)
+        let (index, old) = self.entries.insert_full(key, value);
+        self.is_changed.resize(self.entries.len(), false);
+        self.has_new_keys |= old.is_none();
+        self.mark(index);
+        old
     }
 
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
-        let (key, value) = self.entries.remove_entry(key)?;
-        self.changed.insert(key);
+        let (index, key, value) = self.entries.swap_remove_full(key)?;
+        if !self.is_changed.swap_remove(index) {
+            self.changed.push(key);
+        }
+        self.has_new_keys = true;
         Some(value)
     }
 
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let value = self.entries.get_mut(key)?;
-        self.changed.insert(key.clone());
-        Some(value)
+        let index = self.entries.get_index_of(key)?;
+        self.mark(index);
+        Some(&mut self.entries[index])
     }
 
-    pub(crate) fn entry(&mut self, key: K) -> btree_map::Entry<'_, K, V> {
-        self.changed.insert(key.clone());
-        self.entries.entry(key)
+    /// Like `get_mut`, for fields that the view does not show. The change is not recorded.
+    pub(crate) fn get_hidden_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.entries.get_mut(key)
     }
 
     pub(crate) fn change<T>(&mut self, key: &K, change: impl FnOnce(&mut V) -> T) -> Option<T> {
         self.get_mut(key).map(change)
     }
 
-    pub(crate) fn values_mut(&mut self) -> btree_map::ValuesMut<'_, K, V> {
-        self.changed.extend(self.entries.keys().cloned());
+    pub(crate) fn values_mut(&mut self) -> indexmap::map::ValuesMut<'_, K, V> {
+        (0..self.entries.len()).for_each(|index| self.mark(index));
         self.entries.values_mut()
     }
 
-    /// Removes and returns all entries.
-    pub(crate) fn take(&mut self) -> BTreeMap<K, V> {
+    /// Removes and returns all entries, ordered by key.
+    pub(crate) fn take(&mut self) -> IdMap<K, V> {
         self.changed.extend(self.entries.keys().cloned());
+        self.is_changed.clear();
+        self.has_new_keys = true;
+        self.entries.sort_unstable_keys();
         std::mem::take(&mut self.entries)
     }
 
-    /// Visits each changed key with its current value, and forgets the changes. Only the view calls this.
+    /// Whether an entry was added or removed since the last [`drain_changes`](Self::drain_changes).
+    pub(crate) fn has_new_keys(&self) -> bool {
+        self.has_new_keys
+    }
+
+    /// Visits each changed key in order, with its current value, and forgets the changes. Only the view calls this.
     pub(crate) fn drain_changes(&mut self, mut visit: impl FnMut(K, Option<&mut V>)) {
-        for key in std::mem::take(&mut self.changed) {
-            let value = self.entries.get_mut(&key);
+        self.has_new_keys = false;
+        let mut changed = std::mem::take(&mut self.changed);
+        changed.sort_unstable();
+        changed.dedup();
+        for key in changed {
+            let value = self.entries.get_full_mut(&key).map(|(index, _, value)| {
+                self.is_changed[index] = false;
+                value
+            });
             visit(key, value);
+        }
+    }
+
+    fn mark(&mut self, index: usize) {
+        if !std::mem::replace(&mut self.is_changed[index], true) {
+            self.changed.extend(self.entries.get_index(index).map(|(key, _)| key.clone()));
         }
     }
 }
 
 impl<K, V> Default for TrackedMap<K, V> {
     fn default() -> Self {
-        TrackedMap { entries: BTreeMap::new(), changed: BTreeSet::new() }
+        TrackedMap { entries: IdMap::default(), is_changed: Vec::new(), changed: Vec::new(), has_new_keys: false }
     }
 }
 
-impl<K: Ord + Clone, V> From<BTreeMap<K, V>> for TrackedMap<K, V> {
-    fn from(entries: BTreeMap<K, V>) -> Self {
-        TrackedMap { changed: entries.keys().cloned().collect(), entries }
+impl<K: Hash + Ord + Clone, V> FromIterator<(K, V)> for TrackedMap<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
+        let mut map = TrackedMap::default();
+        entries.into_iter().for_each(|(key, value)| drop(map.insert(key, value)));
+        map
     }
 }
 
 impl<K, V> Deref for TrackedMap<K, V> {
-    type Target = BTreeMap<K, V>;
+    type Target = IdMap<K, V>;
 
     fn deref(&self) -> &Self::Target {
         &self.entries
@@ -84,7 +121,7 @@ impl<K, V> Deref for TrackedMap<K, V> {
 
 impl<'a, K, V> IntoIterator for &'a TrackedMap<K, V> {
     type Item = (&'a K, &'a V);
-    type IntoIter = btree_map::Iter<'a, K, V>;
+    type IntoIter = indexmap::map::Iter<'a, K, V>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.entries.iter()
@@ -94,24 +131,19 @@ impl<'a, K, V> IntoIterator for &'a TrackedMap<K, V> {
 /// A bounded list of tasks, oldest first. It logs every change, so the view also sees a task that is evicted at once.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
-    tasks: IndexMap<TaskId, Arc<Task>>,
+    tasks: LinkedHashMap<TaskId, Arc<Task>>,
     changes: Vec<(TaskId, Option<Arc<Task>>)>,
 }
 
 impl History {
-    pub(crate) fn shift_remove(&mut self, id: &TaskId) -> Option<Arc<Task>> {
-        let task = self.tasks.shift_remove(id)?;
+    pub(crate) fn remove(&mut self, id: &TaskId) -> Option<Arc<Task>> {
+        let task = self.tasks.remove(id)?;
         self.changes.push((id.clone(), None));
         Some(task)
     }
 
-    pub(crate) fn retain(&mut self, mut wanted: impl FnMut(&TaskId, &Arc<Task>) -> bool) {
-        let removed = self.tasks.extract_if(.., |id, task| !wanted(id, task));
-        self.changes.extend(removed.map(|(id, _)| (id, None)));
-    }
-
     /// Removes and returns all tasks.
-    pub(crate) fn take(&mut self) -> IndexMap<TaskId, Arc<Task>> {
+    pub(crate) fn take(&mut self) -> LinkedHashMap<TaskId, Arc<Task>> {
         self.changes.extend(self.tasks.keys().map(|id| (id.clone(), None)));
         std::mem::take(&mut self.tasks)
     }
@@ -123,7 +155,7 @@ impl History {
 }
 
 impl Deref for History {
-    type Target = IndexMap<TaskId, Arc<Task>>;
+    type Target = LinkedHashMap<TaskId, Arc<Task>>;
 
     fn deref(&self) -> &Self::Target {
         &self.tasks
@@ -132,10 +164,43 @@ impl Deref for History {
 
 /// Appends a task, and evicts the oldest beyond `limit`.
 pub(crate) fn keep(history: &mut History, id: TaskId, task: Arc<Task>, limit: usize) {
-    history.tasks.shift_remove(&id);
     history.changes.push((id.clone(), Some(task.clone())));
     history.tasks.insert(id, task);
     while history.tasks.len() > limit {
-        history.changes.extend(history.tasks.shift_remove_index(0).map(|(id, _)| (id, None)));
+        history.changes.extend(history.tasks.pop_front().map(|(id, _)| (id, None)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn recorded_changes_rebuild_the_map(steps in prop::collection::vec((0..9u8, 0..12u8), 0..200)) {
+            let (mut map, mut copy) = (TrackedMap::<u8, usize>::default(), BTreeMap::new());
+            for (value, (kind, key)) in steps.into_iter().chain([(8, 0)]).enumerate() {
+                match kind {
+                    0..=2 => drop(map.insert(key, value)),
+                    3..=4 => drop(map.remove(&key)),
+                    5..=6 => drop(map.change(&key, |old| *old = value)),
+                    7 if key == 0 => drop(map.take()),
+                    7 => map.values_mut().for_each(|old| *old += 1),
+                    _ => {
+                        map.drain_changes(|key, value| match value {
+                            Some(value) => drop(copy.insert(key, *value)),
+                            None => drop(copy.remove(&key)),
+                        });
+                        prop_assert_eq!(&copy, &map.iter().map(|(key, value)| (*key, *value)).collect());
+                    }
+                }
+            }
+        }
     }
 }

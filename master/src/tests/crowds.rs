@@ -120,3 +120,58 @@ fn a_stalled_framework_delays_nobody() {
         assert_eq!((connected("idle", &state), connected("shop", &state)), (false.into(), true.into()));
     });
 }
+
+#[test]
+fn slow_framework_gets_every_update() {
+    const UPDATES: usize = 20_000;
+    simulate(seeds(1), async |sim| {
+        let stage = Stage::new(&sim, flags()).await;
+        let (mut agent, agent_id) = stage.admitted("a").await;
+        let (mut shop, id) = stage.subscribed(FrameworkInfo::named("shop")).await;
+        let offer = shop.next("Offers", offers).await.remove(0);
+        shop.say(launch(&id, &offer, "t")).await;
+        agent.next("RunTask", run_task).await;
+        let node = stage.node.clone();
+        let scheduler = node.untyped(&Address::new("shop", node.address()));
+        assert!(node.suspend(&scheduler, true));
+        for _ in 0..UPDATES {
+            agent.say(news(&agent_id, &id, "t", TaskState::Running, 1)).await;
+        }
+        sim.clock().advance(secs(5)).await;
+        node.suspend(&scheduler, false);
+        for _ in 0..UPDATES {
+            shop.next("Update", update).await;
+        }
+        assert_eq!(stage.read("/master/state").await["frameworks"][0]["connected"], true);
+    });
+}
+
+#[test]
+fn view_shows_a_port_that_moved_between_reads() {
+    simulate(seeds(1), async |sim| {
+        let stage = Stage::new(&sim, flags()).await;
+        let mut agent = stage.agent("a").await;
+        let resources: Resources = "cpus:1;mem:64;ports:[80-80]".parse().unwrap();
+        let info = Box::new(AgentInfo::named("a").resources(resources).build());
+        agent.say(FromAgent::Register { info, version: "0.1.0".into() }).await;
+        let agent_id = agent.next("Registered", registered).await;
+        let (mut shop, framework_id) = stage.subscribed(FrameworkInfo::named("shop")).await;
+        // The successor sorts first, so the view sees it before the release.
+        for task in ["2", "1"] {
+            let offer = shop.next("Offers", offers).await.remove(0);
+            let task_info = TaskInfo::command("true").on(agent_id.clone(), TaskId::new(task).unwrap());
+            let operations = vec![Operation::launch([TaskInfo { resources: offer.resources, ..task_info }])];
+            let (framework_id, filters) = (framework_id.clone(), Filters::none());
+            shop.say(FromScheduler::Accept {
+                framework_id: framework_id.clone(),
+                offer_ids: vec![offer.id],
+                operations,
+                filters,
+            })
+            .await;
+            agent.next("RunTask", run_task).await;
+            assert_eq!(stage.read("/slaves").await["slaves"][0]["used_resources"]["ports"], "[80-80]");
+            agent.say(news(&agent_id, &framework_id, task, TaskState::Finished, 1)).await;
+        }
+    });
+}

@@ -1,5 +1,6 @@
 //! Compares the view with the state. Debug builds do so on every read, so that each test also tests the view.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mesos_protocol::resources::Resources;
@@ -11,9 +12,12 @@ use crate::state::State;
 impl View {
     /// Panics at the first difference.
     pub(crate) fn assert_matches(&self, state: &State) {
-        assert!(self.agents.keys().eq(state.agents.keys()), "the view has other agents");
-        assert!(self.recovered.keys().eq(state.recovered.keys()), "the view has other recovered agents");
-        assert!(self.offers.keys().eq(state.offers.keys()), "the view has other offers");
+        assert!(self.agents.keys().eq(BTreeSet::from_iter(state.agents.keys())), "the view has other agents");
+        assert!(
+            self.recovered.keys().eq(BTreeSet::from_iter(state.recovered.keys())),
+            "the view has other recovered agents"
+        );
+        assert!(self.offers.keys().eq(BTreeSet::from_iter(state.offers.keys())), "the view has other offers");
         assert_eq!(self.frameworks.len(), state.frameworks.len() + state.completed.len());
         let mut totals = Totals { unreachable_agents: state.unreachable.len(), ..Totals::default() };
         for (id, agent) in &state.agents {
@@ -36,7 +40,11 @@ impl View {
             assert!(shown.describes(framework), "framework {id} is stale in the view");
             assert_eq!(self.usage_of(shown).map(|(_, usage)| usage.offers.len()).sum::<usize>(), framework.offers.len());
             totals.add_framework(shown, 1);
-            compare(shown, List::Active, framework.tasks.values().map(|active| &active.task).collect());
+            compare(
+                shown,
+                List::Active,
+                BTreeMap::from_iter(&framework.tasks).values().map(|active| &active.task).collect(),
+            );
             compare(shown, List::Unreachable, framework.unreachable.values().collect());
             compare(shown, List::Completed, framework.completed.values().collect());
         }

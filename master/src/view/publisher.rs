@@ -18,6 +18,10 @@ use crate::state::State;
 /// Buffered events. Beyond this they are discarded, and subscribers disconnect when they see the gap.
 const EVENTS_MAX: usize = 200_000;
 
+/// How long changes may wait for the view. A launch changes its task six times within milliseconds, and one update covers
+/// them all.
+const DEFERRED_MAX: Duration = Duration::from_millis(100);
+
 #[derive(Debug)]
 pub(crate) enum Request {
     Snapshot(Reply<Unfiltered>),
@@ -86,6 +90,8 @@ pub(crate) struct Publisher {
     wanted: Arc<AtomicBool>,
     buffered: Batch,
     poll: Option<Reply<Batch>>,
+    /// When [`Publisher::update_if_due`] last updated the view, on the node's clock.
+    updated_at: Duration,
 }
 
 impl Publisher {
@@ -93,10 +99,24 @@ impl Publisher {
         Publisher { elected_at, ..Publisher::default() }
     }
 
+    /// Called after each message. Subscribers need every change, and an agent or framework that leaves and returns must not
+    /// look as if it had stayed. Other changes can wait for a reader.
+    pub(crate) fn update_if_due(&mut self, state: &mut State, now: Duration) {
+        if now.saturating_sub(self.updated_at) >= DEFERRED_MAX
+            || self.wanted.load(Ordering::SeqCst)
+            || state.agents.has_new_keys()
+            || state.frameworks.has_new_keys()
+        {
+            self.updated_at = now;
+            self.update(state);
+        }
+    }
+
     /// Brings the view up to date. The cost depends on the number of changes since the last call.
     pub(crate) fn update(&mut self, state: &mut State) {
-        let changes = self.view.update(state);
-        if self.wanted.load(Ordering::SeqCst) {
+        let wanted = self.wanted.load(Ordering::SeqCst);
+        let changes = self.view.update(state, wanted);
+        if wanted {
             for event in changes.into_events(&self.view) {
                 if self.buffered.events.len() == EVENTS_MAX {
                     self.buffered.take();
@@ -104,14 +124,22 @@ impl Publisher {
                 self.buffered.events.push(event);
             }
         }
+        self.reply_to_poll();
+    }
+
+    fn reply_to_poll(&mut self) {
         if let Some(poll) = self.poll.take_if(|_| !self.buffered.events.is_empty()) {
             poll.send(self.buffered.take());
         }
     }
 
-    pub(crate) fn handle(&mut self, request: Request, master: &Master) {
+    pub(crate) fn handle(&mut self, request: Request, master: &mut Master) {
+        self.update(&mut master.state);
         match request {
-            Request::Poll { wanted, reply } => (self.wanted, self.poll) = (wanted, Some(reply)),
+            Request::Poll { wanted, reply } => {
+                (self.wanted, self.poll) = (wanted, Some(reply));
+                self.reply_to_poll();
+            }
             Request::Snapshot(reply) => {
                 if cfg!(debug_assertions) {
                     self.view.assert_matches(&master.state);

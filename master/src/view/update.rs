@@ -14,6 +14,7 @@ use crate::state::{Agent, Completed, Framework, History, Offer, State};
 /// What one update changed, before it is put in the order of the event stream.
 #[derive(Default)]
 pub(super) struct Changes {
+    has_task_events: bool,
     added_frameworks: Vec<FrameworkId>,
     updated_frameworks: Vec<FrameworkId>,
     added_agents: Vec<Arc<AgentView>>,
@@ -39,8 +40,8 @@ impl Changes {
 }
 
 impl View {
-    pub(super) fn update(&mut self, state: &mut State) -> Changes {
-        let mut changes = Changes::default();
+    pub(super) fn update(&mut self, state: &mut State, has_task_events: bool) -> Changes {
+        let mut changes = Changes { has_task_events, ..Changes::default() };
         state.frameworks.drain_changes(|id, framework| match framework {
             Some(framework) => self.update_framework(id, framework, &mut changes),
             None => self.complete_framework(&id, state.completed.iter_mut().rfind(|known| known.id == id), &mut changes),
@@ -59,6 +60,9 @@ impl View {
         {
             self.clear_list(&id, List::Completed);
             self.frameworks.remove(&id);
+        }
+        for (agent, framework, resources) in std::mem::take(&mut self.acquired) {
+            self.change_usage(&agent, &framework, |usage| usage.used.add(&resources));
         }
         self.totals.unreachable_agents = state.unreachable.len();
         changes
@@ -86,7 +90,8 @@ impl View {
         self.update_history(&id, List::Unreachable, &mut framework.unreachable, changes);
         framework.tasks.drain_changes(|task_id, active| {
             let task = active.map(|active| active.task.clone());
-            changes.tasks.extend(task.as_ref().and_then(|task| self.task_event(List::Active, task)));
+            let shown = task.as_ref().filter(|_| changes.has_task_events);
+            changes.tasks.extend(shown.and_then(|task| self.task_event(List::Active, task)));
             self.set_task(&id, List::Active, task_id, task);
         });
     }
@@ -108,7 +113,8 @@ impl View {
 
     fn update_history(&mut self, framework: &FrameworkId, list: List, history: &mut History, changes: &mut Changes) {
         for (id, task) in history.take_changes() {
-            changes.tasks.extend(task.as_ref().and_then(|task| self.task_event(list, task)));
+            let shown = task.as_ref().filter(|_| changes.has_task_events);
+            changes.tasks.extend(shown.and_then(|task| self.task_event(list, task)));
             self.set_task(framework, list, id, task);
         }
     }
@@ -151,19 +157,21 @@ impl View {
             }
             new.iter().for_each(|new| index.insert(new.clone()));
         }
-        let [old, new] = [&old, &new]
-            .map(|entry| entry.as_ref().map(|TaskEntry { task, .. }| (&task.agent_id, task.state, &task.resources)));
-        for (task, sign) in [(old, -1), (new, 1)].into_iter().filter(|_| old != new) {
-            let Some((agent, state, resources)) = task else { continue };
-            self.totals.tasks.add(state, sign);
-            self.change_usage(agent, framework_id, |usage| {
-                usage.tasks.add(state, sign);
-                match sign {
-                    _ if list != List::Active || state.is_terminal() => {}
-                    1 => usage.used.add(resources),
-                    _ => usage.used.subtract_what_is_there(resources),
-                }
-            });
+        let counted = |entry: &TaskEntry| (entry.task.agent_id.clone(), entry.task.state);
+        let holds = |entry: &&TaskEntry| list == List::Active && !entry.task.state.is_terminal();
+        let [was_held, is_held] = [&old, &new]
+            .map(|entry| entry.as_ref().filter(holds).map(|entry| (&entry.task.agent_id, &entry.task.resources)));
+        if was_held != is_held {
+            if let Some((agent, resources)) = was_held {
+                self.change_usage(agent, framework_id, |usage| usage.used.subtract_what_is_there(resources));
+            }
+            self.acquired.extend(is_held.map(|(agent, resources)| (agent.clone(), framework_id.clone(), resources.clone())));
+        }
+        let (old, new) = (old.as_ref().map(counted), new.as_ref().map(counted));
+        for (task, sign) in [(&new, 1), (&old, -1)].into_iter().filter(|_| old != new) {
+            let Some((agent, state)) = task else { continue };
+            self.totals.tasks.add(*state, sign);
+            self.change_usage(agent, framework_id, |usage| usage.tasks.add(*state, sign));
         }
     }
 
@@ -194,12 +202,12 @@ impl View {
     }
 
     fn set_executor(&mut self, agent: &AgentId, framework: &FrameworkId, id: ExecutorId, new: Option<Arc<ExecutorInfo>>) {
+        self.acquired.extend(new.as_ref().map(|new| (agent.clone(), framework.clone(), new.resources.clone())));
         self.change_usage(agent, framework, |usage| {
             if let Some(old) = usage.executors.remove(&id) {
                 usage.used.subtract_what_is_there(&old.resources);
             }
             if let Some(new) = new {
-                usage.used.add(&new.resources);
                 usage.executors.insert(id, new);
             }
         });
@@ -207,7 +215,10 @@ impl View {
 
     fn update_offer(&mut self, id: OfferId, offer: Option<&Offer>) {
         if let Some(old) = self.offers.remove(&id) {
-            self.change_usage(&old.agent, &old.framework, |usage| usage.offers.retain(|(known, _)| *known != id));
+            self.change_usage(&old.agent, &old.framework, |usage| {
+                usage.offers.retain(|(known, _)| *known != id);
+                usage.offers.shrink_to_fit();
+            });
         }
         if let Some(offer) = offer {
             let shared = Arc::new(offer.clone());
