@@ -311,6 +311,8 @@ fn agent_follows_an_election_promptly() {
     for fault in [Sim::kill, Sim::pause] {
         simulate(some_seeds(2), async |sim| {
             let cluster = Cluster::new(&sim).masters(3).agents(1).start().await;
+            // An agent that has not received its id yet would register as a new one.
+            sim.clock().advance(secs(1)).await;
             let old = cluster.leader().await.unwrap();
             fault(&sim, &cluster.masters()[old]);
             sim.clock().advance(secs(4)).await;
