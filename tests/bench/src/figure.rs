@@ -30,6 +30,19 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
+    pub(crate) fn new(name: &str, ours: f64, unit: &'static str) -> Figure {
+        Figure { name: name.into(), ours, unit, peer: None, goals: Vec::new(), growth: Vec::new(), setting: None }
+    }
+
+    pub(crate) fn beside(self, peer: impl Into<String>, theirs: f64) -> Figure {
+        Figure { peer: Some((peer.into(), theirs)), ..self }
+    }
+
+    pub(crate) fn goal(mut self, goal: Goal) -> Figure {
+        self.goals.push(goal);
+        self
+    }
+
     /// `None` for a published figure, which was measured on other hardware.
     fn ratio(&self) -> Option<f64> {
         self.peer.as_ref().filter(|_| self.setting.is_none()).map(|(_, theirs)| self.ours / theirs)
@@ -60,7 +73,7 @@ impl Figure {
 }
 
 /// Three or four digits.
-fn short(value: f64) -> String {
+pub(crate) fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),
         size if size >= 1.0 => format!("{value:.2}"),

@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, reason = "benches are an edge to the real world: they read the machine's clock")]
 
 mod figure;
+mod plot;
 mod rounds;
 mod suites;
 
@@ -34,6 +35,9 @@ struct Arguments {
     /// Only figures whose names begin so.
     #[arg(long, default_value = "")]
     only: String,
+    /// Write an SVG plot of the figures that were measured at several sizes.
+    #[arg(long, value_name = "FILE")]
+    plot: Option<std::path::PathBuf>,
     /// Used by this program itself: one round of one figure.
     #[arg(long, hide = true, num_args = 1.., allow_hyphen_values = true)]
     round: Option<Vec<String>>,
@@ -53,6 +57,8 @@ enum Suite {
     Soak,
     /// Tasks on a cluster.
     Tasks,
+    /// Three masters with up to 100,000 emulated agents.
+    Scale,
     /// Start time, throughput and memory of isolated tasks. Needs root.
     Containers,
     /// Marathon: deploying, replacing an instance, and many apps.
@@ -86,7 +92,16 @@ fn main() -> ExitCode {
         };
     }
     match suites::run(arguments.suite, arguments.quick, &arguments.only) {
-        Ok(figures) => report(&figures, &arguments),
+        Ok(figures) => {
+            let status = report(&figures, &arguments);
+            match arguments.plot.map_or(Ok(()), |file| std::fs::write(file, plot::svg(&figures))) {
+                Ok(()) => status,
+                Err(error) => {
+                    eprintln!("mesos-bench: cannot write the file of --plot: {error}");
+                    ExitCode::FAILURE
+                }
+            }
+        }
         Err(error) => {
             eprintln!("mesos-bench: {error}");
             ExitCode::FAILURE

@@ -9,6 +9,7 @@ mod machine;
 mod remote;
 mod resources;
 mod runtime;
+mod scale;
 mod services;
 mod sim;
 mod soak;
@@ -55,7 +56,7 @@ const ROUNDS: usize = 5;
 /// Measures a suite.
 pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, String> {
     let chosen = |figures: Vec<Figure>| figures.into_iter().filter(|figure| figure.name.starts_with(only)).collect();
-    let mut plans = match suite {
+    let plans = match suite {
         Suite::V1 => return v1::figures(quick).map(chosen),
         Suite::Ha => return ha::figures(quick, only),
         Suite::Containers => return containers::figures(quick, only),
@@ -67,9 +68,14 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Services => return services::figures(quick, only),
         Suite::Sim => sim::plans(quick),
         Suite::Soak => soak::plans(quick),
-        Suite::Tasks => tasks::plans(quick),
+        Suite::Tasks => return tasks::figures(quick, only).map_err(|error| error.to_string()),
+        Suite::Scale => return scale::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Allocator => [allocator::plans(quick), resources::plans(quick)].concat(),
     };
+    measure_all(plans, only)
+}
+
+fn measure_all(mut plans: Vec<Plan>, only: &str) -> Result<Vec<Figure>, String> {
     plans.retain(|plan| plan.name.starts_with(only));
     let together = plans.chunk_by(|a, b| a.ours == b.ours && a.peers == b.peers);
     let measured: Result<Vec<_>, String> = together.map(measure).collect();
@@ -152,7 +158,7 @@ pub(crate) fn round(words: &[String]) -> Result<Vec<f64>, String> {
         .map_err(|error| format!("no runtime: {error}"))?;
     let numbers: Vec<u64> = words.iter().skip(1).filter_map(|word| word.parse().ok()).collect();
     let n = numbers.first().copied().unwrap_or(1);
-    if let Some(values) = ha::round(name, n).or_else(|| services::round(name, n)) {
+    if let Some(values) = ha::round(name, n).or_else(|| services::round(name, n)).or_else(|| scale::round(words)) {
         return values;
     }
     runtime.block_on(async {

@@ -19,7 +19,6 @@ fn main() {
         ("ractor", figure) => run(figure, n, ractor_peer::tell, ractor_peer::ask),
         ("kameo", figure) => run(figure, n, kameo_peer::tell, kameo_peer::ask),
         ("quinn", figure) => vec![quic::run(figure, &words[2..])],
-        ("fork", _) => vec![fork(n)],
         (other, _) => panic!("no such peer: {other}"),
     };
     println!("{}", values.iter().map(f64::to_string).collect::<Vec<_>>().join(" "));
@@ -37,16 +36,6 @@ fn run(figure: &str, n: u64, tell: fn(u64, bool) -> Duration, ask: fn(u64, bool)
         "ask_across" => quantiles(ask(n, true)),
         other => panic!("no such figure: {other}"),
     }
-}
-
-/// How many `true` a bare loop of fork, exec and wait runs per second, one after the other.
-fn fork(n: u64) -> f64 {
-    let begun = Instant::now();
-    for _ in 0..n {
-        let status = std::process::Command::new("/bin/true").status().expect("true starts");
-        assert!(status.success());
-    }
-    n as f64 / begun.elapsed().as_secs_f64()
 }
 
 /// A thread with a single-threaded runtime that runs `work` and then stays until the process ends.

@@ -34,7 +34,13 @@ pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
     measure(if quick { 10 } else { 1 }, only).map_err(|error| error.to_string())
 }
 
+/// The round in which Nomad runs a batch job of `true` tasks.
+pub(super) const NOMAD_BATCH: &str = "nomad_batch";
+
 pub(super) fn round(name: &str, size: u64) -> Option<Result<Vec<f64>, String>> {
+    if name == NOMAD_BATCH {
+        return Some(nomad::batch(size).map(|seconds| vec![seconds]).map_err(|error| error.to_string()));
+    }
     let (_, scenario, ..) = SCENARIOS.into_iter().find(|(known, ..)| name.strip_prefix("nomad_") == Some(known))?;
     Some(nomad::run(scenario, size).map(|seconds| vec![seconds]).map_err(|error| error.to_string()))
 }

@@ -5,10 +5,30 @@ use std::{
     time::Instant,
 };
 
-use super::Plan;
-use crate::figure::{Goal, median};
+use libprocess::time::secs;
+use mesos_conformance::processes;
 
-pub(super) fn plans(quick: bool) -> Vec<Plan> {
+use super::{
+    Plan, ROUNDS,
+    ha::{
+        daemons::{Cluster, Outcome, Process, wait_for},
+        nomad,
+    },
+};
+use crate::figure::{Figure, Goal, median};
+
+pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
+    let mut figures = super::measure_all(plans(quick), only)?;
+    if "tasks_per_s_default".starts_with(only) {
+        figures.extend(default_rate(quick)?);
+    }
+    if "cluster_soak".starts_with(only) {
+        figures.extend(soak(if quick { 100 } else { 10_000 })?);
+    }
+    Ok(figures)
+}
+
+fn plans(quick: bool) -> Vec<Plan> {
     let plan = |name: &'static str, round: &str, part, unit, n: u64, goals: &[Goal], peers| Plan {
         name,
         unit,
@@ -19,23 +39,80 @@ pub(super) fn plans(quick: bool) -> Vec<Plan> {
         goals: goals.to_vec(),
         published: None,
     };
-    let fork = |n: u64| vec![("fork+exec", vec!["fork".to_owned(), "-".to_owned(), n.to_string()])];
-    let (runs, tasks, few) = if quick { (4, 200, 64) } else { (20, 2_000, 512) };
+    let (runs, tasks) = if quick { (4, 200) } else { (20, 2_000) };
+    let fork = vec![("fork+exec", vec![super::OURSELVES.to_owned(), "fork".to_owned(), tasks.to_string()])];
     vec![
         plan("run_true", "run_true", 0, "s", runs, &[Goal::AtMost(0.5)], Vec::new()),
         plan("run_true_worst", "run_true", 1, "s", runs, &[Goal::AtMost(1.0)], Vec::new()),
-        plan("tasks_per_s", "tasks_per_s", 0, "/s", tasks, &[Goal::AtLeast(80.0)], fork(tasks)),
-        plan("tasks_per_s_default", "tasks_per_s_default", 0, "/s", few, &[], fork(few)),
+        plan("tasks_per_s", "tasks_per_s", 0, "/s", tasks, &[Goal::AtLeast(80.0)], fork),
     ]
 }
 
 pub(super) fn round(name: &str, n: u64) -> Option<Result<Vec<f64>, String>> {
     Some(match name {
         "run_true" => run_true(n).map(|times| vec![median(times.clone()), times.into_iter().fold(0.0, f64::max)]),
-        "tasks_per_s" => throughput(n, &["--allocation_interval=50ms"]).map(|rate| vec![rate]),
-        "tasks_per_s_default" => throughput(n, &[]).map(|rate| vec![rate]),
+        "tasks_per_s" => throughput(n).map(|rate| vec![rate]),
+        "fork" => fork_rate(n as usize).map(|rate| vec![rate]).map_err(|error| error.to_string()),
         _ => return None,
     })
+}
+
+/// Processes per second of a loop that starts `true` and waits for it.
+fn fork_rate(count: usize) -> Outcome<f64> {
+    let begun = Instant::now();
+    (0..count).try_for_each(|_| Command::new("/bin/true").status().map(drop))?;
+    Ok(count as f64 / begun.elapsed().as_secs_f64())
+}
+
+/// A master and an agent with 64 slots, both with default flags.
+fn daemons() -> Outcome<(Cluster, Process)> {
+    let cluster = Cluster::start(1)?;
+    let agent = cluster.start_agent_with(64)?;
+    wait_for("the agent", || cluster.get(0, "/master/slaves").filter(|all| all["slaves"][0]["active"] == true))?;
+    Ok((cluster, agent))
+}
+
+/// `mesos run` asks for checkpointing.
+fn default_rate(quick: bool) -> Outcome<Vec<Figure>> {
+    let (rounds, tasks) = if quick { (1, 64) } else { (ROUNDS, 2_000) };
+    let (cluster, agent) = daemons()?;
+    let [ours, bare] = super::http::interleaved(rounds, |side| {
+        if side == 1 {
+            return fork_rate(tasks);
+        }
+        let begun = Instant::now();
+        cluster.run(tasks, "true")?.succeed()?;
+        Ok(tasks as f64 / begun.elapsed().as_secs_f64())
+    })?;
+    drop((agent, cluster));
+    let figure = |name| Figure::new(name, ours, "/s");
+    let batch = if quick { 10 } else { 200 };
+    let nomad = nomad::measure(super::services::NOMAD_BATCH, batch)?.map(|seconds| batch as f64 / median(seconds));
+    let nomad = nomad.map(|rate| figure("tasks_per_s_default_nomad").beside("nomad", rate).goal(Goal::TimesPeer(20.0)));
+    Ok([figure("tasks_per_s_default").beside("fork+exec", bare).goal(Goal::TimesPeer(0.25))]
+        .into_iter()
+        .chain(nomad)
+        .collect())
+}
+
+/// Resident memory after ten times `first` tasks of one framework, beside that after `first`.
+fn soak(first: usize) -> Outcome<Vec<Figure>> {
+    let (cluster, agent) = daemons()?;
+    let _run = cluster.run(11 * first, "true")?;
+    let resident_after = |tasks: usize| -> Outcome<[f64; 2]> {
+        let finished = || cluster.get(0, "/metrics/snapshot")?["master/tasks_finished"].as_f64();
+        let mut count = 0.0;
+        while count < tasks as f64 {
+            std::thread::sleep(secs(1));
+            count = wait_for("tasks to finish", || finished().filter(|now| *now > count || *now >= tasks as f64))?;
+        }
+        Ok([cluster.master_pid(0), agent.id()].map(|pid| processes::resident(pid.cast_signed()) as f64 / 1e6))
+    };
+    let (early, late) = (resident_after(first)?, resident_after(10 * first)?);
+    let figure = |name, n: usize| {
+        Figure::new(name, late[n], "MB").beside(format!("after {first} tasks"), early[n]).goal(Goal::WithinPeer(1.2))
+    };
+    Ok(vec![figure("cluster_soak_master", 0), figure("cluster_soak_agent", 1)])
 }
 
 pub(super) fn mesos() -> Result<Command, String> {
@@ -64,12 +141,12 @@ fn run_true(n: u64) -> Result<Vec<f64>, String> {
 }
 
 /// Tasks per second on one agent that offers resources for 64 at once.
-fn throughput(n: u64, more: &[&str]) -> Result<f64, String> {
+fn throughput(n: u64) -> Result<f64, String> {
     let begun = Instant::now();
     let status = mesos()?
         .args(["run", "--resources=cpus:6.4;mem:65536;disk:1024", "--cpus=0.1", "--mem=32"])
         .arg(format!("--instances={n}"))
-        .args(more)
+        .arg("--allocation_interval=50ms")
         .arg("true")
         .stdout(Stdio::null())
         .stderr(Stdio::null())

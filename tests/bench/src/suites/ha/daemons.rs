@@ -43,6 +43,12 @@ impl Process {
         self.0.id()
     }
 
+    /// Waits for the exit, and fails unless its status is 0.
+    pub(crate) fn succeed(&mut self) -> Outcome<()> {
+        let status = self.0.wait()?;
+        if status.success() { Ok(()) } else { Err(format!("a command failed with {status}").into()) }
+    }
+
     pub(crate) fn kill(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -63,6 +69,7 @@ pub(crate) struct Cluster {
     masters: BTreeMap<usize, Process>,
     addresses: Vec<SocketAddr>,
     list: String,
+    master_flags: Vec<String>,
     agent_port: u16,
     client: Node,
     directory: tempfile::TempDir,
@@ -70,13 +77,24 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn start(masters: usize) -> Outcome<Cluster> {
+        Cluster::start_with(masters, Vec::new())
+    }
+
+    pub(crate) fn start_with(masters: usize, master_flags: Vec<String>) -> Outcome<Cluster> {
         let (directory, key) = (durable::folder()?, ClusterKey::generate());
         key.write(directory.path().join("key"))?;
         let client = wait(Node::builder().bind("127.0.0.1:0").role(Role::Operator).key(key).start())?;
         let addresses: Vec<SocketAddr> = (0..masters).map(|_| ([127, 0, 0, 1], ports::free()).into()).collect();
         let list = addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",");
-        let mut cluster =
-            Cluster { masters: BTreeMap::new(), addresses, list, agent_port: ports::free(), client, directory };
+        let mut cluster = Cluster {
+            masters: BTreeMap::new(),
+            addresses,
+            list,
+            master_flags,
+            agent_port: ports::free(),
+            client,
+            directory,
+        };
         (0..masters).try_for_each(|n| cluster.start_master(n))?;
         Ok(cluster)
     }
@@ -94,7 +112,9 @@ impl Cluster {
 
     pub(crate) fn start_master(&mut self, n: usize) -> Outcome<()> {
         let (port, work_dir) = (format!("--port={}", self.addresses[n].port()), format!("--work_dir=master{n}"));
-        let master = self.spawn("master", &["--ip=127.0.0.1", &port, &work_dir, "--masters", &self.list])?;
+        let mut arguments = vec!["--ip=127.0.0.1", &port, &work_dir, "--masters", &self.list];
+        arguments.extend(self.master_flags.iter().map(String::as_str));
+        let master = self.spawn("master", &arguments)?;
         self.masters.insert(n, master);
         Ok(())
     }
@@ -104,12 +124,31 @@ impl Cluster {
     }
 
     pub(crate) fn start_agent(&self) -> Outcome<Process> {
-        let (port, resources) = (format!("--port={}", self.agent_port), "--resources=cpus:100;mem:65536");
-        self.spawn("agent", &["--ip=127.0.0.1", &port, "--work_dir=agent", resources, "--master", &self.list])
+        self.start_agent_with(1000)
+    }
+
+    /// The agent has resources for `slots` tasks of [`Cluster::run`].
+    pub(crate) fn start_agent_with(&self, slots: u32) -> Outcome<Process> {
+        let port = format!("--port={}", self.agent_port);
+        let resources = format!("--resources=cpus:{};mem:65536", f64::from(slots) / 10.0);
+        self.spawn("agent", &["--ip=127.0.0.1", &port, "--work_dir=agent", &resources, "--master", &self.list])
     }
 
     pub(crate) fn start_marathon(&self, port: u16) -> Outcome<Process> {
         self.spawn("marathon", &[&format!("--http_port={port}"), "--master", &self.list])
+    }
+
+    /// The value of `--master`.
+    pub(crate) fn list(&self) -> &str {
+        &self.list
+    }
+
+    pub(crate) fn master(&self, n: usize) -> SocketAddr {
+        self.addresses[n]
+    }
+
+    pub(crate) fn master_pid(&self, n: usize) -> u32 {
+        self.masters[&n].id()
     }
 
     pub(crate) fn first_master(&self) -> SocketAddr {

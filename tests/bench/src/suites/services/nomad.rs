@@ -1,6 +1,11 @@
 //! One Nomad server and one client, in a network namespace that has only loopback, with all outside probes off.
 
-use libprocess::http::Client;
+use std::time::Instant;
+
+use libprocess::{
+    http::Client,
+    time::{millis, secs},
+};
 use serde_json::{Value, json};
 
 use super::{Scenario, call};
@@ -14,7 +19,27 @@ use crate::suites::{
 
 const PROBES: &str = "env_aws,env_gce,env_azure,env_digitalocean,env_hetzner,consul,vault";
 
+/// Seconds until a batch job of `true` tasks is complete.
+pub(super) fn batch(tasks: u64) -> Outcome<f64> {
+    let scenario: Scenario = |submit, _, tasks| {
+        let (client, begun) = (Client::start()?, Instant::now());
+        submit(tasks, "true")?;
+        while call(&client, 4000, "GET", "/v1/job/app/summary", &Value::Null)?["Summary"]["group"]["Complete"] != tasks {
+            if begun.elapsed() > secs(300) {
+                return Err("Nomad's batch job did not complete".into());
+            }
+            std::thread::sleep(millis(100));
+        }
+        Ok(begun.elapsed().as_secs_f64())
+    };
+    run_job("batch", scenario, tasks)
+}
+
 pub(super) fn run(scenario: Scenario, size: u64) -> Outcome<f64> {
+    run_job("service", scenario, size)
+}
+
+fn run_job(kind: &str, scenario: Scenario, size: u64) -> Outcome<f64> {
     require_isolation()?;
     let (directory, client) = (durable::folder()?, Client::start()?);
     let get = |path| call(&client, 4000, "GET", path, &Value::Null).ok();
@@ -38,7 +63,7 @@ pub(super) fn run(scenario: Scenario, size: u64) -> Outcome<f64> {
             "Name": "group", "Count": instances, "EphemeralDisk": { "SizeMB": 10 }, "Tasks": [task],
             "RestartPolicy": { "Attempts": 100, "Delay": 0 },
         });
-        let job = json!({ "Job": { "ID": "app", "Type": "service", "Datacenters": ["*"], "TaskGroups": [group] } });
+        let job = json!({ "Job": { "ID": "app", "Type": kind, "Datacenters": ["*"], "TaskGroups": [group] } });
         call(&client, 4000, "POST", "/v1/jobs", &job).map(drop)
     };
     let seconds = scenario(&submit, &directory.path().join("pids"), size);

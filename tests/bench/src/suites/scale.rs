@@ -1,0 +1,123 @@
+//! Cost against cluster size: three real masters, and emulated agents and frameworks in other processes.
+//!
+//! Every agent is full of tasks. When one exits, a framework is offered its resources and launches the next.
+
+mod agent;
+mod fleet;
+mod scheduler;
+mod site;
+
+use std::time::Duration;
+
+use libprocess::time::secs;
+
+use super::ha::daemons::Outcome;
+use crate::{
+    figure::{Figure, Goal, median},
+    rounds,
+};
+use fleet::Load;
+use site::{Sample, Site};
+
+const TASKS_PER_AGENT: usize = 10;
+
+/// The connections that the agents share, at every size.
+const SHARED_NODES: usize = 8;
+
+pub(super) fn round(words: &[String]) -> Option<Result<Vec<f64>, String>> {
+    let (_, words) = words.split_first().filter(|(name, _)| *name == fleet::ROUND)?;
+    Some(fleet::serve(words).map(|()| Vec::new()).map_err(|error| error.to_string()))
+}
+
+#[derive(Clone, Copy)]
+struct Sizes {
+    /// Agents: the baseline, the size that the goals name, and the largest.
+    agents: [usize; 3],
+    frameworks: usize,
+    launches_per_s: f64,
+    /// The length of a sample. An idle one should cover the ping interval.
+    time: Duration,
+}
+
+/// All measurements of one cluster.
+#[derive(Debug)]
+struct Point {
+    agents: usize,
+    megabytes: f64,
+    idle: Sample,
+    paced: Sample,
+    full: Sample,
+    failover: f64,
+}
+
+impl Point {
+    fn measure(site: &mut Site, agents: usize, sizes: Sizes) -> Outcome<Point> {
+        let idle = site.sample(Load::None, sizes.time)?;
+        let paced = site.sample(Load::Paced(sizes.launches_per_s), sizes.time)?;
+        let full = site.full_speed(sizes.time)?;
+        let point = Point { agents, megabytes: site.leader_megabytes(), idle, paced, full, failover: site.failover()? };
+        eprintln!("{point:.3?}");
+        Ok(point)
+    }
+}
+
+pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
+    let sizes = match quick {
+        true => Sizes { agents: [16, 32, 64], frameworks: 4, launches_per_s: 50.0, time: secs(1) },
+        false => Sizes { agents: [5000, 50_000, 100_000], frameworks: 200, launches_per_s: 1000.0, time: secs(15) },
+    };
+    let wanted = |names: &[&str]| names.iter().any(|name| name.starts_with(only) || only.starts_with(name));
+    let mut figures = Vec::new();
+    if wanted(&["launch_", "master_", "reregister_"]) {
+        figures.extend(growth(sizes)?);
+    }
+    if wanted(&["overload"]) {
+        let seconds = Site::start(sizes.agents[1], SHARED_NODES, sizes.frameworks)?.overload()?;
+        eprintln!("overload: {seconds:.1} s");
+        figures.push(Figure::new("overload", seconds, "s"));
+    }
+    if wanted(&["separate_"]) {
+        figures.extend(separate(sizes)?);
+    }
+    figures.retain(|figure| figure.name.starts_with(only));
+    Ok(figures)
+}
+
+fn growth(sizes: Sizes) -> Outcome<Vec<Figure>> {
+    let measure = |agents| Point::measure(&mut Site::start(agents, SHARED_NODES, sizes.frameworks)?, agents, sizes);
+    let points: Vec<Point> = sizes.agents.into_iter().map(measure).collect::<Outcome<_>>()?;
+    let figure = |name, unit, at: usize, value: fn(&Point) -> f64| Figure {
+        growth: points.iter().map(|point| (point.agents, value(point))).collect(),
+        ..Figure::new(name, value(&points[at]), unit)
+    };
+    let compared = |name, unit, most, value: fn(&Point) -> f64| {
+        let baseline = format!("{} agents", points[0].agents);
+        figure(name, unit, 1, value).beside(baseline, value(&points[0])).goal(Goal::WithinPeer(most))
+    };
+    let remote = rounds::interleaved(&[rounds::ours(&["remote_100B", "2000000"])?], 3)?.concat().concat();
+    Ok(vec![
+        compared("launch_growth", "µs", 1.5, |point| point.full.micros_per_task()),
+        compared("launch_latency_growth", "ms", 2.0, |point| point.paced.p99_ms),
+        figure("launch_rate", "/s", 1, |point| point.full.tasks_per_s)
+            .beside("remote_100B", median(remote))
+            .goal(Goal::TimesPeer(0.004)),
+        figure("master_memory", "MB", 2, |point| point.megabytes).goal(Goal::AtMost(4000.0)),
+        figure("master_idle", "cores", 2, |point| point.idle.cores),
+        compared("reregister_growth", "s", 12.0, |point| point.failover),
+    ])
+}
+
+/// Every agent has its own node and connection.
+fn separate(sizes: Sizes) -> Outcome<Vec<Figure>> {
+    let agents = sizes.agents[0];
+    let sizes = Sizes { launches_per_s: sizes.launches_per_s / 5.0, ..sizes };
+    let point = Point::measure(&mut Site::start(agents, agents, sizes.frameworks)?, agents, sizes)?;
+    Ok(vec![
+        Figure::new("separate_idle", point.idle.cores, "cores"),
+        Figure::new("separate_memory", point.megabytes, "MB"),
+        Figure::new("separate_latency", point.paced.p99_ms, "ms"),
+        Figure::new("separate_rate", point.full.tasks_per_s, "/s"),
+        Figure::new("separate_launch", point.full.micros_per_task(), "µs"),
+        Figure::new("separate_reregister", point.failover, "s"),
+    ])
+}

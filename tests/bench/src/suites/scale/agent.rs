@@ -1,0 +1,279 @@
+//! An agent without processes. It registers, retries, follows the leader and sends status updates as the real one does.
+//! Unlike that one, it is told the first leader, so it connects to the other masters only when it suspects a failover.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::SocketAddr,
+    sync::Arc,
+};
+
+use libprocess::prelude::*;
+use mesos_protocol::{
+    container::ContainerStatus,
+    ids::{ClusterId, ContainerId, Term},
+    messages::{
+        master_agent::{ToAgent, ToMaster},
+        operations,
+    },
+    prelude::*,
+    status::StatusUpdate,
+    task::Task,
+};
+
+use tokio::sync::Semaphore;
+
+use super::{TASKS_PER_AGENT, fleet::Shared};
+
+const REGISTER: Key = Key("register");
+const VERSION: &str = "1.11.0";
+
+#[derive(Debug)]
+pub(super) enum Message {
+    Master(ToAgent),
+    Command(operations::ToAgent),
+    Search,
+    Found(Option<SocketAddr>),
+    /// Carries the bytes that the node had received from the leader at the last check.
+    CheckLeader(u64),
+    /// The oldest running task exits.
+    FinishOne,
+}
+
+struct Entry {
+    task: Task,
+    container_id: ContainerId,
+    /// Unacknowledged updates. Only the first is in flight.
+    updates: VecDeque<TaskStatus>,
+}
+
+pub(super) struct Agent {
+    shared: Arc<Shared>,
+    /// Makes the agents of one node take turns. Thousands that waited for one connection would all be woken together.
+    turns: Arc<Semaphore>,
+    info: Box<AgentInfo>,
+    identity: Option<(AgentId, ClusterId, Term)>,
+    leader: Option<Pid<ToMaster>>,
+    /// The monitor of the leader, while the agent is registered.
+    monitor: Option<u64>,
+    attempts: u32,
+    searching: bool,
+    /// One agent per node does, since they share its connections.
+    checks_leader: bool,
+    /// Oldest first.
+    tasks: Vec<Entry>,
+    frameworks: BTreeMap<FrameworkId, Arc<FrameworkInfo>>,
+}
+
+impl Actor for Agent {
+    type Args = (Arc<Shared>, Arc<Semaphore>, bool);
+    type Message = Message;
+
+    async fn start((shared, turns, checks_leader): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.port(|_, message| Message::Master(message));
+        ctx.port(|_, command| Message::Command(command));
+        let resources = Resources::none().cpus(TASKS_PER_AGENT as f64).mem(MiB(1024 * TASKS_PER_AGENT as u64));
+        let agent = Agent {
+            shared,
+            turns,
+            info: Box::new(AgentInfo::named(ctx.name().to_string()).resources(resources).build()),
+            identity: None,
+            leader: None,
+            monitor: None,
+            attempts: 0,
+            searching: false,
+            checks_leader,
+            tasks: Vec::new(),
+            frameworks: BTreeMap::new(),
+        };
+        agent.retry_later(ctx);
+        Ok(agent)
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Master(message) => self.on_master(message, ctx).await?,
+            Message::Command(operations::ToAgent { position, .. }) => {
+                let Some((leader, (agent_id, ..))) = self.leader.as_ref().zip(self.identity.clone()) else { return Ok(()) };
+                let report =
+                    operations::Report { agent_id, position, total: self.info.resources.clone(), operations: vec![] };
+                let _turn = self.turns.acquire().await;
+                let _ = ctx.node().pid(&leader.address()).send(report).await;
+            }
+            Message::Search => self.search(ctx),
+            Message::Found(leader) => self.on_found(leader, ctx).await,
+            Message::CheckLeader(before) => self.check_leader(before, ctx),
+            Message::FinishOne => match self.tasks.iter().position(|entry| entry.task.state == TaskState::Running) {
+                Some(index) => self.report(index, TaskState::Finished, ctx).await,
+                None => self.shared.finish_next(),
+            },
+        }
+        Ok(())
+    }
+
+    async fn exited(&mut self, _: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        self.disconnect(ctx);
+        Ok(())
+    }
+}
+
+impl Agent {
+    /// A message to a dead leader is lost, as for a real agent.
+    async fn send(&self, message: ToMaster) {
+        if let Some(leader) = &self.leader {
+            let _turn = self.turns.acquire().await;
+            let _ = leader.send(message).await;
+        }
+    }
+
+    /// The backoff of the default `--registration_backoff_factor`.
+    fn retry_later(&self, ctx: &mut Context<Self>) {
+        let wait = ctx.random().duration(secs(1 << self.attempts.min(6)).min(secs(60)));
+        ctx.after(wait, REGISTER, Message::Search);
+    }
+
+    fn disconnect(&mut self, ctx: &mut Context<Self>) {
+        if let Some((monitor, leader)) = self.monitor.take().zip(self.leader.as_ref()) {
+            ctx.demonitor(leader, monitor);
+            self.shared.disconnections.increment();
+            self.attempts = 0;
+            self.retry_later(ctx);
+        }
+    }
+
+    fn search(&mut self, ctx: &mut Context<Self>) {
+        if !std::mem::replace(&mut self.searching, true) {
+            let (shared, node, is_new) = (self.shared.clone(), ctx.node(), self.identity.is_none());
+            let found = async move {
+                if is_new {
+                    return Some(shared.first_leader);
+                }
+                let _turn = shared.searches.acquire().await;
+                shared.detector.find(&node).await.ok()
+            };
+            ctx.pipe(found, Message::Found);
+        }
+    }
+
+    fn check_leader(&mut self, before: u64, ctx: &mut Context<Self>) {
+        let Some(leader) = self.leader.as_ref().filter(|_| self.monitor.is_some()).map(Pid::address) else { return };
+        let connection = ctx.node().connections().into_iter().find(|connection| connection.peer == leader.node);
+        let received = connection.map_or(before, |connection| connection.bytes_in);
+        if received == before {
+            self.search(ctx);
+        }
+        ctx.after(ctx.node().heartbeat().unwrap_or_default().mul_f64(1.2), Key("leader"), Message::CheckLeader(received));
+    }
+
+    async fn on_found(&mut self, found: Option<SocketAddr>, ctx: &mut Context<Self>) {
+        self.searching = false;
+        if found.is_some() && found != self.leader.as_ref().map(|leader| leader.address().node) {
+            self.disconnect(ctx);
+        }
+        if self.monitor.is_some() {
+            return;
+        }
+        let Some(address) = found else {
+            return ctx.after(millis(200) + ctx.random().duration(millis(400)), REGISTER, Message::Search);
+        };
+        self.leader = Some(ctx.node().pid(&Address::new("master", address)));
+        self.attempts += 1;
+        self.retry_later(ctx);
+        let (info, version) = (self.info.clone(), VERSION.to_owned());
+        let Some((agent_id, cluster_id, term)) = self.identity.clone() else {
+            return self.send(ToMaster::Register { info, version }).await;
+        };
+        let tasks: Vec<_> = self.tasks.iter().map(|entry| entry.task.clone()).collect();
+        let ids = BTreeSet::from_iter(tasks.iter().map(|task| &task.framework_id));
+        let frameworks = ids.into_iter().map(|id| FrameworkInfo::clone(&self.frameworks[id])).collect();
+        self.send(ToMaster::HeardTerm { cluster_id: cluster_id.clone(), term }).await;
+        self.send(ToMaster::Reregister { agent_id, cluster_id, info, version, tasks, frameworks }).await;
+    }
+
+    async fn on_master(&mut self, message: ToAgent, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            ToAgent::Registered { term, cluster_id, agent_id, .. }
+            | ToAgent::Reregistered { term, cluster_id, agent_id, .. } => {
+                let Some(leader) = self.leader.as_ref().filter(|_| self.monitor.is_none()) else { return Ok(()) };
+                (self.identity, self.monitor) = (Some((agent_id, cluster_id, term)), Some(ctx.monitor(leader)));
+                ctx.cancel(REGISTER);
+                self.shared.registrations.increment();
+                if self.checks_leader {
+                    self.check_leader(0, ctx);
+                }
+                for index in 0..self.tasks.len() {
+                    self.send_update(index).await;
+                }
+            }
+            ToAgent::Ping { seq, connected, .. } => {
+                let Some((agent_id, ..)) = self.identity.clone() else { return Ok(()) };
+                let tasks = self.tasks.iter().map(|Entry { task, .. }| (task.framework_id.clone(), task.task_id.clone()));
+                self.send(ToMaster::Pong { agent_id, seq, tasks: tasks.collect() }).await;
+                if !connected {
+                    self.disconnect(ctx);
+                }
+            }
+            ToAgent::RunTask { framework, task, .. } => {
+                let id = framework.id.clone().ok_or_else(|| Exit::failed("a framework has no id"))?;
+                self.frameworks.insert(id.clone(), self.shared.intern(*framework));
+                let container_id = ContainerId::new(UpdateUuid::from_random(ctx.random().bytes()).to_string().as_str())?;
+                self.tasks.push(Entry { task: Task::staging(id, &task), container_id, updates: VecDeque::new() });
+                self.report(self.tasks.len() - 1, TaskState::Starting, ctx).await;
+                self.report(self.tasks.len() - 1, TaskState::Running, ctx).await;
+            }
+            ToAgent::Acknowledge { uuid, .. } => self.on_acknowledged(uuid).await,
+            ToAgent::UpdateFramework { .. } => {}
+            // A pong that crosses a task's last acknowledgement names a task that the master has forgotten.
+            ToAgent::KillTask { task_id, .. } if self.tasks.iter().all(|entry| entry.task.task_id != task_id) => {}
+            other => {
+                if self.shared.faults.value() < 10 {
+                    eprintln!("an emulated agent got {other:?}");
+                }
+                self.shared.faults.increment();
+            }
+        }
+        Ok(())
+    }
+
+    async fn on_acknowledged(&mut self, uuid: UpdateUuid) {
+        let is_meant = |entry: &Entry| entry.updates.front().is_some_and(|status| status.uuid == Some(uuid));
+        let Some(index) = self.tasks.iter().position(is_meant) else { return };
+        let Entry { task, updates, .. } = &mut self.tasks[index];
+        task.statuses.reserve_exact(1);
+        task.statuses.extend(updates.pop_front());
+        task.status_update_state = task.statuses.last().map(|status| status.state);
+        updates.shrink_to_fit();
+        match task.status_update_state {
+            Some(TaskState::Finished) => drop(self.tasks.remove(index)),
+            Some(TaskState::Running) => {
+                self.shared.on_started();
+                self.send_update(index).await;
+            }
+            _ => self.send_update(index).await,
+        }
+    }
+
+    async fn report(&mut self, index: usize, state: TaskState, ctx: &Context<Self>) {
+        let Entry { task, container_id, updates } = &mut self.tasks[index];
+        let uuid = UpdateUuid::from_random(ctx.random().bytes());
+        let status = TaskStatus::new(task.task_id.clone(), state, Source::Executor).executor(task.task_id.clone().into());
+        let mut status = status.uuid(uuid).at(ctx.clock().since_epoch());
+        let container_id = Some(container_id.clone());
+        status.container_status = Some(Box::new(ContainerStatus { container_id, ..Default::default() }));
+        task.state = state;
+        updates.push_back(status);
+        if state == TaskState::Finished {
+            self.shared.finished.increment();
+        }
+        if updates.len() == 1 {
+            self.send_update(index).await;
+        }
+    }
+
+    /// Sends a task's oldest update. There is no retry timer, so an update that the master drops stalls the benchmark.
+    async fn send_update(&self, index: usize) {
+        let Entry { task, updates, .. } = &self.tasks[index];
+        let Some((status, (agent_id, ..))) = updates.front().cloned().zip(self.identity.clone()) else { return };
+        let update = StatusUpdate { framework_id: task.framework_id.clone(), status, latest_state: Some(task.state) };
+        self.send(ToMaster::StatusUpdate { agent_id, update: Box::new(update) }).await;
+    }
+}

@@ -1,0 +1,201 @@
+//! Three real masters with emulated agents and frameworks, and what can be measured on them.
+
+use std::{fs, sync::Arc, thread::sleep, time::Duration, time::Instant};
+
+use libprocess::{os::blocking::wait, prelude::*};
+use mesos_conformance::processes;
+use mesos_detector::Detector;
+
+use super::{
+    TASKS_PER_AGENT,
+    fleet::{Counts, Fleet, Load},
+    scheduler::{Scheduler, Seen},
+};
+use crate::suites::ha::daemons::{Cluster, Outcome, wait_for};
+
+/// More would exceed common limits on a process's descriptors.
+const NODES_PER_FLEET: usize = 500;
+
+/// Tasks that are being replaced at once when the masters run at full speed.
+const WINDOW: usize = 500;
+
+pub(super) struct Site {
+    fleets: Vec<Fleet>,
+    cluster: Cluster,
+    leader: usize,
+    agents: u64,
+    /// Hosts the frameworks.
+    node: Node,
+    seen: Arc<Seen>,
+}
+
+/// The result of running a load.
+#[derive(Debug)]
+pub(super) struct Sample {
+    pub(super) tasks_per_s: f64,
+    /// The leader's CPU time.
+    pub(super) cores: f64,
+    pub(super) p99_ms: f64,
+}
+
+impl Sample {
+    pub(super) fn micros_per_task(&self) -> f64 {
+        self.cores * 1e6 / self.tasks_per_s
+    }
+}
+
+impl Site {
+    /// Returns once every agent is full of running tasks. The agents are spread over `nodes` nodes.
+    pub(super) fn start(agents: usize, nodes: usize, frameworks: usize) -> Outcome<Site> {
+        // At the default of one second, thousands of nodes would use up two cores with heartbeats alone.
+        let heartbeat = if nodes > NODES_PER_FLEET { 5 } else { 1 };
+        let cluster = Cluster::start_with(3, vec![format!("--node_heartbeat_interval={heartbeat}secs")])?;
+        let seen = Arc::<Seen>::default();
+        let (leader, detector) = (cluster.settled_leader()?, Detector::new(cluster.list())?);
+        let builder = Node::builder().bind("127.0.0.1:0").role(Role::Framework).cluster_key(cluster.path("key"));
+        let node = wait(builder.minimal().start())?;
+        for n in 0..frameworks {
+            wait(node.spawn::<Scheduler>(format!("framework-{n}"), (detector.clone(), seen.clone())).into_future())?;
+        }
+        wait_for("the frameworks", || (seen.subscriptions.value() == frameworks as u64).then_some(()))?;
+        let mut site = Site { fleets: Vec::new(), cluster, leader, agents: 0, node, seen };
+        let fleets = nodes.div_ceil(NODES_PER_FLEET);
+        for _ in 0..fleets {
+            site.fleets.push(Fleet::start(&site.cluster, leader, agents / fleets, nodes / fleets, heartbeat)?);
+            site.agents += (agents / fleets) as u64;
+            site.settle()?;
+        }
+        Ok(site)
+    }
+
+    fn tasks(&self) -> u64 {
+        self.agents * TASKS_PER_AGENT as u64
+    }
+
+    /// Divides a load among the fleets, and sums up their counts.
+    fn request(&mut self, load: Option<Load>) -> Outcome<Counts> {
+        let fleets = self.fleets.len();
+        let share = load.map(|load| match load {
+            Load::None => Load::None,
+            Load::Paced(rate) => Load::Paced(rate / fleets as f64),
+            Load::Window(tasks) => Load::Window(tasks / fleets),
+            Load::Burst(tasks) => Load::Burst(tasks / fleets),
+        });
+        let mut sum = Counts::default();
+        for fleet in &mut self.fleets {
+            let counts = fleet.request(share)?;
+            sum.registrations += counts.registrations;
+            sum.disconnections += counts.disconnections;
+            sum.started += counts.started;
+            sum.finished += counts.finished;
+            sum.faults += counts.faults;
+        }
+        match sum.faults + self.seen.faults.value() {
+            0 => Ok(sum),
+            faults => Err(format!("{faults} tasks or agents were lost, killed or refused").into()),
+        }
+    }
+
+    /// Waits for a condition, for as long as the agents make progress.
+    fn await_counts(&mut self, what: &str, is_done: impl Fn(&Site, &Counts) -> bool) -> Outcome<Counts> {
+        let (mut progress, mut progressed_at) = (0, Instant::now());
+        loop {
+            let counts = self.request(None)?;
+            if is_done(self, &counts) {
+                return Ok(counts);
+            }
+            if std::mem::replace(&mut progress, counts.registrations + counts.started) != progress {
+                progressed_at = Instant::now();
+            } else if progressed_at.elapsed() > secs(90) {
+                return Err(format!("timed out waiting for {what}: {counts:?}").into());
+            }
+            sleep(millis(20));
+        }
+    }
+
+    /// Waits until every task that exited was reported to its framework exactly once, and was replaced.
+    fn settle(&mut self) -> Outcome<Counts> {
+        self.request(Some(Load::None))?;
+        self.await_counts("all tasks to run", |site, counts| {
+            counts.started == site.tasks() + counts.finished && site.seen.finished.value() == counts.finished
+        })
+    }
+
+    fn cpu_seconds(&self) -> Outcome<f64> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.cluster.master_pid(self.leader)))?;
+        let times = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
+        Ok(times.map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0)
+    }
+
+    pub(super) fn leader_megabytes(&self) -> f64 {
+        processes::resident(self.cluster.master_pid(self.leader).cast_signed()) as f64 / 1e6
+    }
+
+    pub(super) fn full_speed(&mut self, time: Duration) -> Outcome<Sample> {
+        self.sample(Load::Window(WINDOW.min(self.agents as usize)), time)
+    }
+
+    /// Runs a load for `time`, after a tenth of that to warm up.
+    pub(super) fn sample(&mut self, load: Load, time: Duration) -> Outcome<Sample> {
+        self.request(Some(load))?;
+        sleep(time / 10);
+        self.seen.latencies.lock().clear();
+        let (begun, cpu, finished) = (Instant::now(), self.cpu_seconds()?, self.seen.finished.value());
+        sleep(time);
+        let (seconds, mut latencies) = (begun.elapsed().as_secs_f64(), std::mem::take(&mut *self.seen.latencies.lock()));
+        let (cpu, finished) = (self.cpu_seconds()? - cpu, self.seen.finished.value() - finished);
+        self.settle()?;
+        latencies.sort_by(f64::total_cmp);
+        let p99_ms = latencies.get(latencies.len() * 99 / 100).copied().unwrap_or(f64::NAN);
+        Ok(Sample { tasks_per_s: finished as f64 / seconds, cores: cpu / seconds, p99_ms })
+    }
+
+    /// Seconds to replace all tasks after they exit at once. Fails if an agent or a framework is disconnected.
+    pub(super) fn overload(&mut self) -> Outcome<f64> {
+        let (before, subscriptions, begun) = (self.settle()?, self.seen.subscriptions.value(), Instant::now());
+        self.request(Some(Load::Burst(self.tasks() as usize)))?;
+        self.await_counts("all tasks to exit", |site, counts| counts.finished == before.finished + site.tasks())?;
+        if (self.settle()?.disconnections, self.seen.subscriptions.value()) != (before.disconnections, subscriptions) {
+            return Err("overload disconnected an agent or a framework".into());
+        }
+        Ok(begun.elapsed().as_secs_f64())
+    }
+
+    /// The leader among the masters other than `dead`, and its Raft term. Followers redirect this request.
+    fn find_leader(&self, dead: usize) -> Outcome<(usize, u64)> {
+        let term = |n| {
+            let group = self.cluster.get(n, "/master/masters").filter(|group| group["leader"].is_string())?;
+            Some((n, group["raft_term"].as_u64()?))
+        };
+        wait_for("a leader", || (0..3).filter(|n| *n != dead).find_map(term))
+    }
+
+    fn metric(&self, master: usize, name: &str) -> Option<f64> {
+        self.cluster.get(master, "/metrics/snapshot")?[name].as_f64()
+    }
+
+    /// Seconds from SIGKILL of the leader until every agent has reregistered. Fails after a lost task or a second election.
+    pub(super) fn failover(&mut self) -> Outcome<f64> {
+        let (before, killed) = (self.settle()?, self.leader);
+        let begun = Instant::now();
+        self.cluster.kill_master(killed);
+        self.await_counts("the first agent", |_, counts| counts.registrations > before.registrations)?;
+        let elected = self.find_leader(killed)?;
+        self.await_counts("the agents", |site, counts| counts.registrations >= before.registrations + site.agents)?;
+        let seconds = begun.elapsed().as_secs_f64();
+        self.leader = elected.0;
+        let has_all = || self.metric(self.leader, "master/tasks_running") == Some(self.tasks() as f64);
+        wait_for("the new leader to know all tasks", || has_all().then_some(()))?;
+        if self.find_leader(killed)? != elected || self.settle()?.registrations != before.registrations + self.agents {
+            return Err("a second election or disconnection followed the failover".into());
+        }
+        Ok(seconds)
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        (0..3).for_each(|n| self.cluster.kill_master(n));
+        wait(self.node.shut_down(secs(1)));
+    }
+}
