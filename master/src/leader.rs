@@ -48,7 +48,7 @@ const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
 /// How often levels are shown as metrics.
 const LEVELS_EVERY: Duration = Duration::from_secs(1);
 
-/// Every blocked connection is woken when half of it is free, so a large mailbox keeps that work rare.
+/// In messages. All blocked connections are woken whenever half of the mailbox is free, so a large one keeps that rare.
 pub(crate) const MAILBOX_CAPACITY: usize = 4096;
 
 /// What a master needs to start.
@@ -316,7 +316,6 @@ fn settings(flags: &Flags, registry: &registrar::registry::Registry, random: &li
         term: registry.term,
         ping_interval: flags.agent_ping_timeout,
         missed_pings_max: flags.max_agent_ping_timeouts,
-        ping_timeout: flags.ping_timeout(),
         agent_reregister_timeout: flags.agent_reregister_timeout,
         offer_timeout: flags.offer_timeout,
         heartbeat_interval: HEARTBEAT,

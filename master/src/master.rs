@@ -56,10 +56,10 @@ pub(crate) struct Settings {
     pub(crate) master_id: String,
     pub(crate) cluster_id: ClusterId,
     pub(crate) term: Term,
+    /// `--agent_ping_timeout`.
     pub(crate) ping_interval: Duration,
+    /// `--max_agent_ping_timeouts`.
     pub(crate) missed_pings_max: u32,
-    /// So long without a pong makes an agent unreachable.
-    pub(crate) ping_timeout: Duration,
     pub(crate) agent_reregister_timeout: Duration,
     pub(crate) offer_timeout: Option<Duration>,
     pub(crate) heartbeat_interval: Duration,
@@ -72,6 +72,13 @@ pub(crate) struct Settings {
     /// So long, and so many at most, unreachable and gone agents are remembered.
     pub(crate) absent_age_max: Duration,
     pub(crate) absent_agents_max: usize,
+}
+
+impl Settings {
+    /// The time without a pong that makes an agent unreachable.
+    fn ping_timeout(&self) -> Duration {
+        self.ping_interval.saturating_mul(self.missed_pings_max)
+    }
 }
 
 /// When something is handled.

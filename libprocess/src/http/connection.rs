@@ -28,6 +28,7 @@ pub(super) struct Connection {
     pub(super) socket: Socket,
     pub(super) encrypted: bool,
     _permit: Permit,
+    /// Set by the first request of an agent's probe: its permit, or `None` if it was declined.
     probe: OnceCell<Option<Permit>>,
 }
 

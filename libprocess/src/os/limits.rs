@@ -2,7 +2,7 @@
 //!
 //! Of the descriptors that are free when the first node starts, HTTP connections may use half and liveness probes of peers a
 //! quarter. The rest stays available for files, threads and child processes, however many clients connect. Probes between
-//! masters and agents have small budgets of their own, so that agents cannot crowd out clients or other masters.
+//! masters and agents have small budgets of their own, so that agents cannot use up those of clients and other masters.
 
 use std::{
     fs, io,

@@ -32,6 +32,7 @@ impl Master {
         if !agent.connected {
             return self.heard_of(id);
         }
+        // Nearly every pong names exactly the known tasks.
         named.sort_unstable();
         if !(agent.ghosts.is_empty() && agent.kills.is_empty() && named.iter().eq(&agent.tasks)) {
             self.reconcile_tasks(id, seq, named.into_iter().collect());

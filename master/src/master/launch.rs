@@ -104,6 +104,7 @@ impl Master {
             // The message carries the executor once.
             info.executor = None;
             let mut task = Task::staging(id.clone(), info);
+            // An equal id, which all tasks of the agent share to save memory.
             task.agent_id = agent.info.id.clone().unwrap_or(task.agent_id);
             task.executor_id = executor.as_ref().map(|executor| executor.executor_id.clone());
             let command = executor.as_ref().and_then(|executor| executor.command.as_ref()).or(info.command.as_ref());

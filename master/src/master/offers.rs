@@ -56,12 +56,13 @@ impl Master {
             return;
         }
         self.revoke(take(&mut allocation.victims), take(&mut allocation.consumed), allocation.seen);
+        // `offer_some` pops from the end, and offers keep the allocator's order.
         allocation.allocated.reverse();
         self.unoffered = Some(allocation);
         self.offer_some();
     }
 
-    /// The allocator does not decide again until all of its last decision is taken.
+    /// Makes the next [`OFFERS_PER_TURN`] offers. The allocator does not decide again until none are left.
     pub(super) fn offer_some(&mut self) {
         let Some(mut allocation) = self.unoffered.take().filter(|_| !self.closing) else { return };
         let mut made: BTreeMap<FrameworkId, Vec<Offer>> = BTreeMap::new();

@@ -100,7 +100,7 @@ impl Master {
     /// An agent has missed too many pings. Its first interval may have been short, so the time is checked too.
     pub(crate) fn on_agent_silent(&mut self, id: &AgentId) {
         let Some(agent) = self.state.agents.get(id) else { return };
-        if self.moment.now.saturating_sub(agent.heard_at) >= self.settings.ping_timeout {
+        if self.moment.now.saturating_sub(agent.heard_at) >= self.settings.ping_timeout() {
             self.give_up_later(id);
         }
     }

@@ -80,7 +80,7 @@ impl Master {
     }
 
     fn greet(&mut self, id: &AgentId) {
-        let (term, ping_timeout) = (self.settings.term, self.settings.ping_timeout);
+        let (term, ping_timeout) = (self.settings.term, self.settings.ping_timeout());
         let (cluster_id, agent_id) = (self.settings.cluster_id.clone(), id.clone());
         self.tell_agent(id, ToAgent::Registered { term, cluster_id, agent_id, ping_timeout });
     }
@@ -183,7 +183,7 @@ impl Master {
             true => self.reactivate(&id, changed),
             false => self.feed_agent(&id),
         }
-        let (term, ping_timeout) = (self.settings.term, self.settings.ping_timeout);
+        let (term, ping_timeout) = (self.settings.term, self.settings.ping_timeout());
         let (cluster_id, agent_id) = (self.settings.cluster_id.clone(), id.clone());
         self.tell_agent(&id, ToAgent::Reregistered { term, cluster_id, agent_id, ping_timeout, reconcile });
         self.end_again(&id, ends);

@@ -102,7 +102,6 @@ impl World {
             term: registry.term,
             ping_interval: Duration::from_secs(15),
             missed_pings_max: 5,
-            ping_timeout: Duration::from_secs(75),
             agent_reregister_timeout: Duration::from_secs(600),
             offer_timeout: Some(Duration::from_secs(60)),
             heartbeat_interval: Duration::from_secs(15),

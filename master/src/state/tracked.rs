@@ -1,4 +1,5 @@
-//! Collections that record their changes for the read view. They have no `DerefMut`, so no change goes unrecorded.
+//! Collections that record their changes for the read view. They have no `DerefMut`, so only
+//! [`TrackedMap::get_hidden_mut`] can make a change that is not recorded.
 
 use std::hash::Hash;
 use std::ops::Deref;
@@ -20,14 +21,14 @@ pub(crate) struct TrackedMap<K, V> {
     is_changed: Vec<bool>,
     changed: Vec<K>,
     /// Whether an entry was added or removed.
-    has_new_keys: bool,
+    keys_changed: bool,
 }
 
 impl<K: Hash + Ord + Clone, V> TrackedMap<K, V> {
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (index, old) = self.entries.insert_full(key, value);
         self.is_changed.resize(self.entries.len(), false);
-        self.has_new_keys |= old.is_none();
+        self.keys_changed |= old.is_none();
         self.mark(index);
         old
     }
@@ -37,7 +38,7 @@ impl<K: Hash + Ord + Clone, V> TrackedMap<K, V> {
         if !self.is_changed.swap_remove(index) {
             self.changed.push(key);
         }
-        self.has_new_keys = true;
+        self.keys_changed = true;
         Some(value)
     }
 
@@ -65,19 +66,19 @@ impl<K: Hash + Ord + Clone, V> TrackedMap<K, V> {
     pub(crate) fn take(&mut self) -> IdMap<K, V> {
         self.changed.extend(self.entries.keys().cloned());
         self.is_changed.clear();
-        self.has_new_keys = true;
+        self.keys_changed = true;
         self.entries.sort_unstable_keys();
         std::mem::take(&mut self.entries)
     }
 
     /// Whether an entry was added or removed since the last [`drain_changes`](Self::drain_changes).
-    pub(crate) fn has_new_keys(&self) -> bool {
-        self.has_new_keys
+    pub(crate) fn keys_changed(&self) -> bool {
+        self.keys_changed
     }
 
     /// Visits each changed key in order, with its current value, and forgets the changes. Only the view calls this.
     pub(crate) fn drain_changes(&mut self, mut visit: impl FnMut(K, Option<&mut V>)) {
-        self.has_new_keys = false;
+        self.keys_changed = false;
         let mut changed = std::mem::take(&mut self.changed);
         changed.sort_unstable();
         changed.dedup();
@@ -99,7 +100,7 @@ impl<K: Hash + Ord + Clone, V> TrackedMap<K, V> {
 
 impl<K, V> Default for TrackedMap<K, V> {
     fn default() -> Self {
-        TrackedMap { entries: IdMap::default(), is_changed: Vec::new(), changed: Vec::new(), has_new_keys: false }
+        TrackedMap { entries: IdMap::default(), is_changed: Vec::new(), changed: Vec::new(), keys_changed: false }
     }
 }
 

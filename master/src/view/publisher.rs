@@ -104,8 +104,8 @@ impl Publisher {
     pub(crate) fn update_if_due(&mut self, state: &mut State, now: Duration) {
         if now.saturating_sub(self.updated_at) >= DEFERRED_MAX
             || self.wanted.load(Ordering::SeqCst)
-            || state.agents.has_new_keys()
-            || state.frameworks.has_new_keys()
+            || state.agents.keys_changed()
+            || state.frameworks.keys_changed()
         {
             self.updated_at = now;
             self.update(state);

@@ -14,6 +14,7 @@ use crate::state::{Agent, Completed, Framework, History, Offer, State};
 /// What one update changed, before it is put in the order of the event stream.
 #[derive(Default)]
 pub(super) struct Changes {
+    /// Task events are derived only for subscribers.
     has_task_events: bool,
     added_frameworks: Vec<FrameworkId>,
     updated_frameworks: Vec<FrameworkId>,
@@ -168,6 +169,7 @@ impl View {
             self.acquired.extend(is_held.map(|(agent, resources)| (agent.clone(), framework_id.clone(), resources.clone())));
         }
         let (old, new) = (old.as_ref().map(counted), new.as_ref().map(counted));
+        // Adding first keeps the usage entry from being removed and created again.
         for (task, sign) in [(&new, 1), (&old, -1)].into_iter().filter(|_| old != new) {
             let Some((agent, state)) = task else { continue };
             self.totals.tasks.add(*state, sign);

@@ -127,6 +127,7 @@ impl Agent {
         if received == before {
             self.search(ctx);
         }
+        // A live leader sends at least one heartbeat between two checks.
         let heartbeat = ctx.node().heartbeat().unwrap_or(secs(1)).max(secs(1));
         ctx.after(heartbeat + heartbeat / 5, Key("leader"), Message::CheckLeader(received));
     }

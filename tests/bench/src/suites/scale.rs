@@ -59,6 +59,7 @@ impl Point {
         let paced = site.sample(Load::Paced(sizes.launches_per_s), sizes.time)?;
         let full = site.full_speed(sizes.time)?;
         let point = Point { agents, megabytes: site.leader_megabytes(), idle, paced, full, failover: site.failover()? };
+        // The suite takes minutes, and a later failure would discard these figures.
         eprintln!("{point:.3?}");
         Ok(point)
     }

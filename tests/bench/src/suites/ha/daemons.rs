@@ -151,10 +151,6 @@ impl Cluster {
         self.masters[&n].id()
     }
 
-    pub(crate) fn first_master(&self) -> SocketAddr {
-        self.addresses[0]
-    }
-
     pub(crate) fn run(&self, instances: usize, command: &str) -> Outcome<Process> {
         self.spawn("run", &["--master", &self.list, &format!("--instances={instances}"), "--cpus=0.1", "--mem=32", command])
     }

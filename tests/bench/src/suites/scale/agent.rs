@@ -1,5 +1,5 @@
-//! An agent without processes. It registers, retries, follows the leader and sends status updates as the real one does.
-//! Unlike that one, it is told the first leader, so it connects to the other masters only when it suspects a failover.
+//! An agent without processes. It registers, follows the leader and sends status updates as the real one does.
+//! Unlike that one, it resends updates only after reregistering, and it is told the first leader, so it connects to the other masters only when it suspects a failover.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -33,7 +33,7 @@ pub(super) struct Site {
 #[derive(Debug)]
 pub(super) struct Sample {
     pub(super) tasks_per_s: f64,
-    /// The leader's CPU time.
+    /// The leader's CPU seconds per second.
     pub(super) cores: f64,
     pub(super) p99_ms: f64,
 }

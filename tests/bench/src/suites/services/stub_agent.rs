@@ -15,7 +15,7 @@ use crate::suites::ha::daemons::{Cluster, Outcome};
 pub(super) fn start(cluster: &Cluster, count: usize) -> Outcome<Vec<Node>> {
     let one = |_| {
         let node = wait(Node::builder().bind("127.0.0.1:0").role(Role::Agent).cluster_key(cluster.path("key")).start())?;
-        wait(node.spawn::<StubAgent>("agent", cluster.first_master()).into_future())?;
+        wait(node.spawn::<StubAgent>("agent", cluster.master(0)).into_future())?;
         Ok(node)
     };
     (0..count).map(one).collect()
