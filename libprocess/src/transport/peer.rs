@@ -73,6 +73,9 @@ struct State {
     restricted: bool,
     /// This node dialled it.
     sought: bool,
+    /// This node is shutting down, so no association follows the current one.
+    closing: bool,
+    /// No link is dialled or accepted any more.
     ended: bool,
     /// It was said that it is lost, and there was no link since.
     missed: bool,

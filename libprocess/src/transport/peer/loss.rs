@@ -47,6 +47,8 @@ impl Peer {
         state.mine = core.engine.random().max(1);
         state.theirs = 0;
         state.last_link = 0;
+        // The Bye is discarded with the outbox, so shutdown would wait in vain for a later link to close.
+        state.ended |= state.closing;
         drop(state);
         if let Some((_, now)) = &mut *self.reach.lock() {
             // Where nobody answered, its own address has the next turn.
@@ -127,7 +129,13 @@ impl Peer {
 
     /// Sends a last word; nothing more is taken.
     pub(crate) fn say_bye(&self) {
-        if self.is_linked() || !self.outbox.is_empty() {
+        let mut state = self.state.lock();
+        state.closing = true;
+        // A handshake in progress would otherwise add a link that carries no Bye.
+        state.ended |= state.session.is_none() && self.outbox.is_empty();
+        let ended = state.ended;
+        drop(state);
+        if !ended {
             // No heartbeat follows that would say what came.
             self.acknowledge();
             self.after_put(self.outbox.control_after(None, |after| Control::Bye { after }));
@@ -138,7 +146,8 @@ impl Peer {
     /// True while the goodbye is on its way: over a link, or waiting for one that has been missing for less than `timeout`.
     pub(crate) fn may_hear_bye(&self, now: Duration, timeout: Duration) -> bool {
         let state = self.state.lock();
-        state.session.is_some() || state.since.is_none_or(|since| now < since + timeout) && !self.outbox.is_empty()
+        let awaits_link = || !state.ended && state.since.is_none_or(|since| now < since + timeout);
+        state.session.is_some() || awaits_link() && !self.outbox.is_empty()
     }
 
     pub(crate) fn end(self: &Arc<Self>, core: &Arc<NodeCore>) {

@@ -71,3 +71,22 @@ fn a_node_that_ends_waits_briefly_for_one_that_is_cut_off_and_not_at_all_if_that
         report.faults.expect_some();
     }
 }
+
+#[test]
+fn a_link_that_comes_up_during_shutdown_does_not_delay_it() {
+    let report = simulate(seeds(100), async |sim| {
+        let (a, b) = two(&sim).await;
+        let here = notebook(&a, &b).await.address();
+        sim.network().delay(millis(1)..=millis(20));
+        let began = sim.clock().now();
+        // The new incarnation's hello ends the association, which discards the queued Bye.
+        sim.crash(&b);
+        let returns = async {
+            sim.clock().advance(millis(10)).await;
+            sim.restart(&b).await.pid::<Word>(&here).tell(Word::Nothing).unwrap();
+        };
+        futures_util::future::join(a.shut_down(SOON), returns).await;
+        assert!(sim.clock().now() - began < secs(1), "{:?}", sim.clock().now() - began);
+    });
+    report.faults.expect_some();
+}
