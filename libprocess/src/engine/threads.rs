@@ -47,6 +47,9 @@ struct Arbiter {
 /// The watchdog looks so often.
 const LOOK: Duration = Duration::from_millis(500);
 
+/// The watchdog's interval on a minimal node, where it shares the actors' thread and causes most idle wakeups.
+const LOOK_MINIMAL: Duration = Duration::from_secs(5);
+
 /// A handler that holds its thread longer than this holds up its neighbours.
 const HELD_MAX: Duration = Duration::from_secs(1);
 
@@ -99,6 +102,7 @@ pub(crate) struct Threads {
     own_thread: Mutex<Option<std::thread::JoinHandle<()>>>,
     /// There may be hundreds of such processes on a machine: it sleeps whenever it can.
     frugal: bool,
+    watchdog_interval: Duration,
 }
 
 /// The host actor of an arbiter: owns the future that runs its worker.
@@ -235,7 +239,7 @@ impl Threads {
 
     /// Like a frugal start, with the only shared worker on the system's own thread.
     pub(crate) fn start_minimal() -> std::io::Result<Arc<Threads>> {
-        let mut threads = Threads::without_workers(true)?;
+        let mut threads = Threads { watchdog_interval: LOOK_MINIMAL, ..Threads::without_workers(true)? };
         let worker = threads.host_on(threads.system.arbiter().clone(), Some(Placement::Spread));
         threads.shared.push(worker);
         Ok(Arc::new(threads))
@@ -261,6 +265,7 @@ impl Threads {
             node: OnceLock::new(),
             own_thread: Mutex::new(Some(own)),
             frugal,
+            watchdog_interval: LOOK,
         })
     }
 
@@ -341,15 +346,16 @@ impl Threads {
         }
     }
 
-    /// Looks twice a second, from the system's thread, whether an actor holds up its own for more than a second, and
+    /// Looks periodically, from the system's thread, whether an actor holds up its own for more than a second, and
     /// has free memory given back.
     fn watch(&self, node: Weak<NodeCore>) {
+        let interval = self.watchdog_interval;
         self.system.arbiter().spawn(async move {
             let mut told = Vec::new();
             let mut ends = Ends::default();
             loop {
                 #[allow(clippy::disallowed_methods)] // it watches the very threads whose timers it must not depend on
-                actix_rt::time::sleep(LOOK).await;
+                actix_rt::time::sleep(interval).await;
                 let Some(core) = node.upgrade() else { return };
                 core.engine.scan_workers(&mut |worker| look(&core, worker, &mut told));
                 core.ending.look(core.clock.now());

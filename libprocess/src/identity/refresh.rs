@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Address, Reply, Wire};
+use libprocess_wire::{Address, AskError, Reply, Wire};
 use serde::{Deserialize, Serialize};
 
 use super::{Identity, Revocations};
@@ -69,6 +69,8 @@ struct Refresher {
     identity: Arc<Identity>,
     /// The version of the last update.
     known: Option<u64>,
+    /// The master's actor that replied to the last poll.
+    polled: Option<Address>,
     next_poll: Duration,
     next_renewal: Duration,
     /// The node's count of refused connections at the last renewal.
@@ -88,13 +90,15 @@ impl Identity {
         let mut refresher = Refresher {
             identity: self.clone(),
             known: None,
+            polled: None,
             next_poll: zero,
             next_renewal: zero,
             refusals: 0,
             key_error: None,
         };
+        let tick = network.settings.heartbeat.clamp(TICK, POLL_INTERVAL);
         Job::start(core.engine.main_worker(), async move {
-            while pause(&weak, TICK).await {
+            while pause(&weak, tick).await {
                 let Some(core) = weak.upgrade() else { return };
                 refresher.tick(&core).await;
             }
@@ -186,15 +190,18 @@ impl Refresher {
 
     async fn poll(&mut self, core: &Arc<NodeCore>, master: SocketAddr) {
         let (node, known) = (Node::from_core(core.clone()), self.known);
+        let polled = self.polled.take().filter(|polled| polled.node == master);
         let ask = async move {
-            // Connecting first spares a released master a dead letter.
-            let pid = node.connect::<Poll>(Address::new(FETCHER, master).to_string()).await;
-            match pid {
-                Ok(pid) => pid.ask(|reply| Poll { known, reply }, POLL_INTERVAL).await,
-                Err(_) => Ok(None),
-            }
+            let pid = match polled {
+                Some(address) => node.pid::<Poll>(&address),
+                // Connecting first spares a released master a dead letter.
+                None => node.connect(Address::new(FETCHER, master).to_string()).await.map_err(|_| AskError::NoSuchActor)?,
+            };
+            Ok((pid.address(), pid.ask(|reply| Poll { known, reply }, POLL_INTERVAL).await?))
         };
-        if let Ok(Some(update)) = within(core, POLL_INTERVAL, ask).await {
+        let Ok((polled, update)) = within(core, POLL_INTERVAL, ask).await else { return };
+        self.polled = Some(polled);
+        if let Some(update) = update {
             self.known = Some(update.version);
             if let Err(error) = self.identity.apply(update).await {
                 tracing::error!(%error, "cannot update the node's identity");
