@@ -43,6 +43,7 @@ fn main() -> ExitCode {
     let first = words.next();
     // The starter forks, so it must run before any descriptor is opened or thread started.
     if first.as_ref().is_some_and(|word| word == "starter") {
+        memory::use_system_allocator();
         return mesos_containerizer::start_containers(mesos_executors::main);
     }
     if let Err(error) = libprocess::os::limits::raise_open_files() {

@@ -4,17 +4,71 @@
 #![allow(unsafe_code)]
 
 use std::{
+    alloc::{GlobalAlloc, Layout, System},
     ffi::{c_int, c_long, c_void},
     fs::File,
     io::Read,
     ptr::null_mut,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use libprocess::os::process::{allow_huge_pages, are_huge_pages_allowed};
+use mimalloc::MiMalloc;
 
-/// Messages that cross threads gain two- to threefold by this allocator.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator { uses_system: AtomicBool::new(false) };
+
+/// mimalloc, with which messages cross threads two to three times as fast, until [`use_system_allocator`] is called.
+struct Allocator {
+    uses_system: AtomicBool,
+}
+
+impl Allocator {
+    fn is_from_system(&self, block: *mut u8) -> bool {
+        // SAFETY: it accepts any pointer.
+        self.uses_system.load(Relaxed) && !unsafe { mi_is_in_heap_region(block.cast()) }
+    }
+}
+
+// SAFETY: each block is resized and freed by the allocator that made it.
+unsafe impl GlobalAlloc for Allocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        unsafe { if self.uses_system.load(Relaxed) { System.alloc(layout) } else { MiMalloc.alloc(layout) } }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        unsafe { if self.uses_system.load(Relaxed) { System.alloc_zeroed(layout) } else { MiMalloc.alloc_zeroed(layout) } }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        unsafe {
+            if self.is_from_system(block) {
+                System.realloc(block, layout, size)
+            } else {
+                MiMalloc.realloc(block, layout, size)
+            }
+        }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        unsafe { if self.is_from_system(block) { System.dealloc(block, layout) } else { MiMalloc.dealloc(block, layout) } }
+    }
+}
+
+/// For the container starter, before it starts a thread. mimalloc touches a page for each thread and size class, and every
+/// supervisor and executor would pay for those in page faults and memory.
+pub(crate) fn use_system_allocator() {
+    ALLOCATOR.uses_system.store(true, Relaxed);
+    // SAFETY: plain numbers for one of its options.
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        nix::libc::mallopt(nix::libc::M_ARENA_MAX, 1);
+    }
+}
 
 /// `mi_option_purge_delay` of the allocator's `mimalloc.h`.
 const PURGE_DELAY: c_int = 15;
@@ -63,6 +117,7 @@ pub(crate) fn resident() -> Option<u64> {
 unsafe extern "C" {
     /// As the allocator's manual has it.
     fn mi_collect(force: bool);
+    fn mi_is_in_heap_region(block: *const c_void) -> bool;
     /// As the allocator's manual has it.
     fn mi_option_set(option: c_int, value: c_long);
     /// As the allocator's manual has it.
@@ -72,6 +127,22 @@ unsafe extern "C" {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn blocks_outlive_a_switch_of_allocator() {
+        let (allocator, layout) = (Allocator { uses_system: AtomicBool::new(false) }, Layout::new::<u64>());
+        // SAFETY: each block is used within its size, and freed once with its last layout.
+        unsafe {
+            let before = allocator.alloc(layout);
+            allocator.uses_system.store(true, Relaxed);
+            for (block, from_system) in [(before, false), (allocator.alloc_zeroed(layout), true)] {
+                block.write(7);
+                let grown = allocator.realloc(block, layout, size_of::<[u64; 512]>());
+                assert_eq!((grown.read(), allocator.is_from_system(grown)), (7, from_system));
+                allocator.dealloc(grown, Layout::new::<[u64; 512]>());
+            }
+        }
+    }
 
     #[test]
     fn a_program_takes_huge_pages_while_it_is_large() {

@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 use crate::{
     handover::{self, Report},
     supervise::{self, ExecutorMain},
+    sys,
 };
 
 /// Its name in lists of processes.
@@ -95,7 +96,7 @@ fn run(executor: ExecutorMain) -> io::Result<()> {
 fn start_one(mut container: UnixStream, executor: ExecutorMain) -> io::Result<Option<i32>> {
     let theirs = container.try_clone()?;
     let supervise = Launch::new(supervise::NAME).dir("/").stdin(theirs.into());
-    match supervise.copy(|| supervise::supervise(executor)) {
+    match supervise.copy(|| sys::exit_now(supervise::supervise(executor))) {
         Ok(started) => Ok(Some(started.id().pid)),
         Err(error) => {
             // An agent that is gone needs no answer.
@@ -137,6 +138,8 @@ impl Starter {
     fn begin(&self) -> io::Result<Running> {
         let (socket, theirs) = UnixStream::pair()?;
         let launch = Launch::new(&self.program).argv0(NAME).args(&self.arguments).dir("/");
+        // mimalloc would take two huge pages before `main`, whose page tables each fork then copies.
+        let launch = launch.env("MIMALLOC_ALLOW_THP", "0");
         let process = launch.stdin(theirs.into()).stderr(Output::Inherit).spawn()?;
         Ok(Running { socket, process })
     }

@@ -51,7 +51,7 @@ use crate::{
     output::Pipe,
     plan::{Kind, Layout, Namespace},
     record::{self, Exited, Line, Processes},
-    sockets,
+    sockets, sys,
 };
 
 /// An executor's main function. Takes its environment and credential, and returns its exit code.
@@ -195,7 +195,8 @@ impl Supervisor {
             Program::Exec { .. } => descriptors::send(&control, stdin).map(|()| INIT)?,
         };
         let launch = Launch::new(name).stdin(theirs.into()).stdout(Output::Descriptor(stdout));
-        let executor = launch.stderr(Output::Descriptor(stderr)).copy(|| init::main(&plan, program, main).unwrap_or(1))?;
+        let run = || sys::exit_now(init::main(&plan, program, main).unwrap_or(1));
+        let executor = launch.stderr(Output::Descriptor(stderr)).copy(run)?;
         // Without a report, the process was killed, perhaps by its own program. `watch` then finds its exit.
         if let Ok(Some(cause)) = handover::read::<Option<String>>(&mut control) {
             return refuse(cause);

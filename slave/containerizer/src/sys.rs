@@ -111,3 +111,10 @@ pub(crate) fn attach_device_filter(cgroup: &File, program: &[Instruction]) -> io
     }
     Ok(())
 }
+
+/// Ends a forked process without the exit handlers that it inherited, which cost page faults and have nothing to do.
+pub(crate) fn exit_now(status: u8) -> ! {
+    let _ = io::Write::flush(&mut io::stdout());
+    // SAFETY: a plain number in.
+    unsafe { libc::_exit(status.into()) }
+}

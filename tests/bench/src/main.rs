@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use clap::{Parser, ValueEnum};
 
 // The allocator of the programs that are measured.
+#[allow(dead_code, reason = "only the container starter switches allocators")]
 #[path = "../../../cli/src/memory.rs"]
 mod memory;
 
