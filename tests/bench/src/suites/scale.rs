@@ -24,9 +24,6 @@ const TASKS_PER_AGENT: usize = 10;
 /// The connections that the agents share, at every size.
 const SHARED_NODES: usize = 8;
 
-/// Each node is a thread, and one core cannot keep 5,000 of them on time.
-const SEPARATE_NODES_MAX: usize = 2000;
-
 pub(super) fn round(words: &[String]) -> Option<Result<Vec<f64>, String>> {
     let (_, words) = words.split_first().filter(|(name, _)| *name == fleet::ROUND)?;
     Some(fleet::serve(words).map(|()| Vec::new()).map_err(|error| error.to_string()))
@@ -113,7 +110,7 @@ fn growth(sizes: Sizes) -> Outcome<Vec<Figure>> {
 
 /// Every agent has its own node and connection.
 fn separate(sizes: Sizes) -> Outcome<Vec<Figure>> {
-    let agents = sizes.agents[0].min(SEPARATE_NODES_MAX);
+    let agents = sizes.agents[0];
     let sizes = Sizes { launches_per_s: sizes.launches_per_s / 5.0, ..sizes };
     let point = Point::measure(&mut Site::start(agents, agents, sizes.frameworks)?, agents, sizes)?;
     Ok(vec![
