@@ -541,7 +541,7 @@ impl Node {
         crate::inspect::control::serve(&self.core);
         crate::ui::serve(&self.core);
         let fetcher = self.spawn::<Fetcher>(FETCHER, ());
-        // An actor that blocks its thread must not keep out who looks for it. Executors are many, and spare that thread.
+        // An actor that blocks its thread must not block inspection. Executors and minimal nodes save that thread.
         let is_apart = listener.is_some() && !self.core.settings().is_silent;
         let fetcher = if is_apart { fetcher.pinned() } else { fetcher };
         fetcher.await.map_err(std::io::Error::other)?;

@@ -12,8 +12,11 @@ use crate::state::PingSlot;
 /// From this many agents on, pings are spread over the interval. After a failover they would otherwise all be due together.
 const SPREAD_FROM: usize = 256;
 
-/// The number of groups into which pings are spread, and a stride that visits all of them.
-const PHASES: (u64, u64) = (1024, 633);
+/// The number of groups into which pings are spread.
+const PHASES: u64 = 1024;
+
+/// Coprime to [`PHASES`], so that consecutive agents fill all groups, and large, so that they are due far apart.
+const PHASE_STRIDE: u64 = 633;
 
 /// Pings that are sent before other messages have their turn.
 const BATCH_MAX: usize = 256;
@@ -34,7 +37,7 @@ impl Master {
         self.pings.due.remove(&agent.ping_slot);
         self.pings.slots_made += 1;
         let at = match is_large {
-            true => next_phase(now, interval, self.pings.slots_made * PHASES.1 % PHASES.0),
+            true => next_phase(now, interval, self.pings.slots_made * PHASE_STRIDE % PHASES),
             false => now.saturating_add(interval),
         };
         (agent.ping_slot, agent.unanswered_pings) = ((at, self.pings.slots_made), 1);
@@ -79,7 +82,7 @@ impl Master {
     }
 
     /// The ping shares the agent's link, so it never overtakes a launch.
-    pub(crate) fn ping(&mut self, id: &AgentId) {
+    pub(super) fn ping(&mut self, id: &AgentId) {
         let Some(agent) = self.state.agents.get_hidden_mut(id) else { return };
         agent.pings += 1;
         let ping = ToAgent::Ping { term: self.settings.term, seq: agent.pings, connected: agent.connected };
@@ -98,7 +101,7 @@ impl Master {
     }
 
     /// An agent has missed too many pings. Its first interval may have been short, so the time is checked too.
-    pub(crate) fn on_agent_silent(&mut self, id: &AgentId) {
+    pub(super) fn on_agent_silent(&mut self, id: &AgentId) {
         let Some(agent) = self.state.agents.get(id) else { return };
         if self.moment.now.saturating_sub(agent.heard_at) >= self.settings.ping_timeout() {
             self.give_up_later(id);
@@ -109,7 +112,7 @@ impl Master {
 /// The first time after `now` at which a group is due.
 fn next_phase(now: Duration, interval: Duration, phase: u64) -> Duration {
     let period = interval.as_nanos().max(1);
-    let offset = period * u128::from(phase) / u128::from(PHASES.0);
+    let offset = period * u128::from(phase) / u128::from(PHASES);
     let elapsed = (now.as_nanos() + period - offset) % period;
     now.saturating_add(Duration::from_nanos(u64::try_from(period - elapsed).unwrap_or(u64::MAX)))
 }
