@@ -75,6 +75,11 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
     measure_all(plans, only)
 }
 
+/// Whether `--only` may select a figure whose name begins with `prefix`.
+fn may_select(only: &str, prefix: &str) -> bool {
+    prefix.starts_with(only) || only.starts_with(prefix)
+}
+
 fn measure_all(mut plans: Vec<Plan>, only: &str) -> Result<Vec<Figure>, String> {
     plans.retain(|plan| plan.name.starts_with(only));
     let together = plans.chunk_by(|a, b| a.ours == b.ours && a.peers == b.peers);

@@ -67,7 +67,7 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
         true => Sizes { agents: [16, 32, 64], frameworks: 4, launches_per_s: 50.0, time: secs(1) },
         false => Sizes { agents: [5000, 50_000, 100_000], frameworks: 200, launches_per_s: 1000.0, time: secs(15) },
     };
-    let wanted = |names: &[&str]| names.iter().any(|name| name.starts_with(only) || only.starts_with(name));
+    let wanted = |prefixes: &[&str]| prefixes.iter().any(|prefix| super::may_select(only, prefix));
     let mut figures = Vec::new();
     if wanted(&["launch_", "master_", "reregister_"]) {
         figures.extend(growth(sizes)?);

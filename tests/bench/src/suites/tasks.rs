@@ -19,12 +19,13 @@ use crate::figure::{Figure, Goal, median};
 
 pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     let mut figures = super::measure_all(plans(quick), only)?;
-    if "tasks_per_s_default".starts_with(only) {
+    if super::may_select(only, "tasks_per_s_default") {
         figures.extend(default_rate(quick)?);
     }
-    if "cluster_soak".starts_with(only) {
+    if super::may_select(only, "cluster_soak") {
         figures.extend(soak(if quick { 100 } else { 10_000 })?);
     }
+    figures.retain(|figure| figure.name.starts_with(only));
     Ok(figures)
 }
 
