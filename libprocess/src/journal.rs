@@ -19,6 +19,7 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::BoxFuture;
 use libprocess_wire::{Name, Pid, Reply};
 
 pub mod contents;
@@ -561,22 +562,25 @@ impl Node {
         self.journal().is_some()
     }
 
-    async fn open_journal_at(&self, place: Place) -> Result<(), crate::SpawnError> {
-        let journal = self.spawn::<Journal>(NAME, place).spread().await?;
-        let node = self.clone();
-        self.run_beside(async move {
-            let why = node.ended(&journal).await;
-            if node.core.is_down() {
-                return;
-            }
-            // Whoever hurries a node that ends kills the journal too.
-            if !node.is_ending() || why != Exit::Killed {
-                tracing::error!(%why, "the journal has stopped; shutting down the node");
-                node.core.ending.because(&why);
-            }
-            node.shut_down(std::time::Duration::ZERO).await;
-        });
-        Ok(())
+    // Boxed, so that it is compiled once. An `async fn` is compiled in every crate that awaits it.
+    fn open_journal_at(&self, place: Place) -> BoxFuture<'_, Result<(), crate::SpawnError>> {
+        Box::pin(async move {
+            let journal = self.spawn::<Journal>(NAME, place).spread().await?;
+            let node = self.clone();
+            self.run_beside(async move {
+                let why = node.ended(&journal).await;
+                if node.core.is_down() {
+                    return;
+                }
+                // Whoever hurries a node that ends kills the journal too.
+                if !node.is_ending() || why != Exit::Killed {
+                    tracing::error!(%why, "the journal has stopped; shutting down the node");
+                    node.core.ending.because(&why);
+                }
+                node.shut_down(std::time::Duration::ZERO).await;
+            });
+            Ok(())
+        })
     }
 
     pub(crate) fn journal(&self) -> Option<Pid<Message>> {

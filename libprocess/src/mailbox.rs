@@ -202,12 +202,18 @@ pub(crate) trait AnySlot: Send + Sync + 'static {
     /// Counter of the current incarnation; 0 between incarnations. It may be over as soon as this is known, unless the
     /// senders' lock is held or the actor has its turn on this thread.
     fn counter(&self) -> u64;
+    /// Begins an incarnation: from now on messages are taken.
+    fn begin(&self, counter: u64, capacity: usize, overflow: Overflow);
+    /// Ends the current incarnation. Its queued messages become dead letters with this reason.
+    fn discard(&self, why: &Exit);
     /// Puts a message on the control lane of that incarnation; the message comes back if it is over.
     fn control(&self, counter: u64, control: Control) -> Result<(), Control>;
     /// Ends that incarnation without its help.
     fn kill(&self, counter: u64);
     /// Delivers an exit notice; never refused while that incarnation lasts.
     fn notice(&self, counter: u64, notice: ExitNotice);
+    /// Delivers the tick of a periodic timer; never refused while that incarnation lasts.
+    fn tick(&self, counter: u64, arming: u64);
     /// Messages dropped for want of capacity.
     fn displaced(&self) -> u64;
     /// Puts a mark behind all that waits in that incarnation; it comes back if that is over.
@@ -239,6 +245,11 @@ pub(crate) struct LocalActor(pub(crate) Arc<dyn AnySlot>);
 impl Head {
     pub(crate) fn is_suspended(&self) -> bool {
         self.held_up.load(Ordering::Relaxed) & SUSPENDED != 0
+    }
+
+    /// True if a kill waits.
+    pub(crate) fn is_killed(&self) -> bool {
+        self.killed.load(Ordering::Acquire)
     }
 
     /// Whether this goes before the messages from now on; under the senders' lock.
@@ -305,22 +316,6 @@ impl<M: Debug + Send + 'static> Slot<M> {
     pub(super) fn shared(&self) -> Arc<Self> {
         // A method can only be called through a living Arc.
         self.me.upgrade().unwrap_or_else(|| unreachable!("a slot outlives its own methods"))
-    }
-
-    /// Begins an incarnation: from now on messages are taken.
-    pub(crate) fn begin(&self, counter: u64, capacity: usize, overflow: Overflow) {
-        let mut senders = self.senders.lock();
-        senders.capacity = u32::try_from(capacity.max(1)).unwrap_or(u32::MAX);
-        senders.overflow = overflow;
-        senders.room = senders.capacity;
-        (senders.parked, senders.shared) = (false, 0);
-        self.head.killed.store(false, Ordering::Relaxed);
-        self.head.held_up.store(0, Ordering::Relaxed);
-        let now = self.head.worker.now();
-        senders.started_secs = now.as_secs() as u32;
-        // In this order: whoever sees this incarnation knows that it is starting.
-        self.head.begin(now);
-        self.head.life.store(counter, Ordering::Release);
     }
 
     /// Most messages that may wait.

@@ -20,7 +20,8 @@ mod terminate;
 
 use std::{sync::Arc, time::Duration};
 
-use libprocess_wire::{AskError, Name, Pid, Reply, Route};
+use futures_util::future::BoxFuture;
+use libprocess_wire::{AskError, Life, Name, Pid, Reply};
 
 use self::{
     children::Child,
@@ -35,10 +36,10 @@ pub(crate) use self::{supervision::Supervision, terminate::end_and_wait};
 use crate::{
     actor::{
         Actor,
-        spawn::{Spawn, SpawnError},
+        spawn::{Spawn, SpawnError, typed},
     },
     engine::Placement,
-    mailbox::{Overflow, Parent},
+    mailbox::{AnySlot, Overflow, Parent},
     node::NodeCore,
 };
 
@@ -123,24 +124,32 @@ impl Supervising {
     /// # Errors
     /// The supervisor or a child failed to start.
     pub async fn start(self) -> Result<Supervisor, SpawnError> {
-        let Supervising { core, name, above, settings, placement } = self;
-        let parent = match above {
-            Parentage::Supervisor(pid) => {
-                let recipe = policy::supervisor(settings, placement);
-                return Ok(Supervisor { pid: start_child::<Supervision>(&pid, name, recipe).await?, core });
+        self.start_boxed().await
+    }
+
+    // Boxed, so that it is compiled once. An `async fn` is compiled in every crate that awaits it.
+    fn start_boxed(self) -> BoxFuture<'static, Result<Supervisor, SpawnError>> {
+        Box::pin(async move {
+            let Supervising { core, name, above, settings, placement } = self;
+            let parent = match above {
+                Parentage::Supervisor(pid) => {
+                    let recipe = policy::supervisor(settings, placement);
+                    let slot = start_child(&pid, name, recipe).await?;
+                    return Ok(Supervisor { pid: Pid::from_route(typed::<Request>(slot)), core });
+                }
+                Parentage::Actor(parent) => Some(parent),
+                Parentage::Nobody => None,
+            };
+            let top = parent.is_none();
+            let spawn = Spawn::<Supervision>::new(core.clone(), name, settings, parent).placed(placement, None);
+            // It has all the time it needs to end its own children.
+            let (slot, counter) = spawn.shutdown(Shutdown::Unlimited).begin().await?;
+            let pid = Pid::from_route(typed::<Request>(slot));
+            if top {
+                core.watch_top(&pid.erase().with_life(Some(Life { node: core.life, counter })));
             }
-            Parentage::Actor(parent) => Some(parent),
-            Parentage::Nobody => None,
-        };
-        let top = parent.is_none();
-        let spawn = Spawn::<Supervision>::new(core.clone(), name, settings, parent).placed(placement, None);
-        // It has all the time it needs to end its own children.
-        let (slot, life) = spawn.shutdown(Shutdown::Unlimited).begin().started().await?;
-        let pid = Pid::from_route(slot as Arc<dyn Route<Request>>);
-        if top {
-            core.watch_top(&pid.erase().with_life(Some(life)));
-        }
-        Ok(Supervisor { pid, core })
+            Ok(Supervisor { pid, core })
+        })
     }
 }
 
@@ -217,19 +226,16 @@ impl Supervisor {
     }
 }
 
-async fn start_child<A: Actor>(
+async fn start_child(
     supervisor: &Pid<Request>,
     name: Name,
     recipe: Box<dyn policy::ChildFactory>,
-) -> Result<Pid<A::Message>, SpawnError> {
+) -> Result<Arc<dyn AnySlot>, SpawnError> {
     let child = Box::new(Child::new(name, recipe));
     let (reply, answer) = Reply::pair();
     let sent = supervisor.send(Request(Asked::Start { child, reply })).await;
     sent.map_err(|_| SpawnError::ShuttingDown)?;
-    let slot = answer.await.map_err(|_| SpawnError::ShuttingDown)??;
-    let route = slot.own_route(std::any::TypeId::of::<A::Message>());
-    let route = route.and_then(|route| route.downcast::<Arc<dyn libprocess_wire::Route<A::Message>>>().ok());
-    Ok(Pid::from_route(*route.ok_or(SpawnError::ShuttingDown)?))
+    answer.await.map_err(|_| SpawnError::ShuttingDown)?
 }
 
 /// A builder for a dynamic child.
@@ -289,6 +295,7 @@ impl<A: Actor> NewChild<A> {
     /// # Errors
     /// Its `start` failed, the name is taken, or the supervisor has exited.
     pub async fn start(self) -> Result<Pid<A::Message>, SpawnError> {
-        start_child::<A>(&self.supervisor, self.name, For::<A>::new(self.args, self.policy)).await
+        let slot = start_child(&self.supervisor, self.name, For::<A>::new(self.args, self.policy)).await?;
+        Ok(Pid::from_route(typed::<A::Message>(slot)))
     }
 }

@@ -5,7 +5,7 @@ mod relations;
 mod sleep;
 mod timers;
 
-use std::{collections::BTreeSet, fmt::Debug, future::Future, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt::Debug, future::Future, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use libprocess_wire::{AskError, Dropped, Life, Name, Pid, Reply, Route, Wire, dropping_because};
@@ -26,7 +26,7 @@ use crate::{
         time_slice::SliceUsage,
     },
     inspect::{observers::Observation, preview::Variants},
-    mailbox::{AnySlot, Body, Control, LocalActor, Parent, Slot},
+    mailbox::{AnySlot, Body, Control, Head, LocalActor, Parent, Slot},
     node::{Node, NodeCore, role::Role},
     os::files::Disk,
     sync::waiter_list,
@@ -39,17 +39,26 @@ pub struct Context<A: Actor> {
     pub(crate) variants: Option<Box<Variants<A::Message>>>,
     pub(crate) counter: u64,
     /// Boxed: seldom there, and an idle actor is small.
-    rare: Option<Box<Rare<A::Message>>>,
+    rare: Option<Box<Rare>>,
 }
 
-pub(crate) struct Rare<M> {
+/// A [`Context`] without its actor type. Its methods are compiled once, instead of once for each actor type.
+pub(crate) struct AnyContext<'a> {
+    pub(crate) slot: &'a dyn AnySlot,
+    pub(crate) counter: u64,
+    pub(crate) pace: &'a mut SliceUsage,
+    rare: &'a mut Option<Box<Rare>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Rare {
     /// What it wants to end with after the current message.
     exit: Option<Exit>,
-    timers: Armed<M>,
+    timers: Armed,
     monitors: u64,
     /// Monitors whose notice may come and is wanted.
     monitored: BTreeSet<u64>,
-    pub(crate) states: States<M>,
+    pub(crate) states: States,
     /// The next message panics with this text.
     planted: Option<Arc<str>>,
     jobs: Vec<Arc<Job>>,
@@ -64,25 +73,6 @@ pub(crate) struct Rare<M> {
     observation: Option<Box<Observation>>,
 }
 
-impl<M> Default for Rare<M> {
-    fn default() -> Self {
-        Rare {
-            exit: None,
-            timers: Armed::default(),
-            monitors: 0,
-            monitored: BTreeSet::new(),
-            states: States::default(),
-            planted: None,
-            jobs: Vec::new(),
-            requests: Vec::new(),
-            marks: 0,
-            as_parent: None,
-            history: None,
-            observation: None,
-        }
-    }
-}
-
 impl<A: Actor> Context<A> {
     pub(crate) fn new(slot: Arc<Slot<A::Message>>, counter: u64) -> Self {
         Context { slot, pace: SliceUsage::new(), variants: None, counter, rare: None }
@@ -92,8 +82,9 @@ impl<A: Actor> Context<A> {
         &self.slot.head.node
     }
 
-    fn any_slot(&self) -> Arc<dyn AnySlot> {
-        self.slot.clone()
+    #[inline]
+    pub(crate) fn any(&mut self) -> AnyContext<'_> {
+        AnyContext { slot: &*self.slot, counter: self.counter, pace: &mut self.pace, rare: &mut self.rare }
     }
 
     /// This actor's name-bound PID.
@@ -138,7 +129,7 @@ impl<A: Actor> Context<A> {
 
     /// Ends this actor after the current message.
     pub fn exit(&mut self, why: Exit) {
-        self.rare.get_or_insert_default().exit.get_or_insert(why);
+        self.rare().exit.get_or_insert(why);
     }
 
     #[inline]
@@ -157,11 +148,11 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    pub(crate) fn rare(&mut self) -> &mut Rare<A::Message> {
-        self.rare.get_or_insert_default()
+    pub(crate) fn rare(&mut self) -> &mut Rare {
+        Rare::of(&mut self.rare)
     }
 
-    pub(crate) fn has_rare(&self) -> Option<&Rare<A::Message>> {
+    pub(crate) fn has_rare(&self) -> Option<&Rare> {
         self.rare.as_deref()
     }
 
@@ -187,21 +178,6 @@ impl<A: Actor> Context<A> {
         self.pace.traps_exits
     }
 
-    fn job(&mut self, future: impl Future<Output = ()> + Send + 'static) -> Arc<Job> {
-        let sender = (self.counter, self.any_slot());
-        let (weak, counter) = (Arc::downgrade(&sender.1), self.counter);
-        let watched = async move {
-            let Err(payload) = AssertUnwindSafe(future).catch_unwind().await else { return };
-            // What this incarnation waits for will not come: the panic is its own.
-            if let Some(slot) = weak.upgrade() {
-                let _over = slot.control(counter, Control::Stop(Exit::Panic(panic_text(&*payload))));
-            }
-        };
-        let job = Job::start(&self.slot.head.worker, crate::node::AsSender::new(sender, watched));
-        waiter_list::push(&mut self.rare().jobs, job.clone(), |job| !job.is_done());
-        job
-    }
-
     /// Runs `future` in the background and delivers its output as the message built by `then`. The future is cancelled when
     /// this incarnation exits. If it panics, the actor fails.
     pub fn pipe<T: Send + 'static>(
@@ -214,11 +190,11 @@ impl<A: Actor> Context<A> {
 
     fn comes_back(&mut self, message: impl Future<Output = A::Message> + Send + 'static) -> Arc<Job> {
         let (weak, counter) = (self.slot.me.clone(), self.counter);
-        self.job(message.map(move |message| {
+        self.any().job(Box::pin(message.map(move |message| {
             if let Some(slot) = weak.upgrade() {
                 slot.deliver_reserved(counter, Body::own(message, message_context::going_on()));
             }
-        }))
+        })))
     }
 
     /// Sends a request without blocking the mailbox. The result arrives as the message built by `then`.
@@ -230,11 +206,7 @@ impl<A: Actor> Context<A> {
         then: impl FnOnce(Result<T, AskError>) -> A::Message + Send + 'static,
     ) {
         let job = self.comes_back(pid.ask(question, timeout).map(then));
-        waiter_list::push(&mut self.rare().requests, job, |job| !job.is_done());
-    }
-
-    pub(crate) fn set_observation(&mut self, observation: Box<Observation>) {
-        self.rare.get_or_insert_default().observation = Some(observation);
+        keep_job(&mut self.rare().requests, job);
     }
 
     pub(crate) fn take_observation(&mut self) -> Option<Box<Observation>> {
@@ -266,7 +238,7 @@ impl<A: Actor> Context<A> {
     }
 
     pub(crate) fn set_history(&mut self, stream: Option<u32>) {
-        self.rare.get_or_insert_default().history = stream;
+        self.rare().history = stream;
     }
 
     /// Opens a port: a PID through which this actor accepts protocol `D` from local and remote senders. `map` converts the
@@ -297,15 +269,58 @@ impl<A: Actor> Context<A> {
 
 impl<A: Actor> Drop for Context<A> {
     fn drop(&mut self) {
-        let Some(mut rare) = self.rare.take() else { return };
-        for (message, from) in rare.states.left() {
-            self.slot.dead_letter(message, from, Exit::NoSuchActor);
+        if let Some(rare) = self.rare.take() {
+            rare.close(&self.slot.head);
         }
-        for key in rare.timers.keys() {
-            self.slot.head.worker.disarm(key);
-        }
-        dropping_because(Dropped::TakenBack, || rare.jobs.iter().for_each(|job| job.cancel()));
     }
+}
+
+impl Rare {
+    fn of(rare: &mut Option<Box<Rare>>) -> &mut Rare {
+        rare.get_or_insert_default()
+    }
+
+    /// The incarnation is over: its stashed messages become dead letters, and its timers and jobs are cancelled.
+    fn close(mut self: Box<Self>, head: &Head) {
+        self.states.discard_stash();
+        for key in self.timers.keys() {
+            head.worker.disarm(key);
+        }
+        dropping_because(Dropped::TakenBack, || self.jobs.iter().for_each(|job| job.cancel()));
+    }
+}
+
+impl<'a> AnyContext<'a> {
+    fn core(&self) -> &'a Arc<NodeCore> {
+        &self.slot.head().node
+    }
+
+    fn rare(&mut self) -> &mut Rare {
+        Rare::of(self.rare)
+    }
+
+    pub(crate) fn set_observation(&mut self, observation: Box<Observation>) {
+        self.rare().observation = Some(observation);
+    }
+
+    fn job(&mut self, future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Arc<Job> {
+        let sender = (self.counter, self.slot.arc());
+        let (weak, counter) = (Arc::downgrade(&sender.1), self.counter);
+        let watched = async move {
+            let Err(payload) = AssertUnwindSafe(future).catch_unwind().await else { return };
+            // What this incarnation waits for will not come: the panic is its own.
+            if let Some(slot) = weak.upgrade() {
+                let _over = slot.control(counter, Control::Stop(Exit::Panic(panic_text(&*payload))));
+            }
+        };
+        let job = Job::start(&self.slot.head().worker, crate::node::AsSender::new(sender, watched));
+        keep_job(&mut self.rare().jobs, job.clone());
+        job
+    }
+}
+
+fn keep_job(jobs: &mut Vec<Arc<Job>>, job: Arc<Job>) {
+    waiter_list::push(jobs, job, |job| !job.is_done());
 }
 
 /// The mailbox and incarnation that a PID of this process means now; 0, which is no incarnation, for one of an earlier

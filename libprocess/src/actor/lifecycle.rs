@@ -6,12 +6,12 @@
 mod children;
 mod current_message;
 mod links;
+mod turn;
 mod watchers;
 
 use std::{
     any::Any,
     collections::BTreeMap,
-    fmt::Debug,
     future::Future,
     pin::Pin,
     sync::{Arc, atomic::Ordering},
@@ -19,35 +19,34 @@ use std::{
     time::Duration,
 };
 
-use futures_util::task::waker_ref;
-use libprocess_wire::{Dropped, LetGo, Life, Reply, dropping_because};
+use libprocess_wire::{LetGo, Reply};
 
 pub use self::current_message::after_success;
 use self::{
     children::Terminating,
-    current_message::{put_aside, settle, succeed, take_dropped_requests, take_up},
+    current_message::{succeed, take_dropped_requests},
     links::Links,
 };
 pub(crate) use self::{
     children::{Child, adopt, hurry, kill_all, present},
     current_message::let_go,
     links::{linked_as, untie, with_links},
+    turn::turn,
     watchers::{Watcher, watch, when_ended},
 };
 use crate::{
     Context,
     actor::{
-        Actor, Exit, ExitNotice, Inspection, Relation,
+        Actor, Exit, ExitNotice, Inspection,
         message_context::{self, MessageContext, WithContext},
     },
-    engine::{Fire, Job},
+    engine::Fire,
     inspect::{
         handler_times::Times,
         observers,
         preview::{EXIT_NOTICE, INSPECTED, READY, STOPPING, Variants},
     },
-    mailbox::{AnySlot, BUSY_FROM, Body, Control, Envelope, Family, Found, PlainBatch, Slot},
-    node::{in_turn, tell_watcher, with_sender},
+    mailbox::{AnySlot, BUSY_FROM, Body, Control, Envelope, Found, PlainBatch},
     supervisor::Strategy,
 };
 
@@ -178,13 +177,13 @@ impl<A: Actor> Context<A> {
             Body::Message(message) => Some(self.begin(message, from, sent_ms)),
             Body::Timer(timer) => {
                 let (arming, message) = *timer;
-                self.timer_is_current(arming).then(|| self.begin(message, 0, sent_ms))
+                self.any().timer_is_current(arming).then(|| self.begin(message, 0, sent_ms))
             }
             Body::Tick(arming) => self.tick(arming).map(|message| self.begin(message, 0, sent_ms)),
             Body::Exit(notice) => Some(Step::Exit(notice)),
             Body::Own(own) if own.msg_context.is_nothing() => Some(self.begin(own.message, from, sent_ms)),
             Body::WithContext(contextual) | Body::Own(contextual) => self.open(*contextual, from, sent_ms),
-            Body::Mark(mark) => self.reach(*mark).map(Step::Stop),
+            Body::Mark(mark) => self.any().reach(*mark).map(Step::Stop),
         }
     }
 
@@ -300,7 +299,7 @@ pub(crate) fn life<A: Actor>(
                         Step::Message(message) => break 'message message,
                         Step::Observed(message) => observers::handle(&mut actor, *message, &mut ctx).await,
                         Step::Exit(notice) => {
-                            if !ctx.expects(&notice) {
+                            if !ctx.any().expects(&notice) {
                                 ctx.goes_unnoticed();
                                 continue 'life;
                             }
@@ -348,139 +347,6 @@ pub(crate) fn panic_text(payload: &(dyn Any + Send)) -> Arc<str> {
         text.as_str().into()
     } else {
         "(no text)".into()
-    }
-}
-
-/// Polls the incarnation of a slot once, and ends it if that is due.
-pub(crate) fn turn<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>) {
-    let mut held = slot.future.lock();
-    let Some(future) = held.as_mut() else { return };
-    let counter = slot.counter();
-    let head = &slot.head;
-    let worker = &head.worker;
-    worker.running.store(counter, Ordering::Release);
-    let exit = with_sender(counter, &**slot, || {
-        if slot.is_killed() {
-            return Some(Exit::Killed);
-        }
-        take_up(head);
-        // Counted only if somebody keeps it.
-        let waker = waker_ref(slot);
-        let mut cx = TaskContext::from_waker(&waker);
-        match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            in_turn(Arc::as_ptr(slot).cast(), || future.as_mut().poll(&mut cx))
-        })) {
-            Ok(Poll::Pending) => {
-                settle(head);
-                if message_context::has_context() {
-                    put_aside(head);
-                }
-                head.go_on();
-                None
-            }
-            Ok(Poll::Ready(exit)) => Some(exit),
-            Err(payload) => Some(Exit::Panic(panic_text(&*payload))),
-        }
-    });
-    // In this order: whoever looks meanwhile counts no turn twice.
-    worker.running.store(0, Ordering::Release);
-    head.busy_nanos.store(head.busy_nanos.load(Ordering::Relaxed) + worker.lap(), Ordering::Release);
-    let Some(exit) = exit else { return };
-    let future = held.take();
-    drop(held);
-    let why = if exit.is_orderly() { Dropped::NoSuchActor } else { Dropped::HandlerFailed };
-    // The actor's own destructors may panic as well; its end goes on all the same.
-    let dropped = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        with_sender(counter, &**slot, || dropping_because(why, || drop(future)));
-    }));
-    let exit = match dropped {
-        Ok(()) => exit,
-        Err(payload) => Exit::Panic(panic_text(&*payload)),
-    };
-    finish(slot, counter, exit);
-}
-
-/// Ends an incarnation: leftovers become dead letters, then its children end, then watchers are told.
-fn finish<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Exit) {
-    let head = &slot.head;
-    let node = &head.node;
-    log(slot, &exit);
-    // What was let go at the very end.
-    if exit.is_orderly() {
-        settle(head);
-    }
-    drop(take_dropped_requests(head));
-    node.exits.note(&head.name, (head.kind)(), counter, &exit);
-    let hurried = head.family.lock().part(counter);
-    let (left, control) = slot.end();
-    dropping_because(Dropped::NoSuchActor, || {
-        for envelope in left {
-            if let Some(message) = envelope.body.into_message() {
-                slot.dead_letter(message, envelope.from, exit.clone());
-            }
-        }
-        drop(control);
-    });
-    let mut family = head.family.lock();
-    let (serves, joins) = family.relations.as_ref().map_or((false, false), |relations| (relations.serves, relations.joins));
-    let children = family.children_left();
-    drop(family);
-    if serves && let Some(extension) = node.extension.get() {
-        extension.actor_exited(counter);
-    }
-    if joins {
-        node.ending.leave(counter);
-    }
-    if children.is_empty() {
-        drop(hurried);
-        return tell(slot, counter, exit);
-    }
-    let (slot, ended) = (slot.clone(), children::end_all(node.clone(), children, hurried));
-    Job::start(&head.worker, async move {
-        ended.await;
-        tell(&slot, counter, exit);
-    });
-}
-
-fn log<M: Debug + Send + 'static>(slot: &Slot<M>, exit: &Exit) {
-    let head = &slot.head;
-    match exit {
-        Exit::Panic(text) => {
-            tracing::error!(actor = %head.name, %text, "an actor panicked");
-            if let Some(trace) = &head.worker.trace {
-                trace.panicked(format!("{} panicked: {text}", slot.pid()));
-            }
-        }
-        exit if exit.is_orderly() => tracing::debug!(actor = %head.name, %exit, "actor exited"),
-        exit => tracing::warn!(actor = %head.name, %exit, "actor exited"),
-    }
-}
-
-/// Nothing is left of an incarnation: frees its name and tells all who watch it.
-fn tell<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>, counter: u64, exit: Exit) {
-    let head = &slot.head;
-    let node = &head.node;
-    // Before the name is free: its next incarnation may begin at once, on another thread, with a parent of its own.
-    let Family { parent, relations } = std::mem::take(&mut *head.family.lock());
-    let relations = relations.unwrap_or_default();
-    node.ports.close(&head.name);
-    // Known to the worker that runs it, or to the job that ended its children, and here; to a supervisor that waits for its
-    // end as well.
-    let own = if relations.awaited { 3 } else { 2 };
-    node.registry.ended(&(slot.clone() as Arc<dyn AnySlot>), own);
-    let life = Some(Life { node: node.life, counter });
-    let pid = slot.pid().with_life(life);
-    let notice = |relation| ExitNotice { pid: pid.clone(), reason: exit.clone(), relation };
-    for watcher in relations.watchers {
-        tell_watcher(watcher, notice);
-    }
-    for (linked, life) in relations.links.here() {
-        linked.notice(life, notice(Relation::Link));
-    }
-    if let Some(parent) = parent.filter(|_| !relations.awaited)
-        && let Some(slot) = parent.slot.upgrade()
-    {
-        slot.notice(parent.counter, notice(Relation::Child));
     }
 }
 

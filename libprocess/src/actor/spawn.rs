@@ -1,14 +1,16 @@
 //! Spawning actors: placement, mailbox options and name conflicts.
 
 use std::{
+    any::TypeId,
     fmt::Debug,
     future::{Future, IntoFuture},
+    marker::PhantomData,
     pin::Pin,
     sync::{Arc, Weak},
     task::{Context as TaskContext, Poll, ready},
 };
 
-use libprocess_wire::{Answer, AskError, Life, Name, Pid, Reply, Route};
+use libprocess_wire::{Answer, AskError, Name, Pid, Reply, Route};
 
 use crate::{
     Context,
@@ -16,7 +18,7 @@ use crate::{
         Actor, Exit,
         lifecycle::{self, Child, Watcher, watch},
     },
-    engine::Placement,
+    engine::{Placement, Worker},
     mailbox::{self, AnySlot, Overflow, Parent, Slot},
     node::NodeCore,
     supervisor::Shutdown,
@@ -45,9 +47,14 @@ pub enum SpawnError {
 /// A builder for an actor. Await it to start the actor.
 #[must_use = "an actor starts when this is awaited"]
 pub struct Spawn<A: Actor> {
+    options: Options,
+    args: A::Args,
+}
+
+/// The part of a [`Spawn`] that does not depend on the actor's type.
+struct Options {
     core: Arc<NodeCore>,
     name: Name,
-    args: A::Args,
     parent: Option<Arc<Parent>>,
     /// The parent keeps a list of its own.
     supervised: bool,
@@ -61,65 +68,94 @@ impl<A: Actor> Spawn<A> {
     pub(crate) fn new(core: Arc<NodeCore>, name: Name, args: A::Args, parent: Option<Arc<Parent>>) -> Self {
         let (placement, overflow) = (Placement::Beside, Overflow::Wait);
         let shutdown = Shutdown::Within(lifecycle::SHUTDOWN);
-        Spawn { core, name, args, parent, supervised: false, placement, capacity: None, overflow, shutdown }
+        let options = Options { core, name, parent, supervised: false, placement, capacity: None, overflow, shutdown };
+        Spawn { options, args }
     }
 
     pub(crate) fn placed(mut self, placement: Placement, capacity: Option<usize>) -> Self {
-        self.placement = placement;
-        self.capacity = capacity;
+        self.options.placement = placement;
+        self.options.capacity = capacity;
         self
     }
 
     /// The parent keeps a list of its children and ends them itself.
     pub(crate) fn supervised(mut self) -> Self {
-        self.supervised = true;
+        self.options.supervised = true;
         self
     }
 
     /// Runs the actor on a dedicated thread. With any placement, a name for which PIDs still exist stays on its previous
     /// thread.
     pub fn pinned(mut self) -> Self {
-        self.placement = Placement::Pinned;
+        self.options.placement = Placement::Pinned;
         self
     }
 
     /// Runs the actor on a thread where it may block.
     pub fn blocking(mut self) -> Self {
-        self.placement = Placement::Blocking;
+        self.options.placement = Placement::Blocking;
         self
     }
 
     /// Runs the actor on the next shared thread, in parallel with its parent.
     pub fn spread(mut self) -> Self {
-        self.placement = Placement::Spread;
+        self.options.placement = Placement::Spread;
         self
     }
 
     /// Sets the mailbox capacity. Default: [`mailbox::CAPACITY`].
     pub fn capacity(mut self, messages: usize) -> Self {
-        self.capacity = Some(messages);
+        self.options.capacity = Some(messages);
         self
     }
 
     /// Sets the policy for a full mailbox. Default: [`Overflow::Wait`].
     pub fn overflow(mut self, overflow: Overflow) -> Self {
-        self.overflow = overflow;
+        self.options.overflow = overflow;
         self
     }
 
     /// Sets how long the child may take to stop before it is killed. Default: 5 s.
     pub fn shutdown(mut self, shutdown: impl Into<Shutdown>) -> Self {
-        self.shutdown = shutdown.into();
+        self.options.shutdown = shutdown.into();
         self
     }
 
-    pub(crate) fn begin(self) -> Spawning<A::Message> {
-        let supervised = self.supervised.then_some(self.shutdown);
-        Spawning { state: Some(self.start()), supervised, failed: None }
+    pub(crate) fn begin(self) -> Starting {
+        let supervised = self.options.supervised.then_some(self.options.shutdown);
+        Starting { state: Some(self.start()), supervised, failed: None }
     }
 
-    fn start(self) -> Result<Started<A::Message>, SpawnError> {
-        let Spawn { core, name, args, parent, supervised, placement, capacity, overflow, shutdown } = self;
+    fn start(self) -> Result<Started, SpawnError> {
+        let new_slot: NewSlot =
+            |name, core, worker, tenant| Slot::<A::Message>::new(name, core, worker, std::any::type_name::<A>, tenant);
+        let (any, life) = self.options.begin_incarnation(TypeId::of::<Slot<A::Message>>(), new_slot)?;
+        let slot = typed::<A::Message>(any.clone());
+        let (reply, answer) = Reply::pair();
+        let ctx = Context::new(slot.clone(), life);
+        *slot.future.lock() = Some(Box::pin(lifecycle::life::<A>(ctx, self.args, reply)));
+        slot.schedule();
+        Ok((any, life, answer))
+    }
+}
+
+/// Calls [`Slot::new`] for one actor type.
+type NewSlot = fn(Name, Arc<NodeCore>, Arc<Worker>, bool) -> Arc<dyn AnySlot>;
+
+/// What started: its mailbox and the counter of its incarnation.
+type Running = (Arc<dyn AnySlot>, u64);
+
+type Started = (Arc<dyn AnySlot>, u64, Answer<Result<(), Exit>>);
+
+/// The mailbox of an actor that was spawned with the message type `M`.
+pub(crate) fn typed<M: Debug + Send + 'static>(slot: Arc<dyn AnySlot>) -> Arc<Slot<M>> {
+    slot.as_any().downcast().unwrap_or_else(|_| unreachable!("the registry keeps mailboxes by their type"))
+}
+
+impl Options {
+    /// Takes the name, opens the mailbox and registers with the parent. The caller supplies the incarnation's future.
+    fn begin_incarnation(self, slot_type: TypeId, new_slot: NewSlot) -> Result<Running, SpawnError> {
+        let Options { core, name, parent, supervised, placement, capacity, overflow, shutdown } = self;
         if name.is_empty() || name.len() > 255 {
             return Err(SpawnError::BadName(name));
         }
@@ -130,54 +166,33 @@ impl<A: Actor> Spawn<A> {
             Some(parent) => Some(parent.slot.upgrade().ok_or(SpawnError::ShuttingDown)?),
             None => None,
         };
-        let slot = slot_for::<A>(&core, &name, placement, parent_slot.as_ref())?;
+        // A name keeps its mailbox, and with it its thread, as long as somebody knows that mailbox.
+        let slot = core.registry.former(&name, slot_type).unwrap_or_else(|| {
+            let beside = parent_slot.as_ref().map_or_else(|| core.engine.main_worker(), |slot| &slot.head().worker);
+            let tenant = matches!(placement, Placement::Pinned | Placement::Blocking);
+            new_slot(name.clone(), core.clone(), core.engine.worker(placement, beside), tenant)
+        });
+        let slot = core.registry.hold(slot).ok_or(SpawnError::NameTaken(name))?;
         let counter = core.next_counter();
         slot.begin(counter, core.capacity(capacity.unwrap_or(mailbox::CAPACITY)), overflow);
-        let (reply, answer) = Reply::pair();
         if let (Some(parent), Some(parent_slot)) = (parent, parent_slot) {
             // A parent that ended meanwhile takes its child with it.
             let mut family = parent_slot.head().family.lock();
             if parent_slot.counter() != parent.counter {
                 drop(family);
-                slot.end();
-                core.registry.ended(&(slot as Arc<dyn AnySlot>), 1);
+                slot.discard(&Exit::NoSuchActor);
+                core.registry.ended(&slot, 1);
                 return Err(SpawnError::ShuttingDown);
             }
             if !supervised {
-                let child: Arc<dyn AnySlot> = slot.clone();
-                let child = Child { slot: Arc::downgrade(&child), shutdown };
+                let child = Child { slot: Arc::downgrade(&slot), shutdown };
                 family.relations.get_or_insert_default().children.insert(counter, child);
             }
             drop(family);
-            slot.head.family.lock().parent = Some(parent);
+            slot.head().family.lock().parent = Some(parent);
         }
-        *slot.future.lock() = Some(Box::pin(lifecycle::life::<A>(Context::new(slot.clone(), counter), args, reply)));
-        let life = Life { node: core.life, counter };
-        slot.schedule();
-        Ok((slot, life, answer))
+        Ok((slot, counter))
     }
-}
-
-/// What started: its mailbox and its incarnation.
-type Running<M> = (Arc<Slot<M>>, Life);
-
-type Started<M> = (Arc<Slot<M>>, Life, Answer<Result<(), Exit>>);
-
-/// The mailbox of the name for such messages: the one it had, as long as somebody knows it, which stays on its thread; or a new
-/// one.
-fn slot_for<A: Actor>(
-    core: &Arc<NodeCore>,
-    name: &Name,
-    placement: Placement,
-    parent: Option<&Arc<dyn AnySlot>>,
-) -> Result<Arc<Slot<A::Message>>, SpawnError> {
-    let slot = core.registry.former::<A::Message>(name).unwrap_or_else(|| {
-        let beside = parent.map_or_else(|| core.engine.main_worker().clone(), |slot| slot.head().worker.clone());
-        let worker = core.engine.worker(placement, &beside);
-        let tenant = matches!(placement, Placement::Pinned | Placement::Blocking);
-        Slot::new(name.clone(), core.clone(), worker, std::any::type_name::<A>, tenant)
-    });
-    core.registry.hold(slot).ok_or_else(|| SpawnError::NameTaken(name.clone()))
 }
 
 impl<A: Actor> IntoFuture for Spawn<A> {
@@ -185,13 +200,19 @@ impl<A: Actor> IntoFuture for Spawn<A> {
     type IntoFuture = Spawning<A::Message>;
 
     fn into_future(self) -> Spawning<A::Message> {
-        self.begin()
+        Spawning { starting: self.begin(), message: PhantomData }
     }
 }
 
 /// The future of a [`Spawn`]. Resolves when `start` has succeeded, or when a failed actor has been cleaned up.
 pub struct Spawning<M: Debug + Send + 'static> {
-    state: Option<Result<Started<M>, SpawnError>>,
+    starting: Starting,
+    message: PhantomData<fn() -> M>,
+}
+
+/// A [`Spawning`] without its message type. Resolves to the mailbox and the incarnation.
+pub(crate) struct Starting {
+    state: Option<Result<Started, SpawnError>>,
     /// Its supervisor has it in no list before it has started, and takes it along if it ends meanwhile.
     supervised: Option<Shutdown>,
     failed: Option<Failed>,
@@ -206,13 +227,16 @@ struct Failed {
     life: u64,
 }
 
-impl<M: Debug + Send + 'static> Spawning<M> {
-    /// The mailbox and the incarnation, once its `start` returned.
-    pub(crate) async fn started(mut self) -> Result<Running<M>, SpawnError> {
-        std::future::poll_fn(|cx| self.poll_started(cx)).await
+impl Starting {
+    pub(crate) fn refused(error: SpawnError) -> Starting {
+        Starting { state: Some(Err(error)), supervised: None, failed: None }
     }
+}
 
-    fn poll_started(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<Running<M>, SpawnError>> {
+impl Future for Starting {
+    type Output = Result<Running, SpawnError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<Self::Output> {
         if let Some(failed) = &mut self.failed {
             ready!(failed.ended.as_mut().poll(cx));
             let why = failed.why.clone();
@@ -235,21 +259,20 @@ impl<M: Debug + Send + 'static> Spawning<M> {
             Err(_) => SpawnError::Failed(Exit::failed("panicked or killed during start")),
         };
         let (watcher, ended) = Watcher::outside();
-        let slot: Arc<dyn AnySlot> = slot;
-        if watch(&slot, life.counter, watcher).is_err() {
+        if watch(&slot, life, watcher).is_err() {
             return Poll::Ready(Err(why));
         }
         let ended = Box::pin(async move { drop(ended.await) });
-        self.failed = Some(Failed { why, ended, slot: Arc::downgrade(&slot), life: life.counter });
-        self.poll_started(cx)
+        self.failed = Some(Failed { why, ended, slot: Arc::downgrade(&slot), life });
+        self.poll(cx)
     }
 }
 
-impl<M: Debug + Send + 'static> Drop for Spawning<M> {
+impl Drop for Starting {
     fn drop(&mut self) {
         let Some(shutdown) = self.supervised else { return };
         let child = match (self.state.take(), self.failed.take()) {
-            (Some(Ok((slot, life, _))), _) => Some((slot as Arc<dyn AnySlot>, life.counter)),
+            (Some(Ok((slot, life, _))), _) => Some((slot, life)),
             (_, Some(failed)) => failed.slot.upgrade().map(|slot| (slot, failed.life)),
             _ => None,
         };
@@ -263,6 +286,6 @@ impl<M: Debug + Send + 'static> Future for Spawning<M> {
     type Output = Result<Pid<M>, SpawnError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<Self::Output> {
-        self.poll_started(cx).map_ok(|(slot, _)| Pid::from_route(slot as Arc<dyn Route<M>>))
+        Pin::new(&mut self.starting).poll(cx).map_ok(|(slot, _)| Pid::from_route(typed::<M>(slot) as Arc<dyn Route<M>>))
     }
 }

@@ -1,13 +1,13 @@
 //! State machine support: stashing, state timeouts and event timeouts.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{any::Any, collections::VecDeque, fmt::Debug, sync::Weak, time::Duration};
 
 use parking_lot::Mutex;
 
 use crate::{
-    Actor, Context, Key,
+    Actor, Context, Exit, Key,
     actor::message_context,
-    mailbox::{Body, Envelope},
+    mailbox::{Body, Envelope, Slot},
 };
 
 pub(crate) const EVENT_TIMEOUT: Key = Key("(event time-out)");
@@ -24,20 +24,33 @@ enum Event {
 }
 
 /// What an actor put aside, and its state for people.
-pub(crate) struct States<M> {
-    /// Never locked where it counts: it lets a context be shared whose messages cannot.
-    stash: Mutex<VecDeque<Envelope<M>>>,
+#[derive(Default)]
+pub(crate) struct States {
+    /// A [`Stash`] of the actor's message type, once it has stashed a message.
+    stash: Option<Box<dyn Any + Send + Sync>>,
     event: Event,
     name: Option<&'static str>,
 }
 
-impl<M> Default for States<M> {
-    fn default() -> Self {
-        States { stash: Mutex::default(), event: Event::None, name: None }
+/// Stashed messages. They become dead letters when this is dropped.
+struct Stash<M: Debug + Send + 'static> {
+    /// Never locked where it counts: it lets a context be shared whose messages cannot.
+    messages: Mutex<VecDeque<Envelope<M>>>,
+    slot: Weak<Slot<M>>,
+}
+
+impl<M: Debug + Send + 'static> Drop for Stash<M> {
+    fn drop(&mut self) {
+        let Some(slot) = self.slot.upgrade() else { return };
+        for kept in self.messages.get_mut().drain(..) {
+            if let Some(message) = kept.body.into_message() {
+                slot.dead_letter(message, kept.from, Exit::NoSuchActor);
+            }
+        }
     }
 }
 
-impl<M> States<M> {
+impl States {
     /// After each message: true if a timeout of an earlier one has to be taken back.
     #[inline]
     pub(crate) fn message_was_handled(&mut self) -> bool {
@@ -61,13 +74,21 @@ impl<M> States<M> {
         }
     }
 
-    /// What nobody will take up again, with its sender.
-    pub(crate) fn left(&mut self) -> impl Iterator<Item = (M, u64)> {
-        std::mem::take(self.stash.get_mut()).into_iter().filter_map(|kept| Some((kept.body.into_message()?, kept.from)))
+    pub(crate) fn discard_stash(&mut self) {
+        self.stash = None;
     }
 }
 
 impl<A: Actor> Context<A> {
+    fn stashed_messages(&mut self) -> &mut VecDeque<Envelope<A::Message>> {
+        let slot = self.slot.me.clone();
+        let stash = self.rare().states.stash.get_or_insert_with(|| Box::new(Stash { messages: Mutex::default(), slot }));
+        match stash.downcast_mut::<Stash<A::Message>>() {
+            Some(stash) => stash.messages.get_mut(),
+            None => unreachable!("an actor has one message type"),
+        }
+    }
+
     /// Stashes the current message and its context until [`Context::unstash_all`]. A request that expires meanwhile is
     /// dropped.
     ///
@@ -75,7 +96,7 @@ impl<A: Actor> Context<A> {
     /// Returns the message if the stash is full. It has the same capacity as the mailbox.
     pub fn stash(&mut self, message: A::Message) -> Result<(), A::Message> {
         let bound = self.slot.capacity();
-        let stash = self.rare().states.stash.get_mut();
+        let stash = self.stashed_messages();
         if stash.len() >= bound {
             return Err(message);
         }
@@ -85,12 +106,13 @@ impl<A: Actor> Context<A> {
 
     /// Number of stashed messages.
     pub fn stashed(&self) -> usize {
-        self.has_rare().map_or(0, |rare| rare.states.stash.lock().len())
+        let stash = self.has_rare().and_then(|rare| rare.states.stash.as_ref()?.downcast_ref::<Stash<A::Message>>());
+        stash.map_or(0, |stash| stash.messages.lock().len())
     }
 
     /// Moves the stashed messages, in order, to the front of the mailbox.
     pub fn unstash_all(&mut self) {
-        let stash = std::mem::take(self.rare().states.stash.get_mut());
+        let stash = std::mem::take(self.stashed_messages());
         if !stash.is_empty() {
             self.slot.put_back(stash);
         }

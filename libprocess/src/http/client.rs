@@ -39,6 +39,7 @@ impl Client {
     ///
     /// # Errors
     /// Its thread cannot be started.
+    #[inline] // awc is large, and so it is compiled only in the crates that start a client
     pub fn start() -> io::Result<Client> {
         let (sender, mut calls) = mpsc::channel::<Call>(WAITING_MAX);
         std::thread::Builder::new().name("libprocess-fetch".into()).spawn(move || {

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{Either, select};
+use futures_util::future::{BoxFuture, Either, select};
 use libprocess_wire::{Answer, AskError, Reply};
 use parking_lot::RwLock;
 use serde::Serialize;
@@ -349,11 +349,14 @@ impl NodeCore {
     }
 
     /// Answers one request, whoever brought it.
-    pub(crate) async fn serve(self: Arc<Self>, request: Request, unproved: Unproved) -> Response {
-        match self.let_in(request, unproved).await {
-            Ok(admitted) => self.respond(admitted).await,
-            Err(refused) => refused,
-        }
+    // Boxed, so that it is compiled once. An `async fn` is compiled in every crate that awaits it.
+    pub(crate) fn serve(self: Arc<Self>, request: Request, unproved: Unproved) -> BoxFuture<'static, Response> {
+        Box::pin(async move {
+            match self.let_in(request, unproved).await {
+                Ok(admitted) => self.respond(admitted).await,
+                Err(refused) => refused,
+            }
+        })
     }
 
     /// Decides by the head of a request whether it is answered, and by whom.

@@ -20,6 +20,7 @@ use crate::{
     Context,
     actor::{
         Actor, Exit,
+        context::AnyContext,
         message_context::{self, MessageContext},
     },
     inspect::trace::{Begun, Traced, Traces},
@@ -130,13 +131,15 @@ impl<A: Actor> Context<A> {
             trace.message(head.worker.index, self.counter, from, variant, message);
         }
         let wanted = timed || head.node.observers.followed.load(Ordering::Relaxed);
-        wanted && self.begin_observation(message, variant, from, sent_ms, timed)
+        wanted && self.any().begin_observation(message, variant, from, sent_ms, timed)
     }
+}
 
+impl AnyContext<'_> {
     #[cold]
     #[inline(never)]
     fn begin_observation(&mut self, message: &dyn Debug, variant: u32, from: u64, sent_ms: u32, timed: bool) -> bool {
-        let head = &self.slot.head;
+        let head = self.slot.head();
         let core = &head.node;
         let now = head.worker.now();
         let waited_ms = (sent_ms != 0).then(|| u64::from((now.as_millis() as u32).saturating_sub(sent_ms)));
@@ -161,25 +164,26 @@ impl<A: Actor> Context<A> {
             self.pace.stand();
             open
         });
-        let observation = Observation { slot: self.slot.clone(), variant, begun: now, timed, traced, span };
+        let observation = Observation { slot: self.slot.arc(), variant, begun: now, timed, traced, span };
         self.set_observation(Box::new(observation));
         true
     }
 }
 
+type Handling<'a> = Pin<Box<dyn Future<Output = Result<(), Exit>> + Send + 'a>>;
+
 /// Handles a message that is looked at.
 #[cold]
-pub(crate) fn handle<'a, A: Actor>(
-    actor: &'a mut A,
-    message: A::Message,
-    ctx: &'a mut Context<A>,
-) -> Pin<Box<dyn Future<Output = Result<(), Exit>> + Send + 'a>> {
+pub(crate) fn handle<'a, A: Actor>(actor: &'a mut A, message: A::Message, ctx: &'a mut Context<A>) -> Handling<'a> {
     let observation = ctx.take_observation();
+    observed(observation, Box::pin(actor.handle(message, ctx)))
+}
+
+fn observed(observation: Option<Box<Observation>>, handling: Handling<'_>) -> Handling<'_> {
     Box::pin(async move {
         // Held over the handler, so that its end is noted also when it is dropped.
         let mut observation = observation;
         let shown = observation.as_ref().and_then(|observation| observation.span.as_ref()).map(Open::shown);
-        let handling = actor.handle(message, ctx);
         let result = match shown {
             Some(shown) => handling.instrument(shown).await,
             None => handling.await,

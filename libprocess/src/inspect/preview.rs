@@ -84,19 +84,28 @@ pub(crate) fn variant(value: &dyn Debug) -> String {
 
 pub(crate) fn waiting<M: Debug>(envelope: &Envelope<M>, now_ms: u32) -> Waiting {
     let (kind, text) = match &envelope.body {
-        Body::Message(message) => (variant(message), text(message)),
-        Body::Timer(timer) => (variant(&timer.1), text(&timer.1)),
+        Body::Message(message) => describe(message),
+        Body::Timer(timer) => describe(&timer.1),
         Body::Tick(_) => ("Tick".to_owned(), "tick of a periodic timer".to_owned()),
-        Body::WithContext(contextual) | Body::Own(contextual) => (variant(&contextual.message), text(&contextual.message)),
-        Body::Mark(mark) => match &**mark {
-            Mark::Stop(exit) => ("Stop".to_owned(), exit.to_string()),
-            Mark::Deferred(_) => ("Mark".to_owned(), "barrier behind outstanding replies".to_owned()),
-            Mark::Reached(_) => ("Mark".to_owned(), "barrier that notifies a waiter".to_owned()),
-        },
+        Body::WithContext(contextual) | Body::Own(contextual) => describe(&contextual.message),
+        Body::Mark(mark) => describe_mark(mark),
         Body::Exit(notice) => ("ExitNotice".to_owned(), text(notice)),
     };
     let age_ms = (envelope.sent_ms != 0).then(|| u64::from(now_ms.saturating_sub(envelope.sent_ms)));
     Waiting { age_ms, from: envelope.from, kind, size: size_of::<M>(), text }
+}
+
+/// [`Waiting::kind`] and [`Waiting::text`] of a message.
+fn describe(message: &dyn Debug) -> (String, String) {
+    (variant(message), text(message))
+}
+
+fn describe_mark(mark: &Mark) -> (String, String) {
+    match mark {
+        Mark::Stop(exit) => ("Stop".to_owned(), exit.to_string()),
+        Mark::Deferred(_) => ("Mark".to_owned(), "barrier behind outstanding replies".to_owned()),
+        Mark::Reached(_) => ("Mark".to_owned(), "barrier that notifies a waiter".to_owned()),
+    }
 }
 
 /// What an actor does that is no message, as numbers of [`VariantNames`]: its turn was over, and it waits for the next.

@@ -11,7 +11,9 @@ use std::{
 use futures_util::task::ArcWake;
 use libprocess_wire::{Address, AnyRoute, AskError, Dropped, Life, Pid, Route, Runtime, Term, dropping_because};
 
-use super::{AnySlot, Body, CONTROL, Control, Envelope, Head, LocalActor, Mark, SAMPLE, SUSPENDED, Slot, WhenFull};
+use super::{
+    AnySlot, Body, CONTROL, Control, Envelope, Head, LocalActor, Mark, Overflow, SAMPLE, SUSPENDED, Slot, WhenFull,
+};
 use crate::{
     actor::{
         Exit, ExitNotice,
@@ -45,6 +47,33 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
     #[inline]
     fn counter(&self) -> u64 {
         self.head.life.load(Ordering::Acquire)
+    }
+
+    fn begin(&self, counter: u64, capacity: usize, overflow: Overflow) {
+        let mut senders = self.senders.lock();
+        senders.capacity = u32::try_from(capacity.max(1)).unwrap_or(u32::MAX);
+        senders.overflow = overflow;
+        senders.room = senders.capacity;
+        (senders.parked, senders.shared) = (false, 0);
+        self.head.killed.store(false, Ordering::Relaxed);
+        self.head.held_up.store(0, Ordering::Relaxed);
+        let now = self.head.worker.now();
+        senders.started_secs = now.as_secs() as u32;
+        // In this order: whoever sees this incarnation knows that it is starting.
+        self.head.begin(now);
+        self.head.life.store(counter, Ordering::Release);
+    }
+
+    fn discard(&self, why: &Exit) {
+        let (left, control) = self.end();
+        dropping_because(Dropped::NoSuchActor, || {
+            for envelope in left {
+                if let Some(message) = envelope.body.into_message() {
+                    self.dead_letter(message, envelope.from, why.to_owned());
+                }
+            }
+            drop(control);
+        });
     }
 
     fn control(&self, counter: u64, control: Control) -> Result<(), Control> {
@@ -96,6 +125,10 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
 
     fn notice(&self, counter: u64, notice: ExitNotice) {
         self.deliver_reserved(counter, Body::Exit(Box::new(notice)));
+    }
+
+    fn tick(&self, counter: u64, arming: u64) {
+        self.deliver_reserved(counter, Body::Tick(arming));
     }
 
     fn started_secs(&self) -> u32 {

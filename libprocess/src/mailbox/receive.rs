@@ -179,9 +179,4 @@ impl<M: Debug + Send + 'static> Slot<M> {
             self.head.wake_below.store(below, Ordering::Relaxed);
         }
     }
-
-    /// True if a kill waits.
-    pub(crate) fn is_killed(&self) -> bool {
-        self.head.killed.load(Ordering::Acquire)
-    }
 }

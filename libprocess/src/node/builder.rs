@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
+
 use crate::{
     engine::{threads::Threads, time_slice::Slice},
     http::{self, RateLimit, routes::Unproved},
@@ -286,55 +288,63 @@ impl Builder {
     ///
     /// # Errors
     /// A thread cannot be started, the address cannot be bound, or there is no usable key.
-    pub async fn start(mut self) -> io::Result<Node> {
-        if !self.snapshots_set
-            && let Ok(text) = std::env::var(SNAPSHOT_LIMIT)
-        {
-            self.http.snapshots = snapshot_limit(&text).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?;
-        }
-        let sockets = match &self.bind {
-            Some(text) => {
-                let bound = bind(text, self.advertise)?;
-                let stored = self.stored()?;
-                let trust = self.trust(&bound, stored.as_ref())?;
-                Some((bound, trust, stored))
+    pub async fn start(self) -> io::Result<Node> {
+        self.start_boxed().await
+    }
+
+    // Boxed, so that it is compiled once. An `async fn` is compiled in every crate that awaits it.
+    fn start_boxed(mut self) -> BoxFuture<'static, io::Result<Node>> {
+        Box::pin(async move {
+            if !self.snapshots_set
+                && let Ok(text) = std::env::var(SNAPSHOT_LIMIT)
+            {
+                self.http.snapshots =
+                    snapshot_limit(&text).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?;
             }
-            None => None,
-        };
-        let role = match &sockets {
-            Some((_, Trust::Nobody, _)) => Role::Anyone,
-            Some((_, Trust::Executor(credential), _)) => credential.role(),
-            Some((_, Trust::Enrolled(_), _)) => self.identity.token.as_ref().map_or(self.role, JoinToken::role),
-            _ => self.role,
-        };
-        let threads = match self.minimal {
-            true => Threads::start_minimal()?,
-            false => Threads::start(self.threads, role == Role::Executor)?,
-        };
-        self.http.is_silent = self.minimal || role == Role::Executor;
-        let leave = {
-            let threads = threads.clone();
-            Box::new(move |worker: &crate::engine::Worker| threads.leave(worker))
-        };
-        let parts = Parts {
-            role,
-            clock: threads.clock().clone(),
-            engine: threads.clone(),
-            disk: Arc::new(crate::os::files::RealDisk::default()),
-            options: self.options,
-            leave,
-        };
-        let core: Arc<NodeCore> = NodeCore::new(parts);
-        core.http().settings.get_or_init(|| self.http.clone());
-        let node = Node::from_core(core.clone());
-        let opened = match self.prepare.take().map_or(Ok(()), |prepare| prepare(&node)) {
-            Ok(()) => self.open(&node, &threads, sockets).await,
-            Err(why) => Err(io::Error::new(io::ErrorKind::InvalidInput, why)),
-        };
-        if opened.is_err() {
-            node.shut_down(Duration::ZERO).await;
-        }
-        opened.map(|()| node)
+            let sockets = match &self.bind {
+                Some(text) => {
+                    let bound = bind(text, self.advertise)?;
+                    let stored = self.stored()?;
+                    let trust = self.trust(&bound, stored.as_ref())?;
+                    Some((bound, trust, stored))
+                }
+                None => None,
+            };
+            let role = match &sockets {
+                Some((_, Trust::Nobody, _)) => Role::Anyone,
+                Some((_, Trust::Executor(credential), _)) => credential.role(),
+                Some((_, Trust::Enrolled(_), _)) => self.identity.token.as_ref().map_or(self.role, JoinToken::role),
+                _ => self.role,
+            };
+            let threads = match self.minimal {
+                true => Threads::start_minimal()?,
+                false => Threads::start(self.threads, role == Role::Executor)?,
+            };
+            self.http.is_silent = self.minimal || role == Role::Executor;
+            let leave = {
+                let threads = threads.clone();
+                Box::new(move |worker: &crate::engine::Worker| threads.leave(worker))
+            };
+            let parts = Parts {
+                role,
+                clock: threads.clock().clone(),
+                engine: threads.clone(),
+                disk: Arc::new(crate::os::files::RealDisk::default()),
+                options: self.options,
+                leave,
+            };
+            let core: Arc<NodeCore> = NodeCore::new(parts);
+            core.http().settings.get_or_init(|| self.http.clone());
+            let node = Node::from_core(core.clone());
+            let opened = match self.prepare.take().map_or(Ok(()), |prepare| prepare(&node)) {
+                Ok(()) => self.open(&node, &threads, sockets).await,
+                Err(why) => Err(io::Error::new(io::ErrorKind::InvalidInput, why)),
+            };
+            if opened.is_err() {
+                node.shut_down(Duration::ZERO).await;
+            }
+            opened.map(|()| node)
+        })
     }
 
     async fn open(

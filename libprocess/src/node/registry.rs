@@ -2,7 +2,6 @@
 
 use std::{
     any::TypeId,
-    fmt::Debug,
     hash::BuildHasher,
     sync::{
         Arc, Weak,
@@ -15,7 +14,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use libprocess_wire::Name;
 use parking_lot::Mutex;
 
-use crate::mailbox::{AnySlot, Slot};
+use crate::mailbox::AnySlot;
 
 /// Parts of the table of names, each with a lock of its own. Their order is never read.
 const SHARDS: usize = 16;
@@ -37,11 +36,6 @@ pub(crate) struct Registry {
 /// The name of a mailbox, and its type, which tells that of its messages.
 fn key(slot: &Arc<dyn AnySlot>) -> (Name, TypeId) {
     (slot.head().name.clone(), (*slot.clone().as_any()).type_id())
-}
-
-/// A mailbox that was kept, if somebody still knows it.
-fn known<M: Debug + Send + 'static>(kept: &Weak<dyn AnySlot>) -> Option<Arc<Slot<M>>> {
-    kept.upgrade()?.as_any().downcast().ok()
 }
 
 impl Registry {
@@ -87,25 +81,25 @@ impl Registry {
         self.kept.load(Ordering::Acquire) > 0
     }
 
-    /// The mailbox of the last holder of a name that was told such messages, if somebody still knows it.
-    pub(crate) fn former<M: Debug + Send + 'static>(&self, name: &Name) -> Option<Arc<Slot<M>>> {
+    /// The mailbox of the last holder of a name that had this type of mailbox, if somebody still knows it.
+    pub(crate) fn former(&self, name: &Name, slot_type: TypeId) -> Option<Arc<dyn AnySlot>> {
         if !self.keeps() {
             return None;
         }
-        self.ended.get(&(name.clone(), TypeId::of::<Slot<M>>())).and_then(|kept| known(&kept))
+        self.ended.get(&(name.clone(), slot_type)).and_then(|kept| kept.upgrade())
     }
 
     /// Gives a name its holder, if it has none: that mailbox, or the former one if it was kept since somebody looked for it, since
     /// PIDs of the name lead there.
-    pub(crate) fn hold<M: Debug + Send + 'static>(&self, slot: Arc<Slot<M>>) -> Option<Arc<Slot<M>>> {
-        let name = &slot.head.name;
+    pub(crate) fn hold(&self, slot: Arc<dyn AnySlot>) -> Option<Arc<dyn AnySlot>> {
+        let name = &slot.head().name;
         let (hash, shard) = self.hash(name);
         let mut table = shard.lock();
         if table.find(hash, |held| held.head().name == *name).is_some() {
             return None;
         }
-        let kept = if self.keeps() { self.ended.remove(&(name.clone(), TypeId::of::<Slot<M>>())) } else { None };
-        let holder = kept.and_then(|(_, kept)| known(&kept)).unwrap_or_else(|| slot.clone());
+        let kept = if self.keeps() { self.ended.remove(&key(&slot)) } else { None };
+        let holder = kept.and_then(|(_, kept)| kept.upgrade()).unwrap_or_else(|| slot.clone());
         table.insert_unique(hash, holder.clone(), |slot| self.hash(&slot.head().name).0);
         drop(table);
         self.len.fetch_add(1, Ordering::Relaxed);
@@ -209,6 +203,7 @@ impl Registry {
 mod tests {
     use super::*;
     use crate::{
+        mailbox::Slot,
         testing::{Probe, seeds, simulate},
         time::secs,
     };
@@ -233,7 +228,7 @@ mod tests {
             let node = sim.node("10.0.0.1:5050").start().await;
             let known = Probe::<u8>::new(&node, "a").await.pid();
             let registry = &node.core.registry;
-            assert!(registry.former::<u8>(&"a".into()).is_none(), "it has not ended");
+            assert!(registry.former(&"a".into(), TypeId::of::<Slot<u8>>()).is_none(), "it has not ended");
             let worker = node.core.engine.main_worker().clone();
             let new = Slot::<u8>::new("a".into(), node.core.clone(), worker, || "next", false);
             node.stop(&known, secs(1)).await;

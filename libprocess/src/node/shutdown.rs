@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use libprocess_wire::{Pid, Reply};
 use parking_lot::Mutex;
 
@@ -278,15 +278,22 @@ impl Node {
     ///
     /// A second call with a shorter timeout speeds up a shutdown in progress.
     pub async fn shut_down(&self, timeout: Duration) {
-        let core = &self.core;
-        if core.ending.begin() {
-            let node = self.clone();
-            return DetachedShutdown(core.clone(), Some(Box::pin(async move { node.end(timeout).await }))).await;
-        }
-        if !core.ending.patiently(core, core.clock.now() + timeout, async { drop(core.ending.over().await) }).await {
-            core.hurry();
-            core.ending.over().await;
-        }
+        self.shut_down_boxed(timeout).await;
+    }
+
+    // Boxed, so that it is compiled once. An `async fn` is compiled in every crate that awaits it.
+    fn shut_down_boxed(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let core = &self.core;
+            if core.ending.begin() {
+                let node = self.clone();
+                return DetachedShutdown(core.clone(), Some(Box::pin(async move { node.end(timeout).await }))).await;
+            }
+            if !core.ending.patiently(core, core.clock.now() + timeout, async { drop(core.ending.over().await) }).await {
+                core.hurry();
+                core.ending.over().await;
+            }
+        })
     }
 
     async fn end(&self, timeout: Duration) {

@@ -1,6 +1,6 @@
 //! Restart strategies and child policies.
 
-use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use libprocess_wire::Name;
 use serde::Serialize;
@@ -9,10 +9,10 @@ use super::supervision::Supervision;
 use crate::{
     actor::{
         Actor,
-        spawn::{Spawn, SpawnError},
+        spawn::{Spawn, Starting},
     },
     engine::Placement,
-    mailbox::{AnySlot, Overflow, Parent},
+    mailbox::{Overflow, Parent},
     node::NodeCore,
 };
 
@@ -133,8 +133,6 @@ impl ChildPolicy {
     }
 }
 
-pub(super) type Starting = Pin<Box<dyn Future<Output = Result<(Arc<dyn AnySlot>, u64), SpawnError>> + Send>>;
-
 /// How to start a child, again and again.
 pub(super) trait ChildFactory: Send {
     fn start(&self, core: &Arc<NodeCore>, name: &Name, parent: Arc<Parent>) -> Starting;
@@ -157,16 +155,12 @@ impl<A: Actor> For<A> {
 impl<A: Actor> ChildFactory for For<A> {
     fn start(&self, core: &Arc<NodeCore>, name: &Name, parent: Arc<Parent>) -> Starting {
         let policy = self.policy();
-        let spawning = Spawn::<A>::new(core.clone(), name.clone(), self.args.clone(), Some(parent))
+        Spawn::<A>::new(core.clone(), name.clone(), self.args.clone(), Some(parent))
             .supervised()
             .overflow(policy.overflow)
             .placed(policy.placement, policy.capacity.map(|n| n.get() as usize))
             .shutdown(policy.shutdown)
-            .begin();
-        Box::pin(async move {
-            let (slot, life) = spawning.started().await?;
-            Ok((slot as Arc<dyn AnySlot>, life.counter))
-        })
+            .begin()
     }
 
     fn policy(&self) -> ChildPolicy {

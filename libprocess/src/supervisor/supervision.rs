@@ -6,7 +6,6 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     fmt,
-    future::ready,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -15,12 +14,15 @@ use libprocess_wire::{Life, Name, Reply};
 
 use super::{
     children::{Child, Children},
-    policy::{Restart, Settings, Shutdown, Starting, Strategy},
+    policy::{Restart, Settings, Shutdown, Strategy},
     terminate::end_and_wait,
 };
 use crate::{
     Context,
-    actor::{Actor, Exit, ExitNotice, Inspection, Relation, spawn::SpawnError},
+    actor::{
+        Actor, Exit, ExitNotice, Inspection, Relation,
+        spawn::{SpawnError, Starting},
+    },
     mailbox::AnySlot,
 };
 
@@ -269,7 +271,7 @@ impl Supervision {
     fn start_new(&self, child: &Child, ctx: &mut Context<Self>) -> Starting {
         let is_it = |(_, other): (usize, &Child)| !other.runs() && other.name == child.name;
         if ctx.is_armed((RESTART, &child.name)) || ctx.is_armed((RESTART, "")) && self.children.iter().any(is_it) {
-            return Box::pin(ready(Err(SpawnError::WaitsForRestart(child.name.clone()))));
+            return Starting::refused(SpawnError::WaitsForRestart(child.name.clone()));
         }
         start(child, ctx)
     }

@@ -21,6 +21,7 @@ pub enum CodecError {
     Malformed(String),
 }
 
+#[inline]
 fn options() -> impl Options {
     bincode::options().with_fixint_encoding().with_limit(LIMIT)
 }

@@ -124,7 +124,7 @@ pub(crate) mod lifecycle {
 
     use crate::{
         actor::Exit,
-        libprocess::mailbox::{Head, Slot},
+        libprocess::mailbox::{AnySlot, Head, Slot},
     };
 
     pub(crate) type LifeFuture = Pin<Box<dyn Future<Output = Exit> + Send>>;
@@ -135,16 +135,14 @@ pub(crate) mod lifecycle {
     pub(crate) fn turn<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>) {
         let mut held = slot.future.lock();
         let Some(future) = held.as_mut() else { return };
-        let polled = match slot.is_killed() {
+        let polled = match slot.head.is_killed() {
             true => Poll::Ready(Exit::Killed),
             false => future.as_mut().poll(&mut Context::from_waker(&waker_ref(slot))),
         };
         let Poll::Ready(exit) = polled else { return };
         *held = None;
         drop(held);
-        for message in slot.end().0.into_iter().filter_map(|envelope| envelope.body.into_message()) {
-            slot.dead_letter(message, 0, exit);
-        }
+        slot.discard(&exit);
         *slot.head.node.exit.lock().unwrap() = Some(exit);
     }
 

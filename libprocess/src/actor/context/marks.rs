@@ -5,16 +5,13 @@
 
 use std::time::Duration;
 
-use super::Context;
-use crate::{
-    actor::{Actor, Exit},
-    mailbox::{AnySlot, Mark},
-};
+use super::AnyContext;
+use crate::{actor::Exit, mailbox::Mark};
 
 /// How long a mark waits before it looks again whether a reply has come.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-impl<A: Actor> Context<A> {
+impl AnyContext<'_> {
     /// It is the turn of that mark: why the actor ends here, if it does.
     #[cold]
     pub(crate) fn reach(&mut self, mark: Mark) -> Option<Exit> {
@@ -41,14 +38,14 @@ impl<A: Actor> Context<A> {
     }
 
     fn defer(&mut self, mark: Mark) {
-        let (open, slot, counter) = (self.rare().requests.clone(), self.any_slot(), self.counter);
-        self.job(async move {
+        let (open, slot, counter) = (self.rare().requests.clone(), self.slot.arc(), self.counter);
+        self.job(Box::pin(async move {
             for request in open {
                 while !request.is_done() {
                     slot.head().node.sleep(LOOK_AGAIN).await;
                 }
             }
             let _over = slot.mark(counter, Mark::Deferred(Box::new(mark)));
-        });
+        }));
     }
 }

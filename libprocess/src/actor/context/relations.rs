@@ -4,7 +4,7 @@ use std::{fmt::Debug, sync::Arc};
 
 use libprocess_wire::{Life, Name, Pid};
 
-use super::{Context, local};
+use super::{AnyContext, Context, local};
 use crate::{
     actor::{
         Actor, Exit, ExitNotice, Relation,
@@ -33,29 +33,7 @@ impl<A: Actor> Context<A> {
 
     /// This incarnation as the parent of its children.
     pub(crate) fn as_parent(&mut self) -> Arc<Parent> {
-        let (slot, counter) = (self.any_slot(), self.counter);
-        let rare = self.rare.get_or_insert_default();
-        rare.as_parent.get_or_insert_with(|| Arc::new(Parent { slot: Arc::downgrade(&slot), counter })).clone()
-    }
-
-    /// Enters that a child ended, a monitor told or a link is over; false for a monitor or link that was taken back.
-    pub(crate) fn expects(&mut self, notice: &ExitNotice) -> bool {
-        match notice.relation {
-            Relation::Child => {
-                if let Some(life) = notice.pid.life()
-                    && let Some(relations) = self.slot.head.family.lock().relations.as_mut()
-                {
-                    relations.children.remove(&life.counter);
-                }
-                true
-            }
-            Relation::Monitor(reference) => self.rare.as_mut().is_some_and(|rare| rare.monitored.remove(&reference)),
-            Relation::Link => {
-                let (ended, me) = (linked_as(&notice.pid), &self.slot.head);
-                let end = me.family.lock().relations.as_mut().and_then(|relations| relations.links.read(&ended));
-                end.is_some_and(|end| end.concerns(me))
-            }
-        }
+        self.any().as_parent()
     }
 
     /// Stops a child, and kills it after 5 s. Its exit is reported to [`Actor::exited`].
@@ -67,7 +45,62 @@ impl<A: Actor> Context<A> {
 
     /// Monitors an actor's current incarnation. Its exit is reported once to [`Actor::exited`], with the returned id.
     pub fn monitor<M: 'static>(&mut self, pid: &Pid<M>) -> u64 {
-        let rare = self.rare.get_or_insert_default();
+        self.any().monitor(pid.erase())
+    }
+
+    /// Removes a monitor. A notice that is already queued still arrives, unless you call [`Context::flush`].
+    pub fn demonitor<M: 'static>(&mut self, pid: &Pid<M>, reference: u64) {
+        self.any().demonitor(pid.erase(), reference);
+    }
+
+    /// Discards the monitor's notice, whether it is already queued or arrives later.
+    pub fn flush(&mut self, reference: u64) {
+        self.any().flush(reference);
+    }
+
+    /// Links this actor to another, so that failure propagates both ways. Linking twice has no further effect.
+    ///
+    /// Failure propagates to a remote actor only if it has a port that admits this node. Each call with a name-bound remote
+    /// PID queries that node for the current incarnation; a pinned PID ([`Pid::pin`]) avoids that.
+    pub fn link<M: 'static>(&mut self, pid: &Pid<M>) {
+        self.any().link(pid.erase());
+    }
+
+    /// Removes a link in both directions, and discards its notice if one is queued.
+    pub fn unlink<M: 'static>(&mut self, pid: &Pid<M>) {
+        self.any().unlink(pid.erase());
+    }
+}
+
+impl AnyContext<'_> {
+    fn as_parent(&mut self) -> Arc<Parent> {
+        let (slot, counter) = (self.slot.arc(), self.counter);
+        let rare = self.rare();
+        rare.as_parent.get_or_insert_with(|| Arc::new(Parent { slot: Arc::downgrade(&slot), counter })).clone()
+    }
+
+    /// Enters that a child ended, a monitor told or a link is over; false for a monitor or link that was taken back.
+    pub(crate) fn expects(&mut self, notice: &ExitNotice) -> bool {
+        match notice.relation {
+            Relation::Child => {
+                if let Some(life) = notice.pid.life()
+                    && let Some(relations) = self.slot.head().family.lock().relations.as_mut()
+                {
+                    relations.children.remove(&life.counter);
+                }
+                true
+            }
+            Relation::Monitor(reference) => self.rare.as_mut().is_some_and(|rare| rare.monitored.remove(&reference)),
+            Relation::Link => {
+                let (ended, me) = (linked_as(&notice.pid), self.slot.head());
+                let end = me.family.lock().relations.as_mut().and_then(|relations| relations.links.read(&ended));
+                end.is_some_and(|end| end.concerns(me))
+            }
+        }
+    }
+
+    fn monitor(&mut self, pid: Pid) -> u64 {
+        let rare = self.rare();
         rare.monitors += 1;
         let reference = rare.monitors;
         rare.monitored.insert(reference);
@@ -75,9 +108,8 @@ impl<A: Actor> Context<A> {
         reference
     }
 
-    /// Removes a monitor. A notice that is already queued still arrives, unless you call [`Context::flush`].
-    pub fn demonitor<M: 'static>(&mut self, pid: &Pid<M>, reference: u64) {
-        let (me, pid, relation) = (self.any_slot(), self.at_hand(pid), Relation::Monitor(reference));
+    fn demonitor(&mut self, pid: Pid, reference: u64) {
+        let (me, pid, relation) = (self.slot.arc(), self.at_hand(pid), Relation::Monitor(reference));
         let in_time = match local(&pid) {
             Some((slot, _)) => remove_watcher(&slot, &me, self.counter, relation),
             None => self.core().unwatch_far(&pid, &me, self.counter, relation),
@@ -87,18 +119,13 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// Discards the monitor's notice, whether it is already queued or arrives later.
-    pub fn flush(&mut self, reference: u64) {
+    fn flush(&mut self, reference: u64) {
         if let Some(rare) = self.rare.as_mut() {
             rare.monitored.remove(&reference);
         }
     }
 
-    /// Links this actor to another, so that failure propagates both ways. Linking twice has no further effect.
-    ///
-    /// Failure propagates to a remote actor only if it has a port that admits this node. Each call with a name-bound remote
-    /// PID queries that node for the current incarnation; a pinned PID ([`Pid::pin`]) avoids that.
-    pub fn link<M: 'static>(&mut self, pid: &Pid<M>) {
+    fn link(&mut self, pid: Pid) {
         let other = self.at_hand(pid);
         match local(&other) {
             Some((slot, counter)) => self.link_here(other, &slot, counter),
@@ -113,7 +140,7 @@ impl<A: Actor> Context<A> {
         let other = if counter == 0 { other } else { other.with_life(Some(holder)) };
         self.enter_link(&other, Some(slot));
         let me = linked_as(&self.this_life());
-        if with_links(slot, counter, |links| links.enter(me, Some(&self.any_slot()))).is_none() {
+        if with_links(slot, counter, |links| links.enter(me, Some(&self.slot.arc()))).is_none() {
             self.link_nobody(other);
         }
     }
@@ -126,12 +153,11 @@ impl<A: Actor> Context<A> {
 
     fn enter_link(&self, other: &Pid, slot: Option<&Arc<dyn AnySlot>>) {
         let other = linked_as(other);
-        with_links(&self.any_slot(), self.counter, |links| links.enter(other, slot));
+        with_links(&self.slot.arc(), self.counter, |links| links.enter(other, slot));
     }
 
-    /// Removes a link in both directions, and discards its notice if one is queued.
-    pub fn unlink<M: 'static>(&mut self, pid: &Pid<M>) {
-        let (me, other) = (self.any_slot(), self.at_hand(pid));
+    fn unlink(&mut self, pid: Pid) {
+        let (me, other) = (self.slot.arc(), self.at_hand(pid.clone()));
         untie(&me, &linked_as(&self.this_life()), &linked_as(&other));
         // By this address it is known if nobody held its name when it was linked.
         with_links(&me, self.counter, |links| links.cut(&pid.address()));
@@ -141,17 +167,17 @@ impl<A: Actor> Context<A> {
     }
 
     fn this_life(&self) -> Pid {
-        self.me().erase().with_life(Some(self.life()))
+        self.slot.pid().with_life(Some(Life { node: self.core().life, counter: self.counter }))
     }
 
     /// The way to an actor as it is now: a PID of this node that came in while nobody held its name leads to nobody.
-    fn at_hand<M: 'static>(&self, pid: &Pid<M>) -> Pid {
-        let (pid, core) = (pid.erase(), self.core());
+    fn at_hand(&self, pid: Pid) -> Pid {
+        let core = self.core();
         if local(&pid).is_none() && pid.address().node == core.address() { core.untyped(&pid.address()) } else { pid }
     }
 
     fn watch(&mut self, pid: Pid, relation: Relation) {
-        let watcher = Watcher::Local { slot: Arc::downgrade(&self.any_slot()), counter: self.counter, relation };
+        let watcher = Watcher::Local { slot: Arc::downgrade(&self.slot.arc()), counter: self.counter, relation };
         match local(&pid) {
             Some((slot, counter)) => {
                 if watch(&slot, counter, watcher).is_err() {

@@ -1,15 +1,15 @@
 //! Named timers, which are cancelled when their incarnation exits.
 
-use std::{collections::BTreeMap, fmt::Debug, sync::Arc, time::Duration};
+use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};
 
 use libprocess_wire::TimerKey;
 use parking_lot::Mutex;
 
-use super::Context;
+use super::{AnyContext, Context};
 use crate::{
     actor::Actor,
     engine::Fire,
-    mailbox::{Body, Slot},
+    mailbox::{AnySlot, Body},
 };
 
 /// Names a timer of an actor; arming one with the same key replaces it.
@@ -36,28 +36,28 @@ impl<T: std::fmt::Display> From<(&'static str, T)> for TimerName {
 }
 
 /// The armed timers of an incarnation, found by name and by the number of their arming: an actor may have one per agent.
-pub(super) struct Armed<M> {
+#[derive(Default)]
+pub(super) struct Armed {
     by_name: BTreeMap<TimerName, u64>,
-    by_arming: BTreeMap<u64, Timer<M>>,
+    by_arming: BTreeMap<u64, Timer>,
     armings: u64,
 }
 
-struct Timer<M> {
+struct Timer {
     name: TimerName,
     key: TimerKey,
-    periodic: Option<Box<Periodic<M>>>,
+    periodic: Option<Box<Periodic>>,
 }
 
-impl<M> Default for Armed<M> {
-    fn default() -> Self {
-        Armed { by_name: BTreeMap::new(), by_arming: BTreeMap::new(), armings: 0 }
-    }
-}
-
-impl<M> Armed<M> {
+impl Armed {
     /// By which their worker knows them.
     pub(super) fn keys(&self) -> impl Iterator<Item = TimerKey> {
         self.by_arming.values().map(|timer| timer.key)
+    }
+
+    fn insert(&mut self, arming: u64, timer: Timer) {
+        self.by_name.insert(timer.name.clone(), arming);
+        self.by_arming.insert(arming, timer);
     }
 
     fn remove(&mut self, name: &TimerName) -> Option<TimerKey> {
@@ -71,30 +71,28 @@ impl<M> Armed<M> {
     }
 }
 
-/// Has `body` come to that incarnation of the mailbox at that time.
-fn deliver_at<M: Debug + Send + 'static>(
-    slot: &Slot<M>,
-    counter: u64,
-    at: Duration,
-    body: impl FnOnce() -> Body<M> + Send + 'static,
-) -> TimerKey {
-    let weak = slot.me.clone();
+/// Has the tick of a periodic timer come to that incarnation at that time.
+fn tick_at(slot: &dyn AnySlot, counter: u64, arming: u64, at: Duration) -> TimerKey {
+    let weak = Arc::downgrade(&slot.arc());
     let deliver = move || {
         if let Some(slot) = weak.upgrade() {
-            slot.deliver_reserved(counter, body());
+            slot.tick(counter, arming);
         }
     };
-    slot.head.worker.arm_here(at, Fire::Run(Box::new(deliver)))
+    slot.head().worker.arm_here(at, Fire::Run(Box::new(deliver)))
 }
 
 /// What a periodic timer sends, and when. All its ticks bear the number of its one arming.
-struct Periodic<M> {
+struct Periodic {
     period: Duration,
     /// When its present tick is due.
     at: Duration,
-    /// Never locked where it counts: it lets a context be shared.
-    make: Mutex<Box<dyn Fn() -> M + Send>>,
+    /// A [`Make`] of the actor's message type.
+    make: Box<dyn Any + Send + Sync>,
 }
+
+/// Builds the message of a periodic timer. The mutex is never locked: it only makes the context `Sync`.
+type Make<M> = Mutex<Box<dyn Fn() -> M + Send>>;
 
 impl<A: Actor> Context<A> {
     /// Sends `message` to this actor after `delay`. Replaces any timer with the same key, and is cancelled on exit.
@@ -104,58 +102,76 @@ impl<A: Actor> Context<A> {
 
     pub(crate) fn arm(&mut self, delay: Duration, name: TimerName, message: A::Message) {
         let at = self.slot.head.worker.now().saturating_add(delay);
-        self.arm_at(at, name, None, move |arming| Body::Timer(Box::new((arming, message))));
-    }
-
-    fn arm_at(
-        &mut self,
-        at: Duration,
-        name: TimerName,
-        periodic: Option<Box<Periodic<A::Message>>>,
-        body: impl FnOnce(u64) -> Body<A::Message> + Send + 'static,
-    ) {
-        self.cancel(name.clone());
-        let timers = &mut self.rare.get_or_insert_default().timers;
-        timers.armings += 1;
-        let arming = timers.armings;
-        let key = deliver_at(&self.slot, self.counter, at, move || body(arming));
-        timers.by_name.insert(name.clone(), arming);
-        timers.by_arming.insert(arming, Timer { name, key, periodic });
+        let arming = self.any().next_arming(&name);
+        let (weak, counter) = (self.slot.me.clone(), self.counter);
+        let deliver = move || {
+            if let Some(slot) = weak.upgrade() {
+                slot.deliver_reserved(counter, Body::Timer(Box::new((arming, message))));
+            }
+        };
+        let key = self.slot.head.worker.arm_here(at, Fire::Run(Box::new(deliver)));
+        self.rare().timers.insert(arming, Timer { name, key, periodic: None });
     }
 
     /// Sends the result of `make` every `period`, starting after one period. Replaces any timer with the same key. Missed
     /// ticks are coalesced into one.
     pub fn every(&mut self, period: Duration, key: impl Into<TimerName>, make: impl Fn() -> A::Message + Send + 'static) {
-        let at = self.slot.head.worker.now().saturating_add(period);
-        let periodic = Periodic { period, at, make: Mutex::new(Box::new(make)) };
-        self.arm_at(at, key.into(), Some(Box::new(periodic)), Body::Tick);
+        let make: Make<A::Message> = Mutex::new(Box::new(make));
+        self.any().every(period, key.into(), Box::new(make));
     }
 
-    /// The message of a periodic timer whose turn has come, unless it was taken back. Only now its next tick is armed: so no
-    /// more than one ever waits.
+    /// The message of a periodic timer whose turn has come, unless it was taken back.
     pub(crate) fn tick(&mut self, arming: u64) -> Option<A::Message> {
-        let now = self.slot.head.worker.now();
-        let timer = self.rare.as_mut()?.timers.by_arming.get_mut(&arming)?;
-        let periodic = timer.periodic.as_mut()?;
-        let next = periodic.at.saturating_add(periodic.period);
-        periodic.at = if next > now { next } else { now.saturating_add(periodic.period) };
-        timer.key = deliver_at(&self.slot, self.counter, periodic.at, move || Body::Tick(arming));
-        Some((periodic.make.get_mut())())
+        let make = self.any().tick(arming)?.downcast_mut::<Make<A::Message>>()?;
+        Some((make.get_mut())())
     }
 
     /// Cancels a timer, even if its message is already queued.
     pub fn cancel(&mut self, key: impl Into<TimerName>) {
-        let name = key.into();
-        let Some(rare) = self.rare.as_mut() else { return };
-        if let Some(key) = rare.timers.remove(&name) {
-            self.slot.head.worker.disarm(key);
-        }
+        self.any().cancel(&key.into());
     }
 
     /// True until the message of that timer is handled.
     pub(crate) fn is_armed(&self, name: impl Into<TimerName>) -> bool {
         let timers = self.rare.as_ref().map(|rare| &rare.timers.by_name).filter(|timers| !timers.is_empty());
         timers.is_some_and(|timers| timers.contains_key(&name.into()))
+    }
+}
+
+impl<'a> AnyContext<'a> {
+    /// Cancels the timer of that name, and returns the number of the arming that replaces it.
+    fn next_arming(&mut self, name: &TimerName) -> u64 {
+        self.cancel(name);
+        let timers = &mut self.rare().timers;
+        timers.armings += 1;
+        timers.armings
+    }
+
+    fn every(&mut self, period: Duration, name: TimerName, make: Box<dyn Any + Send + Sync>) {
+        let at = self.slot.head().worker.now().saturating_add(period);
+        let arming = self.next_arming(&name);
+        let key = tick_at(self.slot, self.counter, arming, at);
+        let periodic = Some(Box::new(Periodic { period, at, make }));
+        self.rare().timers.insert(arming, Timer { name, key, periodic });
+    }
+
+    /// Returns [`Periodic::make`], unless the timer was taken back. Only now its next tick is armed: so no more than one ever
+    /// waits.
+    fn tick(self, arming: u64) -> Option<&'a mut (dyn Any + Send + Sync)> {
+        let now = self.slot.head().worker.now();
+        let timer = self.rare.as_mut()?.timers.by_arming.get_mut(&arming)?;
+        let periodic = timer.periodic.as_mut()?;
+        let next = periodic.at.saturating_add(periodic.period);
+        periodic.at = if next > now { next } else { now.saturating_add(periodic.period) };
+        timer.key = tick_at(self.slot, self.counter, arming, periodic.at);
+        Some(&mut *periodic.make)
+    }
+
+    fn cancel(&mut self, name: &TimerName) {
+        let Some(rare) = self.rare.as_mut() else { return };
+        if let Some(key) = rare.timers.remove(name) {
+            self.slot.head().worker.disarm(key);
+        }
     }
 
     pub(crate) fn timer_is_current(&mut self, arming: u64) -> bool {

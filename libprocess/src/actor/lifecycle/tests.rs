@@ -1,5 +1,8 @@
+use libprocess_wire::Life;
+
 use super::*;
 use crate::{
+    mailbox::Slot,
     prelude::*,
     testing::{Probe, Sim, seeds, simulate},
 };
