@@ -45,6 +45,7 @@ mod status_updates;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use libprocess::prelude::*;
 use mesos_containerizer::{Containerizer, Launcher, Machine};
 use mesos_detector::Detector;
@@ -75,6 +76,17 @@ pub async fn start(node: &Node, flags: Flags, launcher: Arc<dyn Launcher>) -> Re
 /// # Errors
 /// Invalid flags, an unusable work directory, stored state that cannot be recovered, or a second agent on the node.
 pub async fn start_with(node: &Node, config: Config, launcher: Arc<dyn Launcher>) -> Result<Supervisor, Exit> {
+    start_boxed(node, config, launcher).await
+}
+
+/// An `async fn` is compiled in the crate that awaits it. Through this function, the agent's actors are compiled in this crate,
+/// which release builds optimise.
+#[inline(never)]
+fn start_boxed(node: &Node, config: Config, launcher: Arc<dyn Launcher>) -> BoxFuture<'_, Result<Supervisor, Exit>> {
+    Box::pin(start_actors(node, config, launcher))
+}
+
+async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) -> Result<Supervisor, Exit> {
     let config = Arc::new(config);
     let flags = &config.flags;
     let (master, work_dir) = flags.check().map_err(Exit::failed)?;

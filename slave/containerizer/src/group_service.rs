@@ -79,7 +79,7 @@ async fn serve(shared: Arc<Shared>, work_dir: Arc<WorkDir>, mut socket: UnixStre
     reader.read_line(&mut caller).await?;
     reader.read_line(&mut call).await?;
     drop(reader);
-    let reply = match serde_json::from_str::<Call>(&call) {
+    let reply = match serde_json::from_slice::<Call>(call.as_bytes()) {
         Ok(call) if call.id.as_str().starts_with(&format!("{}.", caller.trim_end())) => {
             handle(&shared, work_dir, call, &mut socket).await.map_err(|error| error.to_string())
         }

@@ -100,7 +100,9 @@ fn parse(text: &str, current_boot: &str) -> io::Result<Record> {
     let mut record = Record::default();
     // A full disk leaves half a line, and a power loss leaves zeros.
     for line in text.split_inclusive('\n').take_while(|line| line.ends_with('\n') && !line.contains('\0')) {
-        match serde_json::from_str(line).map_err(|error| invalid(format!("the container record is damaged ({error})")))? {
+        // As bytes, like the handover: each kind of reader compiles the parsers of all these types again.
+        let line = serde_json::from_slice(line.as_bytes());
+        match line.map_err(|error| invalid(format!("the container record is damaged ({error})")))? {
             Line::Begun { version: Some(version), .. } if version > VERSION => {
                 return Err(invalid(format!("the container record has version {version}, which needs a newer agent")));
             }
