@@ -10,9 +10,9 @@ check:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
 
-# All tests as the project's checks run them.
-test:
-    tests/run
+# All tests as the project's checks run them, or one step: just test lints.
+test *args:
+    tests/run "$@"
 
 # Simulated tests under fresh seeds, once or for a while: just chaos --minutes 10. More: just chaos --help.
 chaos *args:
@@ -20,7 +20,8 @@ chaos *args:
 
 # Figures beside the peers': runtime, remote, durable, sim, soak, tasks, ha, allocator or v1.
 bench suite="runtime":
-    cargo run --release -p mesos-bench -- {{suite}} --check
+    cargo build --profile dist
+    cargo run --profile dist -p mesos-bench -- {{suite}} --check
 
 # The program itself: just run local --agents 3.
 run *args:

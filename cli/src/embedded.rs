@@ -135,7 +135,7 @@ impl Embedded {
 }
 
 async fn node(bind: SocketAddr, role: Role, key: Option<&ClusterKey>, loopback: LoopbackFlags) -> Result<Node, Failure> {
-    let builder = Node::builder().bind(bind.to_string()).role(role).when_idle(crate::memory::give_back);
+    let builder = Node::builder().bind(bind.to_string()).role(role).when_idle(mesos_memory::give_back);
     let builder = match key {
         Some(key) => builder.key(key.clone()),
         None => builder,

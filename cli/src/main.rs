@@ -21,7 +21,6 @@ mod framework_daemon;
 mod http_flags;
 mod local_users;
 mod logging;
-mod memory;
 mod node_flags;
 mod output;
 mod remote;
@@ -38,12 +37,12 @@ mod top;
 use std::{ffi::OsString, process::ExitCode};
 
 fn main() -> ExitCode {
-    memory::settle();
+    mesos_memory::settle();
     let mut words = std::env::args_os().skip(1);
     let first = words.next();
     // The starter forks, so it must run before any descriptor is opened or thread started.
     if first.as_ref().is_some_and(|word| word == "starter") {
-        memory::use_system_allocator();
+        mesos_memory::use_system_allocator();
         return mesos_containerizer::start_containers(mesos_executors::main);
     }
     if let Err(error) = libprocess::os::limits::raise_open_files() {

@@ -74,7 +74,7 @@ impl KeyFlags {
     pub(crate) fn builder(&self, bind: SocketAddr, role: Role) -> Result<Builder, Failure> {
         let masters = self.masters.clone().or_else(|| std::env::var("MESOS_MASTER").ok());
         let mut builder =
-            Node::builder().bind(bind.to_string()).role(role).insecure(self.insecure).when_idle(crate::memory::give_back);
+            Node::builder().bind(bind.to_string()).role(role).insecure(self.insecure).when_idle(mesos_memory::give_back);
         // A master relays requests of others, which must not gain its principal.
         builder = self.credential.iter().filter(|_| role != Role::Master).cloned().fold(builder, Builder::credential);
         builder = builder.enrol_at(move || mesos_driver::masters(masters.as_deref().unwrap_or("127.0.0.1")));

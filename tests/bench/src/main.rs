@@ -14,11 +14,6 @@ use std::process::ExitCode;
 
 use clap::{Parser, ValueEnum};
 
-// The allocator of the programs that are measured.
-#[allow(dead_code, reason = "only the container starter switches allocators")]
-#[path = "../../../cli/src/memory.rs"]
-mod memory;
-
 /// Measures what the project promises, beside its peers.
 #[derive(Parser)]
 struct Arguments {
@@ -77,7 +72,7 @@ enum Suite {
 }
 
 fn main() -> ExitCode {
-    memory::settle();
+    mesos_memory::settle();
     let arguments = Arguments::parse();
     if let Some(round) = &arguments.round {
         return match suites::round(round) {
@@ -91,6 +86,9 @@ fn main() -> ExitCode {
                 ExitCode::FAILURE
             }
         };
+    }
+    if std::env::current_exe().is_ok_and(|program| program.ends_with("release/mesos-bench")) {
+        eprintln!("note: --release leaves the master and the frameworks unoptimised; use --profile dist to measure them");
     }
     match suites::run(arguments.suite, arguments.quick, &arguments.only) {
         Ok(figures) => {

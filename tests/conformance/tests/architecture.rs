@@ -6,7 +6,7 @@ use mesos_conformance::source;
 use mesos_conformance::workspace::{self, Package};
 
 /// Which folder may use which others of ours; a folder that is not here has no room in the drawing.
-const EDGES: [(&str, &[&str]); 19] = [
+const EDGES: [(&str, &[&str]); 20] = [
     ("libprocess/wire", &[]),
     ("libprocess", &["libprocess/wire"]),
     ("libprocess/raft", &["libprocess"]),
@@ -48,6 +48,7 @@ const EDGES: [(&str, &[&str]); 19] = [
     ("slave/fetcher", &["protocol", "libprocess"]),
     ("slave/images", &["slave/fetcher", "protocol", "libprocess"]),
     ("frameworks/discovery", &["frameworks/driver", "protocol/detector", "protocol", "libprocess"]),
+    ("cli/memory", &["libprocess"]),
     ("cli", EVERYTHING),
 ];
 
@@ -71,6 +72,7 @@ const EVERYTHING: &[&str] = &[
     "slave/images",
     "slave/fetcher",
     "protocol/http",
+    "cli/memory",
 ];
 
 /// Libraries that may be named in one place: their crates, the folders whose manifests name them, and the sources.
@@ -199,6 +201,18 @@ fn each_big_library_is_named_in_one_place() {
         wrong.extend(wrong_names(&path, &fs::read_to_string(&file).unwrap()));
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+/// `dist` inherits the package entries of `release`, so a lower level there would slow down the packages too.
+#[test]
+fn release_profile_only_raises_optimisation() {
+    let manifest = fs::read_to_string(workspace::root().join("Cargo.toml")).unwrap();
+    let sections = manifest.split("\n[").filter(|section| section.starts_with("profile.release.package"));
+    let levels: Vec<&str> = sections.flat_map(str::lines).filter(|line| line.contains("opt-level")).collect();
+    assert!(!levels.is_empty());
+    for line in levels {
+        assert!(line.contains("opt-level = 3"), "Cargo.toml: {line}");
+    }
 }
 
 #[test]

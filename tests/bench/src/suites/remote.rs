@@ -184,7 +184,7 @@ fn fail(error: impl std::fmt::Display) -> String {
 
 /// A node that gives another one up when it was silent for so long.
 async fn node(key: &str, silence: Duration) -> Result<Node, String> {
-    let node = Node::builder().bind("127.0.0.1:0").cluster_key(key).threads(1).when_idle(crate::memory::give_back);
+    let node = Node::builder().bind("127.0.0.1:0").cluster_key(key).threads(1).when_idle(mesos_memory::give_back);
     node.heartbeat(silence / 10).node_lost_after(silence).start().await.map_err(fail)
 }
 

@@ -10,10 +10,7 @@ use libprocess::{keys::ClusterKey, prelude::*};
 use tempfile::TempDir;
 
 use super::{Plan, WITHIN};
-use crate::{
-    figure::{Goal, median},
-    memory,
-};
+use crate::figure::{Goal, median};
 
 /// Name for people, and name for the program of the peers. All mailboxes hold as many messages as ours where they can.
 const PEERS: [(&str, &str); 3] = [("actix", "actix"), ("ractor (unbounded)", "ractor"), ("kameo", "kameo")];
@@ -140,7 +137,7 @@ impl Actor for Driver {
 async fn scene(across: bool) -> Result<(TempDir, Node, Pid<Message>), String> {
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
     assert_eq!(size_of::<Message>(), 32, "all contestants send messages of 32 bytes");
-    let node = Node::builder().threads(2).when_idle(memory::give_back);
+    let node = Node::builder().threads(2).when_idle(mesos_memory::give_back);
     let node = node.bind("127.0.0.1:0").key(ClusterKey::generate()).start().await.map_err(|error| error.to_string())?;
     // Before the journal, which takes the next of the two threads as well.
     let receiver = node.spawn::<Receiver>("receiver", ());
@@ -187,7 +184,7 @@ async fn ask(n: u64, across: bool) -> Result<Vec<f64>, String> {
 
 /// Bytes of memory that this process holds.
 pub(super) fn resident() -> f64 {
-    memory::resident().map_or(f64::NAN, |pages| pages as f64 * 4096.0)
+    mesos_memory::resident().map_or(f64::NAN, |pages| pages as f64 * 4096.0)
 }
 
 /// The most bytes of memory that this process ever held.
@@ -252,7 +249,7 @@ async fn million(n: u64) -> Result<Vec<f64>, String> {
     let peak = peak_resident()?;
     assert!(node.actors() < 100, "{} actors still live", node.actors());
     // This thread is none of the node's: what it told the actors is its own to give back.
-    memory::give_back();
+    mesos_memory::give_back();
     // The end of this process is no part of what is measured.
     std::mem::forget(node.clone());
     let rest = || (resident() - before).max(0.0) / peak * 100.0;

@@ -1,4 +1,6 @@
 //! The programs' allocator: in which pages it takes memory, and how it gives it back to the machine.
+//!
+//! It is a crate of its own so that release builds optimise it. Its interface is internal to `mesos` and `mesos-bench`.
 
 // The allocator's own functions.
 #![allow(unsafe_code)]
@@ -61,12 +63,12 @@ unsafe impl GlobalAlloc for Allocator {
 
 /// For the container starter, before it starts a thread. mimalloc touches a page for each thread and size class, and every
 /// supervisor and executor would pay for those in page faults and memory.
-pub(crate) fn use_system_allocator() {
+pub fn use_system_allocator() {
     ALLOCATOR.uses_system.store(true, Relaxed);
     // SAFETY: plain numbers for one of its options.
     #[cfg(target_env = "gnu")]
     unsafe {
-        nix::libc::mallopt(nix::libc::M_ARENA_MAX, 1);
+        libc::mallopt(libc::M_ARENA_MAX, 1);
     }
 }
 
@@ -80,7 +82,7 @@ const LARGE: u64 = 32 << 10;
 /// would cost a fifth of what two nodes can tell each other. A small program takes small pages: with both, two nodes at full
 /// load hold 31 MB instead of 85 to 130. A large one takes huge pages: it would wait for microseconds for each small one that
 /// it grows by.
-pub(crate) fn settle() {
+pub fn settle() {
     allow_huge_pages(false);
     // SAFETY: a plain number for one of its options; may be called at any time.
     unsafe { mi_option_set(PURGE_DELAY, 100) }
@@ -92,7 +94,7 @@ pub(crate) fn settle() {
 ///
 /// What is free in the whole process goes back as well. The allocator can cease to do that for good, and this makes it go on:
 /// see the note on `soak` in `docs/benchmarks.md`.
-pub(crate) fn give_back() {
+pub fn give_back() {
     // SAFETY: may be called by any thread at any time.
     unsafe { mi_collect(true) }
     if are_huge_pages_allowed() && resident().is_some_and(|pages| pages < LARGE) {
@@ -108,7 +110,7 @@ extern "C" fn grow(_force: bool, _beat: u64, _: *mut c_void) {
 }
 
 /// Memory that this process holds, in pages of 4 KB, as the kernel counts them; none if it does not say. Allocates nothing.
-pub(crate) fn resident() -> Option<u64> {
+pub fn resident() -> Option<u64> {
     let mut room = [0; 128];
     let length = File::open("/proc/self/statm").ok()?.read(&mut room).ok()?;
     std::str::from_utf8(&room[..length]).ok()?.split(' ').nth(1)?.parse().ok()
