@@ -6,6 +6,7 @@ mod durable;
 mod ha;
 mod http;
 mod machine;
+mod nomad;
 mod remote;
 mod resources;
 mod runtime;

@@ -1,7 +1,7 @@
 //! High availability on real processes with default flags: failover time, replicated writes and agent recovery.
 
 pub(super) mod daemons;
-pub(super) mod nomad;
+mod nomad;
 
 use std::{
     fs,
@@ -14,6 +14,7 @@ use libprocess::{
     os::blocking::wait,
     time::{millis, secs},
 };
+use nix::sys::signal::Signal;
 
 use super::durable;
 use crate::figure::{Figure, Goal, median};
@@ -25,6 +26,7 @@ const TASKS: usize = 200;
 pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
     let measurements = [
         ("failover", "s", Goal::WithinPeer(0.33), failover as fn(bool) -> Outcome<Measured>),
+        ("failover_silent", "s", Goal::WithinPeer(0.33), failover_silent),
         ("raft_writes", "/s", Goal::TimesPeer(3.0), raft_writes),
         ("agent_recovery", "s", Goal::WithinPeer(1.0), agent_recovery),
     ];
@@ -38,7 +40,12 @@ pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
 }
 
 pub(super) fn round(name: &str, n: u64) -> Option<Result<Vec<f64>, String>> {
-    (name == nomad::ROUND).then(|| nomad::failovers(n).map_err(|error| error.to_string()))
+    let times = match name {
+        nomad::KILLED => nomad::killed(n),
+        nomad::FROZEN => nomad::frozen(n),
+        _ => return None,
+    };
+    Some(times.map_err(|error| error.to_string()))
 }
 
 /// Our figure, and the peer's name and figure.
@@ -62,7 +69,39 @@ fn failover(quick: bool) -> Outcome<Measured> {
         cluster.start_master(leader)?;
     }
     drop(cluster);
-    Ok((median(times), nomad::measure(nomad::ROUND, rounds)?.map(|times| ("nomad".to_owned(), median(times)))))
+    beside_nomad(times, nomad::KILLED)
+}
+
+/// Seconds from SIGSTOP of the leader until a task that is submitted then has started. Unlike a killed process, a frozen one
+/// does not close its connections, so this is what a crashed host or a network partition costs.
+fn failover_silent(quick: bool) -> Outcome<Measured> {
+    let rounds = if quick { 1 } else { 3 };
+    let cluster = Cluster::start(3)?;
+    let agent = cluster.start_agent()?;
+    let mut times = Vec::new();
+    for round in 0..rounds {
+        let leader = cluster.settled_leader()?;
+        cluster.wait_for_agent(leader)?;
+        sleep(secs(1));
+        let marker = cluster.path(&format!("started{round}"));
+        let frozen = Instant::now();
+        cluster.signal_master(leader, Signal::SIGSTOP)?;
+        let mut run = cluster.run(1, &format!("touch '{}'", marker.display()))?;
+        wait_for("the task to start", || marker.exists().then_some(()))?;
+        times.push(frozen.elapsed().as_secs_f64());
+        run.succeed()?;
+        cluster.signal_master(leader, Signal::SIGCONT)?;
+        // Until it has heard from the others, the old leader still reports a healthy group.
+        sleep(secs(3));
+    }
+    drop((agent, cluster));
+    beside_nomad(times, nomad::FROZEN)
+}
+
+/// The median of our times, and that of as many rounds of Nomad.
+fn beside_nomad(times: Vec<f64>, round: &str) -> Outcome<Measured> {
+    let theirs = super::nomad::measure(round, times.len() as u64)?;
+    Ok((median(times), theirs.map(|times| ("nomad".to_owned(), median(times)))))
 }
 
 fn raft_writes(quick: bool) -> Outcome<Measured> {
@@ -107,7 +146,7 @@ fn launch_and_recover() -> Outcome<(f64, f64)> {
     };
     let pids = || fs::read_to_string(cluster.path("pids")).ok().filter(|pids| pids.lines().count() == TASKS);
     let mut agent = cluster.start_agent()?;
-    wait_for("the agent to register", || is_active()?.then_some(()))?;
+    cluster.wait_for_agent(0)?;
 
     let started = Instant::now();
     let _run = cluster.run(TASKS, &format!("echo $$ >> '{}'; exec sleep 600", cluster.path("pids").display()))?;
@@ -119,7 +158,7 @@ fn launch_and_recover() -> Outcome<(f64, f64)> {
     wait_for("the agent to disconnect", || (!is_active()?).then_some(()))?;
     let started = Instant::now();
     let _agent = cluster.start_agent()?;
-    wait_for("the agent to reregister", || is_active()?.then_some(()))?;
+    cluster.wait_for_agent(0)?;
     wait_for("the executors to reconnect", || {
         (cluster.agent_metrics()?["slave/executors_running"] == TASKS as f64).then_some(())
     })?;

@@ -17,10 +17,7 @@ use nix::{
 };
 use serde_json::{Value, json};
 
-use super::ha::{
-    self,
-    daemons::{Cluster, Outcome, Process, wait_for},
-};
+use super::ha::daemons::{Cluster, Outcome, Process, wait_for};
 use crate::figure::{Figure, Goal, median};
 
 /// Submits a service with this many instances of a shell command.
@@ -58,7 +55,7 @@ fn measure(divisor: u64, only: &str) -> Outcome<Vec<Figure>> {
     let mut figures = Vec::new();
     for (name, scenario, size, ratio) in SCENARIOS.into_iter().filter(|(name, ..)| name.starts_with(only)) {
         let ours = Marathon::start()?.run(scenario, size / divisor)?;
-        let peer = ha::nomad::measure(&format!("nomad_{name}"), size / divisor)?
+        let peer = super::nomad::measure(&format!("nomad_{name}"), size / divisor)?
             .map(|times| ("nomad".to_owned(), median(times) * 1e3));
         let goals = peer.iter().map(|_| Goal::WithinPeer(ratio)).collect();
         figures.push(figure(name, ours * 1e3, "ms", peer, goals));
@@ -151,7 +148,7 @@ impl Marathon {
 
     fn run(&self, scenario: Scenario, size: u64) -> Outcome<f64> {
         let _agent = self.cluster.start_agent()?;
-        wait_for("the agent", || self.cluster.get(0, "/master/slaves").filter(|all| all["slaves"][0]["active"] == true))?;
+        self.cluster.wait_for_agent(0)?;
         scenario(&|instances, command| self.put([0], instances, command).map(drop), &self.cluster.path("pids"), size)
     }
 

@@ -10,10 +10,8 @@ use mesos_conformance::processes;
 
 use super::{
     Plan, ROUNDS,
-    ha::{
-        daemons::{Cluster, Outcome, Process, wait_for},
-        nomad,
-    },
+    ha::daemons::{Cluster, Outcome, Process, wait_for},
+    nomad,
 };
 use crate::figure::{Figure, Goal, median};
 
@@ -69,7 +67,7 @@ fn fork_rate(count: usize) -> Outcome<f64> {
 fn daemons() -> Outcome<(Cluster, Process)> {
     let cluster = Cluster::start(1)?;
     let agent = cluster.start_agent_with(64)?;
-    wait_for("the agent", || cluster.get(0, "/master/slaves").filter(|all| all["slaves"][0]["active"] == true))?;
+    cluster.wait_for_agent(0)?;
     Ok((cluster, agent))
 }
 
@@ -120,7 +118,7 @@ pub(super) fn mesos() -> Result<Command, String> {
     let me = std::env::current_exe().map_err(|error| error.to_string())?;
     let program = me.with_file_name("mesos");
     if !program.exists() {
-        return Err(format!("{} is missing: cargo build --release -p mesos-cli", program.display()));
+        return Err(format!("{} is missing; build it with the same profile as mesos-bench", program.display()));
     }
     Ok(Command::new(program))
 }

@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
     process::{Child, Command, Stdio},
     thread::sleep,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use libprocess::{http::Request, keys::ClusterKey, os::blocking::wait, prelude::*};
@@ -20,9 +20,13 @@ use crate::suites::{durable, tasks};
 pub(crate) type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
 /// Polls for up to a minute.
-pub(crate) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> Outcome<T> {
+pub(crate) fn wait_for<T>(what: &str, poll: impl FnMut() -> Option<T>) -> Outcome<T> {
+    wait_within(mins(1), what, poll)
+}
+
+pub(crate) fn wait_within<T>(timeout: Duration, what: &str, mut poll: impl FnMut() -> Option<T>) -> Outcome<T> {
     let started = Instant::now();
-    while started.elapsed() < mins(1) {
+    while started.elapsed() < timeout {
         if let Some(value) = poll() {
             return Ok(value);
         }
@@ -49,6 +53,10 @@ impl Process {
         if status.success() { Ok(()) } else { Err(format!("a command failed with {status}").into()) }
     }
 
+    pub(crate) fn signal(&self, signal: Signal) -> Outcome<()> {
+        Ok(kill(nix::unistd::Pid::from_raw(self.0.id().cast_signed()), signal)?)
+    }
+
     pub(crate) fn kill(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -58,7 +66,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         if let Ok(None) = self.0.try_wait() {
-            let _ = kill(nix::unistd::Pid::from_raw(self.0.id().cast_signed()), Signal::SIGTERM);
+            let _ = self.signal(Signal::SIGTERM);
             let _ = wait_for("a process to exit", || self.0.try_wait().ok()?);
             self.kill();
         }
@@ -123,6 +131,10 @@ impl Cluster {
         self.masters.entry(n).and_modify(Process::kill);
     }
 
+    pub(crate) fn signal_master(&self, n: usize, signal: Signal) -> Outcome<()> {
+        self.masters[&n].signal(signal)
+    }
+
     pub(crate) fn start_agent(&self) -> Outcome<Process> {
         self.start_agent_with(1000)
     }
@@ -161,6 +173,11 @@ impl Cluster {
 
     pub(crate) fn get(&self, master: usize, path: &str) -> Option<Value> {
         self.fetch(self.addresses[master], path)
+    }
+
+    /// Waits until the agent is active at this master.
+    pub(crate) fn wait_for_agent(&self, master: usize) -> Outcome<()> {
+        wait_for("the agent", || (self.get(master, "/master/slaves")?["slaves"][0]["active"] == true).then_some(()))
     }
 
     pub(crate) fn agent_metrics(&self) -> Option<Value> {

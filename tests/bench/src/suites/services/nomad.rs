@@ -1,4 +1,4 @@
-//! One Nomad server and one client, in a network namespace that has only loopback, with all outside probes off.
+//! One Nomad server and one client. These rounds run inside Nomad's network namespace.
 
 use std::time::Instant;
 
@@ -11,13 +11,9 @@ use serde_json::{Value, json};
 use super::{Scenario, call};
 use crate::suites::{
     durable,
-    ha::{
-        daemons::{Outcome, wait_for},
-        nomad::{require_isolation, start_as},
-    },
+    ha::daemons::{Outcome, wait_for},
+    nomad,
 };
-
-const PROBES: &str = "env_aws,env_gce,env_azure,env_digitalocean,env_hetzner,consul,vault";
 
 /// Seconds until a batch job of `true` tasks is complete.
 pub(super) fn batch(tasks: u64) -> Outcome<f64> {
@@ -40,31 +36,16 @@ pub(super) fn run(scenario: Scenario, size: u64) -> Outcome<f64> {
 }
 
 fn run_job(kind: &str, scenario: Scenario, size: u64) -> Outcome<f64> {
-    require_isolation()?;
+    nomad::require_isolation()?;
     let (directory, client) = (durable::folder()?, Client::start()?);
     let get = |path| call(&client, 4000, "GET", path, &Value::Null).ok();
-    let _server = start_as(directory.path(), 0, &[("server", json!({ "enabled": true, "bootstrap_expect": 1 }))])?;
+    let _server = nomad::start(directory.path(), 0, &[("server", json!({ "enabled": true, "bootstrap_expect": 1 }))])?;
     wait_for("a Nomad leader", || get("/v1/status/leader").filter(|leader| leader != ""))?;
-    let worker = json!({
-        "enabled": true, "servers": ["127.0.0.1:4100"], "network_interface": "lo", "gc_max_allocs": 1000,
-        "cpu_total_compute": 100_000, "memory_total_mb": 65_536,
-        "options": { "driver.allowlist": "raw_exec", "fingerprint.denylist": PROBES },
-    });
-    let plugin = json!([{ "raw_exec": [{ "config": [{ "enabled": true }] }] }]);
-    let _worker = start_as(directory.path(), 1, &[("client", worker), ("plugin", plugin)])?;
+    let _client = nomad::start_client(directory.path(), 1)?;
     wait_for("the Nomad client", || get("/v1/nodes").filter(|nodes| nodes[0]["Status"] == "ready"))?;
 
     let submit = |instances, command: &str| {
-        let task = json!({
-            "Name": "task", "Driver": "raw_exec", "Config": { "command": "/bin/sh", "args": ["-c", command] },
-            "Resources": { "CPU": 10, "MemoryMB": 32 }, "LogConfig": { "MaxFiles": 1, "MaxFileSizeMB": 1 },
-        });
-        let group = json!({
-            "Name": "group", "Count": instances, "EphemeralDisk": { "SizeMB": 10 }, "Tasks": [task],
-            "RestartPolicy": { "Attempts": 100, "Delay": 0 },
-        });
-        let job = json!({ "Job": { "ID": "app", "Type": kind, "Datacenters": ["*"], "TaskGroups": [group] } });
-        call(&client, 4000, "POST", "/v1/jobs", &job).map(drop)
+        call(&client, 4000, "POST", "/v1/jobs", &nomad::job("app", kind, instances, command)).map(drop)
     };
     let seconds = scenario(&submit, &directory.path().join("pids"), size);
     // Tasks would outlive the client.
