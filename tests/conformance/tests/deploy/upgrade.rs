@@ -1,66 +1,174 @@
-//! An upgrade from release 0.1.0: the master, then agents and clients, then more masters.
+//! Upgrades of a running cluster from each release. `tests/released` builds the old programs.
 
-use std::fs;
+use std::{fs, path::PathBuf};
 
-use mesos_conformance::{Room, binary, ports, workspace};
+use mesos_conformance::{Program, Room, binary, ports, workspace};
 use nix::sys::signal::Signal;
 
 use super::{SOON, is_full_run, shell, until};
 
+/// Up to three masters, numbered from 0, and two agents, numbered from 3. Each may run the old or the new program.
+struct Site {
+    room: Room,
+    released: PathBuf,
+    old: String,
+    new: String,
+    ports: [u16; 5],
+}
+
+impl Site {
+    fn new(release: &str) -> Option<Site> {
+        if !is_full_run() {
+            return None;
+        }
+        let room = Room::new(binary::with_commands(&["master"])?);
+        let released = workspace::root().join("target").join(release);
+        assert!(released.join("hello").exists(), "run tests/released first, as tests/run --full does");
+        let old = released.join("mesos").display().to_string();
+        Some(Site { new: room.mesos(), old, room, released, ports: [(); 5].map(|()| ports::free()) })
+    }
+
+    fn address(&self, n: usize) -> String {
+        format!("127.0.0.1:{}", self.ports[n])
+    }
+
+    fn masters(&self) -> String {
+        [0, 1, 2].map(|n| self.address(n)).join(",")
+    }
+
+    fn launch(&self, program: &str, words: &[&str]) -> Program {
+        self.room.launch(self.room.command_at(program, words))
+    }
+
+    fn daemon(&self, program: &str, n: usize, words: &[&str]) -> Program {
+        let port = format!("--port={}", self.ports[n]);
+        let work_dir = format!("--work_dir={}", self.room.path(&n.to_string()).display());
+        self.launch(program, &[words, &[port.as_str(), work_dir.as_str()]].concat())
+    }
+
+    fn assert_old_clients_work(&self, master: &str) {
+        assert_eq!(until(&self.room, &format!("{} run --master {master} 'echo hello'", self.old)), "hello\n");
+        shell(&self.room, &format!("{} --master {master}", self.released.join("hello").display()));
+    }
+
+    fn cluster_id(&self) -> String {
+        let state = until(&self.room, &format!("curl -fsSL --noproxy '*' {}/master/state", self.address(0)));
+        serde_json::from_str::<serde_json::Value>(&state).unwrap()["cluster_id"].as_str().unwrap().to_owned()
+    }
+
+    /// A command that appends its pid to the file `starts`, and runs until the file `finish` exists.
+    fn long_command(&self, starts: &str) -> String {
+        let directory = self.room.path("");
+        format!("cd {}; echo $$ >>{starts}; until [ -e finish ]; do sleep 0.2; done; echo done", directory.display())
+    }
+
+    /// Starts a task through the old `mesos run`.
+    fn start_long_task(&self, master: &str) -> Program {
+        let task = self.launch(&self.old, &["run", "--master", master, &self.long_command("starts")]);
+        until(&self.room, "cat starts");
+        task
+    }
+
+    /// Lets the task finish, and checks that it ran only once.
+    fn finish_long_task(&self, task: Program) {
+        fs::write(self.room.path("finish"), "").unwrap();
+        let ended = task.wait(SOON);
+        assert_eq!((ended.status, ended.stdout.as_str()), (0, "done\n"), "{}", ended.stderr);
+        assert_eq!(shell(&self.room, "wc -l <starts"), "1\n");
+    }
+}
+
+fn stop(daemon: Program) {
+    daemon.signal(Signal::SIGTERM);
+    assert_eq!(daemon.wait(SOON).status, 0);
+}
+
+/// The master, then agents and clients, then more masters.
 #[test]
 fn from_0_1_0() {
-    let Some(room) = &is_full_run().then(|| binary::with_commands(&["master"])).flatten().map(Room::new) else { return };
-    let released = workspace::root().join("target/0.1.0");
-    assert!(released.join("hello").exists(), "run tests/released first, as tests/run --full does");
-    let (old, new) = (&released.join("mesos").display().to_string(), &room.mesos());
-    let ports = [(); 5].map(|()| ports::free());
-    let addresses = ports.map(|port| format!("127.0.0.1:{port}"));
-    let (master, list) = (&addresses[0], &addresses[..3].join(","));
-    let daemon = |program: &str, n: usize, words: &[&str]| {
-        let mut command = room.command_at(program, words);
-        command.args([format!("--port={}", ports[n]), format!("--work_dir={}", room.path(&n.to_string()).display())]);
-        room.launch(command)
-    };
-    let agent = |program, n| daemon(program, n, &["agent", "--master", master, "--resources=cpus:2;mem:512"]);
-    let stop = |daemon: mesos_conformance::Program| {
-        daemon.signal(Signal::SIGTERM);
-        assert_eq!(daemon.wait(SOON).status, 0);
-    };
-    let old_clients_work = || {
-        assert_eq!(until(room, &format!("{old} run --master {master} 'echo hello'")), "hello\n");
-        shell(room, &format!("{} --master {master}", released.join("hello").display()));
-    };
-    let cluster_id = || {
-        let state = until(room, &format!("curl -fsSL --noproxy '*' {master}/master/state"));
-        serde_json::from_str::<serde_json::Value>(&state).unwrap()["cluster_id"].as_str().unwrap().to_owned()
-    };
+    let Some(site) = &Site::new("0.1.0") else { return };
+    let Site { old, new, room, .. } = site;
+    let master = &site.address(0);
+    let list = &site.masters();
+    let agent = |program, n| site.daemon(program, n, &["agent", "--master", master, "--resources=cpus:2;mem:512"]);
 
-    let (first, _old_agent) = (daemon(old, 0, &["master"]), agent(old, 3));
-    old_clients_work();
-    let id = cluster_id();
-    let wait =
-        format!("cd {}; echo $$ >>starts; until [ -e finish ]; do sleep 0.2; done; echo done", room.path("").display());
-    let task = room.launch(room.command_at(old, &["run", "--master", master, &wait]));
-    until(room, "cat starts");
+    let first = site.daemon(old, 0, &["master"]);
+    let _old_agent = agent(old, 3);
+    site.assert_old_clients_work(master);
+    let id = site.cluster_id();
+    let task = site.start_long_task(master);
     let second_agent = agent(old, 4);
 
     stop(first);
-    let first = daemon(new, 0, &["master"]);
-    old_clients_work();
+    let first = site.daemon(new, 0, &["master"]);
+    site.assert_old_clients_work(master);
 
     stop(second_agent);
     let _new_agent = agent(new, 4);
-    old_clients_work();
+    site.assert_old_clients_work(master);
 
     stop(first);
-    let _masters = [0, 1, 2].map(|n| daemon(new, n, &["master", "--masters", list]));
+    let _masters = [0, 1, 2].map(|n| site.daemon(new, n, &["master", "--masters", list]));
     until(room, &format!("{new} masters transfer {master} --master {list}"));
-    old_clients_work();
-    assert_eq!(cluster_id(), id);
+    site.assert_old_clients_work(master);
+    assert_eq!(site.cluster_id(), id);
+    site.finish_long_task(task);
+}
 
-    // The task of the old command, on the old agent, has run through all of it.
-    fs::write(room.path("finish"), "").unwrap();
-    let ended = task.wait(SOON);
-    assert_eq!((ended.status, ended.stdout.as_str()), (0, "done\n"), "{}", ended.stderr);
-    assert_eq!(shell(room, "wc -l <starts"), "1\n");
+/// A rolling upgrade: one master at a time, then the agent under its running tasks, then Marathon and Chronos.
+#[test]
+fn from_0_2_0() {
+    let Some(site) = &Site::new("0.2.0") else { return };
+    let Site { old, new, room, .. } = site;
+    let list = &site.masters();
+    let [marathon_port, chronos_port] = [(); 2].map(|()| ports::free());
+    let master = |program, n| site.daemon(program, n, &["master", "--masters", list]);
+    let agent =
+        |program| site.daemon(program, 3, &["agent", "--master", list, "--resources=cpus:4;mem:2048", "--keep_tasks"]);
+    let frameworks = |program| {
+        [("marathon", marathon_port), ("chronos", chronos_port)]
+            .map(|(name, port)| site.launch(program, &[name, "--master", list, &format!("--http_port={port}")]))
+    };
+    let app = |words: &str| until(room, &format!("{old} app {words} --marathon 127.0.0.1:{marathon_port}"));
+    let job = |words: &str| until(room, &format!("{old} job {words} --chronos 127.0.0.1:{chronos_port}"));
+
+    let old_masters = [0, 1, 2].map(|n| master(old, n));
+    let old_agent = agent(old);
+    let old_frameworks = frameworks(old);
+    site.assert_old_clients_work(list);
+    let id = site.cluster_id();
+    let task = site.start_long_task(list);
+    let web = serde_json::json!({ "id": "web", "cpus": 0.1, "mem": 32, "cmd": site.long_command("web-starts") });
+    fs::write(room.path("web.json"), web.to_string()).unwrap();
+    app("deploy web.json");
+    let touch = format!("touch {}", room.path("reported").display());
+    let report = serde_json::json!({ "name": "report", "schedule": "R0//P1D", "disk": 0, "command": touch });
+    fs::write(room.path("report.json"), report.to_string()).unwrap();
+    job("add report.json");
+
+    // Each upgraded master leads once, so that old followers, agents and frameworks meet a new leader.
+    let mut new_masters = Vec::new();
+    for (n, old_master) in old_masters.into_iter().enumerate() {
+        stop(old_master);
+        new_masters.push(master(new, n));
+        until(room, &format!("{new} masters transfer {} --master {list}", site.address(n)));
+        site.assert_old_clients_work(list);
+    }
+
+    stop(old_agent);
+    let _new_agent = agent(new);
+    site.assert_old_clients_work(list);
+
+    old_frameworks.into_iter().for_each(stop);
+    let _new_frameworks = frameworks(new);
+    app("scale web 2");
+    until(room, "[ $(wc -l <web-starts) -ge 2 ]");
+    job("run report");
+    until(room, "[ -e reported ]");
+
+    // The first instance was never replaced.
+    assert_eq!(shell(room, "kill -0 $(head -1 web-starts); wc -l <web-starts"), "2\n");
+    app("remove web");
+    assert_eq!(site.cluster_id(), id);
+    site.finish_long_task(task);
 }
