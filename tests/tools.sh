@@ -1,0 +1,95 @@
+# Installs what the tests need. Sourced from the repository's root by tests/run and by the scripts in tests/systems.
+# Each function does nothing if its tools are there. Downloads are pinned to a version and cached in $target.
+# shellcheck shell=bash
+
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+venv=$target/venv
+export PATH=$PATH:/usr/sbin:/sbin
+
+is_root() {
+    [ "$(id -u)" = 0 ]
+}
+
+# Records that a test did not run.
+skip() { # test, reason
+    echo "SKIPPED: $1: $2" | tee -a "${MESOS_SKIP_LOG:-/dev/null}"
+}
+
+# Each argument is COMMAND=PACKAGE or /FILE=PACKAGE. Installs the Debian packages whose command or file is missing.
+need_debian() {
+    local pair missing=()
+    for pair; do
+        case $pair in
+        /*) [ -e "${pair%=*}" ] ;;
+        *) command -v "${pair%=*}" >/dev/null ;;
+        esac || missing+=("${pair#*=}")
+    done
+    [ ${#missing[@]} -gt 0 ] || return 0
+    if ! is_root || ! command -v apt-get >/dev/null; then
+        echo "tests/run: missing packages; as root, run: apt-get install ${missing[*]}" >&2
+        return 1
+    fi
+    apt-get -qq update &&
+        DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends "${missing[@]}" >/dev/null
+}
+
+# Installs a conda-forge package and puts its programs on PATH. Fails with status 2 if that needs micromamba and it is missing.
+need_conda() { # package, version
+    local prefix=$target/tools/$1-$2
+    if [ ! -e "$prefix/installed" ]; then
+        command -v micromamba >/dev/null || return 2
+        rm -rf "$prefix"
+        micromamba create --yes --quiet --root-prefix "$target/tools/micromamba" --prefix "$prefix" \
+            --override-channels --channel conda-forge "$1=$2" >/dev/null || return 1
+        touch "$prefix/installed"
+    fi
+    export PATH=$prefix/bin:$PATH
+}
+
+need_rust_component() { # cargo subcommand, rustup component, Debian package
+    cargo "$1" --version >/dev/null 2>&1 && return
+    if command -v rustup >/dev/null && rustup component add "$2"; then
+        return
+    fi
+    echo "tests/run: cargo $1 is missing; run 'rustup component add $2', or install the package $3 if Rust came from Debian" >&2
+    return 1
+}
+
+# Succeeds if cargo-nextest is there or could be installed.
+find_nextest() {
+    cargo nextest --version >/dev/null 2>&1 || need_conda cargo-nextest 0.9.132
+}
+
+need_python() {
+    if ! cmp -s tests/clients/requirements.txt "$venv/requirements.txt"; then
+        /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || need_debian /usr/share/doc/python3-venv=python3-venv || return
+        /usr/bin/python3 -m venv --clear "$venv" || return
+        "$venv/bin/pip" install --quiet -r tests/clients/requirements.txt || return
+        cp tests/clients/requirements.txt "$venv"
+    fi
+    export MESOS_TEST_PYTHON=$venv/bin/python
+}
+
+need_node() {
+    need_debian node=nodejs npm=npm
+}
+
+need_browser() {
+    need_debian node=nodejs npm=npm chromium=chromium
+}
+
+# The outside programs that the Rust tests start.
+need_test_programs() {
+    local wanted=(setsid=util-linux ip=iproute2 su=login pgrep=procps curl=curl haproxy=haproxy)
+    wanted+=(java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java)
+    # The container tests need root. Each starts its own Docker engine and registry.
+    if is_root; then
+        wanted+=(dockerd=docker.io docker-registry=docker-registry iptables=iptables)
+        wanted+=(/var/lib/dpkg/info/busybox-static.md5sums=busybox-static)
+    fi
+    if [ -n "${MESOS_TEST_FULL:-}" ]; then
+        wanted+=(qemu-system-x86_64=qemu-system-x86 cpio=cpio debootstrap=debootstrap mke2fs=e2fsprogs)
+        wanted+=(rpmbuild=rpm docker-compose=docker-compose)
+    fi
+    need_debian "${wanted[@]}" && need_python
+}
