@@ -572,7 +572,7 @@ impl Node {
                 if node.core.is_down() {
                     return;
                 }
-                // Whoever hurries a node that ends kills the journal too.
+                // A hurried shutdown kills the journal too, which is not a failure.
                 if !node.is_ending() || why != Exit::Killed {
                     tracing::error!(%why, "the journal has stopped; shutting down the node");
                     node.core.ending.because(&why);

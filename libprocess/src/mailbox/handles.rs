@@ -59,7 +59,7 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
         self.head.held_up.store(0, Ordering::Relaxed);
         let now = self.head.worker.now();
         senders.started_secs = now.as_secs() as u32;
-        // In this order: whoever sees this incarnation knows that it is starting.
+        // In this order, so that a thread that sees this incarnation also sees that it is starting.
         self.head.begin(now);
         self.head.life.store(counter, Ordering::Release);
     }

@@ -55,7 +55,7 @@ fn poll_once(slot: &dyn AnySlot, head: &Head, future: &Lock<Option<LifeFuture>>,
             Err(payload) => Some(Exit::Panic(panic_text(&*payload))),
         }
     });
-    // In this order: whoever looks meanwhile counts no turn twice.
+    // In this order, so that a concurrent inspection does not count this turn twice.
     worker.running.store(0, Ordering::Release);
     head.busy_nanos.store(head.busy_nanos.load(Ordering::Relaxed) + worker.lap(), Ordering::Release);
     let Some(exit) = exit else { return };
