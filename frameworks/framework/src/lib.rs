@@ -1,3 +1,61 @@
-//! The parts that frameworks share, on top of `mesos-driver`.
+//! A library for highly available Mesos frameworks, on top of `mesos-driver`.
+//!
+//! A framework implements [`Framework`]: callbacks that change its state and do no I/O. They record their writes and effects in
+//! a [`Step`]. The [`Host`] actor commits the writes to the masters' replicated log, and only then runs the effects.
+//!
+//! ```text
+//!   election               every instance: competes for the lease, and forwards requests to the leader
+//!   └ host                 the leader: passes requests, placements, updates and timers to the framework ◀──▶ driver
+//!     └ the framework's own actors
+//! ```
+//!
+//! | Module | Job |
+//! |---|---|
+//! | [`table`] | Typed values, the format version, and the store's limits |
+//! | [`tasks`] | The record of launched tasks, and what a status update means |
+//! | [`offers`] | The launch queue: order, fair sharing, gangs, and why a launch waits |
+//! | [`http`] | Requests, errors and authorisation |
+//! | [`volumes`] | Persistent volumes |
+//! | [`testing`] | Runs a framework without a cluster |
 
+mod descriptor;
+mod framework;
+mod host;
+pub mod http;
+mod instance;
+pub mod offers;
+mod settings;
+mod step;
+pub mod table;
+pub mod tasks;
+pub mod testing;
+mod timers;
+mod ui;
 pub mod volumes;
+
+pub use descriptor::Descriptor;
+pub use framework::Framework;
+pub use host::{Host, start};
+pub use settings::Settings;
+pub use step::Step;
+
+/// The types that most frameworks use.
+pub mod prelude {
+    pub use libprocess::{
+        http::Response,
+        time::{millis, mins, secs},
+    };
+    pub use mesos_driver::placement::{Constraint, Needs};
+    pub use mesos_protocol::{
+        prelude::{AgentId, CommandInfo, Role, TaskId, TaskState, TaskStatus},
+        task::TaskDraft,
+    };
+
+    pub use crate::{
+        Descriptor, Framework, Step,
+        http::{ApiError, Call},
+        offers::{Demand, Placement},
+        table::{LoadError, Snapshot, Table},
+        tasks::{Outcome, Task},
+    };
+}

@@ -47,6 +47,11 @@ impl Needs {
         Needs { reservation: labels, ..self }
     }
 
+    /// The amount of one scalar.
+    pub fn amount(&self, name: &Name) -> Scalar {
+        self.scalars.iter().find(|(known, _)| known == name).map_or(Scalar::ZERO, |(_, amount)| *amount)
+    }
+
     fn accepts(&self, resource: &Resource) -> bool {
         let is_plain = resource.disk().is_none() && !resource.is_revocable();
         let has_labels = resource.reservation().map_or(self.reservation.is_empty(), |made| made.labels == self.reservation);

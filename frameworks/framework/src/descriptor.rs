@@ -1,0 +1,63 @@
+//! What the library, the command line and the web UI know about a framework.
+
+use libprocess::ui::Asset;
+
+/// A framework's name, port, routes and UI section.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+#[must_use]
+pub struct Descriptor {
+    /// A lower-case word. It names the leading actor, and by default the framework and its namespace.
+    pub name: &'static str,
+    /// One line for `--help`.
+    pub about: &'static str,
+    /// The default port for HTTP and QUIC.
+    pub port: u16,
+    pub(crate) format: u32,
+    pub(crate) routes: &'static [(&'static str, &'static str)],
+    pub(crate) authorises_requests: bool,
+    pub(crate) uses_gpus: bool,
+    pub(crate) ui: Option<Section>,
+}
+
+/// A framework's own section of the web UI.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Section {
+    pub(crate) title: &'static str,
+    pub(crate) main: &'static str,
+    pub(crate) assets: &'static [Asset],
+}
+
+impl Descriptor {
+    /// A framework without routes, whose stored state has format 1.
+    pub const fn new(name: &'static str, about: &'static str, port: u16) -> Descriptor {
+        Descriptor { name, about, port, format: 1, routes: &[], authorises_requests: false, uses_gpus: false, ui: None }
+    }
+
+    /// Sets the version of the stored state. State with a higher version is refused; [`Framework::load`](crate::Framework::load)
+    /// migrates state with a lower one.
+    pub const fn format(self, format: u32) -> Descriptor {
+        Descriptor { format, ..self }
+    }
+
+    /// Serves these paths, each with a line of help, and all paths below them. Viewers may read, and administrators may write.
+    pub const fn routes(self, routes: &'static [(&'static str, &'static str)]) -> Descriptor {
+        Descriptor { routes, ..self }
+    }
+
+    /// Opens the routes to every user that has a grant. The framework must then check each request with
+    /// [`Call::approver`](crate::http::Call::approver).
+    pub const fn authorises_requests(self) -> Descriptor {
+        Descriptor { authorises_requests: true, ..self }
+    }
+
+    /// Also gets offers from agents with GPUs, which the master withholds from other frameworks.
+    pub const fn uses_gpus(self) -> Descriptor {
+        Descriptor { uses_gpus: true, ..self }
+    }
+
+    /// Replaces the default page, which shows the launch queue and the tasks, with the module `main` from `assets`.
+    pub const fn ui(self, title: &'static str, main: &'static str, assets: &'static [Asset]) -> Descriptor {
+        Descriptor { ui: Some(Section { title, main, assets }), ..self }
+    }
+}

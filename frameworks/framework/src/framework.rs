@@ -1,0 +1,81 @@
+//! The trait that a framework implements.
+
+use libprocess::{Context, Exit, http::Response};
+use mesos_protocol::{
+    ids::{AgentId, ExecutorId},
+    status::TaskStatus,
+    task::TaskDraft,
+};
+use serde_json::Value;
+
+use crate::{
+    Descriptor, Host, Step,
+    http::{ApiError, Call},
+    offers::Placement,
+    table::{LoadError, Snapshot},
+    tasks::{Outcome, Task},
+};
+
+/// A framework's state and policy. The callbacks run one at a time, on the leader only, and must not block.
+///
+/// An *owner* is any string by which the framework identifies a unit of its work, such as a job. Demands and tasks have one.
+pub trait Framework: Sized + Send + 'static {
+    /// The framework's own flags, besides [`Settings`](crate::Settings). Use `()` for none.
+    type Config: clap::Args + Clone + Send + Sync + 'static;
+
+    /// The framework's name, port and routes.
+    const DESCRIPTOR: Descriptor;
+
+    /// Builds the state of a new leader from what earlier leaders committed.
+    ///
+    /// The library has restored the [tasks](Step::tasks_of). Demands and timers are not stored, so declare them again.
+    fn load(config: &Self::Config, stored: &Snapshot, step: &mut Step) -> Result<Self, LoadError>;
+
+    /// Handles a request for one of the [routes](Descriptor::routes). The response is sent after the commit.
+    ///
+    /// An error undoes nothing, so validate the request before changing the state.
+    fn on_request(&mut self, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError>;
+
+    /// Describes the task for resources that match a [demand](Step::want). The library adds the resources and the id.
+    ///
+    /// It is called for each member of a gang, in order of rank. `None` leaves the resources unused.
+    fn on_placed(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft>;
+
+    /// A task has changed its state. After an outcome that [is final](Outcome::is_final), the library has forgotten the task.
+    fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step);
+
+    /// A [timer](Step::wake_at) is due.
+    fn on_timer(&mut self, _key: &str, _step: &mut Step) {}
+
+    /// An executor has sent a message. Delivery is best-effort.
+    fn on_message(&mut self, _agent: &AgentId, _executor: &ExecutorId, _data: &[u8], _step: &mut Step) {}
+
+    /// The framework has subscribed, for the first time or after a master failover. Messages may have been lost.
+    fn on_subscribed(&mut self, _step: &mut Step) {}
+
+    /// Work that comes earlier in the launch queue needs the resources of a [preemptible](crate::offers::Demand::preemptible)
+    /// task. End the task when that is convenient. A new leader may ask again.
+    fn on_preempt(&mut self, task: &Task, step: &mut Step) {
+        step.kill(&task.id);
+    }
+
+    /// Runs before each commit, so that state which changes with many messages can be written once.
+    fn before_commit(&mut self, _step: &mut Step) {}
+
+    /// Starts the framework's own actors, after [`load`](Self::load). Reach them with [`Step::after_commit`].
+    fn start_actors(&mut self, _ctx: &mut Context<Host<Self>>) -> impl Future<Output = Result<(), Exit>> + Send {
+        async { Ok(()) }
+    }
+
+    /// A small JSON object for `mesos actor`. Its numeric members are also metrics.
+    fn inspect(&self) -> Value {
+        Value::Null
+    }
+
+    /// For a framework whose stored format has its own task records: the active tasks after [`load`](Self::load). The library
+    /// then stores none.
+    #[doc(hidden)]
+    fn stored_tasks(&self) -> Option<Vec<Task>> {
+        None
+    }
+}

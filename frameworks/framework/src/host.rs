@@ -1,0 +1,283 @@
+//! The leading actor. It applies each message to the framework, commits the writes, and only then acts.
+//!
+//! So no task is launched, no update acknowledged and no request answered that the next leader would not know about.
+
+use std::{collections::BTreeSet, mem::take, time::Duration};
+
+use libprocess::{Node, http::Response};
+use mesos_driver::{
+    Flags,
+    access::Approver,
+    leader::{Election, HttpCall, Leadership},
+    prelude::*,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    Framework, Settings, http,
+    instance::Instance,
+    offers::{self, Pool, RoleChange, Subscription},
+    step::Effect,
+    table::Snapshot,
+    ui,
+};
+
+const WAKE: Key = Key("wake");
+/// Timers ignore changes of the wall clock, so it is read at least this often.
+const MAX_SLEEP: Duration = secs(1);
+/// Messages that may share one commit.
+const MAX_UNCOMMITTED: usize = 256;
+
+/// Starts an instance of a framework on `node`, and returns its top actor. `masters` has the syntax of `--master`.
+///
+/// Instances with the same namespace elect one leader, and all serve the API.
+///
+/// # Errors
+/// `masters` is invalid, or the node already runs a framework.
+pub async fn start<F: Framework>(
+    node: &Node,
+    masters: &str,
+    mut settings: Settings,
+    config: F::Config,
+) -> Result<Pid, Exit> {
+    let descriptor = F::DESCRIPTOR;
+    // Authorisation needs the user of workloads that name none.
+    settings.user = settings.user.or_else(mesos_driver::current_user);
+    mesos_driver::join(node, Flags { user: settings.user.clone(), ..Flags::of_master(masters) }).await?;
+    ui::serve(node, &descriptor);
+    let namespace = settings.namespace.as_deref().unwrap_or(settings.name(&descriptor));
+    let mut election = Election::new(descriptor.name, namespace)
+        .ttl(settings.lease_ttl)
+        .route_by_role(http::STATUS_ROUTE, "The launch queue with the reason for each wait, and the active tasks.");
+    for &(path, help) in descriptor.routes {
+        election =
+            if descriptor.authorises_requests { election.route_by_role(path, help) } else { election.route(path, help) };
+    }
+    election.start::<Host<F>, _>(node, (settings, config)).await
+}
+
+/// A message to the host.
+#[derive(Debug)]
+pub struct Message(Input);
+
+#[derive(Debug)]
+enum Input {
+    Event(Event),
+    Http(HttpCall),
+    Wake,
+}
+
+impl From<Event> for Message {
+    fn from(event: Event) -> Message {
+        Message(Input::Event(event))
+    }
+}
+
+impl From<HttpCall> for Message {
+    fn from(call: HttpCall) -> Message {
+        Message(Input::Http(call))
+    }
+}
+
+/// The actor that runs a [`Framework`] on the leader, and supervises the framework's own actors.
+pub struct Host<F> {
+    instance: Instance<F>,
+    leadership: Leadership,
+    driver: Driver,
+    info: FrameworkInfo,
+    subscription: Subscription,
+    /// This node as `host:port`.
+    address: String,
+    /// Messages since the last commit.
+    uncommitted: usize,
+    responses: Vec<(Reply<Response>, Response)>,
+    /// Dropping an update acknowledges it.
+    updates: Vec<Update>,
+    /// The names of the gauges that have been set.
+    gauges: BTreeSet<String>,
+    measured_at: Duration,
+    node: Node,
+}
+
+impl<F: Framework> Actor for Host<F> {
+    type Args = ((Settings, F::Config), Leadership);
+    type Message = Message;
+
+    async fn start(((settings, config), leadership): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        let node = ctx.node();
+        let here = node.address();
+        let address = settings.hostname.as_ref().map_or(here.to_string(), |host| format!("{host}:{}", here.port()));
+        let url = format!("{}://{address}", node.url_scheme());
+        let info = settings.framework_info(&F::DESCRIPTOR, leadership.framework_id().await?, url);
+        let subscription = Subscription::new(settings.role.clone());
+        let stored = Snapshot::from_iter(leadership.store().list("").await?);
+        let loaded = Instance::<F>::load(settings, &config, &stored, ctx.clock().since_epoch(), ctx.random().bits());
+        let mut instance = loaded.map_err(Exit::failed)?;
+        instance.framework.start_actors(ctx).await?;
+        let driver = Driver::subscribe(info.clone(), ctx).await?;
+        ctx.after(secs(0), WAKE, Message(Input::Wake));
+        Ok(Host {
+            instance,
+            leadership,
+            driver,
+            info,
+            subscription,
+            address,
+            uncommitted: 0,
+            responses: Vec::new(),
+            updates: Vec::new(),
+            gauges: BTreeSet::new(),
+            measured_at: Duration::ZERO,
+            node,
+        })
+    }
+
+    async fn handle(&mut self, Message(input): Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        self.instance.advance_to(ctx.clock().since_epoch());
+        let is_wake = matches!(input, Input::Wake);
+        match input {
+            Input::Event(event) => self.on_event(event).await?,
+            Input::Http(call) => {
+                let approver = Approver::of(&self.node, &call.request);
+                let response = self.instance.on_request(&call.request, &approver, &self.address);
+                self.responses.push((call.reply, response));
+            }
+            Input::Wake => {}
+        }
+        self.uncommitted += 1;
+        // Messages that are already queued share this one's commit.
+        let mut sleep = Duration::ZERO;
+        if is_wake || ctx.waiting() == 0 || self.uncommitted >= MAX_UNCOMMITTED {
+            self.commit().await?;
+            let next = self.instance.step.timers.next();
+            sleep = next.map_or(MAX_SLEEP, |time| time.saturating_sub(ctx.clock().since_epoch()).min(MAX_SLEEP));
+        }
+        ctx.after(sleep, WAKE, Message(Input::Wake));
+        Ok(())
+    }
+
+    fn inspect(&self) -> Inspection {
+        let step = &self.instance.step;
+        let mut state = self.figures();
+        state["queue"] = step.queue.iter().take(100).map(|(owner, _)| json!([owner, step.why_waiting(owner)])).collect();
+        state["roles"] = json!(self.subscription.roles());
+        state["suppressed"] = self.subscription.is_suppressed().into();
+        Inspection(state)
+    }
+}
+
+impl<F> Drop for Host<F> {
+    /// A standby reports no load.
+    fn drop(&mut self) {
+        self.gauges.iter().for_each(|name| self.node.metrics().gauge(name).set(0.0));
+    }
+}
+
+impl<F: Framework> Host<F> {
+    async fn on_event(&mut self, event: Event) -> Result<(), Exit> {
+        self.leadership.record(&event).await?;
+        self.subscription.on_event(&event, self.node.clock().now());
+        match event {
+            Event::Subscribed { framework_id, .. } => {
+                self.instance.on_subscribed(framework_id);
+                // A task that is recorded but not launched yet would be reported as unknown.
+                self.commit().await?;
+                self.driver
+                    .reconcile(self.instance.step.tasks.iter().map(|task| (task.id.clone(), Some(task.agent.clone()))));
+            }
+            Event::Disconnected => self.instance.pool = Pool::default(),
+            Event::Offers(offers) => self.instance.pool.add(offers),
+            Event::Rescinded(offer) => self.instance.pool.rescind(&offer),
+            Event::Update(update) => {
+                if let Some(outcome) = self.instance.on_update(&update).filter(|outcome| outcome.is_final()) {
+                    self.count(&format!("tasks_{}", outcome.name()), 1);
+                }
+                self.updates.push(update);
+            }
+            Event::Message { agent_id, executor_id, data } => self.instance.on_message(&agent_id, &executor_id, &data),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn commit(&mut self) -> Result<(), Exit> {
+        let replies = self.instance.prepare_commit(self.node.random().bits());
+        for batch in self.instance.step.writes.take() {
+            self.leadership.store().commit(batch).await?;
+            self.count("commits", 1);
+        }
+        self.uncommitted = 0;
+        self.responses.drain(..).for_each(|(reply, response)| reply.send(response));
+        self.updates.clear();
+
+        // Suppression goes first, so that declined resources are not offered again. Revival goes last, to clear their filters.
+        let mut changes = self.subscription.update(&mut self.instance.step, self.node.clock().now());
+        let revival = changes.pop_if(|change| matches!(change, RoleChange::Revive(_)));
+        changes.into_iter().for_each(|change| self.change_roles(change));
+        replies.into_iter().for_each(|reply| self.answer(reply));
+        revival.into_iter().for_each(|change| self.change_roles(change));
+
+        for effect in take(&mut self.instance.step.effects) {
+            match effect {
+                Effect::Kill(task) => self.driver.kill(&task),
+                Effect::Send(agent, executor, data) => self.driver.send_message(&agent, &executor, data),
+                Effect::ShutDown(agent, executor) => self.driver.shut_down_executor(&agent, &executor),
+                Effect::Run(function) => function(),
+            }
+        }
+        self.set_gauges();
+        Ok(())
+    }
+
+    fn answer(&self, offers::Reply { offers, tasks, wants_rest }: offers::Reply) {
+        let filters =
+            if wants_rest { Filters::none() } else { Filters::refuse(self.instance.step.settings.decline_duration) };
+        if tasks.is_empty() {
+            self.count("offers_declined", offers.len());
+            // One call, so that the filter covers the sum of the offers.
+            return self.driver.accept(offers, [], filters);
+        }
+        self.count("tasks_launched", tasks.len());
+        self.driver.accept(offers, [Operation::launch(tasks)], filters);
+    }
+
+    fn change_roles(&self, change: RoleChange) {
+        match change {
+            RoleChange::Update { roles, suppressed } => {
+                self.driver.update_framework(self.info.clone().roles(roles), suppressed, OfferConstraints::none());
+            }
+            RoleChange::Suppress(roles) => self.driver.suppress(roles),
+            RoleChange::Revive(roles) => self.driver.revive(roles),
+        }
+    }
+
+    fn count(&self, name: &str, amount: usize) {
+        self.node.metrics().counter(&format!("framework/{name}")).add(amount as u64);
+    }
+
+    /// The framework's own figures, and those of the library.
+    fn figures(&self) -> Value {
+        let Instance { framework, step, pool, .. } = &self.instance;
+        let mut figures = Some(framework.inspect()).filter(Value::is_object).unwrap_or_else(|| json!({}));
+        figures["tasks_active"] = step.tasks.iter().len().into();
+        figures["demands_waiting"] = step.queue.len().into();
+        figures["offers_held"] = pool.len().into();
+        figures["stored_bytes"] = step.stored_bytes.into();
+        figures
+    }
+
+    fn set_gauges(&mut self) {
+        let now = self.node.clock().now();
+        if !self.gauges.is_empty() && now < self.measured_at + MAX_SLEEP {
+            return;
+        }
+        self.measured_at = now;
+        for (name, value) in self.figures().as_object().into_iter().flatten() {
+            if let Some(number) = value.as_f64() {
+                let name = format!("framework/{name}");
+                self.node.metrics().gauge(&name).set(number);
+                self.gauges.insert(name);
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Requests to a framework's API, and their errors.
+//!
+//! Every framework also serves `GET /framework`, with its waiting demands and active tasks. `?owner=NAME` selects one owner.
+
+use libprocess::http::{Request, Response};
+use mesos_driver::{
+    access::{Approver, Denied, Workload},
+    json,
+};
+use mesos_protocol::roles::Role;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::{Descriptor, Step};
+
+pub(crate) const STATUS_ROUTE: &str = "/framework";
+/// The number of demands, and of tasks, that `/framework` lists.
+const MAX_LISTED: usize = 1000;
+
+/// A request that has reached the leader. Match on `(call.method, call.path)`.
+#[non_exhaustive]
+pub struct Call<'a> {
+    /// `GET`, `POST` and so on. `HEAD` arrives as `GET`.
+    pub method: &'a str,
+    /// The segments of the path, percent-decoded.
+    pub path: &'a [&'a str],
+    /// The whole request.
+    pub request: &'a Request,
+    /// Decides what the caller may see and do.
+    pub approver: &'a Approver,
+    /// The leader's address, as `host:port`.
+    pub leader: &'a str,
+}
+
+impl Call<'_> {
+    /// Reads the body as JSON. An error names the line or the member.
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        Ok(json::from_slice(&self.request.body)?)
+    }
+
+    /// A query parameter.
+    pub fn query(&self, name: &str) -> Option<&str> {
+        self.request.query.get(name).map(String::as_str)
+    }
+
+    /// The error for a method and path that the framework does not serve.
+    pub fn no_route(&self) -> ApiError {
+        ApiError::not_found(format!("there is no endpoint {} {}", self.request.method, self.request.path))
+    }
+}
+
+/// A refused request. The response is `{"message": …}`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct ApiError {
+    status: u16,
+    message: String,
+}
+
+impl ApiError {
+    /// An error with an HTTP status. The message should name the cause and the fix.
+    pub fn new(status: u16, message: impl Into<String>) -> ApiError {
+        ApiError { status, message: message.into() }
+    }
+
+    /// Status 400.
+    pub fn bad_request(message: impl Into<String>) -> ApiError {
+        ApiError::new(400, message)
+    }
+
+    /// Status 404.
+    pub fn not_found(message: impl Into<String>) -> ApiError {
+        ApiError::new(404, message)
+    }
+}
+
+impl From<json::Error> for ApiError {
+    fn from(error: json::Error) -> ApiError {
+        ApiError::bad_request(error.to_string())
+    }
+}
+
+impl From<Denied> for ApiError {
+    fn from(denied: Denied) -> ApiError {
+        ApiError::new(403, denied.to_string())
+    }
+}
+
+impl From<ApiError> for Response {
+    fn from(error: ApiError) -> Response {
+        Response { status: error.status, ..Response::json(&json!({ "message": error.message })) }
+    }
+}
+
+/// The demands and tasks that the caller may see.
+pub(crate) fn status(descriptor: &Descriptor, call: &Call<'_>, step: &Step) -> Result<Response, ApiError> {
+    if call.method != "GET" || call.path.len() > 1 {
+        return Err(call.no_route());
+    }
+    let shows = |owner: &str, role: &Role, user: &Option<String>| {
+        let user = user.as_deref().or(step.settings.user.as_deref()).unwrap_or_default();
+        call.query("owner").is_none_or(|wanted| wanted == owner) && call.approver.sees_workload(&Workload::new(role, user))
+    };
+    let queue: Value = step
+        .queue
+        .iter()
+        .filter(|(owner, waiting)| shows(owner, &waiting.role, &waiting.demand.user))
+        .take(MAX_LISTED)
+        .map(|(owner, waiting)| {
+            json!({ "owner": owner, "count": step.wanted(owner), "role": waiting.role, "reason": step.why_waiting(owner) })
+        })
+        .collect();
+    let tasks: Value = step
+        .tasks
+        .iter()
+        .filter(|task| shows(&task.owner, &task.role, &task.user))
+        .take(MAX_LISTED)
+        .map(|task| {
+            let state = match (task.is_killing, task.has_started) {
+                (true, _) => "killing",
+                (false, true) => "running",
+                (false, false) => "launched",
+            };
+            let host = task.location.hostname();
+            json!({ "id": task.id, "owner": task.owner, "agent_id": task.agent, "host": host, "role": task.role, "state": state })
+        })
+        .collect();
+    Ok(Response::json(&json!({
+        "framework": descriptor.name,
+        "name": step.settings.name(descriptor),
+        "id": step.framework_id,
+        "leader": call.leader,
+        "queue": queue,
+        "tasks": tasks,
+    })))
+}

@@ -1,0 +1,131 @@
+//! A framework together with its queue, tasks and timers. It does no I/O: the host and the test harness drive it.
+
+use std::time::Duration;
+
+use libprocess::{
+    http::{Request, Response},
+    time::secs,
+};
+use mesos_driver::access::Approver;
+use mesos_protocol::{
+    ids::{AgentId, ExecutorId, FrameworkId},
+    status::{TaskState, TaskStatus},
+};
+
+use crate::{
+    Framework, Settings, Step,
+    http::{self, Call},
+    offers::{self, Pool, Reply},
+    table::{self, LoadError, Snapshot},
+    tasks::{self, Outcome, Task},
+};
+
+/// Due timers beyond this number wait for the next message, so that requests are answered in between.
+const MAX_TIMERS: usize = 500;
+/// How often held offers and preemption are reviewed.
+const REVIEW_INTERVAL: Duration = secs(1);
+
+pub(crate) struct Instance<F> {
+    pub(crate) framework: F,
+    pub(crate) step: Step,
+    pub(crate) pool: Pool,
+    reviewed_at: Duration,
+}
+
+impl<F: Framework> Instance<F> {
+    pub(crate) fn load(
+        settings: Settings,
+        config: &F::Config,
+        stored: &Snapshot,
+        now: Duration,
+        random: u64,
+    ) -> Result<Instance<F>, LoadError> {
+        stored.check_format(table::FORMAT_KEY, F::DESCRIPTOR.format)?;
+        stored.check_format(tasks::FORMAT_KEY, tasks::FORMAT)?;
+        let mut step = Step::new(settings, stored, now, random);
+        stored.list::<Task>(tasks::KEY_PREFIX)?.into_values().for_each(|task| step.tasks.insert(task));
+        let framework = F::load(config, stored, &mut step)?;
+        if let Some(tasks) = framework.stored_tasks() {
+            step.stores_tasks = false;
+            tasks.into_iter().for_each(|task| step.tasks.insert(task));
+        } else {
+            step.put(tasks::FORMAT_KEY, &tasks::FORMAT);
+        }
+        // Last, so that a migration which needs several batches is repeated if it is interrupted.
+        step.put(table::FORMAT_KEY, &F::DESCRIPTOR.format);
+        step.end_transaction();
+        Ok(Instance { framework, step, pool: Pool::default(), reviewed_at: now })
+    }
+
+    /// Runs a callback as one transaction.
+    pub(crate) fn apply<T>(&mut self, callback: impl FnOnce(&mut F, &mut Step) -> T) -> T {
+        let result = callback(&mut self.framework, &mut self.step);
+        self.step.end_transaction();
+        result
+    }
+
+    /// Sets the time, and runs the timers that are due.
+    pub(crate) fn advance_to(&mut self, now: Duration) {
+        self.step.now = now;
+        for _ in 0..MAX_TIMERS {
+            let Some(key) = self.step.timers.pop_due(now) else { break };
+            self.apply(|framework, step| framework.on_timer(&key, step));
+        }
+        if now.abs_diff(self.reviewed_at) >= REVIEW_INTERVAL {
+            self.reviewed_at = now;
+            self.pool.review();
+            for task in offers::preempt(&self.pool, &mut self.step) {
+                self.apply(|framework, step| framework.on_preempt(&task, step));
+            }
+        }
+    }
+
+    pub(crate) fn on_subscribed(&mut self, framework_id: FrameworkId) {
+        self.step.framework_id = Some(framework_id);
+        let killing: Vec<_> = self.step.tasks.iter().filter(|task| task.is_killing).map(|task| task.id.clone()).collect();
+        killing.iter().for_each(|id| self.step.kill(id));
+        self.apply(F::on_subscribed);
+    }
+
+    pub(crate) fn on_request(&mut self, request: &Request, approver: &Approver, leader: &str) -> Response {
+        let path: Vec<&str> = request.path.split('/').filter(|segment| !segment.is_empty()).collect();
+        let method = if request.method == "HEAD" { "GET" } else { &request.method };
+        let call = Call { method, path: &path, request, approver, leader };
+        let result = if path.first().copied() == http::STATUS_ROUTE.strip_prefix('/') {
+            http::status(&F::DESCRIPTOR, &call, &self.step)
+        } else {
+            self.apply(|framework, step| framework.on_request(&call, step))
+        };
+        result.unwrap_or_else(Response::from)
+    }
+
+    /// Returns the outcome, if the task is recorded.
+    pub(crate) fn on_update(&mut self, status: &TaskStatus) -> Option<Outcome> {
+        let Some(mut task) = self.step.task(&status.task_id).cloned() else {
+            if matches!(status.state, TaskState::Staging | TaskState::Starting | TaskState::Running) {
+                self.step.kill(&status.task_id);
+            }
+            return None;
+        };
+        let outcome = Outcome::of(status, task.has_started);
+        if outcome.is_final() {
+            self.step.forget(&task.id);
+        } else if !task.has_started && matches!(status.state, TaskState::Starting | TaskState::Running) {
+            task.has_started = true;
+            self.step.record(task.clone());
+        }
+        self.apply(|framework, step| framework.on_task(&task, outcome, status, step));
+        Some(outcome)
+    }
+
+    pub(crate) fn on_message(&mut self, agent: &AgentId, executor: &ExecutorId, data: &[u8]) {
+        self.apply(|framework, step| framework.on_message(agent, executor, data, step));
+    }
+
+    /// Places what fits, and lets the framework finish its writes. Returns the answers to offers.
+    pub(crate) fn prepare_commit(&mut self, random: u64) -> Vec<Reply> {
+        let replies = offers::place(&mut self.framework, &mut self.pool, &mut self.step, random);
+        self.apply(F::before_commit);
+        replies
+    }
+}

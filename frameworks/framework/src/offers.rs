@@ -1,0 +1,198 @@
+//! The launch queue. A framework declares [`Demand`]s, and gets a [`Placement`] for each match.
+//!
+//! The library subscribes to the roles of the demands, suppresses offers while nothing waits, and records why a demand waits.
+//!
+//! # Order
+//! The [share](Demand::share) that uses the fewest resources goes first. Within a share, and between shares with equal use,
+//! higher priorities go first, then older demands. A demand that does not fit is passed over.
+//!
+//! # Holding offers
+//! Small tasks would starve a large demand, so a [gang](Demand::gang), or a demand that asks to, holds offers.
+//! - If it will fit once some of the framework's own tasks have ended, it keeps later demands off those agents.
+//! - Otherwise it depends on other frameworks. A gang then collects the offers that no later demand uses, and returns them
+//!   after 5 to 10 s without progress, for a pause that doubles up to 2 minutes. So two gangs never deadlock, whether they
+//!   belong to one framework or to two.
+//!
+//! # Cost
+//! Demands with the same share, role, resources and constraints form a class, and only the first of each class is tried.
+
+mod matching;
+mod plan;
+mod pool;
+mod preemption;
+mod queue;
+mod subscription;
+#[cfg(test)]
+mod tests;
+
+use std::{sync::Arc, time::Duration};
+
+use mesos_driver::placement::{Constraint, Location, Needs, Placed};
+use mesos_protocol::{
+    ids::{AgentId, TaskId},
+    resources::{Name, Resources},
+    roles::Role,
+    values::Scalar,
+};
+use serde::{Deserialize, Serialize};
+
+pub use self::pool::AgentOffers;
+pub(crate) use self::{
+    matching::place,
+    pool::{Pool, Reply},
+    preemption::preempt,
+    queue::Queue,
+    subscription::{RoleChange, Subscription},
+};
+
+/// Tasks that wait for resources.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Demand {
+    needs: Needs,
+    count: u32,
+    is_gang: bool,
+    holds_offers: bool,
+    is_preemptible: bool,
+    constraints: Vec<Constraint>,
+    role: Option<Role>,
+    pub(crate) user: Option<String>,
+    share: String,
+    priority: i32,
+    since: Option<Duration>,
+}
+
+impl Demand {
+    /// One task with these resources, in the framework's default role.
+    pub fn new(needs: Needs) -> Demand {
+        Demand {
+            needs,
+            count: 1,
+            is_gang: false,
+            holds_offers: false,
+            is_preemptible: false,
+            constraints: Vec::new(),
+            role: None,
+            user: None,
+            share: String::new(),
+            priority: 0,
+            since: None,
+        }
+    }
+
+    /// This many tasks, each launched as soon as it fits.
+    pub fn count(self, count: u32) -> Demand {
+        Demand { count, ..self }
+    }
+
+    /// This many tasks, launched all or none. A launch can still fail, so kill the others when one member ends.
+    pub fn gang(self, size: u32) -> Demand {
+        Demand { count: size, is_gang: true, holds_offers: true, ..self }
+    }
+
+    /// [Holds offers](self#holding-offers), so that smaller tasks which come later cannot starve it.
+    pub fn hold_offers(self) -> Demand {
+        Demand { holds_offers: true, ..self }
+    }
+
+    /// Lets demands that come earlier in the queue [ask for](crate::Framework::on_preempt) the tasks' resources.
+    pub fn preemptible(self) -> Demand {
+        Demand { is_preemptible: true, ..self }
+    }
+
+    /// Uses only agents that have each constraint's field and satisfy it. `UNIQUE`, `MAX_PER`, `GROUP_BY` and `CLUSTER` count
+    /// only the members of one gang.
+    pub fn constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
+        Demand { constraints: constraints.into_iter().collect(), ..self }
+    }
+
+    /// Uses offers of this role.
+    pub fn role(self, role: Role) -> Demand {
+        Demand { role: Some(role), ..self }
+    }
+
+    /// Names the Unix user of the tasks. With the role, it decides which callers see them at `/framework`.
+    pub fn user(self, user: impl Into<String>) -> Demand {
+        Demand { user: Some(user.into()), ..self }
+    }
+
+    /// Counts the tasks towards a share, such as their submitter. A share's use is the sum over its tasks of the CPUs, or of
+    /// the memory in units of 4 GiB if that is more.
+    pub fn share(self, share: impl Into<String>) -> Demand {
+        Demand { share: share.into(), ..self }
+    }
+
+    /// Higher priorities go first. The default is 0.
+    pub fn priority(self, priority: i32) -> Demand {
+        Demand { priority, ..self }
+    }
+
+    /// Sets the time of queueing, so that the order survives a failover. The default is the time of the owner's first demand.
+    pub fn since(self, time: Duration) -> Demand {
+        Demand { since: Some(time), ..self }
+    }
+
+    /// The number of tasks that are launched together.
+    fn unit(&self) -> u32 {
+        if self.is_gang { self.count } else { 1 }
+    }
+
+    fn unit_weight(&self) -> u64 {
+        weight(self.needs.amount(&Name::CPUS), self.needs.amount(&Name::MEM)).saturating_mul(self.unit().into())
+    }
+
+    fn violated_at(&self, location: &Location, placed: &Placed) -> Option<&Constraint> {
+        self.constraints.iter().find(|one| location.get(one.field()).is_none() || !one.allows(location, placed))
+    }
+}
+
+/// Resources that match a [`Demand`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Placement {
+    /// The owner of the demand.
+    pub owner: String,
+    /// The id that the task gets, unless its draft has one.
+    pub task_id: TaskId,
+    /// The task's index in `members`.
+    pub rank: usize,
+    /// Where the tasks of the gang run, with those of one agent next to each other. A single task is the only member.
+    pub members: Arc<[Member]>,
+}
+
+impl Placement {
+    /// Where this task runs.
+    pub fn member(&self) -> &Member {
+        &self.members[self.rank]
+    }
+}
+
+/// Where one task runs.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Member {
+    /// The agent's id.
+    pub agent: AgentId,
+    /// The agent's host name.
+    pub hostname: String,
+    /// The agent's HTTP address, as `host:port`.
+    pub address: Option<String>,
+    /// The host ports, in the order of [`Needs::ports`].
+    pub ports: Vec<u16>,
+}
+
+/// A position in the queue of one share. Lower ranks go first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Rank {
+    negated_priority: i64,
+    since_micros: u64,
+}
+
+/// In thousandths of a CPU. It is never zero, so that every task counts.
+fn weight(cpus: Scalar, mem: Scalar) -> u64 {
+    ((cpus.as_f64().max(mem.as_f64() / 4096.0) * 1000.0) as u64).max(1)
+}
+
+pub(crate) fn weight_of(resources: &Resources) -> u64 {
+    weight(resources.scalar(&Name::CPUS).unwrap_or(Scalar::ZERO), resources.scalar(&Name::MEM).unwrap_or(Scalar::ZERO))
+}

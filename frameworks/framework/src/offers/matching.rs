@@ -1,0 +1,249 @@
+//! Matches the queue against the offers in the pool.
+
+use std::{collections::BTreeSet, mem::take, sync::Arc, time::Duration};
+
+use libprocess::time::{millis, mins, secs};
+use mesos_driver::placement::{Available, Matched, Missing, Placed};
+use mesos_protocol::{
+    ids::{AgentId, TaskId},
+    roles::Role,
+    task::TaskInfo,
+};
+
+use super::{
+    AgentOffers, Member, Placement, Pool, Reply,
+    plan::plan,
+    queue::{Cursor, Waiting},
+};
+use crate::{Framework, Step, tasks::Task};
+
+/// The number of demands that may hold offers at one time.
+const MAX_HOLDERS: usize = 8;
+/// A gang collects offers for between this time and twice as long after its last progress.
+const COLLECTION_TIME: Duration = secs(5);
+const MAX_PAUSE: Duration = mins(2);
+
+/// The state of a gang that needs resources of other frameworks.
+#[derive(Default)]
+pub(super) struct Collection {
+    /// The most members that would have fitted during this attempt.
+    best: u32,
+    /// When this attempt ends.
+    deadline: Option<Duration>,
+    paused_until: Duration,
+    attempts: u32,
+}
+
+impl Collection {
+    /// Returns whether the gang keeps its offers.
+    fn continues(&mut self, fitting: u32, now: Duration, random: u64) -> bool {
+        if now < self.paused_until {
+            return false;
+        }
+        if fitting > self.best {
+            self.best = fitting;
+            self.deadline = Some(now + COLLECTION_TIME + millis(random % COLLECTION_TIME.as_millis() as u64));
+        }
+        if self.deadline.take_if(|deadline| *deadline <= now).is_some() {
+            self.paused_until = now + (COLLECTION_TIME * 2u32.pow(self.attempts.min(8))).min(MAX_PAUSE);
+            (self.best, self.attempts) = (0, self.attempts.saturating_add(1));
+        }
+        self.deadline.is_some()
+    }
+}
+
+struct Slot {
+    offers: AgentOffers,
+    tasks: Vec<TaskInfo>,
+    /// A gang wants the offers, unless a later demand uses them.
+    is_collected: bool,
+}
+
+struct Pass {
+    slots: Vec<Slot>,
+    /// Agents that are closed to later demands of a role.
+    held: BTreeSet<(AgentId, Role)>,
+    holders: usize,
+    random: u64,
+}
+
+/// Launches what fits, and returns the answers to all offers that are not held.
+pub(crate) fn place<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut Step, random: u64) -> Vec<Reply> {
+    let queue_has_changed = take(&mut step.queue.has_changed);
+    let pool_has_changed = take(&mut pool.has_changed);
+    if pool.offers.is_empty() || !(queue_has_changed || pool_has_changed) {
+        return Vec::new();
+    }
+    let merged = AgentOffers::merge(take(&mut pool.offers).into_values());
+    let slots = merged.into_iter().map(|offers| Slot { offers, tasks: Vec::new(), is_collected: false }).collect();
+    let mut pass = Pass { slots, held: BTreeSet::new(), holders: 0, random };
+
+    let promoted = step.queue.promoted.clone();
+    let failed = promoted.filter(|owner| !pass.serve(owner, true, framework, step));
+    let mut cursor = Cursor::default();
+    while let Some(owner) = step.queue.next(&cursor, &step.tasks) {
+        let waiting = step.queue.waiting[&owner].clone();
+        if failed.as_ref() == Some(&owner) || !pass.serve(&owner, false, framework, step) {
+            cursor.pass(&owner, &waiting);
+        }
+    }
+
+    let mut replies = Vec::new();
+    for slot in pass.slots {
+        let is_kept = slot.is_collected || pass.held.contains(&key(&slot.offers));
+        let offers = slot.offers.offers().to_vec();
+        if is_kept && slot.tasks.is_empty() {
+            pool.offers.extend(offers.into_iter().map(|offer| (offer.id.clone(), offer)));
+        } else {
+            replies.push(Reply { offers, tasks: slot.tasks, wants_rest: is_kept });
+        }
+    }
+    replies
+}
+
+fn key(offers: &AgentOffers) -> (AgentId, Role) {
+    (offers.offer().agent_id.clone(), offers.offer().role.clone())
+}
+
+impl Pass {
+    /// Launches one task or gang of an owner. Returns false if it has to wait.
+    fn serve<F: Framework>(&mut self, owner: &str, is_promoted: bool, framework: &mut F, step: &mut Step) -> bool {
+        let Some(waiting) = step.queue.waiting.get(owner).cloned() else { return false };
+        let fit = if step.can_record(waiting.demand.unit()) {
+            self.fit(&waiting)
+        } else {
+            Err(Some("the framework's stored state is full; wait for tasks to end, or remove old work".to_owned()))
+        };
+        let mut reason = match fit {
+            Ok(matches) => {
+                step.queue.satisfy(owner);
+                return self.launch(owner, &waiting, matches, framework, step);
+            }
+            Err(reason) => reason,
+        };
+        if (waiting.demand.holds_offers || is_promoted) && self.holders < MAX_HOLDERS {
+            reason = self.hold(owner, &waiting, step).or(reason);
+        }
+        if let Some(class) = step.queue.class_mut(&waiting).filter(|_| reason.is_some()) {
+            class.reason = reason;
+        }
+        false
+    }
+
+    fn is_open(&self, slot: &Slot, role: &Role) -> bool {
+        slot.offers.offer().role == *role && (self.held.is_empty() || !self.held.contains(&key(&slot.offers)))
+    }
+
+    /// Takes the resources of one task or gang, each from the first slot that has them. Otherwise describes the closest agent.
+    fn fit(&mut self, waiting: &Waiting) -> Result<Vec<(usize, Matched)>, Option<String>> {
+        let (demand, size) = (&waiting.demand, waiting.demand.unit() as usize);
+        let mut placed = Placed::new(&demand.constraints, []);
+        let (mut matches, mut remainders) = (Vec::new(), Vec::<(usize, Available)>::new());
+        let (mut violated, mut closest) = (None, None::<(Vec<Missing>, usize)>);
+        for (index, slot) in self.slots.iter().enumerate().filter(|(_, slot)| self.is_open(slot, &waiting.role)) {
+            let (location, mut available) = (&slot.offers.location, slot.offers.available.clone());
+            while matches.len() < size {
+                if let Some(constraint) = demand.violated_at(location, &placed) {
+                    violated = Some(constraint);
+                    break;
+                }
+                match available.take(&demand.needs, self.random) {
+                    Ok(matched) => matches.push((index, matched)),
+                    Err(missing) => {
+                        if closest.as_ref().is_none_or(|(fewest, _)| missing.len() < fewest.len()) {
+                            closest = Some((missing, index));
+                        }
+                        break;
+                    }
+                }
+                placed.add(location);
+            }
+            if matches.last().is_some_and(|(last, _)| *last == index) {
+                remainders.push((index, available));
+            }
+            if matches.len() == size {
+                remainders.into_iter().for_each(|(index, rest)| self.slots[index].offers.available = rest);
+                return Ok(matches);
+            }
+        }
+        let cause = match (closest, violated) {
+            (Some((missing, index)), _) => {
+                let missing: Vec<_> = missing.iter().map(ToString::to_string).collect();
+                format!("{} on {}", missing.join("; "), self.slots[index].offers.location.hostname())
+            }
+            (None, Some(constraint)) => format!("no offered agent satisfies {:.200}", constraint.to_string()),
+            (None, None) if self.held.iter().any(|(_, role)| *role == waiting.role) => {
+                "the offers are held for work that comes earlier in the queue".to_owned()
+            }
+            (None, None) => return Err(None),
+        };
+        Err(Some(if size > 1 { format!("{} of {size} members fit; {cause}", matches.len()) } else { cause }))
+    }
+
+    /// Keeps offers for a demand that does not fit yet. Returns the reason to show if it only waits for tasks to end.
+    fn hold(&mut self, owner: &str, waiting: &Waiting, step: &mut Step) -> Option<String> {
+        self.holders += 1;
+        let open = self.slots.iter().filter(|slot| self.is_open(slot, &waiting.role)).map(|slot| &slot.offers);
+        let may_end = |task: &Task| task.owner != owner && !self.held.contains(&(task.agent.clone(), task.role.clone()));
+        let found = plan(waiting, waiting.demand.unit(), open, &step.tasks, may_end);
+        if found.fitting == waiting.demand.unit() {
+            self.held.extend(found.agents.into_iter().map(|agent| (agent, waiting.role.clone())));
+            return Some(format!("waiting for {} running tasks of this framework to end", found.ending.len()));
+        }
+        let (now, class) = (step.now, step.queue.class_mut(waiting)?);
+        if waiting.demand.is_gang && class.collection.continues(found.fitting, now, self.random) {
+            let agents = BTreeSet::from_iter(found.agents);
+            for slot in &mut self.slots {
+                let offer = slot.offers.offer();
+                slot.is_collected |= offer.role == waiting.role && agents.contains(&offer.agent_id);
+            }
+        }
+        None
+    }
+
+    /// Returns false if the framework launched nothing.
+    fn launch<F: Framework>(
+        &mut self,
+        owner: &str,
+        waiting: &Waiting,
+        matches: Vec<(usize, Matched)>,
+        framework: &mut F,
+        step: &mut Step,
+    ) -> bool {
+        let member = |(index, matched): &(usize, Matched)| {
+            let offer = self.slots[*index].offers.offer();
+            let (agent, hostname) = (offer.agent_id.clone(), offer.hostname.clone());
+            Member { agent, hostname, address: offer.address.clone(), ports: matched.ports.clone() }
+        };
+        let members: Arc<[Member]> = matches.iter().map(member).collect();
+        let mut has_launched = false;
+        for (rank, (index, matched)) in matches.into_iter().enumerate() {
+            let placement =
+                Placement { owner: owner.to_owned(), task_id: task_id(owner, step), rank, members: members.clone() };
+            let Some(draft) = framework.on_placed(&placement, step) else { continue };
+            let (slot, agent) = (&mut self.slots[index], members[rank].agent.clone());
+            let info = draft.resources(matched.resources.clone()).on(agent.clone(), placement.task_id);
+            step.record(Task {
+                location: (*slot.offers.location).clone(),
+                user: waiting.demand.user.clone(),
+                resources: matched.resources,
+                share: waiting.demand.share.clone(),
+                rank: waiting.rank,
+                is_preemptible: waiting.demand.is_preemptible,
+                ..Task::new(info.task_id.clone(), owner, agent, waiting.role.clone())
+            });
+            slot.tasks.push(info);
+            has_launched = true;
+        }
+        step.end_transaction();
+        has_launched
+    }
+}
+
+/// The owner's name, as far as an id may contain it, and a unique suffix.
+fn task_id(owner: &str, step: &mut Step) -> TaskId {
+    let name: String = owner.chars().take(80).map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
+    let name = name.trim_start_matches('-');
+    let name = if name.is_empty() { "task" } else { name };
+    TaskId::new(format!("{name}.{}", step.new_id())).expect("the id is short, and has only allowed characters")
+}

@@ -1,0 +1,85 @@
+//! The offers that have not been answered.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use mesos_driver::placement::{Available, Location};
+use mesos_protocol::{
+    ids::{AgentId, OfferId},
+    offer::Offer,
+    resources::Resources,
+    roles::Role,
+    task::TaskInfo,
+};
+
+/// All offers of one agent for one role. They can be accepted together.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct AgentOffers {
+    /// Never empty.
+    offers: Arc<Vec<Offer>>,
+    /// What constraints see of the agent.
+    pub location: Arc<Location>,
+    /// The sum of the offers, less what tasks have taken.
+    pub available: Available,
+}
+
+impl AgentOffers {
+    /// Groups offers by agent and role.
+    pub fn merge(offers: impl IntoIterator<Item = Offer>) -> Vec<AgentOffers> {
+        let mut groups = BTreeMap::<(AgentId, Role), Vec<Offer>>::new();
+        for offer in offers {
+            groups.entry((offer.agent_id.clone(), offer.role.clone())).or_default().push(offer);
+        }
+        let merge = |offers: Vec<Offer>| AgentOffers {
+            location: Arc::new(Location::of(&offers[0])),
+            available: offers.iter().fold(Resources::none(), |sum, offer| sum + &offer.resources).into(),
+            offers: Arc::new(offers),
+        };
+        groups.into_values().map(merge).collect()
+    }
+
+    /// One of the offers, for the agent's id, host name and address, and for the role.
+    pub fn offer(&self) -> &Offer {
+        &self.offers[0]
+    }
+
+    /// All offers.
+    pub fn offers(&self) -> &[Offer] {
+        &self.offers
+    }
+}
+
+/// The answer to the offers of one agent. Without tasks, they are declined.
+pub(crate) struct Reply {
+    pub(crate) offers: Vec<Offer>,
+    pub(crate) tasks: Vec<TaskInfo>,
+    /// The unused resources may be offered again at once.
+    pub(crate) wants_rest: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Pool {
+    pub(super) offers: BTreeMap<OfferId, Offer>,
+    /// An offer has arrived or was rescinded since the last matching.
+    pub(super) has_changed: bool,
+}
+
+impl Pool {
+    pub(crate) fn add(&mut self, offers: Vec<Offer>) {
+        self.offers.extend(offers.into_iter().map(|offer| (offer.id.clone(), offer)));
+        self.has_changed = true;
+    }
+
+    pub(crate) fn rescind(&mut self, id: &OfferId) {
+        self.has_changed |= self.offers.remove(id).is_some();
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.offers.len()
+    }
+
+    /// Lets the next matching check the held offers, whose time may be up.
+    pub(crate) fn review(&mut self) {
+        self.has_changed = true;
+    }
+}

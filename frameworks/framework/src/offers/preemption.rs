@@ -1,0 +1,55 @@
+//! Chooses the preemptible tasks whose resources an earlier demand needs.
+
+use super::{AgentOffers, Pool, plan::plan, queue::Cursor};
+use crate::{Step, tasks::Task};
+
+/// The number of demands that one round considers.
+const MAX_CANDIDATES: usize = 8;
+
+/// Marks and returns the tasks to preempt for the first demand that would fit through them.
+pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
+    let offers = AgentOffers::merge(pool.offers.values().cloned());
+    let mut cursor = Cursor::default();
+    for _ in 0..MAX_CANDIDATES {
+        let promoted = step.queue.promoted.take();
+        let Some(owner) = promoted.clone().or_else(|| step.queue.next(&cursor, &step.tasks)) else { break };
+        let waiting = &step.queue.waiting[&owner];
+        if promoted.is_none() {
+            cursor.pass(&owner, waiting);
+        }
+        let (demand, tasks) = (&waiting.demand, &step.tasks);
+        let (usage, weight) = (tasks.usage(&demand.share), demand.unit_weight());
+        let comes_later = |task: &Task| {
+            if task.share == demand.share {
+                return waiting.rank < task.rank;
+            }
+            // A move that only swaps which share is ahead is made for an earlier demand alone, so it is not reversed.
+            let other = tasks.usage(&task.share);
+            usage.saturating_add(weight) < other || (usage < other && waiting.rank < task.rank)
+        };
+        let may_end = |task: &Task| task.owner != owner && (task.is_preempted || (task.is_preemptible && comes_later(task)));
+
+        // Half of the difference between two shares evens them out.
+        let evening = (tasks.highest_usage().saturating_sub(usage) / weight / 2).max(1);
+        let mut wanted = demand.count;
+        let mut found = plan(waiting, wanted, offers.iter(), tasks, may_end);
+        let takes_from_others = found.ending.iter().any(|id| tasks.get(id).is_some_and(|task| task.share != demand.share));
+        if !demand.is_gang && takes_from_others && evening < u64::from(wanted) {
+            wanted = evening as u32;
+            found = plan(waiting, wanted, offers.iter(), tasks, may_end);
+        }
+        if found.fitting < demand.unit() || found.ending.is_empty() {
+            continue;
+        }
+        let fresh = found.ending.iter().filter_map(|id| tasks.get(id)).filter(|task| !task.is_preempted);
+        let preempted: Vec<_> = fresh.map(|task| Task { is_preempted: true, ..task.clone() }).collect();
+        if promoted.is_some() || !preempted.is_empty() {
+            // Offers that were declined on those agents are part of the plan.
+            step.queue.to_revive.extend((!preempted.is_empty()).then(|| waiting.role.clone()));
+            step.queue.promoted = Some(owner);
+        }
+        preempted.iter().for_each(|task| step.tasks.insert(task.clone()));
+        return preempted;
+    }
+    Vec::new()
+}

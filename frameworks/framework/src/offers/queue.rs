@@ -1,0 +1,179 @@
+//! The waiting demands, grouped into classes and indexed by share.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+    ops::Bound,
+    sync::Arc,
+    time::Duration,
+};
+
+use mesos_protocol::roles::Role;
+
+use super::{Demand, Rank};
+use crate::tasks::{Tasks, shrink};
+
+/// A rank, and the owner.
+type Position = (Rank, String);
+
+pub(crate) struct Queue {
+    default_role: Role,
+    pub(super) waiting: BTreeMap<String, Waiting>,
+    classes: BTreeMap<Arc<str>, Class>,
+    /// For each share, the first demand of each class.
+    heads: BTreeMap<String, BTreeSet<Position>>,
+    /// The number of demands in each role.
+    pub(super) roles: BTreeMap<Role, usize>,
+    /// Roles with new work, which offers that were declined may fit.
+    pub(super) to_revive: BTreeSet<Role>,
+    /// The owner for which tasks were preempted. It goes first, whatever its share uses.
+    pub(super) promoted: Option<String>,
+    /// A demand was added or removed since the last matching.
+    pub(super) has_changed: bool,
+    /// Why the master refuses roles.
+    pub(super) refused: BTreeMap<Role, String>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Waiting {
+    pub(crate) demand: Demand,
+    pub(crate) role: Role,
+    pub(super) rank: Rank,
+    class: Arc<str>,
+}
+
+/// Demands that fit the same offers.
+#[derive(Default)]
+pub(super) struct Class {
+    members: BTreeSet<Position>,
+    pub(super) reason: Option<String>,
+    pub(super) collection: super::matching::Collection,
+}
+
+/// How far a walk in queue order has come in each share.
+#[derive(Default)]
+pub(super) struct Cursor(BTreeMap<String, Position>);
+
+impl Cursor {
+    pub(super) fn pass(&mut self, owner: &str, waiting: &Waiting) {
+        self.0.insert(waiting.demand.share.clone(), (waiting.rank, owner.to_owned()));
+    }
+}
+
+impl Queue {
+    pub(crate) fn new(default_role: Role) -> Queue {
+        Queue {
+            default_role,
+            waiting: BTreeMap::new(),
+            classes: BTreeMap::new(),
+            heads: BTreeMap::new(),
+            roles: BTreeMap::new(),
+            to_revive: BTreeSet::new(),
+            promoted: None,
+            has_changed: false,
+            refused: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &Waiting)> {
+        self.waiting.iter()
+    }
+
+    pub(crate) fn count(&self, owner: &str) -> u32 {
+        self.waiting.get(owner).map_or(0, |waiting| waiting.demand.count)
+    }
+
+    pub(crate) fn reason(&self, owner: &str) -> Option<&str> {
+        let waiting = self.waiting.get(owner)?;
+        self.refused.get(&waiting.role).or(self.classes[&waiting.class].reason.as_ref()).map(String::as_str)
+    }
+
+    pub(super) fn class_mut(&mut self, waiting: &Waiting) -> Option<&mut Class> {
+        self.classes.get_mut(&waiting.class)
+    }
+
+    pub(crate) fn insert(&mut self, owner: &str, demand: Demand, now: Duration) {
+        if demand.count == 0 {
+            return self.withdraw(owner);
+        }
+        let role = demand.role.clone().unwrap_or_else(|| self.default_role.clone());
+        let previous = self.waiting.get(owner);
+        let since_micros = match (demand.since, previous) {
+            (None, Some(previous)) => previous.rank.since_micros,
+            (since, _) => since.unwrap_or(now).as_micros() as u64,
+        };
+        let rank = Rank { negated_priority: -i64::from(demand.priority), since_micros };
+        let constraints = serde_json::json!(demand.constraints);
+        let (share, needs) = (&demand.share, &demand.needs);
+        let class = format!("{share:?} {role} {needs:?} {constraints} {} {}", demand.unit(), demand.holds_offers).into();
+        let waiting = Waiting { demand, role, rank, class };
+
+        if let Some(same) = self.waiting.get_mut(owner).filter(|old| old.class == waiting.class && old.rank == rank) {
+            *same = waiting;
+            return;
+        }
+        self.withdraw(owner);
+        // If the class exists, the declined offers did not fit it.
+        if !self.classes.contains_key(&waiting.class) {
+            self.to_revive.insert(waiting.role.clone());
+        }
+        *self.roles.entry(waiting.role.clone()).or_default() += 1;
+        self.change_class(&waiting, |members| _ = members.insert((rank, owner.to_owned())));
+        self.waiting.insert(owner.to_owned(), waiting);
+    }
+
+    pub(crate) fn withdraw(&mut self, owner: &str) {
+        let Some((owner, waiting)) = self.waiting.remove_entry(owner) else { return };
+        self.promoted.take_if(|promoted| *promoted == owner);
+        shrink(&mut self.roles, &waiting.role, |count| *count -= 1);
+        self.change_class(&waiting, |members| _ = members.remove(&(waiting.rank, owner)));
+    }
+
+    /// Takes the tasks that were placed off an owner's demand.
+    pub(super) fn satisfy(&mut self, owner: &str) {
+        let Some(waiting) = self.waiting.get_mut(owner) else { return };
+        self.promoted.take_if(|promoted| promoted == owner);
+        if let Some(class) = self.classes.get_mut(&waiting.class) {
+            (class.reason, class.collection) = Default::default();
+        }
+        if waiting.demand.count > waiting.demand.unit() {
+            waiting.demand.count -= 1;
+        } else {
+            self.withdraw(owner);
+        }
+    }
+
+    /// The first head of a class that the cursor has not passed.
+    pub(super) fn next(&self, cursor: &Cursor, tasks: &Tasks) -> Option<String> {
+        let candidates = self.heads.iter().filter_map(|(share, heads)| {
+            let start = cursor.0.get(share).map_or(Bound::Unbounded, Bound::Excluded);
+            Some((tasks.usage(share), heads.range((start, Bound::Unbounded)).next()?))
+        });
+        candidates.min().map(|(_, (_, owner))| owner.clone())
+    }
+
+    pub(super) fn take_revived(&mut self) -> BTreeSet<Role> {
+        take(&mut self.to_revive)
+    }
+
+    fn change_class(&mut self, waiting: &Waiting, change: impl FnOnce(&mut BTreeSet<Position>)) {
+        let members = &mut self.classes.entry(waiting.class.clone()).or_default().members;
+        let heads = self.heads.entry(waiting.demand.share.clone()).or_default();
+        if let Some(head) = members.first() {
+            heads.remove(head);
+        }
+        change(members);
+        heads.extend(members.first().cloned());
+        if members.is_empty() {
+            self.classes.remove(&waiting.class);
+        }
+        if heads.is_empty() {
+            self.heads.remove(&waiting.demand.share);
+        }
+        self.has_changed = true;
+    }
+}

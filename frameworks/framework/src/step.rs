@@ -1,0 +1,269 @@
+//! The writes and effects of a framework's callbacks.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use mesos_driver::state::Write;
+use mesos_protocol::{
+    ids::{AgentId, ExecutorId, FrameworkId, TaskId},
+    messages::state::{MAX_NAME_BYTES, MAX_NAMESPACE_BYTES},
+    values::Blob,
+};
+use serde::Serialize;
+
+use crate::{
+    Settings,
+    http::ApiError,
+    offers::{Demand, Queue},
+    table::{self, Batches, Snapshot},
+    tasks::{self, Task, Tasks},
+    timers::Timers,
+};
+
+/// What the store charges for a key, besides its name and value.
+const KEY_OVERHEAD: usize = 64;
+/// Users' data may fill the namespace up to here. The rest is for tasks and results.
+const MAX_ADMITTED_BYTES: usize = MAX_NAMESPACE_BYTES - (8 << 20);
+const MAX_ADMITTED_VALUE_BYTES: usize = 256 << 10;
+/// An estimate, with what a framework stores about a task.
+const TASK_RECORD_BYTES: usize = 2048;
+
+/// Records what a callback wants to store and to do.
+///
+/// # Flow
+/// 1. A callback changes the framework's memory, and calls methods of the step.
+/// 2. The host commits the writes. Callbacks for messages that were already queued share that commit.
+/// 3. The host runs the effects: launches, kills, messages, responses and acknowledgements of status updates.
+///
+/// # Guarantees
+/// - No effect runs before the writes of its callback, and of all earlier ones, are committed.
+/// - A callback's writes are committed all or none, if they fit one batch of 1,024 keys and 1 MiB. More writes are committed
+///   in order, so write last the key that makes the others valid.
+/// - If a commit fails, the leader exits without running the effects, and the next one loads what was committed.
+///
+/// # Assumptions
+/// A leader can die between steps 2 and 3. The library then repeats kills, and reports the launches as
+/// [never started](crate::tasks::Outcome::NeverStarted). Messages and [`after_commit`](Step::after_commit) run at most once.
+pub struct Step {
+    pub(crate) now: Duration,
+    pub(crate) settings: Settings,
+    pub(crate) framework_id: Option<FrameworkId>,
+    pub(crate) tasks: Tasks,
+    /// False if the framework has task records of its own.
+    pub(crate) stores_tasks: bool,
+    pub(crate) queue: Queue,
+    pub(crate) timers: Timers,
+    pub(crate) writes: Batches,
+    pub(crate) effects: Vec<Effect>,
+    /// What each key counts towards the namespace's limit.
+    sizes: BTreeMap<String, usize>,
+    pub(crate) stored_bytes: usize,
+    /// Random for each leader.
+    id_prefix: u64,
+    ids: u64,
+}
+
+pub(crate) enum Effect {
+    Kill(TaskId),
+    Send(AgentId, ExecutorId, Blob),
+    ShutDown(AgentId, ExecutorId),
+    Run(Box<dyn FnOnce() + Send>),
+}
+
+impl Step {
+    pub(crate) fn new(settings: Settings, stored: &Snapshot, now: Duration, random: u64) -> Step {
+        let sizes: BTreeMap<_, _> = stored.0.iter().map(|(key, value)| (key.clone(), stored_size(key, value))).collect();
+        Step {
+            now,
+            queue: Queue::new(settings.role.clone()),
+            settings,
+            framework_id: None,
+            tasks: Tasks::default(),
+            stores_tasks: true,
+            timers: Timers::default(),
+            writes: Batches::default(),
+            effects: Vec::new(),
+            stored_bytes: sizes.values().sum(),
+            sizes,
+            id_prefix: random >> 16,
+            ids: 0,
+        }
+    }
+
+    /// The time since the Unix epoch.
+    pub fn now(&self) -> Duration {
+        self.now
+    }
+
+    /// The flags that every framework has. [`Settings::user`] has its default filled in.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// The framework's id in Mesos, once this leader has subscribed.
+    pub fn framework_id(&self) -> Option<&FrameworkId> {
+        self.framework_id.as_ref()
+    }
+
+    /// A short id of digits, letters and `-`, which no leader generates again.
+    pub fn new_id(&mut self) -> String {
+        self.ids += 1;
+        format!("{:012x}-{}", self.id_prefix, self.ids)
+    }
+
+    /// Stores a value as JSON. With its key, it must be smaller than 1 MiB.
+    pub fn put(&mut self, key: impl Into<String>, value: &impl Serialize) {
+        self.write(table::put(key, value));
+    }
+
+    /// Like [`put`](Self::put), for bytes.
+    pub fn put_bytes(&mut self, key: impl Into<String>, value: &[u8]) {
+        self.write(Write::put(key, value));
+    }
+
+    /// Like [`put`](Self::put), for a value that a user supplied.
+    ///
+    /// # Errors
+    /// The key is longer than 1,024 bytes, the value is larger than 256 KiB, or the namespace lacks the
+    /// [capacity](Self::check_capacity).
+    pub fn try_put(&mut self, key: impl Into<String>, value: &impl Serialize) -> Result<(), ApiError> {
+        let write = table::put(key, value);
+        let value = write.value.as_deref().unwrap_or_default();
+        if write.key.len() > MAX_NAME_BYTES {
+            return Err(ApiError::bad_request("the name is too long; a stored key has at most 1,024 bytes"));
+        }
+        if value.len() > MAX_ADMITTED_VALUE_BYTES {
+            return Err(ApiError::new(413, "the definition is larger than 256 KiB; move its data into a file to fetch"));
+        }
+        let replaced = self.sizes.get(&write.key).copied().unwrap_or(0);
+        self.check_capacity(stored_size(&write.key, value).saturating_sub(replaced))?;
+        self.write(write);
+        Ok(())
+    }
+
+    /// Checks that the stored state can grow by `bytes` of users' data and stay within 56 MiB. Each key counts 64 bytes extra.
+    pub fn check_capacity(&self, bytes: usize) -> Result<(), ApiError> {
+        if bytes > 0 && self.stored_bytes.saturating_add(bytes) > MAX_ADMITTED_BYTES {
+            let stored = self.stored_bytes;
+            let why = format!("{bytes} bytes do not fit: the framework stores {stored} of at most 56 MiB; remove old work");
+            return Err(ApiError::new(507, why));
+        }
+        Ok(())
+    }
+
+    /// Deletes a key, if it exists.
+    pub fn delete(&mut self, key: impl Into<String>) {
+        self.write(Write::delete(key));
+    }
+
+    /// Lets the writes so far be committed without the callback's later ones. Call it between independent changes.
+    pub fn end_transaction(&mut self) {
+        self.writes.end_group();
+    }
+
+    fn write(&mut self, write: Write) {
+        let replaced = match &write.value {
+            Some(value) => {
+                let size = stored_size(&write.key, value);
+                self.stored_bytes += size;
+                self.sizes.insert(write.key.clone(), size)
+            }
+            None => self.sizes.remove(&write.key),
+        };
+        self.stored_bytes -= replaced.unwrap_or(0);
+        self.writes.push(write);
+    }
+
+    /// Queues launches for an owner, in place of those that it has queued. Each match calls
+    /// [`on_placed`](crate::Framework::on_placed).
+    pub fn want(&mut self, owner: &str, demand: Demand) {
+        self.queue.insert(owner, demand, self.now);
+    }
+
+    /// Removes an owner's queued launches.
+    pub fn withdraw(&mut self, owner: &str) {
+        self.queue.withdraw(owner);
+    }
+
+    /// The number of tasks that an owner has queued.
+    pub fn wanted(&self, owner: &str) -> u32 {
+        self.queue.count(owner)
+    }
+
+    /// Why the last offers did not fit an owner's demand, if any have arrived.
+    pub fn why_waiting(&self, owner: &str) -> Option<&str> {
+        self.queue.reason(owner)
+    }
+
+    /// An active task.
+    pub fn task(&self, id: &TaskId) -> Option<&Task> {
+        self.tasks.get(id)
+    }
+
+    /// An owner's active tasks.
+    pub fn tasks_of<'a>(&'a self, owner: &str) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.tasks.of_owner(owner)
+    }
+
+    /// Kills a task. It stays active until [`on_task`](crate::Framework::on_task) reports its end.
+    pub fn kill(&mut self, id: &TaskId) {
+        if let Some(task) = self.tasks.get(id).filter(|task| !task.is_killing) {
+            self.record(Task { is_killing: true, ..task.clone() });
+        }
+        self.effects.push(Effect::Kill(id.clone()));
+    }
+
+    /// Removes an owner's queued launches, and kills its tasks.
+    pub fn cancel(&mut self, owner: &str) {
+        self.withdraw(owner);
+        let ids: Vec<_> = self.tasks_of(owner).map(|task| task.id.clone()).collect();
+        ids.iter().for_each(|id| self.kill(id));
+    }
+
+    /// Sends a message to an executor. Delivery is best-effort.
+    pub fn send(&mut self, agent: &AgentId, executor: &ExecutorId, data: impl Into<Blob>) {
+        self.effects.push(Effect::Send(agent.clone(), executor.clone(), data.into()));
+    }
+
+    /// Asks an executor to end its tasks and exit.
+    pub fn shut_down_executor(&mut self, agent: &AgentId, executor: &ExecutorId) {
+        self.effects.push(Effect::ShutDown(agent.clone(), executor.clone()));
+    }
+
+    /// Runs a function after the commit, for example to tell one of the framework's actors. It must not block.
+    pub fn after_commit(&mut self, effect: impl FnOnce() + Send + 'static) {
+        self.effects.push(Effect::Run(Box::new(effect)));
+    }
+
+    /// Calls [`on_timer`](crate::Framework::on_timer) at a time since the Unix epoch. It replaces the timer with this key.
+    pub fn wake_at(&mut self, key: impl Into<String>, time: Duration) {
+        self.timers.set(key.into(), time);
+    }
+
+    /// Removes a timer, if it exists.
+    pub fn cancel_timer(&mut self, key: &str) {
+        self.timers.cancel(key);
+    }
+
+    /// Whether the namespace has the capacity for the records of this many more tasks.
+    pub(crate) fn can_record(&self, tasks: u32) -> bool {
+        !self.stores_tasks || self.stored_bytes + tasks as usize * TASK_RECORD_BYTES <= MAX_NAMESPACE_BYTES - (2 << 20)
+    }
+
+    pub(crate) fn record(&mut self, task: Task) {
+        if self.stores_tasks {
+            self.put(format!("{}{}", tasks::KEY_PREFIX, task.id), &task);
+        }
+        self.tasks.insert(task);
+    }
+
+    pub(crate) fn forget(&mut self, id: &TaskId) {
+        self.tasks.remove(id);
+        if self.stores_tasks {
+            self.delete(format!("{}{id}", tasks::KEY_PREFIX));
+        }
+    }
+}
+
+fn stored_size(key: &str, value: &[u8]) -> usize {
+    key.len() + value.len() + KEY_OVERHEAD
+}

@@ -1,0 +1,135 @@
+//! A framework's stored state: typed values, the format version, and the store's limits.
+//!
+//! The library uses these keys of the namespace. All others belong to the framework.
+//!
+//! | Key | Value |
+//! |---|---|
+//! | `framework_id` | The id in Mesos, as text |
+//! | `format` | The framework's [format](crate::Descriptor::format), as JSON |
+//! | `mesos/format` | 1, the format of the keys below `mesos/` |
+//! | `mesos/task/<id>` | An active [task](crate::tasks::Task), as JSON |
+
+mod batches;
+
+use std::collections::BTreeMap;
+
+use mesos_driver::state::Entry;
+use mesos_protocol::values::Blob;
+use serde::{Serialize, de::DeserializeOwned};
+
+pub(crate) use self::batches::Batches;
+pub use self::batches::{commit, put};
+use crate::{Step, http::ApiError};
+
+pub(crate) const FORMAT_KEY: &str = "format";
+
+/// Stored state that cannot be read. The framework then does not start, and touches no task.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot load the stored key {key}: {why}; run the version that wrote it, or use another namespace")]
+pub struct LoadError {
+    key: String,
+    why: String,
+}
+
+impl LoadError {
+    /// An error in the value of `key`.
+    pub fn new(key: impl Into<String>, why: impl ToString) -> LoadError {
+        LoadError { key: key.into(), why: why.to_string() }
+    }
+}
+
+/// Everything that earlier leaders committed.
+#[derive(Clone, Debug, Default)]
+pub struct Snapshot(pub(crate) BTreeMap<String, Blob>);
+
+impl FromIterator<Entry> for Snapshot {
+    fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Snapshot {
+        Snapshot(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+    }
+}
+
+impl Snapshot {
+    /// The format that the state was written in, or `None` for a new framework.
+    pub fn format(&self) -> Result<Option<u32>, LoadError> {
+        self.get(FORMAT_KEY)
+    }
+
+    /// Reads a JSON value.
+    pub fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, LoadError> {
+        self.0.get(key).map(|value| serde_json::from_slice(value).map_err(|error| LoadError::new(key, error))).transpose()
+    }
+
+    /// The values of all keys with a prefix, in ascending order, each with the rest of its key.
+    pub fn bytes<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Blob)> {
+        self.0.range(prefix.to_owned()..).map_while(move |(key, value)| Some((key.strip_prefix(prefix)?, value)))
+    }
+
+    /// Like [`bytes`](Self::bytes), for JSON values.
+    pub fn list<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<String, T>, LoadError> {
+        let mut values = BTreeMap::new();
+        for (name, value) in self.bytes(prefix) {
+            let value = serde_json::from_slice(value).map_err(|error| LoadError::new(format!("{prefix}{name}"), error))?;
+            values.insert(name.to_owned(), value);
+        }
+        Ok(values)
+    }
+
+    /// Refuses state that a later release wrote.
+    pub(crate) fn check_format(&self, key: &str, supported: u32) -> Result<(), LoadError> {
+        match self.get::<u32>(key)? {
+            Some(format) if format > supported => {
+                Err(LoadError::new(key, format!("the state has format {format}, but this release reads {supported}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A map in memory whose changes are stored, as one JSON value per name.
+#[derive(Debug)]
+pub struct Table<T> {
+    prefix: &'static str,
+    rows: BTreeMap<String, T>,
+}
+
+impl<T: Serialize + DeserializeOwned> Table<T> {
+    /// Reads the keys that start with `prefix`, such as `job/`.
+    pub fn load(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
+        Ok(Table { prefix, rows: stored.list(prefix)? })
+    }
+
+    /// All rows.
+    pub fn rows(&self) -> &BTreeMap<String, T> {
+        &self.rows
+    }
+
+    /// One row.
+    pub fn get(&self, name: &str) -> Option<&T> {
+        self.rows.get(name)
+    }
+
+    /// Adds or replaces a row that a user supplied.
+    ///
+    /// # Errors
+    /// See [`Step::try_put`]. Nothing changes then.
+    pub fn insert(&mut self, name: &str, row: T, step: &mut Step) -> Result<(), ApiError> {
+        step.try_put(format!("{}{name}", self.prefix), &row)?;
+        self.rows.insert(name.to_owned(), row);
+        Ok(())
+    }
+
+    /// Changes a row, if it exists.
+    pub fn update<R>(&mut self, name: &str, step: &mut Step, change: impl FnOnce(&mut T) -> R) -> Option<R> {
+        let row = self.rows.get_mut(name)?;
+        let result = change(row);
+        step.put(format!("{}{name}", self.prefix), row);
+        Some(result)
+    }
+
+    /// Removes a row, if it exists.
+    pub fn remove(&mut self, name: &str, step: &mut Step) -> Option<T> {
+        let row = self.rows.remove(name)?;
+        step.delete(format!("{}{name}", self.prefix));
+        Some(row)
+    }
+}

@@ -1,0 +1,190 @@
+//! Runs a framework without a cluster, for unit tests of its policy.
+
+use std::{mem::take, time::Duration};
+
+use libprocess::{
+    http::{Request, Response},
+    time::secs,
+};
+use mesos_driver::access::Approver;
+use mesos_protocol::{
+    ids::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId},
+    offer::Offer,
+    status::{Source, TaskState, TaskStatus},
+    task::TaskInfo,
+    values::Blob,
+};
+use serde_json::Value;
+
+use crate::{
+    Framework, Settings, Step,
+    instance::Instance,
+    step::Effect,
+    table::{LoadError, Snapshot},
+};
+
+/// 2026-01-01T00:00:00Z.
+const START: Duration = secs(1_767_225_600);
+
+/// A leader with a store in memory. Each method commits, and collects the effects in the public fields.
+///
+/// Its methods panic on invalid arguments.
+pub struct Harness<F: Framework> {
+    /// The tasks that were launched.
+    pub launched: Vec<TaskInfo>,
+    /// The tasks that were killed.
+    pub killed: Vec<TaskId>,
+    /// The messages to executors.
+    pub sent: Vec<(ExecutorId, Blob)>,
+    /// The executors that were asked to shut down.
+    pub shut_down: Vec<ExecutorId>,
+    /// The offers that were declined.
+    pub declined: Vec<Offer>,
+    instance: Instance<F>,
+    config: F::Config,
+    stored: Snapshot,
+    /// Counts leaders and offers.
+    sequence: u64,
+}
+
+impl<F: Framework> Harness<F> {
+    /// Starts with an empty store, at 2026-01-01T00:00:00Z.
+    pub fn new(config: F::Config) -> Harness<F> {
+        Harness::load(Settings::default(), config, Snapshot::default()).expect("an empty store loads")
+    }
+
+    /// Starts with stored state, such as a fixture.
+    pub fn load(settings: Settings, config: F::Config, stored: Snapshot) -> Result<Harness<F>, LoadError> {
+        let mut harness = Harness {
+            launched: Vec::new(),
+            killed: Vec::new(),
+            sent: Vec::new(),
+            shut_down: Vec::new(),
+            declined: Vec::new(),
+            instance: Instance::load(settings, &config, &stored, START, 0)?,
+            config,
+            stored,
+            sequence: 0,
+        };
+        harness.subscribe();
+        Ok(harness)
+    }
+
+    /// Replaces the leader with one that loads the committed state.
+    pub fn fail_over(&mut self) {
+        self.sequence += 1;
+        let step = &self.instance.step;
+        let loaded = Instance::load(step.settings.clone(), &self.config, &self.stored, step.now, self.sequence << 16);
+        self.instance = loaded.expect("the framework loads what it has stored");
+        self.subscribe();
+    }
+
+    /// The framework's state.
+    pub fn framework(&self) -> &F {
+        &self.instance.framework
+    }
+
+    /// The library's state: tasks, demands and the time.
+    pub fn step(&self) -> &Step {
+        &self.instance.step
+    }
+
+    /// The committed state.
+    pub fn stored(&self) -> &Snapshot {
+        &self.stored
+    }
+
+    /// Runs a function as if it were a callback.
+    pub fn apply<T>(&mut self, callback: impl FnOnce(&mut F, &mut Step) -> T) -> T {
+        let result = self.instance.apply(callback);
+        self.commit();
+        result
+    }
+
+    /// Sends JSON as a caller without restrictions. Returns the status, and the body as JSON or else as a JSON string.
+    pub fn call(&mut self, method: &str, path: &str, body: Value) -> (u16, Value) {
+        let request = Request { method: method.into(), ..Request::post(path, &body) };
+        let Response { status, body, .. } = self.request(&request, &Approver::default());
+        (status, serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into()))
+    }
+
+    /// Sends any request as any caller.
+    pub fn request(&mut self, request: &Request, approver: &Approver) -> Response {
+        let response = self.instance.on_request(request, approver, &format!("leader:{}", F::DESCRIPTOR.port));
+        self.commit();
+        response
+    }
+
+    /// Offers resources such as `cpus:2;mem:1024` in the default role. `host` is also the agent's id. Returns the new tasks.
+    pub fn offer(&mut self, host: &str, resources: &str) -> Vec<TaskInfo> {
+        self.sequence += 1;
+        let id = OfferId::new(format!("offer-{}", self.sequence)).expect("the id is valid");
+        let agent = AgentId::new(host).expect("a host name is a valid id");
+        let offer = Offer::of(id, framework_id(), agent, resources.parse().expect("valid resources"));
+        let role = self.instance.step.settings.role.clone();
+        self.offers(vec![Offer { hostname: host.into(), address: Some(format!("{host}:5051")), role, ..offer }])
+    }
+
+    /// Makes any offers. Returns the new tasks.
+    pub fn offers(&mut self, offers: Vec<Offer>) -> Vec<TaskInfo> {
+        let before = self.launched.len();
+        self.instance.pool.add(offers);
+        self.commit();
+        self.launched[before..].to_vec()
+    }
+
+    /// Reports a task's state.
+    pub fn update(&mut self, task: &TaskId, state: TaskState) {
+        self.status(&TaskStatus::new(task.clone(), state, Source::Executor));
+    }
+
+    /// Delivers any status update.
+    pub fn status(&mut self, status: &TaskStatus) {
+        self.instance.on_update(status);
+        self.commit();
+    }
+
+    /// Delivers a message from an executor.
+    pub fn message(&mut self, agent: &AgentId, executor: &ExecutorId, data: &[u8]) {
+        self.instance.on_message(agent, executor, data);
+        self.commit();
+    }
+
+    /// Moves the clock forward in one jump, and runs the timers that are due.
+    pub fn advance(&mut self, time: Duration) {
+        self.instance.advance_to(self.instance.step.now + time);
+        self.commit();
+    }
+
+    fn subscribe(&mut self) {
+        self.instance.on_subscribed(framework_id());
+        self.commit();
+    }
+
+    fn commit(&mut self) {
+        for reply in self.instance.prepare_commit(self.sequence) {
+            if reply.tasks.is_empty() {
+                self.declined.extend(reply.offers);
+            }
+            self.launched.extend(reply.tasks);
+        }
+        for write in self.instance.step.writes.take().concat() {
+            match write.value {
+                Some(value) => self.stored.0.insert(write.key, value),
+                None => self.stored.0.remove(&write.key),
+            };
+        }
+        for effect in take(&mut self.instance.step.effects) {
+            match effect {
+                Effect::Kill(task) => self.killed.push(task),
+                Effect::Send(_, executor, data) => self.sent.push((executor, data)),
+                Effect::ShutDown(_, executor) => self.shut_down.push(executor),
+                Effect::Run(function) => function(),
+            }
+        }
+    }
+}
+
+fn framework_id() -> FrameworkId {
+    FrameworkId::new("framework").expect("the id is valid")
+}
