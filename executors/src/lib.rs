@@ -14,6 +14,8 @@
 //! stands in no environment, file or descriptor of a child; an executor whose agent is gone ends its task, at once or,
 //! with `MESOS_CHECKPOINT=1`, after `MESOS_RECOVERY_TIMEOUT`.
 
+#[doc(hidden)]
+pub mod batch;
 pub mod command;
 pub mod driver;
 mod entry;

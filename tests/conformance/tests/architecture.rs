@@ -6,7 +6,7 @@ use mesos_conformance::source;
 use mesos_conformance::workspace::{self, Package};
 
 /// Which folder may use which others of ours; a folder that is not here has no room in the drawing.
-const EDGES: [(&str, &[&str]); 22] = [
+const EDGES: [(&str, &[&str]); 23] = [
     ("libprocess/wire", &[]),
     ("libprocess", &["libprocess/wire"]),
     ("libprocess/raft", &["libprocess"]),
@@ -47,7 +47,8 @@ const EDGES: [(&str, &[&str]); 22] = [
     ("frameworks/driver", &["protocol/access", "protocol/detector", "protocol/v1", "protocol", "libprocess"]),
     ("frameworks/framework", &["frameworks/driver", "protocol", "libprocess"]),
     ("frameworks/marathon", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
-    ("frameworks/chronos", &["frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
+    ("frameworks/batch", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
+    ("frameworks/chronos", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("protocol/http", &["protocol/access", "protocol/v1", "protocol", "libprocess"]),
     ("slave/fetcher", &["protocol", "libprocess"]),
     ("slave/images", &["slave/fetcher", "protocol", "libprocess"]),
@@ -72,6 +73,7 @@ const EVERYTHING: &[&str] = &[
     "frameworks/driver",
     "frameworks/framework",
     "frameworks/marathon",
+    "frameworks/batch",
     "frameworks/chronos",
     "frameworks/discovery",
     "slave/images",

@@ -1,0 +1,3 @@
+//! The batch executor: runs many short commands of one job, without a container for each.
+
+pub mod protocol;

@@ -1,0 +1,100 @@
+//! The rules for a job's definition.
+
+use std::collections::BTreeSet;
+
+use mesos_driver::{access::SecretName, json::Error};
+
+use super::{JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS};
+
+const MAX_COMMAND_BYTES: usize = 64 << 10;
+const MAX_FILES: usize = 100;
+const MAX_DEPENDENCIES: usize = 1000;
+const MAX_RETRIES: u8 = 100;
+/// What the agent and the executor put into a sandbox.
+const RESERVED_FILES: [&str; 5] = [".", "..", "stdout", "stderr", ".batch"];
+const JOB_VARIABLES: [&str; 4] = ["MESOS_JOB_ID", "MESOS_ARRAY_INDEX", "MESOS_ARRAY_LINE", "MESOS_TASK_ATTEMPT"];
+const GANG_VARIABLES: [&str; 6] = ["RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT"];
+
+fn require(holds: bool, path: &str, message: &str) -> Result<(), Error> {
+    if holds { Ok(()) } else { Err(Error::at(path, message)) }
+}
+
+fn is_one_line(text: &str, max_bytes: usize) -> bool {
+    text.len() <= max_bytes && !text.contains(char::is_control)
+}
+
+impl JobSpec {
+    /// Checks everything that does not depend on the caller or on other jobs.
+    pub fn validate(&self) -> Result<(), Error> {
+        require(!self.command.trim().is_empty(), "/command", "expected a shell command")?;
+        let fits = self.command.len() <= MAX_COMMAND_BYTES && !self.command.contains('\0');
+        require(fits, "/command", "expected at most 64 KiB without NUL; upload a longer script as a file")?;
+        require(is_one_line(&self.name, 100), "/name", "expected one line of at most 100 bytes")?;
+        for (path, text) in [("/token", &self.token), ("/user", &self.user), ("/image", &self.image)] {
+            let is_valid = text.as_ref().is_none_or(|text| !text.is_empty() && is_one_line(text, 255));
+            require(is_valid, path, "expected one line of 1 to 255 bytes")?;
+        }
+        require(self.fetch.iter().all(|uri| !uri.is_empty() && is_one_line(uri, 4096)), "/fetch", "expected URIs or paths")?;
+        require((0.01..=1e6).contains(&self.cpus), "/cpus", "expected a number from 0.01 to 1,000,000")?;
+        require((32.0..=1e9).contains(&self.mem), "/mem", "expected MiB, from 32 to 1,000,000,000")?;
+        require((0.0..=1e12).contains(&self.disk), "/disk", "expected MiB, from 0 to 1,000,000,000,000")?;
+        require(self.retries <= MAX_RETRIES, "/retries", "expected at most 100")?;
+        let is_valid = self.time_limit.is_none_or(|seconds| (0.001..=1e9).contains(&seconds));
+        require(is_valid, "/time_limit", "expected seconds, from 0.001 to 1,000,000,000")?;
+        require(self.after.len() <= MAX_DEPENDENCIES, "/after", "expected at most 1,000 jobs")?;
+        self.validate_shape()?;
+        self.validate_input()?;
+        self.validate_variables()
+    }
+
+    fn validate_shape(&self) -> Result<(), Error> {
+        let lines = self.input.lines;
+        require(lines <= MAX_TASKS, "/input/lines", "a job has at most 1,000,000 tasks; split it into several jobs")?;
+        require(self.array.is_none() || (lines == 0 && self.gang.is_none()), "/array", "an array has no lines and no gang")?;
+        if let Some(size) = self.gang {
+            require((1..=MAX_GANG).contains(&size), "/gang", "expected 1 to 1,024 members")?;
+            return require(lines == 0 || lines == size, "/input/lines", "a gang needs one line for each member, or none");
+        }
+        for constraint in &self.constraints {
+            let has_value = serde_json::json!(constraint).get(2).is_some_and(|value| value != "");
+            let spreads = ["UNIQUE", "MAX_PER", "GROUP_BY"].contains(&constraint.operator()) || !has_value;
+            require(!spreads, "/constraints", "only a gang can be spread or grouped; use IS, LIKE or UNLIKE")?;
+        }
+        Ok(())
+    }
+
+    fn validate_input(&self) -> Result<(), Error> {
+        let input = &self.input;
+        let limit = "the lines and files of a job have at most 48 MiB; split the job, or fetch large files";
+        require(input.size() <= MAX_INPUT_BYTES, "/input", limit)?;
+        let is_possible = input.line_bytes >= input.lines.into() && (input.lines > 0 || input.line_bytes == 0);
+        require(is_possible, "/input/line_bytes", "expected the size of the lines with their line ends")?;
+        require(input.files.len() <= MAX_FILES, "/input/files", "expected at most 100 files; upload an archive")?;
+        let mut names = BTreeSet::from(RESERVED_FILES);
+        for (number, file) in input.files.iter().enumerate() {
+            let path = format!("/input/files({number})/name");
+            let is_plain = !file.name.is_empty() && is_one_line(&file.name, 255) && !file.name.contains('/');
+            require(is_plain, &path, "expected a file name without a directory")?;
+            require(names.insert(&file.name), &path, "the sandbox or another upload has this name; rename the file")?;
+        }
+        Ok(())
+    }
+
+    fn validate_variables(&self) -> Result<(), Error> {
+        for (member, variables) in [("env", &self.env), ("secrets", &self.secrets)] {
+            for (name, value) in variables {
+                let (name, path) = (name.as_str(), format!("/{member}/{name:.100}"));
+                let is_valid = !name.is_empty() && !name.contains(['=', '\0']) && !value.contains('\0');
+                require(is_valid, &path, "expected a name without = and NUL, and a value without NUL")?;
+                let is_taken = JOB_VARIABLES.contains(&name) || (self.gang.is_some() && GANG_VARIABLES.contains(&name));
+                require(!is_taken, &path, "each task gets this variable from the scheduler; choose another name")?;
+            }
+        }
+        for (name, secret) in &self.secrets {
+            let path = format!("/secrets/{name:.100}");
+            require(!self.env.contains_key(name), &path, "the variable is also in env; remove one of them")?;
+            secret.parse::<SecretName>().map_err(|error| Error::at(path, error))?;
+        }
+        Ok(())
+    }
+}
