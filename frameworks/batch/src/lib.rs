@@ -1,7 +1,22 @@
 //! Batch jobs, arrays and gangs, on the framework library.
+//!
+//! A job's Mesos tasks are *slots* of one executor on each agent. The executors pull the job's commands in batches, so a short
+//! command costs one process and no Mesos task.
+//!
+//! Start reading at `scheduler.rs`. `job.rs` has a job's life cycle, and `job/slots.rs` its exchange with the executors.
 
+mod api;
+mod input;
+mod job;
 #[doc(hidden)]
 pub mod model;
+mod progress;
+mod scheduler;
+mod storage;
+#[cfg(test)]
+mod tests;
+
+pub use scheduler::{Batch, Config};
 
 /// The default HTTP port.
 pub const PORT: u16 = 7070;

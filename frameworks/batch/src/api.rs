@@ -1,0 +1,132 @@
+//! The REST API. [`crate::model`] lists its routes.
+
+mod views;
+
+use mesos_driver::access::{Caller, Workload};
+use mesos_framework::prelude::*;
+use serde_json::json;
+
+use crate::{
+    Batch,
+    job::{Definition, Job},
+    model::{INPUT_PART_BYTES, JobId, JobSpec, JobState},
+};
+
+pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
+    let ["v1", "jobs", path @ ..] = call.path else { return Err(call.no_route()) };
+    let id = match (call.method, path) {
+        ("GET", []) => {
+            let jobs = batch.jobs.values().rev().filter(|job| call.approver.sees_workload(&workload(job)));
+            return Ok(Response::json(&json!({ "jobs": Vec::from_iter(jobs.map(|job| views::summary(job, step))) })));
+        }
+        ("POST", []) => return submit(batch, call, step),
+        ("GET", [id]) => find(batch, call, id)?.id,
+        ("GET", [id, "tasks"]) => return Ok(Response::json(&views::page(find(batch, call, id)?, call)?)),
+        ("GET", [id, "tasks", index]) => return Ok(Response::json(&views::task(find(batch, call, id)?, index)?)),
+        ("PUT", [id, "input", part]) => upload(batch, call, id, part, step)?,
+        ("POST", [id, "cancel"]) => {
+            let id = find_to_change(batch, call, id)?.id;
+            batch.change(id, step, |job, step| job.stop(JobState::Cancelled, None, step));
+            id
+        }
+        ("POST", [id, "retry"]) => retry(batch, call, id, step)?,
+        ("DELETE", [id]) => {
+            let job = find_to_change(batch, call, id)?;
+            if !job.stage().has_ended() {
+                return Err(ApiError::new(409, format!("job {id} has not ended; cancel it first")));
+            }
+            batch.remove(job.id, step);
+            return Ok(Response { status: 204, ..Response::text("") });
+        }
+        _ => return Err(call.no_route()),
+    };
+    Ok(Response::json(&views::job(&batch.jobs[&id], step)))
+}
+
+fn workload(job: &Job) -> Workload<'_> {
+    Workload::new(&job.definition.role, &job.definition.user)
+}
+
+fn unknown_job(id: &str) -> ApiError {
+    ApiError::not_found(format!("there is no job {id:.40}"))
+}
+
+/// A hidden job looks like one that does not exist.
+fn find<'a>(batch: &'a Batch, call: &Call<'_>, id: &str) -> Result<&'a Job, ApiError> {
+    let job = id.parse().ok().and_then(|id| batch.jobs.get(&id));
+    job.filter(|job| call.approver.sees_workload(&workload(job))).ok_or_else(|| unknown_job(id))
+}
+
+fn find_to_change<'a>(batch: &'a Batch, call: &Call<'_>, id: &str) -> Result<&'a Job, ApiError> {
+    let job = find(batch, call, id)?;
+    call.approver.check_workload(&workload(job))?;
+    Ok(job)
+}
+
+fn submit(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
+    let mut spec: JobSpec = call.json()?;
+    spec.validate()?;
+    let (approver, settings) = (call.approver, step.settings());
+    let role = spec.role.clone().or_else(|| approver.default_role(&settings.role)).unwrap_or_else(|| settings.role.clone());
+    let own_user = settings.user.clone().unwrap_or_default();
+    let user = spec.user.clone().or_else(|| approver.default_user(&role, &own_user)).unwrap_or(own_user);
+    approver.check_workload(&Workload::new(&role, &user))?;
+
+    let submitter = Caller::of(call.request).name().unwrap_or(&user).to_owned();
+    if let Some(id) = spec.token.as_ref().and_then(|token| batch.find_token(&submitter, token)) {
+        return Ok(Response::json(&views::job(find(batch, call, &id.to_string())?, step)));
+    }
+    for dependency in &spec.after {
+        find(batch, call, &dependency.to_string()).map_err(|error| ApiError::bad_request(format!("/after: {error}")))?;
+    }
+    if spec.name.is_empty() {
+        let words = spec.command.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
+        spec.name = format!("{:.24}", Vec::from_iter(words.take(12)).join(" ")).trim_end().to_owned();
+    }
+    (spec.role, spec.user) = (Some(role.clone()), Some(user.clone()).filter(|user| !user.is_empty()));
+    let id = batch.submit(Definition { spec, role, user, submitter, submitted: step.now() }, step)?;
+    Ok(Response { status: 201, ..Response::json(&views::job(&batch.jobs[&id], step)) })
+}
+
+fn upload(batch: &mut Batch, call: &Call<'_>, id: &str, part: &str, step: &mut Step) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let part: usize = part.parse().map_err(|_| ApiError::bad_request("expected the number of a part, from 0"))?;
+    let (id, bytes) = (job.id, &call.request.body[..]);
+    // A request is repeated if its response was lost. By then, the job may have run and dropped its input.
+    let is_repeated = job.has_succeeded() || job.input.parts.get(part).is_some_and(|stored| **stored == *bytes);
+    if !is_repeated {
+        if job.stage() != JobState::Uploading {
+            return Err(ApiError::new(409, format!("job {id} takes no more input")));
+        }
+        let (next, size) = (job.input.parts.len(), job.input.missing(&job.spec().input).min(INPUT_PART_BYTES));
+        if (part, bytes.len()) != (next, size) {
+            return Err(ApiError::bad_request(format!("expected part {next} with {size} bytes")));
+        }
+        batch.change(id, step, |job, step| job.add_input(bytes, step));
+    }
+    let job = &batch.jobs[&id];
+    let is_invalid = job.input.missing(&job.spec().input) == 0 && !job.input.is_ready(&job.spec().input);
+    match job.state.verdict.as_ref().and_then(|verdict| verdict.message.clone()) {
+        Some(why) if is_invalid => Err(ApiError::bad_request(why)),
+        _ => Ok(id),
+    }
+}
+
+fn retry(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Step) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let id = job.id;
+    if !job.stage().has_ended() {
+        return Err(ApiError::new(409, format!("job {id} has not ended; wait for it, or cancel it")));
+    }
+    if job.has_succeeded() {
+        return Err(ApiError::new(409, format!("job {id} has succeeded, so there is nothing to retry")));
+    }
+    if !job.input.is_ready(&job.spec().input) {
+        return Err(ApiError::new(409, format!("the input of job {id} is incomplete or invalid; submit it again")));
+    }
+    let waits_for = batch.pending_dependencies(job.state.waits_for.iter().copied())?;
+    batch.check_capacity(job.progress.possible_growth(), step)?;
+    batch.change(id, step, |job, step| job.retry(waits_for, step));
+    batch.follow_dependencies(id, step);
+    Ok(id)
+}

@@ -1,0 +1,107 @@
+//! Jobs and tasks as the API shows them.
+
+use std::collections::BTreeSet;
+
+use mesos_framework::prelude::{ApiError, Call, Step};
+
+use crate::{
+    job::Job,
+    model::{Counts, JobState, JobView, MAX_PAGE, TaskPage, TaskState, TaskView},
+    progress::{Cell, Status},
+};
+
+const DEFAULT_PAGE: usize = 100;
+
+pub(super) fn job(job: &Job, step: &Step) -> JobView {
+    JobView { spec: Some(job.spec().clone()), ..summary(job, step) }
+}
+
+pub(super) fn summary(job: &Job, step: &Step) -> JobView {
+    let (state, progress) = (job.stage(), &job.progress);
+    let running = job.executors.running();
+    let (waiting, cancelled) =
+        if state.has_ended() { (0, progress.unfinished()) } else { (progress.unfinished() - running, 0) };
+    let (succeeded, failed) = (progress.count(Status::Succeeded), progress.failed());
+    JobView {
+        id: job.id,
+        name: job.spec().name.clone(),
+        state,
+        message: message(job, step),
+        submitter: job.definition.submitter.clone(),
+        role: job.definition.role.clone(),
+        counts: Counts { total: job.spec().total(), waiting, running, succeeded, failed, cancelled },
+        slots: job.executors.slots(),
+        submitted: job.definition.submitted.as_secs_f64(),
+        started: job.state.started.map(|time| time.as_secs_f64()),
+        ended: job.state.ended.map(|time| time.as_secs_f64()),
+        spec: None,
+    }
+}
+
+fn message(job: &Job, step: &Step) -> Option<String> {
+    let failure = job.executor_failure.as_ref().map(|cause| format!("an executor failed with {cause}"));
+    match job.stage() {
+        JobState::Uploading => Some(format!("{} bytes of input are missing", job.input.missing(&job.spec().input))),
+        JobState::Blocked => {
+            let jobs: Vec<_> = job.state.waits_for.iter().take(10).map(ToString::to_string).collect();
+            Some(format!("waiting for job {}", jobs.join(", ")))
+        }
+        JobState::Queued => {
+            failure.or_else(|| Some(step.why_waiting(&job.owner).unwrap_or("waiting for offers").to_owned()))
+        }
+        JobState::Running => failure,
+        _ => job.state.verdict.as_ref()?.message.clone(),
+    }
+}
+
+pub(super) fn page(job: &Job, call: &Call<'_>) -> Result<TaskPage, ApiError> {
+    let number = |name: &str| {
+        let parsed = call.query(name).map(str::parse::<u32>).transpose();
+        parsed.map_err(|_| ApiError::bad_request(format!("{name}: expected a whole number")))
+    };
+    let (from, limit) = (number("from")?.unwrap_or(0), number("limit")?.map_or(DEFAULT_PAGE, |limit| limit as usize));
+    if !(1..=MAX_PAGE).contains(&limit) {
+        return Err(ApiError::bad_request("limit: expected 1 to 1,000"));
+    }
+    let wanted = call.query("state").map(|state| serde_json::from_value::<TaskState>(state.into())).transpose();
+    let wanted = wanted.map_err(|error| ApiError::bad_request(format!("state: {error}")))?;
+
+    let running = job.executors.running_positions();
+    let cells = job.progress.cells(from).map(|(position, cell)| (position, cell, state_of(job, position, cell, &running)));
+    let mut cells = cells.filter(|(_, _, state)| wanted.is_none_or(|wanted| wanted == *state));
+    let tasks = cells.by_ref().take(limit).map(|(position, cell, state)| view(job, position, cell, state)).collect();
+    Ok(TaskPage { tasks, next: cells.next().map(|(position, ..)| position) })
+}
+
+pub(super) fn task(job: &Job, index: &str) -> Result<TaskView, ApiError> {
+    let position = index.parse().ok().and_then(|index| job.spec().position_of(index));
+    let (position, cell) = position.and_then(|position| job.progress.cells(position).next()).ok_or_else(|| {
+        let (first, last) = (job.spec().index_at(0), job.spec().index_at(job.spec().total() - 1));
+        ApiError::not_found(format!("job {} has no task {index:.40}; its first is {first}, and its last {last}", job.id))
+    })?;
+    Ok(view(job, position, cell, state_of(job, position, cell, &job.executors.running_positions())))
+}
+
+fn state_of(job: &Job, position: u32, cell: Cell, running: &BTreeSet<u32>) -> TaskState {
+    match cell.status {
+        Status::Succeeded => TaskState::Succeeded,
+        Status::Failed | Status::TimedOut => TaskState::Failed,
+        _ if job.state.ended.is_some() => TaskState::Cancelled,
+        Status::Assigned if running.contains(&position) => TaskState::Running,
+        _ => TaskState::Waiting,
+    }
+}
+
+fn view(job: &Job, position: u32, cell: Cell, state: TaskState) -> TaskView {
+    TaskView {
+        index: job.spec().index_at(position),
+        position,
+        state,
+        attempt: cell.attempt,
+        exit_code: matches!(state, TaskState::Succeeded | TaskState::Failed).then_some(cell.exit_code),
+        timed_out: cell.status == Status::TimedOut,
+        tail: job.tails.get(&position).filter(|_| state == TaskState::Failed).cloned(),
+        line: job.input.line(position),
+        sandbox: job.sandboxes.get(&cell.executor).cloned(),
+    }
+}

@@ -1,0 +1,338 @@
+//! A job's executors: their slots, the tasks that they hold, and the exchange with them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesos_executors::batch::protocol::{
+    self, ItemResult, MAX_QUEUED, MAX_TAIL_BYTES, Reply, Report, ToExecutor, ToScheduler,
+};
+use mesos_framework::{offers::Member, prelude::*};
+use mesos_protocol::ids::ExecutorId;
+
+use super::Job;
+use crate::{
+    model::{JobId, JobState, Sandbox},
+    progress::{Cell, Status},
+    storage::{self, item_key},
+};
+
+/// A job fails when this many executors fail in a row, and no other one works.
+const MAX_EXECUTOR_FAILURES: u32 = 5;
+/// Beyond this number, a job forgets where its oldest executors ran.
+const MAX_SANDBOXES: usize = 4096;
+const MAX_TAILS: usize = 100;
+/// Bytes of lines in one reply, unless a single line or a gang needs more.
+const MAX_REPLY_BYTES: usize = 256 << 10;
+
+/// A job's executors that have slots.
+#[derive(Default)]
+pub(crate) struct Executors {
+    pub(super) live: BTreeMap<ExecutorId, Executor>,
+    /// The executor that gets an agent's further slots. This leader has launched it or heard from it.
+    by_agent: BTreeMap<AgentId, ExecutorId>,
+    slots: u32,
+    running: u32,
+}
+
+pub(super) struct Executor {
+    pub(super) number: u32,
+    agent: AgentId,
+    pub(super) slots: BTreeSet<TaskId>,
+    /// Slots that other work needs.
+    release: BTreeSet<TaskId>,
+    /// The positions of the tasks that are assigned to it.
+    pub(super) items: BTreeSet<u32>,
+    /// Those of them that its last report listed as running.
+    running: BTreeSet<u32>,
+    /// It has its files, and has asked for work.
+    pub(super) is_ready: bool,
+    has_failed: bool,
+}
+
+impl Executor {
+    fn new(number: u32, agent: AgentId) -> Executor {
+        Executor {
+            number,
+            agent,
+            slots: BTreeSet::new(),
+            release: BTreeSet::new(),
+            items: BTreeSet::new(),
+            running: BTreeSet::new(),
+            is_ready: false,
+            has_failed: false,
+        }
+    }
+}
+
+impl Executors {
+    pub(crate) fn slots(&self) -> u32 {
+        self.slots
+    }
+
+    /// The number of running tasks.
+    pub(crate) fn running(&self) -> u32 {
+        self.running
+    }
+
+    pub(crate) fn running_positions(&self) -> BTreeSet<u32> {
+        self.live.values().flat_map(|executor| &executor.running).copied().collect()
+    }
+
+    /// Asks each executor for a report.
+    pub(crate) fn poll(&self, step: &mut Step) {
+        self.live.iter().for_each(|(id, executor)| step.send(&executor.agent, id, protocol::encode(&ToExecutor::Poll)));
+    }
+
+    fn close_to_new_slots(&mut self, agent: &AgentId, id: &ExecutorId) {
+        if self.by_agent.get(agent) == Some(id) {
+            self.by_agent.remove(agent);
+        }
+    }
+}
+
+/// An executor's id is `<job>.<unique>`, and a slot's id is `<executor>.<unique>`.
+fn executor_of(slot: &TaskId) -> Option<ExecutorId> {
+    ExecutorId::new(slot.as_str().rsplit_once('.')?.0).ok()
+}
+
+impl Job {
+    pub(crate) fn id_of_executor(executor: &ExecutorId) -> Option<JobId> {
+        executor.as_str().split_once('.')?.0.parse().ok()
+    }
+
+    /// Rebuilds the executors from the library's tasks. `assigned` has positions, each with its executor's number.
+    pub(crate) fn restore_executors(&mut self, assigned: Vec<(u32, u32)>, step: &Step) {
+        let numbers: BTreeMap<&str, u32> =
+            self.sandboxes.iter().map(|(number, sandbox)| (sandbox.executor_id.as_str(), *number)).collect();
+        for slot in step.tasks_of(&self.owner) {
+            let Some(id) = executor_of(&slot.id) else { continue };
+            let Some(&number) = numbers.get(id.as_str()) else { continue };
+            let executor = self.executors.live.entry(id).or_insert_with(|| Executor::new(number, slot.agent.clone()));
+            executor.slots.insert(slot.id.clone());
+            self.executors.slots += 1;
+        }
+        let mut by_number: BTreeMap<u32, &mut Executor> =
+            self.executors.live.values_mut().map(|executor| (executor.number, executor)).collect();
+        for (position, number) in assigned {
+            match by_number.get_mut(&number) {
+                Some(executor) => _ = executor.items.insert(position),
+                // The last leader died between the commit that removed the executor and the one with this page.
+                None => {
+                    let cell = self.progress.get(position);
+                    self.progress.set(position, Cell { status: Status::Waiting, ..cell });
+                }
+            }
+        }
+    }
+
+    /// Adds a slot to the agent's executor, which starts with its first slot.
+    pub(crate) fn add_slot(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft> {
+        let member = placement.member();
+        let id = match self.executors.by_agent.get(&member.agent) {
+            Some(id) => id.clone(),
+            None => self.add_executor(member, step)?,
+        };
+        let slot = TaskId::new(format!("{id}.{}", step.new_id())).ok()?;
+        self.executors.live.get_mut(&id)?.slots.insert(slot.clone());
+        self.executors.slots += 1;
+        self.state.started.get_or_insert(step.now());
+        if self.spec().gang.is_some() {
+            self.add_member(placement, &id);
+        }
+        Some(TaskDraft::by(self.executor_info(id)).id(slot).name(format!("{} (job {})", self.spec().name, self.id)))
+    }
+
+    fn add_executor(&mut self, member: &Member, step: &mut Step) -> Option<ExecutorId> {
+        let id = ExecutorId::new(format!("{}.{}", self.id, step.new_id())).ok()?;
+        let sandbox = Sandbox {
+            agent_id: member.agent.to_string(),
+            host: member.hostname.clone(),
+            agent: member.address.clone(),
+            framework_id: step.framework_id()?.to_string(),
+            executor_id: id.to_string(),
+        };
+        self.state.executors += 1;
+        let number = self.state.executors;
+        step.put(item_key(storage::SANDBOX, self.id, number), &sandbox);
+        self.sandboxes.insert(number, sandbox);
+        self.executors.live.insert(id.clone(), Executor::new(number, member.agent.clone()));
+        self.executors.by_agent.insert(member.agent.clone(), id.clone());
+
+        if self.sandboxes.len() > MAX_SANDBOXES + self.executors.live.len() {
+            let is_live = |sandbox: &Sandbox| {
+                ExecutorId::new(&sandbox.executor_id).is_ok_and(|id| self.executors.live.contains_key(&id))
+            };
+            if let Some((oldest, _)) = self.sandboxes.extract_if(.., |_, sandbox| !is_live(sandbox)).next() {
+                step.delete(item_key(storage::SANDBOX, self.id, oldest));
+            }
+        }
+        Some(id)
+    }
+
+    pub(crate) fn release_slot(&mut self, slot: &Task, step: &mut Step) {
+        let Some(id) = executor_of(&slot.id) else { return };
+        if let Some(executor) = self.executors.live.get_mut(&id) {
+            executor.release.insert(slot.id.clone());
+            step.send(&slot.agent, &id, protocol::encode(&ToExecutor::Poll));
+        }
+    }
+
+    /// Ends the slots of a job that has all its results.
+    pub(super) fn dismiss_executors(&mut self, step: &mut Step) {
+        let unstarted = step.tasks_of(&self.owner).filter(|slot| !slot.has_started).map(|slot| slot.id.clone());
+        Vec::from_iter(unstarted).iter().for_each(|slot| step.kill(slot));
+        self.executors.poll(step);
+    }
+
+    pub(crate) fn on_slot(&mut self, slot: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
+        if !outcome.is_final() {
+            return self.begin_gang(step);
+        }
+        let Some(id) = executor_of(&slot.id) else { return };
+        let Some(executor) = self.executors.live.get_mut(&id).filter(|executor| executor.slots.contains(&slot.id)) else {
+            return;
+        };
+        executor.slots.remove(&slot.id);
+        executor.release.remove(&slot.id);
+        self.executors.slots -= 1;
+
+        // A slot that cannot be launched would be launched again at once, so that counts as a failure too.
+        let is_failure = matches!(outcome, Outcome::Failed | Outcome::NeverStarted) && !slot.is_killing;
+        let is_first_failure = is_failure && !std::mem::replace(&mut executor.has_failed, true);
+        let lacks_slots = executor.items.len() > executor.slots.len();
+        let is_empty = executor.slots.is_empty();
+        if is_empty || is_failure {
+            self.executors.close_to_new_slots(&slot.agent, &id);
+        }
+        if is_empty {
+            self.remove_executor(&id, step);
+        }
+        let message = status.message.as_deref().unwrap_or("no message");
+        let cause = format!("{} on {}: {message:.500}", status.state, slot.location.hostname());
+        if lacks_slots {
+            self.abort_gang(format!("a member's slot ended with {cause}"), step);
+        }
+        if is_first_failure {
+            self.on_executor_failure(outcome, cause, step);
+        }
+    }
+
+    fn on_executor_failure(&mut self, outcome: Outcome, cause: String, step: &mut Step) {
+        tracing::warn!(job = self.id, %cause, "an executor failed");
+        self.backoff.fail(step.now());
+        let another_works =
+            self.spec().gang.is_none() && self.executors.live.values().any(|other| other.is_ready && !other.has_failed);
+        if outcome == Outcome::Failed && self.backoff.failures() >= MAX_EXECUTOR_FAILURES && !another_works {
+            self.stop(JobState::Failed, Some(format!("its executors keep failing; the last with {cause}")), step);
+        }
+        self.executor_failure = Some(cause);
+    }
+
+    fn remove_executor(&mut self, id: &ExecutorId, step: &mut Step) {
+        let Some(executor) = self.executors.live.remove(id) else { return };
+        self.executors.running -= executor.running.len() as u32;
+        executor.items.into_iter().for_each(|position| self.requeue(position));
+        step.shut_down_executor(&executor.agent, id);
+    }
+
+    fn requeue(&mut self, position: u32) {
+        let cell = self.progress.get(position);
+        self.progress.set(position, Cell { status: Status::Waiting, ..cell });
+    }
+
+    /// Returns false if the job has no such executor.
+    pub(crate) fn on_message(&mut self, id: &ExecutorId, message: ToScheduler, step: &mut Step) -> bool {
+        let Some(agent) = self.executors.live.get(id).map(|executor| executor.agent.clone()) else { return false };
+        let reply = match message {
+            ToScheduler::Report(report) => self.on_report(id, report, step).map(ToExecutor::Reply),
+            ToScheduler::ReadFile { file, offset } => {
+                let bytes = self.input.file_part(&self.spec().input, file, offset);
+                bytes.map(|bytes| ToExecutor::FilePart { file, offset, bytes })
+            }
+        };
+        if let Some(reply) = reply {
+            step.send(&agent, id, protocol::encode(&reply));
+        }
+        true
+    }
+
+    fn on_report(&mut self, id: &ExecutorId, report: Report, step: &mut Step) -> Option<Reply> {
+        // It is taken out while the tasks' states change.
+        let mut executor = self.executors.live.remove(id)?;
+        if !executor.has_failed {
+            self.executors.by_agent.entry(executor.agent.clone()).or_insert_with(|| id.clone());
+        }
+        executor.is_ready |= report.wanted > 0 || !report.running.is_empty();
+        for result in report.results {
+            // A result is repeated if its acknowledgement was lost.
+            if executor.items.contains(&result.position) && self.progress.get(result.position).attempt == result.attempt {
+                executor.items.remove(&result.position);
+                self.on_result(result, step);
+            }
+        }
+        for position in report.returned.into_iter().filter(|position| executor.items.remove(position)) {
+            self.requeue(position);
+            self.abort_gang(format!("rank {position} was killed"), step);
+        }
+        self.executors.running -= executor.running.len() as u32;
+        executor.running = report.running.into_iter().filter(|position| executor.items.contains(position)).collect();
+        self.executors.running += executor.running.len() as u32;
+
+        let (is_gang, is_stopping) = (self.spec().gang.is_some(), self.state.verdict.is_some());
+        if !is_gang && !is_stopping {
+            self.assign(&mut executor, report.wanted);
+        }
+        let queued = BTreeSet::from_iter(report.queued);
+        let is_missing = |position: &u32| !executor.running.contains(position) && !queued.contains(position);
+        let missing: Vec<u32> = executor.items.iter().copied().filter(is_missing).collect();
+        let release = executor.release.iter().cloned().collect();
+        self.executors.live.insert(id.clone(), executor);
+
+        self.begin_gang(step);
+        let may_run = !is_stopping && self.state.gang.as_ref().is_none_or(|gang| gang.is_running());
+        Some(Reply {
+            sequence: report.sequence,
+            items: missing.into_iter().filter(|_| may_run).map(|position| self.item(position)).collect(),
+            is_exhausted: is_stopping || (may_run && self.progress.count(Status::Waiting) == 0),
+            release,
+        })
+    }
+
+    /// Gives an executor work for its idle slots, and ahead of time at most half of its part of the waiting tasks.
+    fn assign(&mut self, executor: &mut Executor, wanted: u32) {
+        let (slots, held) = ((executor.slots.len() - executor.release.len()) as u32, executor.items.len() as u32);
+        let part =
+            u64::from(self.progress.count(Status::Waiting)) * u64::from(slots) / u64::from(self.executors.slots.max(1));
+        let ahead = (part / 2).min(MAX_QUEUED.into()) as u32;
+        let count = wanted.min((slots + ahead).saturating_sub(held));
+        let mut bytes = 0;
+        for _ in 0..count {
+            let Some(position) = self.progress.first_waiting().filter(|_| bytes < MAX_REPLY_BYTES) else { break };
+            bytes += self.input.line(position).map_or(0, |line| line.len());
+            let cell = self.progress.get(position);
+            self.progress.set(position, Cell { status: Status::Assigned, executor: executor.number, ..cell });
+            executor.items.insert(position);
+        }
+    }
+
+    fn on_result(&mut self, result: ItemResult, step: &mut Step) {
+        let ItemResult { position, exit_code, timed_out, mut tail, .. } = result;
+        self.backoff.reset();
+        self.executor_failure = None;
+        let cell = Cell { exit_code, ..self.progress.get(position) };
+        if exit_code == 0 && !timed_out {
+            return self.progress.set(position, Cell { status: Status::Succeeded, ..cell });
+        }
+        if self.spec().gang.is_none() && cell.attempt < self.spec().retries {
+            return self.progress.set(position, Cell { status: Status::Waiting, attempt: cell.attempt + 1, ..cell });
+        }
+        self.progress.set(position, Cell { status: if timed_out { Status::TimedOut } else { Status::Failed }, ..cell });
+        tail.truncate(tail.floor_char_boundary(MAX_TAIL_BYTES));
+        // Output is also in the sandbox, so it is the first thing to give up when the store is full.
+        let has_capacity = self.tails.len() < MAX_TAILS && !tail.is_empty();
+        if has_capacity && step.try_put(item_key(storage::TAIL, self.id, position), &tail).is_ok() {
+            self.tails.insert(position, tail);
+        }
+        let how = if timed_out { "exceeded the time limit".to_owned() } else { format!("exited with status {exit_code}") };
+        self.abort_gang(format!("rank {position} {how}"), step);
+    }
+}

@@ -1,0 +1,93 @@
+//! The batch framework's keys in the state store. Values are JSON unless stated otherwise.
+//!
+//! | Key | Value |
+//! |---|---|
+//! | `format` | 1 |
+//! | `last_job` | The number of the last job that was submitted |
+//! | `job/<id>` | The [`Definition`]. It is deleted first, and keys of a job without it are removed at the next load. |
+//! | `state/<id>` | The [`State`] |
+//! | `input/<id>/<part>` | Bytes of the upload, until the job has succeeded |
+//! | `tasks/<id>/<page>` | A binary [page](crate::progress) of task states |
+//! | `sandbox/<id>/<number>` | Where an executor runs or ran |
+//! | `tail/<id>/<position>` | The end of a failed task's output |
+
+use std::collections::BTreeMap;
+
+use mesos_framework::prelude::*;
+use mesos_protocol::values::Blob;
+use serde::de::DeserializeOwned;
+
+use crate::{
+    job::{Definition, Job, State},
+    model::JobId,
+    progress::Progress,
+};
+
+pub(crate) const LAST_JOB: &str = "last_job";
+pub(crate) const DEFINITION: &str = "job";
+pub(crate) const STATE: &str = "state";
+pub(crate) const INPUT: &str = "input";
+pub(crate) const TASKS: &str = "tasks";
+pub(crate) const SANDBOX: &str = "sandbox";
+pub(crate) const TAIL: &str = "tail";
+
+pub(crate) fn key(kind: &str, job: JobId) -> String {
+    format!("{kind}/{job}")
+}
+
+pub(crate) fn item_key(kind: &str, job: JobId, number: u32) -> String {
+    format!("{kind}/{job}/{number}")
+}
+
+pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<BTreeMap<JobId, Job>, LoadError> {
+    let mut jobs = BTreeMap::new();
+    for (id, definition) in stored.list::<Definition>(&format!("{DEFINITION}/"))? {
+        let id = id.parse().map_err(|error| LoadError::new(format!("{DEFINITION}/{id}"), error))?;
+        jobs.insert(id, load_job(id, definition, stored, step)?);
+    }
+    for kind in [STATE, INPUT, TASKS, SANDBOX, TAIL] {
+        for (rest, _) in stored.bytes(&format!("{kind}/")) {
+            let id = rest.split('/').next().and_then(|id| id.parse().ok());
+            let has_owner = id.and_then(|id| jobs.get(&id)).is_some_and(|job| kind != INPUT || !job.has_succeeded());
+            if !has_owner {
+                step.delete(format!("{kind}/{rest}"));
+            }
+        }
+    }
+    Ok(jobs)
+}
+
+fn load_job(id: JobId, definition: Definition, stored: &Snapshot, step: &mut Step) -> Result<Job, LoadError> {
+    let state: State = stored.get(&key(STATE, id))?.ok_or_else(|| LoadError::new(key(STATE, id), "it is missing"))?;
+    let mut job = Job::new(id, definition, state);
+    let pages = Progress::load(job.spec().total(), items(stored, TASKS, id)?);
+    let (progress, assigned) = pages.map_err(|why| LoadError::new(key(TASKS, id), why))?;
+    job.progress = progress;
+    job.sandboxes = json_items(stored, SANDBOX, id)?;
+    job.tails = json_items(stored, TAIL, id)?;
+    if !job.has_succeeded() {
+        job.input.parts = items(stored, INPUT, id)?.into_values().collect();
+        if job.input.missing(&job.definition.spec.input) == 0 {
+            job.accept_input(step);
+        }
+    }
+    job.restore_executors(assigned, step);
+    Ok(job)
+}
+
+fn items(stored: &Snapshot, kind: &str, job: JobId) -> Result<BTreeMap<u32, Blob>, LoadError> {
+    let prefix = format!("{kind}/{job}/");
+    let mut items = BTreeMap::new();
+    for (number, value) in stored.bytes(&prefix) {
+        items.insert(number.parse().map_err(|error| LoadError::new(format!("{prefix}{number}"), error))?, value.clone());
+    }
+    Ok(items)
+}
+
+fn json_items<T: DeserializeOwned>(stored: &Snapshot, kind: &str, job: JobId) -> Result<BTreeMap<u32, T>, LoadError> {
+    let read = |(number, value): (u32, Blob)| match serde_json::from_slice(&value) {
+        Ok(value) => Ok((number, value)),
+        Err(error) => Err(LoadError::new(item_key(kind, job, number), error)),
+    };
+    items(stored, kind, job)?.into_iter().map(read).collect()
+}
