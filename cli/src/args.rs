@@ -107,6 +107,9 @@ pub(crate) enum Command {
     /// Manage the scheduled jobs of Chronos.
     #[command(subcommand)]
     Job(crate::commands::job::JobCommand),
+    /// Submit and manage batch jobs: arrays, files of lines, and gangs.
+    #[command(subcommand)]
+    Batch(crate::commands::batch::BatchCommand),
     /// Run HAProxy as a load balancer for Marathon's apps.
     #[command(after_help = "Example:\n  mesos lb --marathon 127.0.0.1:8080 --group external")]
     Lb(crate::commands::discovery::LbArgs),

@@ -4,6 +4,7 @@ pub(crate) mod access;
 mod actor;
 mod agents;
 pub(crate) mod app;
+pub(crate) mod batch;
 pub(crate) mod cluster;
 mod config;
 pub(crate) mod connections;
@@ -97,6 +98,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
             mesos_chronos::start(node, masters, args.config.clone()).await
         }),
         Command::Job(command) => job::run(command, as_json),
+        Command::Batch(command) => batch::run(command, as_json),
         Command::Lb(args) => discovery::lb(args, loaded, as_json),
         Command::Dns(args) => discovery::dns(args, as_json),
         Command::Masters(args) => masters::run(args, as_json),

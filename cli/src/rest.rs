@@ -1,5 +1,6 @@
-//! A client for the REST API of Marathon or Chronos. It calls over QUIC, with the cluster key or the user's login.
+//! A client for the REST API of a framework. It calls over QUIC, with the cluster key or the user's login.
 
+mod failover;
 mod locate;
 
 use std::{fs::File, io::Read, net::SocketAddr, path::Path, time::Duration};
@@ -12,7 +13,7 @@ use libprocess::{
 };
 use serde_json::Value;
 
-pub(crate) use self::locate::locate;
+pub(crate) use self::{failover::Failover, locate::locate};
 use crate::{
     commands::{list, text},
     failure::Failure,
@@ -72,7 +73,7 @@ impl Rest {
     pub(crate) async fn send(&self, request: Request) -> Result<Response, Failure> {
         let deadline = self.node.clock().now() + TIMEOUT;
         loop {
-            let at = self.live_instance().await?;
+            let at = self.first_to_answer(&self.instances).await?;
             let response = self.node.fetch(at, request.clone(), TIMEOUT).await;
             let is_final = response.as_ref().is_ok_and(|response| response.status != 503);
             if is_final || request.method != "GET" || self.node.clock().now() > deadline {
@@ -82,7 +83,7 @@ impl Rest {
         }
     }
 
-    async fn live_instance(&self) -> Result<SocketAddr, Failure> {
+    async fn first_to_answer(&self, instances: &[SocketAddr]) -> Result<SocketAddr, Failure> {
         let ping = |&at: &SocketAddr| {
             Box::pin(async move {
                 match self.node.fetch(at, Request::get("/health"), ANSWER_MAX).await {
@@ -91,7 +92,7 @@ impl Rest {
                 }
             })
         };
-        Ok(futures_util::future::select_ok(self.instances.iter().map(ping)).await?.0)
+        Ok(futures_util::future::select_ok(instances.iter().map(ping)).await?.0)
     }
 
     fn unreachable(&self, at: SocketAddr, error: AskError) -> Failure {

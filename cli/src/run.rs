@@ -12,7 +12,7 @@ mod explain;
 mod framework;
 mod inherited;
 mod progress;
-mod secrets;
+pub(crate) mod secrets;
 mod verdict;
 
 use std::{
@@ -135,20 +135,20 @@ pub(crate) struct RunArgs {
     pub(crate) command: Vec<String>,
 }
 
-fn parse_cpus(text: &str) -> Result<Scalar, String> {
+pub(crate) fn parse_cpus(text: &str) -> Result<Scalar, String> {
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite() && *number > 0.0);
     let number = number.ok_or_else(|| format!("{text:?} is not a number of CPUs; use a value such as 0.1 or 4"))?;
     Scalar::checked(number).map_err(|error| error.to_string())
 }
 
-fn parse_size(text: &str) -> Result<MiB, String> {
+pub(crate) fn parse_size(text: &str) -> Result<MiB, String> {
     match text.parse::<u64>() {
         Ok(megabytes) => Ok(MiB(megabytes)),
         Err(_) => parse_bytes(text).map(MiB::from_bytes).map_err(|why| format!("{why}, or a number of MB")),
     }
 }
 
-fn parse_variable(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_variable(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err(format!("{text:?} is not a variable; write NAME=VALUE")),

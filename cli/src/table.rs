@@ -14,9 +14,9 @@ impl Table {
         Table { head: head.to_vec(), rows: Vec::new() }
     }
 
-    /// With one more row.
+    /// Adds a row. Control characters in its cells become spaces.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().collect());
+        self.rows.push(cells.into_iter().map(|cell| printable(&cell)).collect());
     }
 
     /// Whether there is no row.
@@ -55,6 +55,11 @@ impl Table {
     }
 }
 
+/// Text on one line, without the control characters that a terminal would act on.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
 /// Whether stdout is a terminal that wants colours.
 pub(crate) fn colours() -> bool {
     std::env::var_os("NO_COLOR").is_none() && std::io::stdout().is_terminal()
@@ -81,6 +86,13 @@ mod tests {
         table.row(["a".to_owned(), "0.1".to_owned(), "TASK_RUNNING".to_owned()]);
         table.row(["longer".to_owned(), "16".to_owned(), "TASK_LOST".to_owned()]);
         assert_eq!(table.text(false), "ID      CPUS  STATE\na        0.1  TASK_RUNNING\nlonger    16  TASK_LOST");
+    }
+
+    #[test]
+    fn cells_carry_no_control_characters() {
+        let mut table = Table::new(&["NAME"]);
+        table.row(["a\u{1b}[2J\nb\u{9b}c".to_owned()]);
+        assert_eq!(table.text(true), "NAME\na [2J b c");
     }
 
     #[test]

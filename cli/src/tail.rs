@@ -28,6 +28,9 @@ pub(crate) const SHORT_RETRY: Duration = secs(5);
 /// How long they are retried if the agent has just reported the task's exit, and so is probably restarting.
 const LONG_RETRY: Duration = secs(60);
 
+/// The agent's limit for one read.
+const MAX_PIECE_BYTES: u64 = 65536;
+
 const READ: Key = Key("read");
 
 /// How a tail ended.
@@ -98,7 +101,12 @@ pub(crate) fn path(framework: &str, executor: &str, file: &str) -> String {
 
 /// Asks an agent for the piece of a file of a sandbox that begins there, at most 64 KB.
 pub(crate) fn piece(path: &str, offset: u64) -> String {
-    format!("/files/read?path={}&offset={offset}&length=65536&format=raw", escaped(path))
+    range(path, offset, MAX_PIECE_BYTES)
+}
+
+/// Like [`piece`], for at most `length` bytes.
+pub(crate) fn range(path: &str, offset: u64, length: u64) -> String {
+    format!("/files/read?path={}&offset={offset}&length={}&format=raw", escaped(path), length.min(MAX_PIECE_BYTES))
 }
 
 impl Actor for Tail {

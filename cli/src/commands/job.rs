@@ -168,7 +168,7 @@ fn run_table(history: &Value) -> Table {
     let mut table = Table::new(&["DUE", ">ATTEMPT", "STATUS", "HOST", "TASK", "MESSAGE"]);
     for run in list(history, "runs") {
         let range = run["dueUntil"].as_str().map(|last| format!(" (all runs up to {last})")).unwrap_or_default();
-        let message = text(run, "message").replace(char::is_control, " ") + &range;
+        let message = text(run, "message") + &range;
         table.row(["due", "attempt", "status", "host", "taskId"].map(|field| text(run, field)).into_iter().chain([message]));
     }
     table

@@ -44,6 +44,7 @@ fn of_flag(flag: &Arg, text: String) -> Result<OsString, String> {
     let kind = flag.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str());
     let is_directory = flag.get_value_parser().type_id() == TypeId::of::<PathBuf>() && kind != "FILE";
     let text = match text.strip_prefix("file://") {
+        Some(_) if kind == "URI" => text,
         Some(path) if kind == "FILE" || (is_directory && Path::new(path).is_dir()) => path.to_owned(),
         Some(path) => read_value(Path::new(path))?,
         None if kind == "JSON" && text.starts_with('/') => read_value(Path::new(&text))?,
@@ -88,6 +89,11 @@ pub(crate) fn read_text(path: &Path) -> Result<String, String> {
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark, and normalizes the result.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+    decode_verbatim(bytes).map(|text| normalize(&text))
+}
+
+/// Like [`decode`], but keeps the byte-order mark, the line endings and surrounding white space.
+pub(crate) fn decode_verbatim(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| match bytes.as_chunks() {
         (pairs, []) => char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect(),
         _ => None,
@@ -97,8 +103,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
         [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
         _ => String::from_utf8(bytes.to_vec()).ok(),
     };
-    let text = text.filter(|text| !text.contains('\0')).ok_or("it is not UTF-8 text; save it as UTF-8")?;
-    Ok(normalize(&text))
+    text.filter(|text| !text.contains('\0')).ok_or_else(|| "it is not UTF-8 text; save it as UTF-8".to_owned())
 }
 
 fn normalize(text: &str) -> String {

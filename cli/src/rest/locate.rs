@@ -30,31 +30,34 @@ struct Found {
 
 /// The address of the one trusted framework that has this name.
 pub(crate) fn locate(name: &str, remote: &RemoteFlags) -> Result<SocketAddr, Failure> {
-    on(remote, async |cluster| {
-        let (clock, master) = (cluster.node.clock(), cluster.master);
-        let started = clock.now();
-        loop {
-            let Found { trusted, disconnected } = find(name, cluster).await?;
-            let timeout = if disconnected { FAILOVER_TIMEOUT } else { START_TIMEOUT };
-            match trusted.as_slice() {
-                [(_, address)] => return Ok(*address),
-                [] if clock.now() - started < timeout => cluster.node.sleep(millis(250)).await,
-                [] => {
-                    return Err(Failure::new(format!(
-                        "{name} is not subscribed at {master}, or is not trusted; start `mesos {name}` with the cluster key \
-                         or as a user with the grant `framework`, or set --{name}"
-                    )));
-                }
-                several => {
-                    let candidates: Vec<_> = several.iter().map(|(id, address)| format!("{id} at {address}")).collect();
-                    return Err(Failure::new(format!(
-                        "several frameworks at {master} are named {name}: {}; choose one with --{name} HOST:PORT",
-                        candidates.join(", ")
-                    )));
-                }
+    on(remote, async |cluster| locate_in(name, cluster).await)
+}
+
+/// Like [`locate`], over an open connection.
+pub(super) async fn locate_in(name: &str, cluster: &Remote) -> Result<SocketAddr, Failure> {
+    let (clock, master) = (cluster.node.clock(), cluster.master);
+    let started = clock.now();
+    loop {
+        let Found { trusted, disconnected } = find(name, cluster).await?;
+        let timeout = if disconnected { FAILOVER_TIMEOUT } else { START_TIMEOUT };
+        match trusted.as_slice() {
+            [(_, address)] => return Ok(*address),
+            [] if clock.now() - started < timeout => cluster.node.sleep(millis(250)).await,
+            [] => {
+                return Err(Failure::new(format!(
+                    "{name} is not subscribed at {master}, or is not trusted; start `mesos {name}` with the cluster key \
+                     or as a user with the grant `framework`, or set --{name}"
+                )));
+            }
+            several => {
+                let candidates: Vec<_> = several.iter().map(|(id, address)| format!("{id} at {address}")).collect();
+                return Err(Failure::new(format!(
+                    "several frameworks at {master} are named {name}: {}; choose one with --{name} HOST:PORT",
+                    candidates.join(", ")
+                )));
             }
         }
-    })
+    }
 }
 
 async fn find(name: &str, cluster: &Remote) -> Result<Found, Failure> {

@@ -20,7 +20,7 @@ pub(crate) struct SecretFlags {
     secret_login: Option<SecretName>,
 }
 
-fn parse_use(text: &str) -> Result<(String, SecretName), String> {
+pub(crate) fn parse_use(text: &str) -> Result<(String, SecretName), String> {
     match text.split_once('=') {
         Some((target, secret)) if !target.is_empty() => Ok((target.to_owned(), secret.parse()?)),
         _ => Err("write the variable or path, `=`, and the name of the secret, as in PASSWORD=eng/db".to_owned()),

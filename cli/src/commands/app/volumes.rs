@@ -54,8 +54,7 @@ async fn list_all(rest: &Rest, as_json: bool) -> Result<(), Failure> {
     let table = || {
         let mut table = Table::new(&["INSTANCE", "APP", "STATE", "HOST"]);
         for volume in list(&all, "volumes") {
-            table
-                .row(["instanceId", "appId", "state", "host"].map(|name| text(volume, name).replace(char::is_control, " ")));
+            table.row(["instanceId", "appId", "state", "host"].map(|name| text(volume, name)));
         }
         table
     };

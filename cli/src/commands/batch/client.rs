@@ -1,0 +1,198 @@
+//! A typed client for the batch scheduler. Its requests outlast a restart of the scheduler and an election of a master.
+
+use std::{cell::Cell, time::Duration};
+
+use libprocess::{
+    Node,
+    http::{Request, Response},
+    os::blocking,
+    time::secs,
+};
+use mesos_batch::model::{INPUT_PART_BYTES, JobId, JobSpec, JobState, JobView, TaskPage, TaskState, TaskView};
+use serde::{Deserialize, de::DeserializeOwned};
+
+use super::{flags::SchedulerFlags, progress::Pace, submission::Submission, views::state_name};
+use crate::{
+    failure::Failure,
+    identity::apply_member_defaults,
+    remote::Remote,
+    rest::{Failover, json_of},
+    table::printable,
+};
+
+/// How long a request is repeated while no scheduler answers.
+const TIMEOUT: Duration = secs(35);
+/// The same, once the command submits, waits or follows.
+const LONG_TIMEOUT: Duration = secs(300);
+
+/// A connection to the batch scheduler.
+pub(crate) struct Client {
+    api: Failover,
+    timeout: Cell<Duration>,
+}
+
+impl Client {
+    /// Runs `act` with a client.
+    pub(crate) fn with<T>(
+        flags: &SchedulerFlags,
+        act: impl AsyncFnOnce(&Client) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        blocking::wait(Client::run(flags, act))
+    }
+
+    /// Like [`with`](Self::with), as a future.
+    pub(crate) async fn run<T>(
+        flags: &SchedulerFlags,
+        act: impl AsyncFnOnce(&Client) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let api = Failover::open("batch", flags.batch.as_deref(), mesos_batch::PORT, &flags.remote).await?;
+        let client = Client { api, timeout: Cell::new(TIMEOUT) };
+        let done = match client.api.connect().await {
+            Ok(_) => act(&client).await,
+            Err(failure) => Err(failure),
+        };
+        client.cluster().disconnect().await;
+        done
+    }
+
+    /// The connection to the masters.
+    pub(crate) fn cluster(&self) -> &Remote {
+        &self.api.cluster
+    }
+
+    pub(crate) fn node(&self) -> &Node {
+        &self.cluster().node
+    }
+
+    /// From now on, requests wait minutes for a scheduler to return.
+    pub(crate) fn extend_timeout(&self) {
+        self.timeout.set(LONG_TIMEOUT);
+    }
+
+    /// Creates a job, and uploads its input. The role and the user have the same defaults as in `mesos run`.
+    pub(crate) async fn submit(&self, submission: &Submission) -> Result<JobView, Failure> {
+        submission.validate()?;
+        self.extend_timeout();
+        let token = format!("{:032x}", u128::from_be_bytes(self.node().random().bytes()));
+        let mut spec = JobSpec { token: Some(token), ..submission.spec.clone() };
+        apply_member_defaults(self.cluster(), &mut spec.role, &mut spec.user).await;
+        spec.user = spec.user.or_else(mesos_driver::current_user);
+
+        let advice = "The job may exist, so check `mesos batch list` before you submit it again";
+        let mut job: JobView = self.call(Request::post("/v1/jobs", &spec), advice).await?;
+        let id = job.id;
+        let advice = format!("Job {id} may lack its input; run `mesos batch cancel {id}`, and submit it again");
+        for (part, bytes) in submission.input().chunks(INPUT_PART_BYTES).enumerate() {
+            let request = Request { body: bytes.to_vec(), ..request("PUT", &format!("/{id}/input/{part}")) };
+            job = self.call(request, &advice).await?;
+            if job.state != JobState::Uploading {
+                break;
+            }
+        }
+        Ok(job)
+    }
+
+    /// The jobs that the caller may see, newest first.
+    pub(crate) async fn jobs(&self) -> Result<Vec<JobView>, Failure> {
+        #[derive(Deserialize)]
+        struct Listing {
+            jobs: Vec<JobView>,
+        }
+        Ok(self.get::<Listing>("").await?.jobs)
+    }
+
+    pub(crate) async fn job(&self, id: JobId) -> Result<JobView, Failure> {
+        self.get(&format!("/{id}")).await
+    }
+
+    pub(crate) async fn task(&self, id: JobId, index: u64) -> Result<TaskView, Failure> {
+        self.get(&format!("/{id}/tasks/{index}")).await
+    }
+
+    /// At most `limit` tasks in a state, or in any, from the position `from` on.
+    pub(crate) async fn tasks(
+        &self,
+        id: JobId,
+        state: Option<TaskState>,
+        from: u32,
+        limit: usize,
+    ) -> Result<TaskPage, Failure> {
+        let filter = state.map(|state| format!("&state={}", state_name(state))).unwrap_or_default();
+        self.get(&format!("/{id}/tasks?from={from}&limit={limit}{filter}")).await
+    }
+
+    /// Polls a job until it has ended. `on_poll` gets each earlier state, and an estimate of the remaining time.
+    pub(crate) async fn wait(
+        &self,
+        id: JobId,
+        mut on_poll: impl FnMut(&JobView, Option<Duration>),
+    ) -> Result<JobView, Failure> {
+        self.extend_timeout();
+        let advice = format!("Job {id} goes on; resume with `mesos batch wait {id}`");
+        let clock = self.node().clock();
+        let mut pace = Pace::new(clock.now());
+        loop {
+            let job: JobView = self.call(request("GET", &format!("/{id}")), &advice).await?;
+            if job.state.has_ended() {
+                return Ok(job);
+            }
+            pace.observe(clock.now(), job.state, job.counts);
+            on_poll(&job, pace.remaining());
+            self.node().sleep(pace.pause()).await;
+        }
+    }
+
+    /// Returns when the scheduler has stored the request. The job's processes may still be ending.
+    pub(crate) async fn cancel(&self, id: JobId) -> Result<JobView, Failure> {
+        let advice = format!("Job {id} may go on; repeat `mesos batch cancel {id}`");
+        self.call(request("POST", &format!("/{id}/cancel")), &advice).await
+    }
+
+    pub(crate) async fn retry(&self, id: JobId) -> Result<JobView, Failure> {
+        decode(&self.send_once(id, request("POST", &format!("/{id}/retry"))).await?)
+    }
+
+    pub(crate) async fn remove(&self, id: JobId) -> Result<(), Failure> {
+        check(&self.send_once(id, request("DELETE", &format!("/{id}"))).await?)
+    }
+
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        decode(&self.api.send(&request("GET", path), self.timeout.get()).await?)
+    }
+
+    /// Sends a request that is safe to repeat. `advice` is for when no scheduler answers.
+    async fn call<T: DeserializeOwned>(&self, request: Request, advice: &str) -> Result<T, Failure> {
+        decode(&self.api.send(&request, self.timeout.get()).await.map_err(|failure| advise(&failure, advice))?)
+    }
+
+    /// Sends a request that is not safe to repeat.
+    async fn send_once(&self, id: JobId, request: Request) -> Result<Response, Failure> {
+        // Waits for a leader, so that the one attempt is likely to reach it.
+        self.job(id).await?;
+        let advice = format!("The request may have been applied; check with `mesos batch show {id}`");
+        self.api.send(&request, Duration::ZERO).await.map_err(|failure| advise(&failure, &advice))
+    }
+}
+
+fn request(method: &str, path: &str) -> Request {
+    Request { method: method.to_owned(), ..Request::get(&format!("/v1/jobs{path}")) }
+}
+
+fn advise(failure: &Failure, advice: &str) -> Failure {
+    Failure::new(format!("{}. {advice}", failure.why))
+}
+
+/// Turns an error status into the scheduler's message, which may quote other users' text.
+fn check(response: &Response) -> Result<(), Failure> {
+    if response.is_success() {
+        return Ok(());
+    }
+    json_of(response).map(drop).map_err(|failure| Failure::new(printable(&failure.why)))
+}
+
+fn decode<T: DeserializeOwned>(response: &Response) -> Result<T, Failure> {
+    check(response)?;
+    serde_json::from_slice(&response.body).map_err(|error| {
+        Failure::new(format!("cannot read the batch scheduler's reply: {error}; use a `mesos` of its version"))
+    })
+}
