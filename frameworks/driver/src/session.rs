@@ -492,6 +492,8 @@ impl Session {
                 true => (Reason::InvalidOffers, "the offer was taken back before the task was launched on it"),
                 false => (Reason::MasterDisconnected, "the driver has no master, so the offer is void"),
             };
+            // The framework considers all of the offers answered, so the valid ones would be held for ever.
+            offer_ids.into_iter().for_each(|offer_id| self.on_decline(offer_id, Filters::none()));
             self.show_dropped(&operations, why);
             return launched(&operations).for_each(|task| self.drop_task(task, reason, why));
         }

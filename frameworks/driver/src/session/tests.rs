@@ -86,6 +86,17 @@ fn words(session: &mut Session) -> Vec<String> {
 }
 
 #[test]
+fn accept_with_a_rescinded_offer_declines_the_others() {
+    let mut session = running();
+    session.on_message(offers(1, &["O2", "O3"]));
+    let offer_ids = vec![OfferId::new("O2").unwrap(), OfferId::new("O3").unwrap()];
+    session.on_message(ToScheduler::Rescind { term: Term(1), offer_id: offer_ids[0].clone() });
+    session.take_effects();
+    session.on_call(Call::Accept { offer_ids, operations: Vec::new(), filters: Filters::default() });
+    assert_eq!(words(&mut session), ["decline O3"]);
+}
+
+#[test]
 fn an_update_is_shown_once_and_acknowledged_when_it_was_handled() {
     let mut session = running();
     session.on_message(update("t", TaskState::Finished, Some(2)));
