@@ -234,8 +234,11 @@ impl<F: Framework> Host<F> {
             if wants_rest { Filters::none() } else { Filters::refuse(self.instance.step.settings.decline_duration) };
         if tasks.is_empty() {
             self.count("offers_declined", offers.len());
-            // One call, so that the filter covers the sum of the offers.
-            return self.driver.accept(offers, [], filters);
+            return match <[Offer; 1]>::try_from(offers) {
+                Ok([offer]) => self.driver.decline(offer, filters),
+                // One call, so that the filter covers the sum of the offers. The master's metrics count it as an accept.
+                Err(offers) => self.driver.accept(offers, [], filters),
+            };
         }
         self.count("tasks_launched", tasks.len());
         self.driver.accept(offers, [Operation::launch(tasks)], filters);
