@@ -5,11 +5,9 @@ mod stats;
 pub(crate) mod ui;
 mod views;
 
-use libprocess::http::{Request, Response};
-use mesos_driver::{
-    access::{Approver, Denied},
-    json,
-};
+use libprocess::http::Response;
+use mesos_driver::{access::Denied, json};
+use mesos_framework::{Step, http::Call};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -48,17 +46,14 @@ impl From<Denied> for Error {
     }
 }
 
-pub(crate) fn respond(jobs: &mut Jobs, request: &Request, approver: &Approver, leader: &str) -> Response {
-    let path: Vec<&str> = request.path.split('/').filter(|segment| !segment.is_empty()).collect();
-    let is_read = matches!(request.method.as_str(), "GET" | "HEAD");
-    let result = match &path[..] {
-        ["v1", "scheduler", rest @ ..] | ["scheduler", rest @ ..] if is_read => {
-            read(View::new(jobs, approver), rest, request, leader)
-        }
-        ["v1", "scheduler", rest @ ..] | ["scheduler", rest @ ..] => write(jobs, approver, rest, request),
-        ["metrics"] if is_read => Ok(Response::json(&stats::metrics(View::new(jobs, approver)))),
-        ["leader"] if is_read => read(View::new(jobs, approver), &path, request, leader),
-        _ => Err(no_route(request)),
+pub(crate) fn respond(jobs: &mut Jobs, call: &Call<'_>, step: &mut Step) -> Response {
+    let view = View::new(jobs, call, step);
+    let result = match (call.method, call.path) {
+        ("GET", ["v1", "scheduler", rest @ ..] | ["scheduler", rest @ ..]) => read(view, rest, call),
+        (_, ["v1", "scheduler", rest @ ..] | ["scheduler", rest @ ..]) => write(jobs, rest, call, step),
+        ("GET", ["metrics"]) => Ok(Response::json(&stats::metrics(view))),
+        ("GET", ["leader"]) => read(view, call.path, call),
+        _ => Err(no_route(call)),
     };
     result.unwrap_or_else(|error| {
         let (status, reason) = match error {
@@ -71,11 +66,12 @@ pub(crate) fn respond(jobs: &mut Jobs, request: &Request, approver: &Approver, l
     })
 }
 
-fn no_route(request: &Request) -> Error {
-    Error::NoRoute(format!("{} {}", request.method, request.path))
+fn no_route(call: &Call<'_>) -> Error {
+    Error::NoRoute(format!("{} {}", call.request.method, call.request.path))
 }
 
-fn read(jobs: View<'_>, path: &[&str], request: &Request, leader: &str) -> Result<Response, Error> {
+fn read(jobs: View<'_>, path: &[&str], call: &Call<'_>) -> Result<Response, Error> {
+    let request = call.request;
     let body: Value = match *path {
         ["jobs"] => jobs.iter().map(|job| jobs.to_json(job)).collect(),
         ["jobs", "search"] => views::search(jobs, &json::from_value(&json!(request.query))?),
@@ -86,67 +82,74 @@ fn read(jobs: View<'_>, path: &[&str], request: &Request, leader: &str) -> Resul
             views::history(jobs, jobs.find(name)?)
         }
         ["job", "stat", name] => stats::of_job(jobs, jobs.find(name)?),
-        ["stats", statistic] => stats::ranking(jobs, statistic).ok_or_else(|| no_route(request))?,
+        ["stats", statistic] => stats::ranking(jobs, statistic).ok_or_else(|| no_route(call))?,
         ["graph", "dot"] => return Ok(Response::text(views::dot(jobs))),
         ["graph", "csv"] => return Ok(Response::text(views::csv(jobs))),
         ["ui", view @ ("jobs" | "timeline" | "graph")] => return Ok(ui::page(jobs, view, request)),
-        ["leader"] => json!({ "leader": leader }),
+        ["leader"] => json!({ "leader": call.leader }),
         ["info"] => json!({ "version": API_VERSION }),
-        _ => return Err(no_route(request)),
+        _ => return Err(no_route(call)),
     };
     Ok(Response::json(&body))
 }
 
-fn write(jobs: &mut Jobs, approver: &Approver, path: &[&str], request: &Request) -> Result<Response, Error> {
+fn write(jobs: &mut Jobs, path: &[&str], call: &Call<'_>, step: &mut Step) -> Result<Response, Error> {
+    let request = call.request;
     let mut response = Response { status: 204, ..Response::text("") };
-    match (request.method.as_str(), path) {
-        ("POST" | "PUT", ["iso8601"]) => put(jobs, approver, &json::parse(&request.body)?)?,
+    match (call.method, path) {
+        ("POST" | "PUT", ["iso8601"]) => put(jobs, call, step, &json::parse(&request.body)?)?,
         ("POST" | "PUT", ["dependency"]) => {
             let document = json::parse(&request.body)?;
             if document["parents"][0].is_null() {
                 return Err(json::Error::at("/parents", "expected an array with at least one job name").into());
             }
-            put(jobs, approver, &document)?;
+            put(jobs, call, step, &document)?;
         }
         ("PUT", ["job", name]) => {
-            let skipped = run_now(jobs, approver, name, request.query.get("arguments").map_or("", String::as_str))?;
+            let skipped = run_now(jobs, call, step, name, call.query("arguments").unwrap_or_default())?;
             response.headers.extend(skipped.map(|reason| (SKIPPED_HEADER.to_owned(), reason.to_owned())));
         }
         ("PUT", ["job", "success", name]) => {
-            View::new(jobs, approver).find_to_change(name)?;
-            jobs.change(name, |job, step| job.succeed(step.now));
+            View::new(jobs, call, step).find_to_change(name)?;
+            jobs.change(name, step, |job, change| job.succeed(change.now));
             response = Response::text(format!("marked job {name} as successful: true"));
         }
         ("DELETE", ["job", name]) => {
-            View::new(jobs, approver).find_to_change(name)?;
-            jobs.delete(name);
+            View::new(jobs, call, step).find_to_change(name)?;
+            jobs.delete(name, step);
         }
         ("DELETE", ["task", "kill", name]) => {
-            View::new(jobs, approver).find_to_change(name)?;
-            jobs.change(name, Job::kill);
+            View::new(jobs, call, step).find_to_change(name)?;
+            jobs.change(name, step, Job::kill);
         }
-        ("PUT", ["task", id]) => report_result(jobs, approver, id, &json::from_slice(&request.body)?)?,
+        ("PUT", ["task", id]) => report_result(jobs, call, step, id, &json::from_slice(&request.body)?)?,
         ("POST", ["job", name, "task", id, "progress"]) => {
-            report_progress(jobs, approver, name, id, &json::from_slice(&request.body)?)?
+            report_progress(jobs, call, step, name, id, &json::from_slice(&request.body)?)?
         }
-        _ => return Err(no_route(request)),
+        _ => return Err(no_route(call)),
     }
     Ok(response)
 }
 
-fn put(jobs: &mut Jobs, approver: &Approver, document: &Value) -> Result<(), Error> {
-    let definition = View::new(jobs, approver).admit(document)?;
-    Ok(jobs.put(definition, Counters::read(document)?)?)
+fn put(jobs: &mut Jobs, call: &Call<'_>, step: &mut Step, document: &Value) -> Result<(), Error> {
+    let definition = View::new(jobs, call, step).admit(document)?;
+    Ok(jobs.put(definition, Counters::read(document)?, step)?)
 }
 
-fn run_now(jobs: &mut Jobs, approver: &Approver, name: &str, arguments: &str) -> Result<Option<&'static str>, Error> {
-    if View::new(jobs, approver).find_to_change(name)?.definition.disabled {
+fn run_now(
+    jobs: &mut Jobs,
+    call: &Call<'_>,
+    step: &mut Step,
+    name: &str,
+    arguments: &str,
+) -> Result<Option<&'static str>, Error> {
+    if View::new(jobs, call, step).find_to_change(name)?.definition.disabled {
         return Err(Error::Invalid("the job is disabled; set \"disabled\": false to run it"));
     }
     if arguments.len() > MAX_ARGUMENT_BYTES || arguments.contains(char::is_control) {
         return Err(Error::Invalid("arguments must be one line of at most 1,024 bytes"));
     }
-    Ok(jobs.change(name, |job, step| job.run_now(arguments, step)).flatten())
+    Ok(jobs.change(name, step, |job, change| job.run_now(arguments, change)).flatten())
 }
 
 #[derive(Deserialize)]
@@ -155,8 +158,8 @@ struct TaskResult {
     status_code: i64,
 }
 
-fn report_result(jobs: &mut Jobs, approver: &Approver, id: &str, result: &TaskResult) -> Result<(), Error> {
-    let job = View::new(jobs, approver).find_to_change(name_of_task(id)).map_err(|error| match error {
+fn report_result(jobs: &mut Jobs, call: &Call<'_>, step: &mut Step, id: &str, result: &TaskResult) -> Result<(), Error> {
+    let job = View::new(jobs, call, step).find_to_change(name_of_task(id)).map_err(|error| match error {
         Error::UnknownJob(_) => Error::UnknownTask(id.to_owned()),
         other => other,
     })?;
@@ -164,9 +167,9 @@ fn report_result(jobs: &mut Jobs, approver: &Approver, id: &str, result: &TaskRe
         return Err(Error::Invalid("only a job with \"async\": true takes a reported result"));
     }
     let outcome = if result.status_code == 0 { Outcome::Success } else { Outcome::Failure };
-    let finished = jobs.change(name_of_task(id), |job, step| {
+    let finished = jobs.change(name_of_task(id), step, |job, change| {
         let (index, _) = job.task_mut(id)?;
-        job.finish(index, outcome, &format!("reported status code {}", result.status_code), step);
+        job.finish(index, outcome, &format!("reported status code {}", result.status_code), change);
         Some(())
     });
     finished.flatten().ok_or_else(|| Error::UnknownTask(id.to_owned()))
@@ -178,11 +181,18 @@ struct Progress {
     num_additional_elements_processed: u64,
 }
 
-fn report_progress(jobs: &mut Jobs, approver: &Approver, name: &str, id: &str, progress: &Progress) -> Result<(), Error> {
-    if !View::new(jobs, approver).find_own(name)?.definition.data_processing_job_type {
+fn report_progress(
+    jobs: &mut Jobs,
+    call: &Call<'_>,
+    step: &mut Step,
+    name: &str,
+    id: &str,
+    progress: &Progress,
+) -> Result<(), Error> {
+    if !View::new(jobs, call, step).find_own(name)?.definition.data_processing_job_type {
         return Err(Error::Invalid("only a job with \"dataProcessingJobType\": true takes progress reports"));
     }
-    let counted = jobs.change(name, |job, _| {
+    let counted = jobs.change(name, step, |job, _| {
         let (_, task) = job.task_mut(id)?;
         task.elements = task.elements.saturating_add(progress.num_additional_elements_processed);
         Some(())

@@ -1,10 +1,10 @@
 //! Chronos' flags.
 
-use std::time::Duration;
-
 use clap::{ArgAction, Args, value_parser};
-use mesos_driver::prelude::*;
-use mesos_protocol::framework::FrameworkCapability;
+use mesos_framework::{
+    Settings,
+    prelude::{Role, millis, secs},
+};
 
 use crate::notify::NotifyFlags;
 
@@ -14,11 +14,11 @@ use crate::notify::NotifyFlags;
 pub struct Config {
     /// Namespace in the masters' state store. Instances with the same value form one group.
     #[arg(long = "zk_path", value_name = "PATH", default_value = "/chronos/state")]
-    pub(crate) namespace: String,
+    namespace: String,
     /// Time after which a standby replaces a crashed leader.
     #[arg(long = "zk_timeout", value_name = "MILLISECONDS", default_value_t = 10_000,
           value_parser = value_parser!(u64).range(1000..=3_600_000))]
-    pub(crate) lease_ttl: u64,
+    lease_ttl: u64,
     /// Host name to advertise [default: the IP address], and to greet the SMTP server with.
     #[arg(long, value_name = "NAME")]
     pub(crate) hostname: Option<String>,
@@ -61,7 +61,7 @@ pub struct Config {
     pub(crate) disable_after_failures: u64,
     /// How long declined resources are not offered again. A newly queued run clears this.
     #[arg(long = "decline_offer_duration", value_name = "MILLISECONDS", default_value_t = 5000)]
-    pub(crate) decline_offer_duration: u64,
+    decline_offer_duration: u64,
     /// Number of tasks that /scheduler/job/stat/NAME lists.
     #[arg(long = "job_history_limit", value_name = "NUMBER", default_value_t = 5)]
     pub(crate) job_history_limit: usize,
@@ -76,17 +76,20 @@ impl Default for Config {
 }
 
 impl Config {
-    pub(crate) fn framework_info(&self, id: Option<FrameworkId>, url: String) -> FrameworkInfo {
-        FrameworkInfo {
-            id,
-            checkpoint: self.checkpoint,
-            principal: self.principal.clone(),
-            hostname: self.hostname.clone(),
-            webui_url: Some(self.webui_url.clone().unwrap_or(url)),
-            failover_timeout: Duration::from_secs(self.failover_timeout.into()),
-            ..FrameworkInfo::named(&self.framework_name)
-                .role(self.role.clone())
-                .capability(FrameworkCapability::PartitionAware)
-        }
+    /// The flags that the library applies.
+    pub(crate) fn settings(&self) -> Settings {
+        let mut settings = Settings::default();
+        settings.name = Some(self.framework_name.clone());
+        settings.namespace = Some(self.namespace.trim_matches('/').to_owned());
+        settings.role = self.role.clone();
+        settings.user = self.user.clone();
+        settings.principal = self.principal.clone();
+        settings.hostname = self.hostname.clone();
+        settings.webui_url = self.webui_url.clone();
+        settings.failover_timeout = secs(self.failover_timeout.into());
+        settings.lease_ttl = millis(self.lease_ttl);
+        settings.decline_duration = millis(self.decline_offer_duration);
+        settings.checkpoint = self.checkpoint;
+        settings
     }
 }

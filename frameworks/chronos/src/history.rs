@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use mesos_driver::state::Write;
+use mesos_framework::Step;
 use serde::{Deserialize, Serialize};
 
 use crate::{job::Task, storage, time::Millis};
@@ -60,29 +60,38 @@ impl History {
         self.bytes += bytes;
     }
 
-    pub(crate) fn push(&mut self, job: &str, entry: Entry, writes: &mut Vec<Write>) {
+    pub(crate) fn push(&mut self, job: &str, entry: Entry, step: &mut Step) {
         let sequence = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
-        let write = storage::put(storage::history_key(sequence, job), &entry);
-        self.restore(sequence, job, entry, storage::size(&write));
-        writes.push(write);
+        let key = storage::history_key(sequence, job);
+        let bytes = key.len() + storage::size(&entry);
+        step.put(key, &entry);
+        self.restore(sequence, job, entry, bytes);
         if self.entries[job].len() > MAX_PER_JOB {
-            writes.extend(self.pop(job));
+            self.pop(job, step);
         }
         while self.bytes > MAX_BYTES
             && let Some((oldest, _)) = self.order.values().next().cloned()
         {
-            writes.extend(self.pop(&oldest));
+            self.pop(&oldest, step);
         }
     }
 
-    pub(crate) fn remove(&mut self, job: &str, writes: &mut Vec<Write>) {
-        writes.extend(std::iter::from_fn(|| self.pop(job)));
-        self.entries.remove(job);
+    pub(crate) fn remove(&mut self, job: &str, step: &mut Step) {
+        for (sequence, _) in self.entries.remove(job).unwrap_or_default() {
+            self.delete(sequence, step);
+        }
     }
 
-    fn pop(&mut self, job: &str) -> Option<Write> {
-        let (sequence, _) = self.entries.get_mut(job)?.pop_front()?;
-        self.bytes -= self.order.remove(&sequence)?.1;
-        Some(Write::delete(storage::history_key(sequence, job)))
+    fn pop(&mut self, job: &str, step: &mut Step) {
+        if let Some((sequence, _)) = self.entries.get_mut(job).and_then(VecDeque::pop_front) {
+            self.delete(sequence, step);
+        }
+    }
+
+    fn delete(&mut self, sequence: u64, step: &mut Step) {
+        if let Some((job, bytes)) = self.order.remove(&sequence) {
+            self.bytes -= bytes;
+            step.delete(storage::history_key(sequence, &job));
+        }
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mesos_driver::prelude::*;
+use mesos_driver::{placement::Location, prelude::*};
+use mesos_framework::{Step, offers::Member, tasks};
+use mesos_protocol::task::TaskDraft;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -12,7 +14,7 @@ use crate::{
     history::{Entry, Outcome},
     notify::Notification,
     schedule::{Cursor, Schedule},
-    time::{Millis, iso},
+    time::{self, Millis, iso},
 };
 
 const MAX_CONCURRENT_RUNS: usize = 100;
@@ -28,8 +30,6 @@ pub(crate) struct Job {
     /// `None` for a dependent job.
     pub(crate) schedule: Option<Schedule>,
     pub(crate) state: State,
-    /// Why the last offers did not fit the queued run.
-    pub(crate) waiting_for: Option<String>,
 }
 
 /// Stored with every change, so a schedule advances in the same write that queues its run.
@@ -82,18 +82,18 @@ pub(crate) enum Phase {
 }
 
 /// The inputs of one transition, and its results besides the new state.
-pub(crate) struct Step<'a> {
+pub(crate) struct Change<'a> {
     pub(crate) now: Millis,
-    pub(crate) config: &'a Config,
     pub(crate) history: Vec<Entry>,
-    pub(crate) effects: &'a mut Effects,
+    pub(crate) notifications: Vec<Notification>,
+    config: &'a Config,
+    step: &'a mut Step,
 }
 
-/// What happens once the state is committed.
-#[derive(Default)]
-pub(crate) struct Effects {
-    pub(crate) kills: Vec<TaskId>,
-    pub(crate) notifications: Vec<Notification>,
+impl<'a> Change<'a> {
+    pub(crate) fn new(config: &'a Config, step: &'a mut Step) -> Change<'a> {
+        Change { now: time::now(step), history: Vec::new(), notifications: Vec::new(), config, step }
+    }
 }
 
 impl Run {
@@ -115,6 +115,19 @@ pub(crate) fn name_of_task(id: &str) -> &str {
 impl Job {
     pub(crate) fn tasks(&self) -> impl Iterator<Item = &Task> {
         self.state.runs.iter().filter_map(|run| run.task.as_ref())
+    }
+
+    /// The tasks that have not ended, as the library records them.
+    pub(crate) fn active_tasks<'a>(&'a self, config: &'a Config) -> impl Iterator<Item = tasks::Task> {
+        let job = &self.definition;
+        self.tasks().filter(|task| task.phase != Phase::AwaitingResult).map(move |task| {
+            let mut active = tasks::Task::new(task.id.clone(), &job.name, task.agent.clone(), job.role(config).clone());
+            active.location = Location::of_host(&task.host);
+            active.user = Some(job.user(config).to_owned());
+            active.has_started = task.phase != Phase::Launched;
+            active.is_killing = task.phase == Phase::Killing;
+            active
+        })
     }
 
     pub(crate) fn task_mut(&mut self, id: &str) -> Option<(usize, &mut Task)> {
@@ -155,22 +168,22 @@ impl Job {
         }
     }
 
-    pub(crate) fn on_time(&mut self, step: &mut Step<'_>) {
-        let (now, epsilon) = (step.now, self.definition.epsilon());
-        let cause = self.waiting_for.as_deref().unwrap_or("no offers");
+    pub(crate) fn on_time(&mut self, change: &mut Change<'_>) {
+        let (now, epsilon) = (change.now, self.definition.epsilon());
+        let cause = change.step.why_waiting(&self.definition.name).unwrap_or("no offers");
         let late = self.state.runs.extract_if(.., |run| run.deadline(epsilon).is_some_and(|deadline| deadline <= now));
-        step.history.extend(late.map(|run| Entry::skipped(run.due, now, format!("not started within epsilon: {cause}"))));
+        change.history.extend(late.map(|run| Entry::skipped(run.due, now, format!("not started within epsilon: {cause}"))));
         for run in &mut self.state.runs {
             run.not_before.take_if(|time| *time <= now);
         }
         if let Some(first) = self.next_due().filter(|due| *due <= now) {
-            self.fire(first, step);
+            self.fire(first, change);
         }
     }
 
     /// Advances the schedule past the run that is due, and records the instants that it passes over.
-    fn fire(&mut self, first: Millis, step: &mut Step<'_>) {
-        let (Some(schedule), now, epsilon) = (&self.schedule, step.now, self.definition.epsilon()) else { return };
+    fn fire(&mut self, first: Millis, change: &mut Change<'_>) {
+        let (Some(schedule), now, epsilon) = (&self.schedule, change.now, self.definition.epsilon()) else { return };
         let latest = schedule.latest(now).unwrap_or(first);
         let (due, tolerance) = match self.definition.catch_up.unwrap_or(CatchUp::Once) {
             CatchUp::None => (latest, epsilon.or(Some(ON_TIME))),
@@ -182,27 +195,27 @@ impl Job {
         let due = due.max(first);
         if due > first {
             let missed = Entry::skipped(first, now, "missed: Chronos was not running, or the start was in the past".into());
-            step.history.push(Entry { until: schedule.latest(due - 1), ..missed });
+            change.history.push(Entry { until: schedule.latest(due - 1), ..missed });
         }
         let cursor = &mut self.state.cursor;
         (cursor.next, cursor.remaining) = (schedule.after(due), cursor.remaining.map(|left| left - 1));
         self.state.last_due = Some(due);
         if tolerance.is_some_and(|tolerance| now - due >= tolerance) {
-            step.history.push(Entry::skipped(due, now, format!("missed: too late by {} s", (now - due) / 1000)));
+            change.history.push(Entry::skipped(due, now, format!("missed: too late by {} s", (now - due) / 1000)));
         } else {
-            self.enqueue(Run { due, scheduled: true, ..Run::default() }, step);
+            self.enqueue(Run { due, scheduled: true, ..Run::default() }, change);
         }
     }
 
     /// Queues a run outside the schedule. Returns the reason if it is skipped.
-    pub(crate) fn run_now(&mut self, arguments: &str, step: &mut Step<'_>) -> Option<&'static str> {
-        self.enqueue(Run { due: step.now, arguments: arguments.to_owned(), ..Run::default() }, step)
+    pub(crate) fn run_now(&mut self, arguments: &str, change: &mut Change<'_>) -> Option<&'static str> {
+        self.enqueue(Run { due: change.now, arguments: arguments.to_owned(), ..Run::default() }, change)
     }
 
-    fn enqueue(&mut self, run: Run, step: &mut Step<'_>) -> Option<&'static str> {
+    fn enqueue(&mut self, run: Run, change: &mut Change<'_>) -> Option<&'static str> {
         let busy = self.busy();
         if let Some(reason) = busy {
-            step.history.push(Entry::skipped(run.due, step.now, reason.to_owned()));
+            change.history.push(Entry::skipped(run.due, change.now, reason.to_owned()));
         } else {
             self.state.last_run_id = run.due.max(self.state.last_run_id + 1);
             self.state.runs.push(Run { id: self.state.last_run_id, ..run });
@@ -210,72 +223,75 @@ impl Job {
         busy
     }
 
-    /// Assigns the queued run to an offer's agent.
-    pub(crate) fn launch(&mut self, offer: &Offer, now: Millis) -> Option<(Run, Task)> {
+    /// Assigns the queued run to an agent.
+    pub(crate) fn launch(&mut self, member: &Member, now: Millis) -> Option<TaskDraft> {
         let run = self.state.runs.iter_mut().find(|run| run.is_queued())?;
         let allowed = run.arguments.chars().filter(|c| c.is_ascii_alphanumeric() || " -_=.,".contains(*c));
         let arguments: String = allowed.take(64).collect();
         let relaunch = if run.relaunches == 0 { String::new() } else { format!("~{}", run.relaunches) };
         let id =
             TaskId::new(format!("ct:{}:{}:{}:{arguments}{relaunch}", run.id, run.attempt, self.definition.name)).ok()?;
-        let (agent, host) = (offer.agent_id.clone(), offer.hostname.clone());
+        let (agent, host) = (member.agent.clone(), member.hostname.clone());
         let task = Task { id, agent, host, launched: now, phase: Phase::Launched, elements: 0 };
-        (run.task, self.waiting_for) = (Some(task.clone()), None);
-        Some((run.clone(), task))
+        let draft = self.definition.task(run, &task, &member.ports);
+        run.task = Some(task);
+        Some(draft)
     }
 
-    /// Returns false if the task does not belong to an active run.
-    pub(crate) fn on_update(&mut self, status: &TaskStatus, step: &mut Step<'_>) -> bool {
+    /// Ignores a task without a run: its result has been reported, or it belongs to a deleted job of the same name.
+    pub(crate) fn on_task(
+        &mut self,
+        active: &tasks::Task,
+        outcome: tasks::Outcome,
+        status: &TaskStatus,
+        change: &mut Change<'_>,
+    ) {
+        use tasks::Outcome::{Failed, Finished, Killed, NeverStarted, Pending, Running};
         let is_async = self.definition.is_async;
-        let Some((index, task)) = self.task_mut(status.task_id.as_str()) else { return false };
-        // Reconciliation yields TASK_GONE if the agent is registered and has never heard of the task.
-        let never_arrived = status.state == TaskState::Dropped
-            || (status.state == TaskState::Gone && status.reason == Some(Reason::Reconciliation));
+        let Some((index, task)) = self.task_mut(active.id.as_str()) else { return };
         let message = format!("{}: {}", status.state, status.message.as_deref().unwrap_or("no message"));
-        match (status.state, task.phase) {
-            (TaskState::Starting | TaskState::Running, Phase::Launched) => task.phase = Phase::Started,
-            (TaskState::Staging | TaskState::Starting | TaskState::Running | TaskState::Killing, _) => {}
-            (_, Phase::AwaitingResult) => {}
-            (TaskState::Finished, Phase::Launched | Phase::Started) if is_async => task.phase = Phase::AwaitingResult,
-            (TaskState::Finished, _) if !is_async => self.finish(index, Outcome::Success, "", step),
-            (TaskState::Killed, _) | (_, Phase::Killing) => self.finish(index, Outcome::Killed, &message, step),
-            (TaskState::Failed | TaskState::Error, _) => self.finish(index, Outcome::Failure, &message, step),
-            (_, Phase::Launched) if never_arrived => self.relaunch(index, &message, step),
-            _ => self.finish(index, Outcome::Lost, &message, step),
+        match (outcome, task.phase) {
+            (Pending | Running, Phase::Launched) if active.has_started => task.phase = Phase::Started,
+            (Pending | Running, _) => {}
+            (Finished, Phase::Launched | Phase::Started) if is_async => task.phase = Phase::AwaitingResult,
+            (Finished, _) if !is_async => self.finish(index, Outcome::Success, "", change),
+            (Killed, _) | (_, Phase::Killing) => self.finish(index, Outcome::Killed, &message, change),
+            (Failed, _) => self.finish(index, Outcome::Failure, &message, change),
+            (NeverStarted, _) => self.relaunch(index, &message, change),
+            _ => self.finish(index, Outcome::Lost, &message, change),
         }
-        true
     }
 
-    fn relaunch(&mut self, index: usize, message: &str, step: &mut Step<'_>) {
+    fn relaunch(&mut self, index: usize, message: &str, change: &mut Change<'_>) {
         let run = &mut self.state.runs[index];
         if run.relaunches >= MAX_RELAUNCHES || self.definition.disabled {
-            return self.finish(index, Outcome::Lost, message, step);
+            return self.finish(index, Outcome::Lost, message, change);
         }
-        (run.task, run.not_before) = (None, Some(step.now + 1000 * Millis::from(run.relaunches)));
+        (run.task, run.not_before) = (None, Some(change.now + 1000 * Millis::from(run.relaunches)));
         run.relaunches += 1;
     }
 
     /// Ends an attempt.
-    pub(crate) fn finish(&mut self, index: usize, outcome: Outcome, message: &str, step: &mut Step<'_>) {
+    pub(crate) fn finish(&mut self, index: usize, outcome: Outcome, message: &str, change: &mut Change<'_>) {
         let run = self.state.runs.remove(index);
         let message = message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)].to_owned();
         let entry =
-            Entry { outcome, attempt: run.attempt, task: run.task.clone(), ..Entry::skipped(run.due, step.now, message) };
+            Entry { outcome, attempt: run.attempt, task: run.task.clone(), ..Entry::skipped(run.due, change.now, message) };
         match outcome {
             Outcome::Killed | Outcome::Skipped => {}
             Outcome::Success => {
-                self.succeed(step.now);
+                self.succeed(change.now);
                 if run.scheduled && self.state.cursor.remaining == Some(0) && self.state.runs.is_empty() {
-                    self.disable("It has exhausted all of its recurrences.".into(), step);
+                    self.disable("It has exhausted all of its recurrences.".into(), change);
                 }
             }
             _ if run.attempt < self.definition.retries && !self.definition.disabled => {
-                let not_before = Some(step.now + Millis::from(step.config.failure_retry));
+                let not_before = Some(change.now + Millis::from(change.config.failure_retry));
                 self.state.runs.push(Run { attempt: run.attempt + 1, relaunches: 0, not_before, task: None, ..run });
             }
-            Outcome::Failure | Outcome::Lost => self.fail(&entry, step),
+            Outcome::Failure | Outcome::Lost => self.fail(&entry, change),
         }
-        step.history.push(entry);
+        change.history.push(entry);
     }
 
     pub(crate) fn succeed(&mut self, now: Millis) {
@@ -285,47 +301,47 @@ impl Job {
         self.state.completions += 1;
     }
 
-    fn fail(&mut self, last: &Entry, step: &mut Step<'_>) {
+    fn fail(&mut self, last: &Entry, change: &mut Change<'_>) {
         let counters = &mut self.state.counters;
         let failures = counters.errors_since_last_success.saturating_add(1);
         counters.error_count = counters.error_count.saturating_add(1);
-        (counters.errors_since_last_success, counters.last_error) = (failures, iso(step.now));
+        (counters.errors_since_last_success, counters.last_error) = (failures, iso(change.now));
         self.state.completions += u64::from(self.definition.soft_error);
         let task = last.task.as_ref().map_or("", |task| task.id.as_str());
-        let text =
-            format!("Failed at {}. Retries attempted: {}.\nTask id: {task}\n{}", iso(step.now), last.attempt, last.message);
-        if (1..=failures).contains(&step.config.disable_after_failures) {
-            self.disable(format!("It failed {failures} times in a row.\n{text}"), step);
+        let text = format!(
+            "Failed at {}. Retries attempted: {}.\nTask id: {task}\n{}",
+            iso(change.now),
+            last.attempt,
+            last.message
+        );
+        if (1..=failures).contains(&change.config.disable_after_failures) {
+            self.disable(format!("It failed {failures} times in a row.\n{text}"), change);
         } else {
-            step.effects.notifications.push(Notification::new(
-                self,
-                format!("job '{}' failed!", self.definition.name),
-                text,
-            ));
+            change.notifications.push(Notification::new(self, format!("job '{}' failed!", self.definition.name), text));
         }
     }
 
-    fn disable(&mut self, reason: String, step: &mut Step<'_>) {
+    fn disable(&mut self, reason: String, change: &mut Change<'_>) {
         self.definition.disabled = true;
-        self.drop_waiting("the job was disabled", step);
-        step.effects.notifications.push(Notification::new(self, format!("job '{}' disabled", self.definition.name), reason));
+        self.drop_waiting("the job was disabled", change);
+        change.notifications.push(Notification::new(self, format!("job '{}' disabled", self.definition.name), reason));
     }
 
-    pub(crate) fn drop_waiting(&mut self, reason: &str, step: &mut Step<'_>) {
+    pub(crate) fn drop_waiting(&mut self, reason: &str, change: &mut Change<'_>) {
         while let Some(index) = self.state.runs.iter().position(|run| run.task.is_none()) {
-            self.finish(index, Outcome::Skipped, reason, step);
+            self.finish(index, Outcome::Skipped, reason, change);
         }
     }
 
-    pub(crate) fn kill(&mut self, step: &mut Step<'_>) {
-        self.drop_waiting("killed before it started", step);
+    pub(crate) fn kill(&mut self, change: &mut Change<'_>) {
+        self.drop_waiting("killed before it started", change);
         for index in (0..self.state.runs.len()).rev() {
             match &mut self.state.runs[index].task {
                 Some(task) if task.phase != Phase::AwaitingResult => {
                     task.phase = Phase::Killing;
-                    step.effects.kills.push(task.id.clone());
+                    change.step.kill(&task.id);
                 }
-                _ => self.finish(index, Outcome::Killed, "killed while awaiting its result", step),
+                _ => self.finish(index, Outcome::Killed, "killed while awaiting its result", change),
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Chronos: runs jobs on a schedule, or after other jobs. It uses only the driver's public API.
+//! Chronos: runs jobs on a schedule, or after other jobs. It is built on `mesos-framework`.
 //!
 //! ```text
 //!   election               every instance: competes for the lease, and forwards requests to the leader
@@ -7,22 +7,21 @@
 //!       └ mail, webhook, slack, mattermost
 //! ```
 //!
-//! Start reading at `scheduler.rs`. `job.rs` and `jobs.rs` hold the decisions, and do no I/O.
+//! Start reading at `framework.rs`. `job.rs` and `jobs.rs` hold the decisions, and do no I/O.
 
 mod api;
 mod config;
 mod definition;
+mod framework;
 mod history;
 mod job;
 mod jobs;
 mod notify;
 mod schedule;
-mod scheduler;
 mod storage;
 mod time;
 
-use libprocess::{Exit, Node, Pid, time::millis};
-use mesos_driver::{Flags, leader::Election};
+use libprocess::{Exit, Node, Pid};
 
 pub use config::Config;
 
@@ -40,14 +39,5 @@ pub async fn start(node: &Node, masters: &str, mut config: Config) -> Result<Pid
     config.notify.channels(config.hostname.as_deref()).map_err(Exit::failed)?;
     // Authorisation needs the user of jobs that name none.
     config.user = config.user.or_else(mesos_driver::current_user);
-    mesos_driver::join(node, Flags { user: config.user.clone(), ..Flags::of_master(masters) }).await?;
-    mesos_driver::ui::serve(node, "jobs/main.js", api::ui::ASSETS);
-    Election::new("chronos", config.namespace.trim_matches('/'))
-        .ttl(millis(config.lease_ttl))
-        .route_by_role("/leader", "The leader's address.")
-        .route_by_role("/metrics", "Queue sizes, and each job's results and run times.")
-        .route_by_role("/scheduler", "The REST API of Chronos 2.")
-        .route_by_role("/v1/scheduler", "The REST API of Chronos 3.")
-        .start::<scheduler::Scheduler, _>(node, config)
-        .await
+    mesos_framework::start::<jobs::Jobs>(node, masters, config.settings(), config).await
 }

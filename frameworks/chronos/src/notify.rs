@@ -55,7 +55,7 @@ impl Notification {
         }
     }
 
-    pub(crate) fn send(&self, notifiers: &[Pid<Notification>]) {
+    fn send(&self, notifiers: &[Pid<Notification>]) {
         tracing::info!(details = ?self.message, "{}", self.subject);
         for notifier in notifiers.iter().filter(|notifier| notifier.tell(self.clone()).is_err()) {
             tracing::error!(%notifier, subject = %self.subject, "dropping a notification: the channel is backed up");
@@ -63,8 +63,11 @@ impl Notification {
     }
 }
 
+/// Hands a notification to all channels, without blocking.
+pub(crate) type Notify = Arc<dyn Fn(Notification) + Send + Sync>;
+
 /// Starts a supervised notifier for each configured channel.
-pub(crate) async fn start<A: Actor>(config: &Config, ctx: &mut Context<A>) -> Result<Vec<Pid<Notification>>, Exit> {
+pub(crate) async fn start<A: Actor>(config: &Config, ctx: &mut Context<A>) -> Result<Notify, Exit> {
     let supervisor = ctx.supervisor("notifiers").start().await?;
     ctx.link(&supervisor.pid());
     let mut notifiers = Vec::new();
@@ -72,7 +75,7 @@ pub(crate) async fn start<A: Actor>(config: &Config, ctx: &mut Context<A>) -> Re
         let notifier = Notifier { channel: Arc::new(channel), prefix: config.notify.subject_prefix() };
         notifiers.push(supervisor.child::<Notifier>(name, notifier).capacity(MAX_WAITING).start().await?);
     }
-    Ok(notifiers)
+    Ok(Arc::new(move |notification: Notification| notification.send(&notifiers)))
 }
 
 #[derive(Clone)]

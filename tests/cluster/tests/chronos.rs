@@ -164,6 +164,23 @@ fn daily_job_runs_once_on_both_daylight_saving_days() {
 }
 
 #[test]
+fn serves_the_status_and_metrics_of_the_library_beside_its_own() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let rig = Rig::new(&sim).await;
+        rig.add(json!({"name": "small", "command": "sleep 100"})).await;
+        rig.add(json!({"name": "large", "command": "true", "cpus": 1000})).await;
+        sim.clock().advance(secs(5)).await;
+        let status = call(&rig.standby, "GET", "/framework", Value::Null).await;
+        assert_eq!(json!([status["tasks"][0]["owner"], status["queue"][0]["owner"]]), json!(["small", "large"]));
+        assert!(status["queue"][0]["reason"].as_str().unwrap().starts_with("cpus: needs 1000"), "{status}");
+        assert_eq!(call(&rig.leader, "GET", "/metrics", Value::Null).await["gauges"]["queueSize"]["value"], 1);
+        let metrics = call(&rig.leader, "GET", "/metrics/snapshot", Value::Null).await;
+        assert_eq!([&metrics["framework/jobs"], &metrics["framework/tasks_launched"]], [2.0, 1.0]);
+        assert!(rig.cluster.read("/metrics/snapshot").await["master/messages_decline_offers"].as_f64().unwrap() > 0.0);
+    });
+}
+
+#[test]
 fn jobs_outlive_a_removed_framework() {
     simulate(seeds(10).quick(1), async |sim| {
         let cluster = Cluster::new(&sim).agents(1).start().await;

@@ -6,6 +6,7 @@ use mesos_driver::{
     access::{Approver, Denied},
     json,
 };
+use mesos_framework::{Step, http::Call};
 use serde_json::Value;
 
 use super::Error;
@@ -16,11 +17,12 @@ use crate::{definition::Definition, job::Job, jobs::Jobs};
 pub(super) struct View<'a> {
     jobs: &'a Jobs,
     approver: &'a Approver,
+    step: &'a Step,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(jobs: &'a Jobs, approver: &'a Approver) -> View<'a> {
-        View { jobs, approver }
+    pub(super) fn new(jobs: &'a Jobs, call: &Call<'a>, step: &'a Step) -> View<'a> {
+        View { jobs, approver: call.approver, step }
     }
 
     fn sees(self, job: &Job) -> bool {
@@ -32,7 +34,12 @@ impl<'a> View<'a> {
     }
 
     pub(super) fn queued(self) -> impl Iterator<Item = &'a Job> {
-        self.jobs.queued().filter(move |job| self.sees(job))
+        self.iter().filter(|job| job.queued_since().is_some())
+    }
+
+    /// Why the last offers did not fit the job's queued run.
+    pub(super) fn why_waiting(self, job: &Job) -> Option<&'a str> {
+        self.step.why_waiting(&job.definition.name)
     }
 
     pub(super) fn get(self, name: &str) -> Option<&'a Job> {

@@ -57,7 +57,7 @@ fn row(jobs: View<'_>, job: &Job) -> Value {
     };
     let retry = job.state.runs.iter().find_map(|run| run.not_before).map(|time| format!("retry at {}", iso(time)));
     let mut row = views::summary(jobs, job);
-    row["waitingFor"] = json!(retry.or_else(|| job.waiting_for.clone()).filter(|_| state == "queued"));
+    row["waitingFor"] = json!(retry.as_deref().or(jobs.why_waiting(job)).filter(|_| state == "queued"));
     row["state"] = state.into();
     row["command"] = definition.command.chars().take(200).collect::<String>().into();
     row["nextRun"] = json!(job.state.cursor.due().filter(|_| !definition.disabled).map(iso));

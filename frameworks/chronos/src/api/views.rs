@@ -55,7 +55,7 @@ pub(super) fn history(jobs: View<'_>, job: &Job) -> Value {
         let (status, message) = match (&run.task, run.not_before) {
             (Some(_), _) => ("running", String::new()),
             (None, Some(time)) => ("queued", format!("retry at {}", iso(time))),
-            (None, None) => ("queued", job.waiting_for.clone().unwrap_or_else(|| "waiting for an offer".into())),
+            (None, None) => ("queued", jobs.why_waiting(job).unwrap_or("waiting for an offer").to_owned()),
         };
         run_row(run.due, run.attempt, run.task.as_ref(), json!(status), &message)
     });

@@ -25,7 +25,7 @@ impl Definition {
         self.role.as_ref().unwrap_or(&config.role)
     }
 
-    fn user<'a>(&'a self, config: &'a Config) -> &'a str {
+    pub(crate) fn user<'a>(&'a self, config: &'a Config) -> &'a str {
         if self.run_as_user.is_empty() { config.user.as_deref().unwrap_or_default() } else { &self.run_as_user }
     }
 

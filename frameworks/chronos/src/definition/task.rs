@@ -1,20 +1,26 @@
-//! Builds the Mesos task for one run of a job.
+//! Builds the demand and the Mesos task for one run of a job.
 
-use mesos_driver::{
-    placement::{Matched, Needs},
-    prelude::*,
-};
+use mesos_driver::{placement::Needs, prelude::*};
+use mesos_framework::offers::Demand;
 use mesos_protocol::task::{TaskDraft, Uri};
 
 use super::Definition;
-use crate::job::{Run, Task};
+use crate::{
+    Config,
+    job::{Run, Task},
+};
 
 impl Definition {
-    pub(crate) fn needs(&self) -> Needs {
-        Needs::new(self.cpus, self.mem, self.disk).ports(self.container.iter().flat_map(|container| container.host_ports()))
+    pub(crate) fn demand(&self, config: &Config) -> Demand {
+        let ports = self.container.iter().flat_map(|container| container.host_ports());
+        Demand::new(Needs::new(self.cpus, self.mem, self.disk).ports(ports))
+            .constraints(self.constraints.iter().cloned())
+            .role(self.role(config).clone())
+            .user(self.user(config))
+            .priority(self.high_priority.into())
     }
 
-    pub(crate) fn task(&self, run: &Run, task: &Task, matched: Matched) -> TaskDraft {
+    pub(crate) fn task(&self, run: &Run, task: &Task, ports: &[u16]) -> TaskDraft {
         let built_in = [
             ("mesos_task_id", task.id.to_string()),
             ("MESOS_TASK_ID", task.id.to_string()),
@@ -32,7 +38,7 @@ impl Definition {
         let variables = own.chain(built_in.iter().map(|(name, value)| (*name, value)));
         let mut command =
             variables.fold(self.command_info(&run.arguments), |command, (name, value)| command.env(name, value));
-        let mut container = self.container.as_ref().map(|container| container.to_mesos(&matched.ports));
+        let mut container = self.container.as_ref().map(|container| container.to_mesos(ports));
         self.add_secrets(&mut command, &mut container);
         let mut draft = TaskDraft::new(command).id(task.id.clone()).name(format!("ChronosTask:{}", self.name));
         if let Some(container) = container {
@@ -41,7 +47,7 @@ impl Definition {
         if self.max_completion_time > 0 {
             draft = draft.max_completion_time(secs(self.max_completion_time.into()));
         }
-        draft.resources(matched.resources)
+        draft
     }
 
     /// `extra` holds the arguments of a manual run.

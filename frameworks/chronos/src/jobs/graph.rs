@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesos_driver::{json::Error, state::Write};
+use mesos_driver::json::Error;
+use mesos_framework::Step;
 
 use super::Jobs;
 use crate::{
@@ -11,57 +12,53 @@ use crate::{
     notify::Notification,
     schedule::{Cursor, Schedule},
     storage,
-    time::{Millis, iso},
+    time::{self, Millis, iso},
 };
 
 const MAX_JOBS: usize = 10_000;
 const MAX_ROLES: usize = 1000;
 const MAX_DEFINITION_BYTES: usize = 16 << 20;
 
-pub(super) fn stored_size(definition: &Definition) -> usize {
-    storage::size(&storage::put(String::new(), definition))
-}
-
 impl Jobs {
     /// Creates or replaces a job. Its running tasks continue.
-    pub(crate) fn put(&mut self, definition: Definition, counters: Counters) -> Result<(), Error> {
+    pub(crate) fn put(&mut self, definition: Definition, counters: Counters, step: &mut Step) -> Result<(), Error> {
+        let now = time::now(step);
         let name = definition.name.clone();
-        let parse = || Schedule::parse(&definition.schedule, &definition.schedule_time_zone, self.now);
+        let parse = || Schedule::parse(&definition.schedule, &definition.schedule_time_zone, now);
         let schedule = definition.parents.is_empty().then(parse).transpose()?;
         self.check_parents(&definition)?;
         self.check_capacity(&definition)?;
         if !self.jobs.contains_key(&name) {
             let mut definition = Definition::default();
             definition.name.clone_from(&name);
-            self.definition_bytes += stored_size(&definition);
-            let state = State { last_run_id: self.now - 1, ..State::default() };
-            self.insert(Job { definition, schedule: None, state, waiting_for: None });
+            self.definition_bytes += storage::size(&definition);
+            let state = State { last_run_id: now - 1, ..State::default() };
+            self.insert(Job { definition, schedule: None, state }, step);
         }
         let consumed = self.consumed(&name, &definition.parents);
-        self.change(&name, |job, step| {
-            job.redefine(definition, schedule, step.now);
+        self.change(&name, step, |job, change| {
+            job.redefine(definition, schedule, now);
             (job.state.counters, job.state.consumed) = (counters, consumed);
             if job.definition.disabled {
-                job.drop_waiting("the job was disabled", step);
+                job.drop_waiting("the job was disabled", change);
             }
-            job.on_time(step);
+            job.on_time(change);
         });
-        self.trigger(&name);
+        self.trigger(&name, step);
         Ok(())
     }
 
     /// Deletes a job and kills its tasks. A child with no other parent inherits its parents or its schedule.
-    pub(crate) fn delete(&mut self, name: &str) -> Option<()> {
-        let deleted = self.take(name)?;
-        // One batch, unless there are hundreds of children. They go first, so that no stored job ever lacks a parent.
-        self.writes.seal();
+    pub(crate) fn delete(&mut self, name: &str, step: &mut Step) {
+        let Some(deleted) = self.take(name) else { return };
+        // The children go first, so that no stored job ever lacks a parent.
         for child in self.children(name) {
             let mut parents = self.jobs[&child].definition.parents.clone();
             parents.remove(name);
             let inherits = parents.is_empty();
             let parents = if inherits { deleted.definition.parents.clone() } else { parents };
             let consumed = self.consumed(&child, &parents);
-            self.change(&child, |job, _| {
+            self.change(&child, step, |job, _| {
                 (job.definition.parents, job.state.consumed) = (parents, consumed);
                 if inherits {
                     job.definition.schedule.clone_from(&deleted.definition.schedule);
@@ -70,16 +67,16 @@ impl Jobs {
                     (job.schedule, job.state.cursor) = (deleted.schedule.clone(), deleted.state.cursor);
                 }
             });
-            self.trigger(&child);
+            self.trigger(&child, step);
         }
-        let mut writes = vec![Write::delete(storage::job_key(name)), Write::delete(storage::state_key(name))];
-        self.history.remove(name, &mut writes);
-        self.writes.push(writes);
-        self.definition_bytes -= stored_size(&deleted.definition);
-        self.effects.kills.extend(deleted.tasks().map(|task| task.id.clone()));
-        let (subject, text) = (format!("Your job '{name}' was deleted!"), format!("Deleted at {}.", iso(self.now)));
-        self.effects.notifications.push(Notification::new(&deleted, subject, text));
-        Some(())
+        step.delete(storage::job_key(name));
+        step.delete(storage::state_key(name));
+        self.history.remove(name, step);
+        self.definition_bytes -= storage::size(&deleted.definition);
+        step.cancel(name);
+        step.cancel_timer(name);
+        let (subject, text) = (format!("Your job '{name}' was deleted!"), format!("Deleted at {}.", iso(time::now(step))));
+        self.notify_after_commit(Notification::new(&deleted, subject, text), step);
     }
 
     pub(crate) fn children(&self, name: &str) -> Vec<String> {
@@ -88,16 +85,16 @@ impl Jobs {
     }
 
     /// Runs a dependent job if each of its parents has completed since it was last triggered.
-    pub(super) fn trigger(&mut self, name: &str) {
+    pub(super) fn trigger(&mut self, name: &str, step: &mut Step) {
         let consumed = &self.jobs[name].state.consumed;
         if consumed.is_empty() || consumed.iter().any(|(parent, seen)| self.completions(parent) <= *seen) {
             return;
         }
         let consumed = consumed.keys().map(|parent| (parent.clone(), self.completions(parent))).collect();
-        self.change(name, |job, step| {
+        self.change(name, step, |job, change| {
             job.state.consumed = consumed;
             if !job.definition.disabled {
-                job.run_now("", step);
+                job.run_now("", change);
             }
         });
     }
@@ -129,11 +126,11 @@ impl Jobs {
     }
 
     fn check_capacity(&self, job: &Definition) -> Result<(), Error> {
-        let replaced = self.get(&job.name).map(|old| stored_size(&old.definition));
-        if stored_size(job) > 256 << 10 {
+        let replaced = self.get(&job.name).map(|old| storage::size(&old.definition));
+        if storage::size(job) > 256 << 10 {
             return Err(Error::at("/", "with its defaults filled in, the definition is larger than 256 KiB"));
         }
-        let bytes = self.definition_bytes + stored_size(job) - replaced.unwrap_or(0);
+        let bytes = self.definition_bytes + storage::size(job) - replaced.unwrap_or(0);
         if bytes > MAX_DEFINITION_BYTES || (replaced.is_none() && self.jobs.len() >= MAX_JOBS) {
             return Err(Error::at("/", "Chronos holds at most 10,000 jobs and 16 MiB of definitions; delete unused jobs"));
         }

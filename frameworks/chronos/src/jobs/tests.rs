@@ -1,50 +1,58 @@
 //! Drives the jobs through the API. They are reloaded from their writes after every step, as after a leader change.
 
-use libprocess::http::Request;
-use mesos_driver::access::Approver;
+use std::sync::Mutex;
+
+use mesos_driver::{prelude::*, state::Entry};
+use mesos_framework::testing::Harness;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api;
+use crate::{job::name_of_task, time::Millis};
 
-/// 2026-01-01T00:00:00Z.
+/// When the harness starts: 2026-01-01T00:00:00Z.
 const START: Millis = 1_767_225_600_000;
 
 struct Rig {
-    jobs: Jobs,
-    stored: BTreeMap<String, Entry>,
-    subjects: Vec<String>,
-    kills: Vec<TaskId>,
+    harness: Harness<Jobs>,
+    subjects: Arc<Mutex<Vec<String>>>,
+    /// Whether the leader changes after every step.
+    fails_over: bool,
 }
 
 impl Rig {
     fn new(flags: &str) -> Rig {
-        let jobs = Jobs::load(mesos_protocol::flags::read(flags).unwrap(), &[], START).unwrap();
-        Rig { jobs, stored: BTreeMap::new(), subjects: Vec::new(), kills: Vec::new() }
+        let config: Config = mesos_protocol::flags::read(flags).unwrap();
+        let harness = Harness::load(config.settings(), config, Snapshot::default()).unwrap();
+        let mut rig = Rig { harness, subjects: Arc::default(), fails_over: true };
+        rig.reload();
+        rig
     }
 
     fn reload(&mut self) {
-        for write in self.jobs.writes.take().concat() {
-            self.stored.remove(&write.key);
-            self.stored.extend(write.value.map(|value| (write.key.clone(), Entry::new(write.key, value, 1))));
+        if !self.fails_over {
+            return;
         }
-        self.subjects.extend(self.jobs.effects.notifications.drain(..).map(|notification| notification.subject));
-        self.kills.append(&mut self.jobs.effects.kills);
-        let loaded =
-            Jobs::load(self.jobs.config.clone(), &Vec::from_iter(self.stored.values().cloned()), self.jobs.now).unwrap();
-        let indexes = |jobs: &Jobs| (jobs.wakes.clone(), jobs.queue.clone(), jobs.edges.clone(), jobs.definition_bytes);
-        assert_eq!(indexes(&loaded), indexes(&self.jobs));
-        self.jobs = loaded;
+        let indexes = |harness: &Harness<Jobs>| {
+            let jobs = harness.framework();
+            let wanted = Vec::from_iter(jobs.jobs.keys().map(|name| harness.step().wanted(name)));
+            (wanted, jobs.edges.clone(), jobs.roles.clone(), jobs.definition_bytes)
+        };
+        let before = indexes(&self.harness);
+        self.harness.fail_over();
+        assert_eq!(indexes(&self.harness), before);
+        let subjects = self.subjects.clone();
+        let notify = move |notification: Notification| subjects.lock().unwrap().push(notification.subject);
+        self.harness.apply(|jobs, _| jobs.notify = Arc::new(notify));
+    }
+
+    fn stored(&self) -> BTreeMap<String, Blob> {
+        self.harness.stored().bytes("").map(|(key, value)| (key.to_owned(), value.clone())).collect()
     }
 
     fn call(&mut self, method: &str, path: &str, body: Value) -> (u16, Value) {
-        let request = Request { method: method.into(), ..Request::post(&format!("/v1/scheduler/{path}"), &body) };
-        let response = api::respond(&mut self.jobs, &request, &Approver::default(), "leader:4400");
+        let response = self.harness.call(method, &format!("/v1/scheduler/{path}"), body);
         self.reload();
-        (
-            response.status,
-            serde_json::from_slice(&response.body).unwrap_or_else(|_| json!(String::from_utf8_lossy(&response.body))),
-        )
+        response
     }
 
     fn get(&mut self, path: &str) -> Value {
@@ -56,8 +64,8 @@ impl Rig {
         assert_eq!(self.call("POST", "iso8601", job), (204, json!("")));
     }
 
-    fn wait(&mut self, seconds: Millis) {
-        self.jobs.advance_to(self.jobs.now + seconds * 1000);
+    fn wait(&mut self, seconds: u64) {
+        self.harness.advance(secs(seconds));
         self.reload();
     }
 
@@ -68,13 +76,12 @@ impl Rig {
     fn offer_to(&mut self, role: &str) -> Vec<TaskId> {
         let ids = (OfferId::new("o").unwrap(), FrameworkId::new("f").unwrap(), AgentId::new("a").unwrap());
         let offer = Offer::of(ids.0, ids.1, ids.2, "cpus:1;mem:1024;disk:4096".parse().unwrap());
-        let (_, tasks) =
-            self.jobs.place(vec![Offer { hostname: "a1".into(), role: role.parse().unwrap(), ..offer }], 0).remove(0);
-        tasks.iter().map(|task| task.chosen_id().unwrap().clone()).collect()
+        let tasks = self.harness.offers(vec![Offer { hostname: "a1".into(), role: role.parse().unwrap(), ..offer }]);
+        tasks.into_iter().map(|task| task.task_id).collect()
     }
 
     fn update(&mut self, task: &TaskId, state: TaskState) {
-        self.jobs.on_update(&TaskStatus::new(task.clone(), state, Source::Executor));
+        self.harness.update(task, state);
         self.reload();
     }
 
@@ -112,7 +119,7 @@ fn bad_input_changes_nothing() {
     let mut rig = Rig::new("");
     rig.add("a", json!({}));
     rig.add("b", json!({"parents": ["a"]}));
-    let before = rig.stored.clone();
+    let before = rig.stored();
     for (field, value, path) in [
         ("name", json!("a/b"), "/name"),
         ("command", json!(" "), "/command"),
@@ -138,7 +145,7 @@ fn bad_input_changes_nothing() {
     }
     assert_eq!(rig.call("PUT", "job/absent", Value::Null).0, 400);
     assert_eq!(rig.call("POST", "dependency", json!({"name": "a", "command": "false"})).0, 400);
-    assert_eq!(rig.stored, before);
+    assert_eq!(rig.stored(), before);
 }
 
 #[test]
@@ -180,7 +187,7 @@ fn soft_errors_start_children_and_repeated_ones_disable() {
         rig.wait(60);
     }
     assert!(rig.offer().is_empty());
-    assert_eq!(rig.subjects, ["job 'a' failed!", "job 'a' disabled"]);
+    assert_eq!(*rig.subjects.lock().unwrap(), ["job 'a' failed!", "job 'a' disabled"]);
     assert_eq!(rig.call("PUT", "job/success/a", Value::Null).1, "marked job a as successful: true");
     assert_eq!(rig.run(TaskState::Finished), "b");
 }
@@ -195,7 +202,7 @@ fn dropped_launch_is_repeated_and_returning_task_is_killed() {
     rig.update(&task, TaskState::Unreachable);
     assert_eq!(rig.last_run("a")["status"], "lost");
     rig.update(&task, TaskState::Running);
-    assert_eq!(rig.kills, [task]);
+    assert_eq!(rig.harness.killed, [task]);
 }
 
 #[test]
@@ -211,7 +218,7 @@ fn children_of_a_deleted_job_inherit() {
     rig.call("DELETE", "job/a", Value::Null);
     assert_eq!(rig.get("graph/csv"), "node,c,fresh,idle\nnode,d,fresh,idle\nlink,c,d\n");
     assert_eq!(rig.get("job/c")["schedule"], "R/2026-01-01T01:00:00.000Z/PT1H");
-    assert_eq!((rig.kills, rig.stored.len()), (running, 5));
+    assert_eq!((rig.stored().len(), rig.harness.killed), (5, running));
 }
 
 #[test]
@@ -234,20 +241,68 @@ fn async_job_reports_progress_and_result() {
 }
 
 #[test]
+fn result_that_is_reported_while_the_task_runs_counts_once() {
+    for fails_over in [false, true] {
+        let mut rig = Rig { fails_over, ..Rig::new("") };
+        rig.add("a", json!({"async": true, "schedule": "R//PT1H"}));
+        let task = rig.offer().remove(0);
+        rig.update(&task, TaskState::Running);
+        assert_eq!(rig.call("PUT", &format!("task/{task}"), json!({"statusCode": 0})).0, 204);
+        rig.call("PUT", "job/a", Value::Null);
+        assert_eq!(rig.offer().len(), 1, "the next run does not wait for the task");
+        rig.update(&task, TaskState::Failed);
+        let runs = rig.get("job/a/history")["runs"].take();
+        assert_eq!(json!([runs[0]["status"], runs[1]["status"], runs[2]]), json!(["running", "success", null]));
+        assert!(rig.harness.killed.is_empty() && rig.harness.step().task(&task).is_none());
+    }
+}
+
+#[test]
+fn task_of_a_deleted_job_is_killed_and_does_not_affect_its_successor() {
+    for fails_over in [false, true] {
+        let mut rig = Rig { fails_over, ..Rig::new("") };
+        rig.add("a", json!({"schedule": "R//PT1S", "concurrent": true}));
+        let task = rig.offer().remove(0);
+        rig.wait(1);
+        rig.call("DELETE", "job/a", Value::Null);
+        rig.wait(1);
+        assert!(rig.offer().is_empty());
+        rig.add("a", json!({}));
+        rig.update(&task, TaskState::Running);
+        rig.update(&task, TaskState::Killed);
+        // A new leader does not know the task, and kills it again.
+        assert_eq!(rig.harness.killed, vec![task; 1 + usize::from(fails_over)]);
+        assert_eq!(rig.run(TaskState::Finished), "a");
+        assert_eq!(rig.get("job/a/history")["runs"].as_array().unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn new_leader_repeats_a_kill() {
+    let mut rig = Rig::new("");
+    rig.add("a", json!({}));
+    let task = rig.offer().remove(0);
+    rig.call("DELETE", "task/kill/a", Value::Null);
+    assert_eq!(rig.harness.killed, vec![task.clone(); 2]);
+    rig.update(&task, TaskState::Dropped);
+    assert_eq!(rig.last_run("a")["status"], "killed");
+}
+
+#[test]
 fn job_runs_on_offers_of_its_role() {
     let mut rig = Rig::new("--mesos_role=batch");
     rig.add("default", json!({"role": ""}));
     rig.add("own", json!({"role": "eng"}));
     assert_eq!(json!([rig.get("job/default").get("role"), rig.get("job/own")["role"]]), json!([null, "eng"]));
-    assert_eq!(json!(rig.jobs.roles()), json!(["batch", "eng"]));
+    assert_eq!(json!(rig.harness.framework().roles), json!({"batch": 1, "eng": 1}));
     assert!(rig.offer_to("eng/sub").is_empty());
     for (role, name) in [("eng", "own"), ("batch", "default")] {
-        assert!(rig.jobs.has_queued(&role.parse().unwrap()));
+        assert_eq!(rig.harness.step().wanted(name), 1);
         assert_eq!(Vec::from_iter(rig.offer_to(role).iter().map(|task| name_of_task(task.as_str()))), [name]);
-        assert!(!rig.jobs.has_queued(&role.parse().unwrap()));
+        assert_eq!(rig.harness.step().wanted(name), 0);
     }
-    rig.jobs.delete("own");
-    assert_eq!(json!(rig.jobs.roles()), json!(["batch"]));
+    rig.call("DELETE", "job/own", Value::Null);
+    assert_eq!(json!(rig.harness.framework().roles), json!({"batch": 1}));
     for (field, value) in [("role", "a b".to_owned()), ("role", "a".repeat(256)), ("Role", "eng".to_owned())] {
         let (status, body) = rig.call("POST", "iso8601", json!({"name": "bad", "command": "true", field: value}));
         assert!(status == 400 && body["message"].as_str().unwrap().contains(field), "{body}");
@@ -258,9 +313,9 @@ fn job_runs_on_offers_of_its_role() {
 fn history_is_bounded() {
     let mut rig = Rig::new("");
     rig.add("a", json!({"schedule": "R//PT1S"}));
-    (1..150).for_each(|second| rig.jobs.advance_to(START + second * 1000));
+    (1..150).for_each(|_| rig.harness.advance(secs(1)));
     rig.reload();
-    assert_eq!(rig.stored.len(), 3 + 100);
+    assert_eq!(rig.stored().len(), 3 + 100);
 }
 
 #[test]
@@ -268,15 +323,19 @@ fn opens_format_1() {
     let mut stored: BTreeMap<String, Value> = serde_json::from_str(include_str!("../../fixtures/state-1.json")).unwrap();
     let load = |stored: &BTreeMap<String, Value>| {
         let entries = stored.iter().map(|(key, value)| Entry::new(key.clone(), value.to_string().as_bytes().into(), 1));
-        Jobs::load(Config::default(), &Vec::from_iter(entries), START)
+        Harness::<Jobs>::load(Config::default().settings(), Config::default(), entries.collect())
     };
-    let jobs = load(&stored).unwrap();
+    let harness = load(&stored).unwrap();
+    let jobs = harness.framework();
     let job = jobs.get("export").unwrap();
     assert_eq!(
         json!([1, jobs.history.of("export").next(), job.definition, job.state]),
         Value::from_iter(stored.values().cloned())
     );
     assert_eq!(job.shown_schedule(), "R7/2026-01-01T02:30:00.000+01:00/P1D");
+    let task = harness.step().tasks_of("export").next().unwrap();
+    assert_eq!((task.id.as_str(), task.location.hostname(), task.has_started), ("ct:1767144600000:0:export:", "a1", true));
+    assert_eq!(Vec::from_iter(harness.stored().bytes("").map(|(key, _)| key)), Vec::from_iter(stored.keys()));
     stored.insert("format".into(), json!(2));
-    assert!(load(&stored).err().unwrap().to_string().contains("unknown format version"));
+    assert!(load(&stored).err().unwrap().to_string().contains("the state has format 2"));
 }

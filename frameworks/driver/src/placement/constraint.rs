@@ -17,7 +17,7 @@ pub struct Location(BTreeMap<String, String>);
 impl Location {
     /// The location of an offer's agent.
     pub fn of(offer: &Offer) -> Location {
-        let mut fields = BTreeMap::from([(HOSTNAME.to_owned(), offer.hostname.clone())]);
+        let Location(mut fields) = Location::of_host(&offer.hostname);
         if let Some(domain) = &offer.domain {
             fields.extend([("@region".to_owned(), domain.region.clone()), ("@zone".to_owned(), domain.zone.clone())]);
         }
@@ -29,6 +29,12 @@ impl Location {
             });
         }
         Location(fields)
+    }
+
+    /// The location of an agent of which only the host name is known.
+    #[doc(hidden)]
+    pub fn of_host(hostname: &str) -> Location {
+        Location(BTreeMap::from([(HOSTNAME.to_owned(), hostname.to_owned())]))
     }
 
     /// The agent's host name.
