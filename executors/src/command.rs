@@ -22,6 +22,7 @@ use mesos_protocol::{
     task::TaskInfo,
 };
 
+pub(crate) use self::task::task_environment;
 use crate::{
     command::task::Task,
     runner::{Runner, Started},

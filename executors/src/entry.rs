@@ -19,6 +19,7 @@ use mesos_protocol::{
 use nix::sys::signal::SigSet;
 
 use crate::{
+    batch,
     command::{Args, Executor, Message},
     driver, group, main_thread,
     runner::{DockerRunner, NestedContainers, ProcessRunner, take_container_settings},
@@ -131,6 +132,12 @@ async fn live(identity: Identity, environment: Vec<(String, String)>, credential
     if variable(&environment, "MESOS_EXECUTOR_TYPE") == Some("DEFAULT") {
         let runners = Arc::new(NestedContainers::new(&environment));
         let exit = group::run(&node, environment, runners).await;
+        node.shut_down(FLUSH_MAX).await;
+        return Ok(exit);
+    }
+    if variable(&environment, "MESOS_EXECUTOR_TYPE") == Some("BATCH") {
+        let processes = batch::Processes::for_executor(identity.sandbox).map_err(|error| error.to_string())?;
+        let exit = batch::run(&node, environment, Box::new(processes)).await;
         node.shut_down(FLUSH_MAX).await;
         return Ok(exit);
     }

@@ -22,7 +22,8 @@ pub(crate) struct Whose<'a> {
     pub(crate) shutdown_grace_period: Duration,
     /// Set if the executor is checkpointed.
     pub(crate) recovery_timeout: Option<Duration>,
-    pub(crate) is_default_executor: bool,
+    /// Selects a built-in executor other than the command executor.
+    pub(crate) executor_type: Option<&'static str>,
 }
 
 /// All variables of an executor, by name: those of the agent's flag, and above them what every executor is told.
@@ -50,8 +51,8 @@ pub(crate) fn of_executor(whose: Whose<'_>, flag: Option<&BTreeMap<String, Strin
         variables.insert("MESOS_RECOVERY_TIMEOUT".to_owned(), display_duration(timeout));
         variables.insert("MESOS_SUBSCRIPTION_BACKOFF_MAX".to_owned(), "2secs".to_owned());
     }
-    if whose.is_default_executor {
-        variables.insert("MESOS_EXECUTOR_TYPE".to_owned(), "DEFAULT".to_owned());
+    if let Some(executor_type) = whose.executor_type {
+        variables.insert("MESOS_EXECUTOR_TYPE".to_owned(), executor_type.to_owned());
     }
     variables.into_iter().collect()
 }
@@ -71,7 +72,7 @@ mod tests {
             sandbox: Path::new("/var/lib/mesos/s"),
             shutdown_grace_period: Duration::from_secs(5),
             recovery_timeout: None,
-            is_default_executor: false,
+            executor_type: None,
         };
         let flag = [("LANG", "C"), ("MESOS_SLAVE_ID", "other")].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let variables: BTreeMap<_, _> = of_executor(whose, Some(&flag.into())).into_iter().collect();

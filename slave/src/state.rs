@@ -456,6 +456,11 @@ impl State {
     }
 }
 
+/// Whether a framework has asked for the built-in batch executor. A command executor has no `run`, and its task's labels.
+pub(crate) fn is_batch_executor(info: &ExecutorInfo, run: Option<&RunId>) -> bool {
+    run.is_some() && info.command.is_some() && info.labels.get("mesos.executor") == Some("batch")
+}
+
 impl Executor {
     pub(crate) fn info_with_secrets(&self) -> &ExecutorInfo {
         self.resolved.as_deref().unwrap_or(&self.info)
@@ -465,8 +470,12 @@ impl Executor {
         self.info.kind == Some(ExecutorKind::Default)
     }
 
+    pub(crate) fn is_batch(&self) -> bool {
+        is_batch_executor(&self.info, self.run.as_ref())
+    }
+
     pub(crate) fn is_custom(&self) -> bool {
-        self.run.is_some() && !self.is_default()
+        self.run.is_some() && !self.is_default() && !self.is_batch()
     }
 
     pub(crate) fn phase(&self) -> Phase {

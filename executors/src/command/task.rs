@@ -243,7 +243,7 @@ impl Executor {
 }
 
 /// The environment of a task: the executor's, then the role its resources were given to, then what its command says.
-pub(super) fn task_environment(
+pub(crate) fn task_environment(
     executor: &[(String, String)],
     command: &CommandInfo,
     task: &TaskInfo,

@@ -42,6 +42,16 @@ pub(crate) fn take_container_settings(environment: &mut Vec<(String, String)>) -
     Ok(())
 }
 
+/// The rlimits that the container sets for its commands.
+pub(crate) fn container_rlimits() -> Vec<(u32, u64, u64)> {
+    SETTINGS.get().map(|(_, _, rlimits)| rlimits.clone()).unwrap_or_default()
+}
+
+/// The signal that asks the container's commands to exit.
+pub(crate) fn stop_signal() -> Signal {
+    STOP_SIGNAL.get().copied().unwrap_or(Signal::SIGTERM)
+}
+
 /// Runs a command in a session of its own; everything below this process counts as the task.
 ///
 /// To be used in a process that runs nothing else and that inherits its orphans.
@@ -72,7 +82,7 @@ impl Runner for ProcessRunner {
 
     fn terminate(&self) -> Boxed<()> {
         told("the stop signal was not sent to all processes of the task", || {
-            let stop_signal = STOP_SIGNAL.get().copied().unwrap_or(Signal::SIGTERM);
+            let stop_signal = stop_signal();
             for process in descendants(me()?)? {
                 // One that may not be signalled is killed later by the process above, which may.
                 if let Err(error) = signal(process.id, stop_signal) {

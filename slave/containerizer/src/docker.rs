@@ -40,6 +40,7 @@ use crate::{
     log_limits::LogLimits,
     plan::{Kind, Layout},
     prepare::Order,
+    spec::ExecutorProgram,
     work_dir::private_dir,
 };
 pub(crate) use client::api_version;
@@ -242,6 +243,10 @@ pub(crate) fn admit(flags: &DockerFlags, info: &ContainerInfo, kind: Kind, order
         (false, Some(parent)) if kind == Kind::Session && parent.docker().is_some() => Ok(()),
         (false, Some(_)) if !is_below_docker => Ok(()),
         (_, Some(_)) => refuse("Docker containers cannot be nested, or have nested containers"),
+        // The executor of a Docker container runs on the host as the agent's user, and so would the items.
+        (true, None) if order.spec.executor == ExecutorProgram::Batch => {
+            refuse("the batch executor cannot use the container type DOCKER; use MESOS with a Docker image")
+        }
         (true, None) if !docker => {
             refuse("this agent runs no Docker containers; start it with --containerizers=docker,mesos")
         }

@@ -170,6 +170,8 @@ pub(crate) struct Plan {
     /// The image's replacement for SIGTERM.
     pub(crate) stop_signal: Option<i32>,
     pub(crate) oom_score_adj: Option<u64>,
+    /// At the memory limit, only the process that the kernel kills ends, rather than the container.
+    pub(crate) survives_oom: bool,
     pub(crate) capabilities: Option<Capabilities>,
     pub(crate) seccomp: Vec<Filter>,
 }

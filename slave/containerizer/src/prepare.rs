@@ -126,8 +126,9 @@ impl Preparation {
         }
         layout.linux.clone_from(&info.linux);
         layout.privileged = order.privileged || parent.is_some_and(|parent| parent.privileged);
-        let plan =
-            Plan { layout, logs, parent: order.parent.as_ref().and_then(|parent| parent.executor()), ..Plan::default() };
+        let parent = order.parent.as_ref().and_then(|parent| parent.executor());
+        let survives_oom = order.spec.executor == ExecutorProgram::Batch;
+        let plan = Plan { layout, logs, parent, survives_oom, ..Plan::default() };
         Ok(Preparation { order, info, plan, image: ImageConfig::default(), image_volumes: BTreeMap::new() })
     }
 

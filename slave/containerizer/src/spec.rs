@@ -40,4 +40,6 @@ pub enum ExecutorProgram {
     Default,
     /// A framework's own program.
     Custom(CommandInfo),
+    /// The built-in executor for the items of a batch job. [`ContainerSpec::command`] has their user and environment.
+    Batch,
 }

@@ -179,7 +179,8 @@ impl Supervisor {
         become_subreaper()?;
         let (output, [stdin, stdout, stderr]) = open_streams(&handover, agent)?;
         let Handover { plan, program, sockets, nests_as, .. } = handover;
-        let oom = plan.layout.cgroup.as_ref().filter(|cgroup| cgroup.has("memory")).map(OomWatch::open).transpose()?;
+        let watched = plan.layout.cgroup.as_ref().filter(|cgroup| cgroup.has("memory") && !plan.survives_oom);
+        let oom = watched.map(OomWatch::open).transpose()?;
         let open_parent = |id| ProcessHandle::open(id)?.map_or_else(|| refuse("the parent container has exited"), Ok);
         let parent = plan.parent.map(open_parent).transpose()?;
         // This applies only to the children of this process.

@@ -18,7 +18,7 @@ use crate::{
     checkpoint::Event,
     credential,
     environment::{self, Whose},
-    state::{Phase, Verdict},
+    state::{Phase, Verdict, is_batch_executor},
 };
 
 /// Messages to an executor that wait for room; launches and kills beyond that are sent later.
@@ -82,6 +82,11 @@ impl Agent {
         };
         let directory = sandbox.path();
         let agent = ctx.node().address();
+        let is_batch = is_batch_executor(&info, run.as_ref());
+        let executor_type = match info.kind {
+            Some(ExecutorKind::Default) => Some("DEFAULT"),
+            _ => is_batch.then_some("BATCH"),
+        };
         let mut environment = environment::of_executor(
             Whose {
                 framework_id,
@@ -90,7 +95,7 @@ impl Agent {
                 agent_id: &agent_id,
                 agent,
                 sandbox: &directory,
-                is_default_executor: info.kind == Some(ExecutorKind::Default),
+                executor_type,
                 recovery_timeout: checkpointed.then_some(self.args.config.recovery.recovery_timeout),
                 shutdown_grace_period: info.shutdown_grace_period.unwrap_or(flags.executor_shutdown_grace_period),
             },
@@ -100,6 +105,7 @@ impl Agent {
         if let Some(tokens) = &mesos_http::security::Security::of(&ctx.node()).executor_tokens
             && run.is_some()
             && info.command.is_some()
+            && !is_batch
         {
             let token = tokens.issue(framework_id, &executor_id, &container_id);
             environment.push(("MESOS_EXECUTOR_AUTHENTICATION_TOKEN".to_owned(), token));

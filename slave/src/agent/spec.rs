@@ -84,6 +84,7 @@ pub(super) fn of_container(state: &State, container_id: &ContainerId) -> Option<
     let info = executor.info_with_secrets();
     match (&executor.run, info.command.clone()) {
         (None, command) => spec.command = command,
+        (Some(_), command) if executor.is_batch() => (spec.executor, spec.command) = (ExecutorProgram::Batch, command),
         (Some(_), Some(command)) => spec.executor = ExecutorProgram::Custom(command),
         (Some(_), None) => spec.executor = ExecutorProgram::Default,
     }

@@ -1,0 +1,141 @@
+//! [`Processes`]: items as child processes.
+//!
+//! Each runner is a thread that starts one item after another, copies its output, and waits for its process group.
+
+mod program;
+mod runner;
+mod sys;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    fs::{self, File},
+    io,
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use libprocess::os::{
+    limits::raise_open_files,
+    process::{Signal, allow_huge_pages},
+};
+use nix::{
+    errno::Errno,
+    sys::{
+        resource::{Resource, getrlimit},
+        wait::{WaitPidFlag, WaitStatus, waitpid},
+    },
+};
+
+use self::{program::Program, runner::Runner};
+use super::{
+    Commands, Outcome,
+    output::{DIRECTORY, INDEX},
+    protocol::{Item, Upload},
+};
+use crate::{
+    main_thread,
+    runner::{Boxed, container_rlimits, stop_signal},
+};
+
+/// What the runners share.
+struct Job {
+    sandbox: PathBuf,
+    program: Program,
+    index: File,
+}
+
+/// For a process that is a subreaper.
+pub(crate) struct Processes {
+    sandbox: PathBuf,
+    rlimits: Vec<sys::Rlimit>,
+    job: Option<Arc<Job>>,
+    runners: BTreeMap<u16, Runner>,
+}
+
+impl Processes {
+    /// Also changes the settings of this process that the items need, or that many runners need.
+    pub(crate) fn for_executor(sandbox: PathBuf) -> io::Result<Processes> {
+        let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+        let mut rlimits = vec![(Resource::RLIMIT_NOFILE as u32, soft, hard)];
+        rlimits.extend(container_rlimits());
+        raise_open_files()?;
+        // A child shares this setting until it has executed its program, so it cannot change it for itself.
+        allow_huge_pages(true);
+        Ok(Processes::new(sandbox, rlimits))
+    }
+
+    fn new(sandbox: PathBuf, rlimits: Vec<sys::Rlimit>) -> Processes {
+        Processes { sandbox, rlimits, job: None, runners: BTreeMap::new() }
+    }
+
+    fn runner(&mut self, number: u16) -> io::Result<&Runner> {
+        let job = self.job.as_ref().ok_or_else(|| io::Error::other("the job is unknown"))?;
+        Ok(match self.runners.entry(number) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(Runner::new(number, job.clone())?),
+        })
+    }
+}
+
+impl Commands for Processes {
+    fn prepare(&mut self, command: &str, environment: Vec<(String, String)>) -> io::Result<()> {
+        let program = Program::new(command, environment, &self.sandbox, self.rlimits.clone())?;
+        fs::create_dir_all(self.sandbox.join(DIRECTORY)).map_err(cannot("create", DIRECTORY))?;
+        let index = File::create(self.sandbox.join(INDEX)).map_err(cannot("create", INDEX))?;
+        self.job = Some(Arc::new(Job { sandbox: self.sandbox.clone(), program, index }));
+        Ok(())
+    }
+
+    fn write_file(&mut self, file: &Upload, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        if Path::new(&file.name).file_name() != Some(file.name.as_ref()) {
+            return Err(io::Error::other("its name must not contain a directory"));
+        }
+        let path = self.sandbox.join(&file.name);
+        // It replaces a fetched file, whose permissions may differ.
+        if offset == 0 && path.symlink_metadata().is_ok() {
+            fs::remove_file(&path)?;
+        }
+        let mode = if file.executable { 0o755 } else { 0o644 };
+        File::options().write(true).create_new(offset == 0).mode(mode).open(path)?.write_all_at(bytes, offset)
+    }
+
+    fn start(&mut self, runner: u16, item: Item) -> Boxed<Outcome> {
+        match self.runner(runner) {
+            Ok(runner) => runner.start(item),
+            Err(error) => Box::pin(async move { Outcome::not_started(error) }),
+        }
+    }
+
+    fn terminate(&mut self, runner: u16) {
+        if let Some(runner) = self.runners.get(&runner) {
+            runner.signal(stop_signal());
+        }
+    }
+
+    fn kill(&mut self, runner: u16) {
+        if let Some(runner) = self.runners.get(&runner) {
+            runner.signal(Signal::SIGKILL);
+        }
+    }
+
+    fn reap_orphans(&mut self) {
+        // The kernel gives orphans to the main thread, and `__WNOTHREAD` leaves the runners' children alone.
+        drop(main_thread::run(|| {
+            loop {
+                match waitpid(None, Some(WaitPidFlag::WNOHANG | WaitPidFlag::__WNOTHREAD)) {
+                    Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD) => return Ok(()),
+                    // nix reports EINVAL after it has reaped a process that a real-time signal killed.
+                    Ok(_) | Err(Errno::EINVAL) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        }));
+    }
+}
+
+fn cannot(action: &str, path: &str) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("cannot {action} {path} in the sandbox: {error}"))
+}

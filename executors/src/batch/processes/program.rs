@@ -1,0 +1,138 @@
+//! A job's command, prepared once for all items.
+//!
+//! Like make, this skips the shell if the command is only a program with plain arguments. Whenever that fails, the shell runs
+//! after all, so error messages, exit statuses and scripts without `#!` behave as with `sh -c`.
+
+use std::{
+    ffi::{CStr, CString},
+    fs::File,
+    io,
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::ffi::OsStringExt,
+    },
+    path::Path,
+};
+
+use nix::unistd::{AccessFlags, access};
+
+use super::sys::{self, Child, Exec, Rlimit, Stack};
+
+/// Keywords and builtins of dash, bash and BusyBox. Where a program has the same name, it behaves differently.
+const SHELL_WORDS: &str = ". : alias bg bind break builtin caller case cd chdir command compgen complete compopt continue \
+    coproc declare dirs disown do done echo elif else enable esac eval exec exit export false fc fg fi for function getopts \
+    hash help history if in jobs kill let local logout mapfile popd printf pushd pwd read readarray readonly return select \
+    set shift shopt source suspend test then time times trap true type typeset ulimit umask unalias unset until wait while";
+
+pub(super) struct Program {
+    shell_arguments: Vec<CString>,
+    direct: Option<Direct>,
+    /// As `NAME=value`.
+    environment: Vec<CString>,
+    directory: CString,
+    rlimits: Vec<Rlimit>,
+    null: File,
+}
+
+struct Direct {
+    /// Where the program may be, in the order of `PATH`. An item can install it, so each item searches again.
+    paths: Vec<CString>,
+    arguments: Vec<CString>,
+}
+
+impl Program {
+    pub(super) fn new(
+        command: &str,
+        mut environment: Vec<(String, String)>,
+        directory: &Path,
+        rlimits: Vec<Rlimit>,
+    ) -> io::Result<Program> {
+        // The shell would set it.
+        environment.retain(|(name, _)| name != "PWD");
+        environment.push(("PWD".to_owned(), directory.to_string_lossy().into_owned()));
+        let search_path = crate::session::variable(&environment, "PATH");
+        let direct = plain_words(command).zip(search_path).map(|(words, path)| Direct::new(&words, path, directory));
+        let command = CString::new(command).map_err(|_| io::Error::other("the command contains a NUL byte"))?;
+        Ok(Program {
+            shell_arguments: vec![c"sh".into(), c"-c".into(), command],
+            direct: direct.transpose()?,
+            environment: assignments(&environment)?,
+            directory: CString::new(directory.to_owned().into_os_string().into_vec())?,
+            rlimits,
+            null: File::open("/dev/null")?,
+        })
+    }
+
+    /// Starts the command in a new process group. `variables` take precedence over the job's.
+    pub(super) fn spawn(
+        &self,
+        variables: &[(String, String)],
+        [stdout, stderr]: [BorrowedFd<'_>; 2],
+        stack: &mut Stack,
+    ) -> io::Result<Child> {
+        let own = assignments(variables)?;
+        let is_replaced = |assignment: &CStr| {
+            let after = |name: &str| assignment.to_bytes().strip_prefix(name.as_bytes());
+            variables.iter().any(|(name, _)| after(name).is_some_and(|rest| rest.starts_with(b"=")))
+        };
+        let shared = self.environment.iter().filter(|assignment| !is_replaced(assignment));
+        let environment: Vec<&CStr> = shared.chain(&own).map(CString::as_c_str).collect();
+
+        let direct = self.direct.as_ref().filter(|_| variables.iter().all(|(name, _)| name != "PATH"));
+        let mut programs: Vec<_> = direct.and_then(Direct::find).into_iter().collect();
+        programs.push((c"/bin/sh", &self.shell_arguments));
+        let exec = Exec {
+            programs: &programs,
+            environment: &environment,
+            directory: &self.directory,
+            stdio: [self.null.as_fd(), stdout, stderr],
+            rlimits: &self.rlimits,
+        };
+        sys::spawn(&exec, stack)
+    }
+}
+
+impl Direct {
+    fn new(words: &[&str], search_path: &str, directory: &Path) -> io::Result<Direct> {
+        let prefixes = if words[0].contains('/') { "" } else { search_path };
+        let path = |prefix| match prefix {
+            // The kernel passes this path on to a script as its name.
+            "" if words[0].contains('/') => words[0].into(),
+            _ => directory.join(prefix).join(words[0]).into_os_string().into_vec(),
+        };
+        Ok(Direct {
+            paths: prefixes.split(':').map(|prefix| CString::new::<Vec<u8>>(path(prefix))).collect::<Result<_, _>>()?,
+            arguments: words.iter().map(|word| CString::new(*word)).collect::<Result<_, _>>()?,
+        })
+    }
+
+    fn find(&self) -> Option<(&CStr, &[CString])> {
+        let path = match &self.paths[..] {
+            [only] => only,
+            paths => paths.iter().find(|path| access(path.as_c_str(), AccessFlags::X_OK).is_ok())?,
+        };
+        Some((path, &self.arguments))
+    }
+}
+
+/// The words of a command in which a shell would only split at spaces and run a program.
+pub(super) fn plain_words(command: &str) -> Option<Vec<&str>> {
+    if !command.chars().all(|character| character.is_ascii_alphanumeric() || " _-./,:+@%=".contains(character)) {
+        return None;
+    }
+    let words: Vec<_> = command.split_ascii_whitespace().collect();
+    let first = *words.first()?;
+    // These two programs differ from the builtins only in `--help` and `--version`.
+    let is_same_program = matches!(words[..], ["true" | "false"]);
+    let is_shell_word = SHELL_WORDS.split_ascii_whitespace().any(|word| word == first) && !is_same_program;
+    let needs_shell = is_shell_word || first.contains('=') || first.starts_with(['-', '+', '%']);
+    (!needs_shell).then_some(words)
+}
+
+fn assignments(variables: &[(String, String)]) -> io::Result<Vec<CString>> {
+    let assignment = |(name, value): &(String, String)| {
+        CString::new(format!("{name}={value}"))
+            .map_err(|_| io::Error::other(format!("the variable {name:?} contains a NUL byte")))
+    };
+    variables.iter().map(assignment).collect()
+}

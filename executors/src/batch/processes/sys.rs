@@ -1,0 +1,127 @@
+//! Starts a process without copying this one's page tables.
+//!
+//! `posix_spawn` does the same, but cannot set resource limits or a parent-death signal, and makes over a hundred system calls
+//! to reset signal handlers that an executor does not have.
+
+#![allow(unsafe_code, reason = "clone with shared memory has no safe wrapper")]
+
+use std::{
+    ffi::{CStr, CString, c_char, c_int, c_void},
+    io,
+    os::{
+        fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd},
+        unix::process::ExitStatusExt,
+    },
+    process::ExitStatus,
+    ptr,
+};
+
+use nix::{errno::Errno, libc, sys::signal::SigSet, unistd::Pid};
+
+/// The resource's number, the soft limit and the hard limit.
+pub(super) type Rlimit = (u32, u64, u64);
+
+pub(super) struct Exec<'a> {
+    /// Paths with their arguments. The first that can be executed runs.
+    pub(super) programs: &'a [(&'a CStr, &'a [CString])],
+    pub(super) environment: &'a [&'a CStr],
+    pub(super) directory: &'a CStr,
+    /// Descriptors above 2.
+    pub(super) stdio: [BorrowedFd<'a>; 3],
+    pub(super) rlimits: &'a [Rlimit],
+}
+
+/// The leader of a new process group. It is killed when the thread that started it exits.
+pub(super) struct Child {
+    pub(super) pid: Pid,
+    /// Becomes readable when the process exits.
+    pub(super) pidfd: OwnedFd,
+}
+
+/// The child's stack until it executes its program. The element type provides the alignment.
+pub(super) struct Stack(Vec<u128>);
+
+impl Stack {
+    pub(super) fn new() -> Stack {
+        Stack(vec![0; 4096])
+    }
+}
+
+/// Everything that the child needs, because it must not allocate.
+struct Prepared<'a> {
+    exec: &'a Exec<'a>,
+    arguments: Vec<Vec<*const c_char>>,
+    environment: Vec<*const c_char>,
+    mask: SigSet,
+    error: Option<Errno>,
+}
+
+fn pointers<'a>(strings: impl Iterator<Item = &'a CStr>) -> Vec<*const c_char> {
+    strings.map(CStr::as_ptr).chain([ptr::null()]).collect()
+}
+
+/// Blocks until the child has executed its program. The calling thread must block all signals, so that no handler runs in
+/// the child.
+pub(super) fn spawn(exec: &Exec<'_>, stack: &mut Stack) -> io::Result<Child> {
+    let mut prepared = Prepared {
+        exec,
+        arguments: exec.programs.iter().map(|(_, words)| pointers(words.iter().map(CString::as_c_str))).collect(),
+        environment: pointers(exec.environment.iter().copied()),
+        mask: SigSet::empty(),
+        error: None,
+    };
+    let flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_PIDFD | libc::SIGCHLD;
+    let top = stack.0.as_mut_ptr_range().end;
+    let mut pidfd: c_int = -1;
+    // SAFETY: CLONE_VFORK suspends this thread until the child has executed a program or exited, so only the child uses
+    // `prepared` and the stack meanwhile. The kernel writes a new descriptor to `pidfd`.
+    let child = unsafe {
+        let pid = Errno::result(libc::clone(child_main, top.cast(), flags, (&raw mut prepared).cast(), &raw mut pidfd))?;
+        Child { pid: Pid::from_raw(pid), pidfd: OwnedFd::from_raw_fd(pidfd) }
+    };
+    match prepared.error {
+        None => Ok(child),
+        Some(error) => wait(child.pid.as_raw(), 0).and(Err(error.into())),
+    }
+}
+
+extern "C" fn child_main(prepared: *mut c_void) -> c_int {
+    // SAFETY: `spawn` passes its `Prepared`, and does not touch it while this runs.
+    let prepared = unsafe { &mut *prepared.cast::<Prepared<'_>>() };
+    prepared.error = execute(prepared).err();
+    127
+}
+
+/// Returns only on failure. It shares memory with running threads, so it makes only system calls.
+fn execute(prepared: &Prepared<'_>) -> Result<(), Errno> {
+    let exec = prepared.exec;
+    // SAFETY: all pointers are to live data, and the arrays of pointers end with null.
+    unsafe {
+        Errno::result(libc::setpgid(0, 0))?;
+        Errno::result(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong))?;
+        Errno::result(libc::chdir(exec.directory.as_ptr()))?;
+        for (source, target) in exec.stdio.iter().zip(0..) {
+            Errno::result(libc::dup2(source.as_raw_fd(), target))?;
+        }
+        // A precaution that kernels before 5.11 lack: the executor opens everything with close-on-exec.
+        libc::syscall(libc::SYS_close_range, 3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC);
+        for &(resource, soft, hard) in exec.rlimits {
+            Errno::result(libc::setrlimit(resource as _, &libc::rlimit { rlim_cur: soft, rlim_max: hard }))?;
+        }
+        // Rust programs ignore it.
+        libc::signal(libc::SIGPIPE, libc::SIG_DFL);
+        Errno::result(libc::sigprocmask(libc::SIG_SETMASK, prepared.mask.as_ref(), ptr::null_mut()))?;
+        for ((path, _), arguments) in exec.programs.iter().zip(&prepared.arguments) {
+            libc::execve(path.as_ptr(), arguments.as_ptr(), prepared.environment.as_ptr());
+        }
+    }
+    Err(Errno::last())
+}
+
+/// `waitpid`. Unlike nix's, it keeps the raw status, and works for real-time signals. `None` means that no child has exited.
+pub(super) fn wait(pid: i32, options: c_int) -> io::Result<Option<ExitStatus>> {
+    let mut status = 0;
+    // SAFETY: `status` lives for the call.
+    let pid = Errno::result(unsafe { libc::waitpid(pid, &raw mut status, options) })?;
+    Ok((pid > 0).then(|| ExitStatus::from_raw(status)))
+}
