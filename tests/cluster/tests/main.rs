@@ -1,6 +1,7 @@
 //! What only a whole cluster shows: one promise per file, all nodes in one process, virtual time.
 
 mod agent_recovery;
+mod batch;
 mod chronos;
 mod crashes;
 mod election;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
-use mesos_protocol::ids::{FrameworkId, TaskId};
+use mesos_protocol::ids::{ExecutorId, FrameworkId, TaskId};
 use parking_lot::Mutex;
 
 /// A command that began to run.
@@ -20,9 +20,27 @@ pub struct Start {
     pub ended: Option<Duration>,
 }
 
+/// An item that a batch executor began to run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ItemStart {
+    /// Which executor ran it.
+    pub executor_id: ExecutorId,
+    /// The agent's node.
+    pub agent: SocketAddr,
+    /// The Unix user, if the agent switches users.
+    pub user: Option<String>,
+    /// All of its variables, such as `MESOS_JOB_ID` and `MESOS_ARRAY_INDEX`.
+    pub environment: BTreeMap<String, String>,
+    /// When, on the run's clock.
+    pub at: Duration,
+    /// When it ended, if it has.
+    pub ended: Option<Duration>,
+}
+
 /// All commands of a cluster. Clones share it.
 #[derive(Clone, Default)]
-pub struct Ledger(Arc<Mutex<Vec<Start>>>);
+pub struct Ledger(Arc<Mutex<Vec<Start>>>, Arc<Mutex<Vec<ItemStart>>>);
 
 impl Ledger {
     pub(crate) fn began(&self, start: Start) -> usize {
@@ -35,6 +53,21 @@ impl Ledger {
         if let Some(start) = self.0.lock().get_mut(entry) {
             start.ended.get_or_insert(at);
         }
+    }
+
+    pub(crate) fn item_began(&self, start: ItemStart) -> usize {
+        let mut items = self.1.lock();
+        items.push(start);
+        items.len() - 1
+    }
+
+    pub(crate) fn item_ended(&self, entry: usize, at: Duration) {
+        self.1.lock()[entry].ended = Some(at);
+    }
+
+    /// All items of batch jobs that began, in order. The other methods know neither them nor their slots.
+    pub fn items(&self) -> Vec<ItemStart> {
+        self.1.lock().clone()
     }
 
     /// All commands that began, in order.

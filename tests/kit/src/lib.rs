@@ -12,6 +12,7 @@
 //! Only what a machine is stands in: its processes (scripts), its disk and its network (those of `libprocess::testing`).
 //! Faults come from there too; [`filters`] names single messages by their type, sender and receiver.
 
+mod batch;
 mod builder;
 mod cluster;
 pub mod filters;
@@ -23,6 +24,6 @@ mod shop;
 pub use builder::Builder;
 pub use cluster::{Agent, Cluster, Running, TaskView};
 pub use journal::{Journal, Seen, offered_too_soon, violations};
-pub use ledger::{Ledger, Start};
+pub use ledger::{ItemStart, Ledger, Start};
 pub use machine::Machine;
 pub use shop::{Order, Shop};

@@ -20,6 +20,7 @@ use mesos_containerizer::{
     Recovered, Run, Sandbox, SandboxPath,
 };
 use mesos_executors::{
+    batch,
     command::{Args, Executor},
     driver::{self, Driver, Event},
     group,
@@ -33,7 +34,10 @@ use mesos_protocol::{
 };
 use parking_lot::Mutex;
 
-use crate::ledger::{Ledger, Start};
+use crate::{
+    batch::ScriptedItems,
+    ledger::{Ledger, Start},
+};
 
 /// Ports of executors begin here.
 const PORT_FIRST: u16 = 40_000;
@@ -260,6 +264,11 @@ impl Machine {
                 let runners = Arc::new(GroupRunners(self.clone(), node.clone(), config.clone()));
                 Box::pin(async move { group::run(&node, environment, runners).await })
             }
+            ExecutorProgram::Batch => {
+                let write = self.writer(config.framework_id.clone(), config.executor_id.clone());
+                let commands = Box::new(ScriptedItems::new(node.clone(), config.clone(), self.0.ledger.clone(), write));
+                Box::pin(async move { batch::run(&node, environment, commands).await })
+            }
             ExecutorProgram::Custom(command) => {
                 match self.0.programs.lock().get(command.value.as_deref().unwrap_or_default()) {
                     Some(program) => program(node, environment),
@@ -280,12 +289,17 @@ impl Machine {
         }
     }
 
-    fn runner(&self, node: &Node, config: &ContainerConfig, task: &TaskId, saved: SavedStatus) -> Arc<dyn Runner> {
-        let (machine, framework, executor) = (self.clone(), config.framework_id.clone(), ExecutorId::of_task(task));
-        let write: Write = Arc::new(move |file, bytes| {
+    /// Appends to the files of an executor's sandbox.
+    fn writer(&self, framework: FrameworkId, executor: ExecutorId) -> Write {
+        let machine = self.clone();
+        Arc::new(move |file, bytes| {
             let file = (framework.clone(), executor.clone(), file.to_owned());
             machine.0.files.lock().entry(file).or_default().extend_from_slice(bytes);
-        });
+        })
+    }
+
+    fn runner(&self, node: &Node, config: &ContainerConfig, task: &TaskId, saved: SavedStatus) -> Arc<dyn Runner> {
+        let write = self.writer(config.framework_id.clone(), ExecutorId::of_task(task));
         let scripted = ScriptedRunner::new(node.clone(), write);
         let start = Start {
             framework_id: config.framework_id.clone(),
