@@ -63,6 +63,8 @@ pub trait Framework: Sized + Send + 'static {
     fn before_commit(&mut self, _step: &mut Step) {}
 
     /// Starts the framework's own actors, after [`load`](Self::load). Reach them with [`Step::after_commit`].
+    ///
+    /// If one fails, the leader steps down. Put an actor that can simply be restarted below a supervisor.
     fn start_actors(&mut self, _ctx: &mut Context<Host<Self>>) -> impl Future<Output = Result<(), Exit>> + Send {
         async { Ok(()) }
     }

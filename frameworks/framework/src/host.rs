@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, mem::take, time::Duration};
 
-use libprocess::{Node, http::Response};
+use libprocess::{Node, Relation, http::Response};
 use mesos_driver::{
     Flags,
     access::Approver,
@@ -154,6 +154,14 @@ impl<F: Framework> Actor for Host<F> {
         }
         ctx.after(sleep, WAKE, Message(Input::Wake));
         Ok(())
+    }
+
+    /// The framework cannot go on without its driver or one of its own actors. The next leader starts them again.
+    async fn exited(&mut self, notice: ExitNotice, _ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match (notice.relation, notice.reason) {
+            (Relation::Monitor(_), _) | (_, Exit::Normal) | (Relation::Child, Exit::Shutdown) => Ok(()),
+            (_, reason) => Err(reason),
+        }
     }
 
     fn inspect(&self) -> Inspection {

@@ -9,6 +9,7 @@ mod elsewhere;
 mod executors;
 mod failover;
 mod foreign;
+mod framework_actors;
 mod marathon;
 mod operator;
 mod path;
