@@ -11,10 +11,12 @@
 //!
 //! Only what a machine is stands in: its processes (scripts), its disk and its network (those of `libprocess::testing`).
 //! Faults come from there too; [`filters`] names single messages by their type, sender and receiver.
+//! [`contract`] tests any framework against crashes, failovers and lost agents.
 
 mod batch;
 mod builder;
 mod cluster;
+pub mod contract;
 pub mod filters;
 mod journal;
 mod ledger;
