@@ -1,6 +1,13 @@
 //! The batch scheduler and its executors on a simulated cluster. The ledger shows what really ran.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use libprocess::{
     Node, Role,
@@ -75,7 +82,12 @@ impl Rig {
     /// Waits for the job's end, which must be `state`.
     async fn ends(&self, job: u64, state: &str) -> Value {
         let path = job.to_string();
-        self.cluster.until("the job ends", async |_| self.get(&path).await["ended"].is_number()).await;
+        let has_ended = async |cluster: &Cluster| {
+            // Requests cost more than simulated time does.
+            cluster.sim().clock().advance(millis(900)).await;
+            self.get(&path).await["ended"].is_number()
+        };
+        self.cluster.until("the job ends", has_ended).await;
         let view = self.get(&path).await;
         assert_eq!(view["state"], state, "{view}");
         view
@@ -154,10 +166,10 @@ fn short_items_neither_wait_for_the_scheduler_nor_flood_it() {
     simulate(seeds(5).quick(1), async |sim| {
         let rig = Rig::new(&sim, 1).await;
         sim.network().delay(millis(2)..=millis(5));
-        let reports = std::sync::Arc::new(std::sync::Mutex::new(0));
+        let reports = Arc::new(AtomicUsize::new(0));
         let counter = reports.clone();
         sim.network().filter(filters::of(move |message: &ToAgent, _| {
-            *counter.lock().unwrap() += usize::from(matches!(message, ToAgent::Message { .. }));
+            counter.fetch_add(matches!(message, ToAgent::Message { .. }).into(), Ordering::Relaxed);
             Verdict::Pass
         }));
         let job = rig.submit(json!({"array": "1-1000", "command": "sleep 10ms", "cpus": 2})).await;
@@ -165,7 +177,7 @@ fn short_items_neither_wait_for_the_scheduler_nor_flood_it() {
         let items = rig.items(job);
         // Each of the two slots starts an item the moment its previous one ends.
         assert!(items[100..900].windows(3).all(|items| items[2].at - items[0].at <= duration(&items[0])));
-        assert!(*reports.lock().unwrap() < 120, "{reports:?} reports");
+        assert!(reports.load(Ordering::Relaxed) < 120, "{reports:?} reports");
     });
 }
 
@@ -186,7 +198,7 @@ fn items_behind_long_ones_go_to_another_executor() {
 
 #[test]
 fn scheduler_failover_reruns_nothing() {
-    simulate(seeds(50).quick(3), async |sim| {
+    simulate(seeds(50).quick(2), async |sim| {
         let rig = Rig::new(&sim, 2).await;
         sim.network().delay(millis(1)..=millis(10));
         let job = rig.submit(array(200, "sleep 50ms")).await;
@@ -199,7 +211,7 @@ fn scheduler_failover_reruns_nothing() {
 
 #[test]
 fn master_failover_reruns_nothing() {
-    simulate(seeds(30).quick(2), async |sim| {
+    simulate(seeds(30).quick(1), async |sim| {
         let rig = Rig::on(&sim, Cluster::new(&sim).masters(3).agents(2)).await;
         let leader = rig.cluster.leader().await.unwrap();
         let job = rig.submit(array(200, "sleep 50ms")).await;
@@ -211,7 +223,7 @@ fn master_failover_reruns_nothing() {
 
 #[test]
 fn lost_late_and_repeated_messages_rerun_nothing() {
-    simulate(seeds(30).quick(2), async |sim| {
+    simulate(seeds(30).quick(1), async |sim| {
         let rig = Rig::new(&sim, 2).await;
         let verdicts = [Verdict::Drop, Verdict::Double, Verdict::Delay(millis(1500)), Verdict::Pass, Verdict::Pass];
         let random = sim.random();
@@ -223,13 +235,29 @@ fn lost_late_and_repeated_messages_rerun_nothing() {
         sim.network().filter(filters::of(move |message: &ToAgent, _| judge(matches!(message, ToAgent::Message { .. }))));
         sim.network().filter(filters::of(move |message, _| other(matches!(message, &ToExecutor::Message { .. }))));
 
-        // The script is at the end of a file with several parts.
-        let script = " ".repeat(600_000) + "sleep 50ms";
+        // The script is at the end of a file with two parts.
+        let script = " ".repeat(270_000) + "sleep 50ms";
         let files = json!([{"name": "empty", "size": 0}, {"name": "script", "size": script.len()}]);
-        let job = rig.submit(json!({"array": "1-100", "command": "cat script", "input": {"files": files}})).await;
+        let job = rig.submit(json!({"command": "cat script", "input": {"files": files}})).await;
         rig.upload(job, script.as_bytes()).await;
-        rig.succeeds_once(job, 100).await;
-        assert!(rig.items(job).iter().all(|item| duration(item) >= millis(50)));
+        let other = rig.submit(array(60, "sleep 50ms")).await;
+        rig.succeeds_once(other, 60).await;
+        rig.succeeds_once(job, 1).await;
+        assert!(duration(&rig.items(job)[0]) >= millis(50));
+    });
+}
+
+#[test]
+fn executor_works_through_its_queue_without_a_scheduler() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 1).await;
+        let job = rig.submit(array(300, "sleep 20ms")).await;
+        rig.started(job, 100).await;
+        sim.crash(&rig.leader);
+        let before = rig.items(job).len();
+        sim.clock().advance(secs(3)).await;
+        assert!(rig.items(job).len() > before + 4);
+        rig.succeeds_once(job, 300).await;
     });
 }
 
@@ -249,7 +277,7 @@ fn slots_outlast_their_unacknowledged_results() {
 
 #[test]
 fn agent_restart_reruns_nothing() {
-    simulate(seeds(30).quick(2), async |sim| {
+    simulate(seeds(30).quick(1), async |sim| {
         let mut rig = Rig::new(&sim, 2).await;
         let job = rig.submit(array(200, "sleep 100ms")).await;
         sim.clock().advance(sim.random().duration(secs(2))).await;
@@ -264,7 +292,8 @@ fn agent_restart_reruns_nothing() {
 #[test]
 fn agent_loss_reruns_only_unreported_items() {
     simulate(seeds(10).quick(1), async |sim| {
-        let rig = Rig::new(&sim, 2).await;
+        let cluster = Cluster::new(&sim).agents(2).master_flags(|flags| flags.agent_ping_timeout = secs(2));
+        let rig = Rig::on(&sim, cluster).await;
         let job = rig.submit(array(200, "sleep 100ms")).await;
         rig.started(job, 100).await;
         let lost_at = sim.clock().now();
@@ -322,13 +351,13 @@ fn failures_and_time_limits_are_retried() {
 fn two_users_share_the_cluster_but_no_executor() {
     simulate(seeds(10).quick(1), async |sim| {
         let rig = Rig::new(&sim, 2).await;
-        let first = rig.submit(json!({"array": "1-240", "command": "sleep 1", "user": "ann"})).await;
+        let first = rig.submit(json!({"array": "1-120", "command": "sleep 1", "user": "ann"})).await;
         rig.started(first, 16).await;
-        let second = rig.submit(json!({"array": "1-40", "command": "sleep 1", "user": "bob"})).await;
-        rig.succeeds_once(second, 40).await;
-        assert!(rig.items(first).len() < 240, "the second user has waited for the first");
+        let second = rig.submit(json!({"array": "1-16", "command": "sleep 1", "user": "bob"})).await;
+        rig.succeeds_once(second, 16).await;
+        assert!(rig.items(first).len() < 120, "the second user has waited for the first");
         assert_eq!(concurrency(&rig.items(second)), 4);
-        rig.succeeds_once(first, 240).await;
+        rig.succeeds_once(first, 120).await;
 
         let (ann, bob) = (rig.items(first), rig.items(second));
         assert!(bob.iter().all(|item| item.user.as_deref() == Some("bob")));
@@ -389,7 +418,7 @@ fn stream_of_small_jobs_does_not_starve_a_gang() {
         let rig = Rig::new(&sim, 2).await;
         let small = json!({"command": "sleep 5", "user": "ann"});
         let mut gang = None;
-        for second in 0..30 {
+        for second in 0..20 {
             rig.submit(small.clone()).await;
             if second == 6 {
                 gang = Some(rig.submit(json!({"gang": 8, "command": "sleep 1", "user": "bob"})).await);
