@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 
 use crate::state::State;
 
+/// Says which program a framework is, whatever its name.
+const KIND_LABEL: &str = "mesos.framework";
+
 pub(crate) fn frameworks(node: &Node, state: &State, request: &Request) -> Value {
     // `mesos run` has the role operator, and an HTTP scheduler has no node. Under --insecure all nodes have the role Anyone.
     let connections = node.connections().into_iter();
@@ -21,22 +24,28 @@ pub(crate) fn frameworks(node: &Node, state: &State, request: &Request) -> Value
     // Only ACLs filter the list: a member must find a shared framework that does not use the member's role yet.
     let viewer = rules.for_caller(&Caller::new(Caller::of(request).name(), true));
 
-    let (mut trusted, mut disconnected) = (Vec::new(), BTreeSet::new());
+    let mut trusted = Vec::new();
+    let (mut disconnected, mut disconnected_kinds) = (BTreeSet::new(), BTreeSet::new());
     for framework in state.frameworks.values().filter(|framework| viewer.sees_framework(&framework.info)) {
         let info = &framework.info;
+        let kind = info.labels.get(KIND_LABEL);
         let owner = rules.for_caller(&Caller::new(info.principal.as_deref(), framework.authentication.holds_key));
         match framework.address.as_ref().filter(|_| framework.connected) {
             Some(address) if owner.serves_all_roles() && framework_nodes.contains(&address.node) => trusted.push(json!({
                 "id": info.id,
                 "name": info.name,
+                "kind": kind,
                 "principal": info.principal,
                 "address": address.node,
                 "webui_url": info.webui_url,
             })),
             // After a failover, the master learns only at the next subscription who holds the cluster key.
-            None if owner.serves_all_roles() || info.principal.is_none() => drop(disconnected.insert(&info.name)),
+            None if owner.serves_all_roles() || info.principal.is_none() => {
+                disconnected.insert(&info.name);
+                disconnected_kinds.extend(kind);
+            }
             _ => {}
         }
     }
-    json!({ "frameworks": trusted, "disconnected": disconnected })
+    json!({ "frameworks": trusted, "disconnected": disconnected, "disconnected_kinds": disconnected_kinds })
 }
