@@ -4,12 +4,11 @@ use std::{collections::BTreeMap, ffi::OsString};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
-use mesos_driver::logging::Level;
+use mesos_framework::daemon::{CommonFlags, LogFlags, LoopbackFlags};
 
 use crate::{
+    commands::why::{self, WhyCommand},
     config::{self, Loaded},
-    local_users::LoopbackFlags,
-    logging::LogFlags,
     node_flags::BindFlags,
     remote::RemoteFlags,
     run::RunArgs,
@@ -28,7 +27,7 @@ Examples:
 #[command(name = "mesos", version, propagate_version = true, after_help = EXAMPLES, max_term_width = 110)]
 pub(crate) struct Cli {
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: CommonFlags,
     #[command(subcommand)]
     pub(crate) command: Command,
     /// The value and source of each flag.
@@ -39,22 +38,6 @@ pub(crate) struct Cli {
 /// Flags and their values as they may be shown.
 pub(crate) type ShownFlags = BTreeMap<String, String>;
 
-/// What every command takes.
-#[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Global options")]
-pub(crate) struct Common {
-    /// Print JSON instead of text.
-    #[arg(long, global = true)]
-    pub(crate) json: bool,
-    /// Log level: error, warn, info, debug, trace, or a filter such as `libprocess=debug,warn` [default: info for daemons,
-    /// otherwise error].
-    #[arg(long = "log-level", env = "MESOS_LOG_LEVEL", value_name = "LEVEL", global = true)]
-    pub(crate) log_level: Option<Level>,
-    /// Write the log as one JSON object per line.
-    #[arg(long = "log-json", env = "MESOS_LOG_JSON", global = true)]
-    pub(crate) log_json: bool,
-}
-
 /// What to do.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
@@ -63,7 +46,7 @@ pub(crate) enum Command {
     Run(RunArgs),
     /// Run a master and agents on this machine until Ctrl-C.
     #[command(after_help = "It also takes most flags of `mesos master` and `mesos agent`.\n\n\
-        Examples:\n  mesos local\n  mesos local --marathon --chronos --work_dir state\n  mesos local --agents 3 --resources 'cpus:2;mem:1024'")]
+        Examples:\n  mesos local\n  mesos local --with batch,marathon --work_dir state\n  mesos local --agents 3 --resources 'cpus:2;mem:1024'")]
     Local(LocalArgs),
     /// Run a master.
     #[command(
@@ -92,18 +75,17 @@ pub(crate) enum Command {
     /// List the saved logins, and choose the cluster that commands use.
     #[command(subcommand)]
     Context(crate::commands::context::ContextCommand),
-    /// Run Marathon, which keeps services running. For high availability, run it twice.
-    #[command(after_help = "Example:\n  mesos marathon --master 127.0.0.1:5050")]
-    Marathon(crate::commands::marathon::MarathonArgs),
+    /// Run a framework's scheduler. Further instances are standbys.
+    #[command(subcommand, after_help = crate::frameworks::START_HELP)]
+    Start(crate::frameworks::StartCommand),
+    #[command(flatten)]
+    Legacy(crate::frameworks::LegacyCommand),
     /// Deploy and manage Marathon's apps.
     #[command(subcommand)]
     App(crate::commands::app::AppCommand),
     /// List tasks.
     #[command(after_help = "Examples:\n  mesos tasks\n  mesos tasks --all --json")]
     Tasks(TasksArgs),
-    /// Run Chronos, which starts jobs on a schedule. Further instances are standbys.
-    #[command(after_help = "Example:\n  mesos chronos --master m1,m2,m3")]
-    Chronos(ChronosArgs),
     /// Manage the scheduled jobs of Chronos.
     #[command(subcommand)]
     Job(crate::commands::job::JobCommand),
@@ -135,9 +117,9 @@ pub(crate) enum Command {
     Operator(crate::commands::operator::Command),
     #[command(flatten)]
     Access(crate::commands::access::Command),
-    /// Explain why a framework or role gets no offers, or an app lacks instances.
-    #[command(subcommand)]
-    Why(crate::commands::why::WhyCommand),
+    /// Explain why a framework's work waits, a framework or role gets no offers, or an app lacks instances.
+    #[command(subcommand, override_usage = why::USAGE, after_help = why::HELP)]
+    Why(WhyCommand),
     /// Kill a task: send SIGTERM, then SIGKILL after the grace period.
     #[command(after_help = "Example:\n  mesos kill web.1f2e3d4c.1")]
     Kill(KillArgs),
@@ -238,18 +220,8 @@ pub(crate) struct LocalArgs {
     /// Directory that keeps apps, jobs and sandboxes between runs [default: a temporary one].
     #[arg(long = "work_dir", env = "MESOS_LOCAL_WORK_DIR", value_name = "DIR")]
     pub(crate) work_dir: Option<std::path::PathBuf>,
-    /// Also run Marathon.
-    #[arg(long, env = "MESOS_LOCAL_MARATHON")]
-    pub(crate) marathon: bool,
-    /// Marathon's port; 0 picks a free port.
-    #[arg(long = "marathon_port", value_name = "PORT", default_value_t = mesos_marathon::PORT)]
-    pub(crate) marathon_port: u16,
-    /// Also run Chronos.
-    #[arg(long, env = "MESOS_LOCAL_CHRONOS")]
-    pub(crate) chronos: bool,
-    /// Chronos' port; 0 picks a free port.
-    #[arg(long = "chronos_port", value_name = "PORT", default_value_t = mesos_chronos::PORT)]
-    pub(crate) chronos_port: u16,
+    #[command(flatten)]
+    pub(crate) frameworks: crate::commands::local::framework_flags::FrameworkFlags,
     #[command(flatten)]
     pub(crate) log: LogFlags,
     #[command(flatten)]
@@ -292,14 +264,6 @@ pub(crate) enum ConfigCommand {
     Agent(AgentArgs),
     /// Print the reference of all daemon flags as Markdown.
     Reference,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct ChronosArgs {
-    #[command(flatten)]
-    pub(crate) daemon: crate::framework_daemon::DaemonFlags,
-    #[command(flatten)]
-    pub(crate) config: mesos_chronos::Config,
 }
 
 /// Which tasks.
@@ -497,7 +461,14 @@ pub(crate) struct VersionArgs {
 }
 
 /// Reads a command line; the first word is the program's name.
-pub(crate) fn read(line: Vec<OsString>) -> Result<Cli, clap::Error> {
+pub(crate) fn read(mut line: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let cli = parse(line.clone())?;
+    let Command::Why(WhyCommand::Unparsed(words)) = &cli.command else { return Ok(cli) };
+    line.insert(line.len().saturating_sub(words.len()), why::IMPLIED_SUBCOMMAND.into());
+    parse(line)
+}
+
+fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
     let (matches, config) = config::load(command(), line)?;
     Ok(Cli { config, ..Cli::from_arg_matches(&matches)? })
 }

@@ -23,13 +23,13 @@ pub(crate) mod local;
 pub(crate) mod login;
 pub(crate) mod logs;
 mod mailbox;
-pub(crate) mod marathon;
 pub(crate) mod masters;
 pub(crate) mod operator;
 pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod resolve;
 pub(crate) mod secret;
+mod start;
 mod state;
 mod tasks;
 pub(crate) mod trace;
@@ -42,13 +42,14 @@ use std::process::ExitCode;
 
 use clap_complete::generate;
 use libprocess::os::blocking;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::{
     args::{self, Cli, Command},
     config::Loaded,
     daemons,
     failure::Failure,
+    frameworks::{LegacyCommand, StartCommand},
     output,
     remote::{Remote, RemoteFlags},
     run,
@@ -77,10 +78,7 @@ pub(crate) fn carry_out(cli: Cli) -> ExitCode {
 
 /// Says on stderr what went wrong.
 pub(crate) fn complain(why: &str, as_json: bool) {
-    match as_json {
-        true => eprintln!("{}", json!({ "message": why })),
-        false => eprintln!("mesos: {why}"),
-    }
+    mesos_framework::daemon::print_error("mesos", why, as_json);
 }
 
 fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure> {
@@ -90,13 +88,13 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Local(args) => local::run(args, as_json),
         Command::Master(args) => daemons::master(args, shown, as_json),
         Command::Agent(args) => daemons::agent(args, shown, as_json),
-        Command::Marathon(args) => marathon::run(args, shown, as_json),
+        Command::Start(StartCommand::BuiltIn(args)) | Command::Legacy(LegacyCommand(args)) => {
+            start::run(args, shown, as_json)
+        }
+        Command::Start(StartCommand::Separate(words)) => start::run_separate(&words),
         Command::App(command) => app::run(command, as_json),
         Command::Tasks(args) => on(&args.remote.clone(), async |cluster| tasks::list(cluster, &args, as_json).await),
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
-        Command::Chronos(args) => args.daemon.run("chronos", mesos_chronos::PORT, shown, as_json, async |node, masters| {
-            mesos_chronos::start(node, masters, args.config.clone()).await
-        }),
         Command::Job(command) => job::run(command, as_json),
         Command::Batch(command) => batch::run(command, as_json),
         Command::Lb(args) => discovery::lb(args, loaded, as_json),

@@ -8,7 +8,6 @@ use libprocess::{
 };
 use mesos_containerizer::ProcessLauncher;
 use mesos_protocol::resources::{DiskSourceKind, Resources};
-use serde_json::json;
 
 use crate::{
     args::{AgentArgs, MasterArgs, ShownFlags},
@@ -134,9 +133,5 @@ async fn until_over(node: &Node, supervisor: &Supervisor, wind_down: Option<Wind
 
 /// Marks a daemon that has started as ready, and prints its address.
 pub(crate) fn announce(as_json: bool, what: &str, node: &Node) -> Result<(), Failure> {
-    node.set_ready();
-    match as_json {
-        true => output::line(json!({ "role": what, "address": node.address().to_string() }).to_string()),
-        false => output::line(format!("{what} at {}", node.address())),
-    }
+    mesos_framework::daemon::announce(as_json, what, node).map_err(output::gone)
 }

@@ -5,10 +5,11 @@ use std::{fs, net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, sync
 
 use libprocess::{Node, Role, keys::ClusterKey, time::secs};
 use mesos_containerizer::{ContainerFlags, ProcessLauncher};
+use mesos_framework::daemon::LoopbackFlags;
 use mesos_master::RegistryKind;
 use tempfile::TempDir;
 
-use crate::{failure::Failure, local_users::LoopbackFlags};
+use crate::failure::Failure;
 
 /// So long each node may take to end, with all that runs on it.
 pub(crate) const PATIENCE: Duration = secs(5);

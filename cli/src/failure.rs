@@ -28,6 +28,12 @@ impl Failure {
     }
 }
 
+impl From<String> for Failure {
+    fn from(why: String) -> Failure {
+        Failure { code: 1, why }
+    }
+}
+
 impl From<libprocess::Exit> for Failure {
     fn from(exit: libprocess::Exit) -> Failure {
         match exit {

@@ -1,18 +1,13 @@
 //! HTTP authentication flags, as in Mesos.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use clap::{ArgAction, Args, ValueEnum};
 use libprocess::{
     Node, Role,
     http::{AnyOf, Authenticator, Basic, Credential, Jwt},
 };
+use mesos_framework::daemon::secrets::read;
 use serde::Deserialize;
 
 use crate::failure::Failure;
@@ -173,23 +168,6 @@ fn any_of(realm: &str, secrets: &[Secret], node: &Node) -> Result<AnyOf, String>
         }
     };
     secrets.iter().map(one).collect::<Result<_, _>>().map(AnyOf::new)
-}
-
-/// Reads a text file that holds a secret.
-pub(crate) fn read_text(file: &Path, flag: &str) -> Result<String, String> {
-    crate::config::values::decode(&read(file, flag)?)
-        .map_err(|why| format!("{flag}: {} cannot be used: {why}", file.display()))
-}
-
-/// Reads a file that holds a secret; `file://` before its path is understood.
-fn read(file: &Path, flag: &str) -> Result<Vec<u8>, String> {
-    let file = file.to_str().and_then(|text| text.strip_prefix("file://")).map_or(file, Path::new);
-    let told = |error| format!("{flag}: {} cannot be read: {error}", file.display());
-    let mode = fs::metadata(file).map_err(told)?.permissions().mode();
-    if mode & 0o007 != 0 {
-        tracing::warn!(file = %file.display(), flag, "secret file is accessible to all users; run chmod o-rwx on it");
-    }
-    fs::read(file).map_err(told)
 }
 
 fn credentials(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {

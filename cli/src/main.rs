@@ -4,6 +4,7 @@
 //!   mesos run ─────── Run, a framework (run/) ──┬─ a cluster of its own (embedded.rs)
 //!                                               └─ --master: a cluster elsewhere
 //!   mesos master, agent, local ─ daemons.rs, local.rs: nodes until a signal comes
+//!   mesos start ───── frameworks.rs: the table of built-in frameworks
 //!   mesos tasks, tree, logs, … ─ commands/: ask endpoints over QUIC as operator (remote.rs), print (table.rs)
 //!   mesos top ─────── top/: the same on a full screen, as an actor
 //! ```
@@ -17,10 +18,9 @@ mod config;
 mod daemons;
 mod embedded;
 mod failure;
-mod framework_daemon;
+mod frameworks;
 mod http_flags;
 mod identity;
-mod local_users;
 mod logging;
 mod node_flags;
 mod output;
@@ -34,7 +34,6 @@ mod signals;
 mod spelling;
 mod table;
 mod tail;
-mod tls_flags;
 mod top;
 
 use std::{ffi::OsString, process::ExitCode};
@@ -48,6 +47,7 @@ fn main() -> ExitCode {
         mesos_memory::use_system_allocator();
         return mesos_containerizer::start_containers(mesos_executors::main);
     }
+    mesos_framework::daemon::set_idle_hook(mesos_memory::give_back);
     if let Err(error) = libprocess::os::limits::raise_open_files() {
         eprintln!("warning: cannot raise the open files limit: {error}");
     }
@@ -62,11 +62,7 @@ fn main() -> ExitCode {
     line.extend(words);
     match args::read(line) {
         Ok(cli) => commands::carry_out(cli),
-        // Includes --help, whose exit status is 0.
-        Err(error) => {
-            let _ = error.print();
-            ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
-        }
+        Err(error) => mesos_framework::daemon::print_usage(&error),
     }
 }
 
@@ -82,13 +78,11 @@ fn daemon(name: &str) -> Option<&'static str> {
         "mesos-master" => Some("master"),
         "mesos-agent" | "mesos-slave" => Some("agent"),
         "mesos-local" => Some("local"),
-        "marathon" => Some("marathon"),
-        "chronos" => Some("chronos"),
         "mesos-execute" => Some("execute"),
         "mesos-resolve" => Some("resolve"),
         "mesos-ps" => Some("ps"),
         "mesos-cat" => Some("cat"),
         "mesos-tail" => Some("tail"),
-        _ => None,
+        _ => frameworks::legacy_named(name).map(|framework| framework.name),
     }
 }

@@ -1,159 +1,23 @@
-//! Flags of nodes: where they listen, and how they authenticate.
+//! Flags of the nodes of masters and agents: where they listen, and how they authenticate.
 
 use std::{
-    io::ErrorKind,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
 
 use clap::Args;
-use libprocess::{Builder, Node, Role, http::Credential, membership::Seed, spans::OtlpHttp};
-use mesos_access::security::Security;
-use mesos_detector::local_ip_towards;
-use mesos_driver::login::{Context, Login, Options};
+use libprocess::{Node, Role, membership::Seed, spans::OtlpHttp};
+pub(crate) use mesos_framework::daemon::KeyFlags;
+use mesos_framework::daemon::{LogFlags, LoopbackFlags, TlsFlags, UpkeepFlags};
 
 use crate::{
     args::ShownFlags,
     config::ConfigFlags,
     failure::Failure,
     http_flags::{self, HttpFlags},
-    local_users::LoopbackFlags,
-    logging::LogFlags,
-    security_flags::{self, AccessFlags, DaemonSecurity},
-    setup::upkeep::UpkeepFlags,
-    tls_flags::TlsFlags,
+    security_flags::{AccessFlags, DaemonSecurity},
 };
-
-/// How a node authenticates to its peers.
-#[derive(Args, Clone, Debug, Default)]
-pub(crate) struct KeyFlags {
-    /// Cluster key file, created by `mesos cluster new-key FILE` [default: /etc/mesos/cluster-key, or on loopback a key
-    /// generated for this user].
-    #[arg(long = "cluster-key", env = "MESOS_CLUSTER_KEY", value_name = "FILE")]
-    cluster_key: Option<PathBuf>,
-    /// Disable peer authentication: anyone who can reach the cluster controls it. Traffic stays encrypted. Cannot join a
-    /// cluster that uses a key.
-    #[arg(long, env = "MESOS_INSECURE")]
-    insecure: bool,
-    /// The principal and secret to authenticate with, in a file or inline: `{"principal": NAME, "secret": SECRET}`. Masters
-    /// ignore it.
-    #[arg(long, value_name = "FILE", value_parser = security_flags::credential)]
-    pub(crate) credential: Option<Credential>,
-    /// Join token from `mesos cluster token`, or file://PATH, instead of the cluster key. An agent needs it only for its
-    /// first start. Masters cannot use one.
-    #[arg(long = "join_token", env = "MESOS_JOIN_TOKEN", value_name = "TOKEN", hide_env_values = true)]
-    join_token: Option<String>,
-    /// The masters that issue the node's certificate.
-    #[arg(skip)]
-    masters: Option<String>,
-    #[arg(skip)]
-    identity_dir: Option<PathBuf>,
-    /// Replaces the cluster key and the credential. Masters and agents have none.
-    #[arg(skip)]
-    login: Option<Login>,
-}
-
-impl KeyFlags {
-    /// Names the masters to enrol at, unless they are named already. The default is `MESOS_MASTER`, or else loopback.
-    pub(crate) fn enrol_at(&self, masters: &str) -> KeyFlags {
-        KeyFlags { masters: self.masters.clone().or_else(|| Some(masters.to_owned())), ..self.clone() }
-    }
-
-    /// The flags of an agent, which keeps its identity in its work directory.
-    pub(crate) fn of_agent(&self, masters: &str, work_dir: &Path) -> KeyFlags {
-        KeyFlags { identity_dir: Some(work_dir.join("identity")), ..self.enrol_at(masters) }
-    }
-
-    /// The flags of a framework, which may keep its identity in a directory.
-    pub(crate) fn of_framework(&self, masters: &str, identity_dir: Option<PathBuf>) -> KeyFlags {
-        KeyFlags { identity_dir, ..self.enrol_at(masters) }
-    }
-
-    /// Flags that authenticate with this context's login.
-    pub(crate) fn of_context(context: Context) -> KeyFlags {
-        KeyFlags { login: Some(Login::Saved(Box::new(context))), ..KeyFlags::default() }
-    }
-
-    /// What these flags contribute to the choice of a login.
-    pub(crate) fn options(&self) -> Options<'_> {
-        let has_identity = self.cluster_key.is_some() || self.join_token.is_some() || self.insecure || self.login.is_some();
-        let has_identity = has_identity || self.identity_dir.is_some();
-        Options { has_identity, credential: self.credential.as_ref(), ..Options::default() }
-    }
-
-    /// Uses this login, unless the flags have one already.
-    pub(crate) fn with_login(self, login: Option<Login>) -> KeyFlags {
-        KeyFlags { login: self.login.or(login), ..self }
-    }
-
-    /// Advice for when a peer rejects these flags.
-    pub(crate) fn advice(&self) -> &'static str {
-        match self.insecure {
-            true => "its cluster uses a key; remove --insecure and pass the key file with --cluster-key",
-            false if self.login.is_some() => {
-                "the login has ended, or the node is in another cluster; run `mesos login`, or see `mesos context list`"
-            }
-            false if self.join_token.is_some() => "the token was revoked, or the node has another cluster key",
-            false => {
-                "its cluster uses another key; run `mesos login ADDRESS`, pass that key file with --cluster-key, or use \
-                 --insecure if the cluster does"
-            }
-        }
-    }
-
-    /// Why `peer` refused `node`, and the fix.
-    pub(crate) fn refusal(&self, node: &Node, peer: SocketAddr) -> &'static str {
-        if node.refused_for_dates(peer) { mesos_detector::WRONG_DATES } else { self.advice() }
-    }
-
-    /// A node at this address in this role, about to start.
-    pub(crate) fn builder(&self, bind: SocketAddr, role: Role) -> Result<Builder, Failure> {
-        let masters = self.masters.clone().or_else(|| std::env::var("MESOS_MASTER").ok());
-        let mut builder =
-            Node::builder().bind(bind.to_string()).role(role).insecure(self.insecure).when_idle(mesos_memory::give_back);
-        // A master relays requests of others, which must not gain its principal.
-        // A login's password must not become a proof, against which its receiver could test guesses.
-        let credential = self.credential.clone().filter(|_| role != Role::Master && self.login.is_none());
-        builder = credential.into_iter().fold(builder, Builder::credential);
-        builder = builder.enrol_at(move || mesos_driver::masters(masters.as_deref().unwrap_or("127.0.0.1")));
-        // Daemons replace this hook with one that installs their own settings.
-        builder = builder.prepare(|node| {
-            node.set_gate(Security::for_client());
-            Ok(())
-        });
-        if let Some(file) = &self.cluster_key {
-            builder = builder.cluster_key(file);
-        }
-        if let Some(directory) = &self.identity_dir {
-            builder = builder.identity_dir(directory);
-        }
-        if let Some(token) = &self.join_token {
-            builder = builder.join_token(token.parse().map_err(Failure::new)?);
-        }
-        Ok(builder)
-    }
-
-    /// Starts the node of a command or a framework, from its [`builder`](Self::builder).
-    pub(crate) async fn start(&self, builder: Builder, role: Role) -> Result<Node, Failure> {
-        match self.login.as_ref().zip(self.masters.as_deref()) {
-            Some((login, masters)) => login.start(builder, masters, role).await.map_err(Failure::new),
-            None => builder.start().await.map_err(|error| match error.kind() {
-                ErrorKind::PermissionDenied if role == Role::Operator && !self.options().has_identity => {
-                    Failure::new(format!("{error}; with a user's password, run `mesos login ADDRESS` instead"))
-                }
-                _ => Failure::new(error),
-            }),
-        }
-    }
-
-    /// Starts an operator node that can reach `there`.
-    pub(crate) async fn operator(&self, there: SocketAddr) -> Result<Node, Failure> {
-        let bind = SocketAddr::new(local_ip_towards(there), 0);
-        self.start(LoopbackFlags::default().apply(self.builder(bind, Role::Operator)?).threads(1), Role::Operator).await
-    }
-}
 
 /// Where a daemon listens.
 #[derive(Args, Clone, Debug)]
@@ -279,6 +143,8 @@ fn discover_ip(command: &str) -> Result<IpAddr, Failure> {
 
 #[cfg(test)]
 mod tests {
+    use mesos_detector::local_ip_towards;
+
     use super::*;
 
     #[test]

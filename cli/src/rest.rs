@@ -15,8 +15,9 @@ use serde_json::Value;
 
 pub(crate) use self::{failover::Failover, locate::locate};
 use crate::{
-    commands::{list, text},
+    commands::{list, on, text},
     failure::Failure,
+    frameworks::start_command,
     node_flags::KeyFlags,
     remote::{ANSWER_MAX, RemoteFlags, node_at},
 };
@@ -28,8 +29,10 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 /// A connection to any instance of a framework.
 pub(crate) struct Rest {
     pub(crate) node: Node,
-    /// The name of the daemon, and of the flag that locates it.
-    name: &'static str,
+    /// The name of the framework.
+    name: String,
+    /// The flag that locates it.
+    flag: &'static str,
     instances: Vec<SocketAddr>,
     key: KeyFlags,
 }
@@ -44,13 +47,25 @@ impl Rest {
         remote: &RemoteFlags,
         act: impl AsyncFnOnce(&Rest) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
+        Rest::with_flag(name, name, instances, default_port, remote, act)
+    }
+
+    /// Like [`with`](Self::with), where `instances` is the value of a flag that does not have the framework's name.
+    pub(crate) fn with_flag<T>(
+        name: &str,
+        flag: &'static str,
+        instances: Option<&str>,
+        default_port: u16,
+        remote: &RemoteFlags,
+        act: impl AsyncFnOnce(&Rest) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let instances = match instances {
-            Some(instances) => resolve(name, instances, default_port)?,
-            None => vec![locate(name, remote)?],
+            Some(instances) => resolve(flag, instances, default_port)?,
+            None => vec![on(remote, async |cluster| locate::locate_in(name, flag, cluster).await)?],
         };
         let key = remote.select()?.key;
         blocking::wait(async {
-            let rest = Rest { node: key.operator(instances[0]).await?, name, instances, key };
+            let rest = Rest { node: key.operator(instances[0]).await?, name: name.to_owned(), flag, instances, key };
             let done = act(&rest).await;
             rest.node.shut_down(secs(1)).await;
             done
@@ -96,10 +111,10 @@ impl Rest {
     }
 
     fn unreachable(&self, at: SocketAddr, error: AskError) -> Failure {
-        let name = self.name;
+        let Rest { name, flag, .. } = self;
         Failure::new(match error {
             AskError::Refused => format!("{name} at {at} refused the connection: {}", self.key.refusal(&self.node, at)),
-            _ => format!("nothing answers at {at}: {error}; check --{name} and that `mesos {name}` is running"),
+            _ => format!("nothing answers at {at}: {error}; check --{flag} and that `{}` is running", start_command(name)),
         })
     }
 }

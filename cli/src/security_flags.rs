@@ -1,12 +1,9 @@
 //! The flags for ACLs, the firewall, rate limits, and the authentication of agents, frameworks and executors.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use clap::{ArgAction, Args};
-use libprocess::{
-    Node, Role,
-    http::{Credential, DisabledEndpoints},
-};
+use libprocess::{Node, Role, http::DisabledEndpoints};
 use mesos_http::{
     acl::Acls,
     security::{ExecutorTokens, RateLimits, Security},
@@ -147,13 +144,5 @@ impl AccessFlags {
         node.install_firewall(vec![Arc::new(DisabledEndpoints::new(security.disabled_endpoints.clone()))]);
         node.set_gate(security);
         Ok(())
-    }
-}
-
-/// Reads `--credential`.
-pub(crate) fn credential(value: &str) -> Result<Credential, String> {
-    match value.starts_with('{') {
-        true => Credential::from_json(value),
-        false => Credential::from_json(&http_flags::read_text(Path::new(value), "--credential")?),
     }
 }

@@ -7,14 +7,13 @@
 
 mod authority;
 mod commands;
-mod files;
+mod frameworks;
 mod host;
 pub(crate) mod init;
 pub(crate) mod issuer;
 pub(crate) mod join;
 mod start;
 mod token;
-pub(crate) mod upkeep;
 
 use std::fmt;
 
@@ -22,39 +21,54 @@ use libprocess::Role;
 
 pub(crate) use commands::{JoinCommandsArgs, print_join_commands};
 
+use crate::frameworks::{BUILT_IN, BuiltIn};
+
 /// What a host can be set up for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Daemon {
     Master,
     Agent,
-    Marathon,
-    Chronos,
+    Framework(&'static BuiltIn),
 }
 
 impl Daemon {
-    const ALL: [Daemon; 4] = [Daemon::Master, Daemon::Agent, Daemon::Marathon, Daemon::Chronos];
+    fn all() -> impl Iterator<Item = Daemon> {
+        [Daemon::Master, Daemon::Agent].into_iter().chain(BUILT_IN.iter().map(Daemon::Framework))
+    }
 
-    /// Its subcommand. For a framework, this is also its user's name.
+    /// Its name in tokens and files. For a framework, this is also its user's name.
     fn name(self) -> &'static str {
         match self {
             Daemon::Master => "master",
             Daemon::Agent => "agent",
-            Daemon::Marathon => "marathon",
-            Daemon::Chronos => "chronos",
+            Daemon::Framework(framework) => framework.name,
         }
     }
 
-    /// Its systemd unit, and its directory in `/etc`.
-    fn service(self) -> &'static str {
+    /// The words after `mesos` that run it.
+    fn subcommand(self) -> Vec<&'static str> {
         match self {
-            Daemon::Master => "mesos-master",
-            Daemon::Agent => "mesos-slave",
-            Daemon::Marathon | Daemon::Chronos => self.name(),
+            Daemon::Master | Daemon::Agent => vec![self.name()],
+            Daemon::Framework(framework) => framework.subcommand(),
         }
     }
 
-    fn is_framework(self) -> bool {
-        matches!(self, Daemon::Marathon | Daemon::Chronos)
+    /// Its systemd unit.
+    fn service(self) -> String {
+        match self {
+            Daemon::Master => "mesos-master".to_owned(),
+            Daemon::Agent => "mesos-slave".to_owned(),
+            Daemon::Framework(framework) if framework.is_legacy => framework.name.to_owned(),
+            Daemon::Framework(framework) => format!("mesos-framework@{}", framework.name),
+        }
+    }
+
+    /// The directory of its settings, relative to `/etc`.
+    fn settings_directory(self) -> String {
+        match self {
+            Daemon::Master | Daemon::Agent => self.service(),
+            Daemon::Framework(framework) => format!("{}/conf", framework.name),
+        }
     }
 
     /// The role in its join token. No token can have the role of a master.
@@ -62,7 +76,7 @@ impl Daemon {
         match self {
             Daemon::Master => Role::Operator,
             Daemon::Agent => Role::Agent,
-            Daemon::Marathon | Daemon::Chronos => Role::Framework,
+            Daemon::Framework(_) => Role::Framework,
         }
     }
 
@@ -70,8 +84,7 @@ impl Daemon {
         match self {
             Daemon::Master => mesos_driver::MASTER_PORT,
             Daemon::Agent => crate::daemons::AGENT_PORT,
-            Daemon::Marathon => mesos_marathon::PORT,
-            Daemon::Chronos => mesos_chronos::PORT,
+            Daemon::Framework(framework) => framework.port,
         }
     }
 }

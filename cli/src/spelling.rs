@@ -1,56 +1,23 @@
-//! Mesos conventions for all flag definitions: each has a variable `MESOS_<NAME>`, and booleans accept `0` and `1`.
+//! Gives the flags of every command their variable `MESOS_<NAME>`. Those of frameworks have one already.
 
-use std::any::TypeId;
+use clap::Command;
+use mesos_framework::daemon::spelling::{variable, with_variables};
 
-use clap::{Arg, ArgAction, Command, builder::BoolishValueParser};
-
-/// Flags that are no settings.
-const NO_SETTINGS: [&str; 2] = ["help", "version"];
-
-/// Subcommands whose variables start with their own name, as in `MARATHON_HTTP_PORT`.
-pub(crate) const FRAMEWORKS: [&str; 2] = ["marathon", "chronos"];
-
-/// A command, and those below it, with these spellings of its flags.
+/// A command, and those below it, with the Mesos spellings of its flags.
 pub(crate) fn as_in_mesos(command: Command) -> Command {
     let prefix = match command.get_name() {
-        name if FRAMEWORKS.contains(&name) => name.to_uppercase(),
         // `MESOS_PORT` and `MESOS_DOMAIN` mean something else.
         name @ ("dns" | "lb") => variable(name),
         _ => "MESOS".to_owned(),
     };
-    command.mut_args(|flag| with_variable(with_booleans(flag), &prefix).hide_env_values(true)).mut_subcommands(as_in_mesos)
-}
-
-fn with_variable(flag: Arg, prefix: &str) -> Arg {
-    match flag.get_long() {
-        Some(name) if flag.get_env().is_none() && !NO_SETTINGS.contains(&name) => {
-            let variable = variable(name).replacen("MESOS", prefix, 1);
-            flag.env(variable)
-        }
-        _ => flag,
-    }
-}
-
-fn with_booleans(flag: Arg) -> Arg {
-    if flag.get_value_parser().type_id() != TypeId::of::<bool>()
-        || flag.get_long().is_none_or(|name| NO_SETTINGS.contains(&name))
-    {
-        return flag;
-    }
-    let takes_value = matches!(flag.get_action(), ArgAction::Set);
-    let flag = flag.value_parser(BoolishValueParser::new());
-    // Otherwise it would take the next word, which may be the command to run.
-    if takes_value { flag.require_equals(true) } else { flag }
-}
-
-/// The environment variable of a flag.
-pub(crate) fn variable(flag: &str) -> String {
-    format!("MESOS_{}", flag.replace('-', "_").to_uppercase())
+    with_variables(command, &prefix).mut_subcommands(as_in_mesos)
 }
 
 #[cfg(test)]
 mod tests {
     use std::ffi::OsString;
+
+    use mesos_framework::daemon::spelling::NO_SETTINGS;
 
     use super::*;
     use crate::args;
@@ -92,7 +59,7 @@ mod tests {
             {
                 let (name, of) = (flag.get_id(), command.get_name());
                 let variable = flag.get_env().and_then(|name| name.to_str()).unwrap_or_default();
-                let is_own = FRAMEWORKS.contains(&of)
+                let is_own = crate::frameworks::named(of).is_some()
                     && [of.to_uppercase().as_str(), "MESOSPHERE"].iter().any(|own| variable.starts_with(own));
                 assert!(is_own || variable.starts_with("MESOS_"), "--{name} of {of} has no variable");
                 assert!(flag.get_help().is_some_and(|help| help.to_string().len() > 10), "--{name} of {of} has no help");

@@ -32,10 +32,10 @@ pub(crate) enum ClusterCommand {
     /// Create a cluster with this host as its first master, and print the commands for the other hosts.
     #[command(
         after_help = "It starts the master through systemd if the unit is installed, and otherwise in the foreground.\n\n\
-        Example:\n  mesos cluster init --ip 10.0.0.1"
+        Examples:\n  mesos cluster init --ip 10.0.0.1\n  mesos cluster init --ip 10.0.0.1 --with batch"
     )]
     Init(setup::init::InitArgs),
-    /// Configure this host as a master, an agent, Marathon or Chronos, as its token says, and start that daemon.
+    /// Configure this host as a master, an agent or a framework, as its token says, and start that daemon.
     #[command(after_help = "Examples:\n  mesos cluster join host1.agent.MTAuMC4...\n  \
         mesos cluster join file:///root/token --hostname a7.example.org --no-start")]
     Join(setup::join::JoinArgs),

@@ -6,15 +6,13 @@ use clap::Args;
 use libprocess::{Role, os::blocking};
 use mesos_detector::local_ip_towards;
 use mesos_discovery::{dns, lb};
+use mesos_framework::daemon::{LogFlags, LoopbackFlags, run_until_stopped};
 
 use crate::{
     config::{Loaded, Source},
     daemons::announce,
     embedded::PATIENCE,
     failure::Failure,
-    framework_daemon::run_until_stopped,
-    local_users::LoopbackFlags,
-    logging::LogFlags,
     node_flags::KeyFlags,
     output,
     remote::{RemoteFlags, node_at},
@@ -67,7 +65,7 @@ pub(super) fn lb(mut args: LbArgs, loaded: &Loaded, as_json: bool) -> Result<(),
     }
     let top = blocking::wait(lb::start(&node, args.config))?;
     announce(as_json, "lb", &node)?;
-    run_until_stopped("lb", &node, &top)
+    Ok(run_until_stopped("lb", &node, &top)?)
 }
 
 pub(super) fn dns(args: DnsArgs, as_json: bool) -> Result<(), Failure> {
@@ -81,5 +79,5 @@ pub(super) fn dns(args: DnsArgs, as_json: bool) -> Result<(), Failure> {
         .map_err(|error| Failure::new(error.to_string().replace("--port", "--http_port")))?;
     let top = blocking::wait(dns::start(&node, config))?;
     announce(as_json, "dns", &node)?;
-    run_until_stopped("dns", &node, &top)
+    Ok(run_until_stopped("dns", &node, &top)?)
 }

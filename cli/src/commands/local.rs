@@ -1,6 +1,7 @@
 //! `mesos local`: a cluster on this machine, until a signal comes.
 
 pub(crate) mod daemon_flags;
+pub(crate) mod framework_flags;
 
 use std::{
     fs,
@@ -23,6 +24,7 @@ use crate::{
     daemons::{announce, lock_master_dir},
     embedded::{Embedded, PATIENCE, Plan},
     failure::Failure,
+    frameworks::BuiltIn,
     node_flags::KeyFlags,
     output, signals,
 };
@@ -69,39 +71,37 @@ fn claim(directory: &Path, args: &LocalArgs) -> Result<FolderLock, Failure> {
 }
 
 struct Framework {
-    name: &'static str,
+    kind: &'static BuiltIn,
     node: Node,
     top: Pid,
 }
 
-async fn framework_node(name: &str, port: u16, args: &LocalArgs) -> Result<Node, Failure> {
+async fn framework_node(kind: &BuiltIn, port: u16, args: &LocalArgs) -> Result<Node, Failure> {
+    let name = kind.name;
     let builder = KeyFlags::default().builder((Ipv4Addr::LOCALHOST, port).into(), Role::Framework)?.daemon();
-    let started = args.loopback.apply_to_framework(builder).start().await.inspect(mesos_http::daemon::serve_version);
+    let started = args.loopback.apply_to_framework(builder, &kind.routes()).start().await;
     started
+        .inspect(mesos_http::daemon::serve_version)
         .map_err(|error| Failure::new(format!("cannot start {name}: {error}").replace("--port", &format!("--{name}_port"))))
 }
 
 async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<(), Failure> {
     let (masters, mut frameworks) = (cluster.master_list(), Vec::new());
-    if args.marathon {
-        let node = framework_node("marathon", args.marathon_port, args).await?;
-        let top = mesos_marathon::start(&node, &masters, Default::default()).await?;
-        frameworks.push(Framework { name: "marathon", node, top });
-    }
-    if args.chronos {
-        let node = framework_node("chronos", args.chronos_port, args).await?;
-        let top = mesos_chronos::start(&node, &masters, Default::default()).await?;
-        frameworks.push(Framework { name: "chronos", node, top });
+    for &(kind, port) in &args.frameworks.ports {
+        let node = framework_node(kind, port, args).await?;
+        let start = (kind.with_defaults)();
+        let top = start(node.clone(), masters.clone()).await?;
+        frameworks.push(Framework { kind, node, top });
     }
     let nodes = frameworks.iter().map(|framework| &framework.node).chain(&cluster.agents).chain(cluster.masters());
     run_all_until_told(&Vec::from_iter(nodes.cloned()), PATIENCE, async {
         for framework in &frameworks {
             // Any API request waits until the framework leads. After a crash, its old lease has to expire first.
-            framework.node.serve(Request::get("/v2/leader")).await;
+            framework.node.serve(Request::get(framework.kind.routes()[0])).await;
         }
         tell(cluster, &frameworks, as_json)?;
-        let failures = frameworks.iter().map(|Framework { name, node, top }| async move {
-            Err::<(), _>(Failure::new(format!("{name} gave up: {}", node.ended(top).await)))
+        let failures = frameworks.iter().map(|Framework { kind, node, top }| async move {
+            Err::<(), _>(Failure::new(format!("{} gave up: {}", kind.name, node.ended(top).await)))
         });
         try_join_all(failures).await?;
         pending().await
@@ -112,7 +112,7 @@ async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<()
 fn tell(cluster: &Embedded, frameworks: &[Framework], as_json: bool) -> Result<(), Failure> {
     cluster.masters().try_for_each(|master| announce(as_json, "master", master))?;
     cluster.agents.iter().try_for_each(|agent| announce(as_json, "agent", agent))?;
-    frameworks.iter().try_for_each(|framework| announce(as_json, framework.name, &framework.node))?;
+    frameworks.iter().try_for_each(|framework| announce(as_json, framework.kind.name, &framework.node))?;
     if as_json {
         return Ok(());
     }

@@ -1,4 +1,8 @@
-//! `mesos why`: explains why offers are missing.
+//! `mesos why`: explains why offers are missing, and why work waits.
+
+mod work;
+
+use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
 
@@ -8,6 +12,19 @@ use crate::{
     output,
     remote::{RemoteFlags, escaped},
 };
+
+pub(crate) const USAGE: &str = "mesos why [OPTIONS] <NAME> [OWNER]\n       mesos why [OPTIONS] <COMMAND>";
+
+pub(crate) const HELP: &str = "\
+With the NAME of a framework, it lists the framework's waiting work with the reason for each wait.
+
+Examples:
+  mesos why batch
+  mesos why batch 12
+  mesos why chronos nightly";
+
+/// The subcommand that `mesos why NAME` stands for.
+pub(crate) const IMPLIED_SUBCOMMAND: &str = "waiting-work";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum WhyCommand {
@@ -20,6 +37,12 @@ pub(crate) enum WhyCommand {
     /// Explain why a Marathon app lacks instances: what is missing, and which agent is nearest.
     #[command(after_help = "Example:\n  mesos why app /prod/web")]
     App(super::app::AppArgs),
+    /// Explain why a framework's work waits.
+    #[command(name = IMPLIED_SUBCOMMAND, hide = true, override_usage = "mesos why [OPTIONS] <NAME> [OWNER]")]
+    Work(work::WorkArgs),
+    /// A framework's name and the words after it. They are parsed again, with the implied subcommand before them.
+    #[command(external_subcommand)]
+    Unparsed(Vec<OsString>),
 }
 
 #[derive(Args, Debug)]
@@ -38,6 +61,10 @@ pub(super) fn run(command: WhyCommand, as_json: bool) -> Result<(), Failure> {
         WhyCommand::Framework(subject) => ("framework", subject),
         WhyCommand::Role(subject) => ("role", subject),
         WhyCommand::App(app) => return super::app::why(&app, as_json),
+        WhyCommand::Work(args) => return work::explain(&args, as_json),
+        WhyCommand::Unparsed(_) => {
+            return Err(Failure::new("write the framework's name directly after `mesos why`").with_code(2));
+        }
     };
     let path = format!("/master/why?{key}={}&resources={}", escaped(&name), escaped(&resources.unwrap_or_default()));
     on(&remote, async |cluster| {

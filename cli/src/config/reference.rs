@@ -1,16 +1,14 @@
 //! Generates `docs/configuration.md` from the flag definitions.
 
 use clap::{Arg, Command};
-
-use super::{
-    Daemon, Scope, Target,
-    names::RENAMED,
+use mesos_framework::daemon::config::{
+    Daemon, RENAMED, Scope, Target,
     unsupported::{self, Policy},
 };
 
 pub(crate) fn markdown(root: &Command) -> String {
     let [master, agent] = ["master", "agent"].map(|name| {
-        let mut scope = Scope::new(root);
+        let mut scope = Scope::new(root, super::RULES);
         scope.enter(name);
         scope
     });
@@ -75,5 +73,5 @@ fn unsupported_rows(scope: &Scope<'_>, daemon: Daemon) -> Vec<String> {
         };
         (!names.is_empty()).then(|| format!("| `{}` | {accepted} | {} |", names.join("`, `"), group.reason))
     };
-    unsupported::groups(daemon).filter_map(row).collect()
+    scope.unsupported(daemon).filter_map(row).collect()
 }

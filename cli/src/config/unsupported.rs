@@ -2,68 +2,24 @@
 //!
 //! A flag that asks for security or isolation must be refused: ignoring it would leave the operator unprotected.
 
-use super::{Daemon, values};
-use Policy::{Ignored, Off, Only, Refused};
+use mesos_framework::daemon::config::{
+    Daemon,
+    unsupported::{
+        Group,
+        Policy::{Ignored, Off, Only, Refused},
+        group,
+    },
+};
 
-/// Which values are accepted, with a warning that the flag has no effect.
-#[derive(Clone, Copy)]
-pub(super) enum Policy {
-    Ignored,
-    Refused,
-    /// Only false.
-    Off,
-    /// Only a comma-separated list of these values, which describe what the daemon does anyway.
-    Only(&'static [&'static str]),
-}
-
-/// Flags with the same policy and reason.
-pub(super) struct Group {
-    pub(super) policy: Policy,
-    pub(super) reason: &'static str,
-    /// Separated by spaces. A trailing `*` matches any suffix.
-    pub(super) names: &'static str,
-}
-
-impl Group {
-    pub(super) fn depends_on_value(&self) -> bool {
-        matches!(self.policy, Off | Only(_))
-    }
-
-    /// Returns the reason if `value` is refused. An empty value asks for nothing.
-    pub(super) fn check(&self, value: &str) -> Result<(), String> {
-        let reason = self.reason;
-        match self.policy {
-            Off if values::boolean(value.as_ref()) == Some(false) => Ok(()),
-            Off => Err(format!("only false is supported: {reason}")),
-            Refused if !value.is_empty() => Err(format!("not supported, remove it: {reason}")),
-            Refused | Ignored => Ok(()),
-            Only(accepted) => {
-                match value.split([',', '\n']).map(str::trim).find(|item| !item.is_empty() && !accepted.contains(item)) {
-                    Some(item) => Err(format!("{item:?} is not supported: {reason}; accepted: {}", accepted.join(", "))),
-                    None => Ok(()),
-                }
-            }
-        }
-    }
-}
-
-pub(super) fn groups(daemon: Daemon) -> impl Iterator<Item = &'static Group> {
-    let master = MASTER.iter().filter(move |_| daemon != Daemon::Agent);
-    let mesos = BOTH.iter().chain(master).chain(AGENT.iter().filter(move |_| daemon != Daemon::Master));
-    let is_framework = matches!(daemon, Daemon::Framework(_));
-    mesos
-        .filter(move |_| !is_framework)
-        .chain(super::frameworks::UNSUPPORTED.iter().filter(move |_| is_framework))
-        .chain(TLS)
-}
-
-pub(super) fn find(daemon: Daemon, name: &str) -> Option<(&'static str, &'static Group)> {
-    let matches = |pattern: &&str| pattern.strip_suffix('*').map_or(*pattern == name, |prefix| name.starts_with(prefix));
-    groups(daemon).find_map(|group| Some((group.names.split(' ').find(matches)?, group)))
-}
-
-pub(super) const fn group(policy: Policy, reason: &'static str, names: &'static str) -> Group {
-    Group { policy, reason, names }
+pub(super) fn groups(daemon: Daemon) -> Vec<&'static Group> {
+    let tables: &[&'static [Group]] = match daemon {
+        Daemon::Master => &[BOTH, MASTER],
+        Daemon::Agent => &[BOTH, AGENT],
+        Daemon::Local => &[BOTH, MASTER, AGENT],
+        Daemon::Framework(name) if crate::frameworks::legacy_named(name).is_some() => &[super::frameworks::UNSUPPORTED],
+        Daemon::Framework(_) => &[],
+    };
+    tables.iter().copied().flatten().collect()
 }
 
 const KEY: &str = "a credential is proved inside the TLS connection, with HMAC-SHA256";
@@ -72,25 +28,6 @@ const ISOLATION: &str = "this isolation feature is not implemented";
 const ACLS: &str = "the local authorizer is built in; set --acls";
 const MODULES: &str = "modules cannot be loaded";
 const NETWORK: &str = "tasks use the host network, without port or bandwidth isolation";
-
-const TLS_VERSIONS: &str = "HTTPS always offers TLS 1.2 and 1.3, with the cipher suites of rustls";
-
-const TLS: &[Group] = &[
-    group(
-        Off,
-        "HTTPS does not check client certificates; use --credentials",
-        "libprocess_ssl_require_cert libprocess_ssl_require_client_cert",
-    ),
-    group(Refused, TLS_VERSIONS, "libprocess_ssl_ciphers"),
-    group(Only(&["auto"]), TLS_VERSIONS, "libprocess_ssl_ecdh_curve libprocess_ssl_ecdh_curves"),
-    group(Only(&["true", "1"]), TLS_VERSIONS, "libprocess_ssl_enable_tls_v1_2"),
-    group(Ignored, TLS_VERSIONS, "libprocess_ssl_enable_*"),
-    group(
-        Ignored,
-        "nodes talk over QUIC, and always verify each other with the cluster's own certificates",
-        "libprocess_ssl_ca_* libprocess_ssl_hostname_validation_scheme libprocess_ssl_verify_*",
-    ),
-];
 
 const BOTH: &[Group] = &[
     group(Refused, EMBEDDED, "acls firewall_rules ssl_cert_file ssl_key_file"),

@@ -1,4 +1,5 @@
 use std::{
+    fs,
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
 };

@@ -46,14 +46,18 @@ impl Failover {
         };
         let node = selected.key.operator(peer).await?;
         let cluster = Remote::new(node.clone(), masters, selected.key.clone())?;
-        Ok(Failover { rest: Rest { node, name, instances, key: selected.key }, cluster, current: Cell::new(None) })
+        Ok(Failover {
+            rest: Rest { node, name: name.to_owned(), flag: name, instances, key: selected.key },
+            cluster,
+            current: Cell::new(None),
+        })
     }
 
     /// Finds an instance that answers, or says why there is none.
     pub(crate) async fn connect(&self) -> Result<SocketAddr, Failure> {
         let at = if self.rest.instances.is_empty() {
             self.cluster.find_leader(FAILOVER_TIMEOUT).await.map_err(|error| self.cluster.no_leader(&error))?;
-            locate_in(self.rest.name, &self.cluster).await?
+            locate_in(&self.rest.name, self.rest.flag, &self.cluster).await?
         } else {
             self.rest.first_to_answer(&self.rest.instances).await?
         };

@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::{
     commands::{list, on, text},
     failure::Failure,
+    frameworks::start_command,
     remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, all, parsed},
 };
 
@@ -28,13 +29,13 @@ struct Found {
     disconnected: bool,
 }
 
-/// The address of the one trusted framework that has this name.
+/// The address of the one trusted framework that has this name, or else this value in its label `mesos.framework`.
 pub(crate) fn locate(name: &str, remote: &RemoteFlags) -> Result<SocketAddr, Failure> {
-    on(remote, async |cluster| locate_in(name, cluster).await)
+    on(remote, async |cluster| locate_in(name, name, cluster).await)
 }
 
-/// Like [`locate`], over an open connection.
-pub(super) async fn locate_in(name: &str, cluster: &Remote) -> Result<SocketAddr, Failure> {
+/// Like [`locate`], over an open connection. Errors name `flag`, with which the user can give the address instead.
+pub(super) async fn locate_in(name: &str, flag: &str, cluster: &Remote) -> Result<SocketAddr, Failure> {
     let (clock, master) = (cluster.node.clock(), cluster.master);
     let started = clock.now();
     loop {
@@ -45,14 +46,15 @@ pub(super) async fn locate_in(name: &str, cluster: &Remote) -> Result<SocketAddr
             [] if clock.now() - started < timeout => cluster.node.sleep(millis(250)).await,
             [] => {
                 return Err(Failure::new(format!(
-                    "{name} is not subscribed at {master}, or is not trusted; start `mesos {name}` with the cluster key \
-                     or as a user with the grant `framework`, or set --{name}"
+                    "{name} is not subscribed at {master}, or is not trusted; start `{}` with the cluster key \
+                     or as a user with the grant `framework`, or set --{flag}",
+                    start_command(name)
                 )));
             }
             several => {
                 let candidates: Vec<_> = several.iter().map(|(id, address)| format!("{id} at {address}")).collect();
                 return Err(Failure::new(format!(
-                    "several frameworks at {master} are named {name}: {}; choose one with --{name} HOST:PORT",
+                    "several frameworks at {master} are named {name}: {}; choose one with --{flag} HOST:PORT",
                     candidates.join(", ")
                 )));
             }
@@ -62,10 +64,20 @@ pub(super) async fn locate_in(name: &str, cluster: &Remote) -> Result<SocketAddr
 
 async fn find(name: &str, cluster: &Remote) -> Result<Found, Failure> {
     let Some(response) = cluster.get_optional(ROUTE).await? else { return find_at_old_master(name, cluster).await };
-    let listed = parsed(cluster.master, ROUTE, &response)?;
-    let named = list(&listed, "frameworks").filter(|framework| framework["name"] == name);
-    let trusted = named.filter_map(|framework| Some((text(framework, "id"), text(framework, "address").parse().ok()?)));
-    Ok(Found { trusted: trusted.collect(), disconnected: list(&listed, "disconnected").any(|other| other == name) })
+    Ok(choose(name, &parsed(cluster.master, ROUTE, &response)?))
+}
+
+/// Selects from the master's list of trusted frameworks. A name counts before a label.
+fn choose(name: &str, listed: &Value) -> Found {
+    let with = |field: &str| -> Vec<(String, SocketAddr)> {
+        let matching = list(listed, "frameworks").filter(|framework| framework[field] == name);
+        matching.filter_map(|framework| Some((text(framework, "id"), text(framework, "address").parse().ok()?))).collect()
+    };
+    let disconnected = list(listed, "disconnected").chain(list(listed, "disconnected_kinds")).any(|other| other == name);
+    let named = with("name");
+    // While a framework fails over, its users' requests must not go to another one of the same kind.
+    let trusted = if named.is_empty() && !disconnected { with("kind") } else { named };
+    Found { trusted, disconnected }
 }
 
 /// A master of release 0.2.0 has no users. There the role in a node's certificate decides, which a connection shows.
@@ -87,4 +99,25 @@ async fn find_at_old_master(name: &str, cluster: &Remote) -> Result<Found, Failu
 fn id_and_address(framework: &Value) -> Option<(String, SocketAddr)> {
     let (_, node) = framework["pid"].as_str()?.rsplit_once('@')?;
     Some((text(framework, "id"), node.split('#').next()?.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn chosen(listed: &Value) -> Vec<String> {
+        choose("batch", listed).trusted.into_iter().map(|(id, _)| id).collect()
+    }
+
+    #[test]
+    fn name_counts_before_label() {
+        let framework = |name: &str| json!({ "id": name, "name": name, "kind": "batch", "address": "127.0.0.1:1" });
+        assert_eq!(chosen(&json!({ "frameworks": [framework("night"), framework("batch")] })), ["batch"]);
+        assert_eq!(chosen(&json!({ "frameworks": [framework("night"), framework("day")] })), ["night", "day"]);
+        for field in ["disconnected", "disconnected_kinds"] {
+            assert!(chosen(&json!({ "frameworks": [framework("night")], field: ["batch"] })).is_empty(), "{field}");
+        }
+    }
 }

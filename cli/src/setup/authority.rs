@@ -3,15 +3,15 @@
 use std::{net::IpAddr, path::Path, time::Duration};
 
 use libprocess::time::hours;
+use mesos_framework::daemon::{
+    issuer::{CERTIFICATE_LIFETIME, generate_key},
+    secrets::read_text,
+};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SignatureAlgorithm,
 };
 
-use crate::http_flags::read_text;
-
-/// The lifetime of a host's certificate. Apple's clients accept at most 825 days.
-pub(super) const CERTIFICATE_LIFETIME: Duration = hours(730 * 24);
 const AUTHORITY_LIFETIME: Duration = hours(20 * 365 * 24);
 /// Certificates start earlier, for clients whose clock is behind.
 const CLOCK_SKEW: Duration = hours(24);
@@ -35,10 +35,6 @@ impl PublicKeyData for PublicKey<'_> {
     fn algorithm(&self) -> &'static SignatureAlgorithm {
         &PKCS_ECDSA_P256_SHA256
     }
-}
-
-pub(super) fn generate_key() -> Result<KeyPair, String> {
-    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| format!("cannot generate a key for HTTPS: {error}"))
 }
 
 /// Checks that a name can be in a certificate. A wildcard cannot.

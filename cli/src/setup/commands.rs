@@ -40,12 +40,11 @@ pub(super) fn print(
     let fingerprint = ClusterAuthority::of_key(key).map_err(Failure::new)?.fingerprint();
     let mut tokens = serde_json::Map::new();
     let mut text = String::new();
-    for daemon in Daemon::ALL {
+    for daemon in Daemon::all() {
         let (purpose, default_ttl) = match daemon {
-            Daemon::Master => ("To add a master, which receives the cluster key", hours(1)),
-            Daemon::Agent => ("To add an agent", hours(24)),
-            Daemon::Marathon => ("To run Marathon", hours(24)),
-            Daemon::Chronos => ("To run Chronos", hours(24)),
+            Daemon::Master => ("To add a master, which receives the cluster key".to_owned(), hours(1)),
+            Daemon::Agent => ("To add an agent".to_owned(), hours(24)),
+            Daemon::Framework(_) => (format!("To run the framework {daemon}"), hours(24)),
         };
         let ttl = ttl.unwrap_or(default_ttl);
         let token = HostToken::issue(key, daemon, masters, ttl).map_err(Failure::new)?;

@@ -9,16 +9,19 @@ use std::{
 
 use clap::Args;
 use libprocess::{identity::ClusterAuthority, keys::ClusterKey};
+use mesos_framework::daemon::{
+    files,
+    issuer::{CLUSTER_AUTHORITY, dns_name},
+};
 
 use super::{
     Daemon,
     authority::{self, HttpsAuthority},
-    files,
 };
-use crate::config::{ConfigFlags, Source};
-
-/// In the same directory as the certificates.
-pub(super) const CLUSTER_AUTHORITY: &str = "cluster-authority";
+use crate::{
+    config::{ConfigFlags, Source},
+    frameworks::{self, BuiltIn},
+};
 
 /// The flags of `init` and `join`. One that is left out keeps its configured value.
 #[derive(Args, Debug)]
@@ -26,15 +29,18 @@ pub(super) struct HostFlags {
     /// This host's IP address, as the other hosts reach it [default for join: the one that routes to the masters].
     #[arg(long, value_name = "IP")]
     ip: Option<IpAddr>,
-    /// The daemon's port [default: 5050 for a master, 5051 for an agent, 8080 for Marathon, 4400 for Chronos].
+    /// The daemon's port [default: 5050 for a master, 5051 for an agent, or the framework's own].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// A DNS name of this host, for its HTTPS certificate and for links. The masters must resolve it to --ip.
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
-    /// Directory for the daemon's state [default: master, agent, marathon or chronos in /var/lib/mesos].
+    /// Directory for the daemon's state [default: the daemon's name, in /var/lib/mesos].
     #[arg(long = "work_dir", value_name = "DIR")]
     work_dir: Option<PathBuf>,
+    /// Also set these frameworks up on this master's host, separated by commas.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = frameworks::name_parser())]
+    pub(super) with: Vec<&'static BuiltIn>,
     /// Only configure this host, and do not start the daemon.
     #[arg(long = "no-start")]
     pub(super) no_start: bool,
@@ -42,13 +48,29 @@ pub(super) struct HostFlags {
     config: ConfigFlags,
 }
 
+impl HostFlags {
+    /// The flags for a framework of `--with`, on the host of `master`.
+    pub(super) fn of_framework(&self, framework: &BuiltIn, master: &Host) -> HostFlags {
+        HostFlags {
+            ip: Some(master.address.ip()),
+            port: None,
+            hostname: master.hostname.clone(),
+            work_dir: self.work_dir.as_ref().map(|directory| directory.join(framework.name)),
+            with: Vec::new(),
+            no_start: self.no_start,
+            config: self.config.clone(),
+        }
+    }
+}
+
 /// The flags that a daemon would start with, without the defaults.
 pub(super) fn configured(root: &Path, daemon: Daemon) -> Result<BTreeMap<String, String>, String> {
     let root = OsString::from_iter(["--config_root=".as_ref(), root.as_os_str()]);
-    let cli = crate::args::read(vec!["mesos".into(), daemon.name().into(), root]).map_err(|error| {
+    let words = ["mesos"].into_iter().chain(daemon.subcommand()).map(OsString::from);
+    let cli = crate::args::read(words.chain([root]).collect()).map_err(|error| {
         let error = error.to_string();
         let cause = error.split("\nUsage:").next().unwrap_or_default().trim_start_matches("error:").trim();
-        format!("the configuration of `mesos {daemon}` is invalid: {cause}")
+        format!("the configuration of `mesos {}` is invalid: {cause}", daemon.subcommand().join(" "))
     })?;
     let settings = cli.config.settings.into_iter().filter(|(_, setting)| setting.source != Source::Default);
     Ok(settings.filter_map(|(name, setting)| Some((name, setting.value?))).collect())
@@ -66,15 +88,11 @@ fn names(daemon: Daemon) -> Names {
     match daemon {
         Daemon::Master => Names { ip: "ip", port: "port", work_dir: "work_dir", masters: "masters" },
         Daemon::Agent => Names { ip: "ip", port: "port", work_dir: "work_dir", masters: "master" },
-        Daemon::Marathon | Daemon::Chronos => {
+        Daemon::Framework(framework) if framework.is_legacy => {
             Names { ip: "http_address", port: "http_port", work_dir: "identity_dir", masters: "master" }
         }
+        Daemon::Framework(_) => Names { ip: "ip", port: "port", work_dir: "identity_dir", masters: "master" },
     }
-}
-
-/// A certificate names the IP address anyway.
-pub(super) fn dns_name(hostname: Option<&String>) -> Option<String> {
-    hostname.filter(|name| name.parse::<IpAddr>().is_err()).cloned()
 }
 
 pub(super) struct Host {
@@ -153,8 +171,7 @@ impl Host {
     }
 
     fn setting_file(&self, name: &str) -> PathBuf {
-        let directory = self.root.join(self.daemon.service());
-        if self.daemon.is_framework() { directory.join("conf").join(name) } else { directory.join(name) }
+        self.root.join(self.daemon.settings_directory()).join(name)
     }
 
     fn set(&self, name: &str, value: impl std::fmt::Display) -> Result<(), String> {
@@ -202,6 +219,11 @@ impl Host {
         self.set("https_authority", self.authority_file().display())?;
         // The packages set it to 1, which a group of three would refuse.
         files::remove(&self.setting_file("quorum"))?;
+        self.configure_with_keys(key, authority)
+    }
+
+    /// Like [`configure`](Self::configure), on a host that has the cluster's keys.
+    pub(super) fn configure_with_keys(&self, key: &ClusterKey, authority: &HttpsAuthority) -> Result<(), String> {
         let certificate = authority.key_and_certificate(self.address.ip(), self.hostname.as_deref(), super::now())?;
         let cluster = ClusterAuthority::of_key(key).map_err(|error| error.to_string())?;
         self.configure(&cluster.to_string(), &authority.certificate(), &certificate)

@@ -5,17 +5,18 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use libprocess::{Node, Role, http::Request, keys::ClusterKey, os::blocking, time::secs};
 use mesos_access::policy::Grant;
+use mesos_framework::daemon::LoopbackFlags;
 use serde_json::{Value, json};
 
 use super::{
     Daemon,
     authority::HttpsAuthority,
-    commands,
+    commands, frameworks,
     host::{Host, HostFlags},
     start::start,
 };
 use crate::{
-    commands::list, daemons::lock_master_dir, embedded::PATIENCE, failure::Failure, local_users::LoopbackFlags, password,
+    commands::list, daemons::lock_master_dir, embedded::PATIENCE, failure::Failure, frameworks::BUILT_IN, password,
     rest::json_of,
 };
 
@@ -36,6 +37,7 @@ pub(crate) struct InitArgs {
 
 pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
     let host = Host::new(Daemon::Master, &args.host, None).map_err(Failure::new)?;
+    let frameworks = frameworks::beside(&host, &args.host)?;
     let own = host.address.to_string();
     let has_keys = host.authority_file().exists();
     if !has_keys && host.ca_file().exists() {
@@ -51,7 +53,7 @@ pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
         eprintln!("this host's master is set up already; its keys and users are unchanged");
     } else {
         let name = args.admin.as_deref().unwrap_or(DEFAULT_ADMINISTRATOR);
-        if Daemon::ALL.iter().any(|daemon| daemon.is_framework() && daemon.name() == name) {
+        if crate::frameworks::named(name).is_some() {
             return Err(Failure::new(format!("the user {name} is for the framework; set another --admin")));
         }
         administrator = Some((name, password::read_new(args.password_file.as_deref(), name)?));
@@ -69,10 +71,11 @@ pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
         blocking::wait(create_users(&host, &key, name, password))?;
         host.set_masters(&own).map_err(Failure::new)?;
     }
+    frameworks::configure(&frameworks, &host)?;
     let user = administrator.map(|(name, _)| name);
     commands::print(&key, &host.masters().unwrap_or(own), user, None, as_json)?;
     eprintln!("HTTPS clients verify the cluster with {}", host.ca_file().display());
-    start(&host, args.host.no_start, as_json).map_err(Failure::new)
+    start(&host, &frameworks, args.host.no_start, as_json).map_err(Failure::new)
 }
 
 /// Writes the first users into the log through a master on loopback, so the real one never runs without a policy.
@@ -113,8 +116,8 @@ async fn add_users(client: &Node, master: &Node, administrator: &str, password: 
         Request::post("/master/users/add", &user)
     };
     call(request).await?;
-    for framework in Daemon::ALL.into_iter().filter(|daemon| daemon.is_framework() && !exists(daemon.name())) {
-        call(Request::post("/master/users/add", &json!({ "name": framework.name(), "grants": [Grant::Framework] }))).await?;
+    for framework in BUILT_IN.iter().filter(|framework| !exists(framework.name)) {
+        call(Request::post("/master/users/add", &json!({ "name": framework.name, "grants": [Grant::Framework] }))).await?;
     }
     Ok(())
 }

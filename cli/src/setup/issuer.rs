@@ -1,24 +1,17 @@
 //! The actor `issuer`, on every master that has an HTTPS authority. It signs the daemons' HTTPS certificates, and hands the
 //! cluster key to new masters. Both work over QUIC only, where the caller's certificate proves its principal and address.
 
-use std::{
-    fmt,
-    net::{IpAddr, SocketAddr},
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
 use libprocess::{
-    Actor, Address, Context, Exit, Node, Reply, Role, Sender, Supervisor, Wire,
+    Actor, Context, Exit, Node, Reply, Role, Sender, Supervisor,
     http::{self, Access, Response},
     identity::ClusterAuthority,
     os::names,
-    time::secs,
 };
 use mesos_access::{policy::Policy, security::Security};
-use serde::{Deserialize, Serialize};
+use mesos_framework::daemon::issuer::{ACTOR, MasterKeys, Request, Signed, Trust};
 
 use super::{
     authority::{self, HttpsAuthority},
@@ -26,8 +19,6 @@ use super::{
 };
 use crate::failure::Failure;
 
-const ACTOR: &str = "issuer";
-const REPLY_TIMEOUT: Duration = secs(30);
 /// Host names that are being resolved.
 const MAX_LOOKUPS: usize = 32;
 
@@ -45,78 +36,6 @@ impl IssuerFlags {
         let authority = Arc::new(HttpsAuthority::load(file).map_err(Failure::new)?);
         control.child::<Issuer>(ACTOR, authority).start().await.map(drop).map_err(Failure::new)
     }
-}
-
-/// Sent by position, like the replies: add variants at the end, and change none.
-#[derive(Debug, Serialize, Deserialize)]
-enum Request {
-    Certificate { public_key: Vec<u8>, hostname: Option<String>, reply: Reply<Result<Signed, String>> },
-    MasterKeys { reply: Reply<Result<MasterKeys, String>> },
-}
-
-impl Wire for Request {
-    const NAME: &'static str = "mesos.issuer";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Signed {
-    /// As PEM.
-    certificate: String,
-    trust: Trust,
-}
-
-/// What a host verifies the cluster with.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Trust {
-    /// The certificate of the HTTPS authority, as PEM.
-    pub(super) ca: String,
-    /// A `ClusterAuthority` as text.
-    pub(super) cluster_authority: String,
-    /// The id of that authority's cluster key.
-    pub(super) key_id: String,
-}
-
-/// The contents of the two files that only masters have. `Debug` hides them.
-#[derive(Serialize, Deserialize)]
-pub(super) struct MasterKeys {
-    pub(super) cluster_key: String,
-    pub(super) https_authority: String,
-}
-
-impl fmt::Debug for MasterKeys {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("MasterKeys(hidden)")
-    }
-}
-
-pub(super) struct HostCertificate {
-    /// The private key and the certificate.
-    pub(super) pem: String,
-    pub(super) trust: Trust,
-}
-
-fn unanswered(master: SocketAddr, error: impl fmt::Display) -> String {
-    format!("the master {master} did not answer: {error}; check that it runs with --https_authority")
-}
-
-/// Gets a certificate for the node's IP address. The private key stays on this host.
-pub(super) async fn request_certificate(
-    node: &Node,
-    master: SocketAddr,
-    hostname: Option<String>,
-) -> Result<HostCertificate, String> {
-    let key = authority::generate_key()?;
-    let public_key = key.public_key_raw().to_vec();
-    let issuer = node.pid::<Request>(&Address::new(ACTOR, master));
-    let reply = issuer.ask(|reply| Request::Certificate { public_key, hostname, reply }, REPLY_TIMEOUT).await;
-    let Signed { certificate, trust } = reply.map_err(|error| unanswered(master, error))??;
-    Ok(HostCertificate { pem: key.serialize_pem() + &certificate, trust })
-}
-
-pub(super) async fn request_master_keys(node: &Node, master: SocketAddr) -> Result<MasterKeys, String> {
-    let issuer = node.pid::<Request>(&Address::new(ACTOR, master));
-    issuer.ask(|reply| Request::MasterKeys { reply }, REPLY_TIMEOUT).await.map_err(|error| unanswered(master, error))?
 }
 
 #[derive(Debug)]
@@ -254,6 +173,7 @@ fn check_name_resolves(name: &str, ip: IpAddr) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use libprocess::time::secs;
     use mesos_access::policy::{Grant, User};
 
     use super::*;

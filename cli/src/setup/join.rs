@@ -7,17 +7,20 @@ use clap::Args;
 use libprocess::{Node, keys::ClusterKey, os::blocking, time::secs};
 use mesos_access::security::Security;
 use mesos_detector::{Detector, local_ip_towards};
+use mesos_framework::daemon::{
+    LoopbackFlags, files,
+    issuer::{self, HostCertificate},
+};
 
 use super::{
     Daemon,
     authority::HttpsAuthority,
-    files,
+    frameworks,
     host::{Host, HostFlags},
-    issuer::{self, HostCertificate},
     start::start,
     token::HostToken,
 };
-use crate::{config::values, failure::Failure, local_users::LoopbackFlags, remote::FAILOVER_TIMEOUT};
+use crate::{config::values, failure::Failure, remote::FAILOVER_TIMEOUT};
 
 const TOKEN_MAX: u64 = 16 << 10;
 
@@ -43,13 +46,15 @@ pub(crate) fn run(args: &JoinArgs, as_json: bool) -> Result<(), Failure> {
         let detector = Detector::new(&token.masters).map_err(|error| error.to_string())?;
         let route = detector.route().map_err(|error| error.to_string())?;
         let host = Host::new(token.daemon, &args.host, Some(local_ip_towards(route)))?;
+        let frameworks = frameworks::beside(&host, &args.host)?;
         blocking::wait(async {
             let node = enrol(&host, &token).await?;
             let outcome = configure(&host, &token, &node, &detector).await;
             node.shut_down(secs(1)).await;
             outcome
         })?;
-        start(&host, args.host.no_start, as_json)
+        frameworks::configure(&frameworks, &host)?;
+        start(&host, &frameworks, args.host.no_start, as_json)
     };
     join().map_err(Failure::new)
 }

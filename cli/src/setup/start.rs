@@ -27,29 +27,55 @@ const OVERRIDING_VARIABLES: [&str; 8] = [
     "MESOS_WORK_DIR",
 ];
 
-/// In the foreground, it returns only an error.
-pub(super) fn start(host: &Host, no_start: bool, as_json: bool) -> Result<(), String> {
-    let (daemon, unit) = (host.daemon, host.daemon.service());
-    super::host::configured(&host.root, daemon)?;
-    let is_service = is_service(host);
+/// Starts the daemon of `host`, and then the `frameworks` beside it. In the foreground, it returns only an error.
+pub(super) fn start(host: &Host, frameworks: &[Host], no_start: bool, as_json: bool) -> Result<(), String> {
+    let all = || std::iter::once(host).chain(frameworks);
+    for host in all() {
+        super::host::configured(&host.root, host.daemon)?;
+    }
     if no_start {
-        let command = match is_service {
-            true => format!("systemctl enable --now {unit}"),
-            false => format!("mesos {daemon} --config_root={}", host.root.display()),
-        };
-        eprintln!("configured the {daemon} daemon for {}; start it with `{command}`", host.address);
+        all().for_each(print_start_command);
         return Ok(());
     }
-    if is_service {
-        systemctl("enable", unit)?;
-        systemctl("restart", unit)?;
-        eprintln!("started the service {unit} at {}; `journalctl -u {unit}` shows its log", host.address);
-        return if daemon == Daemon::Master { await_membership(host) } else { Ok(()) };
+    if !is_service(host) {
+        frameworks.iter().for_each(print_start_command);
+        return run_in_foreground(host, as_json);
     }
+    start_service(host)?;
+    for framework in frameworks {
+        if is_service(framework) {
+            start_service(framework)?;
+        } else {
+            print_start_command(framework);
+        }
+    }
+    if host.daemon == Daemon::Master { await_membership(host) } else { Ok(()) }
+}
+
+fn print_start_command(host: &Host) {
+    let daemon = host.daemon;
+    let command = match is_service(host) {
+        true => format!("systemctl enable --now {}", daemon.service()),
+        false => format!("mesos {} --config_root={}", daemon.subcommand().join(" "), host.root.display()),
+    };
+    eprintln!("configured the {daemon} daemon for {}; start it with `{command}`", host.address);
+}
+
+fn start_service(host: &Host) -> Result<(), String> {
+    let unit = host.daemon.service();
+    systemctl("enable", &unit)?;
+    systemctl("restart", &unit)?;
+    eprintln!("started the service {unit} at {}; `journalctl -u {unit}` shows its log", host.address);
+    Ok(())
+}
+
+fn run_in_foreground(host: &Host, as_json: bool) -> Result<(), String> {
+    let words = host.daemon.subcommand();
+    let daemon = words.join(" ");
     eprintln!("running `mesos {daemon}` in the foreground, because there is no systemd unit for this configuration");
     let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
     let mut command = Command::new(program);
-    command.arg0("mesos").arg(daemon.name()).arg("--config_root").arg(&host.root).args(as_json.then_some("--json"));
+    command.arg0("mesos").args(words).arg("--config_root").arg(&host.root).args(as_json.then_some("--json"));
     for variable in OVERRIDING_VARIABLES {
         command.env_remove(variable);
     }
@@ -62,7 +88,7 @@ fn is_service(host: &Host) -> bool {
         return false;
     }
     let mut command = Command::new("systemctl");
-    command.args(["cat", host.daemon.service()]).stdout(Stdio::null()).stderr(Stdio::null());
+    command.args(["cat", &host.daemon.service()]).stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())
 }
 

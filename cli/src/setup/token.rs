@@ -33,7 +33,7 @@ impl HostToken {
         let principal = match daemon {
             Daemon::Master => format!("{NEW_MASTER}{}", super::now().saturating_add(lifetime).as_secs()),
             Daemon::Agent => format!("agent-{}", crate::commands::cluster::random_suffix()),
-            Daemon::Marathon | Daemon::Chronos => daemon.name().to_owned(),
+            Daemon::Framework(framework) => framework.name.to_owned(),
         };
         let join =
             JoinToken::issue(key, daemon.token_role(), &principal, lifetime, None).map_err(|error| error.to_string())?;
@@ -43,7 +43,7 @@ impl HostToken {
     fn decode(text: &str) -> Option<HostToken> {
         let (name, rest) = text.strip_prefix(PREFIX)?.split_once('.')?;
         let (masters, join) = rest.split_once('.')?;
-        let daemon = Daemon::ALL.into_iter().find(|daemon| daemon.name() == name)?;
+        let daemon = Daemon::all().find(|daemon| daemon.name() == name)?;
         let masters = String::from_utf8(URL_SAFE_NO_PAD.decode(masters).ok()?).ok()?;
         // `JoinToken` would also read a `file://` URL.
         let join: JoinToken = Some(join).filter(|join| !join.contains(':'))?.parse().ok()?;
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn round_trips_and_refuses_damage() {
         let key = ClusterKey::generate();
-        for daemon in Daemon::ALL {
+        for daemon in Daemon::all() {
             let token = HostToken::issue(&key, daemon, "[::1]:5050,m2:5050", hours(1)).unwrap();
             let text = token.to_string();
             assert_eq!(format!("{}\n {}", &text[..50], &text[50..]).parse::<HostToken>().unwrap().to_string(), text);

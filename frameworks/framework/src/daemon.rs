@@ -1,136 +1,178 @@
-//! Runs a framework as a daemon: `mesos marathon` and `mesos chronos`.
+//! Runs a framework as a daemon: its flags, configuration files, log, identity, HTTPS and signals.
+//!
+//! The `mesos` program uses these parts for all its daemons. Only [`main`] is a stable interface.
+
+pub mod config;
+pub mod files;
+mod flags;
+pub mod issuer;
+mod keys;
+mod local_users;
+mod logging;
+pub mod secrets;
+pub mod spelling;
+mod tls;
+mod upkeep;
 
 use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::Arc,
+    ffi::OsString,
+    io::{self, Write},
+    process::ExitCode,
+    time::Duration,
 };
 
-use clap::Args;
-use libprocess::{
-    Exit, Node, Pid, Role,
-    http::{Basic, Credential},
-    os::blocking,
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+use libprocess::{Exit, Node, Pid, os::blocking, time::secs};
+use serde_json::json;
+
+use self::config::{Daemon, Loaded, Rules};
+pub use self::{
+    flags::DaemonFlags,
+    keys::{KeyFlags, set_idle_hook},
+    local_users::LoopbackFlags,
+    logging::{CommonFlags, INFO_FILTER, LogFlags},
+    tls::TlsFlags,
+    upkeep::UpkeepFlags,
 };
-use mesos_access::security::Security;
-use mesos_detector::local_ip_towards;
-use mesos_driver::login::Options;
+use crate::{Descriptor, Framework, Settings, http::STATUS_ROUTE};
 
-use crate::{
-    args::ShownFlags, config::ConfigFlags, daemons::announce, embedded::PATIENCE, failure::Failure,
-    local_users::LoopbackFlags, logging::LogFlags, node_flags::KeyFlags, remote::node_at, setup::upkeep::UpkeepFlags,
-    signals, tls_flags::FrameworkTlsFlags,
-};
+const SHUTDOWN_TIMEOUT: Duration = secs(5);
 
-/// Flags of a framework daemon's node.
-#[derive(Args, Clone, Debug)]
-pub(crate) struct DaemonFlags {
-    /// The Mesos masters, separated by commas, any one of them, or a zk:// URL [default port: 5050].
-    #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT", default_value = "127.0.0.1:5050")]
-    master: String,
-    /// IP address to listen on [default: the local address that routes to the master].
-    #[arg(long = "http_address", alias = "ip", value_name = "IP")]
-    http_address: Option<IpAddr>,
-    /// Port for HTTP (TCP) and QUIC (UDP); 0 picks a free port [default: 8080 for Marathon, 4400 for Chronos].
-    #[arg(long = "http_port", value_name = "PORT")]
-    http_port: Option<u16>,
-    /// Require HTTP basic authentication, except for /ping. Use file://PATH to keep the password off the command line.
-    #[arg(long = "http_credentials", env = "MESOSPHERE_HTTP_CREDENTIALS", value_name = "USER:PASSWORD")]
-    http_credentials: Option<String>,
-    /// Realm of HTTP basic authentication.
-    #[arg(long = "http_realm", value_name = "NAME", default_value = "Mesosphere")]
-    http_realm: String,
-    /// Secret of --mesos_authentication_principal, as an alternative to --credential.
-    #[arg(long = "mesos_authentication_secret", value_name = "SECRET", conflicts_with = "secret_file")]
-    secret: Option<String>,
-
-    /// File with the secret of --mesos_authentication_principal.
-    #[arg(long = "mesos_authentication_secret_file", value_name = "FILE")]
-    secret_file: Option<std::path::PathBuf>,
-
-    #[command(flatten)]
-    tls: FrameworkTlsFlags,
-    #[command(flatten)]
-    upkeep: UpkeepFlags,
-    /// Directory that keeps the certificate from --join_token, so that only the first start needs the token.
-    #[arg(long = "identity_dir", value_name = "DIR")]
-    identity_dir: Option<std::path::PathBuf>,
-
-    #[command(flatten)]
-    key: KeyFlags,
-    #[command(flatten)]
-    loopback: LoopbackFlags,
-    #[command(flatten)]
-    pub(crate) log: LogFlags,
-    #[command(flatten)]
-    config: ConfigFlags,
+/// Runs a framework as the whole program, until SIGTERM or SIGINT. Call it before any thread is started.
+///
+/// The program has the flags of `mesos start`, those of [`Settings`], and those of the framework's
+/// [`Config`](Framework::Config). For a framework named `queue`, `--port` is also read from the variable `QUEUE_PORT` and from
+/// the file `/etc/queue/conf/port`. If the program is installed as `mesos-queue`, `mesos start queue` runs it.
+///
+/// The exit status is 0 after a signal, 1 after a failure, and 2 for invalid flags.
+pub fn main<F: Framework>() -> ExitCode {
+    main_with::<F>(std::env::args_os().collect())
 }
 
-impl DaemonFlags {
-    /// Starts a node, and runs a framework on it until a signal arrives or the actor that `start` returns exits.
-    ///
-    /// `start` gets the node and the master list, and calls `mesos_driver::join` itself.
-    pub(crate) fn run(
-        &self,
-        name: &str,
-        default_port: u16,
-        shown: ShownFlags,
-        as_json: bool,
-        start: impl AsyncFnOnce(&Node, &str) -> Result<Pid, Exit>,
-    ) -> Result<(), Failure> {
-        signals::hold_back()?;
-        let node = blocking::wait(self.start_node(default_port, shown))?;
-        blocking::wait(self.upkeep.start(&node, self.tls.cluster_certificate()))?;
-        let top = blocking::wait(start(&node, &self.master))?;
-        announce(as_json, name, &node)?;
-        run_until_stopped(name, &node, &top)
-    }
-
-    fn credential(&self, principal: Option<&String>) -> Result<Option<Credential>, String> {
-        let from_file =
-            self.secret_file.as_ref().map(|file| crate::http_flags::read_text(file, "--mesos_authentication_secret_file"));
-        let Some(secret) = from_file.transpose()?.or_else(|| self.secret.clone()) else { return Ok(None) };
-        Credential::new(principal.ok_or("a secret needs its principal; set --mesos_authentication_principal")?, &secret)
-            .map(Some)
-    }
-
-    async fn start_node(&self, default_port: u16, shown: ShownFlags) -> Result<Node, Failure> {
-        let master = node_at(&self.master)?;
-        let routed = if master.ip().is_loopback() && master.is_ipv4() {
-            Ipv4Addr::LOCALHOST.into()
-        } else {
-            local_ip_towards(master)
-        };
-        let bind = SocketAddr::new(self.http_address.unwrap_or(routed), self.http_port.unwrap_or(default_port));
-        let credential = self.credential(shown.get("mesos_authentication_principal")).map_err(Failure::new)?;
-        let mut key = self.key.of_framework(&self.master, self.identity_dir.clone());
-        key.credential = credential.or(key.credential);
-        let login = Options { config_root: Some(&self.config.config_root), ..key.options() }.daemon_login(&self.master);
-        let key = key.with_login(login.map_err(Failure::new)?);
-        let builder = self.tls.apply(key.builder(bind, Role::Framework)?)?;
-        let mut builder = self.loopback.apply_to_framework(builder).daemon().flags(shown);
-        if let Some(credentials) = &self.http_credentials {
-            let (user, password) = credentials
-                .split_once(':')
-                .filter(|(user, password)| !user.is_empty() && !password.is_empty())
-                .ok_or_else(|| Failure::new("--http_credentials must have the form user:password"))?;
-            let (realm, known) = (self.http_realm.clone(), [(user.to_owned(), password.to_owned())]);
-            builder = builder.realms(&realm, &realm).prepare(move |node| {
-                let mut security = Security::for_client();
-                security.own_authenticator = Some(Arc::new(Basic::new(&realm, known.clone())));
-                node.set_gate(security);
-                node.set_authenticator(&realm, Basic::new(&realm, known));
-                Ok(())
-            });
+/// Like [`main`], with this command line. Its first word is the program's name.
+pub fn main_with<F: Framework>(line: Vec<OsString>) -> ExitCode {
+    let Descriptor { name, about, port, .. } = F::DESCRIPTOR;
+    let command = command(name, about, port, |command| CommonFlags::augment_args(LibraryFlags::<F>::augment_args(command)));
+    let rules = Rules { daemon_at: |_| Some(Daemon::Framework(F::DESCRIPTOR.name)), unsupported: |_| Vec::new() };
+    let parsed = config::load(mesos_driver::same_dashes(command), rules, line).and_then(|(matches, loaded)| {
+        let common = CommonFlags::from_arg_matches(&matches)?;
+        Ok((common, DaemonFlags::from_arg_matches(&matches)?, LibraryFlags::<F>::from_arg_matches(&matches)?, loaded))
+    });
+    let (common, daemon, framework, loaded) = match parsed {
+        Ok(parsed) => parsed,
+        Err(error) => return print_usage(&error),
+    };
+    let outcome = run(&common, &daemon, framework, &loaded);
+    mesos_driver::logging::flush();
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(why) => {
+            print_error(name, &why, common.json);
+            ExitCode::FAILURE
         }
-        let started = key.start(builder, Role::Framework).await.inspect(mesos_http::daemon::serve_version);
-        started.map_err(|failure| Failure::new(failure.why.replace("--port", "--http_port")))
     }
+}
+
+fn run<F: Framework>(
+    common: &CommonFlags,
+    daemon: &DaemonFlags,
+    framework: LibraryFlags<F>,
+    loaded: &Loaded,
+) -> Result<(), String> {
+    let name = F::DESCRIPTOR.name;
+    daemon.log.start(common, name, INFO_FILTER)?;
+    loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    if let Err(error) = libprocess::os::limits::raise_open_files() {
+        tracing::warn!("cannot raise the open files limit: {error}");
+    }
+    let node = daemon.start_node(&routes(&F::DESCRIPTOR), loaded.values(), TlsFlags::apply)?;
+    let top = blocking::wait(framework.start(&node, &daemon.master)).map_err(describe)?;
+    announce(common.json, name, &node).map_err(|error| format!("cannot write to stdout: {error}"))?;
+    run_until_stopped(name, &node, &top)
+}
+
+/// The command of a framework's daemon: the [`DaemonFlags`] and what `add_flags` adds, with the framework's variables.
+pub fn command(name: &'static str, about: &'static str, port: u16, add_flags: impl FnOnce(Command) -> Command) -> Command {
+    let command =
+        DaemonFlags::augment_args(Command::new(name)).mut_arg("http_port", |flag| flag.default_value(port.to_string()));
+    // Each group of flags sets its own description, so this one comes last.
+    let command = add_flags(command).about(about).long_about(None);
+    spelling::with_variables(command, &spelling::framework_prefix(name))
+}
+
+/// The paths that a framework serves, starting with the one that the library adds.
+pub fn routes(descriptor: &Descriptor) -> Vec<&'static str> {
+    [STATUS_ROUTE].into_iter().chain(descriptor.routes.iter().map(|(path, _)| *path)).collect()
+}
+
+/// The [`Settings`] of a framework, and its own flags.
+pub struct LibraryFlags<F: Framework> {
+    settings: Settings,
+    config: F::Config,
+}
+
+impl<F: Framework> LibraryFlags<F> {
+    /// Calls [`start`](crate::start) with these flags.
+    pub async fn start(self, node: &Node, masters: &str) -> Result<Pid, Exit> {
+        crate::start::<F>(node, masters, self.settings, self.config).await
+    }
+}
+
+impl<F: Framework> Args for LibraryFlags<F> {
+    fn augment_args(command: Command) -> Command {
+        F::Config::augment_args(Settings::augment_args(command))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl<F: Framework> FromArgMatches for LibraryFlags<F> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(LibraryFlags { settings: Settings::from_arg_matches(matches)?, config: F::Config::from_arg_matches(matches)? })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|flags| *self = flags)
+    }
+}
+
+/// Prints an error in the flags, or the help, and returns the exit status for it.
+pub fn print_usage(error: &clap::Error) -> ExitCode {
+    let _ = error.print();
+    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
+}
+
+/// Prints why a program failed.
+pub fn print_error(program: &str, why: &str, as_json: bool) {
+    match as_json {
+        true => eprintln!("{}", json!({ "message": why })),
+        false => eprintln!("{program}: {why}"),
+    }
+}
+
+/// Marks a daemon that has started as ready, and prints its address.
+pub fn announce(as_json: bool, what: &str, node: &Node) -> io::Result<()> {
+    node.set_ready();
+    let line = match as_json {
+        true => json!({ "role": what, "address": node.address().to_string() }).to_string(),
+        false => format!("{what} at {}", node.address()),
+    };
+    writeln!(io::stdout(), "{line}")
 }
 
 /// Waits for a signal, or for `top` to exit, and shuts the node down. The signals must be held back already.
-pub(crate) fn run_until_stopped(name: &str, node: &Node, top: &Pid) -> Result<(), Failure> {
-    match blocking::wait(node.run_until_told(PATIENCE, async { Err(node.ended(top).await) })) {
+pub fn run_until_stopped(name: &str, node: &Node, top: &Pid) -> Result<(), String> {
+    match blocking::wait(node.run_until_told(SHUTDOWN_TIMEOUT, async { Err(node.ended(top).await) })) {
         Ok(()) | Err(Exit::Normal | Exit::Shutdown) => Ok(()),
-        Err(why) => Err(Failure::new(format!("{name} gave up: {}", Failure::from(why).why))),
+        Err(why) => Err(format!("{name} gave up: {}", describe(why))),
+    }
+}
+
+fn describe(exit: Exit) -> String {
+    match exit {
+        Exit::Failed(why) => why.to_string(),
+        other => other.to_string(),
     }
 }

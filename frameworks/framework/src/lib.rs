@@ -18,6 +18,8 @@
 //! | [`volumes`] | Persistent volumes |
 //! | [`testing`] | Runs a framework without a cluster |
 
+#[doc(hidden)]
+pub mod daemon;
 mod descriptor;
 mod framework;
 mod host;
@@ -33,6 +35,8 @@ mod timers;
 mod ui;
 pub mod volumes;
 
+#[doc(inline)]
+pub use daemon::main;
 pub use descriptor::Descriptor;
 pub use framework::Framework;
 pub use host::{Host, start};

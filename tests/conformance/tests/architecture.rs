@@ -45,7 +45,7 @@ const EDGES: [(&str, &[&str]); 23] = [
         ],
     ),
     ("frameworks/driver", &["protocol/access", "protocol/detector", "protocol/v1", "protocol", "libprocess"]),
-    ("frameworks/framework", &["frameworks/driver", "protocol", "libprocess"]),
+    ("frameworks/framework", &["frameworks/driver", "protocol/access", "protocol/detector", "protocol", "libprocess"]),
     ("frameworks/marathon", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("frameworks/batch", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
     ("frameworks/chronos", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),

@@ -30,6 +30,7 @@ mod operator_api;
 mod refusals;
 mod run;
 mod security;
+mod start;
 mod task_text;
 mod vm;
 mod zookeeper;

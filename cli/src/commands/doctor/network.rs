@@ -41,7 +41,7 @@ pub(super) async fn check(masters: &str, key: &KeyFlags) -> Report {
     };
     let node = match key.operator(addresses[0]).await {
         Ok(node) => node,
-        Err(failure) => return failed(Finding::error("key", failure.why)),
+        Err(why) => return failed(Finding::error("key", why)),
     };
     let report = Prober { node: &node, key }.cluster(&detector, addresses).await;
     // The second call skips the wait for unreachable peers.

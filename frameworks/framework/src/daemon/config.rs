@@ -3,11 +3,9 @@
 
 mod command_line;
 mod etc;
-mod frameworks;
 mod names;
-pub(crate) mod reference;
-mod unsupported;
-pub(crate) mod values;
+pub mod unsupported;
+pub mod values;
 
 use std::{
     collections::BTreeMap,
@@ -22,11 +20,21 @@ use clap::{
 };
 
 use command_line::CommandLine;
-use names::{Daemon, Scope, Target};
+pub use names::{Daemon, RENAMED, Scope, Target};
+use unsupported::Group;
+
+/// What the loader must know of a program, besides its flags.
+#[derive(Clone, Copy)]
+pub struct Rules {
+    /// The daemon that a path of subcommands runs.
+    pub daemon_at: fn(&[&str]) -> Option<Daemon>,
+    /// The flags of the original daemon that are not implemented.
+    pub unsupported: fn(Daemon) -> Vec<&'static Group>,
+}
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+pub enum Source {
     CommandLine,
     Variable(String),
     File(PathBuf),
@@ -56,29 +64,29 @@ struct Entry {
 
 /// The effective value of a flag, with secrets hidden.
 #[derive(Debug)]
-pub(crate) struct Setting {
-    pub(crate) value: Option<String>,
-    pub(crate) source: Source,
+pub struct Setting {
+    pub value: Option<String>,
+    pub source: Source,
 }
 
 /// What the loader found.
 #[derive(Debug, Default)]
-pub(crate) struct Loaded {
-    pub(crate) settings: BTreeMap<String, Setting>,
+pub struct Loaded {
+    pub settings: BTreeMap<String, Setting>,
     /// To be logged once logging is set up.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 impl Loaded {
     /// The flags that have a value, for `/flags`.
-    pub(crate) fn values(&self) -> BTreeMap<String, String> {
+    pub fn values(&self) -> BTreeMap<String, String> {
         self.settings.iter().filter_map(|(name, setting)| Some((name.clone(), setting.value.clone()?))).collect()
     }
 }
 
 /// Parses `line`, whose first word is the program's name, together with all other sources.
-pub(crate) fn load(command: Command, line: Vec<OsString>) -> Result<(ArgMatches, Loaded), clap::Error> {
-    let mut loader = Loader { scope: Scope::new(&command), chosen: BTreeMap::new(), warnings: Vec::new() };
+pub fn load(command: Command, rules: Rules, line: Vec<OsString>) -> Result<(ArgMatches, Loaded), clap::Error> {
+    let mut loader = Loader { scope: Scope::new(&command, rules), chosen: BTreeMap::new(), warnings: Vec::new() };
     let line = loader.merge(line).map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")))?;
     let matches = loader.without_variables(command.clone()).try_get_matches_from(line);
     let matches = matches.map_err(|error| loader.name_source(error))?;
@@ -157,7 +165,7 @@ impl Loader<'_> {
     ) -> Result<Option<OsString>, String> {
         let name = target.name();
         let failed = |why: String| format!("--{name} ({source}): {why}");
-        // Marathon and Chronos turn a switch on with an empty variable.
+        // An empty variable turns a framework's switch on, as in the original Marathon.
         let raw = raw.filter(|raw| !(raw.is_empty() && target.is_boolean() && self.scope.framework().is_some()));
         let value = values::resolve(target, negated, raw, self.scope.daemon.is_some()).map_err(failed)?;
         let is_first = self.chosen.insert(name.to_owned(), (value.clone(), source.clone())).is_none();
@@ -182,7 +190,7 @@ impl Loader<'_> {
     /// Without `--master`, `mesos run` starts an agent, which must not ignore a request for security or isolation either.
     fn check_embedded_agent(&self, variables: &[Entry]) -> Result<(), String> {
         for Entry { name, value, source } in variables.iter().filter(|entry| self.scope.find(&entry.name).is_none()) {
-            if let Some((name, group)) = unsupported::find(Daemon::Agent, &names::canonical(name)) {
+            if let Some((name, group)) = self.scope.find_unsupported(Daemon::Agent, &names::canonical(name)) {
                 let value = values::resolve(Target::Unsupported(name, group), false, value.as_deref(), true);
                 value.and_then(|value| group.check(&value.to_string_lossy())).map_err(|why| format!("{source}: {why}"))?;
             }
@@ -191,8 +199,11 @@ impl Loader<'_> {
     }
 
     fn unknown(&mut self, Entry { name, source, .. }: &Entry) -> Result<(), String> {
-        // Programs share an environment, but each daemon has its own directory.
-        let is_shared = !matches!(source, Source::File(_));
+        // Programs share an environment, but each daemon has its own directory, and each framework its own prefix.
+        let is_shared = match source {
+            Source::Variable(variable) | Source::Script(variable, _) => self.scope.own_variable(variable).is_none(),
+            source => !matches!(source, Source::File(_)),
+        };
         if self.scope.daemon.is_none() || (is_shared && self.scope.is_used_elsewhere(name)) {
             return Ok(());
         }
@@ -242,8 +253,8 @@ impl Loader<'_> {
 
 /// The flag that locates the configuration files.
 #[derive(clap::Args, Clone, Debug)]
-pub(crate) struct ConfigFlags {
+pub struct ConfigFlags {
     /// Directory that holds the configuration files: mesos-master/, mesos-slave/, mesos/zk and default/mesos*.
     #[arg(long = "config_root", env = "MESOS_CONFIG_ROOT", value_name = "DIR", default_value = etc::ROOT)]
-    pub(crate) config_root: PathBuf,
+    pub config_root: PathBuf,
 }

@@ -7,16 +7,16 @@ use std::{
     path::Path,
 };
 
-pub(super) fn write_public(path: &Path, text: &str) -> Result<(), String> {
+pub fn write_public(path: &Path, text: &str) -> Result<(), String> {
     write(path, text, 0o644)
 }
 
-pub(super) fn write_secret(path: &Path, text: &str) -> Result<(), String> {
+pub fn write_secret(path: &Path, text: &str) -> Result<(), String> {
     write(path, text, 0o600)
 }
 
 /// Like [`write_secret`], but keeps a different key that is there as `NAME.old-N`.
-pub(super) fn replace_key(path: &Path, text: &str) -> Result<(), String> {
+pub fn replace_key(path: &Path, text: &str) -> Result<(), String> {
     if read(path)?.is_some_and(|old| old != text) {
         let mut names = (1..1000).map(|number| path.with_added_extension(format!("old-{number}")));
         let kept = names.find(|name| !name.exists());
@@ -28,7 +28,7 @@ pub(super) fn replace_key(path: &Path, text: &str) -> Result<(), String> {
 }
 
 /// `None` if the file does not exist.
-pub(super) fn read(path: &Path) -> Result<Option<String>, String> {
+pub fn read(path: &Path) -> Result<Option<String>, String> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -36,7 +36,7 @@ pub(super) fn read(path: &Path) -> Result<Option<String>, String> {
     }
 }
 
-pub(super) fn remove(path: &Path) -> Result<(), String> {
+pub fn remove(path: &Path) -> Result<(), String> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(cannot_write(path, &error)),
         _ => Ok(()),
@@ -44,7 +44,7 @@ pub(super) fn remove(path: &Path) -> Result<(), String> {
 }
 
 /// New directories get mode 0755 whatever the umask, because every user reads the authorities in them.
-pub(super) fn create_directory(path: &Path) -> Result<(), String> {
+pub fn create_directory(path: &Path) -> Result<(), String> {
     let missing: Vec<_> = path.ancestors().take_while(|directory| !directory.exists()).collect();
     fs::create_dir_all(path).map_err(|error| cannot_write(path, &error))?;
     missing.into_iter().try_for_each(|directory| {

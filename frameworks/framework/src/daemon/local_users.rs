@@ -3,6 +3,8 @@
 use clap::Args;
 use libprocess::{Builder, http::LocalUsers};
 
+use crate::http::STATUS_ROUTE;
+
 /// Cluster views and metrics.
 const VIEWS: &[&str] = &[
     "/containers",
@@ -46,26 +48,25 @@ const OWN_FRAMEWORKS: &[&str] = &["/master/api/v1/scheduler"];
 const ADVICE: &str = "for full access, join the group mesos, send credentials (see --authenticate_http_readwrite), or start the \
                       daemon with --trust_loopback";
 
-/// The APIs of Marathon and Chronos, which refuse these users' writes themselves.
-const FRAMEWORK_APIS: &[&str] = &["/scheduler", "/v1/scheduler", "/v2"];
-
 #[derive(Args, Clone, Copy, Debug, Default)]
-pub(crate) struct LoopbackFlags {
+pub struct LoopbackFlags {
     /// Give every local user full HTTP access on loopback. By default only root, the daemon's user and the group mesos have it.
     #[arg(long = "trust_loopback")]
     trust_loopback: bool,
 }
 
 impl LoopbackFlags {
-    pub(crate) fn apply_to_framework(self, builder: Builder) -> Builder {
+    /// Also opens the framework's `routes`. The election refuses these users' writes to them.
+    pub fn apply_to_framework(self, builder: Builder, routes: &[&str]) -> Builder {
         if self.trust_loopback {
             return builder;
         }
         let advice = ADVICE.replace("--authenticate_http_readwrite", "--http_credentials");
-        builder.local_users(LocalUsers::new("mesos", advice).allow(VIEWS.iter().chain(FRAMEWORK_APIS).copied()))
+        let users = LocalUsers::new("mesos", advice).allow(VIEWS.iter().copied()).allow([STATUS_ROUTE]);
+        builder.local_users(users.allow(routes.iter().copied()))
     }
 
-    pub(crate) fn apply(self, builder: Builder) -> Builder {
+    pub fn apply(self, builder: Builder) -> Builder {
         if self.trust_loopback {
             return builder;
         }

@@ -12,14 +12,31 @@ use clap::{Args, ValueEnum};
 use mesos_driver::logging;
 use tracing::Level;
 
-use crate::args::{Cli, Command};
-
 /// A log file is rotated at this size.
 const FILE_MAX: u64 = 100 << 20;
 
+/// The filter of a daemon that logs at the level info.
+pub const INFO_FILTER: &str = "info,actix_server=warn,hickory_server=error,zookeeper_client=off";
+
+/// What every command takes.
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Global options")]
+pub struct CommonFlags {
+    /// Print JSON instead of text.
+    #[arg(long, global = true)]
+    pub json: bool,
+    /// Log level: error, warn, info, debug, trace, or a filter such as `libprocess=debug,warn` [default: info for daemons,
+    /// otherwise error].
+    #[arg(long = "log-level", env = "MESOS_LOG_LEVEL", value_name = "LEVEL", global = true)]
+    pub log_level: Option<logging::Level>,
+    /// Write the log as one JSON object per line.
+    #[arg(long = "log-json", env = "MESOS_LOG_JSON", global = true)]
+    pub log_json: bool,
+}
+
 /// The logging flags of Apache Mesos.
 #[derive(Args, Clone, Debug, Default)]
-pub(crate) struct LogFlags {
+pub struct LogFlags {
     /// Directory for log files, which are written in addition to stderr.
     #[arg(long = "log_dir", value_name = "DIR")]
     log_dir: Option<PathBuf>,
@@ -40,46 +57,32 @@ enum Severity {
     Error,
 }
 
-/// Starts logging, and logs the warnings of the configuration loader.
-pub(crate) fn start(cli: &Cli) -> Result<(), String> {
-    let (flags, program) = match &cli.command {
-        Command::Chronos(args) => (&args.daemon.log, "chronos"),
-        Command::Lb(args) => (&args.log, "lb"),
-        Command::Dns(args) => (&args.log, "dns"),
-        Command::Master(args) => (&args.bind.log, "mesos-master"),
-        Command::Agent(args) if crate::program_name() == "mesos-slave" => (&args.bind.log, "mesos-slave"),
-        Command::Agent(args) => (&args.bind.log, "mesos-agent"),
-        Command::Marathon(args) => (&args.daemon.log, "marathon"),
-        Command::Local(args) => (&args.log, "mesos-local"),
-        _ => (&LogFlags::default(), "mesos"),
-    };
-    let default = match (flags.logging_level, &cli.command) {
-        (Some(Severity::Info), _) | (None, Command::Master(_) | Command::Agent(_)) => {
-            "info,actix_server=warn,zookeeper_client=off"
+impl LogFlags {
+    /// Starts logging. `program` names the log files, and `default_filter` applies if no flag sets a level.
+    pub fn start(&self, common: &CommonFlags, program: &str, default_filter: &str) -> Result<(), String> {
+        let filter = match self.logging_level {
+            Some(Severity::Info) => INFO_FILTER,
+            Some(Severity::Warning) => "warn",
+            Some(Severity::Error) => "error",
+            None => default_filter,
+        };
+        let level = common.log_level.clone().map_or_else(|| filter.parse(), Ok)?;
+        let directory = self.log_dir.as_deref();
+        let (files, quiet) =
+            (directory.map(|directory| open_all(directory, program)).transpose()?.unwrap_or_default(), self.quiet);
+        if files.is_empty() && !quiet {
+            logging::to_stderr(&level, common.log_json);
+        } else {
+            let stderr_level = if quiet { Level::ERROR } else { Level::TRACE };
+            logging::to_stderr_and(&level, common.log_json, stderr_level, move |level, line| {
+                for (_, file) in files.iter().filter(|(most_verbose, _)| level <= *most_verbose) {
+                    // A full disk loses log lines, and must not stop the daemon.
+                    let _ = file.lock().unwrap_or_else(PoisonError::into_inner).append(line);
+                }
+            });
         }
-        (None, _) if !program.starts_with("mesos") => "info,actix_server=warn,hickory_server=error,zookeeper_client=off",
-        (Some(Severity::Warning), _) | (None, Command::Config(_)) => "warn",
-        (Some(Severity::Error), _) => "error",
-        // A node that shuts down breaks connections, which is logged but means nothing to the user of a command.
-        (None, _) => concat!("error,actix_server=off,", module_path!(), "=warn"),
-    };
-    let level = cli.common.log_level.clone().map_or_else(|| default.parse(), Ok)?;
-    let directory = flags.log_dir.as_deref();
-    let (files, quiet) =
-        (directory.map(|directory| open_all(directory, program)).transpose()?.unwrap_or_default(), flags.quiet);
-    if files.is_empty() && !quiet {
-        logging::to_stderr(&level, cli.common.log_json);
-    } else {
-        let stderr_level = if quiet { Level::ERROR } else { Level::TRACE };
-        logging::to_stderr_and(&level, cli.common.log_json, stderr_level, move |level, line| {
-            for (_, file) in files.iter().filter(|(most_verbose, _)| level <= *most_verbose) {
-                // A full disk loses log lines, and must not stop the daemon.
-                let _ = file.lock().unwrap_or_else(PoisonError::into_inner).append(line);
-            }
-        });
+        Ok(())
     }
-    cli.config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    Ok(())
 }
 
 fn open_all(directory: &Path, program: &str) -> Result<Vec<(Level, Mutex<LogFile>)>, String> {

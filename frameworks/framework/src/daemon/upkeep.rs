@@ -1,5 +1,5 @@
-//! The actor `upkeep`: keeps the files current that `init` or `join` wrote, which are the list of masters, the HTTPS certificate
-//! and the cluster's authority. On a new master, it also asks the leader to add it to the group.
+//! The actor `upkeep`: keeps the files current that `mesos cluster init` or `join` wrote, which are the list of masters, the
+//! HTTPS certificate and the cluster's authority. On a new master, it also asks the leader to add it to the group.
 
 use std::{
     net::SocketAddr,
@@ -17,12 +17,10 @@ use mesos_detector::Detector;
 use serde_json::json;
 
 use super::{
-    authority::CERTIFICATE_LIFETIME,
+    config::values::read_value,
     files,
-    host::{CLUSTER_AUTHORITY, dns_name},
-    issuer::{self, HostCertificate},
+    issuer::{self, CERTIFICATE_LIFETIME, CLUSTER_AUTHORITY, HostCertificate, dns_name},
 };
-use crate::{config::values::read_value, failure::Failure};
 
 const ROUND: Key = Key("round");
 /// The delay between rounds doubles from this value, so that a daemon that has just started catches up soon.
@@ -34,7 +32,7 @@ const EXPIRY_WARNING: Duration = hours(90 * 24);
 const ADD_TIMEOUT: Duration = secs(35);
 
 #[derive(Args, Clone, Debug)]
-pub(crate) struct UpkeepFlags {
+pub struct UpkeepFlags {
     /// File with a list of masters, which the daemon rewrites when the group changes. A master that it does not list asks
     /// them to add it. Set by `mesos cluster init` and `join`.
     #[arg(long = "masters_file", value_name = "FILE")]
@@ -43,10 +41,10 @@ pub(crate) struct UpkeepFlags {
 
 impl UpkeepFlags {
     /// `certificate` is `--ssl_cluster_cert_file`.
-    pub(crate) async fn start(&self, node: &Node, certificate: Option<&Path>) -> Result<(), Failure> {
+    pub async fn start(&self, node: &Node, certificate: Option<&Path>) -> Result<(), String> {
         let Some(masters) = self.masters_file.clone() else { return Ok(()) };
         let files = Files { masters, certificate: certificate.map(Path::to_owned) };
-        node.spawn::<Upkeep>("upkeep", files).await.map(drop).map_err(Failure::new)
+        node.spawn::<Upkeep>("upkeep", files).await.map(drop).map_err(|error| error.to_string())
     }
 }
 

@@ -43,6 +43,10 @@ impl Loader<'_> {
                 }
             } else if self.scope.enter(&text) {
                 flags_at = words.len() + 1;
+            } else if self.scope.takes_any_subcommand() && !text.starts_with('-') {
+                // The remaining words are not this command's flags.
+                words.push(word);
+                break;
             }
             words.push(word);
         }

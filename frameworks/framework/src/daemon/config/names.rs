@@ -4,10 +4,14 @@ use std::any::TypeId;
 
 use clap::{Arg, Command};
 
-use super::unsupported::{self, Group};
+use super::{
+    Rules,
+    unsupported::{self, Group},
+};
+use crate::daemon::spelling;
 
 /// Names from older Mesos releases. In addition, `slave` stands for `agent` everywhere.
-pub(super) const RENAMED: [(&str, &str); 6] = [
+pub const RENAMED: [(&str, &str); 6] = [
     ("authenticate", "authenticate_frameworks"),
     ("authenticate_http", "authenticate_http_readwrite"),
     ("credentials", "http_credentials"),
@@ -21,60 +25,72 @@ const OTHER_VARIABLES: &str = "agent_endpoint agent_id agent_pid allocation_role
     failover_timeout framework_id native_java_library native_library principal sandbox subscription_backoff_max";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Daemon {
+pub enum Daemon {
     Master,
     Agent,
     /// `mesos local`, which is both.
     Local,
-    /// Marathon or Chronos.
+    /// A framework, with its name.
     Framework(&'static str),
 }
 
 /// What a name refers to.
 #[derive(Clone, Copy)]
-pub(super) enum Target<'a> {
+pub enum Target<'a> {
     Flag(&'a Arg),
     Unsupported(&'static str, &'static Group),
 }
 
 impl<'a> Target<'a> {
-    pub(super) fn name(self) -> &'a str {
+    pub fn name(self) -> &'a str {
         match self {
             Target::Flag(flag) => flag.get_long().unwrap_or_default(),
             Target::Unsupported(name, _) => name,
         }
     }
 
-    pub(super) fn is_boolean(self) -> bool {
+    pub fn is_boolean(self) -> bool {
         matches!(self, Target::Flag(flag) if flag.get_value_parser().type_id() == TypeId::of::<bool>())
     }
 }
 
 /// The flags of the selected subcommand.
-pub(super) struct Scope<'a> {
+pub struct Scope<'a> {
     root: &'a Command,
     command: &'a Command,
+    /// The subcommands from the root to `command`.
+    path: Vec<&'a str>,
     globals: Vec<&'a Arg>,
+    rules: Rules,
     pub(super) daemon: Option<Daemon>,
 }
 
 impl<'a> Scope<'a> {
-    pub(super) fn new(root: &'a Command) -> Scope<'a> {
-        Scope { root, command: root, globals: Vec::new(), daemon: None }
+    pub fn new(root: &'a Command, rules: Rules) -> Scope<'a> {
+        Scope { root, command: root, path: Vec::new(), globals: Vec::new(), rules, daemon: (rules.daemon_at)(&[]) }
     }
 
     /// Descends into the subcommand `word`, if there is one.
-    pub(super) fn enter(&mut self, word: &str) -> bool {
+    pub fn enter(&mut self, word: &str) -> bool {
         let Some(below) = self.command.find_subcommand(word) else { return false };
         self.globals.extend(self.command.get_arguments().filter(|flag| flag.is_global_set()));
         self.command = below;
-        self.daemon = match below.get_name() {
-            "master" => Some(Daemon::Master),
-            "agent" => Some(Daemon::Agent),
-            "local" => Some(Daemon::Local),
-            name => crate::spelling::FRAMEWORKS.into_iter().find(|known| *known == name).map(Daemon::Framework),
-        };
+        self.path.push(below.get_name());
+        self.daemon = (self.rules.daemon_at)(&self.path);
         true
+    }
+
+    pub(super) fn takes_any_subcommand(&self) -> bool {
+        self.command.is_allow_external_subcommands_set()
+    }
+
+    /// The flags that `daemon` recognises, but does not implement.
+    pub fn unsupported(&self, daemon: Daemon) -> impl Iterator<Item = &'static Group> {
+        (self.rules.unsupported)(daemon).into_iter().chain(unsupported::TLS)
+    }
+
+    pub(super) fn find_unsupported(&self, daemon: Daemon, name: &str) -> Option<(&'static str, &'static Group)> {
+        self.unsupported(daemon).find_map(|group| Some((group.find(name)?, group)))
     }
 
     pub(super) fn framework(&self) -> Option<&'static str> {
@@ -83,23 +99,24 @@ impl<'a> Scope<'a> {
 
     /// The flag name in a variable such as `MARATHON_HTTP_PORT`.
     pub(super) fn own_variable(&self, variable: &str) -> Option<String> {
-        Some(variable.strip_prefix(&self.framework()?.to_uppercase())?.strip_prefix('_')?.to_lowercase())
+        Some(variable.strip_prefix(&spelling::framework_prefix(self.framework()?))?.strip_prefix('_')?.to_lowercase())
     }
 
     pub(super) fn is_run(&self) -> bool {
         self.command.get_name() == "run"
     }
 
-    pub(super) fn flags(&self) -> impl Iterator<Item = &'a Arg> {
+    pub fn flags(&self) -> impl Iterator<Item = &'a Arg> {
         self.command.get_arguments().chain(self.globals.iter().copied()).filter(|flag| flag.get_long().is_some())
     }
 
     /// The target of a name, and whether the name negates it with `no-`. Defined flags win over unsupported ones.
-    pub(super) fn find(&self, name: &str) -> Option<(Target<'a>, bool)> {
+    pub fn find(&self, name: &str) -> Option<(Target<'a>, bool)> {
         let exact = |name: &str| {
             let name = canonical(name);
             let defined = self.flags().find(|flag| is_named(flag, &name)).map(Target::Flag);
-            defined.or_else(|| unsupported::find(self.daemon?, &name).map(|(name, group)| Target::Unsupported(name, group)))
+            defined
+                .or_else(|| self.find_unsupported(self.daemon?, &name).map(|(name, group)| Target::Unsupported(name, group)))
         };
         exact(name).map(|target| (target, false)).or_else(|| {
             let negated = name.strip_prefix("no").or_else(|| self.framework().and(name.strip_prefix("disable")))?;
@@ -127,7 +144,7 @@ impl<'a> Scope<'a> {
         let name = variable.strip_prefix("MESOS_")?.to_lowercase();
         // A flag that declares an unusual variable does not read the usual one.
         let opted_out = matches!(self.find(&name), Some((Target::Flag(flag), _))
-            if flag.get_env().is_none_or(|own| *own != *crate::spelling::variable(flag.get_long().unwrap_or_default())));
+            if flag.get_env().is_none_or(|own| *own != *spelling::variable(flag.get_long().unwrap_or_default())));
         (!opted_out).then_some(name)
     }
 
@@ -139,7 +156,7 @@ impl<'a> Scope<'a> {
         }
         let name = canonical(name);
         defines(self.root, &name)
-            || unsupported::find(Daemon::Local, &name).is_some()
+            || self.find_unsupported(Daemon::Local, &name).is_some()
             || OTHER_VARIABLES.split(' ').any(|other| other == name)
     }
 }

@@ -68,7 +68,7 @@ pub(super) fn boolean(value: &OsStr) -> Option<bool> {
 }
 
 /// Reads a file that holds one value, without `#` comment lines and enclosing quotes.
-pub(crate) fn read_value(path: &Path) -> Result<String, String> {
+pub fn read_value(path: &Path) -> Result<String, String> {
     let text = read_text(path)?;
     let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.starts_with('#')).collect();
     let text = lines.join("\n");
@@ -77,7 +77,7 @@ pub(crate) fn read_value(path: &Path) -> Result<String, String> {
     Ok(unquoted('"').or_else(|| unquoted('\'')).unwrap_or(text).to_owned())
 }
 
-pub(crate) fn read_text(path: &Path) -> Result<String, String> {
+pub fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let text = match File::open(path).and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes)) {
         Ok(length) if length as u64 > FILE_MAX => Err("it is larger than 1 MiB".to_owned()),
@@ -88,12 +88,12 @@ pub(crate) fn read_text(path: &Path) -> Result<String, String> {
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark, and normalizes the result.
-pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
     decode_verbatim(bytes).map(|text| normalize(&text))
 }
 
 /// Like [`decode`], but keeps the byte-order mark, the line endings and surrounding white space.
-pub(crate) fn decode_verbatim(bytes: &[u8]) -> Result<String, String> {
+pub fn decode_verbatim(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| match bytes.as_chunks() {
         (pairs, []) => char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect(),
         _ => None,

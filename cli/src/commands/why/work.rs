@@ -1,0 +1,152 @@
+//! `mesos why NAME [OWNER]`: a framework's launch queue, from its `GET /framework`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use libprocess::http::Request;
+use serde_json::Value;
+
+use crate::{
+    commands::{list, on, text},
+    failure::Failure,
+    frameworks, output,
+    remote::{RemoteFlags, escaped},
+    rest::{Rest, json_of},
+};
+
+/// `/framework` lists at most this many demands, and this many tasks.
+const MAX_LISTED: usize = 1000;
+
+#[derive(Args, Debug)]
+pub(crate) struct WorkArgs {
+    /// The framework's name, such as batch or chronos.
+    name: String,
+    /// Only this unit of the framework's work, such as the number of a batch job or the name of a Chronos job.
+    owner: Option<String>,
+    /// The framework's instances, separated by commas, or any one of them [default: ask the master].
+    #[arg(long, value_name = "HOST:PORT")]
+    scheduler: Option<String>,
+    #[command(flatten)]
+    remote: RemoteFlags,
+}
+
+pub(super) fn explain(args: &WorkArgs, as_json: bool) -> Result<(), Failure> {
+    let mut status = fetch_status(args).map_err(|failure| with_nearest_name(failure, &args.name))?;
+    if !as_json {
+        output::line(describe(&status, args.owner.as_deref()))?;
+    }
+    // A demand has no reason until it has been compared with an offer.
+    let lacks_offers = list(&status, "queue").any(|demand| demand["reason"].is_null());
+    if let Some(id) = status["id"].as_str().filter(|_| lacks_offers) {
+        let path = format!("/master/why?framework={}", escaped(id));
+        let explanation = on(&args.remote, async |cluster| cluster.json(cluster.master, &path).await)?;
+        if !as_json {
+            return output::line(format!("\nThe master explains:\n{}", text(&explanation, "text").trim_end()));
+        }
+        status["master"] = explanation;
+    }
+    if as_json { output::json(&status) } else { Ok(()) }
+}
+
+fn fetch_status(args: &WorkArgs) -> Result<Value, Failure> {
+    let name = &args.name;
+    let query = args.owner.as_ref().map(|owner| format!("?owner={}", escaped(owner))).unwrap_or_default();
+    let default_port = frameworks::named(name).map_or(0, |framework| framework.port);
+    if default_port == 0 && args.scheduler.as_ref().is_some_and(|list| !list.split(',').all(|one| one.contains(':'))) {
+        return Err(Failure::new(format!("--scheduler: the port of {name} is not known; write HOST:PORT")));
+    }
+    let response =
+        Rest::with_flag(name, "scheduler", args.scheduler.as_deref(), default_port, &args.remote, async |rest| {
+            rest.send(Request::get(&format!("/framework{query}"))).await
+        })?;
+    if response.status == 404 {
+        return Err(Failure::new(format!(
+            "{name} does not list its waiting work; run `mesos why framework {name}`, or for a Marathon app `mesos why app ID`"
+        )));
+    }
+    let status = json_of(&response)?;
+    if !status["queue"].is_array() {
+        return Err(Failure::new(format!("the reply of {name} to GET /framework has no launch queue")));
+    }
+    Ok(status)
+}
+
+fn with_nearest_name(failure: Failure, name: &str) -> Failure {
+    match frameworks::nearest(name, frameworks::names().chain(["framework", "role", "app"])) {
+        Some(nearest) => Failure { why: format!("{}; did you mean `mesos why {nearest}`?", failure.why), ..failure },
+        None => failure,
+    }
+}
+
+fn describe(status: &Value, owner: Option<&str>) -> String {
+    let name = text(status, "name");
+    let mut lines: Vec<String> = list(status, "queue").map(describe_demand).collect();
+    match (lines.len(), owner) {
+        (0, Some(owner)) => lines.push(format!("no task of {owner} waits for resources in {name}")),
+        (0, None) => lines.push(format!("no task waits for resources in {name}")),
+        (MAX_LISTED.., _) => lines.push(format!("only the first {MAX_LISTED} are listed; name an owner to see another")),
+        _ => {}
+    }
+    let mut states: BTreeMap<String, usize> = BTreeMap::new();
+    for task in list(status, "tasks") {
+        *states.entry(text(task, "state")).or_default() += 1;
+    }
+    if !states.is_empty() {
+        let counts: Vec<_> = states.iter().map(|(state, count)| format!("{count} {state}")).collect();
+        let more = if states.values().sum::<usize>() >= MAX_LISTED { ", and possibly more" } else { "" };
+        lines.push(format!("active tasks: {}{more}", counts.join(", ")));
+    }
+    if status["id"].is_null() {
+        lines.push(format!("{name} has not subscribed at a master yet; its log has the reason"));
+    }
+    // Users choose the owners' names.
+    Vec::from_iter(lines.iter().map(|line| line.replace(char::is_control, " "))).join("\n")
+}
+
+fn describe_demand(demand: &Value) -> String {
+    let tasks = match demand["count"].as_u64().unwrap_or_default() {
+        1 => "1 task waits".to_owned(),
+        count => format!("{count} tasks wait"),
+    };
+    let reason = demand["reason"].as_str().unwrap_or("there has been no offer");
+    format!("{}: {tasks} in role {}: {reason}", text(demand, "owner"), text(demand, "role"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{
+        args::{self, Command},
+        commands::why::WhyCommand,
+    };
+
+    #[test]
+    fn lists_waits_and_counts_tasks() {
+        let status = json!({
+            "name": "batch",
+            "id": "f1",
+            "queue": [
+                { "owner": "a\u{1b}b", "count": 1, "role": "*", "reason": null },
+                { "owner": "12", "count": 3, "role": "eng", "reason": "too few cpus" },
+            ],
+            "tasks": [{ "state": "running" }, { "state": "launched" }, { "state": "running" }],
+        });
+        let expected = "a b: 1 task waits in role *: there has been no offer\n\
+                        12: 3 tasks wait in role eng: too few cpus\n\
+                        active tasks: 1 launched, 2 running";
+        assert_eq!(describe(&status, None), expected);
+        assert!(describe(&json!({ "name": "batch" }), Some("7")).contains("no task of 7 waits"));
+    }
+
+    #[test]
+    fn owner_may_have_the_name_of_a_subcommand() {
+        let read = |line: &str| args::read(line.split(' ').map(Into::into).collect()).unwrap();
+        let cli = read("mesos why --json chronos app --master h:1");
+        let Command::Why(WhyCommand::Work(work)) = cli.command else { panic!("another command") };
+        assert_eq!((work.name.as_str(), work.owner.as_deref()), ("chronos", Some("app")));
+        assert!(cli.common.json && work.remote.master.as_deref() == Some("h:1"));
+        assert!(matches!(read("mesos why --json app /web").command, Command::Why(WhyCommand::App(_))));
+    }
+}

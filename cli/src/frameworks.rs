@@ -1,0 +1,131 @@
+//! The table of built-in frameworks. `mesos start`, `mesos local`, the configuration loader and `mesos cluster` follow it.
+
+mod legacy;
+mod subcommands;
+
+use std::{ffi::OsStr, fmt};
+
+use clap::{
+    ArgMatches, Args, Command,
+    builder::{PossibleValuesParser, TypedValueParser},
+    error::ContextKind,
+};
+use futures_util::future::LocalBoxFuture;
+use libprocess::{Exit, Node, Pid};
+use mesos_framework::{
+    Descriptor, Framework,
+    daemon::{self, LibraryFlags},
+};
+
+pub(crate) use self::subcommands::{FrameworkArgs, LegacyCommand, START_HELP, StartCommand};
+
+/// A new framework needs one line here.
+pub(crate) static BUILT_IN: &[BuiltIn] = &[legacy::MARATHON, legacy::CHRONOS, BuiltIn::of::<mesos_batch::Batch>()];
+
+/// Starts a framework on a node, given the list of masters, and returns its top actor.
+pub(crate) type Start = Box<dyn FnOnce(Node, String) -> LocalBoxFuture<'static, Result<Pid, Exit>>>;
+
+/// A framework that is part of this program.
+pub(crate) struct BuiltIn {
+    pub(crate) name: &'static str,
+    pub(crate) port: u16,
+    /// It replaces a program of the same name, and has that program's flags, its command `mesos NAME` and its systemd unit.
+    pub(crate) is_legacy: bool,
+    about: &'static str,
+    routes: fn() -> Vec<&'static str>,
+    add_flags: fn(Command) -> Command,
+    with_flags: fn(&ArgMatches) -> Result<Start, clap::Error>,
+    pub(crate) with_defaults: fn() -> Start,
+}
+
+/// The flags of a framework, without those of its node.
+trait Flags: Args + 'static {
+    async fn start_on(self, node: Node, masters: String) -> Result<Pid, Exit>;
+
+    fn into_start(self) -> Start {
+        Box::new(move |node, masters| Box::pin(self.start_on(node, masters)))
+    }
+}
+
+impl<F: Framework> Flags for LibraryFlags<F> {
+    async fn start_on(self, node: Node, masters: String) -> Result<Pid, Exit> {
+        self.start(&node, &masters).await
+    }
+}
+
+impl BuiltIn {
+    const fn of<F: Framework>() -> BuiltIn {
+        let Descriptor { name, about, port, .. } = F::DESCRIPTOR;
+        BuiltIn::new::<LibraryFlags<F>>(name, about, port, || daemon::routes(&F::DESCRIPTOR))
+    }
+
+    const fn new<T: Flags>(
+        name: &'static str,
+        about: &'static str,
+        port: u16,
+        routes: fn() -> Vec<&'static str>,
+    ) -> BuiltIn {
+        BuiltIn {
+            name,
+            port,
+            is_legacy: false,
+            about,
+            routes,
+            add_flags: T::augment_args,
+            with_flags: |matches| T::from_arg_matches(matches).map(T::into_start),
+            with_defaults: || mesos_protocol::flags::unsaid::<T>().into_start(),
+        }
+    }
+
+    /// The paths that only the leader answers. There is at least one.
+    pub(crate) fn routes(&self) -> Vec<&'static str> {
+        (self.routes)()
+    }
+
+    /// The words after `mesos` that run it.
+    pub(crate) fn subcommand(&self) -> Vec<&'static str> {
+        if self.is_legacy { vec![self.name] } else { vec!["start", self.name] }
+    }
+}
+
+impl PartialEq for BuiltIn {
+    fn eq(&self, other: &BuiltIn) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for BuiltIn {}
+
+impl fmt::Debug for BuiltIn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+pub(crate) fn named(name: &str) -> Option<&'static BuiltIn> {
+    BUILT_IN.iter().find(|framework| framework.name == name)
+}
+
+pub(crate) fn legacy_named(name: &str) -> Option<&'static BuiltIn> {
+    named(name).filter(|framework| framework.is_legacy)
+}
+
+pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+    BUILT_IN.iter().map(|framework| framework.name)
+}
+
+/// The command that runs the framework `name`, which need not be built in.
+pub(crate) fn start_command(name: &str) -> String {
+    if legacy_named(name).is_some() { format!("mesos {name}") } else { format!("mesos start {name}") }
+}
+
+/// Parses the name of a built-in framework. Its error lists the names, and the nearest one.
+pub(crate) fn name_parser() -> impl TypedValueParser<Value = &'static BuiltIn> {
+    PossibleValuesParser::new(names()).try_map(|name| named(&name).ok_or("there is no such framework"))
+}
+
+/// The one of `known` that `name` is probably a misspelling of.
+pub(crate) fn nearest(name: &str, known: impl Iterator<Item = &'static str>) -> Option<String> {
+    let error = PossibleValuesParser::new(known).parse_ref(&Command::new("mesos"), None, OsStr::new(name)).err()?;
+    error.get(ContextKind::SuggestedValue).map(ToString::to_string)
+}

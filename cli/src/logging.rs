@@ -1,0 +1,31 @@
+//! Chooses the default log level of a command, and the name of its log files.
+
+use mesos_framework::daemon::{INFO_FILTER, LogFlags};
+
+use crate::{
+    args::{Cli, Command},
+    frameworks::{LegacyCommand, StartCommand},
+};
+
+/// A node that shuts down breaks connections, which is logged but means nothing to the user of a command.
+const COMMAND_FILTER: &str = concat!("error,actix_server=off,", module_path!(), "=warn");
+
+/// Starts logging, and logs the warnings of the configuration loader.
+pub(crate) fn start(cli: &Cli) -> Result<(), String> {
+    let (flags, program, filter) = match &cli.command {
+        Command::Start(StartCommand::BuiltIn(args)) | Command::Legacy(LegacyCommand(args)) => {
+            (&args.daemon.log, args.framework.name, INFO_FILTER)
+        }
+        Command::Lb(args) => (&args.log, "lb", INFO_FILTER),
+        Command::Dns(args) => (&args.log, "dns", INFO_FILTER),
+        Command::Master(args) => (&args.bind.log, "mesos-master", INFO_FILTER),
+        Command::Agent(args) if crate::program_name() == "mesos-slave" => (&args.bind.log, "mesos-slave", INFO_FILTER),
+        Command::Agent(args) => (&args.bind.log, "mesos-agent", INFO_FILTER),
+        Command::Local(args) => (&args.log, "mesos-local", COMMAND_FILTER),
+        Command::Config(_) => (&LogFlags::default(), "mesos", "warn"),
+        _ => (&LogFlags::default(), "mesos", COMMAND_FILTER),
+    };
+    flags.start(&cli.common, program, filter)?;
+    cli.config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    Ok(())
+}
