@@ -16,7 +16,6 @@ use std::time::Duration;
 use libprocess::metrics::Timer;
 use libprocess::prelude::*;
 use mesos_allocator::{Allocated, Draws, InverseOffer, Options, Victim};
-use mesos_protocol::ids::AgentId;
 use mesos_protocol::resources::{ResourceQuantities, Resources};
 use mesos_protocol::roles::Role;
 use serde_json::json;
@@ -84,8 +83,6 @@ pub(crate) enum Message {
     },
     /// The allocation interval is over: look at all agents.
     Batch,
-    /// It is time to offer what ended tasks have freed.
-    Freed,
     /// It is time to read the whitelist.
     WhitelistDue,
     /// The whitelist was read.
@@ -129,9 +126,6 @@ pub(crate) struct Allocator {
 /// Times of runs are shown of so long, as in Mesos.
 const TIMES_WINDOW: Duration = mins(60);
 
-/// Resources that are freed within this time share one allocation run.
-const DEBOUNCE: Duration = millis(10);
-
 const WHITELIST_INTERVAL: Duration = secs(5);
 
 /// Most roles that the actor shows of itself.
@@ -152,8 +146,6 @@ pub(crate) struct Known {
     batch_due: bool,
     /// Since when a run is wanted.
     wanted_since: Option<Duration>,
-    /// Agents with freed resources. The debounce timer runs while there are any.
-    freed: BTreeSet<AgentId>,
     /// Roles whose new quota may conflict with outstanding offers.
     changed_quotas: BTreeSet<Role>,
     revocation: bool,
@@ -194,11 +186,6 @@ impl Actor for Allocator {
                     queries.into_iter().for_each(|Query(read)| read(&known.allocator, ctx.clock().now()));
                 }
                 reply.send(());
-            }
-            Message::Freed => {
-                if let Some(known) = &mut self.known {
-                    std::mem::take(&mut known.freed).iter().for_each(|agent| known.allocator.request_run(agent));
-                }
             }
             Message::WhitelistDue => read_whitelist(&self.args, ctx),
             Message::Whitelist(hostnames) => self.on_whitelist(hostnames, ctx),
@@ -280,13 +267,9 @@ impl Allocator {
         }
         // What was meant for an earlier life says nothing to this one.
         let Some(known) = self.known.as_mut().filter(|known| known.generation == news.generation) else { return Ok(()) };
-        let is_debouncing = !known.freed.is_empty();
         known
             .hear(news.upto, news.taken, news.facts, ctx.clock().now())
             .map_err(|why| Exit::failed(format_args!("the master's update conflicts with the allocator's state: {why}")))?;
-        if !is_debouncing && !known.freed.is_empty() {
-            ctx.after(DEBOUNCE, Key("freed"), Message::Freed);
-        }
         match cfg!(debug_assertions) {
             true => known.check().map_err(|why| Exit::failed(format_args!("allocator invariant violated: {why}"))),
             false => Ok(()),
@@ -339,7 +322,6 @@ impl Known {
             taken: 0,
             batch_due: true,
             wanted_since: None,
-            freed: BTreeSet::new(),
             changed_quotas: BTreeSet::new(),
             revocation: false,
             allocator,
@@ -422,9 +404,10 @@ impl Known {
                 allocator.transition_offered_to_allocated(&framework, &agent, &resources)
             }
             Fact::Recovered { framework, agent, resources, filters, used } => {
-                // Declined resources wait for the next batch, or a framework could keep the allocator spinning.
+                // Freed resources are offered at once. Under load they still share runs, because only one decision is
+                // outstanding. Declined ones wait for the next batch, or a framework could keep the allocator spinning.
                 if used && filters.is_none() {
-                    self.freed.insert(agent.clone());
+                    allocator.request_run(&agent);
                 }
                 allocator.recover_resources(&framework, &agent, &resources, filters, used, now)
             }

@@ -1,8 +1,11 @@
 //! The path of a task: framework, master, allocator, agent, executor, and back.
 
-use libprocess::testing::{seeds, simulate};
+use libprocess::{
+    testing::{seeds, simulate},
+    time::millis,
+};
 use mesos_kit::{Cluster, Order, violations};
-use mesos_protocol::status::TaskState;
+use mesos_protocol::{offer::Offer, resources::Name, status::TaskState};
 
 use crate::CAPACITIES;
 
@@ -63,5 +66,27 @@ fn a_killed_task_ends_as_killed_and_a_killed_executor_as_failed() {
         assert_eq!(failed.state, TaskState::Failed);
         assert_eq!(failed.message.as_deref(), Some("Executor terminated: it terminated with signal Killed"));
         assert!(cluster.ledger().running().is_empty());
+    });
+}
+
+#[test]
+fn freed_resources_are_offered_without_delay() {
+    simulate(seeds(20).quick(4), async |sim| {
+        let mut cluster = Cluster::new(&sim).agents(1).start().await;
+        let shop = cluster.shop("shop").await;
+        // Each task fills the agent, and most end between two allocation intervals.
+        shop.order((0..5).map(|_| Order::of("sleep 130ms").cpus(4.0))).await;
+        shop.finished(&cluster, 5).await;
+        let offers = shop.journal.offers();
+        for (task, _) in &shop.journal.launched()[..4] {
+            let ended = shop.journal.last(task).unwrap();
+            assert_eq!(ended.status.state, TaskState::Finished);
+            // The master sends the update and the offer in the same instant, so only the network separates them.
+            let margin = millis(2);
+            let has_cpus = |offer: &Offer| offer.resources.scalar(&Name::CPUS).is_some();
+            let is_offered = offers.iter().any(|(at, offer)| at.abs_diff(ended.at) <= margin && has_cpus(offer));
+            let times: Vec<_> = offers.iter().map(|(at, _)| at).collect();
+            assert!(is_offered, "{task} ended at {:?}, and offers came at {times:?}", ended.at);
+        }
     });
 }
