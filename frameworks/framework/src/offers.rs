@@ -23,7 +23,7 @@ mod preemption;
 mod queue;
 mod subscription;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::{sync::Arc, time::Duration};
 

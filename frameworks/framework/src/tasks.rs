@@ -4,6 +4,9 @@
 //! After each subscription, the library reconciles the recorded tasks and repeats their kills. It kills any running task that
 //! is not recorded, such as one that was given up with its agent and has returned.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_driver::placement::Location;

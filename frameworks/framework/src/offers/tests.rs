@@ -5,7 +5,7 @@ use mesos_protocol::task::TaskInfo;
 use crate::{prelude::*, testing::Harness};
 
 /// Launches whatever a test demands.
-struct Plain;
+pub(crate) struct Plain;
 
 impl Framework for Plain {
     type Config = ();
