@@ -13,6 +13,7 @@ use std::{
 
 use libprocess::{Actor, Context, Exit, Key, Pid, os::process::Signal, time::secs};
 use mesos_driver::{Driver, Event, Update};
+use mesos_framework::tasks;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{FrameworkId, TaskId},
@@ -263,9 +264,12 @@ impl Run {
     async fn on_update(&mut self, update: Update, ctx: &mut Context<Self>) {
         let Some(instance) = self.instances.get_mut(&update.task_id) else { return };
         instance.started |= !matches!(update.state, TaskState::Staging | TaskState::Lost);
-        match update.reason.filter(|_| update.state == TaskState::Lost && !instance.started) {
-            Some(Reason::MasterDisconnected | Reason::InvalidOffers) => self.relaunch(&update.task_id),
-            Some(Reason::Reconciliation) => ctx.pipe(self.agents(), |agents| Message::LostAtLaunch(update, agents)),
+        match tasks::Outcome::of(&update, instance.started) {
+            tasks::Outcome::NeverStarted => self.relaunch(&update.task_id),
+            // Without partition awareness, TASK_LOST does not say whether the agent is connected.
+            tasks::Outcome::Lost if !instance.started && update.reason == Some(Reason::Reconciliation) => {
+                ctx.pipe(self.agents(), |agents| Message::LostAtLaunch(update, agents));
+            }
             _ => self.report(&update, ctx).await,
         }
     }
