@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use mesos_framework::Step;
+use mesos_framework::{Step, table};
 use serde::{Deserialize, Serialize};
 
 use crate::{job::Task, storage, time::Millis};
@@ -63,7 +63,7 @@ impl History {
     pub(crate) fn push(&mut self, job: &str, entry: Entry, step: &mut Step) {
         let sequence = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
         let key = storage::history_key(sequence, job);
-        let bytes = key.len() + storage::size(&entry);
+        let bytes = key.len() + table::size(&entry);
         step.put(key, &entry);
         self.restore(sequence, job, entry, bytes);
         if self.entries[job].len() > MAX_PER_JOB {

@@ -9,7 +9,10 @@ use std::{
     sync::Arc,
 };
 
-use mesos_framework::prelude::{LoadError, Role, Snapshot, Step};
+use mesos_framework::{
+    prelude::{LoadError, Role, Snapshot, Step},
+    table,
+};
 
 use crate::{
     Config,
@@ -43,7 +46,7 @@ impl Jobs {
             definition_bytes: 0,
         };
         for job in storage::load_jobs(stored)? {
-            jobs.definition_bytes += storage::size(&job.definition);
+            jobs.definition_bytes += table::size(&job.definition);
             jobs.insert(job, step);
         }
         // The last leader may have died between a parent's batch and its children's.
@@ -81,8 +84,8 @@ impl Jobs {
         }
         let is_redefined = job.definition != before.definition;
         if is_redefined {
-            self.definition_bytes += storage::size(&job.definition);
-            self.definition_bytes -= storage::size(&before.definition);
+            self.definition_bytes += table::size(&job.definition);
+            self.definition_bytes -= table::size(&before.definition);
             step.put(storage::job_key(name), &job.definition);
         }
         if is_redefined || job.state != before.state {

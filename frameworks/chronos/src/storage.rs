@@ -8,7 +8,6 @@
 //! | `history/<sequence>/<name>` | One finished attempt or skipped run |
 
 use mesos_framework::table::{LoadError, Snapshot};
-use serde::Serialize;
 
 use crate::{
     definition::Definition,
@@ -30,11 +29,6 @@ pub(crate) fn state_key(name: &str) -> String {
 
 pub(crate) fn history_key(sequence: u64, name: &str) -> String {
     format!("{HISTORY_PREFIX}{sequence:020}/{name}")
-}
-
-/// The bytes of a stored value.
-pub(crate) fn size(value: &impl Serialize) -> usize {
-    serde_json::to_vec(value).map_or(0, |bytes| bytes.len())
 }
 
 pub(crate) fn load_jobs(stored: &Snapshot) -> Result<Vec<Job>, LoadError> {

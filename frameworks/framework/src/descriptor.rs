@@ -1,6 +1,7 @@
 //! What the library, the command line and the web UI know about a framework.
 
 use libprocess::ui::Asset;
+use mesos_protocol::framework::FrameworkInfo;
 
 /// A framework's name, port, routes and UI section.
 #[derive(Clone, Copy, Debug)]
@@ -59,5 +60,11 @@ impl Descriptor {
     /// Replaces the default page, which shows the launch queue and the tasks, with the module `main` from `assets`.
     pub const fn ui(self, title: &'static str, main: &'static str, assets: &'static [Asset]) -> Descriptor {
         Descriptor { ui: Some(Section { title, main, assets }), ..self }
+    }
+
+    /// Adds the labels by which the command line and the web UI recognise the framework.
+    #[doc(hidden)]
+    pub fn announce(&self, info: FrameworkInfo) -> FrameworkInfo {
+        info.label("mesos.framework", self.name).label("mesos.ui.title", crate::ui::title(self))
     }
 }

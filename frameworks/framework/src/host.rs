@@ -48,7 +48,7 @@ pub async fn start<F: Framework>(
     let namespace = settings.namespace.as_deref().unwrap_or(settings.name(&descriptor));
     let mut election = Election::new(descriptor.name, namespace)
         .ttl(settings.lease_ttl)
-        .route_by_role(http::STATUS_ROUTE, "The launch queue with the reason for each wait, and the active tasks.");
+        .route_by_role(http::STATUS_ROUTE, http::STATUS_HELP);
     for &(path, help) in descriptor.routes {
         election =
             if descriptor.authorises_requests { election.route_by_role(path, help) } else { election.route(path, help) };

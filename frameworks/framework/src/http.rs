@@ -7,13 +7,14 @@ use mesos_driver::{
     access::{Approver, Denied, Workload},
     json,
 };
-use mesos_protocol::roles::Role;
+use mesos_protocol::{ids::FrameworkId, roles::Role};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::{Descriptor, Step};
+use crate::{Descriptor, Step, tasks::Task};
 
 pub(crate) const STATUS_ROUTE: &str = "/framework";
+pub(crate) const STATUS_HELP: &str = "The launch queue with the reason for each wait, and the active tasks.";
 /// The number of demands, and of tasks, that `/framework` lists.
 const MAX_LISTED: usize = 1000;
 
@@ -92,6 +93,50 @@ impl From<ApiError> for Response {
     }
 }
 
+/// The response to `GET /framework`, also for a framework that has no [`Host`](crate::Host).
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Overview {
+    queue: Vec<Value>,
+    tasks: Vec<Value>,
+}
+
+impl Overview {
+    /// The path and its line of help.
+    pub const ROUTE: (&str, &str) = (STATUS_ROUTE, STATUS_HELP);
+
+    /// Lists a demand, unless the list is full.
+    pub fn add_demand(&mut self, owner: &str, count: u32, role: &Role, reason: Option<&str>) {
+        if self.queue.len() < MAX_LISTED {
+            self.queue.push(json!({ "owner": owner, "count": count, "role": role, "reason": reason }));
+        }
+    }
+
+    /// Lists a task, unless the list is full.
+    pub fn add_task(&mut self, task: &Task) {
+        if self.tasks.len() >= MAX_LISTED {
+            return;
+        }
+        let state = match (task.is_killing, task.has_started) {
+            (true, _) => "killing",
+            (false, true) => "running",
+            (false, false) => "launched",
+        };
+        let Task { id, owner, agent, location, role, .. } = task;
+        let host = location.hostname();
+        self.tasks.push(json!({ "id": id, "owner": owner, "agent_id": agent, "host": host, "role": role, "state": state }));
+    }
+
+    /// `name` and `id` are the framework's in Mesos.
+    pub fn response(self, descriptor: &Descriptor, name: &str, id: Option<&FrameworkId>, leader: &str) -> Response {
+        let Overview { queue, tasks } = self;
+        let framework = descriptor.name;
+        Response::json(
+            &json!({ "framework": framework, "name": name, "id": id, "leader": leader, "queue": queue, "tasks": tasks }),
+        )
+    }
+}
+
 /// The demands and tasks that the caller may see.
 pub(crate) fn status(descriptor: &Descriptor, call: &Call<'_>, step: &Step) -> Result<Response, ApiError> {
     if call.method != "GET" || call.path.len() > 1 {
@@ -101,36 +146,13 @@ pub(crate) fn status(descriptor: &Descriptor, call: &Call<'_>, step: &Step) -> R
         let user = user.as_deref().or(step.settings.user.as_deref()).unwrap_or_default();
         call.query("owner").is_none_or(|wanted| wanted == owner) && call.approver.sees_workload(&Workload::new(role, user))
     };
-    let queue: Value = step
-        .queue
-        .iter()
-        .filter(|(owner, waiting)| shows(owner, &waiting.role, &waiting.demand.user))
-        .take(MAX_LISTED)
-        .map(|(owner, waiting)| {
-            json!({ "owner": owner, "count": step.wanted(owner), "role": waiting.role, "reason": step.why_waiting(owner) })
-        })
-        .collect();
-    let tasks: Value = step
-        .tasks
-        .iter()
-        .filter(|task| shows(&task.owner, &task.role, &task.user))
-        .take(MAX_LISTED)
-        .map(|task| {
-            let state = match (task.is_killing, task.has_started) {
-                (true, _) => "killing",
-                (false, true) => "running",
-                (false, false) => "launched",
-            };
-            let host = task.location.hostname();
-            json!({ "id": task.id, "owner": task.owner, "agent_id": task.agent, "host": host, "role": task.role, "state": state })
-        })
-        .collect();
-    Ok(Response::json(&json!({
-        "framework": descriptor.name,
-        "name": step.settings.name(descriptor),
-        "id": step.framework_id,
-        "leader": call.leader,
-        "queue": queue,
-        "tasks": tasks,
-    })))
+    let mut overview = Overview::default();
+    let queue = step.queue.iter().filter(|(owner, waiting)| shows(owner, &waiting.role, &waiting.demand.user));
+    for (owner, waiting) in queue.take(MAX_LISTED) {
+        overview.add_demand(owner, step.wanted(owner), &waiting.role, step.why_waiting(owner));
+    }
+    for task in step.tasks.iter().filter(|task| shows(&task.owner, &task.role, &task.user)).take(MAX_LISTED) {
+        overview.add_task(task);
+    }
+    Ok(overview.response(descriptor, step.settings.name(descriptor), step.framework_id(), call.leader))
 }

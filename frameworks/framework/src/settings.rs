@@ -10,7 +10,7 @@ use mesos_protocol::{
     units::parse_duration,
 };
 
-use crate::{Descriptor, ui};
+use crate::Descriptor;
 
 /// How a framework presents itself to the cluster.
 #[derive(Args, Clone, Debug)]
@@ -73,11 +73,10 @@ impl Settings {
     }
 
     pub(crate) fn framework_info(&self, descriptor: &Descriptor, id: Option<FrameworkId>, url: String) -> FrameworkInfo {
-        let info = FrameworkInfo::named(self.name(descriptor))
+        let info = descriptor
+            .announce(FrameworkInfo::named(self.name(descriptor)))
             .role(self.role.clone())
-            .capability(FrameworkCapability::PartitionAware)
-            .label("mesos.framework", descriptor.name)
-            .label("mesos.ui.title", ui::title(descriptor));
+            .capability(FrameworkCapability::PartitionAware);
         let info = if descriptor.uses_gpus { info.capability(FrameworkCapability::GpuResources) } else { info };
         FrameworkInfo {
             id,

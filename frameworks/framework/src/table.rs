@@ -18,7 +18,7 @@ use mesos_protocol::values::Blob;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub(crate) use self::batches::Batches;
-pub use self::batches::{commit, put};
+pub use self::batches::{commit, put, size};
 use crate::{Step, http::ApiError};
 
 pub(crate) const FORMAT_KEY: &str = "format";

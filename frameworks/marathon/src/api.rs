@@ -6,6 +6,7 @@
 mod apps;
 mod deployments;
 mod groups;
+mod overview;
 mod pods;
 mod queue;
 mod selector;
@@ -22,6 +23,7 @@ use libprocess::{
     prelude::*,
 };
 use mesos_driver::{access::Caller, leader::HttpCall};
+use mesos_framework::http::Overview;
 use serde_json::{Value, json};
 
 use crate::{
@@ -152,7 +154,11 @@ impl Call {
         let path = self.request.rest.replace("::", "/::");
         let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
         let method = if self.request.method == "HEAD" { "GET" } else { self.request.method.as_str() };
+        let is_overview =
+            self.request.path.split('/').find(|segment| !segment.is_empty()) == Overview::ROUTE.0.strip_prefix('/');
         match segments.as_slice() {
+            [] if is_overview && method == "GET" => self.overview().await,
+            _ if is_overview => Err(self.no_route()),
             ["apps", rest @ ..] => self.apps(method, rest).await,
             ["deployments", rest @ ..] => self.deployments(method, rest).await,
             ["groups", rest @ ..] => self.groups(method, rest).await,

@@ -19,7 +19,10 @@ use mesos_driver::{
     placement::Constraint,
     state::{self, StateError, Write},
 };
-use mesos_framework::volumes::{Unknown, requests};
+use mesos_framework::{
+    table,
+    volumes::{Unknown, requests},
+};
 use mesos_protocol::ids::TaskId;
 use serde_json::{Value, json};
 
@@ -367,7 +370,7 @@ impl AppActor {
 /// Commits, and waits for space if the store is full.
 async fn commit(shared: Arc<Shared>, writes: Vec<Write>) -> Result<(), state::Error> {
     loop {
-        match storage::commit(&shared.store, writes.clone()).await {
+        match table::commit(&shared.store, writes.clone()).await {
             Err(state::Error::Rejected(StateError::Invalid(cause))) => {
                 tracing::error!(%cause, "cannot store instances; remove apps")
             }

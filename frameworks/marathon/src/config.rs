@@ -210,7 +210,7 @@ impl Config {
             webui_url: Some(self.webui_url.clone().unwrap_or_else(|| self.url(node))),
             failover_timeout: secs(self.failover_timeout.into()),
             capabilities: [PartitionAware, TaskKillingState].into_iter().chain(gpus).collect(),
-            ..FrameworkInfo::named(&self.framework_name).role(self.mesos_role.clone())
+            ..crate::DESCRIPTOR.announce(FrameworkInfo::named(&self.framework_name).role(self.mesos_role.clone()))
         }
     }
 }

@@ -33,11 +33,16 @@ use std::sync::Arc;
 
 use libprocess::{Exit, Node, Pid, time::millis};
 use mesos_driver::{Flags, leader::Election};
+use mesos_framework::{Descriptor, http::Overview};
 
 pub use self::{config::Config, probe::Probe};
 
 /// Marathon's default port.
 pub const PORT: u16 = 8080;
+
+const UI_MAIN: &str = "services/main.js";
+const DESCRIPTOR: Descriptor =
+    Descriptor::new("marathon", "Keeps services running.", PORT).ui("Services", UI_MAIN, api::ui::ASSETS);
 
 /// Starts Marathon on a framework's node, and returns its top actor. `masters` has the syntax of `--master`.
 ///
@@ -50,7 +55,11 @@ pub async fn start(node: &Node, masters: &str, mut config: Config) -> Result<Pid
     config.complete(masters).map_err(Exit::failed)?;
     mesos_driver::join(node, Flags { user: config.mesos_user.clone(), ..Flags::of_master(masters) }).await?;
     node.spawn::<metrics::Metrics>("metrics", ()).await?;
-    mesos_driver::ui::serve(node, "services/main.js", api::ui::ASSETS);
-    let election = Election::new("marathon", config.namespace()).ttl(millis(config.zk_session_timeout));
-    election.route_by_role("/v2", "Marathon's REST API.").start::<scheduler::Scheduler, _>(node, Arc::new(config)).await
+    mesos_driver::ui::serve(node, UI_MAIN, api::ui::ASSETS);
+    Election::new(DESCRIPTOR.name, config.namespace())
+        .ttl(millis(config.zk_session_timeout))
+        .route_by_role("/v2", "Marathon's REST API.")
+        .route_by_role(Overview::ROUTE.0, Overview::ROUTE.1)
+        .start::<scheduler::Scheduler, _>(node, Arc::new(config))
+        .await
 }

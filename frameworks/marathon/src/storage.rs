@@ -13,8 +13,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::Exit;
-use mesos_driver::state::{self, Entry, Store, Write};
-use mesos_protocol::messages::state::{MAX_BATCH_BYTES, MAX_BATCH_WRITES};
+use mesos_driver::state::{Entry, Store, Write};
+use mesos_framework::table;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -76,42 +76,16 @@ pub(crate) fn app_key(id: &Id, item: &str) -> String {
     format!("app{id}:{item}")
 }
 
-fn encode(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("stored types have only string keys")
-}
-
-pub(crate) fn put(key: impl Into<String>, value: &impl Serialize) -> Write {
-    Write::put(key, encode(value))
-}
-
 pub(crate) fn put_or_delete(key: String, value: Option<&impl Serialize>) -> Write {
     match value {
-        Some(value) => put(key, value),
+        Some(value) => table::put(key, value),
         None => Write::delete(key),
     }
 }
 
 /// Bytes that a definition takes in the store, with its key and the store's overhead.
 pub(crate) fn size(definition: &Definition) -> usize {
-    encode(definition).len() + definition.id.as_str().len() + 100
-}
-
-/// Commits writes in order. Batches are filled from the end, so the last writes share one.
-pub(crate) async fn commit(store: &Store, mut writes: Vec<Write>) -> Result<(), state::Error> {
-    let mut batches = Vec::new();
-    while !writes.is_empty() {
-        let mut bytes = 0;
-        let fitting = writes.iter().rev().take(MAX_BATCH_WRITES).take_while(|write| {
-            bytes += write.key.len() + write.value.as_ref().map_or(0, |value| value.len());
-            bytes <= MAX_BATCH_BYTES
-        });
-        let start = writes.len() - fitting.count().max(1);
-        batches.push(writes.split_off(start));
-    }
-    while let Some(batch) = batches.pop() {
-        store.commit(batch).await?;
-    }
-    Ok(())
+    table::size(definition) + definition.id.as_str().len() + 100
 }
 
 pub(crate) fn damaged(what: impl std::fmt::Display) -> Exit {
@@ -153,7 +127,7 @@ pub(crate) async fn load(store: &Store) -> Result<State, Exit> {
     if let Some(id) = state.apps.keys().find(|id| !defined.contains(id)) {
         return Err(damaged(format!("{id} is deployed but has no definition")));
     }
-    commit(store, uncommitted).await?;
+    table::commit(store, uncommitted).await?;
     Ok(state)
 }
 

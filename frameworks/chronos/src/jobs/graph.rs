@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_driver::json::Error;
-use mesos_framework::Step;
+use mesos_framework::{Step, table};
 
 use super::Jobs;
 use crate::{
@@ -31,7 +31,7 @@ impl Jobs {
         if !self.jobs.contains_key(&name) {
             let mut definition = Definition::default();
             definition.name.clone_from(&name);
-            self.definition_bytes += storage::size(&definition);
+            self.definition_bytes += table::size(&definition);
             let state = State { last_run_id: now - 1, ..State::default() };
             self.insert(Job { definition, schedule: None, state }, step);
         }
@@ -72,7 +72,7 @@ impl Jobs {
         step.delete(storage::job_key(name));
         step.delete(storage::state_key(name));
         self.history.remove(name, step);
-        self.definition_bytes -= storage::size(&deleted.definition);
+        self.definition_bytes -= table::size(&deleted.definition);
         step.cancel(name);
         step.cancel_timer(name);
         let (subject, text) = (format!("Your job '{name}' was deleted!"), format!("Deleted at {}.", iso(time::now(step))));
@@ -126,11 +126,11 @@ impl Jobs {
     }
 
     fn check_capacity(&self, job: &Definition) -> Result<(), Error> {
-        let replaced = self.get(&job.name).map(|old| storage::size(&old.definition));
-        if storage::size(job) > 256 << 10 {
+        let replaced = self.get(&job.name).map(|old| table::size(&old.definition));
+        if table::size(job) > 256 << 10 {
             return Err(Error::at("/", "with its defaults filled in, the definition is larger than 256 KiB"));
         }
-        let bytes = self.definition_bytes + storage::size(job) - replaced.unwrap_or(0);
+        let bytes = self.definition_bytes + table::size(job) - replaced.unwrap_or(0);
         if bytes > MAX_DEFINITION_BYTES || (replaced.is_none() && self.jobs.len() >= MAX_JOBS) {
             return Err(Error::at("/", "Chronos holds at most 10,000 jobs and 16 MiB of definitions; delete unused jobs"));
         }

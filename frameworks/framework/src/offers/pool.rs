@@ -1,6 +1,6 @@
 //! The offers that have not been answered.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use mesos_driver::placement::{Available, Location};
 use mesos_protocol::{
@@ -12,7 +12,7 @@ use mesos_protocol::{
 };
 
 /// All offers of one agent for one role. They can be accepted together.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[non_exhaustive]
 pub struct AgentOffers {
     /// Never empty.
@@ -30,12 +30,15 @@ impl AgentOffers {
         for offer in offers {
             groups.entry((offer.agent_id.clone(), offer.role.clone())).or_default().push(offer);
         }
-        let merge = |offers: Vec<Offer>| AgentOffers {
+        groups.into_values().map(AgentOffers::sum).collect()
+    }
+
+    fn sum(offers: Vec<Offer>) -> AgentOffers {
+        AgentOffers {
             location: Arc::new(Location::of(&offers[0])),
             available: offers.iter().fold(Resources::none(), |sum, offer| sum + &offer.resources).into(),
             offers: Arc::new(offers),
-        };
-        groups.into_values().map(merge).collect()
+        }
     }
 
     /// One of the offers, for the agent's id, host name and address, and for the role.
@@ -46,6 +49,18 @@ impl AgentOffers {
     /// All offers.
     pub fn offers(&self) -> &[Offer] {
         &self.offers
+    }
+}
+
+impl From<Offer> for AgentOffers {
+    fn from(offer: Offer) -> AgentOffers {
+        AgentOffers::sum(vec![offer])
+    }
+}
+
+impl fmt::Debug for AgentOffers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.offer().hostname, self.available.resources())
     }
 }
 

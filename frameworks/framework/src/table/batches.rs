@@ -11,7 +11,17 @@ use serde::Serialize;
 /// # Panics
 /// If the value has no JSON form, as a map whose keys are tuples.
 pub fn put(key: impl Into<String>, value: &impl Serialize) -> Write {
-    Write::put(key, serde_json::to_vec(value).expect("stored maps have string or integer keys"))
+    Write::put(key, encode(value))
+}
+
+/// The bytes of the value that [`put`] stores.
+#[doc(hidden)]
+pub fn size(value: &impl Serialize) -> usize {
+    encode(value).len()
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("stored maps have string or integer keys")
 }
 
 /// Commits writes in order. If they need several batches, the last writes share one.
@@ -22,7 +32,7 @@ pub async fn commit(store: &Store, writes: Vec<Write>) -> Result<(), Error> {
     Ok(())
 }
 
-fn size(write: &Write) -> usize {
+fn write_bytes(write: &Write) -> usize {
     write.key.len() + write.value.as_ref().map_or(0, |value| value.len())
 }
 
@@ -32,7 +42,7 @@ fn split(mut writes: Vec<Write>) -> Vec<Vec<Write>> {
     while !writes.is_empty() {
         let mut bytes = 0;
         let fitting = writes.iter().rev().take(MAX_BATCH_WRITES).take_while(|write| {
-            bytes += size(write);
+            bytes += write_bytes(write);
             bytes <= MAX_BATCH_BYTES
         });
         let start = writes.len() - fitting.count().max(1);
@@ -59,14 +69,14 @@ impl Batches {
 
     pub(crate) fn end_group(&mut self) {
         for part in split(take(&mut self.group)) {
-            let bytes: usize = part.iter().map(size).sum();
+            let bytes: usize = part.iter().map(write_bytes).sum();
             if self.open.len() + part.len() > MAX_BATCH_WRITES || self.open_bytes + bytes > MAX_BATCH_BYTES {
                 self.seal();
             }
             for write in part {
-                self.open_bytes += size(&write);
+                self.open_bytes += write_bytes(&write);
                 let replaced = self.open.insert(write.key.clone(), write);
-                self.open_bytes -= replaced.as_ref().map_or(0, size);
+                self.open_bytes -= replaced.as_ref().map_or(0, write_bytes);
             }
         }
     }
@@ -102,7 +112,7 @@ mod tests {
             }
             let batches = batches.take();
             for batch in &batches {
-                prop_assert!(batch.len() <= MAX_BATCH_WRITES && batch.iter().map(size).sum::<usize>() <= MAX_BATCH_BYTES);
+                prop_assert!(batch.len() <= MAX_BATCH_WRITES && batch.iter().map(write_bytes).sum::<usize>() <= MAX_BATCH_BYTES);
             }
             let keys: Vec<_> = batches.iter().flatten().map(|write| &write.key).collect();
             prop_assert!(keys.is_sorted());

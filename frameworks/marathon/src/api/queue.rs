@@ -114,7 +114,7 @@ impl Call {
         }
         if status.queued > 0 && !status.delay.is_zero() {
             reasons.push(format!("the next launch is in {} s, because of backoff", status.delay.as_secs_f64().ceil()));
-        } else if let Some(offer) = nearest.map(|one| one.slot.offer()) {
+        } else if let Some(offer) = nearest.map(|one| one.agent.offer()) {
             reasons.push(format!(
                 "no offer fits; the nearest agent is {} ({}): {}",
                 offer.hostname,
@@ -144,7 +144,7 @@ impl Call {
             reasons.push(format!("the last task ended with {} on {}: {}", failure.state, failure.host, failure.message));
         }
         let nearest = nearest.map(
-            |one| json!({ "id": one.slot.offer().agent_id, "hostname": one.slot.offer().hostname, "missing": missing }),
+            |one| json!({ "id": one.agent.offer().agent_id, "hostname": one.agent.offer().hostname, "missing": missing }),
         );
         json!({
             "id": definition.id, "kind": definition.spec.kind(), "wanted": wanted, "ready": ready, "outdated": old.len(),
@@ -185,7 +185,7 @@ fn summary(causes: &BTreeMap<Cause, usize>, mut processed: usize) -> Value {
     rows.into()
 }
 
-fn unused_offer(Rejection { slot, at, shortfalls }: &Rejection) -> Value {
+fn unused_offer(Rejection { agent, at, shortfalls }: &Rejection) -> Value {
     let resource = |resource: &Resource| {
         let mut value =
             json!({ "name": resource.name().as_str(), "role": resource.reserved_for().map_or("*", |role| role.as_str()) });
@@ -197,12 +197,12 @@ fn unused_offer(Rejection { slot, at, shortfalls }: &Rejection) -> Value {
         }
         value
     };
-    let offer = slot.offer();
+    let offer = agent.offer();
     let attributes = offer.attributes.iter().map(|one| json!({ "name": one.name(), "text": one.value().to_string() }));
     json!({
         "offer": {
             "id": offer.id, "agentId": offer.agent_id, "hostname": offer.hostname, "attributes": attributes.collect::<Value>(),
-            "resources": slot.available.resources().iter().map(resource).collect::<Value>(),
+            "resources": agent.available.resources().iter().map(resource).collect::<Value>(),
         },
         "reason": shortfalls.iter().map(|shortfall| shortfall.cause).collect::<Vec<_>>(),
         "timestamp": at,

@@ -8,6 +8,7 @@ mod tests;
 
 use libprocess::{Exit, time::secs};
 use mesos_driver::placement::{Available, Location, Needs};
+use mesos_framework::offers::AgentOffers;
 use mesos_protocol::{
     container::{DiscoveryInfo, DiscoveryPort, Secret, Visibility},
     executor::{ExecutorInfo, ExecutorKind},
@@ -25,7 +26,6 @@ use super::{
 use crate::{
     Config,
     model::{self, App, Definition, Pod, Spec, Time, container::NetworkMode, isolation::Limit},
-    scheduler::offers::Slot,
 };
 
 /// Stands for the container name in the id of an app's task.
@@ -35,7 +35,7 @@ const FIRST_GENERATED_PORT: u16 = 1025;
 pub(super) struct Launch<'a> {
     pub(super) config: &'a Config,
     pub(super) definition: &'a Definition,
-    pub(super) slot: &'a Slot,
+    pub(super) agent: &'a AgentOffers,
     pub(super) attempt: u32,
     pub(super) now: Time,
 }
@@ -54,8 +54,8 @@ impl Launch<'_> {
             version: self.definition.version,
             generation: self.definition.generation,
             attempt: self.attempt,
-            agent_id: self.slot.offer().agent_id.clone(),
-            location: Location::clone(&self.slot.location),
+            agent_id: self.agent.offer().agent_id.clone(),
+            location: Location::clone(&self.agent.location),
             staged_at: self.now,
             tasks,
             kill_at: None,
@@ -114,7 +114,7 @@ impl Launch<'_> {
         }
         let executor = ExecutorInfo {
             kind: Some(ExecutorKind::Default),
-            framework_id: Some(self.slot.offer().framework_id.clone()),
+            framework_id: Some(self.agent.offer().framework_id.clone()),
             // Includes the ports and the persistent volumes.
             resources: available.resources().clone(),
             container: container::of_pod(whole, ports, self.config),
@@ -170,7 +170,7 @@ impl Launch<'_> {
             labels: labels(&app.labels),
             discovery: Some(Box::new(discovery(app, task, &name))),
             name,
-            ..TaskDraft::new(command).on(self.slot.offer().agent_id.clone(), task.id.clone())
+            ..TaskDraft::new(command).on(self.agent.offer().agent_id.clone(), task.id.clone())
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::{Context, Exit, time::secs};
 use mesos_driver::placement::{Missing, Needs, Placed};
-use mesos_framework::volumes::Ownership;
+use mesos_framework::{offers::AgentOffers, volumes::Ownership};
 use mesos_protocol::{prelude::*, resources::Name};
 
 use super::{AppActor, instance::Instance, launch::Launch};
@@ -71,7 +71,7 @@ impl From<Missing> for Shortfall {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Rejection {
-    pub(crate) slot: Slot,
+    pub(crate) agent: AgentOffers,
     pub(crate) at: Time,
     /// Never empty.
     pub(crate) shortfalls: Vec<Shortfall>,
@@ -94,16 +94,16 @@ impl OfferLog {
         OfferLog { since, ..OfferLog::default() }
     }
 
-    fn record(&mut self, slot: &Slot, mut shortfalls: Vec<Shortfall>, at: Time) {
+    fn record(&mut self, agent: &AgentOffers, mut shortfalls: Vec<Shortfall>, at: Time) {
         self.processed += 1;
-        self.rejections.retain(|old| old.slot.offer().agent_id != slot.offer().agent_id);
+        self.rejections.retain(|old| old.agent.offer().agent_id != agent.offer().agent_id);
         shortfalls.sort_by_key(|shortfall| shortfall.cause);
         let Some(first) = shortfalls.first() else { return self.last_used = Some(at) };
         *self.causes.entry(first.cause).or_default() += 1;
         self.last_unused = Some(at);
         let distance = |shortfalls: &[Shortfall]| shortfalls.iter().map(|shortfall| shortfall.distance).sum::<f64>();
         let rank = self.rejections.partition_point(|old| distance(&old.shortfalls) < distance(&shortfalls));
-        self.rejections.insert(rank, Rejection { slot: slot.clone(), at, shortfalls });
+        self.rejections.insert(rank, Rejection { agent: agent.clone(), at, shortfalls });
         self.rejections.truncate(MAX_REJECTIONS);
     }
 }
@@ -136,7 +136,7 @@ impl AppActor {
     /// Launches instances, each on the offered agent that has the fewest.
     pub(super) fn place(&mut self, mut slots: Vec<Slot>, ctx: &Context<Self>) -> Result<Placement, Exit> {
         if self.rules.is_resident() {
-            slots.iter().for_each(|slot| self.locate_volumes(slot));
+            slots.iter().for_each(|slot| self.locate_volumes(&slot.agent));
             self.balance_volumes();
         }
         let (mut decision, mut operations, now) = (self.decide(), Vec::new(), self.shared.now());
@@ -149,34 +149,34 @@ impl AppActor {
             let counted = || instances().filter(|one| one.reservation.is_some() || stays(one));
             let mut placed = Placed::new(&self.constraints, counted().filter(|one| !one.inactive).map(|one| &one.location));
             let (current, all) = (per_agent(counted()), per_agent(instances()));
-            let load = |slot: &Slot| current.get(&slot.offer().agent_id).copied().unwrap_or(0);
+            let load = |slot: &Slot| current.get(&slot.agent.offer().agent_id).copied().unwrap_or(0);
             let mut candidates: BTreeSet<_> =
                 slots.iter().enumerate().map(|(index, slot)| (load(slot), ctx.random().bits(), index)).collect();
             let role = self.rules.effective_role(&self.shared.config);
-            candidates.retain(|(_, _, index)| slots[*index].offer().role == role);
+            candidates.retain(|(_, _, index)| slots[*index].agent.offer().role == role);
 
             while let Some((load, tiebreak, index)) = candidates.pop_first() {
-                let slot = &mut slots[index];
-                let is_vacant = decision.every_agent && !all.contains_key(&slot.offer().agent_id);
-                let is_full = slot.launches >= usize::from(self.shared.config.max_instances_per_offer)
+                let Slot { agent, launches } = &mut slots[index];
+                let is_vacant = decision.every_agent && !all.contains_key(&agent.offer().agent_id);
+                let is_full = *launches >= usize::from(self.shared.config.max_instances_per_offer)
                     || (decision.every_agent && load > 0);
                 if is_full || (decision.launch == 0 && !is_vacant) {
                     continue;
                 }
-                let claimed = self.claim(slot, &placed);
+                let claimed = self.claim(agent, &placed);
                 let log = self.offers.get_or_insert_with(|| Box::new(OfferLog::new(now)));
-                log.record(slot, claimed.as_ref().err().cloned().unwrap_or_default(), now);
+                log.record(agent, claimed.as_ref().err().cloned().unwrap_or_default(), now);
                 let Ok(claim) = claimed else { continue };
                 let (id, attempt) =
                     (claim.instance.clone(), self.state.instances.get(&claim.instance).map_or(1, |old| old.attempt + 1));
                 let (instance, launch) =
-                    Launch { config: &self.shared.config, definition: &definition, slot, attempt, now }.build(claim)?;
+                    Launch { config: &self.shared.config, definition: &definition, agent, attempt, now }.build(claim)?;
                 operations.extend(launch.into_iter().map(|operation| (index, operation)));
                 if self.state.instances.insert(id.clone(), instance).is_none() {
-                    placed.add(&slot.location);
+                    placed.add(&agent.location);
                 }
                 self.on_changed(&id, 0, "");
-                slot.launches += 1;
+                *launches += 1;
                 decision.launch = decision.launch.saturating_sub(1);
                 candidates.insert((load + 1, tiebreak, index));
             }
@@ -186,23 +186,23 @@ impl AppActor {
         Ok(Placement { slots, operations, app: ctx.me().pin(), wants_more })
     }
 
-    fn maintenance_phase(&self, slot: &Slot) -> Option<Phase> {
+    fn maintenance_phase(&self, agent: &AgentOffers) -> Option<Phase> {
         let config = &self.shared.config;
-        let window = slot.offer().unavailability.filter(|_| config.maintenance_mode)?;
+        let window = agent.offer().unavailability.filter(|_| config.maintenance_mode)?;
         Phase::of(window, self.shared.node.clock().since_epoch(), secs(config.draining_seconds.into()))
     }
 
-    /// Takes one instance's resources from a slot, or says all that is missing.
-    fn claim(&self, slot: &mut Slot, placed: &Placed) -> Result<Claim, Vec<Shortfall>> {
+    /// Takes one instance's resources from an agent's offers, or says all that is missing.
+    fn claim(&self, agent: &mut AgentOffers, placed: &Placed) -> Result<Claim, Vec<Shortfall>> {
         let (app, config, random) = (&self.rules, &self.shared.config, self.shared.node.random());
         let mut shortfalls = Vec::new();
-        let phase = self.maintenance_phase(slot);
+        let phase = self.maintenance_phase(agent);
         if phase.is_some() {
             shortfalls.push(Shortfall::new(Cause::AgentMaintenance, "the agent is scheduled for maintenance"));
         }
         if app.is_resident()
             && phase != Some(Phase::Begun)
-            && let Some(claim) = self.reclaim(slot)
+            && let Some(claim) = self.reclaim(agent)
         {
             return Ok(claim);
         }
@@ -213,17 +213,17 @@ impl AppActor {
             shortfalls.push(Shortfall::new(Cause::NoCorrespondingReservationFound, text));
             return Err(shortfalls);
         }
-        let broken = self.constraints.iter().filter(|constraint| !constraint.allows(&slot.location, placed));
+        let broken = self.constraints.iter().filter(|constraint| !constraint.allows(&agent.location, placed));
         shortfalls.extend(broken.map(|constraint| {
             Shortfall::new(Cause::UnfulfilledConstraint, format!("the constraint {constraint} is not met"))
         }));
         let gpu_behavior = app.labels.get("GPU_SCHEDULING_BEHAVIOR").unwrap_or(&config.gpu_scheduling_behavior);
-        if app.gpus == 0 && gpu_behavior == "restricted" && slot.available.resources().scalar(&Name::GPUS).is_some() {
+        if app.gpus == 0 && gpu_behavior == "restricted" && agent.available.resources().scalar(&Name::GPUS).is_some() {
             shortfalls.push(Shortfall::new(Cause::DeclinedScarceResources, "the agent is kept for apps that use GPUs"));
         }
 
         let mut host_ports: Vec<u16> = app.ports().iter().filter_map(|port| port.host_port).collect();
-        let mut available = slot.available.clone();
+        let mut available = agent.available.clone();
         let matched = match available.take(&needs(app, &host_ports).roles(config.accepted_roles(app)), random.bits()) {
             Ok(matched) if shortfalls.is_empty() => matched,
             other => {
@@ -234,10 +234,10 @@ impl AppActor {
         let mut claim =
             Claim { instance: self.id.new_instance(&random), resources: matched.resources, host_ports, ..Claim::default() };
         if app.is_resident() {
-            self.reserve(&mut claim, &mut available, slot.offer())
+            self.reserve(&mut claim, &mut available, agent.offer())
                 .map_err(|cause| vec![Shortfall::new(Cause::InsufficientDisk, cause.to_string())])?;
         }
-        slot.available = available;
+        agent.available = available;
         Ok(claim)
     }
 }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use libprocess::time::{millis, secs};
-use mesos_framework::volumes::{CREATION_TIMEOUT, Ownership};
+use mesos_framework::{
+    tasks::Outcome,
+    volumes::{CREATION_TIMEOUT, Ownership},
+};
 use mesos_protocol::prelude::{Reason, Source, TaskState, TaskStatus};
 use serde_json::json;
 
@@ -111,11 +114,10 @@ impl AppActor {
 
     fn on_task_ended(&mut self, id: &str, task: usize, status: &TaskStatus) {
         let instance = &self.state.instances[id];
-        let lost_offer = matches!(status.reason, Some(Reason::InvalidOffers | Reason::MasterDisconnected));
         let is_expected = match status.state {
             TaskState::Killed => status.healthy != Some(false),
             TaskState::Finished => instance.is_live(),
-            _ => lost_offer,
+            _ => is_lost_launch(status, instance.tasks[task].started_at.is_some()),
         };
         if instance.kill_at.is_none() && !is_expected {
             let is_stable =
@@ -129,7 +131,8 @@ impl AppActor {
         }
         // The volumes of a first launch that was refused have never held data, if they exist at all.
         let is_first_launch = self.state.instances[id].reservation.iter().any(|ownership| !ownership.is_confirmed());
-        let is_refused = lost_offer || status.state == TaskState::Error || status.reason == Some(Reason::ResourcesUnknown);
+        let is_refused = status.state == TaskState::Error
+            || matches!(status.reason, Some(Reason::InvalidOffers | Reason::MasterDisconnected | Reason::ResourcesUnknown));
         // The executor ends the rest of a killed group, and the failure that caused the kill may still be on its way.
         if !matches!(status.state, TaskState::Finished | TaskState::Killed) || !self.state.instances[id].is_live() {
             self.retire(id, is_first_launch && is_refused);
@@ -231,7 +234,32 @@ impl AppActor {
     }
 }
 
+/// A launch that got lost on its way is no failure of the app. One that its agent drops may be dropped again, so it needs backoff.
+fn is_lost_launch(status: &TaskStatus, has_started: bool) -> bool {
+    Outcome::of(status, has_started) == Outcome::NeverStarted && status.source == Some(Source::Master)
+}
+
 fn is_disposable(instance: &Instance) -> bool {
     let keeps_data = instance.reservation.as_ref().is_some_and(|ownership| !ownership.is_wiped());
     !keeps_data && (!instance.is_live() || instance.unreachable_since.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_launches_differ_from_refused_ones() {
+        for (state, source, reason, has_started, expected) in [
+            (TaskState::Dropped, Source::Master, Reason::InvalidOffers, false, true),
+            (TaskState::Dropped, Source::Master, Reason::MasterDisconnected, false, true),
+            (TaskState::Gone, Source::Master, Reason::Reconciliation, false, true),
+            (TaskState::Gone, Source::Master, Reason::Reconciliation, true, false),
+            (TaskState::Dropped, Source::Agent, Reason::TaskInvalid, false, false),
+            (TaskState::Error, Source::Master, Reason::TaskInvalid, false, false),
+        ] {
+            let status = TaskStatus::new(mesos_protocol::ids::TaskId::new("web.1").unwrap(), state, source).reason(reason);
+            assert_eq!(is_lost_launch(&status, has_started), expected, "{state} {reason}");
+        }
+    }
 }

@@ -3,7 +3,10 @@
 use std::{collections::BTreeSet, error::Error};
 
 use mesos_driver::placement::{Available, Constraint, Location, Placed};
-use mesos_framework::volumes::{self, LabelKeys, NewVolume, Ownership, Reserved, Unknown};
+use mesos_framework::{
+    offers::AgentOffers,
+    volumes::{self, LabelKeys, NewVolume, Ownership, Reserved, Unknown},
+};
 use mesos_protocol::{
     prelude::*,
     resources::{DiskSourceKind, Name},
@@ -17,13 +20,10 @@ use super::{
     launch::Launch,
     placement::{Claim, fill_ports, needs},
 };
-use crate::{
-    model::{
-        App,
-        container::{DiskKind, Persistent},
-        uuid,
-    },
-    scheduler::offers::Slot,
+use crate::model::{
+    App,
+    container::{DiskKind, Persistent},
+    uuid,
 };
 
 pub(crate) const LABELS: LabelKeys = LabelKeys::new("marathon_framework_id", "marathon_task_id");
@@ -54,15 +54,15 @@ fn claim(app: &App, reserved: &Reserved, ownership: Ownership, mut host_ports: V
 
 impl AppActor {
     /// Takes the reservation of a stopped instance that is in service, if all of it is on offer.
-    pub(super) fn reclaim(&self, slot: &mut Slot) -> Option<Claim> {
+    pub(super) fn reclaim(&self, agent: &mut AgentOffers) -> Option<Claim> {
         let reclaim = |reserved: Reserved| {
             let instance =
                 self.state.instances.get(&reserved.owner).filter(|one| one.keeps_its_place() && !one.is_live())?;
             let ownership = instance.reservation.clone().filter(|ownership| ownership.matches(&reserved))?;
             claim(&self.rules, &reserved, ownership, instance.tasks.iter().flat_map(Task::host_ports).collect())
         };
-        let claim = LABELS.offered(slot.available.resources()).into_values().find_map(reclaim)?;
-        slot.available.take_exactly(&claim.resources);
+        let claim = LABELS.offered(agent.available.resources()).into_values().find_map(reclaim)?;
+        agent.available.take_exactly(&claim.resources);
         Some(claim)
     }
 
@@ -87,8 +87,8 @@ impl AppActor {
     }
 
     /// Learns from an offer where the instances' volumes are, and which were never created.
-    pub(super) fn locate_volumes(&mut self, slot: &Slot) {
-        let offered = LABELS.offered(slot.available.resources());
+    pub(super) fn locate_volumes(&mut self, agent: &AgentOffers) {
+        let offered = LABELS.offered(agent.available.resources());
         for reserved in offered.values() {
             let Some(instance) = self.state.instances.get_mut(&reserved.owner) else { continue };
             let Some(ownership) = instance.reservation.as_mut().filter(|ownership| ownership.matches(reserved)) else {
@@ -100,9 +100,9 @@ impl AppActor {
             }
             // An agent takes a new id only when it has no task. While the old id runs the task, the offer is from a cloned disk.
             let may_have_moved = !instance.is_live() || instance.unreachable_since.is_some();
-            if may_have_moved && instance.agent_id != slot.offer().agent_id {
-                tracing::info!(instance = %instance.id, agent = %slot.offer().agent_id, "volumes are offered by a new agent id");
-                move_to(instance, slot);
+            if may_have_moved && instance.agent_id != agent.offer().agent_id {
+                tracing::info!(instance = %instance.id, agent = %agent.offer().agent_id, "volumes are offered by a new agent id");
+                move_to(instance, agent);
                 self.on_changed(&reserved.owner, 0, "its host has returned with a new agent id");
             }
         }
@@ -110,7 +110,7 @@ impl AppActor {
         let now = self.shared.node.clock().since_epoch();
         let mut never_created = Vec::new();
         for instance in self.state.instances.values_mut() {
-            let is_missing = !instance.is_live() && instance.host() == slot.location.hostname();
+            let is_missing = !instance.is_live() && instance.host() == agent.location.hostname();
             let Some(ownership) = instance.reservation.as_mut().filter(|ownership| is_missing && !ownership.is_confirmed())
             else {
                 continue;
@@ -162,9 +162,14 @@ impl AppActor {
         let claim = claim(&self.rules, &reserved, ownership, host_ports).ok_or_else(|| {
             format!("{} needs more than its reservation of {}", self.id, reserved.resources.to_unreserved())
         })?;
-        let slot = Slot::new(vec![offer]);
-        let launch =
-            Launch { config: &self.shared.config, definition: &definition, slot: &slot, attempt: 1, now: self.shared.now() };
+        let agent = AgentOffers::from(offer);
+        let launch = Launch {
+            config: &self.shared.config,
+            definition: &definition,
+            agent: &agent,
+            attempt: 1,
+            now: self.shared.now(),
+        };
         let (mut instance, _) = launch.build(claim).map_err(|error| error.to_string())?;
         instance.tasks.iter_mut().for_each(|task| task.state = TaskState::Unknown);
         tracing::info!(instance = %instance.id, "adopted the volumes of an unknown instance");
@@ -176,13 +181,13 @@ impl AppActor {
 }
 
 /// Moves an instance to the new id of its host. Its tasks have ended with the old id.
-fn move_to(instance: &mut Instance, slot: &Slot) {
+fn move_to(instance: &mut Instance, agent: &AgentOffers) {
     for task in instance.tasks.iter_mut().filter(|task| !has_ended(task.state)) {
         task.state = TaskState::Gone;
     }
     instance.unreachable_since = None;
-    instance.agent_id = slot.offer().agent_id.clone();
-    instance.location = Location::clone(&slot.location);
+    instance.agent_id = agent.offer().agent_id.clone();
+    instance.location = Location::clone(&agent.location);
 }
 
 /// The part of an unreserved disk that would hold the volume.

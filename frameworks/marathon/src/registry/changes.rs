@@ -8,6 +8,7 @@ use std::{
 
 use libprocess::{Context, Exit, time::millis};
 use mesos_driver::state::{self, StateError, Write};
+use mesos_framework::table;
 use serde_json::json;
 
 use super::{Registry, Snapshot, deployment_name};
@@ -204,13 +205,12 @@ impl Registry {
             (record.state, record.reason, record.successor) =
                 (State::Failed, Some(reason.into()), Some(plan.record.id.clone()));
         }
-        let mut writes: Vec<Write> =
-            plan.changed.iter().map(|one| storage::put(storage::definition_key(one), one)).collect();
+        let mut writes: Vec<Write> = plan.changed.iter().map(|one| table::put(storage::definition_key(one), one)).collect();
         writes.extend(
-            conflicts.values().chain([&plan.record]).map(|record| storage::put(storage::deployment_key(record), record)),
+            conflicts.values().chain([&plan.record]).map(|record| table::put(storage::deployment_key(record), record)),
         );
-        writes.push(storage::put(storage::HEAD, &catalog.head));
-        match storage::commit(&self.shared.store, writes).await {
+        writes.push(table::put(storage::HEAD, &catalog.head));
+        match table::commit(&self.shared.store, writes).await {
             Err(state::Error::Rejected(StateError::Invalid(cause))) => {
                 self.delete(&plan.changed).await?;
                 return Ok(Err(Error::Status(507, format!("The change cannot be stored: {cause}"))));
@@ -237,7 +237,7 @@ impl Registry {
 
     async fn delete(&mut self, definitions: &[Arc<Definition>]) -> Result<(), Exit> {
         let writes = definitions.iter().map(|definition| Write::delete(storage::definition_key(definition))).collect();
-        Ok(storage::commit(&self.shared.store, writes).await?)
+        Ok(table::commit(&self.shared.store, writes).await?)
     }
 
     /// Ends a deployment. With a reason, it has failed.
@@ -250,7 +250,7 @@ impl Registry {
         let Some((plan, _)) = self.state.running.get(&version) else { return Ok(()) };
         let state = if reason.is_some() { State::Failed } else { State::Succeeded };
         let record = Record { state, reason, ..plan.record.clone() };
-        storage::commit(&self.shared.store, vec![storage::put(storage::deployment_key(&record), &record)]).await?;
+        table::commit(&self.shared.store, vec![table::put(storage::deployment_key(&record), &record)]).await?;
         self.on_ended(record, ctx).await
     }
 
@@ -273,6 +273,6 @@ impl Registry {
             }
         }
         self.state.ended.insert(record.version, record);
-        Ok(storage::commit(&self.shared.store, forgotten).await?)
+        Ok(table::commit(&self.shared.store, forgotten).await?)
     }
 }

@@ -7,9 +7,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use libprocess::prelude::*;
-use mesos_driver::placement::{Available, Location};
-use mesos_framework::volumes::Reserved;
-use mesos_protocol::prelude::{AgentId, Filters, Offer, OfferId, Operation, Resources, Role};
+use mesos_framework::{offers::AgentOffers, volumes::Reserved};
+use mesos_protocol::prelude::{Filters, Offer, OfferId, Operation};
 
 use super::{Message::Queue, Scheduler, volumes};
 use crate::{app, model::Id, registry::Apps, shared::Shared};
@@ -20,36 +19,12 @@ const SWEEP_TIME: Duration = mins(1);
 const SWEEP_INTERVAL: Duration = mins(10);
 const COMMIT_TIMEOUT: Duration = secs(15);
 
-/// What is on offer from one agent, for one role.
-#[derive(Clone)]
+/// An agent's offers during a pass.
+#[derive(Clone, Debug)]
 pub(crate) struct Slot {
-    /// Never empty.
-    offers: Arc<Vec<Offer>>,
-    pub(crate) location: Arc<Location>,
-    pub(crate) available: Available,
+    pub(crate) agent: AgentOffers,
+    /// The instances that all apps have placed on them.
     pub(crate) launches: usize,
-}
-
-impl Slot {
-    pub(crate) fn new(offers: Vec<Offer>) -> Slot {
-        let resources = offers.iter().fold(Resources::none(), |sum, offer| sum + &offer.resources);
-        Slot {
-            location: Arc::new(Location::of(&offers[0])),
-            available: resources.into(),
-            offers: Arc::new(offers),
-            launches: 0,
-        }
-    }
-
-    pub(crate) fn offer(&self) -> &Offer {
-        &self.offers[0]
-    }
-}
-
-impl std::fmt::Debug for Slot {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}: {}", self.offer().hostname, self.available.resources())
-    }
 }
 
 /// An app's reply to offers.
@@ -168,12 +143,9 @@ impl Scheduler {
             self.shared.driver.revive([]);
             ctx.after(millis(self.shared.config.min_revive_offers_interval), Key("revive"), Queue(Message::MayRevive));
         }
-        let mut by_agent = BTreeMap::<(AgentId, Role), Vec<Offer>>::new();
-        for offer in std::mem::take(&mut queue.pending).into_values() {
-            by_agent.entry((offer.agent_id.clone(), offer.role.clone())).or_default().push(offer);
-        }
-        if !by_agent.is_empty() {
-            self.start_batch(by_agent.into_values().map(Slot::new).collect(), 0, ctx);
+        let agents = AgentOffers::merge(std::mem::take(&mut queue.pending).into_values());
+        if !agents.is_empty() {
+            self.start_batch(agents.into_iter().map(|agent| Slot { agent, launches: 0 }).collect(), 0, ctx);
         }
     }
 
@@ -201,7 +173,7 @@ impl Scheduler {
         if !unused.is_empty() && queue.waiting.range(cursor..).next().is_some() {
             return self.start_batch(unused, cursor, ctx);
         }
-        for offer in unused.iter().flat_map(|slot| slot.offers.iter()) {
+        for offer in unused.iter().flat_map(|slot| slot.agent.offers()) {
             self.shared.count("offers/declined");
             self.shared.driver.decline(offer.clone(), Filters::refuse(millis(self.shared.config.decline_offer_duration)));
         }
@@ -213,9 +185,9 @@ async fn run_batch(shared: Arc<Shared>, apps: Apps, waiting: Vec<(u64, Id)>, mut
     let mut batch = Batch { unused: Vec::new(), satisfied: Vec::new(), unknown: Vec::new(), incomplete: false };
     let mut operations = Vec::new();
     for slot in &slots {
-        let ownerless = volumes::find_ownerless(&shared, &apps, slot, timeout).await;
+        let ownerless = volumes::find_ownerless(&shared, &apps, &slot.agent, timeout).await;
         operations.push(ownerless.operations);
-        batch.unknown.extend(ownerless.unknown.into_iter().map(|reserved| (reserved, slot.offer().clone())));
+        batch.unknown.extend(ownerless.unknown.into_iter().map(|reserved| (reserved, slot.agent.offer().clone())));
     }
     let (mut launches, mut commits) = (Vec::new(), Vec::new());
     for (position, id) in waiting {
@@ -244,7 +216,7 @@ async fn run_batch(shared: Arc<Shared>, apps: Apps, waiting: Vec<(u64, Id)>, mut
             batch.unused.push(slot);
         } else {
             shared.count("offers/used");
-            shared.driver.accept(slot.offers.iter().cloned(), operations, Filters::none());
+            shared.driver.accept(slot.agent.offers().iter().cloned(), operations, Filters::none());
         }
     }
     batch

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use mesos_framework::volumes::{Reserved, requests};
+use mesos_framework::{
+    offers::AgentOffers,
+    volumes::{Reserved, requests},
+};
 use mesos_protocol::operation::Operation;
 
-use super::offers::Slot;
 use crate::{
     app::{self, volumes::LABELS},
     model::Id,
@@ -22,9 +24,9 @@ pub(super) struct Ownerless {
 }
 
 /// A reservation is left for a later offer if its app or the store does not reply.
-pub(super) async fn find_ownerless(shared: &Shared, apps: &Apps, slot: &Slot, timeout: Duration) -> Ownerless {
+pub(super) async fn find_ownerless(shared: &Shared, apps: &Apps, agent: &AgentOffers, timeout: Duration) -> Ownerless {
     let mut ownerless = Ownerless::default();
-    for (instance, reserved) in LABELS.offered(slot.available.resources()) {
+    for (instance, reserved) in LABELS.offered(agent.available.resources()) {
         // An app disowns an instance only after it has stored the request to destroy its volumes, if there is one.
         let is_owned = match Id::of_task(&instance).and_then(|(id, _)| apps.get(&id)) {
             Some(app) => app.ask(|reply| app::Message::Owns(instance.clone(), reply), timeout).await.unwrap_or(true),

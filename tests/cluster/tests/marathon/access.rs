@@ -143,6 +143,11 @@ fn members_see_only_their_roles() {
             assert!(!is_foreign(&shown), "{path}: {shown}");
             assert!(is_foreign(&m.by("viewer").get(path).await.to_string()), "{path}");
         }
+        for (user, sees_all) in [("ann", false), ("viewer", true)] {
+            let overview = m.by(user).serve(Request::get("/framework")).await;
+            let shown = String::from_utf8_lossy(&overview.body);
+            assert!(shown.contains("/eng/web") && is_foreign(&shown) == sees_all, "{user}: {shown}");
+        }
         assert!(is_foreign(&m.by("viewer").events().await));
         let events = m.by("ann").events().await;
         assert!(!is_foreign(&events) && !events.contains(&format!(r#""version":"{old}""#)), "{events}");

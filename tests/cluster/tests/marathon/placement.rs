@@ -55,6 +55,28 @@ fn why_names_the_nearest_agent() {
 }
 
 #[test]
+fn announces_itself_and_lists_its_queue_like_other_frameworks() {
+    scenario(1, "", async |m| {
+        m.change("PUT", "apps/web", app(json!({}))).await;
+        m.begin("PUT", "apps/big", app(json!({ "cpus": 999, "instances": 2 }))).await;
+        let why = m.explains("big", "cpus: needs 999").await;
+        let read = async |path| serde_json::from_slice::<Value>(&m.serve(Request::get(path)).await.body).unwrap();
+        let overview = read("/framework").await;
+        assert_eq!(overview["queue"], json!([{ "owner": "/big", "count": 2, "role": "*", "reason": why["reasons"][0] }]));
+        assert_eq!(column(&overview["tasks"], "id"), m.live_tasks().await);
+        assert_eq!(overview["tasks"][0]["state"], "running");
+        assert_eq!(read("/framework?owner=/big").await["tasks"], json!([]));
+        assert_eq!(m.serve(Request::get("/framework/apps")).await.status, 404);
+
+        let framework = m.cluster.read("/master/frameworks").await["frameworks"][0].take();
+        assert_eq!(framework["id"], overview["id"]);
+        let labels =
+            json!([{ "key": "mesos.framework", "value": "marathon" }, { "key": "mesos.ui.title", "value": "Services" }]);
+        assert_eq!(framework["labels"], labels);
+    });
+}
+
+#[test]
 fn one_instance_on_every_agent() {
     scenario(2, "", async |m| {
         let spread = async |m: &Marathon, agents: usize| {

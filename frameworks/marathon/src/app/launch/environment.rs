@@ -47,7 +47,7 @@ fn common(launch: &Launch<'_>, app: &App, task: &Task, scope: &str) -> Labels {
     let labels =
         || app.labels.iter().filter(|(key, value)| fits(key) && fits(value)).map(|(key, value)| (escape(key), value));
     let mut variables = Labels::from([
-        (format!("{}HOST", launch.config.env_vars_prefix), launch.slot.offer().hostname.clone()),
+        (format!("{}HOST", launch.config.env_vars_prefix), launch.agent.offer().hostname.clone()),
         ("MESOS_TASK_ID".into(), task.id.to_string()),
         ("MARATHON_APP_ID".into(), launch.definition.id.to_string()),
         ("MARATHON_APP_VERSION".into(), launch.definition.version.to_string()),

@@ -33,7 +33,7 @@ fn launch(body: &Value) -> Operation {
     };
     let claim =
         Claim { instance: "web.instance-1".into(), resources, host_ports: (31000..31004).collect(), ..Claim::default() };
-    let launch = Launch { config: &config, definition: &definition, slot: &Slot::new(vec![offer]), attempt: 1, now };
+    let launch = Launch { config: &config, definition: &definition, agent: &offer.into(), attempt: 1, now };
     launch.build(claim).unwrap().1.pop().unwrap()
 }
 
