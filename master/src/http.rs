@@ -54,6 +54,7 @@ pub(crate) enum Message {
     Legacy(Endpoint, Request, Reply<Response>),
     Api(Request, Reply<Response>),
     Ui(Request, Reply<Response>),
+    Sections(Request, Reply<Response>),
     AgentProxy(Request, Reply<Response>),
     Responded,
     Render(Query, Detail, Approver, Reply<Rendered>),
@@ -136,6 +137,8 @@ impl Actor for Views {
         }
         ctx.route(paths::API, Access::Read, "POST: the v1 operator API; calls that write need write access", Message::Api);
         ctx.route(ui::PATH, Access::Read, "pages of lists for the web UI", Message::Ui);
+        let help = "for frameworks, over QUIC: the sections that their web UIs link to";
+        ctx.route(ui::SECTIONS, Access::Open, help, Message::Sections);
         let help = "an agent's files and usage: /master/agent/<id>/files/read?path=";
         ctx.route(agent_proxy::PATH, Access::Read, help, Message::AgentProxy);
         let node = ctx.node();
@@ -157,6 +160,7 @@ impl Actor for Views {
             }
             Message::Api(request, reply) => self.serve(reply, ctx, api::serve(services, request)),
             Message::Ui(request, reply) => self.serve(reply, ctx, ui::serve(services, request)),
+            Message::Sections(request, reply) => self.serve(reply, ctx, ui::sections(services, request)),
             Message::AgentProxy(request, reply) => self.serve(reply, ctx, agent_proxy::serve(services, request)),
             Message::Responded => self.requests -= 1,
             Message::Render(query, detail, approver, reply) => self.enqueue((query, detail, approver), reply, ctx),

@@ -10,6 +10,7 @@
 
 mod candidate;
 mod proxy;
+mod sections;
 
 use std::{fmt, time::Duration};
 

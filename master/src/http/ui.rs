@@ -2,7 +2,7 @@
 
 use libprocess::http::{Request, Response};
 use libprocess::ui::{Asset, Listing, Ui};
-use libprocess::{Node, ui_assets};
+use libprocess::{Node, Role, ui_assets};
 use serde_json::{Value, json};
 
 use super::Services;
@@ -11,6 +11,7 @@ use super::query::Query;
 use crate::replicated::Replica;
 
 pub(super) const PATH: &str = "/master/ui";
+pub(super) const SECTIONS: &str = "/master/ui/sections";
 
 const ASSETS: &[Asset] = ui_assets![
     "cluster/actions.js",
@@ -27,6 +28,7 @@ const ASSETS: &[Asset] = ui_assets![
     "cluster/offers.js",
     "cluster/overview.js",
     "cluster/roles.js",
+    "cluster/sandbox.js",
     "cluster/task.js",
     "cluster/tasks.js",
     "cluster/usage.js",
@@ -42,6 +44,7 @@ pub(crate) fn serve_pages(node: &Node, replica: Replica) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Page {
     Summary,
+    Sections,
     Map,
     Agents,
     Executors,
@@ -71,11 +74,29 @@ pub(super) async fn serve(services: Services, request: Request) -> Result<Respon
         _ => return Err(Response::error(404, &format!("no endpoint at {}; /help lists the endpoints", request.path))),
     };
     node.check_read(&request, shown_by).await?;
-    let mut query = Query::parse(Endpoint::Ui, &request)?;
+    render(&services, &request, page, listing).await
+}
+
+/// The only read endpoint for the role framework. Like any listing, it shows the frameworks that the caller may see.
+pub(super) async fn sections(services: Services, request: Request) -> Result<Response, Response> {
+    let refusal = "this endpoint is for frameworks; use /master/ui/summary";
+    match request.role {
+        Some(Role::Framework) => {}
+        // With --insecure, every node has the role `Anyone`.
+        Some(Role::Anyone) if services.node.role() == Role::Anyone => {}
+        Some(_) => return Err(Response::error(403, refusal)),
+        None => return Err(Response::error(404, refusal)),
+    }
+    mesos_http::require_method(&request, &["GET"])?;
+    render(&services, &request, Page::Sections, Listing::parse(&request)?).await
+}
+
+async fn render(services: &Services, request: &Request, page: Page, listing: Listing) -> Result<Response, Response> {
+    let mut query = Query::parse(Endpoint::Ui, request)?;
     if let Query::Legacy(query) = &mut query {
         query.ui = Some((page, listing));
     }
-    services.read(query, &request).await
+    services.read(query, request).await
 }
 
 pub(super) async fn read(node: &Node, caller: &Request, path: &str) -> Result<Value, Response> {

@@ -1,4 +1,4 @@
-// Services and Jobs are served by Marathon and Chronos. The master finds them among its frameworks.
+// Sections that frameworks serve. The master finds their servers among its frameworks.
 
 import { list } from "../lib/api.js";
 import { h } from "../lib/dom.js";
@@ -8,26 +8,61 @@ import { empty, link, loaded, mono } from "../lib/widgets.js";
 import { summary } from "./common.js";
 import { moveTo } from "./failover.js";
 
-/** @type {Record<string, string | undefined>} */
-const FRAMEWORKS = { services: "marathon", jobs: "chronos" };
+/** @typedef {import("../lib/api.js").Row} Row */
+/** @typedef {import("../lib/shell.js").View} View */
 
-/** @param {string} section */
+const FRAMEWORKS = new Map([
+  ["services", "marathon"],
+  ["jobs", "chronos"],
+]);
+
+/** @param {string} kind */
+const sectionOf = (kind) => `sections/${encodeURIComponent(kind)}`;
+
+/** The frameworks that serve a section, each with the `target` to open.
+ * @param {string} section `services`, `jobs` or `sections/KIND`. @returns {Row[]} */
 function providers(section) {
-  const name = FRAMEWORKS[section];
-  return name ? list(summary().data?.links).filter((framework) => framework.name.toLowerCase().includes(name)) : [];
+  const product = FRAMEWORKS.get(section);
+  const serves = (/** @type {Row} */ { kind, title, name, connected }) => {
+    if (!product) return connected && kind && title && section === sectionOf(kind);
+    // Releases up to 0.2.0 announce no kind.
+    return kind ? connected && kind === product : name.toLowerCase().includes(product);
+  };
+  return list(summary().data?.links)
+    .filter(serves)
+    .map((framework) => ({ ...framework, target: onServer(framework.url, product && `#/${section}`) }));
+}
+
+/** The address of a section's server, if there is exactly one.
+ * @param {string} section @returns {string | undefined} */
+function onlyTarget(section) {
+  const all = providers(section);
+  return all.length === 1 ? all[0].target : undefined;
 }
 
 /** @param {string} section */
-export function sectionHref(section) {
-  const all = providers(section);
-  return (all.length === 1 && onServer(all[0].url, `#/${section}`)) || `#/${section}`;
-}
+export const sectionHref = (section) => onlyTarget(section) ?? `#/${section}`;
 
 /** Moves on to the section's server, or shows the choice if there are none or several.
- * @param {string} section @param {string} title @param {string} product @returns {import("../lib/shell.js").View} */
+ * @param {string} section @param {import("../lib/dom.js").Child} none */
+function choice(section, none) {
+  moveTo(onlyTarget(section));
+  const all = providers(section);
+  /** @type {import("../lib/table.js").Column[]} */
+  const columns = [
+    { title: "Framework", cell: (framework) => link(framework.target, `Open ${framework.name}`) },
+    { title: "User", class: "wide", cell: (framework) => framework.user },
+    { title: "Address", cell: (framework) => mono(framework.url) },
+  ];
+  return h(
+    "section.card",
+    loaded(summary(), () => (all.length === 0 ? none : table(columns, all))),
+  );
+}
+
+/** @param {string} section @param {string} title @param {string} product @returns {View} */
 export function handoff(section, title, product) {
-  const [all, command] = [providers(section), FRAMEWORKS[section]];
-  if (all.length === 1) moveTo(onServer(all[0].url, `#/${section}`));
+  const command = FRAMEWORKS.get(section);
   const advice = [
     "Start it with ",
     h("code", `mesos ${command} --master ${location.host}`),
@@ -38,22 +73,17 @@ export function handoff(section, title, product) {
   return {
     title,
     subtitle: `${title} are run by ${product}`,
-    content: h(
-      "section.card",
-      loaded(summary(), () =>
-        all.length === 0
-          ? empty(`${product} is not running`, advice)
-          : table(
-              [
-                {
-                  title: "Framework",
-                  cell: (framework) => link(onServer(framework.url, `#/${section}`), `Open ${framework.name}`),
-                },
-                { title: "Address", cell: (framework) => mono(framework.url) },
-              ],
-              all,
-            ),
-      ),
-    ),
+    content: choice(section, empty(`${product} is not running`, advice)),
+  };
+}
+
+/** The section of the frameworks whose label `mesos.framework` is `kind`.
+ * @param {string} [kind] @returns {View} */
+export function announcedHandoff(kind = "") {
+  const section = sectionOf(kind);
+  return {
+    title: providers(section)[0]?.title ?? "Section",
+    subtitle: ["Served by frameworks of the kind ", mono(kind)],
+    content: choice(section, empty("No such framework is connected", link("#/frameworks", "Show all frameworks"))),
   };
 }

@@ -6,8 +6,11 @@ import { h } from "../lib/dom.js";
 import { bytes } from "../lib/format.js";
 import { icon } from "../lib/icons.js";
 import { live } from "../lib/live.js";
-import { route, setQuery } from "../lib/router.js";
+import { hrefWith, route, setQuery } from "../lib/router.js";
 import { button, loaded, muted } from "../lib/widgets.js";
+
+/** @typedef {import("../lib/dom.js").Child} Child */
+/** @typedef {{ start: number, end?: number }} Span A range of bytes. Without `end`, it grows with the file. */
 
 const CHUNK_BYTES = 64 << 10;
 /** The page holds at most this much of a file. */
@@ -31,17 +34,18 @@ class FileWindow {
   /** The size at the last read that made no progress, which happens inside a multi-byte character. */
   stalledAt = -1;
 
-  /** @param {string} url */
-  constructor(url) {
+  /** @param {string} url @param {number} first The offset before which nothing is shown. */
+  constructor(url, first) {
     this.url = url;
+    this.first = first;
   }
 
   get start() {
-    return this.chunks[0]?.start ?? 0;
+    return this.chunks[0]?.start ?? this.first;
   }
 
   get end() {
-    return this.chunks.at(-1)?.end ?? 0;
+    return this.chunks.at(-1)?.end ?? this.first;
   }
 
   /** @param {number} offset @param {number} length
@@ -66,7 +70,7 @@ class FileWindow {
   advance(size) {
     if (!this.following || size === this.end || size === this.stalledAt) return;
     const continues = this.chunks.length > 0 && size > this.end && size - this.end < WINDOW_BYTES;
-    const offset = continues ? this.end : Math.max(0, size - CHUNK_BYTES);
+    const offset = continues ? this.end : Math.max(this.first, size - CHUNK_BYTES);
     void this.read(offset, size - offset, (chunk) => {
       if (chunk.end <= offset) this.stalledAt = size;
       this.chunks = continues ? [...this.chunks, chunk] : [chunk];
@@ -75,7 +79,7 @@ class FileWindow {
   }
 
   readOlder() {
-    const offset = Math.max(0, this.start - CHUNK_BYTES);
+    const offset = Math.max(this.first, this.start - CHUNK_BYTES);
     this.following = false;
     void this.read(offset, this.start - offset, (chunk) => {
       this.chunks.unshift(chunk);
@@ -84,11 +88,25 @@ class FileWindow {
   }
 }
 
-/** @param {string} server The prefix of `/files`. @param {string} path @param {import("../lib/dom.js").Child} [tools] */
-export function logViewer(server, path, tools) {
+/** Shows stdout or stderr, as the parameter `stream` selects.
+ * @param {(stream: "stdout" | "stderr", choices: Child) => Child} viewer */
+export function streams(viewer) {
+  const selected = route().query.stream === "stderr" ? "stderr" : "stdout";
+  const choice = (/** @type {string} */ stream) =>
+    h("a", { href: hrefWith({ stream }), "aria-current": stream === selected && "true" }, stream);
+  return viewer(selected, h("div.segmented.verbatim", choice("stdout"), choice("stderr")));
+}
+
+/** @param {string} server The prefix of `/files`. @param {string} path @param {Child} [tools]
+ * @param {Span} [span] The part of the file to show. */
+export function logViewer(server, path, tools, span) {
   const url = withQuery(`${server}/files/read`, { path });
-  const [file, size, { grep }] = [local(url, () => new FileWindow(url)), live(url), route().query];
-  if (size.data) file.advance(size.data.offset);
+  const first = span?.start ?? 0;
+  // A span that gets its end starts over, because the page may have read beyond that end.
+  const file = local(`${url} ${first} ${span?.end}`, () => new FileWindow(url, first));
+  const [size, { grep }] = [live(url), route().query];
+  const last = Math.max(first, Math.min(size.data?.offset ?? 0, span?.end ?? Infinity));
+  if (size.data) file.advance(last);
   const all = file.chunks
     .map((chunk) => chunk.text)
     .join("")
@@ -109,6 +127,7 @@ export function logViewer(server, path, tools) {
   };
   const updated = (/** @type {HTMLElement} */ element) => file.following && (element.scrollTop = element.scrollHeight);
   const oninput = (/** @type {{ target: HTMLInputElement }} */ { target }) => setQuery({ grep: target.value });
+  const nothing = span ? "There is no output." : "This file is empty so far.";
   const props = { key: url, role: "log", "aria-label": "File content", tabindex: 0, onscroll, updated };
   return h(
     "section.card",
@@ -124,19 +143,18 @@ export function logViewer(server, path, tools) {
       size.data &&
         h(
           "div.tools",
-          muted(bytes(size.data.offset)),
-          file.start > 0 && button("Load older", () => file.readOlder(), "small"),
+          muted(bytes(last - first)),
+          file.start > first && button("Load older", () => file.readOlder(), "small"),
           button(file.following ? "Pause" : "Follow", () => follow(!file.following), "small"),
-          h(
-            "a.button.small",
-            { href: downloadHref(server, path), download: path.split("/").at(-1) },
-            icon("download"),
-            "Download",
-          ),
+          !span &&
+            h(
+              "a.button.small",
+              { href: downloadHref(server, path), download: path.split("/").at(-1) },
+              icon("download"),
+              "Download",
+            ),
         ),
     ),
-    loaded(size, () =>
-      h("pre.log", { ...props, "data-empty": grep ? "No loaded line matches." : "This file is empty so far." }, text),
-    ),
+    loaded(size, () => h("pre.log", { ...props, "data-empty": grep ? "No loaded line matches." : nothing }, text)),
   );
 }

@@ -7,11 +7,12 @@ import { agents } from "./agents.js";
 import { summary } from "./common.js";
 import { followLeader } from "./failover.js";
 import { frameworks } from "./frameworks.js";
-import { handoff, sectionHref } from "./handoff.js";
+import { announcedHandoff, handoff, sectionHref } from "./handoff.js";
 import { maintenance } from "./maintenance.js";
 import { offers } from "./offers.js";
 import { clusterHistory, masterLog, overview } from "./overview.js";
 import { roles } from "./roles.js";
+import { sandboxPage } from "./sandbox.js";
 import { taskPage } from "./task.js";
 import { taskList } from "./tasks.js";
 
@@ -23,8 +24,10 @@ start({
     agents,
     frameworks,
     tasks: (framework, id) => (id ? taskPage(framework, id) : taskList()),
+    sandboxes: sandboxPage,
     services: () => handoff("services", "Services", "Marathon"),
     jobs: () => handoff("jobs", "Jobs", "Chronos"),
+    sections: announcedHandoff,
     roles,
     offers,
     maintenance,

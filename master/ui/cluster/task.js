@@ -4,7 +4,7 @@ import { list, withQuery } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { absolute, words } from "../lib/format.js";
 import { live } from "../lib/live.js";
-import { href, hrefWith, route } from "../lib/router.js";
+import { href } from "../lib/router.js";
 import {
   button,
   card,
@@ -24,7 +24,7 @@ import {
 import { killTask } from "./actions.js";
 import { agentLink, amounts, found, frameworkLink, lookUp, roleLink } from "./common.js";
 import { agentPath, fileBrowser, sandboxOf } from "./files.js";
-import { logViewer } from "./log.js";
+import { logViewer, streams } from "./log.js";
 import { isActive, taskBadges } from "./tasks.js";
 import { usage } from "./usage.js";
 
@@ -83,12 +83,7 @@ function inSandbox(task, content) {
 }
 
 /** @param {string} agent @param {string} sandbox */
-function logs(agent, sandbox) {
-  const selected = route().query.stream === "stderr" ? "stderr" : "stdout";
-  const choice = (/** @type {string} */ stream) =>
-    h("a", { href: hrefWith({ stream }), "aria-current": stream === selected && "true" }, stream);
-  return logViewer(agent, `${sandbox}/${selected}`, h("div.segmented.verbatim", choice("stdout"), choice("stderr")));
-}
+const logs = (agent, sandbox) => streams((stream, choices) => logViewer(agent, `${sandbox}/${stream}`, choices));
 
 /** @param {string} framework @param {string} id @returns {import("../lib/shell.js").View} */
 export function taskPage(framework, id) {

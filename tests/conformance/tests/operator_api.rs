@@ -127,7 +127,7 @@ fn followers_redirect_every_route_of_the_leader() {
     assert!(routes.contains(&"/master/weights"), "{routes:?}");
     // The web UI's routes have no spelling without the prefix.
     let unprefixed = routes.iter().map(|path| path.strip_prefix("/master").expect(path));
-    let unprefixed = unprefixed.filter(|path| !["/agent", "/ui"].contains(path));
+    let unprefixed = unprefixed.filter(|path| !["/agent", "/ui", "/ui/sections"].contains(path));
     for path in routes.iter().copied().chain(unprefixed).chain(spellings) {
         assert_eq!(get(0, path).0, format!("307 http://{}{path}", site.addresses[1]));
     }

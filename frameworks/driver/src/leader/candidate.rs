@@ -10,7 +10,7 @@ use libprocess::{
 use mesos_access::security::Security;
 use serde_json::json;
 
-use super::{Election, HttpCall, Leadership, proxy};
+use super::{Election, HttpCall, Leadership, proxy, sections};
 use crate::{
     Backoff, cluster,
     state::{Error, Lease, StateError, Store, until},
@@ -36,6 +36,7 @@ pub(super) enum Message {
     ByRole(HttpCall),
     Forwarded(HttpCall),
     Ping(HttpCall),
+    Sections(HttpCall),
     ExpireWaiting,
 }
 
@@ -80,6 +81,8 @@ where
         }
         route("/ping", Access::Open, "Answers pong, on followers too.", Message::Ping);
         route(proxy::ROUTE, Access::Open, "Takes requests from followers; needs a node certificate.", Message::Forwarded);
+        security.trust_handler(sections::ROUTE);
+        route(sections::ROUTE, Access::Read, "The frameworks in the web UI's sidebar.", Message::Sections);
         ctx.after(Duration::ZERO, CAMPAIGN, Message::Campaign);
         ctx.every(secs(1), Key("expire"), || Message::ExpireWaiting);
         let restarts = Backoff::new(millis(100), 2.0, secs(5));
@@ -106,6 +109,7 @@ where
                 Err(refusal) => call.reply.send(refusal),
             },
             Message::Ping(call) => call.reply.send(proxy::pong(&call.request)),
+            Message::Sections(call) => sections::serve(&ctx.node(), call),
             Message::ExpireWaiting => {
                 while let Some((_, call)) = self.waiting.pop_front_if(|(deadline, _)| *deadline <= ctx.clock().now()) {
                     call.reply.send(proxy::error(503, "no leader is elected; check that the Mesos masters are reachable"));

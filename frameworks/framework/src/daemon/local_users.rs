@@ -37,6 +37,7 @@ const VIEWS: &[&str] = &[
     "/state",
     "/system/stats.json",
     "/ui",
+    "/ui/sections",
 ];
 
 /// Routes whose handlers check that the task belongs to the caller.

@@ -22,12 +22,20 @@ const BLOCKS_MAX: usize = 100;
 /// Frameworks with a web UI that the summary lists.
 const LINKS_MAX: usize = 100;
 
+/// The labels with which a framework announces a section of the web UI.
+const KIND_LABEL: &str = "mesos.framework";
+const TITLE_LABEL: &str = "mesos.ui.title";
+
+/// Characters of such a label that are shown.
+const LABEL_MAX: usize = 64;
+
 pub(super) fn render(renderer: Renderer<'_>, process: &Process, snapshot: &Snapshot) -> Response {
     let (view, query) = (renderer.view, renderer.query);
     let Some((page, listing)) = &query.ui else { return Response::error(404, "no such page") };
     let agent_id = query.agent.as_deref();
     Response::json(&match page {
         Page::Summary => renderer.summary(process, snapshot),
+        Page::Sections => view.live_frameworks().filter_map(section).take(LINKS_MAX).collect(),
         Page::Map => renderer.map(listing),
         Page::Agents => {
             let registered = select(&view.agents, agent_id).into_iter().map(|(_, agent)| renderer.agent_row(agent));
@@ -61,9 +69,7 @@ impl<'a> Renderer<'a> {
             let (total, used) = (totals.capacity.get(index, false), totals.used.get(index, false));
             (name.as_str(), json!({ "total": total, "used": used, "offered": offered }))
         });
-        let links = self.view.live_frameworks().filter_map(|framework| {
-            Some(json!({ "id": framework.id, "name": framework.info.name, "url": framework.info.webui_url.as_ref()? }))
-        });
+        let links = self.view.live_frameworks().filter_map(link);
         let members = json!({
             "product_version": env!("CARGO_PKG_VERSION"),
             "resources": resources.collect::<Value>(),
@@ -201,6 +207,35 @@ impl<'a> Renderer<'a> {
             shown().map(|agent| merge(self.agent_row(agent), json!({ "blocks": blocks[&agent.id] }))).collect();
         json!({ "rows": rows, "total": agents.len() })
     }
+}
+
+/// A framework's web UI.
+fn link(framework: &FrameworkView) -> Option<Value> {
+    let info = &framework.info;
+    Some(json!({
+        "id": framework.id,
+        "name": info.name,
+        "user": info.user,
+        "url": info.webui_url.as_ref()?,
+        "connected": framework.connected,
+        "kind": label(framework, KIND_LABEL),
+        "title": label(framework, TITLE_LABEL),
+    }))
+}
+
+/// The section that a framework announces. The framework that asks filters by `user` and `roles` for its own callers.
+fn section(framework: &FrameworkView) -> Option<Value> {
+    let info = &framework.info;
+    if !framework.connected || info.webui_url.is_none() {
+        return None;
+    }
+    let (kind, title) = (label(framework, KIND_LABEL)?, label(framework, TITLE_LABEL)?);
+    Some(json!({ "kind": kind, "title": title, "user": info.user, "roles": info.roles }))
+}
+
+fn label(framework: &FrameworkView, key: &str) -> Option<String> {
+    let text = framework.info.labels.get(key).map(str::trim).filter(|text| !text.is_empty())?;
+    Some(text.chars().take(LABEL_MAX).collect())
 }
 
 fn amount(resources: &Resources, name: &Name) -> f64 {

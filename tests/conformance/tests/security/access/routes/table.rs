@@ -23,7 +23,7 @@ pub(super) enum Rule {
     Changes(&'static str),
     /// Only administrators, and only over QUIC.
     Operates,
-    /// For executors or a framework's followers. It ignores users, and has its own tests.
+    /// For executors, frameworks or a framework's followers. It has its own tests.
     Internal,
 }
 
@@ -82,6 +82,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/master/state-summary", Listing("view_frameworks")),
     ("/master/tasks", Listing("view_tasks")),
     ("/master/ui", Listing("view_tasks")),
+    ("/master/ui/sections", Internal),
     ("/master/weights", Listing("view_roles")),
     ("/master/offers", Scoped("view_frameworks")),
     ("/master/why", Scoped("view_frameworks")),
@@ -169,6 +170,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/ping", Open),
     ("/election/forwarded", Internal),
     ("/leader", Scoped("view_frameworks")),
+    ("/ui/sections", Scoped("view_frameworks")),
     ("/v2", Listing("view_tasks")),
     ("/scheduler", Listing("view_tasks")),
     ("/v1/scheduler", Listing("view_tasks")),
