@@ -1,9 +1,10 @@
 import { test as base, expect } from "@playwright/test";
-import { existsSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { Cluster, REPOSITORY } from "./cluster.js";
 
-const CRATES = ["libprocess", "protocol", "master", "frameworks/marathon", "frameworks/chronos"];
+const FRAMEWORKS = readdirSync(join(REPOSITORY, "frameworks")).map((name) => `frameworks/${name}`);
+const CRATES = ["libprocess", "protocol", "master", ...FRAMEWORKS];
 
 /** With UI_FROM_DISK=1, pages use the checkout's scripts and styles, so that an edit needs no build. */
 export async function useCheckout(context) {

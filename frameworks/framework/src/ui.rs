@@ -1,12 +1,17 @@
 //! A framework's section of the web UI.
 
-use libprocess::Node;
+use libprocess::{Node, ui::Asset, ui_assets};
 
 use crate::Descriptor;
 
+/// The default page, which shows `GET /framework`.
+const DEFAULT_MAIN: &str = "framework/main.js";
+const DEFAULT_ASSETS: &[Asset] = ui_assets!["framework/main.js"];
+
 pub(crate) fn serve(node: &Node, descriptor: &Descriptor) {
-    if let Some(section) = descriptor.ui {
-        mesos_driver::ui::serve(node, section.main, section.assets);
+    match descriptor.ui {
+        Some(section) => mesos_driver::ui::serve(node, section.main, section.assets),
+        None => mesos_driver::ui::serve(node, DEFAULT_MAIN, DEFAULT_ASSETS),
     }
 }
 
