@@ -77,7 +77,7 @@ export class Cluster {
 
   async framework(name, ...flags) {
     const port = await freePort();
-    this.spawn(name, `--master=${this.masterList}`, `--http_port=${port}`, ...flags);
+    this.spawn("start", name, `--master=${this.masterList}`, `--http_port=${port}`, ...flags);
     await eventually(() => fetch(`http://127.0.0.1:${port}/ping`));
     return `http://127.0.0.1:${port}`;
   }

@@ -9,16 +9,15 @@ use serde_json::json;
 use crate::{
     Batch,
     job::{Definition, Job},
-    model::{INPUT_PART_BYTES, JobId, JobSpec, JobState},
+    model::{INPUT_PART_BYTES, JobId, JobSpec, JobState, JobView},
+    ui,
 };
 
 pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
     let ["v1", "jobs", path @ ..] = call.path else { return Err(call.no_route()) };
     let id = match (call.method, path) {
-        ("GET", []) => {
-            let jobs = batch.jobs.values().rev().filter(|job| call.approver.sees_workload(&workload(job)));
-            return Ok(Response::json(&json!({ "jobs": Vec::from_iter(jobs.map(|job| views::summary(job, step))) })));
-        }
+        ("GET", []) => return Ok(Response::json(&json!({ "jobs": Vec::from_iter(summaries(batch, call, step)) }))),
+        ("GET", ["ui"]) => return Ok(ui::page(summaries(batch, call, step), call.request)),
         ("POST", []) => return submit(batch, call, step),
         ("GET", [id]) => find(batch, call, id)?.id,
         ("GET", [id, "tasks"]) => return Ok(Response::json(&views::page(find(batch, call, id)?, call)?)),
@@ -41,6 +40,13 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
         _ => return Err(call.no_route()),
     };
     Ok(Response::json(&views::job(&batch.jobs[&id], step)))
+}
+
+/// The jobs that the caller may see, newest first.
+fn summaries<'a>(batch: &'a Batch, call: &Call<'a>, step: &'a Step) -> impl Iterator<Item = JobView> + use<'a> {
+    let approver = call.approver;
+    let jobs = batch.jobs.values().rev().filter(move |job| approver.sees_workload(&workload(job)));
+    jobs.map(move |job| views::summary(job, step))
 }
 
 fn workload(job: &Job) -> Workload<'_> {

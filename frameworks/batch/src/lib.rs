@@ -15,6 +15,7 @@ mod scheduler;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod ui;
 
 pub use scheduler::{Batch, Config};
 

@@ -55,7 +55,8 @@ impl Framework for Batch {
     const DESCRIPTOR: Descriptor = Descriptor::new("batch", "Run batch jobs, arrays and gangs", crate::PORT)
         .routes(&[("/v1/jobs", "Submits, lists and controls batch jobs.")])
         .authorises_requests()
-        .uses_gpus();
+        .uses_gpus()
+        .ui("Batch", crate::ui::MAIN, crate::ui::ASSETS);
 
     fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Batch, LoadError> {
         let mut batch = Batch {
