@@ -78,7 +78,7 @@ export class Cluster {
   async framework(name, ...flags) {
     const port = await freePort();
     this.spawn("start", name, `--master=${this.masterList}`, `--http_port=${port}`, ...flags);
-    await eventually(() => fetch(`http://127.0.0.1:${port}/ping`));
+    await eventually(async () => expect((await fetch(`http://127.0.0.1:${port}/ping`)).status).toBe(200));
     return `http://127.0.0.1:${port}`;
   }
 
