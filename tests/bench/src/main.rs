@@ -53,6 +53,8 @@ enum Suite {
     Soak,
     /// Tasks on a cluster.
     Tasks,
+    /// Batch jobs of short tasks, and ordinary tasks in few slots.
+    Batch,
     /// Three masters with up to 100,000 emulated agents.
     Scale,
     /// Start time, throughput and memory of isolated tasks. Needs root.

@@ -1,6 +1,7 @@
 //! The suites: which figures there are, and one round of each.
 
 mod allocator;
+mod batch;
 mod containers;
 mod durable;
 mod ha;
@@ -70,6 +71,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Sim => sim::plans(quick),
         Suite::Soak => soak::plans(quick),
         Suite::Tasks => return tasks::figures(quick, only).map_err(|error| error.to_string()),
+        Suite::Batch => return batch::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Scale => return scale::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Allocator => [allocator::plans(quick), resources::plans(quick)].concat(),
     };

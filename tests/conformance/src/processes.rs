@@ -34,6 +34,11 @@ pub fn resident(pid: i32) -> u64 {
     status_bytes(pid, "VmRSS:")
 }
 
+/// The most that [`resident`] has been.
+pub fn peak_resident(pid: i32) -> u64 {
+    status_bytes(pid, "VmHWM:")
+}
+
 /// Like [`resident`], without the pages of the program's file. Their number depends on the page cache.
 pub fn anonymous(pid: i32) -> u64 {
     status_bytes(pid, "RssAnon:")

@@ -1,4 +1,4 @@
-//! How fast does a cluster run tasks? `mesos` as a user starts it, from the folder of this program.
+//! How fast does a cluster run tasks? `mesos` as a user starts it.
 
 use std::{
     process::{Command, Stdio},
@@ -63,10 +63,10 @@ fn fork_rate(count: usize) -> Outcome<f64> {
     Ok(count as f64 / begun.elapsed().as_secs_f64())
 }
 
-/// A master and an agent with 64 slots, both with default flags.
-fn daemons() -> Outcome<(Cluster, Process)> {
+/// A master and an agent with this many slots, both with default flags.
+pub(super) fn daemons(slots: u32) -> Outcome<(Cluster, Process)> {
     let cluster = Cluster::start(1)?;
-    let agent = cluster.start_agent_with(64)?;
+    let agent = cluster.start_agent_with(slots)?;
     cluster.wait_for_agent(0)?;
     Ok((cluster, agent))
 }
@@ -74,7 +74,7 @@ fn daemons() -> Outcome<(Cluster, Process)> {
 /// `mesos run` asks for checkpointing.
 fn default_rate(quick: bool) -> Outcome<Vec<Figure>> {
     let (rounds, tasks) = if quick { (1, 64) } else { (ROUNDS, 2_000) };
-    let (cluster, agent) = daemons()?;
+    let (cluster, agent) = daemons(64)?;
     let [ours, bare] = super::http::interleaved(rounds, |side| {
         if side == 1 {
             return fork_rate(tasks);
@@ -96,7 +96,7 @@ fn default_rate(quick: bool) -> Outcome<Vec<Figure>> {
 
 /// Resident memory after ten times `first` tasks of one framework, beside that after `first`.
 fn soak(first: usize) -> Outcome<Vec<Figure>> {
-    let (cluster, agent) = daemons()?;
+    let (cluster, agent) = daemons(64)?;
     let _run = cluster.run(11 * first, "true")?;
     let resident_after = |tasks: usize| -> Outcome<[f64; 2]> {
         let finished = || cluster.get(0, "/metrics/snapshot")?["master/tasks_finished"].as_f64();
@@ -114,7 +114,12 @@ fn soak(first: usize) -> Outcome<Vec<Figure>> {
     Ok(vec![figure("cluster_soak_master", 0), figure("cluster_soak_agent", 1)])
 }
 
+/// The program that `MESOS_BENCH_PROGRAM` names, or else the `mesos` beside this one.
 pub(super) fn mesos() -> Result<Command, String> {
+    if let Some(path) = std::env::var_os("MESOS_BENCH_PROGRAM") {
+        let program = std::fs::canonicalize(&path);
+        return program.map(Command::new).map_err(|error| format!("MESOS_BENCH_PROGRAM={}: {error}", path.display()));
+    }
     let me = std::env::current_exe().map_err(|error| error.to_string())?;
     let program = me.with_file_name("mesos");
     if !program.exists() {

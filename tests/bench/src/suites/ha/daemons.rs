@@ -12,7 +12,10 @@ use std::{
 use libprocess::{http::Request, keys::ClusterKey, os::blocking::wait, prelude::*};
 use mesos_conformance::ports;
 use mesos_driver::state::Store;
-use nix::sys::signal::{Signal, kill};
+use nix::{
+    sys::signal::{Signal, kill},
+    time::ClockId,
+};
 use serde_json::Value;
 
 use crate::suites::{durable, tasks};
@@ -33,6 +36,12 @@ pub(crate) fn wait_within<T>(timeout: Duration, what: &str, mut poll: impl FnMut
         sleep(millis(10));
     }
     Err(format!("timed out waiting for {what}").into())
+}
+
+/// The CPU time that all threads of a process have used.
+pub(crate) fn cpu_seconds(pid: u32) -> Outcome<f64> {
+    let clock = ClockId::pid_cpu_clock_id(nix::unistd::Pid::from_raw(pid.cast_signed()))?;
+    Ok(Duration::from(clock.now()?).as_secs_f64())
 }
 
 /// A child that gets SIGTERM when dropped, so that an agent ends its tasks.
@@ -111,11 +120,12 @@ impl Cluster {
         self.directory.path().join(name)
     }
 
-    fn spawn(&self, command: &str, arguments: &[&str]) -> Outcome<Process> {
+    /// Starts `mesos` in the cluster's directory. `command` may have several words.
+    pub(crate) fn spawn(&self, command: &str, arguments: &[&str]) -> Outcome<Process> {
         let mut mesos = tasks::mesos()?;
         // The default of two a second is too coarse for timing.
         mesos.env("LIBPROCESS_METRICS_SNAPSHOT_ENDPOINT_RATE_LIMIT", "");
-        Process::spawn(mesos.current_dir(&self.directory).args([command, "--cluster-key=key"]).args(arguments))
+        Process::spawn(mesos.current_dir(&self.directory).args(command.split(' ')).arg("--cluster-key=key").args(arguments))
     }
 
     pub(crate) fn start_master(&mut self, n: usize) -> Outcome<()> {
@@ -192,7 +202,7 @@ impl Cluster {
         self.fetch(([127, 0, 0, 1], self.agent_port).into(), "/metrics/snapshot")
     }
 
-    fn fetch(&self, node: SocketAddr, path: &str) -> Option<Value> {
+    pub(crate) fn fetch(&self, node: SocketAddr, path: &str) -> Option<Value> {
         serde_json::from_slice(&wait(self.client.fetch(node, Request::get(path), secs(5))).ok()?.body).ok()
     }
 

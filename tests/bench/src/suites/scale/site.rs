@@ -1,7 +1,6 @@
 //! Three real masters with emulated agents and frameworks, and what can be measured on them.
 
 use std::{
-    fs,
     sync::{Arc, atomic::Ordering},
     thread::sleep,
     time::Duration,
@@ -19,7 +18,7 @@ use super::{
     policy,
     scheduler::{Scheduler, Seen},
 };
-use crate::suites::ha::daemons::{Cluster, Outcome, wait_for};
+use crate::suites::ha::daemons::{Cluster, Outcome, cpu_seconds, wait_for};
 
 /// More would exceed common limits on a process's descriptors.
 const NODES_PER_FLEET: usize = 500;
@@ -159,9 +158,7 @@ impl Site {
     }
 
     fn cpu_seconds(&self) -> Outcome<f64> {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.cluster.master_pid(self.leader)))?;
-        let times = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
-        Ok(times.map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0)
+        cpu_seconds(self.cluster.master_pid(self.leader))
     }
 
     pub(super) fn leader_megabytes(&self) -> f64 {
