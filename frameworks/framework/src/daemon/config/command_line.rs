@@ -43,7 +43,7 @@ impl Loader<'_> {
                 }
             } else if self.scope.enter(&text) {
                 flags_at = words.len() + 1;
-            } else if self.scope.takes_any_subcommand() && !text.starts_with('-') {
+            } else if self.scope.has_trailing_words() && !text.starts_with('-') && !self.lacks_value(&words) {
                 // The remaining words are not this command's flags.
                 words.push(word);
                 break;
@@ -52,6 +52,12 @@ impl Loader<'_> {
         }
         words.extend(rest);
         Ok(CommandLine { words, flags_at, asks_for_help })
+    }
+
+    /// Whether the last word is a short flag that takes the next word as its value.
+    fn lacks_value(&self, words: &[OsString]) -> bool {
+        let is_last = |short: char| words.last().is_some_and(|word| *word == *format!("-{short}"));
+        self.scope.flags().any(|flag| flag.get_action().takes_values() && flag.get_short().is_some_and(is_last))
     }
 
     /// Notes that a flag was typed, so that no other source sets it again.
