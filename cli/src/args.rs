@@ -92,6 +92,9 @@ pub(crate) enum Command {
     /// Submit and manage batch jobs: arrays, files of lines, and gangs.
     #[command(subcommand)]
     Batch(crate::commands::batch::BatchCommand),
+    /// Run an MPI program across agents, and show its output until it ends (mpiexec-mesos).
+    #[command(after_help = crate::commands::mpi::flags::EXAMPLES)]
+    Mpi(crate::commands::mpi::flags::MpiArgs),
     /// Run HAProxy as a load balancer for Marathon's apps.
     #[command(after_help = "Example:\n  mesos lb --marathon 127.0.0.1:8080 --group external")]
     Lb(crate::commands::discovery::LbArgs),

@@ -24,6 +24,7 @@ pub(crate) mod login;
 pub(crate) mod logs;
 mod mailbox;
 pub(crate) mod masters;
+pub(crate) mod mpi;
 pub(crate) mod operator;
 pub(crate) mod ps;
 pub(crate) mod registry;
@@ -97,6 +98,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
         Command::Job(command) => job::run(command, as_json),
         Command::Batch(command) => batch::run(command, as_json),
+        Command::Mpi(args) => mpi::run(args, as_json),
         Command::Lb(args) => discovery::lb(args, loaded, as_json),
         Command::Dns(args) => discovery::dns(args, as_json),
         Command::Masters(args) => masters::run(args, as_json),

@@ -83,6 +83,7 @@ fn daemon(name: &str) -> Option<&'static str> {
         "mesos-ps" => Some("ps"),
         "mesos-cat" => Some("cat"),
         "mesos-tail" => Some("tail"),
+        "mpiexec-mesos" => Some("mpi"),
         _ => frameworks::legacy_named(name).map(|framework| framework.name),
     }
 }

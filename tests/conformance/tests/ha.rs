@@ -2,6 +2,7 @@
 
 mod failover;
 mod frameworks;
+mod mpi;
 mod python;
 mod state;
 

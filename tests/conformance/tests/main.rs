@@ -23,6 +23,7 @@ mod looking;
 mod manual;
 mod marathon;
 mod masters;
+mod mpi;
 mod mutations;
 mod nodes;
 mod old_commands;
