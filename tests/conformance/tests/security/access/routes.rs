@@ -43,6 +43,11 @@ fn schedule() -> Value {
     json!({ "windows": [{ "machine_ids": machines, "unavailability": { "start": { "nanoseconds": 1 } } }] })
 }
 
+/// It fits no agent, so it stays in the launch queue.
+fn batch_job() -> Value {
+    json!({ "name": "classified-job", "command": "true", "cpus": 64, "role": "classified-role" })
+}
+
 /// Requests that get past validation, for the routes that a plain GET does not exercise.
 fn samples(route: &str, sandbox: &str) -> Vec<Request> {
     let post = |body: Value| Request::post(route, &body);
@@ -90,6 +95,7 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
             requests.push(Request { method: "DELETE".into(), ..get("/task/kill/classified-job") });
             requests
         }
+        "/v1/jobs" => vec![get(""), post(batch_job()), Request::post("/v1/jobs/1/cancel", &json!({}))],
         "/v1" => ["/enumerate", "/axfr"].map(get).into(),
         _ => vec![get("")],
     }

@@ -96,7 +96,7 @@ impl Probe<'_> {
         // An agent has no password.
         let http = (caller != Caller::AgentIdentity).then(|| ("HTTP", self.over_http(user)));
         let quic = node.map(|node| ("QUIC", self.over_quic(node)));
-        let is_framework = ["marathon", "chronos"].contains(&kind);
+        let is_framework = ["marathon", "chronos", "batch"].contains(&kind);
         let outcomes = http.into_iter().chain(quic);
         let wrong = outcomes.filter(|(transport, outcome)| !outcome.obeys(rule, caller, *transport == "QUIC", is_framework));
         let describe = |(transport, Outcome { status, body }): (&str, Outcome)| {
@@ -112,7 +112,8 @@ fn daemon(site: &Site, words: &[&str]) -> (Program, String) {
     let mut command = site.room.command(words);
     command.env("MESOS_CLUSTER_KEY", site.room.path("key")).env("MESOS_MASTER", &site.master);
     let mut daemon = site.room.launch(command);
-    let announcement = format!("{} at ", words[0]);
+    let name = if words[0] == "start" { words[1] } else { words[0] };
+    let announcement = format!("{name} at ");
     let address =
         |daemon: &Program| daemon.stdout().lines().find_map(|line| Some(line.strip_prefix(&announcement)?.to_owned()));
     daemon.wait_until("it listens", TIMEOUT, |daemon| address(daemon).is_some());
@@ -126,6 +127,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
     let (_agent, agent) = site.agent(&["--log_dir=logs", "--resources=cpus:1;mem:256;cpus(classified-role):1"]);
     let framework = |name| daemon(&site, &[name, "--http_port=0", "--hostname=127.0.0.1", "--mesos_role=classified-role"]);
     let [(_marathon, marathon), (_chronos, chronos)] = ["marathon", "chronos"].map(framework);
+    let (_batch, batch) = daemon(&site, &["start", "batch", "--port=0", "--hostname=127.0.0.1"]);
     let lb_flags = ["--group=*", "--haproxy-config=haproxy.cfg", "--skip-validation", "--command=true"];
     let (_lb, lb) = daemon(&site, &[&["lb", "--marathon", &marathon], &lb_flags[..]].concat());
     let [port, resolver] = [format!("--port={}", ports::free()), format!("--resolvers=127.0.0.1:{}", ports::free())];
@@ -138,6 +140,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
         (&site.master, Request::post("/maintenance/schedule", &schedule())),
         (&marathon, Request::post("/v2/apps", &json!({ "id": "classified-app", "cmd": "true", "instances": 0 }))),
         (&chronos, Request::post("/scheduler/iso8601", &job)),
+        (&batch, Request::post("/v1/jobs", &batch_job())),
     ] {
         let (status, body) = site.http(daemon, None, setup);
         assert!(status < 300, "{status} {body}");
@@ -161,6 +164,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
         ("agent", &agent),
         ("marathon", &marathon),
         ("chronos", &chronos),
+        ("batch", &batch),
         ("lb", &lb),
         ("dns", &dns),
         ("master", &site.master),

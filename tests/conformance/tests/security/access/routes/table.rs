@@ -177,6 +177,10 @@ const RULES: &[(&str, Rule)] = &[
     ("POST /v2", Changes("run_tasks")),
     ("DELETE /scheduler", Changes("run_tasks")),
     ("DELETE /v1/scheduler", Changes("run_tasks")),
+    // Frameworks on the library, and batch.
+    ("/framework", Scoped("view_tasks")),
+    ("/v1/jobs", Listing("view_tasks")),
+    ("POST /v1/jobs", Changes("run_tasks")),
     // The DNS server.
     ("/v1/hosts", Open),
     ("/v1/services", Open),
