@@ -97,12 +97,14 @@ fn stuck_actor_is_found() {
 /// These pages need several machines, so their commands are compared with `--help` instead of being run.
 #[test]
 fn cluster_pages_use_existing_flags() {
-    let commands = ["master", "agent", "run"];
+    let commands = ["master", "agent", "run", "local", "marathon"];
     let Some(mesos) = binary::with_commands(&commands) else { return };
     let room = Room::new(mesos);
     let mut help = commands.map(|command| room.run(&[command, "--help"], TIMEOUT).stdout).concat();
-    help.extend(["init", "join-commands"].map(|command| room.run(&["cluster", command, "--help"], TIMEOUT).stdout));
-    let pages = read("docs/running-a-cluster.md") + &read("docs/allocation.md").replace("--example", "");
+    help.extend(["init", "join-commands", "token"].map(|command| room.run(&["cluster", command, "--help"], TIMEOUT).stdout));
+    help += &room.run(&["user", "add", "--help"], TIMEOUT).stdout;
+    let pages = read("docs/running-a-cluster.md").replace("systemctl enable --now", "")
+        + &read("docs/allocation.md").replace("--example", "");
     let words = pages.split(|c: char| !(c.is_alphanumeric() || c == '-' || c == '_'));
     for flag in words.filter(|word| word.starts_with("--") && !word.ends_with('-')) {
         assert!(help.contains(flag), "no command has {flag}");

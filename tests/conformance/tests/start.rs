@@ -121,6 +121,9 @@ fn local_runs_frameworks_and_why_explains_their_queues() {
     assert!(explained.starts_with("1: 1 task waits") && !explained.contains("The master"), "{explained}");
     await_why(room, &master, &["batch", "2", "--scheduler", &batch], "no task of 2 waits");
     assert_eq!(room.json(&["why", "batch", "1", "--master", &master]).unwrap()["queue"][0]["owner"], "1");
+    await_why(room, &master, &["framework", "batch"], "for framework");
+    let ended = room.run(&["why", "bacth", "--master", &master], TIMEOUT);
+    assert!(ended.status == 1 && ended.stderr.contains("did you mean `mesos why batch`?"), "{ended:?}");
 }
 
 #[test]

@@ -209,6 +209,14 @@ fn secure_cluster_in_eight_commands() {
     let _chronos = site.join(AGENTS[1], "chronos", &printed, &[]);
     site.https(&format!("{status} {admin}"), "10.70.0.21:4400/v1/scheduler/jobs", "200");
     site.https(&bob, "m1.test:5050/master/auth/whoami", "eng");
+
+    // A master's host sets a framework up without a token for it.
+    let (agent, master) = (token(&printed, "agent"), token(&printed, "master"));
+    site.refuses(AGENTS[1], &["cluster", "join", &agent, "--with=batch"], "needs the token for a master");
+    let work_dir = "--work_dir=10.70.0.12/master";
+    site.run(MASTERS[2], &["cluster", "join", &master, work_dir, "--with=batch", "--no-start"]);
+    let _batch = site.daemon(MASTERS[2], "batch", &["start", "batch"]);
+    site.https(&admin, "10.70.0.12:7070/framework", r#""id": ?""#);
 }
 
 #[test]
@@ -265,6 +273,15 @@ fn wrong_tokens_and_hosts_are_refused() {
         cat calls"#
     );
     assert_eq!(shell(room, &script), "cat mesos-slave\nenable mesos-slave\nrestart mesos-slave\n");
+
+    let script = format!(
+        r#"rm calls; PATH=$PWD/bin:$PATH MESOS_CONFIG_ROOT=/etc ip netns exec {host} unshare --mount \
+            sh -ec 'mount -t tmpfs none /etc; $MESOS cluster init --ip {host} --password-file=password \
+                --work_dir=own --with batch >&2'
+        grep -v ^cat calls"#
+    );
+    let calls = "enable mesos-master\nrestart mesos-master\nenable mesos-framework@batch\nrestart mesos-framework@batch\n";
+    assert_eq!(shell(room, &script), calls);
 
     // The stored authority follows a rotation of the cluster key.
     let authority = site.read(MASTERS[0], "mesos/cluster-authority");
