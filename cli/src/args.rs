@@ -121,7 +121,8 @@ pub(crate) enum Command {
     #[command(flatten)]
     Access(crate::commands::access::Command),
     /// Explain why a framework's work waits, a framework or role gets no offers, or an app lacks instances.
-    #[command(subcommand, override_usage = why::USAGE, after_help = why::HELP)]
+    // The derive allows external subcommands only when the command is built, which is after the loader has read it.
+    #[command(subcommand, allow_external_subcommands = true, override_usage = why::USAGE, after_help = why::HELP)]
     Why(WhyCommand),
     /// Kill a task: send SIGTERM, then SIGKILL after the grace period.
     #[command(after_help = "Example:\n  mesos kill web.1f2e3d4c.1")]

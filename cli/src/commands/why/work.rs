@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn owner_may_have_the_name_of_a_subcommand() {
         let read = |line: &str| args::read(line.split(' ').map(Into::into).collect()).unwrap();
-        let cli = read("mesos why --json chronos app --master h:1");
+        let cli = read("mesos why --json chronos app --master h:1 --log-level warn");
         let Command::Why(WhyCommand::Work(work)) = cli.command else { panic!("another command") };
         assert_eq!((work.name.as_str(), work.owner.as_deref()), ("chronos", Some("app")));
         assert!(cli.common.json && work.remote.master.as_deref() == Some("h:1"));
