@@ -1,7 +1,8 @@
 //! A typed client for the batch scheduler. Its requests outlast a restart of the scheduler and an election of a master.
 
-use std::{cell::Cell, time::Duration};
+use std::{cell::Cell, pin::pin, time::Duration};
 
+use futures_util::future::{Either, select};
 use libprocess::{
     Node,
     http::{Request, Response},
@@ -24,6 +25,8 @@ use crate::{
 const TIMEOUT: Duration = secs(35);
 /// The same, once the command submits, waits or follows.
 const LONG_TIMEOUT: Duration = secs(300);
+/// After this time without an answer, a wait shows that its progress is out of date.
+const SILENCE: Duration = secs(3);
 
 /// A connection to the batch scheduler.
 pub(crate) struct Client {
@@ -131,13 +134,24 @@ impl Client {
         let advice = format!("Job {id} goes on; resume with `mesos batch wait {id}`");
         let clock = self.node().clock();
         let mut pace = Pace::new(clock.now());
+        let mut previous: Option<JobView> = None;
         loop {
-            let job: JobView = self.call(request("GET", &format!("/{id}")), &advice).await?;
+            let poll = pin!(self.call::<JobView>(request("GET", &format!("/{id}")), &advice));
+            let job = match select(poll, pin!(self.node().sleep(SILENCE))).await {
+                Either::Left((job, _)) => job?,
+                Either::Right((_, poll)) => {
+                    if let Some(job) = previous {
+                        on_poll(&JobView { message: Some("waiting for the scheduler to answer".to_owned()), ..job }, None);
+                    }
+                    poll.await?
+                }
+            };
             if job.state.has_ended() {
                 return Ok(job);
             }
             pace.observe(clock.now(), job.state, job.counts);
             on_poll(&job, pace.remaining());
+            previous = Some(job);
             self.node().sleep(pace.pause()).await;
         }
     }

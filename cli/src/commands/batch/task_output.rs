@@ -37,8 +37,8 @@ pub(crate) struct Reader<'a> {
     record: Option<Record>,
     /// The next byte in the record's file.
     offset: u64,
-    /// The latest attempt that the scheduler knows.
-    attempt: u8,
+    /// The task may have run again since its record was read.
+    is_stale: bool,
     /// The task has exited here, so its record must exist.
     has_exited: bool,
 }
@@ -57,7 +57,7 @@ impl<'a> Reader<'a> {
             stream,
             record: None,
             offset: 0,
-            attempt: task.attempt,
+            is_stale: false,
             has_exited,
         })
     }
@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
         while let Some(record) = self.record {
             let end = record.span(self.stream).end;
             if end.is_some_and(|end| self.offset >= end) {
-                if record.attempt < self.attempt {
+                if self.is_stale {
                     self.read_record().await?;
                 }
                 if self.record == Some(record) {
@@ -131,6 +131,7 @@ impl<'a> Reader<'a> {
             self.offset = record.span(self.stream).start;
         }
         self.record = Some(record);
+        self.is_stale = false;
         Ok(())
     }
 
@@ -195,11 +196,17 @@ pub(crate) async fn follow(
         // The state is read before the output, so that nothing is written after the last read.
         let task = client.task(job, index).await?;
         if task.sandbox.is_some() && task.sandbox.as_ref() != current.as_ref().map(|reader| &reader.sandbox) {
+            // The rest of the previous attempt is optional, because its agent may be lost.
+            while let Some(previous) = &mut current
+                && let Ok(Some(bytes)) = previous.try_next().await
+            {
+                write(bytes).await?;
+            }
             current = Reader::new(client, &task, stream);
         }
         if let Some(reader) = &mut current {
             reader.has_exited = has_exited(&task);
-            reader.attempt = task.attempt;
+            reader.is_stale = true;
             while let Some(bytes) = reader.next_of(&task).await? {
                 write(bytes).await?;
                 pause = MIN_PAUSE;
