@@ -1,5 +1,6 @@
 //! High availability on real processes: three masters, their agents and their clients.
 
+mod batch;
 mod failover;
 mod frameworks;
 mod mpi;

@@ -3,6 +3,7 @@
 
 mod agent;
 mod architecture;
+mod batch;
 mod chronos;
 mod cluster;
 mod commands;

@@ -1,5 +1,7 @@
 //! The commands for users and grants, a member's tasks, and Chronos under the policy.
 
+mod batch;
+
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
 use mesos_conformance::{Ended, Program, Room, binary, ports, skip};

@@ -1,0 +1,216 @@
+//! `mesos batch` against `mesos local`. `ha/batch.rs` has the failovers, and `security/users/batch.rs` the members.
+
+use std::{
+    fs,
+    io::Read,
+    os::unix::fs::PermissionsExt,
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use mesos_conformance::{Ended, Program, Room, binary, docker, processes};
+use nix::pty::openpty;
+use serde_json::{Value, json};
+
+use crate::chronos;
+
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(240);
+
+struct Cluster {
+    _local: Program,
+    master: String,
+    room: Room,
+}
+
+/// Asserts the exit status, and parts of the output.
+#[track_caller]
+fn expect(ended: &Ended, status: i32, texts: &[&str]) {
+    let output = format!("{}{}", ended.stdout, ended.stderr);
+    assert!(ended.status == status && texts.iter().all(|text| output.contains(text)), "{texts:?} in {ended:?}");
+}
+
+/// The numbers in a text, in ascending order.
+pub(crate) fn sorted_numbers(text: &str) -> Vec<u32> {
+    let mut numbers: Vec<u32> = text.lines().map(|line| line.parse().unwrap()).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+impl Cluster {
+    fn start(agents: usize) -> Option<Cluster> {
+        let room = Room::new(binary::with_commands(&["local", "batch"])?);
+        let resources = "--resources=cpus:2;mem:1024;disk:1024;ports:[31000-32000]";
+        let (local, master) = room.local(agents, &["--with=batch", "--batch_port=0", resources]);
+        Some(Cluster { _local: local, master, room })
+    }
+
+    /// `mesos batch` with the words of `line`, and then `rest`. Tasks find the test's directory in `$DIR`.
+    fn command(&self, line: &str, rest: &[&str]) -> Command {
+        let words: Vec<&str> = ["batch"].into_iter().chain(line.split(' ')).chain(rest.iter().copied()).collect();
+        let mut command = self.room.command(&words);
+        command.env("MESOS_MASTER", &self.master).env("MESOS_ENV", format!("DIR={}", self.room.path("").display()));
+        command
+    }
+
+    fn run(&self, line: &str) -> Ended {
+        self.room.launch(self.command(line, &[])).wait(TIMEOUT)
+    }
+
+    fn submit(&self, flags: &str, script: &str) -> Ended {
+        self.room.launch(self.command(&format!("submit {flags}"), &[script])).wait(TIMEOUT)
+    }
+
+    #[track_caller]
+    fn stdout(&self, line: &str) -> String {
+        let ended = self.run(line);
+        expect(&ended, 0, &[]);
+        ended.stdout
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.stdout(&format!("{line} --json"))).unwrap()
+    }
+
+    fn write(&self, name: &str, contents: impl AsRef<[u8]>) {
+        fs::write(self.room.path(name), contents).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        chronos::read(&self.room, name)
+    }
+}
+
+#[test]
+fn manual_works() {
+    let Some(room) = chronos::room().filter(|_| docker::isolate()) else { return };
+    let mut local = room.start(&["local", "--with=batch", chronos::RESOURCES]);
+    local.wait_for("Ctrl-C", TIMEOUT);
+    let output = chronos::follow(&room, "docs/batch.md");
+    assert!(output.starts_with("144\n2\n") && output.contains("100/100") && output.contains(r#""id":3"#), "{output}");
+}
+
+#[test]
+fn array_runs_each_index_once() {
+    let Some(cluster) = Cluster::start(3) else { return };
+    let script = "echo $MESOS_ARRAY_INDEX >> $DIR/done; echo $MESOS_ARRAY_INDEX";
+    let ended = cluster.submit("--array 1-2000 --cpus 1 --wait", script);
+    expect(&ended, 0, &["2000 of 2000 tasks succeeded"]);
+    assert_eq!(ended.stdout, "1\n");
+    assert_eq!(sorted_numbers(&cluster.read("done")), Vec::from_iter(1..=2000));
+
+    assert_eq!(cluster.stdout("logs 1 1234"), "1234\n");
+    assert_eq!(cluster.stdout("logs 1"), (1..=2000).map(|index| format!("{index}\n")).collect::<String>());
+    assert_eq!(cluster.stdout("show 1 --tasks succeeded --json").lines().count(), 2000);
+    expect(&cluster.run("logs 1 2001"), 1, &["job 1 has no task 2001"]);
+}
+
+#[test]
+fn lines_files_and_words_reach_the_tasks() {
+    let Some(cluster) = Cluster::start(2) else { return };
+    let lines = [" two  words ", "it's \"quoted\" \\n", "$(touch $DIR/expanded); `id` *", "-n", "# Zürich\t東京"];
+    cluster.write("lines.txt", format!("\u{feff}{}", lines.join("\r\n \r\n")));
+    let mut command =
+        cluster.command("submit --each-line - --wait", &[r#"printf '%s:%s\n' $MESOS_ARRAY_INDEX "$MESOS_ARRAY_LINE""#]);
+    command.stdin(fs::File::open(cluster.room.path("lines.txt")).unwrap());
+    expect(&cluster.room.launch(command).wait(TIMEOUT), 0, &["5 of 5"]);
+    assert_eq!(
+        cluster.stdout("logs 1"),
+        (1..).zip(lines).map(|(index, line)| format!("{index}:{line}\n")).collect::<String>()
+    );
+
+    // The upload has several parts, and the output several pieces.
+    let data: String = (0..150_000).map(|number| format!("{number}\n")).collect();
+    cluster.write("data", &data);
+    cluster.write("fetched", "from afar\n");
+    cluster.write("show.sh", "#!/bin/sh\ncat data fetched; printf '[%s]' \"$@\" >&2\n");
+    fs::set_permissions(cluster.room.path("show.sh"), fs::Permissions::from_mode(0o755)).unwrap();
+    let fetched = cluster.room.path("fetched");
+    let line = format!("submit --wait --upload data --upload show.sh --fetch file://{} -- ./show.sh", fetched.display());
+    expect(&cluster.room.launch(cluster.command(&line, &["a b", "$HOME", "--wait", ""])).wait(TIMEOUT), 0, &[]);
+    assert!(cluster.stdout("logs 2 1") == data + "from afar\n");
+    assert_eq!(cluster.json("logs 2 --stderr"), json!({ "index": 1, "data": "[a b][$HOME][--wait][]" }));
+
+    let script =
+        "echo $RANK/$WORLD_SIZE; touch $DIR/$RANK; until [ -e $DIR/0 -a -e $DIR/1 -a -e $DIR/2 ]; do sleep 0.1; done";
+    expect(&cluster.submit("--gang 3 --wait", script), 0, &[]);
+    assert_eq!(cluster.stdout("logs 3"), "0/3\n1/3\n2/3\n");
+}
+
+#[test]
+fn failures_are_listed_and_retried() {
+    let Some(cluster) = Cluster::start(1) else { return };
+    let script = r#"i=$MESOS_ARRAY_INDEX; echo $i >> $DIR/runs; until [ -e $DIR/go ]; do sleep 0.1; done
+        [ $((i % 2)) = 1 -o -e $DIR/fixed ] || { printf 'cannot do %s\033[2J\n' $i >&2; exit 3; }; echo did $i"#;
+    expect(&cluster.submit("--array 1-24", script), 0, &[]);
+    expect(&cluster.submit("--after 1", "wc -l < $DIR/runs"), 0, &[]);
+    expect(&cluster.run("list"), 0, &["blocked", "waiting for job 1"]);
+    cluster.write("go", "");
+
+    let failed = cluster.run("wait 1");
+    expect(
+        &failed,
+        1,
+        &["12 of 24 tasks succeeded, 12 failed", "task 2: failed, exit code 3", "| cannot do 20", "and 2 more"],
+    );
+    assert!(!failed.stderr.contains('\u{1b}') && !failed.stderr.contains("cannot do 22"), "{failed:?}");
+    assert_eq!(cluster.stdout("show 1 --tasks failed").matches("exit code 3").count(), 12);
+    assert_eq!(cluster.json("show 1")["failures"][1]["index"], 4);
+    assert_eq!(cluster.stdout("logs 1 22 --stderr"), "cannot do 22\u{1b}[2J\n");
+    expect(&cluster.run("wait 2"), 1, &["job 1, which must succeed first"]);
+    expect(&cluster.run("logs 2 1"), 1, &["task 1 is cancelled and has no output"]);
+
+    cluster.write("runs", "");
+    cluster.write("fixed", "");
+    expect(&cluster.run("retry 1 --wait"), 0, &["24 of 24"]);
+    assert_eq!(sorted_numbers(&cluster.read("runs")), Vec::from_iter((2..=24).step_by(2)));
+    assert_eq!(cluster.stdout("logs 1"), (1..=24).map(|index| format!("did {index}\n")).collect::<String>());
+    expect(&cluster.run("retry 1"), 1, &["nothing to retry"]);
+    expect(&cluster.run("retry 2 --wait"), 0, &[]);
+    assert_eq!(cluster.stdout("logs 2"), "12\n");
+
+    expect(&cluster.submit("--retries 2 --wait", "echo $MESOS_TASK_ATTEMPT; [ $MESOS_TASK_ATTEMPT = 2 ]"), 0, &[]);
+    assert_eq!(cluster.stdout("logs 3"), "2\n");
+    expect(&cluster.submit("--time-limit 100ms --wait", "sleep 600"), 1, &["task 1: failed, time limit"]);
+}
+
+#[test]
+fn job_outlives_its_wait_until_it_is_cancelled() {
+    let Some(cluster) = Cluster::start(1) else { return };
+    let (room, marker) = (&cluster.room, format!("{}-child", cluster.room.tag()));
+    let script =
+        format!("echo first; until [ -e $DIR/go ]; do sleep 0.1; done; echo second; sh -c 'sleep 600; true' {marker}");
+    let mut waiting = room.launch(cluster.command("submit --array 1-5 --wait", &[&script]));
+    waiting.wait_for("0/5 done, 2 running", TIMEOUT);
+    waiting.interrupt();
+    expect(&waiting.wait(TIMEOUT), 130, &["job 1 goes on"]);
+
+    let mut following = room.launch(cluster.command("logs 1 1 --follow", &[]));
+    following.wait_for("first\n", TIMEOUT);
+    cluster.write("go", "");
+    following.wait_for("second\n", TIMEOUT);
+    expect(&cluster.run("remove 1"), 1, &["cancel it first"]);
+
+    let terminal = openpty(None, None).unwrap();
+    let mut command = cluster.command("wait 1", &[]);
+    command.stderr(Stdio::from(terminal.slave)).env("TERM", "xterm");
+    let waiting = room.launch(command);
+    let mut terminal = fs::File::from(terminal.master);
+    let mut bar = [0; 32];
+    terminal.read_exact(&mut bar).unwrap();
+    assert_eq!(String::from_utf8_lossy(&bar), "\r[--------------------] 0/5 done");
+
+    expect(&cluster.run("cancel 1"), 0, &["job 1"]);
+    assert_eq!(waiting.wait(TIMEOUT).status, 1);
+    expect(&cluster.run("wait 1"), 1, &["job 1 was cancelled", "5 cancelled"]);
+    let followed = following.wait(TIMEOUT);
+    assert_eq!((followed.status, followed.stdout.as_str()), (0, "first\nsecond\n"), "{followed:?}");
+    assert!(room.eventually(TIMEOUT, || processes::with(&marker).is_empty()));
+
+    expect(&cluster.run("remove 1"), 0, &["removed job 1"]);
+    expect(&cluster.run("show 1"), 1, &["there is no job 1"]);
+    room.launch(cluster.command("submit --cpus 64 --wait true", &[])).wait_until(
+        "it gives the reason",
+        TIMEOUT,
+        |waiting| waiting.stderr().lines().any(|line| line.contains("queued: ") && line.contains("cpus")),
+    );
+}

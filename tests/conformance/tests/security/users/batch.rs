@@ -1,0 +1,43 @@
+//! Batch jobs under the policy.
+
+use mesos_conformance::{ports, skip};
+use serde_json::Value;
+
+use super::{KEY, Site, TIMEOUT, expect, words};
+
+#[test]
+fn batch_jobs_belong_to_roles() {
+    if !skip::needs_root() {
+        return;
+    }
+    let site = Site::new(&[]);
+    let _agent = site.agent();
+    let mut scheduler = site.start(KEY, &words(&format!("start batch --port={}", ports::free())));
+    scheduler.wait_for("subscribed", TIMEOUT);
+    site.add_user("bob --role eng --run-as nobody");
+    site.add_user("eve --role ops --run-as daemon");
+
+    expect(&site.run("bob", "batch submit --wait whoami"), 0, "1 of 1");
+    expect(&site.run("bob", "batch logs 1"), 0, "nobody\n");
+    expect(&site.run("bob", "batch submit --user root true"), 1, "mesos grant bob member --role eng --run-as root");
+    expect(&site.run("bob", "batch submit --role ops true"), 1, "mesos grant bob member --role ops");
+
+    expect(&site.run("eve", "batch submit sleep 1000"), 0, "2\n");
+    for line in ["show 2", "show 2 1", "logs 2", "wait 2", "cancel 2", "retry 2", "remove 2", "submit --after 2 true"] {
+        expect(&site.run("bob", &format!("batch {line}")), 1, "there is no job 2");
+    }
+    let listed = |caller: &str| {
+        let listing: Value = serde_json::from_str(&site.run(caller, "batch list --json").stdout).unwrap();
+        let describe = |job: &Value| format!("{} {}", job["submitter"].as_str().unwrap(), job["role"].as_str().unwrap());
+        listing["jobs"].as_array().unwrap().iter().map(describe).collect::<Vec<_>>()
+    };
+    assert_eq!(listed("bob"), ["bob eng"]);
+    assert_eq!(listed(KEY), ["eve ops", "bob eng"]);
+
+    // A member sees the other jobs of its role, but changes only those of its run-as users.
+    expect(&site.run(KEY, "batch submit --role eng --cpus 64 true"), 0, "3\n");
+    expect(&site.run("bob", "batch show 3"), 0, "root");
+    expect(&site.run("bob", "batch cancel 3"), 1, "--run-as root");
+    expect(&site.run("eve", "batch cancel 2"), 0, "job 2");
+    expect(&site.run("bob", "batch remove 1"), 0, "removed");
+}
