@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{Framework, Step, tasks::Task};
 
-/// The number of demands that may hold offers at one time.
-const MAX_HOLDERS: usize = 8;
+/// The number of gangs that may hold offers at one time.
+const MAX_GANGS: usize = 8;
 /// A gang collects offers for between this time and twice as long after its last progress.
 const COLLECTION_TIME: Duration = secs(5);
 const MAX_PAUSE: Duration = mins(2);
@@ -37,10 +37,7 @@ pub(super) struct Collection {
 impl Collection {
     /// Returns whether the gang keeps its offers.
     fn continues(&mut self, fitting: u32, now: Duration, random: u64) -> bool {
-        if now < self.paused_until {
-            return false;
-        }
-        if fitting > self.best {
+        if fitting > self.best || self.deadline.is_none() {
             self.best = fitting;
             self.deadline = Some(now + COLLECTION_TIME + millis(random % COLLECTION_TIME.as_millis() as u64));
         }
@@ -63,7 +60,7 @@ struct Pass {
     slots: Vec<Slot>,
     /// Agents that are closed to later demands of a role.
     held: BTreeSet<(AgentId, Role)>,
-    holders: usize,
+    gangs: usize,
     random: u64,
 }
 
@@ -76,7 +73,7 @@ pub(crate) fn place<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut
     }
     let merged = AgentOffers::merge(take(&mut pool.offers).into_values());
     let slots = merged.into_iter().map(|offers| Slot { offers, tasks: Vec::new(), is_collected: false }).collect();
-    let mut pass = Pass { slots, held: BTreeSet::new(), holders: 0, random };
+    let mut pass = Pass { slots, held: BTreeSet::new(), gangs: 0, random };
 
     let promoted = step.queue.promoted.clone();
     let failed = promoted.filter(|owner| !pass.serve(owner, true, framework, step));
@@ -121,8 +118,8 @@ impl Pass {
             }
             Err(reason) => reason,
         };
-        if (waiting.demand.holds_offers || is_promoted) && self.holders < MAX_HOLDERS {
-            reason = self.hold(owner, &waiting, step).or(reason);
+        if waiting.demand.holds_offers || is_promoted {
+            reason = self.hold(owner, &waiting, is_promoted, step).or(reason);
         }
         if let Some(class) = step.queue.class_mut(&waiting).filter(|_| reason.is_some()) {
             class.reason = reason;
@@ -181,17 +178,24 @@ impl Pass {
     }
 
     /// Keeps offers for a demand that does not fit yet. Returns the reason to show if it only waits for tasks to end.
-    fn hold(&mut self, owner: &str, waiting: &Waiting, step: &mut Step) -> Option<String> {
-        self.holders += 1;
+    fn hold(&mut self, owner: &str, waiting: &Waiting, is_promoted: bool, step: &mut Step) -> Option<String> {
+        let (is_gang, now) = (waiting.demand.is_gang, step.now);
+        if is_gang && !is_promoted {
+            if self.gangs == MAX_GANGS || now < step.queue.class_mut(waiting)?.collection.paused_until {
+                return None;
+            }
+            self.gangs += 1;
+        }
+        // A single task has nothing to hold on an agent without an offer.
+        let other_agents = step.tasks.agents().take_while(|_| is_gang);
         let open = self.slots.iter().filter(|slot| self.is_open(slot, &waiting.role)).map(|slot| &slot.offers);
         let may_end = |task: &Task| task.owner != owner && !self.held.contains(&(task.agent.clone(), task.role.clone()));
-        let found = plan(waiting, waiting.demand.unit(), open, &step.tasks, may_end);
+        let found = plan(waiting, waiting.demand.unit(), open, other_agents, &step.tasks, may_end);
         if found.fitting == waiting.demand.unit() {
             self.held.extend(found.agents.into_iter().map(|agent| (agent, waiting.role.clone())));
             return Some(format!("waiting for {} running tasks of this framework to end", found.ending.len()));
         }
-        let (now, class) = (step.now, step.queue.class_mut(waiting)?);
-        if waiting.demand.is_gang && class.collection.continues(found.fitting, now, self.random) {
+        if is_gang && step.queue.class_mut(waiting)?.collection.continues(found.fitting, now, self.random) {
             let agents = BTreeSet::from_iter(found.agents);
             for slot in &mut self.slots {
                 let offer = slot.offers.offer();

@@ -22,11 +22,13 @@ pub(super) struct Plan {
 
 /// Plans up to `wanted` tasks on the offers and on the resources of the tasks that `may_end`.
 ///
-/// Agents with offers are tried first, in a fixed order, so that the plan stays put while their offers accumulate.
+/// Agents with offers are tried first, in a fixed order, so that the plan stays put while their offers accumulate. Then come
+/// the `other_agents`.
 pub(super) fn plan<'a>(
     waiting: &Waiting,
     wanted: u32,
     offers: impl Iterator<Item = &'a AgentOffers>,
+    other_agents: impl Iterator<Item = &'a AgentId>,
     tasks: &Tasks,
     may_end: impl Fn(&Task) -> bool,
 ) -> Plan {
@@ -34,7 +36,7 @@ pub(super) fn plan<'a>(
         offers.filter(|agent| agent.offer().role == waiting.role).map(|agent| (&agent.offer().agent_id, agent)).collect();
     let (demand, mut plan) = (&waiting.demand, Plan::default());
     let mut placed = Placed::new(&demand.constraints, []);
-    for agent in offers.keys().copied().chain(tasks.agents().filter(|agent| !offers.contains_key(agent))) {
+    for agent in offers.keys().copied().chain(other_agents.filter(|agent| !offers.contains_key(agent))) {
         let mut candidates: Vec<&Task> =
             tasks.on_agent(agent).filter(|task| task.role == waiting.role && may_end(task)).collect();
         // Taken from the end: those that are ending anyway, then those that are last in the queue.

@@ -1,22 +1,33 @@
 //! Chooses the preemptible tasks whose resources an earlier demand needs.
 
+use std::time::Duration;
+
+use libprocess::time::secs;
+
 use super::{AgentOffers, Pool, plan::plan, queue::Cursor};
 use crate::{Step, tasks::Task};
 
 /// The number of demands that one round considers.
 const MAX_CANDIDATES: usize = 8;
+/// A demand that preemption does not help is left out for this long, so that those behind it get their turn.
+const RETRY_INTERVAL: Duration = secs(5);
 
 /// Marks and returns the tasks to preempt for the first demand that would fit through them.
 pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
     let offers = AgentOffers::merge(pool.offers.values().cloned());
     let mut cursor = Cursor::default();
-    for _ in 0..MAX_CANDIDATES {
+    let mut candidates = 0;
+    while candidates < MAX_CANDIDATES {
         let promoted = step.queue.promoted.take();
         let Some(owner) = promoted.clone().or_else(|| step.queue.next(&cursor, &step.tasks)) else { break };
-        let waiting = &step.queue.waiting[&owner];
+        let waiting = &step.queue.waiting[&owner].clone();
         if promoted.is_none() {
             cursor.pass(&owner, waiting);
+            if step.queue.class_mut(waiting).is_some_and(|class| step.now < class.preempts_again_at) {
+                continue;
+            }
         }
+        candidates += 1;
         let (demand, tasks) = (&waiting.demand, &step.tasks);
         let (usage, weight) = (tasks.usage(&demand.share), demand.unit_weight());
         let comes_later = |task: &Task| {
@@ -32,13 +43,16 @@ pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
         // Half of the difference between two shares evens them out.
         let evening = (tasks.highest_usage().saturating_sub(usage) / weight / 2).max(1);
         let mut wanted = demand.count;
-        let mut found = plan(waiting, wanted, offers.iter(), tasks, may_end);
+        let mut found = plan(waiting, wanted, offers.iter(), tasks.agents(), tasks, may_end);
         let takes_from_others = found.ending.iter().any(|id| tasks.get(id).is_some_and(|task| task.share != demand.share));
         if !demand.is_gang && takes_from_others && evening < u64::from(wanted) {
             wanted = evening as u32;
-            found = plan(waiting, wanted, offers.iter(), tasks, may_end);
+            found = plan(waiting, wanted, offers.iter(), tasks.agents(), tasks, may_end);
         }
         if found.fitting < demand.unit() || found.ending.is_empty() {
+            if let Some(class) = step.queue.class_mut(waiting) {
+                class.preempts_again_at = step.now + RETRY_INTERVAL;
+            }
             continue;
         }
         let fresh = found.ending.iter().filter_map(|id| tasks.get(id)).filter(|task| !task.is_preempted);

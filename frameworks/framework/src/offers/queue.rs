@@ -48,6 +48,7 @@ pub(super) struct Class {
     members: BTreeSet<Position>,
     pub(super) reason: Option<String>,
     pub(super) collection: super::matching::Collection,
+    pub(super) preempts_again_at: Duration,
 }
 
 /// How far a walk in queue order has come in each share.

@@ -131,6 +131,31 @@ fn preemption_evens_out_shares_and_then_stops() {
 }
 
 #[test]
+fn demands_that_never_fit_do_not_stop_preemption() {
+    let mut harness = Harness::new(());
+    want(&mut harness, "a", cpus(1.0).count(100).share("first").preemptible());
+    harness.offer("a", "cpus:4");
+    for size in 100..120 {
+        want(&mut harness, &format!("huge-{size}"), cpus(size.into()).share("second"));
+    }
+    want(&mut harness, "b", cpus(1.0).share("third"));
+    (0..3).for_each(|_| harness.advance(secs(1)));
+    assert_eq!(harness.killed.len(), 1);
+}
+
+#[test]
+fn large_task_holds_an_agent_against_later_small_ones() {
+    let mut harness = Harness::new(());
+    want(&mut harness, "early", cpus(1.0).count(2));
+    let early = harness.offer("a", "cpus:2");
+    want(&mut harness, "large", cpus(2.0).hold_offers());
+    want(&mut harness, "stream", cpus(1.0).count(1000));
+    assert!(free(&mut harness, &early[0].task_id).is_empty());
+    assert_eq!(owners(&harness.offer("b", "cpus:1")), "stream");
+    assert_eq!(owners(&free(&mut harness, &early[1].task_id)), "large");
+}
+
+#[test]
 fn gang_that_preempts_an_older_share_keeps_what_it_gets() {
     let mut harness = Harness::new(());
     want(&mut harness, "array", cpus(1.0).count(100).share("first").preemptible());
