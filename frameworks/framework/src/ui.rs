@@ -19,3 +19,24 @@ pub(crate) fn serve(node: &Node, descriptor: &Descriptor) {
 pub(crate) fn title(descriptor: &Descriptor) -> &'static str {
     descriptor.ui.map_or(descriptor.name, |section| section.title)
 }
+
+#[cfg(test)]
+mod tests {
+    use libprocess::{http::Request, os::blocking};
+
+    use super::*;
+
+    #[test]
+    fn the_default_page_is_served_unless_replaced() {
+        let plain = Descriptor::new("queue", "", 1);
+        for (descriptor, main) in [(plain, DEFAULT_MAIN), (plain.ui("Queue", "own.js", &[("own.js", "")]), "own.js")] {
+            blocking::wait(async {
+                let node = Node::builder().threads(1).start().await.unwrap();
+                serve(&node, &descriptor);
+                let page = String::from_utf8(node.serve(Request::get("/")).await.body).unwrap();
+                assert!(page.contains(&format!("src=\"/ui/{main}\"")), "{page}");
+                assert_eq!(node.serve(Request::get(&format!("/ui/{main}"))).await.status, 200);
+            });
+        }
+    }
+}
