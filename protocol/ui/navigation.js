@@ -1,8 +1,12 @@
 // The sections of the cluster's UI. Each is served by the daemon that has its API, with that daemon's authentication.
 
+import { list } from "./lib/api.js";
 import { live } from "./lib/live.js";
 import { onServer } from "./lib/router.js";
 import { ROOT } from "./lib/shell.js";
+
+/** @typedef {import("./lib/api.js").Row} Row */
+/** @typedef {import("./lib/shell.js").Section} Section */
 
 /** @type {[string, [import("./lib/icons.js").IconName, string, string][]][]} Route, label and shortcut. */
 const GROUPS = [
@@ -33,12 +37,46 @@ const GROUPS = [
   ["Runtime", [["actors", "Actors", "x"]]],
 ];
 
-/** @param {(name: string) => string | undefined} target @returns {[string, import("./lib/shell.js").Section[]][]} */
-export const sections = (target) =>
-  GROUPS.map(([title, all]) => [
-    title,
-    all.map(([name, label, key]) => ({ name, label, key, icon: name, href: target(name) })),
-  ]);
+/** These kinds of frameworks serve Services and Jobs. */
+const LISTED_KINDS = ["marathon", "chronos"];
+const PREFIX = "sections/";
+const LABEL_MAX = 20;
+const SHORTCUTS = "123456789";
+
+/** @param {string} text */
+const shortened = (text) => ([...text].length > LABEL_MAX ? `${[...text].slice(0, LABEL_MAX - 1).join("")}…` : text);
+
+/** The name of the section of frameworks whose label `mesos.framework` is `kind`. It is also its path on the master.
+ * @param {string} kind */
+export const sectionOf = (kind) => PREFIX + encodeURIComponent(kind);
+
+/** One section for each kind of framework that announces one.
+ * @param {Row[]} frameworks @returns {Omit<Section, "href">[]} */
+function announced(frameworks) {
+  /** @type {Map<string, string>} */
+  const titles = new Map();
+  for (const { kind, title } of frameworks) {
+    if (kind && title && !LISTED_KINDS.includes(kind) && !titles.has(kind)) titles.set(kind, title);
+  }
+  const fixed = GROUPS.flatMap(([, all]) => all.map(([, label]) => label));
+  const labels = [...fixed, ...[...titles.values()].map(shortened)].map((label) => label.toLowerCase());
+  return [...titles.keys()].sort().map((kind, index) => {
+    // Anyone can choose a title, so one that another section has too is shown with its kind.
+    const title = shortened(titles.get(kind) ?? kind);
+    const isShared = labels.filter((label) => label === title.toLowerCase()).length > 1;
+    const label = isShared ? `${title} (${shortened(kind)})` : title;
+    return { name: sectionOf(kind), label, key: SHORTCUTS[index], icon: "frameworks" };
+  });
+}
+
+/** @param {(name: string) => string | undefined} target @param {Row[]} [frameworks] Their `kind` and `title`.
+ * @returns {[string, Section[]][]} */
+export const sections = (target, frameworks = []) =>
+  GROUPS.map(([title, all]) => {
+    const fixed = all.map(([name, label, key]) => ({ name, label, key, icon: name }));
+    const members = title === "Workloads" ? [...fixed, ...announced(frameworks)] : fixed;
+    return [title, members.map((section) => ({ ...section, href: target(section.name) }))];
+  });
 
 /** On a framework's page, the address of a view on the master. There is none while the framework is disconnected.
  * @param {string} fragment */
@@ -47,10 +85,17 @@ export function onMaster(fragment) {
   return master ? onServer(master, fragment) : undefined;
 }
 
-/** The navigation of a framework that serves the section `own`.
+/** The navigation of a framework that serves the section `own`: `services`, `jobs` or `sections/KIND`.
  * @param {string} own @param {string} name */
-export const frameworkNavigation = (own, name) => ({
-  name,
-  selected: own,
-  groups: sections((section) => (section === own ? `#/${own}` : onMaster(`#/${section}`))),
-});
+export function frameworkNavigation(own, name) {
+  const others = list(live(`${ROOT}sections`).data?.sections);
+  const isAnnounced = own.startsWith(PREFIX);
+  // The page's own section is listed even while the framework is disconnected.
+  const self = isAnnounced ? [{ kind: decodeURIComponent(own.slice(PREFIX.length)), title: name }] : [];
+  const home = isAnnounced ? "#/" : `#/${own}`;
+  return {
+    name,
+    selected: own,
+    groups: sections((section) => (section === own ? home : onMaster(`#/${section}`)), [...self, ...others]),
+  };
+}

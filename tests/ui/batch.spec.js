@@ -21,7 +21,10 @@ const indexes = (page) => rows(page).locator("td:first-child");
 
 test("submit lines, read failures and output, retry and remove", async ({ page, cluster, batch, expectedErrors }) => {
   const signal = join(cluster.directory, "repaired");
-  await page.goto(batch);
+  await page.goto(await cluster.leader());
+  await follow(page, "Batch");
+  await expect(page).toHaveURL(`${batch}/`);
+  await expect(page.locator(".sidebar [aria-current]")).toHaveText("Batch");
   await expect(page.getByText("No batch jobs yet")).toBeVisible();
   await page.keyboard.press("c");
   // All tasks run in one slot, so they share their output files.

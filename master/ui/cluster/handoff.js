@@ -5,6 +5,7 @@ import { h } from "../lib/dom.js";
 import { onServer } from "../lib/router.js";
 import { table } from "../lib/table.js";
 import { empty, link, loaded, mono } from "../lib/widgets.js";
+import { sectionOf } from "../navigation.js";
 import { summary } from "./common.js";
 import { moveTo } from "./failover.js";
 
@@ -15,9 +16,6 @@ const FRAMEWORKS = new Map([
   ["services", "marathon"],
   ["jobs", "chronos"],
 ]);
-
-/** @param {string} kind */
-const sectionOf = (kind) => `sections/${encodeURIComponent(kind)}`;
 
 /** The frameworks that serve a section, each with the `target` to open.
  * @param {string} section `services`, `jobs` or `sections/KIND`. @returns {Row[]} */

@@ -1,8 +1,10 @@
 // The masters' page.
 
 import { actors } from "../actors/routes.js";
+import { list } from "../lib/api.js";
+import { route } from "../lib/router.js";
 import { start } from "../lib/shell.js";
-import { sections } from "../navigation.js";
+import { sectionOf, sections } from "../navigation.js";
 import { agents } from "./agents.js";
 import { summary } from "./common.js";
 import { followLeader } from "./failover.js";
@@ -36,6 +38,10 @@ start({
   navigation: () => {
     followLeader();
     clusterHistory();
-    return { name: summary().data?.cluster ?? location.host, groups: sections(sectionHref) };
+    const { cluster, links } = summary().data ?? {};
+    const connected = list(links).filter((framework) => framework.connected);
+    const [first, kind = ""] = route().segments;
+    const selected = first === "sections" ? sectionOf(kind) : undefined;
+    return { selected, name: cluster ?? location.host, groups: sections(sectionHref, connected) };
   },
 });
