@@ -1,5 +1,6 @@
 //! The Mesos containerizer on real cgroups and namespaces. Each test has its own cgroup root.
 
+mod batch;
 mod groups;
 mod launcher;
 mod limits;
