@@ -102,7 +102,7 @@ fn returns_output_and_status(implementation: &str) {
     let crashed = cluster.run(&["./allreduce", "crash", "7"]);
     assert!(crashed.status == 7 && crashed.stderr.contains("mesos: rank 3 on "), "{crashed:?}");
     cluster.await_end(&["failed"]);
-    let mpiexec = format!("--mpiexec=/usr/bin/mpiexec.{implementation}");
+    let mpiexec = format!("--mpiexec=mpiexec.{implementation}");
     let script = "echo \"$RANK $GIVEN ${PRIVATE:-hidden} $1\"; [ $RANK != 1 ] || exit 9; exec ./allreduce";
     let flags = ["mpi", "--master", &cluster.master, "-n2", &mpiexec, "--upload=allreduce", "--env=GIVEN=given"];
     let mut early = room.command(&[&flags[..], &["sh", "-c", script, "sh", ":"]].concat());
@@ -153,7 +153,7 @@ fn waits_for_resources_and_leaves_nothing_behind() {
     cluster.await_end(&["cancelled"]);
 
     for (flag, error) in [
-        ("--mpiexec=/usr/bin/mpiexec.openmpi", "belongs to Open MPI, but the program is linked with MPICH"),
+        ("--mpiexec=mpiexec.openmpi", "belongs to Open MPI, but the program is linked with MPICH"),
         ("--mpiexec=/bin/true", "belongs neither to MPICH nor to Open MPI"),
         ("--path=/nonexistent", "cannot find mpiexec in /nonexistent; install MPICH"),
         ("--mpiexec-arg=-nonsense", "before it started a rank"),

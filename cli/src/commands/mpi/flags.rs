@@ -20,7 +20,7 @@ could not run.
 Examples:
   mesos mpi -n 4 ./allreduce
   mesos mpi -n 64 --mem 2GB --upload mesh.dat ./solver --input mesh.dat
-  mesos mpi -n 8 --wdir /shared/run --mpiexec /usr/bin/mpiexec.mpich python3 simulate.py";
+  mesos mpi -n 8 --wdir /shared/run --mpiexec mpiexec.mpich python3 simulate.py";
 
 #[derive(Args, Debug)]
 #[command(mut_arg("cpus", |flag| flag.short('c')), mut_arg("mem", |flag| flag.short('m')))]
@@ -34,7 +34,7 @@ pub(crate) struct MpiArgs {
     pub(super) wdir: Option<String>,
     /// The mpiexec of MPICH or Open MPI [default: the first one that fits the program].
     #[arg(long, env = "MESOS_MPI_MPIEXEC", value_name = "PROGRAM")]
-    pub(super) mpiexec: Option<PathBuf>,
+    pub(super) mpiexec: Option<String>,
     /// Look for mpiexec in this directory instead of PATH.
     #[arg(short, long, env = "MESOS_MPI_PATH", value_name = "DIR")]
     pub(super) path: Option<PathBuf>,
@@ -95,4 +95,61 @@ fn parse_address(host: &str) -> Result<Ipv4Addr, String> {
     let mut addresses = (host, 0).to_socket_addrs().map_err(|error| error.to_string())?;
     let found = addresses.find_map(|address| if let IpAddr::V4(address) = address.ip() { Some(address) } else { None });
     found.ok_or_else(|| "expected an IPv4 address, or a host name that has one".to_owned())
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::args::{self, Command};
+
+    pub(crate) fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<MpiArgs, String> {
+        let line = ["mesos", "mpi"].into_iter().chain(words).map(Into::into).collect();
+        match args::read(line).map_err(|error| error.to_string())?.command {
+            Command::Mpi(args) => args.checked().map_err(|failure| failure.why),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn takes_the_original_command_line() {
+        let line = "-n 3 -c 2 -m512 --name ring -p /opt/bin --ifhn-master=127.0.0.2 master@m1:5050 ./ring -n 5";
+        let args = parse(line.split(' ')).unwrap();
+        assert_eq!((args.ranks, args.job.cpus.as_f64(), args.job.mem.0), (3, 2.0, 512));
+        assert_eq!((args.path, args.client_address), (Some("/opt/bin".into()), Some([127, 0, 0, 2].into())));
+        assert_eq!(args.scheduler.remote.master.as_deref(), Some("master@m1:5050"));
+        assert_eq!(args.command, ["./ring", "-n", "5"]);
+    }
+
+    #[test]
+    fn errors_say_what_to_write() {
+        for (line, error) in [
+            ("-np 4 ./a", "write -n instead of -np"),
+            ("-n 0 ./a", "expected 1 to 1,024"),
+            ("-n 1025 ./a", "expected 1 to 1,024"),
+            ("--retries 1 ./a", "run `mesos mpi` again"),
+            ("m1:5050", "expected a program"),
+            ("m1:5050 -n 4 ./a", "expected a program"),
+            ("--client-address ::1 ./a", "expected an IPv4 address"),
+        ] {
+            let refusal = parse(line.split(' ')).unwrap_err();
+            assert!(refusal.contains(error), "{line}: {refusal}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
+        fn arguments_belong_to_the_program(
+            flags in "(-n 2 |-n2 |--num 2 |--num=2 )(--json )?(-- )?(m1:5050,m2:5050 |zk://z/mesos )?",
+            program in "(\\./|/bin/)?[a-z]{1,5}|\\./a:1",
+            arguments in prop::collection::vec("--(mem|num|help|json|no-json|time_limit)(=1)?|-[nhV]|--|.{0,5}", 0..5),
+        ) {
+            let command = [vec![program], arguments].concat();
+            let args = parse(flags.split_whitespace().chain(command.iter().map(String::as_str))).unwrap();
+            prop_assert_eq!((args.ranks, args.command), (2, command));
+        }
+    }
 }

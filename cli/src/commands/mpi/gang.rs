@@ -115,3 +115,66 @@ pub(super) fn outcome(mpiexec: Option<u8>, job: Option<&JobView>, failed: &[Task
         _ => Failure::new("the ranks lost their connection to mpiexec").with_code(FAILED),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, process::Command};
+
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+    use crate::commands::mpi::flags::tests::parse;
+
+    #[test]
+    fn only_a_relative_path_is_uploaded() {
+        let files = |line: &str| {
+            let spec = submission(&parse(line.split(' ')).unwrap()).map_err(|failure| failure.why)?.spec;
+            Ok::<_, String>(Vec::from_iter(spec.input.files.into_iter().map(|file| file.name)))
+        };
+        for line in ["src/main.rs", "--upload ./src/main.rs src/main.rs"] {
+            assert_eq!(files(line).unwrap(), ["main.rs", RANK_SCRIPT], "{line}");
+        }
+        for line in ["/bin/true", "true", "--wdir /shared ./solver", "--fetch /solver.tgz bin/solver"] {
+            assert_eq!(files(line).unwrap(), [RANK_SCRIPT], "{line}");
+        }
+        assert!(files("./solver").unwrap_err().starts_with("cannot upload ./solver: No such file"));
+    }
+
+    #[test]
+    fn the_cause_of_a_failure_decides_the_status() {
+        let status = |mpiexec: Option<u8>, state: &str, members: &[(u8, bool)]| {
+            let counts = mesos_batch::model::Counts::default();
+            let job = json!({
+                "id": 1, "name": "", "state": state, "submitter": "", "role": "*", "counts": counts, "slots": 0, "submitted": 0,
+            });
+            let task = |(code, timed_out): &(u8, bool)| json!({ "index": 0, "position": 0, "state": "failed", "attempt": 0, "exit_code": code, "timed_out": timed_out });
+            let failed: Vec<TaskView> = serde_json::from_value(members.iter().map(task).collect()).unwrap();
+            outcome(mpiexec, Some(&serde_json::from_value(job).unwrap()), &failed).code
+        };
+        assert_eq!(status(Some(0), "succeeded", &[]), 0);
+        assert_eq!(status(Some(15), "failed", &[(ABORTED, false), (7, false)]), 7);
+        assert_eq!(status(Some(3), "failed", &[(ABORTED, false)]), 3, "MPI_Abort");
+        assert_eq!(status(Some(255), "failed", &[(137, true)]), FAILED);
+        assert_eq!(status(Some(255), "failed", &[(NOT_STARTED, false)]), FAILED);
+        assert_eq!(status(Some(255), "failed", &[]), FAILED, "a lost agent");
+        assert_eq!(status(Some(0), "cancelled", &[]), FAILED);
+        assert_eq!(status(None, "failed", &[(ABORTED, false)]), FAILED);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(16))]
+
+        #[test]
+        fn arguments_reach_the_program(arguments in prop::collection::vec("[ -~\né]{0,8}", 1..5)) {
+            let sandbox = tempfile::tempdir().unwrap();
+            let command = [vec!["printf".to_owned(), "%s\\0".to_owned()], arguments.clone()].concat();
+            fs::write(sandbox.path().join(RANK_SCRIPT), rank_script(None, &command)).unwrap();
+            let variables = [("RANK", "0".to_owned()), ("MESOS_ARRAY_LINE", format!("sh {RANK_SCRIPT}"))];
+            let output = Command::new("sh").args(["-c", &member_script()]).envs(variables).current_dir(&sandbox).output().unwrap();
+            prop_assert!(output.status.success());
+            let printed = String::from_utf8(output.stdout).unwrap();
+            prop_assert_eq!(printed.split_terminator('\0').collect::<Vec<_>>(), arguments);
+        }
+    }
+}

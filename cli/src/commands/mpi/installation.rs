@@ -71,7 +71,7 @@ impl Installation {
         let library = candidates(&system_path, &[&program]).first().and_then(|path| Library::of_program(&start_of(path)));
 
         let directories = args.path.clone().map_or(system_path, |directory| vec![directory]);
-        let names = args.mpiexec.as_deref().map_or(NAMES.map(Path::new).to_vec(), |name| vec![name]);
+        let names = args.mpiexec.as_deref().map_or(NAMES.map(Path::new).to_vec(), |name| vec![Path::new(name)]);
         let mut first_refusal = None;
         for mpiexec in candidates(&directories, &names) {
             match check(&mpiexec, library) {
@@ -113,5 +113,43 @@ fn check(mpiexec: &Path, linked: Option<Library>) -> Result<Library, String> {
             Err(format!("belongs to {}, but the program is linked with {}", found.name(), linked.name()))
         }
         _ => Ok(found),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn versions_name_the_library() {
+        for (text, library) in [
+            ("HYDRA build details:\n    Version:   4.0.2\n", Some(Library::Mpich)),
+            ("mpiexec.openmpi (OpenRTE) 4.1.4\n\nReport bugs", Some(Library::OpenMpi)),
+            ("mpirun (Open MPI) 4.1.6\n", Some(Library::OpenMpi)),
+            ("mpiexec (Open MPI) 5.0.11\n", None),
+            ("mpiexec (Open MPI) 40.0\n", None),
+            ("Intel(R) MPI Library for Linux* OS, Version 2021.9", None),
+        ] {
+            assert_eq!(Library::of_version(text).ok(), library, "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn other_versions_are_refused(text in "(x \\(Open MPI\\) |\\(OpenRTE\\) )?[^4H]{0,20}") {
+            prop_assert!(Library::of_version(&text).is_err());
+        }
+
+        #[test]
+        fn finds_the_library_anywhere(before in any::<Vec<u8>>(), after in any::<Vec<u8>>()) {
+            let of = |start: &[u8], names: &[u8]| Library::of_program(&[start, &before, names, &after].concat());
+            prop_assert_eq!(of(b"\x7fELF", b"\0libmpich.so.12\0"), Some(Library::Mpich));
+            prop_assert_eq!(of(b"\x7fELF", b"\0libmpi_mpifh.so.40\0libmpi.so.40\0"), Some(Library::OpenMpi));
+            prop_assert_eq!(of(b"\x7fELF", b"\0libmpi.so.12\0libmpi.so.40\0"), None);
+            prop_assert_eq!(of(b"\x7fELF", b"\0libmpi.so.400\0"), None);
+            prop_assert_eq!(of(b"#!/bin/sh", b"\0libmpi.so.40\0"), None);
+        }
     }
 }
