@@ -108,6 +108,14 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.rows.get(name)
     }
 
+    /// One row that a request names.
+    ///
+    /// # Errors
+    /// Status 404, if there is no such row.
+    pub fn find(&self, name: &str) -> Result<&T, ApiError> {
+        self.get(name).ok_or_else(|| ApiError::not_found(format!("{}{name} does not exist", self.prefix)))
+    }
+
     /// Adds or replaces a row that a user supplied.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 mod agent_recovery;
 mod batch;
 mod chronos;
+mod contract;
 mod crashes;
 mod election;
 mod elsewhere;

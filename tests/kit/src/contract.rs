@@ -28,7 +28,7 @@ use serde_json::Value;
 use self::observer::Counts;
 use crate::Cluster;
 
-/// Describes a framework to the contract. Pieces of work are numbered from 0, and all three must fit on one agent together.
+/// Describes a framework to the contract. Pieces of work are numbered from 0, and all three must fit in the cluster together.
 ///
 /// The client repeats a request after a timeout or a status of 500 or more. Bodies that are not JSON arrive as `null`.
 pub trait Subject {
