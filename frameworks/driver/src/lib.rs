@@ -62,6 +62,6 @@ pub mod prelude {
 
 /// Compiles the manual's examples.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/writing-a-framework.md")]
+#[doc = include_str!("../../../docs/driver.md")]
 #[doc = include_str!("../../../docs/framework-state.md")]
 mod manual {}

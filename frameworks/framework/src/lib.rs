@@ -63,3 +63,8 @@ pub mod prelude {
         tasks::{Outcome, Task},
     };
 }
+
+/// Compiles the guide's examples.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/writing-a-framework.md")]
+mod manual {}
