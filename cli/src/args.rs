@@ -191,6 +191,9 @@ pub(crate) enum Command {
     /// Set up a cluster, add hosts, and manage the cluster key, join tokens and revocations.
     #[command(subcommand)]
     Cluster(crate::commands::cluster::ClusterCommand),
+    /// Create a project of your own.
+    #[command(subcommand)]
+    New(crate::commands::new::NewCommand),
     /// Print a shell completion script.
     #[command(after_help = "Example:\n  mesos completion bash > /etc/bash_completion.d/mesos")]
     Completion {

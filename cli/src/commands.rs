@@ -25,6 +25,7 @@ pub(crate) mod logs;
 mod mailbox;
 pub(crate) mod masters;
 pub(crate) mod mpi;
+pub(crate) mod new;
 pub(crate) mod operator;
 pub(crate) mod ps;
 pub(crate) mod registry;
@@ -137,6 +138,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Login(args) => login::run(&args, as_json),
         Command::Logout(which) => context::log_out(&which, as_json),
         Command::Context(command) => context::run(&command, as_json),
+        Command::New(command) => new::run(command, as_json),
         Command::Completion { shell } => {
             let mut script = Vec::new();
             generate(shell, &mut args::command(), "mesos", &mut script);

@@ -26,6 +26,7 @@ mod marathon;
 mod masters;
 mod mpi;
 mod mutations;
+mod new_framework;
 mod nodes;
 mod old_commands;
 mod operator_api;

@@ -1,0 +1,101 @@
+//! `mesos new framework`, and the guide that shows its files. The cluster tests compile and run the same two source files, and
+//! `tests/new-framework` builds a generated crate.
+
+use std::{fs, os::unix::fs::symlink, process::Command, time::Duration};
+
+use mesos_conformance::{Ended, Room, binary, workspace};
+use serde_json::Value;
+
+const EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
+const EXAMPLE_TESTS: &str = "tests/cluster/tests/contract/queue.rs";
+
+fn read(path: &str) -> String {
+    fs::read_to_string(workspace::root().join(path)).unwrap()
+}
+
+/// Runs the command in the directory `crates`.
+fn new_framework(room: &Room, words: &[&str]) -> Ended {
+    fs::create_dir_all(room.path("crates")).unwrap();
+    let mut command = room.command(&["new", "framework"]);
+    command.args(words).current_dir(room.path("crates"));
+    room.launch(command).wait(Duration::from_secs(90))
+}
+
+#[test]
+fn crate_has_the_tested_sources() {
+    let Some(mesos) = binary::with_commands(&["new"]) else { return };
+    let room = Room::new(mesos);
+    let ended = new_framework(&room, &["render-2"]);
+    assert_eq!(ended.status, 0, "{}", ended.stderr);
+    let generated = |path: &str| fs::read_to_string(room.path("crates/render-2").join(path)).unwrap();
+    let main = generated("src/main.rs");
+    assert!(main.contains(r#"Descriptor::new("render-2""#), "{main}");
+    assert_eq!(main.replace("render-2", "queue"), read(EXAMPLE) + "\n#[cfg(test)]\nmod tests;\n");
+    assert_eq!(generated("src/tests.rs"), read(EXAMPLE_TESTS));
+    assert_eq!(generated("Cargo.lock"), read("Cargo.lock"));
+    assert!(generated("README.md").contains("mesos start render-2"));
+}
+
+#[test]
+fn cargo_reads_the_manifest_with_any_source_path() {
+    let Some(mesos) = binary::with_commands(&["new"]) else { return };
+    let room = Room::new(mesos);
+    let source = room.path(r#"my "mesos" \ {kit} é"#);
+    fs::create_dir(&source).unwrap();
+    for entry in fs::read_dir(workspace::root()).unwrap().map(Result::unwrap) {
+        symlink(entry.path(), source.join(entry.file_name())).unwrap();
+    }
+    let ended = new_framework(&room, &["render", "--source", source.to_str().unwrap()]);
+    assert_eq!(ended.status, 0, "{}", ended.stderr);
+
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["metadata", "--no-deps", "--offline", "--format-version=1"]).current_dir(room.path("crates/render"));
+    let output = cargo.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let package = &serde_json::from_slice::<Value>(&output.stdout).unwrap()["packages"][0];
+    assert_eq!(package["targets"][0]["name"], "mesos-render");
+    let mut found = 0;
+    for dependency in package["dependencies"].as_array().unwrap() {
+        let Some(path) = dependency["path"].as_str() else { continue };
+        let manifest = fs::read_to_string(format!("{path}/Cargo.toml")).unwrap();
+        assert!(manifest.contains(&format!("name = {}", dependency["name"])), "{path}");
+        found += 1;
+    }
+    assert_eq!(found, 3);
+}
+
+#[test]
+fn bad_input_is_refused_and_creates_nothing() {
+    let Some(mesos) = binary::with_commands(&["new"]) else { return };
+    let room = Room::new(mesos);
+    fs::create_dir_all(room.path("crates/taken")).unwrap();
+    let refused = |words: &[&str], cause: &str| {
+        let ended = new_framework(&room, words);
+        assert!(ended.status != 0 && ended.stderr.contains(cause), "{words:?}: {}", ended.stderr);
+    };
+    for name in ["", "Render", "a/b", "..", "2d", "a_b", "a--b", "a-", "é", &"a".repeat(41)] {
+        refused(&[name], "invalid framework name");
+    }
+    for name in ["batch", "kit", "agent", "election"] {
+        refused(&[name], "Mesos itself uses the name");
+    }
+    refused(&["taken"], "taken exists already");
+    refused(&["render", "--source", "missing"], "set --source");
+    refused(&["render", "--source", "taken"], "set --source");
+    assert_eq!(fs::read_dir(room.path("crates")).unwrap().count(), 1);
+    assert_eq!(fs::read_dir(room.path("crates/taken")).unwrap().count(), 0);
+}
+
+/// Doc tests cannot run the guide's tests, since the library does not depend on the simulated cluster.
+#[test]
+fn guide_shows_the_tested_sources() {
+    let guide = read("docs/writing-a-framework.md");
+    let blocks =
+        |language: &'static str| guide.split("```").skip(1).step_by(2).filter_map(move |b| b.strip_prefix(language));
+    assert!(blocks("rust,no_run\n").any(|block| block == read(EXAMPLE)));
+    let excerpts: Vec<_> = blocks("rust,ignore\n").collect();
+    assert!(!excerpts.is_empty());
+    for excerpt in excerpts {
+        assert!(read(EXAMPLE_TESTS).contains(excerpt), "{excerpt}");
+    }
+}
