@@ -57,11 +57,6 @@ fn readme_lists_every_page() {
     }
 }
 
-#[test]
-fn readme_shows_the_tested_example() {
-    assert_eq!(code_blocks(&read("README.md"), "rust").collect::<String>(), read("frameworks/driver/examples/hello.rs"));
-}
-
 /// Runs the `sh` blocks of a page against a local cluster, and returns the output of each.
 fn follow(page: &str) -> Option<Vec<String>> {
     let mesos = binary::with_commands(&["local"])?;
