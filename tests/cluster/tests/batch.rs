@@ -68,7 +68,7 @@ impl Rig {
     async fn upload(&self, job: u64, bytes: &[u8]) {
         for (number, part) in bytes.chunks(mesos_batch::model::INPUT_PART_BYTES).enumerate() {
             let request = Request::post(&format!("/v1/jobs/{job}/input/{number}"), &Value::Null);
-            let response = self.standby.serve(Request { method: "PUT".into(), body: part.to_vec().into(), ..request }).await;
+            let response = self.standby.serve(Request { method: "PUT".into(), body: part.to_vec(), ..request }).await;
             assert!(response.is_success(), "{}", String::from_utf8_lossy(&response.body));
         }
     }

@@ -288,7 +288,8 @@ and 28 more; `mesos batch show 7 --tasks failed` lists all
         let spec = JobSpec { command: text(), env: [(text(), text())].into(), ..JobSpec::default() };
         let job = JobView { name: text(), message: Some(text()), spec: Some(spec), ..job(JobState::Queued, counts) };
         let task = TaskView { line: Some(text()), ..failure(1, &text()) };
-        for shown in [details(&job), summary(&job), task_text(&task), job_table(&[job.clone()], 0.0).text(false)] {
+        for shown in [details(&job), summary(&job), task_text(&task), job_table(std::slice::from_ref(&job), 0.0).text(false)]
+        {
             assert!(shown.contains("a [2J b") && !shown.contains(['\u{1b}', '\r']), "{shown:?}");
         }
     }

@@ -77,7 +77,7 @@ fn jobs_run_in_their_containers() {
         "input": { "files": [{ "name": "script", "size": script.len(), "executable": true }] },
     }));
     let upload = Request::post(&format!("/v1/jobs/{job}/input/0"), &Value::Null);
-    scheduler.call(Request { method: "PUT".into(), body: script.as_bytes().to_vec().into(), ..upload }).unwrap();
+    scheduler.call(Request { method: "PUT".into(), body: script.as_bytes().to_vec(), ..upload }).unwrap();
     host.until("the first task runs", || scheduler.get(&job)["counts"]["running"] == 1);
     let executor = scheduler.get(&format!("{job}/tasks/1"))["sandbox"]["executor_id"].as_str().unwrap().to_owned();
     stop(agent, Signal::SIGKILL);
