@@ -10,7 +10,7 @@ use std::{
     process::{Child, Command, Output, Stdio},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread,
     time::{Duration, Instant},
@@ -139,7 +139,7 @@ async fn customer() -> Node {
 }
 
 /// One of the customers gives money to the others, again and again until the bank closes. Gives what was confirmed.
-async fn gives(who: usize, bank: Address, closes: Arc<AtomicBool>) -> Vec<Transfer> {
+async fn gives(who: usize, bank: Address, closes: Arc<AtomicBool>, confirmations: Arc<AtomicUsize>) -> Vec<Transfer> {
     let (mut node, mut confirmed, begun) = (customer().await, Vec::new(), Instant::now());
     let others = [1, 2].map(|next| CUSTOMERS[(who + next) % 3]);
     for (number, to) in (who as u64..).step_by(3).zip(others.into_iter().cycle()) {
@@ -151,7 +151,10 @@ async fn gives(who: usize, bank: Address, closes: Arc<AtomicBool>) -> Vec<Transf
         for tries in 1.. {
             let question = |reply| Counter::Transfer { number, transfer: transfer.clone(), reply };
             if let Ok(done) = node.pid::<Counter>(&bank).ask(question, millis(300 * tries)).await {
-                confirmed.extend(done.is_ok().then_some(transfer));
+                if done.is_ok() {
+                    confirmed.push(transfer);
+                    confirmations.fetch_add(1, Ordering::Relaxed);
+                }
                 break;
             }
             assert!(begun.elapsed() < secs(60), "nobody answers to transfer {number}");
@@ -180,20 +183,25 @@ fn a_bank_that_is_killed_again_and_again_loses_no_confirmed_transfer_and_does_no
     let folder = folder.path().to_str().unwrap();
     let (mut bank, address) = serve("bank", &["serve", folder, "127.0.0.1:0"]);
     let (counter, closes) = (Address::new("bank", address.parse().unwrap()), Arc::new(AtomicBool::new(false)));
+    let confirmations = Arc::new(AtomicUsize::new(0));
     let customers = [0, 1, 2].map(|who| {
-        let (counter, closes) = (counter.clone(), closes.clone());
-        thread::spawn(move || blocking::wait(gives(who, counter, closes)))
+        let (counter, closes, confirmations) = (counter.clone(), closes.clone(), confirmations.clone());
+        thread::spawn(move || blocking::wait(gives(who, counter, closes, confirmations)))
     });
     let moments = drawn(12, millis(300));
     println!("the bank is killed after {moments:?}");
-    for moment in moments {
+    for (round, moment) in moments.into_iter().enumerate() {
+        // Otherwise a series of early moments would kill the bank before any customer has reconnected.
+        while confirmations.load(Ordering::Relaxed) <= round {
+            assert!(!customers.iter().any(thread::JoinHandle::is_finished), "a customer has given up");
+            thread::sleep(millis(5));
+        }
         thread::sleep(moment);
         drop(bank);
         (bank, _) = serve("bank", &["serve", folder, &address]);
     }
     closes.store(true, Ordering::Relaxed);
     let confirmed: Vec<Transfer> = customers.into_iter().flat_map(|customer| customer.join().unwrap()).collect();
-    assert!(confirmed.len() > 12, "only {} transfers were confirmed", confirmed.len());
     // Whatever one of them gave another one has, so the sum stays as it was.
     let mut expected = BTreeMap::from(CUSTOMERS.map(|name| (name, 1000)));
     for Transfer { from, to, amount } in confirmed {
