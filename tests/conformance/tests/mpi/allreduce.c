@@ -30,6 +30,8 @@ int main(int argc, char **argv) {
         MPI_Abort(MPI_COMM_WORLD, 3);
     }
     if (strcmp(step, "crash") == 0) {
+        /* A rank that is still in MPI_Init would fail too, with a status of its own. */
+        MPI_Barrier(MPI_COMM_WORLD);
         if (is_last) {
             exit(atoi(argv[2]));
         }
