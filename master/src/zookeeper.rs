@@ -187,8 +187,12 @@ impl Round {
         let all_blank = running.iter().all(|master| !master.formed);
         let recovered = self.recovered_cluster.as_ref().map(ClusterId::to_string);
         // The published members of a recovered cluster are the ones that were lost.
+        let are_lost = |members: &Members| members.cluster_id == recovered;
+        // A lost master's registration outlives it until its session expires, so the new list may have named it.
+        let is_running = |address: &String| running.iter().any(|master| master.address.to_string() == *address);
+        let are_outdated = |members: &Members| members.cluster_id.is_none() && !members.masters.iter().all(is_running);
         let replace =
-            all_blank && recovered.is_some() && published.as_ref().is_some_and(|lost| lost.cluster_id == recovered);
+            all_blank && recovered.is_some() && published.as_ref().is_some_and(|old| are_lost(old) || are_outdated(old));
         if let Some(Members { masters, .. }) = published.filter(|_| !replace) {
             let is_full = masters.len() >= max_masters(quorum) && !masters.contains(&self.address.to_string());
             let full = format!(
