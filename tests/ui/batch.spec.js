@@ -189,8 +189,7 @@ for (const [username, grant] of [
         await click(page, "Submit job");
         await expect(page.locator(".notice")).toContainText(`mesos grant ${username}`);
       } finally {
-        await cluster.run("user", "remove", username, "--disable_policy");
-        await eventually(() => call("GET", `${batch}/v1/jobs`));
+        await cluster.disablePolicy(username, batch);
       }
     });
   });

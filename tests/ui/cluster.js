@@ -86,6 +86,15 @@ export class Cluster {
     return `http://${(await call("GET", `${[...this.masters.keys()][0]}/master/masters`)).leader}`;
   }
 
+  /** Removes the last user, and waits until the masters and these frameworks serve anonymous callers again. */
+  async disablePolicy(user, ...frameworks) {
+    await this.run("user", "remove", user, "--disable_policy");
+    const masters = [...this.masters.keys()].map((master) => `${master}/master/masters`);
+    for (const url of [...masters, ...frameworks.map((framework) => `${framework}/framework`)]) {
+      await eventually(() => call("GET", url));
+    }
+  }
+
   spawn(...words) {
     const log = openSync(join(this.directory, `${this.processes.length}-${words[0]}.log`), "a");
     const child = spawn(MESOS, words, { env: this.env, stdio: ["ignore", log, log] });

@@ -88,9 +88,9 @@ test("a framework lists only the sections that the master shows to the caller", 
       return sections.flatMap(({ kind }) => (kind.startsWith("of-") ? [kind] : [])).sort();
     };
     await eventually(async () => expect(await kinds("ops")).toEqual(["of-eng", "of-sales"]));
-    expect(await kinds("member")).toEqual(["of-eng"]);
+    await eventually(async () => expect(await kinds("member")).toEqual(["of-eng"]));
   } finally {
     await cluster.run("user", "remove", "member");
-    await cluster.run("user", "remove", "ops", "--disable_policy");
+    await cluster.disablePolicy("ops", cluster.chronos);
   }
 });

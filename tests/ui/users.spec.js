@@ -36,7 +36,7 @@ for (const [username, grant] of [
           await expect(page.locator("main .failed")).toContainText(`mesos grant ${username} administrator`);
         }
       } finally {
-        await cluster.run("user", "remove", username, "--disable_policy");
+        await cluster.disablePolicy(username);
       }
     });
   });
