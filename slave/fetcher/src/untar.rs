@@ -108,7 +108,8 @@ fn unpack_to<D: Destination>(
             destination.remove(&target)?;
             fs::hard_link(original, target)
         }
-        _ if is_directory(entry) => {
+        // A sparse file has a placeholder for a name, which tar may have cut off after a slash.
+        _ if !pax.is_sparse && is_directory(entry) => {
             if !paths::is_dir(&target) {
                 destination.remove(&target)?;
             }
