@@ -5,6 +5,7 @@
 
 mod attributes;
 mod cache;
+mod checksum;
 pub mod compression;
 mod extract;
 mod flags;

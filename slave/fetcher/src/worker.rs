@@ -14,7 +14,7 @@ use nix::unistd::{Gid, Uid, getppid, setgid, setgroups, setuid};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    context,
+    checksum, context,
     extract::{self, Format},
     source::{Source, Sources},
     subprocess,
@@ -48,7 +48,8 @@ fn fetch(Request { uri, sandbox, user, sources, cache }: Request) -> io::Result<
         switch_user(&user).map_err(context(format!("cannot switch to the user {}", user.name)))?;
     }
     let sandbox = sandbox.canonicalize().map_err(context("the task's user cannot enter the sandbox"))?;
-    let source = sources.parse(uri.value.trim_start())?;
+    let (address, checksum) = checksum::split(uri.value.trim_start())?;
+    let source = sources.parse(address)?;
     let name = output_name(&uri, &source)?;
     let format = Format::of(name).filter(|_| uri.extract && !uri.executable);
     let create = || {
@@ -70,6 +71,9 @@ fn fetch(Request { uri, sandbox, user, sources, cache }: Request) -> io::Result<
     if !is_filled {
         sources.download(&source, &sandbox, &mut file)?;
         file.rewind()?;
+        if let Some(expected) = checksum {
+            checksum::verify(&mut file, expected)?;
+        }
     }
     match format {
         Some(format) => format.extract(file, name, &sandbox).map_err(context("cannot unpack the archive")),
