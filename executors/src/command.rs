@@ -1,13 +1,15 @@
 //! Command executor: runs one task as a command and reports how it goes.
 //!
 //! Receives  `Registered`, `Launch`, `Kill`, `Acknowledged`, `Shutdown` from the agent, through its door (groups of tasks fail,
-//!           messages of the framework are not read); the steps of its task's life from what it waits for.
+//!           messages of the framework are requests to run commands); the steps of its task's life from what it waits for.
 //! Sends     `Register` every second until it is answered, and anew when the agent was silent; the oldest update that the
 //!           agent does not have, again every 5 s, so that none overtakes another one.
 //! Fails     when the agent has exited, and the task ends with it. A checkpointing executor reconnects instead, until its
 //!           recovery timeout expires.
 
 mod checks;
+#[doc(hidden)]
+pub mod requests;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -105,6 +107,7 @@ pub struct Executor {
     shutdown_grace_period: Duration,
     task: Option<Task>,
     checks: checks::Checks,
+    runs: requests::Runs,
     /// The recovery timeout has expired: the executor exits as soon as its task has ended.
     abandoned: bool,
     span: tracing::Span,
@@ -132,6 +135,7 @@ impl Actor for Executor {
             shutdown_grace_period: Duration::ZERO,
             task: None,
             checks: checks::Checks::default(),
+            runs: requests::Runs::new(),
         };
         executor.on_register(ctx);
         Ok(executor)
@@ -150,7 +154,10 @@ impl Actor for Executor {
             Message::GraceOver => self.on_grace_over(ctx),
             Message::TooLong => self.on_too_long(ctx),
             Message::NeverAcknowledged => return Err(Exit::failed("the agent did not acknowledge the final update")),
-            Message::Done => self.on_probes_finished(ctx),
+            Message::Done => {
+                self.on_probes_finished(ctx);
+                self.send_replies(ctx);
+            }
             Message::Room(room) => self.session.agent.go_on(room, ctx),
         }
         Ok(())
@@ -206,7 +213,7 @@ impl Executor {
                 Ok(())
             }
             ToExecutor::Message { data } => {
-                tracing::info!(bytes = data.len(), "the command executor ignores framework messages");
+                self.on_request(&data, ctx);
                 Ok(())
             }
             ToExecutor::Error { message } => Err(Exit::failed(format!("the agent reported an error: {message}"))),

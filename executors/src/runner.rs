@@ -91,6 +91,19 @@ pub trait Runner: Send + Sync + 'static {
         })
     }
 
+    /// Like [`check_command`](Runner::check_command), with the end of the standard output if this runner can capture it.
+    #[doc(hidden)]
+    fn capture_command(&self, command: TaskCommand) -> Boxed<io::Result<(ExitStatus, String)>> {
+        let ended = self.check_command(command);
+        Box::pin(async move { Ok((ended.await?, String::new())) })
+    }
+
+    /// The CPU time of the task's processes, including their children that have exited.
+    #[doc(hidden)]
+    fn cpu_time(&self) -> Boxed<io::Result<Duration>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
+
     /// Returns the status of a GET request. `address` is a loopback address in the task's network namespace.
     fn check_http(&self, scheme: &str, address: SocketAddr, path: &str, timeout: Duration) -> Boxed<io::Result<u16>> {
         let url = format!("{scheme}://{address}{path}");

@@ -129,6 +129,7 @@ impl Executor {
         task.phase = Phase::Ending(outcome);
         ctx.cancel(COMPLETION);
         self.checks.stop();
+        self.runs.clear();
         // A shell dies of SIGTERM at once, but its children get the whole grace period.
         let in_grace = task.kill.is_some_and(|kill| !kill.left(ctx.clock().now()).is_zero());
         let (runner, node) = (self.runner.clone(), ctx.node());

@@ -1,6 +1,13 @@
 //! Command and HTTP probes that run from the executor's own process.
 
-use std::{error::Error, io, os::fd::AsFd, process::ExitStatus, time::Duration};
+use std::{
+    error::Error,
+    fs::File,
+    io,
+    os::{fd::AsFd, unix::fs::FileExt},
+    process::ExitStatus,
+    time::Duration,
+};
 
 use libprocess::os::{
     blocking,
@@ -27,7 +34,19 @@ impl Drop for Cleanup {
 /// Runs a program whose output goes to the executor's standard error. Dropping the future kills its process tree.
 pub(crate) async fn command(launch: Launch) -> io::Result<ExitStatus> {
     let stderr = Output::Descriptor(io::stderr().as_fd().try_clone_to_owned()?);
-    let launch = launch.stdout(stderr).stderr(Output::Inherit).dies_with_parent(Signal::SIGKILL);
+    run(launch.stdout(stderr)).await
+}
+
+/// Like [`command`], but the standard output goes to an empty file. Returns its last 2 KiB.
+pub(super) async fn capture(launch: Launch, output: File) -> io::Result<(ExitStatus, String)> {
+    let status = run(launch.stdout(Output::Descriptor(output.try_clone()?.into()))).await?;
+    let mut tail = [0; 2048];
+    let length = output.read_at(&mut tail, output.metadata()?.len().saturating_sub(2048))?;
+    Ok((status, String::from_utf8_lossy(&tail[..length]).into_owned()))
+}
+
+async fn run(launch: Launch) -> io::Result<ExitStatus> {
+    let launch = launch.stderr(Output::Inherit).dies_with_parent(Signal::SIGKILL);
     let (_cleanup, child) = blocking::run(move || launch.spawn().map(|child| (Cleanup(child.id()), child))).await?;
     child.wait().await
 }

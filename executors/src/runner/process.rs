@@ -4,6 +4,7 @@ use std::{
     io::{self, IsTerminal},
     os::fd::AsFd,
     path::{Path, PathBuf},
+    process::ExitStatus,
     sync::OnceLock,
     time::Duration,
 };
@@ -14,7 +15,7 @@ use libprocess::os::process::{
 use mesos_fetcher::subprocess::find_program;
 use mesos_protocol::{status::TaskStatus, task::CommandInfo};
 
-use super::{Boxed, Runner, Started, TaskCommand};
+use super::{Boxed, Runner, Started, TaskCommand, probes};
 use crate::{main_thread, supervisor};
 
 /// So long it tries to kill what is left; beyond that the process above this one goes on.
@@ -105,6 +106,18 @@ impl Runner for ProcessRunner {
         Box::pin(async move { found.await.unwrap_or(true) })
     }
 
+    fn capture_command(&self, task: TaskCommand) -> Boxed<io::Result<(ExitStatus, String)>> {
+        Box::pin(async move {
+            let output = tempfile::tempfile_in(&task.sandbox)?;
+            let launch = launch(&task.command, &[]).map_err(io::Error::other)?;
+            probes::capture(launch.envs(task.environment).dir(task.sandbox), output).await
+        })
+    }
+
+    fn cpu_time(&self) -> Boxed<io::Result<Duration>> {
+        Box::pin(main_thread::run(|| Ok(descendants(me()?)?.iter().map(|process| cpu_time(process.id.pid)).sum())))
+    }
+
     fn output_error(&self) -> Option<String> {
         supervisor::output_error()
     }
@@ -116,6 +129,16 @@ impl Runner for ProcessRunner {
     fn tidy(&self) -> Boxed<()> {
         told("cannot reap exited processes", || reap_orphans(&[]).map(drop))
     }
+}
+
+/// The user and system time of a process and of the children that it has reaped. Zero if it has exited.
+fn cpu_time(pid: i32) -> Duration {
+    /// Linux reports these times in hundredths of a second on every architecture that Rust supports.
+    const TICK_MILLIS: u64 = 10;
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let after_name = stat.rsplit(')').next().unwrap_or_default();
+    let ticks: u64 = after_name.split_whitespace().skip(11).take(4).filter_map(|field| field.parse::<u64>().ok()).sum();
+    Duration::from_millis(ticks * TICK_MILLIS)
 }
 
 /// The program and its arguments. A program in one of `directories` takes precedence over `PATH`.

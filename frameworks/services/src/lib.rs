@@ -1,0 +1,1 @@
+//! Stacks of stateless and stateful services, and a catalogue of packages.
