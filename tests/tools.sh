@@ -46,6 +46,30 @@ need_conda() { # package, version
     export PATH=$prefix/bin:$PATH
 }
 
+# Copies Maven artifacts and their runtime dependencies to $target/tools/NAME/lib. Fails with status 2 if Maven is missing.
+need_maven() { # name, GROUP:ARTIFACT:VERSION[:TYPE[:CLASSIFIER]]...
+    local prefix=$target/tools/$1 coordinates group artifact version type classifier
+    shift
+    [ "$(cat "$prefix/installed" 2>/dev/null)" != "$*" ] || return 0
+    command -v mvn >/dev/null || return 2
+    rm -rf "$prefix"
+    mkdir -p "$prefix"
+    {
+        echo "<project><modelVersion>4.0.0</modelVersion>"
+        echo "<groupId>tests</groupId><artifactId>tools</artifactId><version>1</version><dependencies>"
+        for coordinates; do
+            IFS=: read -r group artifact version type classifier <<<"$coordinates"
+            echo "<dependency><groupId>$group</groupId><artifactId>$artifact</artifactId><version>$version</version>"
+            echo "<type>${type:-jar}</type><classifier>$classifier</classifier></dependency>"
+        done
+        echo "</dependencies></project>"
+    } >"$prefix/pom.xml"
+    mvn --batch-mode --quiet --strict-checksums --file "$prefix/pom.xml" -Dmaven.repo.local="$target/tools/maven" \
+        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
+        -DincludeScope=runtime -DoutputDirectory="$prefix/lib" >&2 || return 1
+    echo "$*" >"$prefix/installed"
+}
+
 need_rust_component() { # cargo subcommand, rustup component, Debian package
     cargo "$1" --version >/dev/null 2>&1 && return
     if command -v rustup >/dev/null && rustup component add "$2"; then
