@@ -120,3 +120,28 @@ need_test_programs() {
     fi
     need_debian "${wanted[@]}" && need_python
 }
+
+# Like need_conda, in a script of tests/systems. Without micromamba, it reports the test as skipped and exits.
+need_conda_or_skip() { # test, package, version
+    local status=0
+    need_conda "$2" "$3" || status=$?
+    if [ $status = 2 ]; then
+        skip "$1" "needs micromamba to install $2"
+        exit 0
+    fi
+    return $status
+}
+
+# Runs tests/catalogue/NAME.py in a network namespace that has only loopback. Its processes end with its PID namespace.
+catalogue_test() { # name, Python interpreter (default: python3)
+    local isolated=(unshare --net --uts --map-root-user --pid --fork --mount-proc --kill-child)
+    need_debian unshare=util-linux ip=iproute2 pgrep=procps python3=python3 || return
+    if ! "${isolated[@]}" true 2>/dev/null; then
+        skip "catalogue::$1" "needs user, PID and network namespaces"
+        return
+    fi
+    # The directory goes last on the module path, so that a test such as dask.py does not hide the library of the same name.
+    local start='import runpy, sys; sys.path.append("tests/catalogue"); runpy.run_path(sys.argv[1], run_name="__main__")'
+    CONFORMANCE_PROGRAM=${CONFORMANCE_PROGRAM:-$target/debug/mesos} timeout --foreground --signal KILL 3600 \
+        "${isolated[@]}" "${2:-python3}" -B -P -c "$start" "tests/catalogue/$1.py"
+}

@@ -1,0 +1,290 @@
+"""A real cluster for the tests of the catalogue's packages. `catalogue_test` in tests/tools.sh runs a test.
+
+    with Cluster() as cluster:
+        cluster.install("redis", nodes=3)
+        agent = cluster.kill_agent_of("redis.server-0")
+        agent.start()
+        cluster.wait_ready("redis")
+
+With CATALOGUE_HOLD=1, a failed test keeps its cluster, and prints how to enter it.
+"""
+
+import json
+import os
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+import urllib.request
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+PACKAGES = ROOT / "frameworks/services/packages"
+PROGRAM = Path(os.environ.get("CONFORMANCE_PROGRAM", ROOT / "target/debug/mesos")).resolve()
+MASTER = "127.0.0.1:5050"
+SCHEDULER = "127.0.0.1:7080"
+# In seconds. It only has to end a test that hangs.
+TIMEOUT = 300
+
+_begun = time.monotonic()
+_http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+class Failed(Exception):
+    """A command has failed, or a condition did not come true."""
+
+
+def step(text):
+    """Says what the test does next."""
+    print(f"[{time.monotonic() - _begun:4.0f} s] {text}", flush=True)
+
+
+def run(*command, timeout=TIMEOUT, **arguments):
+    """Returns the output of a command that must succeed. Other arguments go to `subprocess.run`."""
+    words = [str(word) for word in command]
+    if "input" not in arguments:
+        arguments.setdefault("stdin", subprocess.DEVNULL)
+    try:
+        result = subprocess.run(words, capture_output=True, text=True, timeout=timeout, **arguments)
+    except subprocess.TimeoutExpired:
+        raise Failed(f"{shlex.join(words)} did not end within {timeout} s") from None
+    if result.returncode != 0:
+        raise Failed(f"{shlex.join(words)} exited with {result.returncode}:\n{result.stdout}{result.stderr}")
+    return result.stdout
+
+
+def wait_for(what, condition, timeout=TIMEOUT, interval=0.3, ignore=(Failed, OSError)):
+    """Calls `condition` until it returns a true value, and returns that. The exceptions in `ignore` count as false."""
+    deadline = time.monotonic() + timeout
+    while True:
+        try:
+            last = condition()
+            if last:
+                return last
+        except ignore as error:
+            last = error
+        if time.monotonic() > deadline:
+            raise Failed(f"waited {timeout} s for {what}; the last result was: {last}")
+        time.sleep(interval)
+
+
+def get_json(url):
+    with _http.open(url, timeout=60) as response:
+        return json.load(response)
+
+
+def settings(options):
+    """Turns {"nodes": 3, "config": {"a": "b"}} into --set nodes=3 --set config.a=b."""
+    words = []
+    for name, value in options.items():
+        if isinstance(value, dict):
+            words += settings({f"{name}.{key}": entry for key, entry in value.items()})
+        else:
+            words += ["--set", f"{name}={json.dumps(value) if isinstance(value, bool) else value}"]
+    return words
+
+
+class Agent:
+    """An agent in a PID namespace of its own, so that its tasks end with it, as when its host crashes."""
+
+    def __init__(self, cluster, index, ip, resources, flags):
+        self.cluster = cluster
+        self.name = f"agent{index}"
+        self.ip = ip
+        self.port = 5051 + index
+        self.work_dir = cluster.directory / self.name
+        first_port = 20000 + 1000 * index
+        self.flags = [
+            f"--master={MASTER}",
+            f"--ip={ip}",
+            f"--port={self.port}",
+            f"--work_dir={self.work_dir}",
+            f"--resources={resources};ports:[{first_port}-{first_port + 999}]",
+            "--hostname_lookup=false",
+            "--registration_backoff_factor=100ms",
+            # A nearly full disk would otherwise take the output of failed tasks with it.
+            "--gc_disk_headroom=0",
+            # A user namespace with one user cannot switch users.
+            "--no-switch_user",
+            *flags,
+        ]
+        self.process = None
+
+    def start(self):
+        # The shell is the namespace's first process, and reaps orphans.
+        isolated = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", '"$@" & wait', "sh"]
+        self.process = self.cluster.spawn(self.name, *isolated, PROGRAM, "agent", *self.flags)
+
+    def kill(self):
+        """Kills the agent and all its tasks with SIGKILL, and waits until they are gone."""
+        first_process = int(run("pgrep", "--parent", self.process.pid))
+        os.kill(first_process, signal.SIGKILL)
+        self.process.wait()
+
+
+class Cluster:
+    """A master, agents with disjoint ports, and the framework `services` with the packages of this working copy.
+
+    All agents have the address 127.0.0.1, or with `own_addresses` 127.0.0.2 and up.
+    Tasks get PATH and the variables in `env`.
+    """
+
+    def __init__(self, agents=4, resources="cpus:4;mem:16384;disk:100000", own_addresses=False, agent_flags=(), env=None):
+        if os.getpid() != 1:
+            sys.exit("this test needs namespaces of its own; run it with tests/run catalogue or tests/run systems")
+        self.directory = Path(tempfile.mkdtemp(prefix="catalogue-"))
+        self.env = {name: str(self.directory) for name in ("HOME", "TMPDIR", "MESOS_CONFIG_ROOT")}
+        self.env["PATH"] = os.environ["PATH"]
+        flags = [*agent_flags, f"--executor_environment_variables={json.dumps({'PATH': self.env['PATH'], **(env or {})})}"]
+        self.agents = []
+        for index in range(agents):
+            ip = f"127.0.0.{index + 2}" if own_addresses else "127.0.0.1"
+            self.agents.append(Agent(self, index, ip, resources, flags))
+
+    def __enter__(self):
+        try:
+            self._start()
+        except BaseException:
+            self.__exit__(*sys.exc_info())
+            raise
+        return self
+
+    def __exit__(self, kind, error, trace):
+        if isinstance(error, Exception):
+            self._report()
+            if os.environ.get("CATALOGUE_HOLD"):
+                traceback.print_exception(error)
+                self._hold()
+        for agent in self.agents:
+            if agent.process and agent.process.poll() is None:
+                agent.kill()
+        # The other processes end with the test's PID namespace.
+        shutil.rmtree(self.directory, ignore_errors=True)
+        if error is None:
+            step("passed")
+
+    def _start(self):
+        run("ip", "link", "set", "lo", "up")
+        # Many programs look up the host's name.
+        socket.sethostname("localhost")
+        self.spawn("master", PROGRAM, "master", f"--work_dir={self.directory / 'master'}", "--allocation_interval=200ms")
+        wait_for("the master", lambda: get_json(f"http://{MASTER}/slaves"))
+        for agent in self.agents:
+            agent.start()
+        self.spawn("services", PROGRAM, "start", "services", f"--master={MASTER}")
+        wait_for("the agents", lambda: len(get_json(f"http://{MASTER}/slaves")["slaves"]) == len(self.agents))
+        wait_for("the scheduler", lambda: self.api("stacks"))
+        wait_for("the scheduler's address", lambda: self.mesos("service", "list", "--json"))
+        self.mesos("package", "repo", "add", "working-copy", PACKAGES)
+
+    def spawn(self, name, *command):
+        """Starts a process in the background, with its output in NAME.log."""
+        with open(self.directory / f"{name}.log", "a") as log:
+            return subprocess.Popen(
+                command, cwd=self.directory, env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT
+            )
+
+    def mesos(self, *arguments, timeout=TIMEOUT, **others):
+        """Runs `mesos`, which must succeed, and returns its output."""
+        return run(PROGRAM, *arguments, cwd=self.directory, env=self.env, timeout=timeout, **others)
+
+    def api(self, path):
+        return get_json(f"http://{SCHEDULER}/v1/{path}")
+
+    def install(self, package, **options):
+        step(f"install {package}")
+        self.mesos("package", "install", package, *settings(options), "--wait", timeout=2 * TIMEOUT)
+
+    def update(self, stack, **options):
+        """Changes options, and waits until that has been rolled out."""
+        step(f"update {stack}: {options}")
+        self.mesos("service", "up", "--name", stack, *settings(options), "--wait", timeout=2 * TIMEOUT)
+
+    def scale(self, service, count):
+        step(f"scale {service} to {count}")
+        self.mesos("service", "scale", service, count, "--wait", timeout=2 * TIMEOUT)
+
+    def replace(self, instance):
+        step(f"replace {instance}")
+        self.mesos("service", "replace", instance, "--wait", timeout=2 * TIMEOUT)
+
+    def wait_ready(self, stack):
+        wait_for(f"{stack} to be ready", lambda: self.api(f"stacks/{stack}")["state"] == "ready")
+
+    def endpoints(self, service, port=None):
+        """The ready instances, each as host:port."""
+        return self.mesos("service", "endpoints", service, *(["--port", port] if port else [])).strip().split(",")
+
+    def instances(self, prefix=""):
+        """The instances whose names start with `prefix`, each as `InstanceView` in frameworks/services/src/model.rs."""
+        return [instance for instance in self.api("instances")["instances"] if instance["name"].startswith(prefix)]
+
+    def instance(self, name):
+        (found,) = [instance for instance in self.instances() if instance["name"] == name]
+        return found
+
+    def with_role(self, prefix, role):
+        """Waits until the probe of exactly one ready instance reports `role`, and returns that instance."""
+
+        def only():
+            found = [each for each in self.instances(prefix) if each["role"] == role and each["state"] == "ready"]
+            return found[0] if len(found) == 1 else None
+
+        return wait_for(f"one {role} in {prefix}", only)
+
+    def agent_of(self, instance):
+        agent_id = self.instance(instance)["agent"]
+        (pid,) = [each["pid"] for each in get_json(f"http://{MASTER}/slaves")["slaves"] if each["id"] == agent_id]
+        (agent,) = [agent for agent in self.agents if pid.endswith(f":{agent.port}")]
+        return agent
+
+    def kill_agent_of(self, instance):
+        """Kills an instance's agent with all its tasks, and returns the agent."""
+        agent = self.agent_of(instance)
+        step(f"kill {instance} with {agent.name}")
+        agent.kill()
+        return agent
+
+    def restart_agent(self, agent, instance):
+        """Starts a killed agent, and waits until `instance` is ready with a new task."""
+        step(f"start {agent.name} again")
+        old_task = self.instance(instance)["task"]
+        agent.start()
+
+        def is_back():
+            now = self.instance(instance)
+            return now["task"] != old_task and now["state"] == "ready"
+
+        wait_for(f"{instance} to return", is_back)
+
+    def _report(self):
+        try:
+            for instance in self.instances():
+                print(*(instance[key] for key in ("name", "state", "role", "address", "restarts", "message")), sep="  ")
+        except OSError as error:
+            print(f"cannot list the instances: {error}")
+        outputs = [path for path in self.directory.glob("agent*/**/runs/*/std*") if path.parent.name != "latest"]
+        outputs.sort(key=lambda path: path.stat().st_mtime)
+        for path in [*sorted(self.directory.glob("*.log")), *outputs[-16:]]:
+            name = path.name if path.suffix == ".log" else f"{path.parents[2].name}/{path.name}"
+            print(f"--- {name}", *path.read_text(errors="replace").splitlines()[-15:], sep="\n", flush=True)
+
+    def _hold(self):
+        """Serves until the file `enter` is removed."""
+        enter = self.directory / "enter"
+        namespace = os.readlink("/proc/self/ns/pid").strip("pid:[]")
+        variables = shlex.join(f"{name}={value}" for name, value in self.env.items())
+        enter.write_text(
+            "#!/bin/sh\n"
+            f"first=$(lsns --noheadings --type pid --output NS,PID | awk '$1 == {namespace} {{ print $2 }}')\n"
+            f'exec nsenter --target "$first" --user --net --uts --preserve-credentials env -i {variables} "$@"\n'
+        )
+        enter.chmod(0o755)
+        print(f"The cluster keeps running until you remove {enter}. Try: {enter} {PROGRAM} service ps", flush=True)
+        while enter.exists():
+            time.sleep(1)
