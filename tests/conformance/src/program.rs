@@ -107,7 +107,9 @@ impl Program {
     pub fn wait_until(&mut self, what: &str, limit: Duration, mut holds: impl FnMut(&mut Program) -> bool) {
         let deadline = Instant::now() + limit;
         while !holds(self) {
-            if Instant::now() > deadline || !self.runs() && !holds(self) {
+            // The last output of a program that has ended may still be in its pipes.
+            let is_over = !self.runs() && self.readers.iter().all(thread::JoinHandle::is_finished);
+            if Instant::now() > deadline || is_over && !holds(self) {
                 let state = if self.runs() { "still runs" } else { "has ended" };
                 panic!(
                     "{what} within {limit:?}: not so; `{}` {state}\nstdout: {}\nstderr: {}",

@@ -129,7 +129,10 @@ fn acls_limit_roles_users_reservations_and_state() {
     scheduler.accept(|_| json!({ "type": "RESERVE", "id": { "value": "r" }, "reserve": { "resources": [cpus] } }));
     let status = &scheduler.event("UPDATE_OPERATION_STATUS")["status"];
     assert!(status["message"].as_str().unwrap().contains("reserve_resources"), "{status}");
-    for framework in site.json(&site.master, "ops", "/frameworks")["frameworks"].as_array().unwrap() {
+    // The framework of the denied task may not have been removed yet.
+    let frameworks = || site.json(&site.master, "ops", "/frameworks")["frameworks"].as_array().unwrap().clone();
+    assert!(site.room.eventually(TIMEOUT, || frameworks().len() == 2), "{:?}", frameworks());
+    for framework in frameworks() {
         let teardown = call("TEARDOWN", json!({ "framework_id": { "value": framework["id"] } }));
         assert_eq!(
             site.http(&site.master, Some("eve"), teardown).0,
