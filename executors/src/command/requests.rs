@@ -98,8 +98,11 @@ impl Executor {
         let own = task.info.command.as_ref();
         let mut environment = own.map(|own| task_environment(&self.environment, own, &task.info)).unwrap_or_default();
         environment.extend(added);
-        let command =
-            script.map(|script| TaskCommand { command: CommandInfo::shell(script), environment, sandbox: self.sandbox.clone() });
+        let command = script.map(|script| TaskCommand {
+            command: CommandInfo::shell(script),
+            environment,
+            sandbox: self.sandbox.clone(),
+        });
         let (node, runner) = (ctx.node(), self.runner.clone());
         let work = async move {
             match command {

@@ -43,6 +43,8 @@ pub use event::{DeferredUpdate, Event, Update};
 pub use flags::Planted;
 pub use flags::{Flags, masters, same_dashes};
 pub use mesos_protocol::messages::MASTER_PORT;
+#[doc(hidden)]
+pub use program::exit_reason;
 pub use program::{main, run, run_with_farewell};
 pub use roles::RoleSet;
 

@@ -3,7 +3,7 @@
 use std::{future::poll_fn, pin::pin, process::ExitCode, task::Poll, time::Duration};
 
 use clap::{Args, Command, FromArgMatches, error::ErrorKind};
-use libprocess::{Actor, Exit, Node, Role, http::Credential, os::blocking, time::secs};
+use libprocess::{Actor, Exit, Node, Pid, Role, http::Credential, os::blocking, time::secs};
 use mesos_access::security::Security;
 
 use crate::{
@@ -172,7 +172,7 @@ where
         Err(libprocess::SpawnError::Failed(why)) => return why,
         Err(error) => return error.into(),
     };
-    let ended = node.ended(&framework).await;
+    let ended = exit_reason(node, &framework).await;
     if let Some(driver) = node.find::<scheduler::Message>("driver") {
         let (mut said, mut over) = (pin!(node.ended(&driver)), pin!(node.sleep(farewell)));
         poll_fn(|cx| match (said.as_mut().poll(cx), over.as_mut().poll(cx)) {
@@ -182,4 +182,59 @@ where
         .await;
     }
     ended
+}
+
+/// Waits for a local actor to exit. Unlike [`Node::ended`], it also returns the reason of an actor that has just exited, as one
+/// does that the master refuses before its starter gets to run again.
+#[doc(hidden)]
+pub async fn exit_reason<M: 'static>(node: &Node, actor: &Pid<M>) -> Exit {
+    let reason = node.ended(actor).await;
+    if reason != Exit::NoSuchActor {
+        return reason;
+    }
+    let name = actor.address().name;
+    let exits = node.exits().all_within(Duration::MAX);
+    let Some(record) = exits.iter().rfind(|record| record.id == *name) else { return reason };
+    // The record has the reason only as text.
+    let plain = [Exit::Normal, Exit::Shutdown, Exit::Killed].into_iter().find(|exit| exit.to_string() == record.reason);
+    plain.unwrap_or_else(|| Exit::failed(record.reason.strip_prefix("failed: ").unwrap_or(&record.reason)))
+}
+
+#[cfg(test)]
+mod tests {
+    use libprocess::{
+        Context,
+        testing::{seeds, simulate},
+    };
+
+    use super::*;
+
+    /// Exits with the reason that it receives.
+    struct Quitter;
+
+    impl Actor for Quitter {
+        type Args = ();
+        type Message = Exit;
+
+        async fn start((): (), _ctx: &mut Context<Self>) -> Result<Self, Exit> {
+            Ok(Quitter)
+        }
+
+        async fn handle(&mut self, reason: Exit, _ctx: &mut Context<Self>) -> Result<(), Exit> {
+            Err(reason)
+        }
+    }
+
+    #[test]
+    fn reason_is_known_after_the_exit() {
+        simulate(seeds(3), async |sim| {
+            let node = sim.node("10.0.0.1:5050").start().await;
+            for reason in [Exit::failed("refused"), Exit::Normal, Exit::Shutdown] {
+                let actor = node.spawn::<Quitter>("quitter", ()).await.unwrap();
+                actor.tell(reason.clone()).unwrap();
+                sim.clock().advance(secs(1)).await;
+                assert_eq!(exit_reason(&node, &actor).await, reason);
+            }
+        });
+    }
 }

@@ -11,7 +11,9 @@ use sha2::{Digest, Sha256};
 pub(crate) fn split(uri: &str) -> io::Result<(&str, Option<&str>)> {
     match uri.rsplit_once("#sha256=") {
         None => Ok((uri, None)),
-        Some((address, hex)) if hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit()) => Ok((address, Some(hex))),
+        Some((address, hex)) if hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+            Ok((address, Some(hex)))
+        }
         Some(_) => Err(io::Error::other("#sha256= must be followed by 64 hexadecimal digits")),
     }
 }
