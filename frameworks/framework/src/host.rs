@@ -219,11 +219,11 @@ impl<F: Framework> Host<F> {
         self.updates.clear();
 
         // Suppression goes first, so that declined resources are not offered again. Revival goes last, to clear their filters.
-        let mut changes = self.subscription.update(&mut self.instance.step, self.node.clock().now());
+        let mut changes = offers::update_roles(&mut self.subscription, &mut self.instance.step, self.node.clock().now());
         let revival = changes.pop_if(|change| matches!(change, RoleChange::Revive(_)));
-        changes.into_iter().for_each(|change| self.change_roles(change));
+        changes.into_iter().for_each(|change| change.send(&self.driver, &self.info));
         replies.into_iter().for_each(|reply| self.answer(reply));
-        revival.into_iter().for_each(|change| self.change_roles(change));
+        revival.into_iter().for_each(|change| change.send(&self.driver, &self.info));
 
         for effect in take(&mut self.instance.step.effects) {
             match effect {
@@ -250,16 +250,6 @@ impl<F: Framework> Host<F> {
         }
         self.count("tasks_launched", tasks.len());
         self.driver.accept(offers, [Operation::launch(tasks)], filters);
-    }
-
-    fn change_roles(&self, change: RoleChange) {
-        match change {
-            RoleChange::Update { roles, suppressed } => {
-                self.driver.update_framework(self.info.clone().roles(roles), suppressed, OfferConstraints::none());
-            }
-            RoleChange::Suppress(roles) => self.driver.suppress(roles),
-            RoleChange::Revive(roles) => self.driver.revive(roles),
-        }
     }
 
     fn count(&self, name: &str, amount: usize) {

@@ -37,12 +37,14 @@ use mesos_protocol::{
 use serde::{Deserialize, Serialize};
 
 pub use self::pool::AgentOffers;
+#[doc(hidden)]
+pub use self::subscription::{RoleChange, Subscription, Work};
 pub(crate) use self::{
     matching::place,
     pool::{Pool, Reply},
     preemption::preempt,
     queue::Queue,
-    subscription::{RoleChange, Subscription},
+    subscription::update_roles,
 };
 
 /// Tasks that wait for resources.

@@ -4,10 +4,15 @@
 
 mod changes;
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 use imbl::OrdMap;
 use libprocess::prelude::*;
+use mesos_protocol::roles::Role;
 use serde_json::json;
 
 pub(crate) use self::changes::Change;
@@ -53,6 +58,12 @@ impl Snapshot {
             }
         }
         Snapshot { catalog: rights.view(&self.catalog), running, ..self }
+    }
+
+    /// The roles of top-level groups that are used by apps which exist or still have instances.
+    pub(crate) fn group_roles(&self) -> BTreeSet<Role> {
+        let used = self.catalog.group_roles.iter().filter(|(id, _)| self.apps.contains_key(*id));
+        used.filter_map(|(_, role)| Role::new(role).ok()).collect()
     }
 
     /// The deployment that locks an app or pod.

@@ -2,18 +2,20 @@
 
 pub(crate) mod maintenance;
 pub(crate) mod offers;
-mod roles;
 mod volumes;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use libprocess::prelude::*;
 use mesos_driver::{
     Driver, Event, Update,
     leader::{HttpCall, Leadership},
 };
-use mesos_framework::volumes::{Unknown, UnknownVolumes};
-use mesos_protocol::{ids::FrameworkId, status::TaskState};
+use mesos_framework::{
+    offers::Subscription,
+    volumes::{Unknown, UnknownVolumes},
+};
+use mesos_protocol::{framework::FrameworkInfo, ids::FrameworkId, roles::Role, status::TaskState};
 use serde_json::json;
 
 use self::offers::LaunchQueue;
@@ -42,7 +44,6 @@ pub(crate) enum Message {
     /// The unknown reservations whose instance id starts with this text.
     UnknownVolumes(String, Reply<Vec<Unknown>>),
     CheckMaintenance,
-    UpdateRoles,
     Abdicate,
 }
 
@@ -67,8 +68,9 @@ pub(crate) struct Scheduler {
     queue: LaunchQueue,
     unknown_volumes: UnknownVolumes,
     renewals: maintenance::Renewals,
-    roles: mesos_driver::RoleSet,
-    roles_in_use: std::collections::BTreeSet<mesos_protocol::roles::Role>,
+    info: FrameworkInfo,
+    subscription: Subscription,
+    group_roles: BTreeSet<Role>,
 }
 
 impl Actor for Scheduler {
@@ -80,7 +82,8 @@ impl Actor for Scheduler {
         // There is no driver until the whole state is loaded, so no task can be mistaken for an unknown one.
         let stored = storage::load(&store).await?;
         let framework_id = leadership.framework_id().await?;
-        let driver = Driver::subscribe(config.framework_info(&node, framework_id.clone()), ctx).await?;
+        let info = config.framework_info(&node, framework_id.clone());
+        let driver = Driver::subscribe(info.clone(), ctx).await?;
 
         let services = ctx.supervisor("services").intensity(100, secs(10)).start().await?;
         let catalog = CurrentCatalog::default();
@@ -99,8 +102,8 @@ impl Actor for Scheduler {
         let registry =
             ctx.spawn::<Registry>("registry", (shared.clone(), preloaded(stored))).capacity(REGISTRY_MAILBOX).await?;
         let snapshot = registry.ask(registry::Message::Snapshot, mins(1)).await?;
-        let roles = mesos_driver::RoleSet::new(shared.config.mesos_role.clone());
-        let roles_in_use = roles::in_use(&snapshot);
+        let subscription = Subscription::new(shared.config.mesos_role.clone());
+        let group_roles = snapshot.group_roles();
         let api = services.child::<Api>("api", (shared.clone(), registry)).spread().start().await?;
         Ok(Scheduler {
             shared,
@@ -111,8 +114,9 @@ impl Actor for Scheduler {
             queue: LaunchQueue::default(),
             unknown_volumes: UnknownVolumes::default(),
             renewals: Default::default(),
-            roles,
-            roles_in_use,
+            info,
+            subscription,
+            group_roles,
         })
     }
 
@@ -125,15 +129,14 @@ impl Actor for Scheduler {
             // The caller of a dropped request gets a 503.
             Message::Http(call) => drop(self.api.tell(api::Message::Call(call))),
             Message::Routes(snapshot) => {
-                self.roles_in_use = roles::in_use(&snapshot);
-                self.update_roles(ctx);
+                self.group_roles = snapshot.group_roles();
                 self.apps = snapshot.apps;
+                self.advance(ctx);
             }
             Message::Queue(message) => self.on_queue(message, ctx),
             Message::FrameworkId(reply) => reply.send(self.framework_id.clone()),
             Message::UnknownVolumes(prefix, reply) => reply.send(self.unknown_volumes.list(&prefix)),
             Message::CheckMaintenance => self.check_maintenance(ctx),
-            Message::UpdateRoles => self.update_roles(ctx),
             Message::Abdicate => ctx.exit(Exit::Shutdown),
         }
         Ok(())
@@ -153,10 +156,7 @@ impl Actor for Scheduler {
 
 impl Scheduler {
     fn on_event(&mut self, event: Event, ctx: &mut Context<Self>) {
-        self.roles.on_event(&event, ctx.clock().now());
-        if matches!(event, Event::Subscribed { .. } | Event::Refused { .. }) {
-            self.update_roles(ctx);
-        }
+        self.subscription.on_event(&event, ctx.clock().now());
         match event {
             Event::Subscribed { framework_id, .. } => {
                 let master = &self.shared.config.master;
@@ -169,6 +169,7 @@ impl Scheduler {
                 self.on_queue(offers::Message::Sweep, ctx);
             }
             Event::Disconnected => self.shared.publish("scheduler_disconnected_event", json!({})),
+            Event::Refused { .. } => self.advance(ctx),
             Event::Offers(offers) => self.on_offers(offers, ctx),
             Event::Rescinded(offer) => self.queue.rescind(&offer),
             Event::InverseOffers(offers) => self.on_inverse_offers(offers, ctx),

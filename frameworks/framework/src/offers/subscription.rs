@@ -7,15 +7,17 @@ use std::{
 };
 
 use libprocess::time::mins;
-use mesos_driver::{Event, RoleSet};
-use mesos_protocol::roles::Role;
+use mesos_driver::{Driver, Event, RoleSet};
+use mesos_protocol::{constraints::OfferConstraints, framework::FrameworkInfo, roles::Role};
 
 use crate::Step;
 
 /// A role stays this long after its last work, so that periodic work does not update the framework each time.
 const ROLE_RETENTION: Duration = mins(10);
 
-pub(crate) struct Subscription {
+/// A framework's roles, and which of them are suppressed.
+#[derive(Debug)]
+pub struct Subscription {
     roles: RoleSet,
     /// When each role last had a demand or a task.
     last_used: BTreeMap<Role, Duration>,
@@ -24,15 +26,49 @@ pub(crate) struct Subscription {
     must_revive: bool,
 }
 
+/// The roles that a framework needs.
+#[derive(Debug)]
+pub struct Work {
+    /// The roles to subscribe to.
+    pub used: BTreeSet<Role>,
+    /// The roles that need offers.
+    pub waiting: BTreeSet<Role>,
+    /// The waiting roles with new work, which offers that were declined may fit.
+    pub new: BTreeSet<Role>,
+}
+
 /// A call to the master.
-pub(crate) enum RoleChange {
-    Update { roles: BTreeSet<Role>, suppressed: BTreeSet<Role> },
+#[derive(Debug)]
+pub enum RoleChange {
+    /// Replaces the framework's roles.
+    Update {
+        /// All roles.
+        roles: BTreeSet<Role>,
+        /// Those that need no offers.
+        suppressed: BTreeSet<Role>,
+    },
+    /// Stops the offers of these roles.
     Suppress(Vec<Role>),
+    /// Resumes the offers of these roles, and clears their filters.
     Revive(Vec<Role>),
 }
 
+impl RoleChange {
+    /// Makes the call. `info` is what the framework subscribed with.
+    pub fn send(self, driver: &Driver, info: &FrameworkInfo) {
+        match self {
+            RoleChange::Update { roles, suppressed } => {
+                driver.update_framework(info.clone().roles(roles), suppressed, OfferConstraints::none());
+            }
+            RoleChange::Suppress(roles) => driver.suppress(roles),
+            RoleChange::Revive(roles) => driver.revive(roles),
+        }
+    }
+}
+
 impl Subscription {
-    pub(crate) fn new(own: Role) -> Subscription {
+    /// For a framework that subscribes with the role `own`, and always keeps it.
+    pub fn new(own: Role) -> Subscription {
         Subscription {
             roles: RoleSet::new(own),
             last_used: BTreeMap::new(),
@@ -41,7 +77,8 @@ impl Subscription {
         }
     }
 
-    pub(crate) fn roles(&self) -> &BTreeSet<Role> {
+    /// The framework's roles.
+    pub fn roles(&self) -> &BTreeSet<Role> {
         self.roles.current()
     }
 
@@ -49,20 +86,22 @@ impl Subscription {
         self.suppressed == *self.roles()
     }
 
-    /// `now` is the time of the node's monotonic clock.
-    pub(crate) fn on_event(&mut self, event: &Event, now: Duration) {
+    /// Call it with every event. `now` is the time of the node's monotonic clock.
+    pub fn on_event(&mut self, event: &Event, now: Duration) {
         self.roles.on_event(event, now);
         self.must_revive |= matches!(event, Event::Subscribed { .. });
     }
 
-    /// The calls that bring the master up to date with the queue. A revival comes last.
-    pub(crate) fn update(&mut self, step: &mut Step, now: Duration) -> Vec<RoleChange> {
-        self.last_used.extend(step.queue.roles.keys().chain(step.tasks.roles()).map(|role| (role.clone(), now)));
+    /// The calls that bring the master up to date with the work. A revival comes last.
+    ///
+    /// Call it after each event and change, and once a second while a used role is missing from [`roles`](Self::roles).
+    pub fn update(&mut self, work: Work, now: Duration) -> Vec<RoleChange> {
+        self.last_used.extend(work.used.into_iter().map(|role| (role, now)));
         self.last_used.retain(|_, used| now < *used + ROLE_RETENTION);
         let has_changed = self.roles.next_update(&self.last_used.keys().cloned().collect(), now).is_some();
         let roles = self.roles.current();
         let (busy, idle): (BTreeSet<Role>, BTreeSet<Role>) =
-            roles.iter().cloned().partition(|role| step.queue.roles.contains_key(role));
+            roles.iter().cloned().partition(|role| work.waiting.contains(role));
 
         let mut calls = Vec::new();
         if has_changed {
@@ -70,17 +109,25 @@ impl Subscription {
         } else if !idle.is_subset(&self.suppressed) {
             calls.push(RoleChange::Suppress(idle.difference(&self.suppressed).cloned().collect()));
         }
-        let (revives_all, new_work) = (take(&mut self.must_revive) || has_changed, step.queue.take_revived());
+        let revives_all = take(&mut self.must_revive) || has_changed;
         let revived: Vec<Role> = busy
             .into_iter()
-            .filter(|role| revives_all || new_work.contains(role) || self.suppressed.contains(role))
+            .filter(|role| revives_all || work.new.contains(role) || self.suppressed.contains(role))
             .collect();
         if !revived.is_empty() {
             calls.push(RoleChange::Revive(revived));
         }
         self.suppressed = idle;
-        let refusal = |(role, why): (&Role, &str)| (role.clone(), format!("the master refuses the role {role}: {why}"));
-        step.queue.refused = self.roles.refused().map(refusal).collect();
         calls
     }
+}
+
+/// Updates the subscription with the library's own queue and tasks, and tells the queue which roles are refused.
+pub(crate) fn update_roles(subscription: &mut Subscription, step: &mut Step, now: Duration) -> Vec<RoleChange> {
+    let waiting: BTreeSet<Role> = step.queue.roles.keys().cloned().collect();
+    let used = waiting.iter().chain(step.tasks.roles()).cloned().collect();
+    let calls = subscription.update(Work { used, waiting, new: step.queue.take_revived() }, now);
+    let refusal = |(role, why): (&Role, &str)| (role.clone(), format!("the master refuses the role {role}: {why}"));
+    step.queue.refused = subscription.roles.refused().map(refusal).collect();
+    calls
 }

@@ -3,12 +3,20 @@
 //! A pass takes the pending offers through the queue, one batch of apps at a time. An app that asks again moves to the end of
 //! the queue, so an offer is declined only after every request has seen it.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use libprocess::prelude::*;
-use mesos_framework::{offers::AgentOffers, volumes::Reserved};
-use mesos_protocol::prelude::{Filters, Offer, OfferId, Operation};
+use mesos_framework::{
+    offers::{AgentOffers, RoleChange, Work},
+    volumes::Reserved,
+};
+use mesos_protocol::prelude::{Filters, Offer, OfferId, Operation, Role};
 
 use super::{Message::Queue, Scheduler, volumes};
 use crate::{app, model::Id, registry::Apps, shared::Shared};
@@ -45,6 +53,8 @@ pub(crate) enum Message {
     Wanted(Id),
     BatchDone(Batch),
     MayRevive,
+    /// The master has not accepted every role yet.
+    RetryRoles,
     /// Looks for reservations that no instance owns.
     Sweep,
     SweepOver,
@@ -73,7 +83,6 @@ pub(super) struct LaunchQueue {
     cursor: Option<u64>,
     needs_revive: bool,
     revived_recently: bool,
-    suppressed: bool,
     sweeping: bool,
 }
 
@@ -95,9 +104,9 @@ impl Scheduler {
     }
 
     pub(super) fn on_queue(&mut self, message: Message, ctx: &mut Context<Self>) {
-        let queue = &mut self.queue;
         match message {
             Message::Wanted(id) => {
+                let queue = &mut self.queue;
                 if let Some(old) = queue.positions.insert(id.clone(), queue.next_position) {
                     queue.waiting.remove(&old);
                 }
@@ -106,20 +115,20 @@ impl Scheduler {
                 queue.needs_revive = true;
             }
             Message::BatchDone(batch) => self.on_batch_done(batch, ctx),
-            Message::MayRevive => queue.revived_recently = false,
-            Message::Sweep if self.shared.config.mesos_role.is_any() && self.roles.current().len() == 1 => {}
+            Message::MayRevive => self.queue.revived_recently = false,
+            Message::Sweep if self.roles().iter().all(Role::is_any) => {}
             Message::Sweep => {
-                (queue.sweeping, queue.needs_revive) = (true, true);
+                (self.queue.sweeping, self.queue.needs_revive) = (true, true);
                 ctx.after(SWEEP_TIME, Key("sweep"), Queue(Message::SweepOver));
             }
             Message::SweepOver => {
-                queue.sweeping = false;
+                self.queue.sweeping = false;
                 ctx.after(SWEEP_INTERVAL, Key("sweep"), Queue(Message::Sweep));
                 self.unknown_volumes.expire(self.shared.node.clock().since_epoch().saturating_sub(2 * SWEEP_INTERVAL));
                 let shared = self.shared.clone();
                 ctx.pipe(async move { volumes::prune_requests(&shared).await }, |()| Queue(Message::RequestsPruned));
             }
-            Message::RequestsPruned => {}
+            Message::RetryRoles | Message::RequestsPruned => {}
             Message::Resolved(instance) => {
                 self.unknown_volumes.remove(&instance);
                 return self.on_queue(Message::Sweep, ctx);
@@ -128,24 +137,41 @@ impl Scheduler {
         self.advance(ctx);
     }
 
-    /// Between passes: revives or suppresses offers, and starts the next pass.
-    fn advance(&mut self, ctx: &mut Context<Self>) {
-        let queue = &mut self.queue;
-        if queue.cursor.is_some() {
+    /// Between passes: updates the subscription, and starts the next pass.
+    pub(super) fn advance(&mut self, ctx: &mut Context<Self>) {
+        if self.queue.cursor.is_some() {
             return;
         }
-        if queue.waiting.is_empty() && !queue.sweeping {
-            if !std::mem::replace(&mut queue.suppressed, true) {
-                self.shared.driver.suppress([]);
-            }
-        } else if queue.needs_revive && !queue.revived_recently {
-            (queue.needs_revive, queue.revived_recently, queue.suppressed) = (false, true, false);
-            self.shared.driver.revive([]);
-            ctx.after(millis(self.shared.config.min_revive_offers_interval), Key("revive"), Queue(Message::MayRevive));
-        }
-        let agents = AgentOffers::merge(std::mem::take(&mut queue.pending).into_values());
+        self.update_subscription(ctx);
+        let agents = AgentOffers::merge(take(&mut self.queue.pending).into_values());
         if !agents.is_empty() {
             self.start_batch(agents.into_iter().map(|agent| Slot { agent, launches: 0 }).collect(), 0, ctx);
+        }
+    }
+
+    /// `--mesos_role`, and the roles of groups. An unused role stays, so that its reservations are offered for release.
+    fn roles(&self) -> BTreeSet<Role> {
+        self.group_roles.union(self.subscription.roles()).cloned().collect()
+    }
+
+    fn update_subscription(&mut self, ctx: &mut Context<Self>) {
+        let wants_offers = !self.queue.waiting.is_empty() || self.queue.sweeping;
+        if wants_offers && self.queue.revived_recently {
+            // `MayRevive` leads here again.
+            return;
+        }
+        let used = self.roles();
+        let waiting = if wants_offers { used.clone() } else { BTreeSet::new() };
+        let new = if take(&mut self.queue.needs_revive) { waiting.clone() } else { BTreeSet::new() };
+        for change in self.subscription.update(Work { used, waiting, new }, ctx.clock().now()) {
+            if matches!(change, RoleChange::Revive(_)) {
+                self.queue.revived_recently = true;
+                ctx.after(millis(self.shared.config.min_revive_offers_interval), Key("revive"), Queue(Message::MayRevive));
+            }
+            change.send(&self.shared.driver, &self.info);
+        }
+        if !self.group_roles.is_subset(self.subscription.roles()) {
+            ctx.on_own_time(|ctx| ctx.after(secs(1), Key("roles"), Queue(Message::RetryRoles)));
         }
     }
 
