@@ -25,7 +25,9 @@ pub(crate) const FORMAT_KEY: &str = "format";
 
 /// Stored state that cannot be read. The framework then does not start, and touches no task.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot load the stored key {key}: {why}; run the version that wrote it, or use another namespace")]
+#[error(
+    "cannot load the stored key {key}: {why}; run the version that wrote it, restore a backup of the masters, or use another namespace"
+)]
 pub struct LoadError {
     key: String,
     why: String,
@@ -74,15 +76,19 @@ impl Snapshot {
         Ok(values)
     }
 
-    /// Refuses state that a later release wrote.
+    /// Applies [`check_format`] to the number at `key`, if there is one.
     pub(crate) fn check_format(&self, key: &str, supported: u32) -> Result<(), LoadError> {
-        match self.get::<u32>(key)? {
-            Some(format) if format > supported => {
-                Err(LoadError::new(key, format!("the state has format {format}, but this release reads {supported}")))
-            }
-            _ => Ok(()),
-        }
+        self.get(key)?.map_or(Ok(()), |format| check_format(key, format, supported))
     }
+}
+
+/// Refuses state that a later release wrote. `format` was read from `key`.
+#[doc(hidden)]
+pub fn check_format(key: &str, format: u32, supported: u32) -> Result<(), LoadError> {
+    if format > supported {
+        return Err(LoadError::new(key, format!("the state has format {format}, but this release reads {supported}")));
+    }
+    Ok(())
 }
 
 /// A map in memory whose changes are stored, as one JSON value per name.

@@ -10,13 +10,15 @@
 //!
 //! A change may need several batches. Writing `head` commits it, and loading discards definitions that are newer.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    sync::Arc,
+};
 
 use libprocess::Exit;
-use mesos_driver::state::{Entry, Store, Write};
-use mesos_framework::table;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::Value;
+use mesos_driver::state::{Store, Write};
+use mesos_framework::table::{self, LoadError, Snapshot};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     app::{
@@ -39,6 +41,12 @@ pub(crate) struct Head {
     pub(crate) version: Time,
     /// Before this version, the history lacks removed apps.
     pub(crate) horizon: Time,
+}
+
+/// The part of [`Head`] that every format has.
+#[derive(Deserialize)]
+struct Format {
+    format: u32,
 }
 
 impl Default for Head {
@@ -88,62 +96,55 @@ pub(crate) fn size(definition: &Definition) -> usize {
     table::size(definition) + definition.id.as_str().len() + 100
 }
 
-pub(crate) fn damaged(what: impl std::fmt::Display) -> Exit {
-    Exit::failed(format!("Marathon's stored state is damaged: {what}; no task was touched; restore a backup of the masters"))
-}
-
-fn decode<T: DeserializeOwned>(entry: &Entry) -> Result<T, Exit> {
-    serde_json::from_slice(&entry.value).map_err(|error| damaged(format!("cannot read {}: {error}", entry.key)))
-}
-
 /// Reads everything, and fails unless all of it is readable.
 pub(crate) async fn load(store: &Store) -> Result<State, Exit> {
-    let (entries, mut state) = (store.list("").await?, State::default());
-    if let Some(entry) = entries.iter().find(|entry| entry.key == HEAD) {
-        let format = &decode::<Value>(entry)?["format"];
-        if *format != FORMAT {
-            return Err(Exit::failed(format!(
-                "Marathon's state has format {format}, but this release reads {FORMAT}; upgrade it"
-            )));
+    let stored = Snapshot::from_iter(store.list("").await?);
+    if let Some(Format { format }) = stored.get(HEAD)? {
+        table::check_format(HEAD, format, FORMAT)?;
+    }
+    let head: Head = stored.get(HEAD)?.unwrap_or_default();
+    let (definitions, uncommitted): (Vec<_>, Vec<_>) = stored
+        .list::<Arc<Definition>>("definition/")?
+        .into_values()
+        .partition(|definition| definition.version <= head.version);
+    let deployments = stored.list("deployment/")?.into_values().collect();
+    let apps = read_apps(&stored, &definitions)?;
+    table::commit(store, uncommitted.iter().map(|definition| Write::delete(definition_key(definition))).collect()).await?;
+    Ok(State { head, definitions, deployments, apps })
+}
+
+fn read_apps(stored: &Snapshot, definitions: &[Arc<Definition>]) -> Result<BTreeMap<Id, AppState>, LoadError> {
+    let defined: BTreeSet<&Id> = definitions.iter().map(|definition| &definition.id).collect();
+    let mut apps = BTreeMap::new();
+    for (rest, _) in stored.bytes("app/") {
+        let error = |why: String| LoadError::new(format!("app/{rest}"), why);
+        let id = Id::parse(rest.split(':').next().unwrap_or_default()).map_err(error)?;
+        if !defined.contains(&id) {
+            return Err(error(format!("{id} is deployed but has no definition")));
         }
-        state.head = decode(entry)?;
-    }
-    let mut uncommitted = Vec::new();
-    for entry in entries {
-        match entry.key.split_once('/') {
-            Some(("definition", _)) => match decode::<Definition>(&entry)? {
-                definition if definition.version <= state.head.version => state.definitions.push(Arc::new(definition)),
-                _ => uncommitted.push(Write::delete(&entry.key)),
-            },
-            Some(("deployment", _)) => state.deployments.push(decode(&entry)?),
-            Some(("app", rest)) => {
-                let id = Id::parse(rest.split(':').next().unwrap_or_default()).map_err(damaged)?;
-                state.apps.entry(id).or_default().read(&entry)?;
-            }
-            _ => {}
+        if let Entry::Vacant(entry) = apps.entry(id) {
+            let state = AppState::read(stored, entry.key())?;
+            entry.insert(state);
         }
     }
-    let defined: std::collections::BTreeSet<&Id> = state.definitions.iter().map(|definition| &definition.id).collect();
-    if let Some(id) = state.apps.keys().find(|id| !defined.contains(id)) {
-        return Err(damaged(format!("{id} is deployed but has no definition")));
-    }
-    table::commit(store, uncommitted).await?;
-    Ok(state)
+    Ok(apps)
 }
 
 impl AppState {
     pub(crate) async fn load(store: &Store, id: &Id) -> Result<AppState, Exit> {
-        let mut state = AppState::default();
-        store.list(app_key(id, "")).await?.iter().try_for_each(|entry| state.read(entry))?;
-        Ok(state)
+        Ok(AppState::read(&Snapshot::from_iter(store.list(app_key(id, "")).await?), id)?)
     }
 
-    fn read(&mut self, entry: &Entry) -> Result<(), Exit> {
-        match entry.key.rsplit(':').next().unwrap_or_default() {
-            TARGET => self.target = Some(decode(entry)?),
-            FAILURE => self.failure = Some(decode(entry)?),
-            instance => drop(self.instances.insert(instance.to_owned(), decode(entry)?)),
+    fn read(stored: &Snapshot, id: &Id) -> Result<AppState, LoadError> {
+        let mut state = AppState::default();
+        for (item, _) in stored.bytes(&app_key(id, "")) {
+            let key = app_key(id, item);
+            match item {
+                TARGET => state.target = stored.get(&key)?,
+                FAILURE => state.failure = stored.get(&key)?,
+                _ => state.instances.extend(stored.get(&key)?.map(|instance| (item.to_owned(), instance))),
+            }
         }
-        Ok(())
+        Ok(state)
     }
 }

@@ -70,9 +70,9 @@ fn nothing_is_killed_without_the_whole_state() {
         m.change("PUT", "apps/web", app(json!({}))).await;
         let (tasks, store) = (m.live_tasks().await, store(m));
         for (prefix, damage, error) in [
-            ("app/web:web", Some("{"), "cannot read"),
+            ("app/web:web", Some("{"), "cannot load the stored key app/web:web"),
             ("definition/", None, "no definition"),
-            ("head", Some(r#"{"format":2}"#), "upgrade"),
+            ("head", Some(r#"{"format":2}"#), "has format 2, but this release reads 1"),
         ] {
             stop(m).await;
             let entry = store.list(prefix).await.unwrap().remove(0);
