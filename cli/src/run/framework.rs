@@ -12,15 +12,19 @@ use std::{
 };
 
 use libprocess::{Actor, Context, Exit, Key, Pid, os::process::Signal, time::secs};
-use mesos_driver::{Driver, Event, Update};
+use mesos_driver::{
+    Driver, Event, Update,
+    placement::{Available, Needs},
+};
 use mesos_framework::tasks;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{FrameworkId, TaskId},
     offer::{Filters, Offer},
-    resources::Resources,
+    resources::{Name, Resources},
     status::{Reason, TaskState},
     task::{KillPolicy, TaskDraft},
+    values::Scalar,
 };
 use serde_json::{Value, json};
 
@@ -220,7 +224,9 @@ impl Run {
     }
 
     fn on_offer(&mut self, offer: Offer, ctx: &mut Context<Self>) {
-        let (drafts, rest) = fill(&offer.resources, &self.order.needs, &self.order.task, self.left);
+        let (mut available, needs) = (Available::of(&offer), needs_of(&self.order.needs));
+        let matches = (0..self.left).map_while(|_| available.take(&needs, 0).ok());
+        let drafts: Vec<TaskDraft> = matches.map(|matched| self.order.task.clone().resources(matched.resources)).collect();
         if drafts.is_empty() {
             let nothing_runs = self.left > 0 && self.instances.is_empty() && self.ending.is_none();
             let filters = if self.left == 0 { Filters::forever() } else { Filters::default() };
@@ -238,10 +244,7 @@ impl Run {
         let agent = offer.address.as_deref().and_then(|address| address.parse().ok());
         let host = offer.hostname.clone();
         // What is left over, and what comes back when an instance ends, is wanted at once while others wait.
-        let filters = match (self.left, rest.is_empty()) {
-            (0, _) => Filters::forever(),
-            _ => Filters::none(),
-        };
+        let filters = if self.left == 0 { Filters::forever() } else { Filters::none() };
         for task in self.driver.launch_filtered(offer, drafts, filters) {
             let host = host.clone();
             let source = agent.zip(self.framework_id.as_ref()).filter(|_| self.order.has_image);
@@ -505,18 +508,10 @@ fn not_ended(tasks: &[String], failover: Duration) -> String {
     format!("may still be running: {tasks}; the master kills them {seconds} s after this command exits")
 }
 
-/// As many instances as fit into the resources, at most `most`, and what is left of these.
-fn fill(offered: &Resources, needs: &Resources, task: &TaskDraft, most: u32) -> (Vec<TaskDraft>, Resources) {
-    let mut rest = offered.clone();
-    rest.unallocate();
-    let mut drafts = Vec::new();
-    while drafts.len() < most as usize
-        && let Some(found) = rest.find(needs)
-        && rest.subtract(&found).is_ok()
-    {
-        drafts.push(task.clone().resources(found));
-    }
-    (drafts, rest)
+/// The resources of each instance, in the terms of the driver.
+fn needs_of(resources: &Resources) -> Needs {
+    let add = |needs: Needs, (name, amount): (&Name, Scalar)| needs.scalar(name.clone(), amount.as_f64());
+    resources.scalar_quantities().iter().fold(Needs::default().reserved_last(), add)
 }
 
 #[cfg(test)]

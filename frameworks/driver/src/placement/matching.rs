@@ -15,6 +15,7 @@ pub struct Needs {
     ports: Vec<u16>,
     roles: Vec<Role>,
     reservation: Labels,
+    reserved_last: bool,
 }
 
 impl Needs {
@@ -47,6 +48,11 @@ impl Needs {
         Needs { reservation: labels, ..self }
     }
 
+    /// Takes unreserved resources first, and then those of any reservation, whatever its labels.
+    pub fn reserved_last(self) -> Needs {
+        Needs { reserved_last: true, ..self }
+    }
+
     /// The amount of one scalar.
     pub fn amount(&self, name: &Name) -> Scalar {
         self.scalars.iter().find(|(known, _)| known == name).map_or(Scalar::ZERO, |(_, amount)| *amount)
@@ -55,7 +61,7 @@ impl Needs {
     fn accepts(&self, resource: &Resource) -> bool {
         let is_plain = resource.disk().is_none() && !resource.is_revocable();
         let has_labels = resource.reservation().map_or(self.reservation.is_empty(), |made| made.labels == self.reservation);
-        is_plain && has_labels && self.accepts_role(resource)
+        is_plain && (has_labels || self.reserved_last) && self.accepts_role(resource)
     }
 
     fn accepts_role(&self, resource: &Resource) -> bool {
@@ -124,7 +130,7 @@ impl Available {
         self.0.subtract(resources).is_ok()
     }
 
-    /// Takes one task's resources, reserved ones first. `random` picks the ports; pass `ctx.random().bits()`.
+    /// Takes one task's resources, by default reserved ones first. `random` picks the ports; pass `ctx.random().bits()`.
     ///
     /// Volumes, disks with a source and revocable resources are never taken.
     ///
@@ -140,7 +146,7 @@ impl Available {
         }
         let (mut resources, mut missing) = (Resources::none(), Vec::new());
         for (name, needed) in &needs.scalars {
-            let found = pick_scalar(&usable, name, *needed);
+            let found = pick_scalar(&usable, name, *needed, needs.reserved_last);
             let offered = found.scalar(name).unwrap_or(Scalar::ZERO);
             if offered < *needed {
                 missing.push(Missing::Resource { name: name.clone(), needed: *needed, offered });
@@ -167,9 +173,9 @@ impl Available {
     }
 }
 
-fn pick_scalar(usable: &Resources, name: &Name, mut needed: Scalar) -> Resources {
+fn pick_scalar(usable: &Resources, name: &Name, mut needed: Scalar, reserved_last: bool) -> Resources {
     let mut sources: Vec<_> = usable.iter().filter(|resource| resource.name() == name).collect();
-    sources.sort_by_key(|resource| resource.is_unreserved());
+    sources.sort_by_key(|resource| resource.is_unreserved() != reserved_last);
     let part = |source: &Resource| {
         let part = source.clone().shrink(needed)?;
         needed = needed.minus_or_zero(part.scalar()?);

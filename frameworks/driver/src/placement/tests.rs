@@ -33,6 +33,7 @@ fn labelled_reservations_are_left_to_their_owner() {
     let needs = Needs::new(1.0, 0.0, 0.0);
     assert!(offer.take(&needs, 0).is_err());
     assert_eq!(offer.take(&needs.clone().reservation(labels("2")), 0), Err(vec![Missing::Reservation]));
+    assert!(offer.clone().take(&needs.clone().reserved_last(), 0).is_ok());
     assert!(offer.take(&needs.reservation(labels("1")), 0).is_ok());
 }
 
