@@ -31,7 +31,6 @@ use libprocess::{
 };
 use mesos_driver::Flags;
 use mesos_protocol::{
-    container::{ContainerInfo, ContainerKind, Image, ImageSource},
     framework::FrameworkInfo,
     resources::Resources,
     roles::Role,
@@ -176,10 +175,7 @@ impl RunArgs {
             Some(_) => CommandInfo::shell(self.command.join(" ")),
             None => CommandInfo { value: None, shell: false, ..CommandInfo::shell("") },
         };
-        let mut container = self.image.clone().map(|name| {
-            let image = Image { source: ImageSource::Docker { name, config: None }, cached: !self.pull };
-            ContainerInfo { image: Some(image), ..ContainerInfo::new(ContainerKind::Mesos) }
-        });
+        let mut container = self.image.clone().map(|name| mesos_framework::container::with_image(name, self.pull, None));
         self.secrets.add_to(&mut command, &mut container);
         let mut task = TaskDraft::new(command).name(self.name.clone());
         if let Some(container) = container {

@@ -19,6 +19,8 @@
 //! | [`testing`] | Runs a framework without a cluster |
 
 #[doc(hidden)]
+pub mod container;
+#[doc(hidden)]
 pub mod daemon;
 mod descriptor;
 mod framework;

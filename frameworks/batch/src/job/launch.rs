@@ -4,14 +4,8 @@ use std::time::Duration;
 
 use mesos_driver::access::SecretName;
 use mesos_executors::batch::protocol::{self, Item, Setup};
-use mesos_framework::prelude::*;
-use mesos_protocol::{
-    container::{ContainerInfo, ContainerKind, Image, ImageSource},
-    executor::ExecutorInfo,
-    ids::ExecutorId,
-    resources::Name,
-    task::Uri,
-};
+use mesos_framework::{container, prelude::*};
+use mesos_protocol::{executor::ExecutorInfo, ids::ExecutorId, resources::Name, task::Uri};
 
 use super::Job;
 
@@ -46,10 +40,7 @@ impl Job {
             |uri: &String| Uri { value: uri.clone(), executable: false, extract: true, cache: false, output_file: None };
         command.uris.extend(spec.fetch.iter().map(fetch));
 
-        let container = spec.image.clone().map(|name| {
-            let image = Image { source: ImageSource::Docker { name, config: None }, cached: true };
-            Box::new(ContainerInfo { image: Some(image), ..ContainerInfo::new(ContainerKind::Mesos) })
-        });
+        let container = spec.image.clone().map(|name| Box::new(container::with_image(name, false, None)));
         let info = ExecutorInfo { name: Some(format!("batch job {}", self.id)), container, ..ExecutorInfo::new(id) };
         let time_limit = spec.time_limit.map(Duration::from_secs_f64);
         protocol::executor_info(

@@ -1,8 +1,9 @@
 //! A job's `container` object.
 
+use mesos_framework::container;
 use mesos_protocol::{
     checks::IpProtocol,
-    container::{self as mesos, ContainerInfo, ContainerKind, DockerInfo, DockerNetwork, Image, ImageSource},
+    container::{self as mesos, ContainerInfo, DockerNetwork},
     values::Labels,
 };
 use serde::{Deserialize, Serialize};
@@ -115,26 +116,17 @@ impl Container {
         let mut info = ContainerInfo {
             volumes: self.volumes.iter().map(Volume::to_mesos).collect(),
             networks: self.network_infos.iter().chain(&named).map(|network| network.to_mesos(&mut ports)).collect(),
-            ..ContainerInfo::new(ContainerKind::Mesos)
+            ..container::with_image(self.image.clone(), self.force_pull_image, None)
         };
-        if self.kind == Kind::Mesos {
-            let source = ImageSource::Docker { name: self.image.clone(), config: None };
-            return ContainerInfo { image: Some(Image { source, cached: !self.force_pull_image }), ..info };
-        }
-        let docker = DockerInfo {
-            image: self.image.clone(),
-            network: Some(match self.network {
+        if self.kind == Kind::Docker {
+            let network = match self.network {
                 Network::Host => DockerNetwork::Host,
                 Network::Bridge => DockerNetwork::Bridge,
                 Network::User => DockerNetwork::User,
-            }),
-            port_mappings: info.networks.iter_mut().flat_map(|network| network.port_mappings.drain(..)).collect(),
-            privileged: false,
-            parameters: pairs(&self.parameters),
-            force_pull_image: self.force_pull_image,
-            volume_driver: None,
-        };
-        ContainerInfo { kind: ContainerKind::Docker, docker: Some(Box::new(docker)), ..info }
+            };
+            container::use_docker(&mut info, network, false, pairs(&self.parameters));
+        }
+        info
     }
 }
 
@@ -159,15 +151,12 @@ impl NetworkInfo {
 
 impl Volume {
     fn to_mesos(&self) -> mesos::Volume {
-        mesos::Volume {
-            mode: if self.mode == Mode::Ro { mesos::VolumeMode::ReadOnly } else { mesos::VolumeMode::ReadWrite },
-            host_path: self.host_path.clone().filter(|path| !path.is_empty()),
-            source: self.external.as_ref().map(|external| mesos::VolumeSource::Docker {
-                driver: Some(external.provider.clone()),
-                name: external.name.clone(),
-                options: pairs(&external.options),
-            }),
-            ..mesos::Volume::at(&self.container_path)
-        }
+        let host_path = self.host_path.clone().filter(|path| !path.is_empty());
+        let source = self.external.as_ref().map(|external| mesos::VolumeSource::Docker {
+            driver: Some(external.provider.clone()),
+            name: external.name.clone(),
+            options: pairs(&external.options),
+        });
+        container::volume(&self.container_path, self.mode == Mode::Ro, host_path, source)
     }
 }

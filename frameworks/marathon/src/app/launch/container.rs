@@ -1,8 +1,9 @@
 //! The `ContainerInfo` of tasks and executors.
 
+use mesos_framework::container::{self, volume};
 use mesos_protocol::container::{
-    ContainerInfo, ContainerKind, DockerInfo, DockerNetwork, Image, ImageSource, IpcMode, LinuxInfo, NetworkInfo,
-    PortMapping, SandboxOwner, Seccomp, TtyInfo, Volume, VolumeMode, VolumeSource,
+    ContainerInfo, ContainerKind, DockerNetwork, IpcMode, LinuxInfo, NetworkInfo, PortMapping, SandboxOwner, Seccomp,
+    TtyInfo, VolumeSource,
 };
 
 use super::{labels, secret};
@@ -59,19 +60,8 @@ pub(super) fn of_app(app: &App, ports: &[Port], config: &Config) -> Option<Box<C
             NetworkMode::Container => DockerNetwork::User,
         };
         let parameters = docker.parameters.iter().map(|parameter| (parameter.key.clone(), parameter.value.clone()));
-        info.docker = Some(Box::new(DockerInfo {
-            image: docker.image.clone(),
-            network: Some(network),
-            port_mappings: info.networks.iter_mut().flat_map(|network| network.port_mappings.drain(..)).collect(),
-            privileged: docker.privileged,
-            parameters: parameters.collect(),
-            force_pull_image: docker.force_pull_image,
-            volume_driver: None,
-        }));
+        container::use_docker(&mut info, network, docker.privileged, parameters.collect());
         info.networks.retain(|_| network == DockerNetwork::User);
-        info.kind = ContainerKind::Docker;
-        // Of the image, a Docker container uses only the login.
-        info.image.take_if(|_| docker.pull_config.is_none());
     }
     unless_empty(info)
 }
@@ -106,12 +96,14 @@ fn unless_empty(info: ContainerInfo) -> Option<Box<ContainerInfo>> {
 }
 
 fn with_image(app: &App) -> ContainerInfo {
-    let image = app.container.as_ref().and_then(|container| container.docker.as_ref()).map(|docker| {
-        let config = docker.pull_config.as_ref().map(|reference| secret(app, &reference.secret));
-        Image { source: ImageSource::Docker { name: docker.image.clone(), config }, cached: !docker.force_pull_image }
-    });
-    let tty = (app.tty == Some(true)).then_some(TtyInfo { window: None });
-    ContainerInfo { image, tty, ..ContainerInfo::new(ContainerKind::Mesos) }
+    let info = match app.container.as_ref().and_then(|container| container.docker.as_ref()) {
+        Some(docker) => {
+            let login = docker.pull_config.as_ref().map(|reference| secret(app, &reference.secret));
+            container::with_image(docker.image.clone(), docker.force_pull_image, login)
+        }
+        None => ContainerInfo::new(ContainerKind::Mesos),
+    };
+    ContainerInfo { tty: (app.tty == Some(true)).then_some(TtyInfo { window: None }), ..info }
 }
 
 fn linux(app: &App, share_cgroups: bool) -> Option<Box<LinuxInfo>> {
@@ -133,15 +125,6 @@ fn linux(app: &App, share_cgroups: bool) -> Option<Box<LinuxInfo>> {
         shm_size: ipc_info.and_then(|ipc| ipc.shm_size),
         share_cgroups,
     }))
-}
-
-fn volume(path: &str, read_only: bool, host_path: Option<String>, source: Option<VolumeSource>) -> Volume {
-    Volume {
-        mode: if read_only { VolumeMode::ReadOnly } else { VolumeMode::ReadWrite },
-        host_path,
-        source,
-        ..Volume::at(path)
-    }
 }
 
 fn networks(app: &App, ports: &[Port], config: &Config) -> Vec<NetworkInfo> {
