@@ -18,6 +18,7 @@ pub struct Descriptor {
     pub(crate) routes: &'static [(&'static str, &'static str)],
     pub(crate) authorises_requests: bool,
     pub(crate) uses_gpus: bool,
+    pub(crate) runs_replicas: bool,
     pub(crate) ui: Option<Section>,
 }
 
@@ -32,7 +33,17 @@ pub(crate) struct Section {
 impl Descriptor {
     /// A framework without routes, whose stored state has format 1.
     pub const fn new(name: &'static str, about: &'static str, port: u16) -> Descriptor {
-        Descriptor { name, about, port, format: 1, routes: &[], authorises_requests: false, uses_gpus: false, ui: None }
+        Descriptor {
+            name,
+            about,
+            port,
+            format: 1,
+            routes: &[],
+            authorises_requests: false,
+            uses_gpus: false,
+            runs_replicas: false,
+            ui: None,
+        }
     }
 
     /// Sets the version of the stored state. State with a higher version is refused; [`Framework::load`](crate::Framework::load)
@@ -55,6 +66,11 @@ impl Descriptor {
     /// Also gets offers from agents with GPUs, which the master withholds from other frameworks.
     pub const fn uses_gpus(self) -> Descriptor {
         Descriptor { uses_gpus: true, ..self }
+    }
+
+    /// Answers inverse offers and looks after reservations, as [replicas](crate::replicas) need.
+    pub const fn runs_replicas(self) -> Descriptor {
+        Descriptor { runs_replicas: true, ..self }
     }
 
     /// Replaces the default page, which shows the launch queue and the tasks, with the module `main` from `assets`.

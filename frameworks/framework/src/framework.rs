@@ -12,6 +12,7 @@ use crate::{
     Descriptor, Host, Step,
     http::{ApiError, Call},
     offers::Placement,
+    replicas::Home,
     table::{LoadError, Snapshot},
     tasks::{Outcome, Task},
 };
@@ -43,6 +44,12 @@ pub trait Framework: Sized + Send + 'static {
 
     /// A task has changed its state. After an outcome that [is final](Outcome::is_final), the library has forgotten the task.
     fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step);
+
+    /// Resources were reserved for a stateful replica. Pass them to [`Replicas::on_reserved`](crate::replicas::Replicas::on_reserved).
+    fn on_reserved(&mut self, _owner: &str, _home: Home, _step: &mut Step) {}
+
+    /// The drain or maintenance of a task's agent has been announced, has begun, or is over. Advance its replicas.
+    fn on_maintenance(&mut self, _task: &Task, _step: &mut Step) {}
 
     /// A [timer](Step::wake_at) is due.
     fn on_timer(&mut self, _key: &str, _step: &mut Step) {}

@@ -194,7 +194,14 @@ impl<F: Framework> Host<F> {
                     .reconcile(self.instance.step.tasks.iter().map(|task| (task.id.clone(), Some(task.agent.clone()))));
             }
             Event::Disconnected => self.instance.pool = Pool::default(),
-            Event::Offers(offers) => self.instance.pool.add(offers),
+            Event::Offers(offers) => self.instance.on_offers(offers),
+            Event::InverseOffers(offers) if F::DESCRIPTOR.runs_replicas => {
+                for offer in offers {
+                    let Some(agent) = &offer.agent_id else { continue };
+                    let filters = self.instance.on_inverse_offer(agent, offer.unavailability);
+                    self.driver.accept_inverse(offer, filters);
+                }
+            }
             Event::Rescinded(offer) => self.instance.pool.rescind(&offer),
             Event::Update(update) => {
                 if let Some(outcome) = self.instance.on_update(&update).filter(|outcome| outcome.is_final()) {
@@ -237,10 +244,10 @@ impl<F: Framework> Host<F> {
         Ok(())
     }
 
-    fn answer(&self, offers::Reply { offers, tasks, wants_rest }: offers::Reply) {
+    fn answer(&self, offers::Reply { offers, mut operations, tasks, wants_rest }: offers::Reply) {
         let filters =
             if wants_rest { Filters::none() } else { Filters::refuse(self.instance.step.settings.decline_duration) };
-        if tasks.is_empty() {
+        if tasks.is_empty() && operations.is_empty() {
             self.count("offers_declined", offers.len());
             return match <[Offer; 1]>::try_from(offers) {
                 Ok([offer]) => self.driver.decline(offer, filters),
@@ -249,7 +256,10 @@ impl<F: Framework> Host<F> {
             };
         }
         self.count("tasks_launched", tasks.len());
-        self.driver.accept(offers, [Operation::launch(tasks)], filters);
+        if !tasks.is_empty() {
+            operations.push(Operation::launch(tasks));
+        }
+        self.driver.accept(offers, operations, filters);
     }
 
     fn count(&self, name: &str, amount: usize) {

@@ -8,7 +8,9 @@ use libprocess::{
 };
 use mesos_driver::access::Approver;
 use mesos_protocol::{
+    agent::Unavailability,
     ids::{AgentId, ExecutorId, FrameworkId},
+    offer::{Filters, Offer},
     status::{TaskState, TaskStatus},
 };
 
@@ -42,7 +44,10 @@ impl<F: Framework> Instance<F> {
     ) -> Result<Instance<F>, LoadError> {
         stored.check_format(table::FORMAT_KEY, F::DESCRIPTOR.format)?;
         stored.check_format(tasks::FORMAT_KEY, tasks::FORMAT)?;
-        let mut step = Step::new(settings, stored, now, random);
+        let mut step = Step::new(&F::DESCRIPTOR, settings, stored, now, random);
+        if F::DESCRIPTOR.runs_replicas {
+            step.claims.load(stored)?;
+        }
         stored.list::<Task>(tasks::KEY_PREFIX)?.into_values().for_each(|task| step.tasks.insert(task));
         let framework = F::load(config, stored, &mut step)?;
         if let Some(tasks) = framework.stored_tasks() {
@@ -74,6 +79,10 @@ impl<F: Framework> Instance<F> {
         if now.abs_diff(self.reviewed_at) >= REVIEW_INTERVAL {
             self.reviewed_at = now;
             self.pool.review();
+            self.step.review_claims();
+            for agent in self.step.maintenance.expire(now) {
+                self.on_maintenance(&agent);
+            }
             for task in offers::preempt(&self.pool, &mut self.step) {
                 self.apply(|framework, step| framework.on_preempt(&task, step));
             }
@@ -118,12 +127,38 @@ impl<F: Framework> Instance<F> {
         Some(outcome)
     }
 
+    pub(crate) fn on_offers(&mut self, offers: Vec<Offer>) {
+        for agent in self.step.maintenance.note_available(&offers, self.step.now) {
+            self.on_maintenance(&agent);
+        }
+        self.pool.add(offers);
+    }
+
+    /// Returns the filters to accept the inverse offer with.
+    pub(crate) fn on_inverse_offer(&mut self, agent: &AgentId, window: Unavailability) -> Filters {
+        let (filters, changed) = self.step.maintenance.on_inverse_offer(agent, window, self.step.now);
+        if changed.is_some() {
+            self.on_maintenance(agent);
+        }
+        filters
+    }
+
+    fn on_maintenance(&mut self, agent: &AgentId) {
+        for task in Vec::from_iter(self.step.tasks.on_agent(agent).cloned()) {
+            self.apply(|framework, step| framework.on_maintenance(&task, step));
+        }
+    }
+
     pub(crate) fn on_message(&mut self, agent: &AgentId, executor: &ExecutorId, data: &[u8]) {
         self.apply(|framework, step| framework.on_message(agent, executor, data, step));
     }
 
     /// Places what fits, and lets the framework finish its writes. Returns the answers to offers.
     pub(crate) fn prepare_commit(&mut self, random: u64) -> Vec<Reply> {
+        // Replicas declare their demands there, and those must be up to date before offers are matched.
+        if F::DESCRIPTOR.runs_replicas && self.pool.len() > 0 {
+            self.apply(F::before_commit);
+        }
         let replies = offers::place(&mut self.framework, &mut self.pool, &mut self.step, random);
         self.apply(F::before_commit);
         replies

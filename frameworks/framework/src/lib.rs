@@ -15,6 +15,7 @@
 //! | [`tasks`] | The record of launched tasks, and what a status update means |
 //! | [`offers`] | The launch queue: order, fair sharing, gangs, and why a launch waits |
 //! | [`http`] | Requests, errors and authorisation |
+//! | [`replicas`] | Long-running instances: spreading, rolling updates, stable homes and drains |
 //! | [`volumes`] | Persistent volumes |
 //! | [`testing`] | Runs a framework without a cluster |
 
@@ -27,7 +28,10 @@ mod framework;
 mod host;
 pub mod http;
 mod instance;
+#[doc(hidden)]
+pub mod maintenance;
 pub mod offers;
+pub mod replicas;
 mod settings;
 mod step;
 pub mod table;

@@ -21,6 +21,8 @@ mod plan;
 mod pool;
 mod preemption;
 mod queue;
+mod replicas;
+mod spread;
 mod subscription;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -44,6 +46,7 @@ pub(crate) use self::{
     pool::{Pool, Reply},
     preemption::preempt,
     queue::Queue,
+    spread::Spread,
     subscription::update_roles,
 };
 
@@ -56,12 +59,24 @@ pub struct Demand {
     is_gang: bool,
     holds_offers: bool,
     is_preemptible: bool,
-    constraints: Vec<Constraint>,
+    pub(crate) constraints: Vec<Constraint>,
     role: Option<Role>,
     pub(crate) user: Option<String>,
     share: String,
     priority: i32,
     since: Option<Duration>,
+    replica: Option<Kind>,
+}
+
+/// What a replica waits for.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Kind {
+    /// A launch away from the other replicas of its group.
+    Launch { group: String },
+    /// A reservation away from the others, with a volume of this size.
+    Reserve { group: String, volume: Option<f64> },
+    /// A launch on its reservation.
+    OnReservation { id: String, hostname: String, ports: Vec<u16> },
 }
 
 impl Demand {
@@ -79,6 +94,7 @@ impl Demand {
             share: String::new(),
             priority: 0,
             since: None,
+            replica: None,
         }
     }
 
@@ -103,7 +119,7 @@ impl Demand {
     }
 
     /// Uses only agents that have each constraint's field and satisfy it. `UNIQUE`, `MAX_PER`, `GROUP_BY` and `CLUSTER` count
-    /// only the members of one gang.
+    /// only the members of one gang, or the [replicas](crate::replicas) of one group.
     pub fn constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
         Demand { constraints: constraints.into_iter().collect(), ..self }
     }
@@ -132,6 +148,10 @@ impl Demand {
     /// Sets the time of queueing, so that the order survives a failover. The default is the time of the owner's first demand.
     pub fn since(self, time: Duration) -> Demand {
         Demand { since: Some(time), ..self }
+    }
+
+    pub(crate) fn for_replica(self, kind: Kind) -> Demand {
+        Demand { count: 1, is_gang: false, holds_offers: false, replica: Some(kind), ..self }
     }
 
     /// The number of tasks that are launched together.
@@ -181,6 +201,7 @@ pub struct Member {
     pub address: Option<String>,
     /// The host ports, in the order of [`Needs::ports`].
     pub ports: Vec<u16>,
+    pub(crate) location: Arc<Location>,
 }
 
 /// A position in the queue of one share. Lower ranks go first.

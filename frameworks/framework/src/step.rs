@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use libprocess::time::mins;
 use mesos_driver::state::Write;
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, TaskId},
@@ -11,12 +12,14 @@ use mesos_protocol::{
 use serde::Serialize;
 
 use crate::{
-    Settings,
+    Descriptor, Settings,
     http::ApiError,
-    offers::{Demand, Queue},
+    maintenance::Maintenance,
+    offers::{Demand, Queue, Spread},
     table::{self, Batches, Snapshot},
     tasks::{self, Task, Tasks},
     timers::Timers,
+    volumes::Claims,
 };
 
 /// What the store charges for a key, besides its name and value.
@@ -26,6 +29,8 @@ const MAX_ADMITTED_BYTES: usize = MAX_NAMESPACE_BYTES - (8 << 20);
 const MAX_ADMITTED_VALUE_BYTES: usize = 256 << 10;
 /// An estimate, with what a framework stores about a task.
 const TASK_RECORD_BYTES: usize = 2048;
+/// Replicas leave an agent this long before its maintenance window.
+const MAINTENANCE_LEAD: Duration = mins(5);
 
 /// Records what a callback wants to store and to do.
 ///
@@ -51,6 +56,10 @@ pub struct Step {
     /// False if the framework has task records of its own.
     pub(crate) stores_tasks: bool,
     pub(crate) queue: Queue,
+    /// For each group of replicas that waits for a place.
+    pub(crate) spreads: BTreeMap<String, Spread>,
+    pub(crate) claims: Claims,
+    pub(crate) maintenance: Maintenance,
     pub(crate) timers: Timers,
     pub(crate) writes: Batches,
     pub(crate) effects: Vec<Effect>,
@@ -70,7 +79,7 @@ pub(crate) enum Effect {
 }
 
 impl Step {
-    pub(crate) fn new(settings: Settings, stored: &Snapshot, now: Duration, random: u64) -> Step {
+    pub(crate) fn new(descriptor: &Descriptor, settings: Settings, stored: &Snapshot, now: Duration, random: u64) -> Step {
         let sizes: BTreeMap<_, _> = stored.0.iter().map(|(key, value)| (key.clone(), stored_size(key, value))).collect();
         Step {
             now,
@@ -79,6 +88,9 @@ impl Step {
             framework_id: None,
             tasks: Tasks::default(),
             stores_tasks: true,
+            spreads: BTreeMap::new(),
+            claims: Claims::new(descriptor.name),
+            maintenance: Maintenance::new(MAINTENANCE_LEAD),
             timers: Timers::default(),
             writes: Batches::default(),
             effects: Vec::new(),
@@ -160,7 +172,7 @@ impl Step {
         self.writes.end_group();
     }
 
-    fn write(&mut self, write: Write) {
+    pub(crate) fn write(&mut self, write: Write) {
         let replaced = match &write.value {
             Some(value) => {
                 let size = stored_size(&write.key, value);

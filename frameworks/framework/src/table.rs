@@ -8,6 +8,10 @@
 //! | `format` | The framework's [format](crate::Descriptor::format), as JSON |
 //! | `mesos/format` | 1, the format of the keys below `mesos/` |
 //! | `mesos/task/<id>` | An active [task](crate::tasks::Task), as JSON |
+//! | `mesos/replica/<group>/<index>` | A [replica](crate::replicas::Replica), as JSON |
+//! | `mesos/rollout/<group>` | The progress of a group's update, as JSON |
+//! | `mesos/role/<role>` | A role that may have the replicas' reservations, as JSON |
+//! | `destroy/<id>` | A [request](crate::volumes::requests) to destroy a replica's reservation |
 
 mod batches;
 

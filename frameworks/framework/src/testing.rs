@@ -128,7 +128,7 @@ impl<F: Framework> Harness<F> {
     /// Makes any offers. Returns the new tasks.
     pub fn offers(&mut self, offers: Vec<Offer>) -> Vec<TaskInfo> {
         let before = self.launched.len();
-        self.instance.pool.add(offers);
+        self.instance.on_offers(offers);
         self.commit();
         self.launched[before..].to_vec()
     }
@@ -163,7 +163,7 @@ impl<F: Framework> Harness<F> {
 
     fn commit(&mut self) {
         for reply in self.instance.prepare_commit(self.sequence) {
-            if reply.tasks.is_empty() {
+            if reply.tasks.is_empty() && reply.operations.is_empty() {
                 self.declined.extend(reply.offers);
             }
             self.launched.extend(reply.tasks);

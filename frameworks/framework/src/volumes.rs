@@ -19,11 +19,13 @@
 //! # Assumptions
 //! Owner ids are never reused, and no other framework in the role uses or destroys labelled reservations.
 
+mod claims;
 mod ownership;
 pub mod requests;
 mod reservation;
 mod unknown;
 
+pub(crate) use self::claims::Claims;
 pub use self::{
     ownership::{CREATION_TIMEOUT, Ownership, balance},
     reservation::{LabelKeys, NewVolume, Reserved},

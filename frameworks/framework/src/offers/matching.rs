@@ -1,11 +1,18 @@
 //! Matches the queue against the offers in the pool.
 
-use std::{collections::BTreeSet, mem::take, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+    sync::Arc,
+    time::Duration,
+};
 
 use libprocess::time::{millis, mins, secs};
 use mesos_driver::placement::{Available, Matched, Missing, Placed};
 use mesos_protocol::{
     ids::{AgentId, TaskId},
+    operation::Operation,
+    resources::Resources,
     roles::Role,
     task::TaskInfo,
 };
@@ -49,19 +56,26 @@ impl Collection {
     }
 }
 
-struct Slot {
-    offers: AgentOffers,
+pub(super) struct Slot {
+    pub(super) offers: AgentOffers,
+    pub(super) operations: Vec<Operation>,
     tasks: Vec<TaskInfo>,
+    /// What the operations leave should be offered again at once.
+    pub(super) wants_rest: bool,
     /// A gang wants the offers, unless a later demand uses them.
     is_collected: bool,
 }
 
-struct Pass {
-    slots: Vec<Slot>,
+pub(super) struct Pass {
+    pub(super) slots: Vec<Slot>,
+    /// The offered reservations of replicas, each with its slot.
+    pub(super) reservations: BTreeMap<String, (usize, Resources)>,
+    /// The slot that a replica tried last.
+    pub(super) position: u64,
     /// Agents that are closed to later demands of a role.
     held: BTreeSet<(AgentId, Role)>,
     gangs: usize,
-    random: u64,
+    pub(super) random: u64,
 }
 
 /// Launches what fits, and returns the answers to all offers that are not held.
@@ -72,8 +86,12 @@ pub(crate) fn place<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut
         return Vec::new();
     }
     let merged = AgentOffers::merge(take(&mut pool.offers).into_values());
-    let slots = merged.into_iter().map(|offers| Slot { offers, tasks: Vec::new(), is_collected: false }).collect();
-    let mut pass = Pass { slots, held: BTreeSet::new(), gangs: 0, random };
+    let slot = |offers| Slot { offers, operations: Vec::new(), tasks: Vec::new(), wants_rest: false, is_collected: false };
+    let slots = merged.into_iter().map(slot).collect();
+    let mut pass = Pass { slots, reservations: BTreeMap::new(), position: random, held: BTreeSet::new(), gangs: 0, random };
+    if F::DESCRIPTOR.runs_replicas {
+        pass.find_reservations(step);
+    }
 
     let promoted = step.queue.promoted.clone();
     let failed = promoted.filter(|owner| !pass.serve(owner, true, framework, step));
@@ -89,10 +107,15 @@ pub(crate) fn place<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut
     for slot in pass.slots {
         let is_kept = slot.is_collected || pass.held.contains(&key(&slot.offers));
         let offers = slot.offers.offers().to_vec();
-        if is_kept && slot.tasks.is_empty() {
+        if is_kept && slot.tasks.is_empty() && slot.operations.is_empty() {
             pool.offers.extend(offers.into_iter().map(|offer| (offer.id.clone(), offer)));
         } else {
-            replies.push(Reply { offers, tasks: slot.tasks, wants_rest: is_kept });
+            replies.push(Reply {
+                offers,
+                operations: slot.operations,
+                tasks: slot.tasks,
+                wants_rest: is_kept || slot.wants_rest,
+            });
         }
     }
     replies
@@ -102,14 +125,23 @@ fn key(offers: &AgentOffers) -> (AgentId, Role) {
     (offers.offer().agent_id.clone(), offers.offer().role.clone())
 }
 
+/// Says what an agent's offers lack.
+pub(super) fn describe(missing: &[Missing], offers: &AgentOffers) -> String {
+    let missing: Vec<_> = missing.iter().map(ToString::to_string).collect();
+    format!("{} on {}", missing.join("; "), offers.location.hostname())
+}
+
 impl Pass {
     /// Launches one task or gang of an owner. Returns false if it has to wait.
     fn serve<F: Framework>(&mut self, owner: &str, is_promoted: bool, framework: &mut F, step: &mut Step) -> bool {
         let Some(waiting) = step.queue.waiting.get(owner).cloned() else { return false };
-        let fit = if step.can_record(waiting.demand.unit()) {
-            self.fit(&waiting)
-        } else {
+        let fit = if !step.can_record(waiting.demand.unit()) {
             Err(Some("the framework's stored state is full; wait for tasks to end, or remove old work".to_owned()))
+        } else if let Some(kind) = &waiting.demand.replica {
+            let Err(reason) = self.serve_replica(owner, &waiting, kind, framework, step) else { return true };
+            Err(reason)
+        } else {
+            self.fit(&waiting)
         };
         let mut reason = match fit {
             Ok(matches) => {
@@ -127,7 +159,7 @@ impl Pass {
         false
     }
 
-    fn is_open(&self, slot: &Slot, role: &Role) -> bool {
+    pub(super) fn is_open(&self, slot: &Slot, role: &Role) -> bool {
         slot.offers.offer().role == *role && (self.held.is_empty() || !self.held.contains(&key(&slot.offers)))
     }
 
@@ -164,10 +196,7 @@ impl Pass {
             }
         }
         let cause = match (closest, violated) {
-            (Some((missing, index)), _) => {
-                let missing: Vec<_> = missing.iter().map(ToString::to_string).collect();
-                format!("{} on {}", missing.join("; "), self.slots[index].offers.location.hostname())
-            }
+            (Some((missing, index)), _) => describe(&missing, &self.slots[index].offers),
             (None, Some(constraint)) => format!("no offered agent satisfies {:.200}", constraint.to_string()),
             (None, None) if self.held.iter().any(|(_, role)| *role == waiting.role) => {
                 "the offers are held for work that comes earlier in the queue".to_owned()
@@ -206,7 +235,7 @@ impl Pass {
     }
 
     /// Returns false if the framework launched nothing.
-    fn launch<F: Framework>(
+    pub(super) fn launch<F: Framework>(
         &mut self,
         owner: &str,
         waiting: &Waiting,
@@ -216,8 +245,9 @@ impl Pass {
     ) -> bool {
         let member = |(index, matched): &(usize, Matched)| {
             let offer = self.slots[*index].offers.offer();
+            let location = self.slots[*index].offers.location.clone();
             let (agent, hostname) = (offer.agent_id.clone(), offer.hostname.clone());
-            Member { agent, hostname, address: offer.address.clone(), ports: matched.ports.clone() }
+            Member { agent, hostname, address: offer.address.clone(), ports: matched.ports.clone(), location }
         };
         let members: Arc<[Member]> = matches.iter().map(member).collect();
         let mut has_launched = false;

@@ -6,6 +6,7 @@ use mesos_driver::placement::{Available, Location};
 use mesos_protocol::{
     ids::{AgentId, OfferId},
     offer::Offer,
+    operation::Operation,
     resources::Resources,
     roles::Role,
     task::TaskInfo,
@@ -64,9 +65,11 @@ impl fmt::Debug for AgentOffers {
     }
 }
 
-/// The answer to the offers of one agent. Without tasks, they are declined.
+/// The answer to the offers of one agent. Without operations and tasks, they are declined.
 pub(crate) struct Reply {
     pub(crate) offers: Vec<Offer>,
+    /// They precede the launch.
+    pub(crate) operations: Vec<Operation>,
     pub(crate) tasks: Vec<TaskInfo>,
     /// The unused resources may be offered again at once.
     pub(crate) wants_rest: bool,

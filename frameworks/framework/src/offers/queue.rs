@@ -22,7 +22,7 @@ pub(crate) struct Queue {
     classes: BTreeMap<Arc<str>, Class>,
     /// For each share, the first demand of each class.
     heads: BTreeMap<String, BTreeSet<Position>>,
-    /// The number of demands in each role.
+    /// The number of demands, and of other interests, in each role.
     pub(super) roles: BTreeMap<Role, usize>,
     /// Roles with new work, which offers that were declined may fit.
     pub(super) to_revive: BTreeSet<Role>,
@@ -109,8 +109,9 @@ impl Queue {
         };
         let rank = Rank { negated_priority: -i64::from(demand.priority), since_micros };
         let constraints = serde_json::json!(demand.constraints);
-        let (share, needs) = (&demand.share, &demand.needs);
-        let class = format!("{share:?} {role} {needs:?} {constraints} {} {}", demand.unit(), demand.holds_offers).into();
+        let (share, needs, kind) = (&demand.share, &demand.needs, &demand.replica);
+        let class =
+            format!("{share:?} {role} {needs:?} {constraints} {} {} {kind:?}", demand.unit(), demand.holds_offers).into();
         let waiting = Waiting { demand, role, rank, class };
 
         if let Some(same) = self.waiting.get_mut(owner).filter(|old| old.class == waiting.class && old.rank == rank) {
@@ -122,7 +123,7 @@ impl Queue {
         if !self.classes.contains_key(&waiting.class) {
             self.to_revive.insert(waiting.role.clone());
         }
-        *self.roles.entry(waiting.role.clone()).or_default() += 1;
+        self.add_interest(&waiting.role);
         self.change_class(&waiting, |members| _ = members.insert((rank, owner.to_owned())));
         self.waiting.insert(owner.to_owned(), waiting);
     }
@@ -130,8 +131,21 @@ impl Queue {
     pub(crate) fn withdraw(&mut self, owner: &str) {
         let Some((owner, waiting)) = self.waiting.remove_entry(owner) else { return };
         self.promoted.take_if(|promoted| *promoted == owner);
-        shrink(&mut self.roles, &waiting.role, |count| *count -= 1);
+        self.remove_interest(&waiting.role);
         self.change_class(&waiting, |members| _ = members.remove(&(waiting.rank, owner)));
+    }
+
+    /// Keeps offers for a role coming.
+    pub(crate) fn add_interest(&mut self, role: &Role) {
+        *self.roles.entry(role.clone()).or_default() += 1;
+    }
+
+    pub(crate) fn remove_interest(&mut self, role: &Role) {
+        shrink(&mut self.roles, role, |count| *count -= 1);
+    }
+
+    pub(crate) fn revive(&mut self, role: &Role) {
+        self.to_revive.insert(role.clone());
     }
 
     /// Takes the tasks that were placed off an owner's demand.

@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Reserved;
 
-const PREFIX: &str = "destroy/";
+pub(super) const PREFIX: &str = "destroy/";
 const VERSION: u32 = 1;
 /// How long a request waits for an absent agent.
-const LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
+pub(super) const LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 /// How long a request stays after it was applied. Operations can be lost, and a reservation can be offered in parts.
-const REPEAT_TIME: Duration = Duration::from_secs(24 * 3600);
+pub(super) const REPEAT_TIME: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Serialize, Deserialize)]
 struct Request {
@@ -25,13 +25,13 @@ struct Request {
     expires: u64,
 }
 
-fn put(owner: &str, expires: Duration) -> Write {
+pub(super) fn put(owner: &str, expires: Duration) -> Write {
     let request = Request { version: VERSION, expires: expires.as_secs() };
     Write::put(format!("{PREFIX}{owner}"), serde_json::to_vec(&request).expect("a request has only numbers"))
 }
 
 /// `None` for a damaged request or one of a newer release, which is neither applied nor deleted.
-fn expiry(value: &[u8]) -> Option<Duration> {
+pub(super) fn expiry(value: &[u8]) -> Option<Duration> {
     let request: Request = serde_json::from_slice(value).ok()?;
     (request.version == VERSION).then(|| Duration::from_secs(request.expires))
 }

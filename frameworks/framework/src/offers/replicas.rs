@@ -1,0 +1,193 @@
+//! Matches the demands of replicas: spreads them over the offers, makes their reservations, and finds those again.
+
+use mesos_driver::placement::{Available, Matched, Missing, Needs};
+use mesos_protocol::{
+    operation::Operation,
+    resources::{Name, Resources},
+    roles::Role,
+    values::Scalar,
+};
+
+use super::{
+    AgentOffers, Kind,
+    matching::{Pass, describe},
+    queue::Waiting,
+};
+use crate::{
+    Framework, Step,
+    maintenance::Phase,
+    replicas::{Home, Site, VOLUME_PATH},
+    volumes::NewVolume,
+};
+
+/// Once an agent fits, a better one is sought among this many. So the cost of a placement does not grow with the cluster.
+const SAMPLE_SIZE: usize = 64;
+/// A prime above any number of offers. Stepping by it visits each offer once, and skips over the neighbours in a rack.
+const STRIDE: u64 = 1_000_003;
+
+impl Pass {
+    /// Notes the offered reservations that replicas may run on, and handles the others.
+    pub(super) fn find_reservations(&mut self, step: &mut Step) {
+        for (index, slot) in self.slots.iter_mut().enumerate() {
+            for (id, reserved) in step.claims.keys.offered(slot.offers.available.resources()) {
+                match step.settle_reservation(&reserved, slot.offers.offer()) {
+                    Some(operations) => slot.operations.extend(operations),
+                    None => _ = self.reservations.insert(id, (index, reserved.resources)),
+                }
+            }
+        }
+    }
+
+    /// Places one replica. The error is the reason to show.
+    pub(super) fn serve_replica<F: Framework>(
+        &mut self,
+        owner: &str,
+        waiting: &Waiting,
+        kind: &Kind,
+        framework: &mut F,
+        step: &mut Step,
+    ) -> Result<(), Option<String>> {
+        let needs = &waiting.demand.needs;
+        let found = match kind {
+            Kind::Launch { group } => self.spread(waiting, group, step, |offered, random| offered.take(needs, random))?,
+            Kind::OnReservation { id, hostname, ports } => self.resize(id, hostname, ports, needs, step)?,
+            Kind::Reserve { group, volume } => {
+                let unreserved = |needs: Needs| needs.roles([Role::any()]);
+                let (needs, disk) = (unreserved(needs.clone()), unreserved(Needs::new(0.0, 0.0, volume.unwrap_or(0.0))));
+                let take = |offered: &mut Available, random| Ok((offered.take(&needs, random)?, offered.take(&disk, 0)?));
+                let (index, (matched, disk)) = self.spread(waiting, group, step, take)?;
+                let home = self.reserve(owner, index, &matched, &disk.resources, step)?;
+                step.queue.satisfy(owner);
+                framework.on_reserved(owner, home, step);
+                step.end_transaction();
+                return Ok(());
+            }
+        };
+        step.queue.satisfy(owner);
+        self.launch(owner, waiting, vec![found], framework, step);
+        Ok(())
+    }
+
+    /// Takes resources from the offer that has the fewest of the group's replicas near it.
+    fn spread<T>(
+        &mut self,
+        waiting: &Waiting,
+        group: &str,
+        step: &mut Step,
+        take: impl Fn(&mut Available, u64) -> Result<T, Vec<Missing>>,
+    ) -> Result<(usize, T), Option<String>> {
+        let spread = step.spreads.get_mut(group).ok_or(None)?;
+        let count = self.slots.len() as u64;
+        let mut best: Option<(Vec<u32>, usize, Available, T)> = None;
+        let (mut excluded, mut closest) = (None, None::<(Vec<Missing>, usize)>);
+        for visited in 0..self.slots.len() {
+            if best.as_ref().is_some_and(|(score, ..)| visited >= SAMPLE_SIZE || score.iter().all(|count| *count == 0)) {
+                break;
+            }
+            self.position = (self.position % count + STRIDE) % count;
+            let index = self.position as usize;
+            let slot = &self.slots[index];
+            let AgentOffers { location, available, .. } = &slot.offers;
+            let offer = slot.offers.offer();
+            if !self.is_open(slot, &waiting.role) || step.maintenance.phase_of(offer, step.now).is_some() {
+                continue;
+            }
+            if let Some(constraint) = waiting.demand.violated_at(location, &spread.placed) {
+                excluded.get_or_insert_with(|| format!("no offered agent satisfies {:.200}", constraint.to_string()));
+                continue;
+            }
+            if spread.excludes(&offer.agent_id) {
+                excluded.get_or_insert_with(|| "each offered agent has an instance, and one_per_agent is set".to_owned());
+                continue;
+            }
+            let score = spread.score(&offer.agent_id, location);
+            if best.as_ref().is_some_and(|(lowest, ..)| *lowest <= score) {
+                continue;
+            }
+            let mut rest = available.clone();
+            match take(&mut rest, self.random) {
+                Ok(taken) => best = Some((score, index, rest, taken)),
+                Err(missing) if closest.as_ref().is_none_or(|(fewest, _)| missing.len() < fewest.len()) => {
+                    closest = Some((missing, index));
+                }
+                Err(_) => {}
+            }
+        }
+        let Some((_, index, rest, taken)) = best else {
+            return Err(closest.map(|(missing, index)| describe(&missing, &self.slots[index].offers)).or(excluded));
+        };
+        let offers = &mut self.slots[index].offers;
+        offers.available = rest;
+        spread.add(&offers.offer().agent_id, &offers.location);
+        Ok((index, taken))
+    }
+
+    fn reserve(
+        &mut self,
+        owner: &str,
+        index: usize,
+        matched: &Matched,
+        disk: &Resources,
+        step: &mut Step,
+    ) -> Result<Home, String> {
+        let id = format!("{}.{}", owner.replace('/', "."), step.new_id());
+        let slot = &mut self.slots[index];
+        let offer = slot.offers.offer();
+        let volumes = disk.iter().map(|disk| NewVolume::new(&id, VOLUME_PATH, disk.clone())).collect();
+        let (_, _, mut operations) = (step.claims.keys)
+            .reserve(offer, &id, step.settings.principal.as_deref(), &matched.resources, volumes)
+            .map_err(|error| format!("cannot reserve resources in the role {}: {error}", offer.role))?;
+        operations.retain(|operation| !matches!(operation, Operation::Create { volumes } if volumes.is_empty()));
+        let home = Home::new(id, Site::of(offer, matched.ports.clone()), offer.role.clone(), disk);
+        slot.operations.extend(operations);
+        slot.wants_rest = true;
+        Ok(home)
+    }
+
+    /// Takes a whole reservation, after growing or shrinking it to what its replica now needs.
+    fn resize(
+        &mut self,
+        id: &str,
+        hostname: &str,
+        ports: &[u16],
+        needs: &Needs,
+        step: &Step,
+    ) -> Result<(usize, Matched), Option<String>> {
+        let waits =
+            || format!("waiting for {hostname} to offer its reservation; if that agent is gone, replace the instance");
+        let (index, mut held) = self.reservations.get(id).cloned().ok_or_else(waits)?;
+        let slot = &mut self.slots[index];
+        if step.maintenance.phase_of(slot.offers.offer(), step.now) == Some(Phase::Begun) {
+            return Err(Some(format!("{hostname} is under maintenance")));
+        }
+        let (mut lacking, mut surplus) = (Needs::default(), Resources::none());
+        for name in [Name::CPUS, Name::MEM, Name::DISK, Name::GPUS] {
+            let plain = held.iter().find(|one| *one.name() == name && !one.is_persistent_volume());
+            let (has, needed) = (plain.and_then(|one| one.scalar()).unwrap_or(Scalar::ZERO), needs.amount(&name));
+            if let Some(excess) =
+                plain.filter(|_| has > needed).and_then(|one| one.clone().shrink(has.minus_or_zero(needed)))
+            {
+                surplus.add_one(excess);
+            }
+            lacking = lacking.scalar(name, needed.minus_or_zero(has).as_f64());
+        }
+        // An offer may have nothing but the reservation, which is enough unless that has to grow.
+        let lacking = if lacking == Needs::default() { lacking } else { lacking.roles([Role::any()]) };
+        let taken = slot.offers.available.take(&lacking, 0);
+        let mut matched =
+            taken.map_err(|missing| format!("cannot grow its reservation: {}", describe(&missing, &slot.offers)))?;
+        if !matched.resources.is_empty() {
+            let reservation = held.iter().find_map(|one| one.reservation().cloned()).ok_or(None)?;
+            let resources = matched.resources.push_reservation(&reservation).map_err(|error| error.to_string())?;
+            held.add(&resources);
+            slot.operations.push(Operation::Reserve { source: None, resources });
+        }
+        if !surplus.is_empty() {
+            held.subtract_what_is_there(&surplus);
+            slot.operations.push(Operation::Unreserve { resources: surplus });
+        }
+        self.reservations.remove(id);
+        (matched.resources, matched.ports) = (held, ports.to_vec());
+        Ok((index, matched))
+    }
+}

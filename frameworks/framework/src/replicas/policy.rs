@@ -1,0 +1,108 @@
+//! What a framework wants of a group of replicas.
+
+use std::time::Duration;
+
+use libprocess::time::{mins, secs};
+
+use crate::offers::Demand;
+
+/// The state to work towards.
+#[non_exhaustive]
+pub struct Target<'a> {
+    /// The version that all replicas should have.
+    pub version: u64,
+    /// The number of replicas.
+    pub count: u32,
+    /// How to get there.
+    pub policy: &'a Policy,
+    /// The resources, constraints, role and user of one replica of a version.
+    pub demand: &'a dyn Fn(u64) -> Demand,
+    /// Starts no new replica and updates none, for example while a dependency is not ready.
+    pub is_held: bool,
+    /// The update can [fail](super::Replicas::failure), because there is a version to go back to.
+    pub may_fail: bool,
+    /// Leaves out the canaries, as in a rollback.
+    pub skips_canaries: bool,
+    /// Removes surplus replicas at once, without [leaving](super::Replicas::leaving). A count of 0 does that too.
+    pub skips_leaving: bool,
+}
+
+impl<'a> Target<'a> {
+    /// A target whose other members are false.
+    pub fn new(version: u64, count: u32, policy: &'a Policy, demand: &'a dyn Fn(u64) -> Demand) -> Target<'a> {
+        Target {
+            version,
+            count,
+            policy,
+            demand,
+            is_held: false,
+            may_fail: false,
+            skips_canaries: false,
+            skips_leaving: false,
+        }
+    }
+}
+
+/// How replicas are placed, started, updated and removed.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Policy {
+    /// Fields of the agents' locations to spread over where possible. Replicas are spread over agents after these.
+    pub spread: Vec<String>,
+    /// No agent gets two replicas.
+    pub is_one_per_agent: bool,
+    /// Each replica reserves its resources and ports, and always runs there. The role must not be `*`.
+    pub is_stateful: bool,
+    /// The size of a stateful replica's volume, in MiB.
+    pub volume: Option<f64>,
+    /// A new replica starts when those before it are ready.
+    pub starts_in_order: bool,
+    /// A new replica is ready only after it has [joined](super::Replicas::joining).
+    pub joins: bool,
+    /// A surplus replica stops only after it has [left](super::Replicas::leaving).
+    pub leaves: bool,
+    /// No ready replica is stopped in place while this many are not ready.
+    pub max_unavailable: u32,
+    /// A replacement starts before the old task stops. It has no effect on stateful replicas.
+    pub surges: bool,
+    /// The number of replicas that are updated at one time.
+    pub batch: u32,
+    /// How long an updated replica must stay ready.
+    pub watch: Duration,
+    /// The number of replicas that are updated first, alone.
+    pub canaries: u32,
+    /// How long a canary must stay ready.
+    pub canary_watch: Duration,
+    /// An update fails if a replica takes longer to become ready.
+    pub timeout: Duration,
+    /// An update fails when this many tasks of its version have failed.
+    pub max_failures: u32,
+}
+
+impl Default for Policy {
+    fn default() -> Policy {
+        Policy {
+            spread: Vec::new(),
+            is_one_per_agent: false,
+            is_stateful: false,
+            volume: None,
+            starts_in_order: false,
+            joins: false,
+            leaves: false,
+            max_unavailable: 1,
+            surges: true,
+            batch: 1,
+            watch: secs(5),
+            canaries: 0,
+            canary_watch: mins(1),
+            timeout: mins(10),
+            max_failures: 2,
+        }
+    }
+}
+
+impl Policy {
+    pub(super) fn replaces_in_place(&self) -> bool {
+        self.is_stateful || !self.surges
+    }
+}

@@ -1,0 +1,149 @@
+//! The reservations of a framework's [replicas](crate::replicas): which have an owner, and what happens to the others.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use libprocess::time::{mins, secs};
+use mesos_protocol::{offer::Offer, operation::Operation, roles::Role};
+
+use super::{LabelKeys, Reserved, Unknown, UnknownVolumes, requests};
+use crate::{
+    Step,
+    table::{LoadError, Snapshot},
+};
+
+/// Each role in which the framework has ever reserved has a key with this prefix.
+const ROLE_PREFIX: &str = "mesos/role/";
+const SCAN_INTERVAL: Duration = mins(10);
+/// How long a role gets offers without a demand, in a scan and after a change.
+const WATCH_TIME: Duration = secs(30);
+
+pub(crate) struct Claims {
+    pub(crate) keys: LabelKeys,
+    /// The reservations that replicas own, each with whether its replica is in service.
+    owned: BTreeMap<String, bool>,
+    /// When each request to destroy a reservation expires.
+    requests: BTreeMap<String, Duration>,
+    unknown: UnknownVolumes,
+    roles: BTreeSet<Role>,
+    /// Until when each role gets offers.
+    watched: BTreeMap<Role, Duration>,
+    next_scan: Duration,
+}
+
+impl Claims {
+    /// The framework's name is the key of the label with the reservation's id.
+    pub(crate) fn new(framework: &'static str) -> Claims {
+        Claims {
+            keys: LabelKeys::new("mesos.framework_id", framework),
+            owned: BTreeMap::new(),
+            requests: BTreeMap::new(),
+            unknown: UnknownVolumes::default(),
+            roles: BTreeSet::new(),
+            watched: BTreeMap::new(),
+            next_scan: Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn load(&mut self, stored: &Snapshot) -> Result<(), LoadError> {
+        self.roles = stored.list(ROLE_PREFIX)?.into_values().collect();
+        let expiry = |(owner, value): (&str, &[u8])| Some((owner.to_owned(), requests::expiry(value)?));
+        self.requests = stored.bytes(requests::PREFIX).filter_map(|(owner, value)| expiry((owner, value))).collect();
+        Ok(())
+    }
+}
+
+impl Step {
+    /// Reservations that were offered lately, and that no replica owns.
+    pub fn unknown_volumes(&self) -> Vec<Unknown> {
+        self.claims.unknown.list("")
+    }
+
+    /// Also looks for unknown volumes in this role, from now on.
+    pub fn look_for_volumes(&mut self, role: &Role) {
+        if self.claims.roles.insert(role.clone()) {
+            self.put(format!("{ROLE_PREFIX}{role}"), role);
+            self.watch(role);
+        }
+    }
+
+    /// Records a request to destroy a reservation and its volume, which is applied when they are offered.
+    pub fn destroy_volume(&mut self, id: &str, role: &Role) {
+        self.disown(id, role);
+        self.claims.unknown.remove(id);
+        self.set_request(id, self.now + requests::LIFETIME);
+    }
+
+    /// The reservation of a replica that is out of service keeps only its volume and ports.
+    pub(crate) fn own(&mut self, id: &str, role: &Role, is_in_service: bool) {
+        if self.claims.owned.get(id) != Some(&is_in_service) {
+            self.claims.owned.insert(id.to_owned(), is_in_service);
+            self.claims.unknown.remove(id);
+            self.look_for_volumes(role);
+            if !is_in_service {
+                self.watch(role);
+            }
+        }
+    }
+
+    pub(crate) fn disown(&mut self, id: &str, role: &Role) {
+        self.claims.owned.remove(id);
+        self.watch(role);
+    }
+
+    /// Returns the operations for an offered reservation, or `None` if a replica may run on it.
+    pub(crate) fn settle_reservation(&mut self, reserved: &Reserved, offer: &Offer) -> Option<Vec<Operation>> {
+        let id = &reserved.owner;
+        match (self.claims.owned.get(id), self.claims.requests.get(id).copied()) {
+            (Some(true), _) => None,
+            (Some(false), _) => {
+                let resources = reserved.resources.filter(|one| one.scalar().is_some() && !one.is_persistent_volume());
+                Some(Vec::from_iter((!resources.is_empty()).then_some(Operation::Unreserve { resources })))
+            }
+            (None, Some(expires)) => {
+                if expires > self.now + requests::REPEAT_TIME {
+                    self.set_request(id, self.now + requests::REPEAT_TIME);
+                }
+                Some(reserved.release())
+            }
+            (None, None) => {
+                if self.claims.unknown.insert(reserved.clone(), offer, self.now) {
+                    tracing::warn!(%id, host = %offer.hostname, "keeping a reservation that no instance owns");
+                }
+                Some(Vec::new())
+            }
+        }
+    }
+
+    /// Starts and ends the periods in which roles get offers without a demand.
+    pub(crate) fn review_claims(&mut self) {
+        let now = self.now;
+        if now >= self.claims.next_scan && self.framework_id.is_some() {
+            self.claims.next_scan = now + SCAN_INTERVAL;
+            self.claims.unknown.expire(now.saturating_sub(SCAN_INTERVAL * 3));
+            self.claims.roles.clone().iter().for_each(|role| self.watch(role));
+            for (id, _) in Vec::from_iter(self.claims.requests.extract_if(.., |_, expires| *expires <= now)) {
+                self.delete(format!("{}{id}", requests::PREFIX));
+                self.end_transaction();
+            }
+        }
+        for (role, _) in self.claims.watched.extract_if(.., |_, until| *until <= now) {
+            self.queue.remove_interest(&role);
+        }
+    }
+
+    fn watch(&mut self, role: &Role) {
+        let is_new = self.claims.watched.insert(role.clone(), self.now + WATCH_TIME).is_none();
+        if is_new {
+            self.queue.add_interest(role);
+        }
+        self.queue.revive(role);
+    }
+
+    fn set_request(&mut self, id: &str, expires: Duration) {
+        self.claims.requests.insert(id.to_owned(), expires);
+        self.write(requests::put(id, expires));
+    }
+}
