@@ -92,6 +92,12 @@ pub(crate) enum Command {
     /// Submit and manage batch jobs: arrays, files of lines, and gangs.
     #[command(subcommand)]
     Batch(crate::commands::batch::BatchCommand),
+    /// Run stacks of stateless and stateful services.
+    #[command(subcommand)]
+    Service(crate::commands::service::ServiceCommand),
+    /// Install Kafka, Redis and other packages.
+    #[command(subcommand)]
+    Package(crate::commands::package::PackageCommand),
     /// Run an MPI program across agents, and show its output until it ends (mpiexec-mesos).
     #[command(after_help = crate::commands::mpi::flags::EXAMPLES)]
     Mpi(crate::commands::mpi::flags::MpiArgs),

@@ -27,10 +27,12 @@ pub(crate) mod masters;
 pub(crate) mod mpi;
 pub(crate) mod new;
 pub(crate) mod operator;
+pub(crate) mod package;
 pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod resolve;
 pub(crate) mod secret;
+pub(crate) mod service;
 mod start;
 mod state;
 mod tasks;
@@ -99,6 +101,8 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
         Command::Job(command) => job::run(command, as_json),
         Command::Batch(command) => batch::run(command, as_json),
+        Command::Service(command) => service::run(command, as_json),
+        Command::Package(command) => package::run(command, as_json),
         Command::Mpi(args) => mpi::run(args, as_json),
         Command::Lb(args) => discovery::lb(args, loaded, as_json),
         Command::Dns(args) => discovery::dns(args, as_json),

@@ -13,7 +13,10 @@ use libprocess::{
 };
 use serde_json::Value;
 
-pub(crate) use self::{failover::Failover, locate::locate};
+pub(crate) use self::{
+    failover::{Failover, advise},
+    locate::locate,
+};
 use crate::{
     commands::{list, on, text},
     failure::Failure,
@@ -149,6 +152,12 @@ fn resolve(name: &str, instances: &str, default_port: u16) -> Result<Vec<SocketA
 
 /// Reads a JSON definition from a file, or from stdin for `-`.
 pub(crate) fn read_definition(file: &Path) -> Result<Value, Failure> {
+    mesos_driver::json::parse(read_text(file)?.as_bytes())
+        .map_err(|error| Failure::new(format!("{}: {error}", file.display())))
+}
+
+/// Reads UTF-8 or UTF-16 from a file, or from stdin for `-`.
+pub(crate) fn read_text(file: &Path) -> Result<String, Failure> {
     let failed = |why: String| Failure::new(format!("{}: {why}", file.display()));
     let source: Box<dyn Read> = match file.to_str() {
         Some("-") => Box::new(std::io::stdin()),
@@ -160,5 +169,8 @@ pub(crate) fn read_definition(file: &Path) -> Result<Value, Failure> {
     {
         return Err(failed("the file is larger than 4 MiB".into()));
     }
-    mesos_driver::json::parse(&bytes).map_err(|error| failed(error.to_string()))
+    mesos_driver::json::text(&bytes).map_err(|error| match error {
+        mesos_driver::json::Error::Syntax(why) => failed(why),
+        other => failed(other.to_string()),
+    })
 }

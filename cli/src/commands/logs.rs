@@ -45,7 +45,7 @@ pub(super) async fn print_file(cluster: &Remote, args: &FileArgs, follow: bool, 
 }
 
 /// The agent and the virtual path of a task's file.
-async fn locate(cluster: &Remote, task: &Value, file: &str) -> Result<(SocketAddr, String), Failure> {
+pub(super) async fn locate(cluster: &Remote, task: &Value, file: &str) -> Result<(SocketAddr, String), Failure> {
     let (id, executor) = (text(task, "id"), text(task, "executor_id"));
     let agent = text(task, "agent_address").parse();
     let agent = agent.map_err(|_| Failure::new(format!("the agent of {id} is gone, so its output is unavailable")))?;

@@ -8,10 +8,13 @@ use libprocess::{
     time::millis,
 };
 
+use serde::de::DeserializeOwned;
+
 use super::{Rest, TIMEOUT, json_of, locate::locate_in, resolve};
 use crate::{
     failure::Failure,
     remote::{FAILOVER_TIMEOUT, Remote, RemoteFlags, node_at},
+    table::printable,
 };
 
 const RETRY_DELAY: Duration = millis(250);
@@ -53,6 +56,31 @@ impl Failover {
         })
     }
 
+    /// Connects, runs `work`, and disconnects.
+    pub(crate) async fn run<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        let done = match self.connect().await {
+            Ok(_) => work.await,
+            Err(failure) => Err(failure),
+        };
+        self.cluster.disconnect().await;
+        done
+    }
+
+    /// Reads a JSON response; an empty one is `()`. An error status becomes the scheduler's message, which may quote other
+    /// users' text.
+    pub(crate) fn decode<T: DeserializeOwned>(&self, response: &Response) -> Result<T, Failure> {
+        if !response.is_success() {
+            json_of(response).map_err(|failure| Failure::new(printable(&failure.why)))?;
+        }
+        let body = if response.body.is_empty() { b"null" } else { &response.body[..] };
+        serde_json::from_slice(body).map_err(|error| {
+            Failure::new(format!(
+                "cannot read the {} scheduler's reply: {error}; use a `mesos` of its version",
+                self.rest.name
+            ))
+        })
+    }
+
     /// Finds an instance that answers, or says why there is none.
     pub(crate) async fn connect(&self) -> Result<SocketAddr, Failure> {
         let at = if self.rest.instances.is_empty() {
@@ -91,6 +119,11 @@ impl Failover {
             node.sleep(RETRY_DELAY).await;
         }
     }
+}
+
+/// Adds a sentence to a failure.
+pub(crate) fn advise(failure: &Failure, advice: &str) -> Failure {
+    Failure::new(format!("{}. {advice}", failure.why))
 }
 
 fn is_unavailable(response: &Response) -> bool {

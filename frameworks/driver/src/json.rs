@@ -41,6 +41,12 @@ pub fn from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
 
 /// Parses UTF-8, or UTF-16 with a byte-order mark.
 pub fn parse(bytes: &[u8]) -> Result<Value, Error> {
+    serde_json::from_str(&text(bytes)?).map_err(|error| Error::Syntax(error.to_string()))
+}
+
+/// Decodes a file as `parse` does, without its byte-order mark.
+#[doc(hidden)]
+pub fn text(bytes: &[u8]) -> Result<String, Error> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16(&units).map_err(|_| Error::Syntax("malformed UTF-16; save the file as UTF-8".into()))
@@ -53,7 +59,7 @@ pub fn parse(bytes: &[u8]) -> Result<Value, Error> {
             Error::Syntax(format!("line {line} is not UTF-8; save the file as UTF-8"))
         })?,
     };
-    serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| Error::Syntax(error.to_string()))
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 /// Converts a parsed document leniently.

@@ -1,1 +1,24 @@
-//! Stacks of stateless and stateful services, and a catalogue of packages.
+//! Stacks of stateless and stateful services, and a catalogue of packages, on the framework library.
+//!
+//! The library's `replicas` module places, updates and moves the instances. This crate adds the stack file, templates,
+//! dependencies, hooks and the API.
+//!
+//! Start reading at `stack.rs`, the file format. `scheduler.rs` has all stacks, `deployment.rs` one stack, and `service.rs` one
+//! service.
+
+mod api;
+mod catalogue;
+mod deployment;
+#[doc(hidden)]
+pub mod model;
+mod revision;
+mod scheduler;
+mod service;
+mod stack;
+mod storage;
+mod template;
+
+pub use scheduler::Services;
+
+/// The default HTTP port.
+pub const PORT: u16 = 7080;

@@ -17,8 +17,7 @@ use crate::{
     failure::Failure,
     identity::apply_member_defaults,
     remote::Remote,
-    rest::{Failover, json_of},
-    table::printable,
+    rest::{Failover, advise},
 };
 
 /// How long a request is repeated while no scheduler answers.
@@ -50,12 +49,7 @@ impl Client {
     ) -> Result<T, Failure> {
         let api = Failover::open("batch", flags.batch.as_deref(), mesos_batch::PORT, &flags.remote).await?;
         let client = Client { api, timeout: Cell::new(TIMEOUT) };
-        let done = match client.api.connect().await {
-            Ok(_) => act(&client).await,
-            Err(failure) => Err(failure),
-        };
-        client.cluster().disconnect().await;
-        done
+        client.api.run(act(&client)).await
     }
 
     /// The connection to the masters.
@@ -163,20 +157,20 @@ impl Client {
     }
 
     pub(crate) async fn retry(&self, id: JobId) -> Result<JobView, Failure> {
-        decode(&self.send_once(id, request("POST", &format!("/{id}/retry"))).await?)
+        self.api.decode(&self.send_once(id, request("POST", &format!("/{id}/retry"))).await?)
     }
 
     pub(crate) async fn remove(&self, id: JobId) -> Result<(), Failure> {
-        check(&self.send_once(id, request("DELETE", &format!("/{id}"))).await?)
+        self.api.decode(&self.send_once(id, request("DELETE", &format!("/{id}"))).await?)
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        decode(&self.api.send(&request("GET", path), self.timeout.get()).await?)
+        self.api.decode(&self.api.send(&request("GET", path), self.timeout.get()).await?)
     }
 
     /// Sends a request that is safe to repeat. `advice` is for when no scheduler answers.
     async fn call<T: DeserializeOwned>(&self, request: Request, advice: &str) -> Result<T, Failure> {
-        decode(&self.api.send(&request, self.timeout.get()).await.map_err(|failure| advise(&failure, advice))?)
+        self.api.decode(&self.api.send(&request, self.timeout.get()).await.map_err(|failure| advise(&failure, advice))?)
     }
 
     /// Sends a request that is not safe to repeat.
@@ -190,23 +184,4 @@ impl Client {
 
 fn request(method: &str, path: &str) -> Request {
     Request { method: method.to_owned(), ..Request::get(&format!("/v1/jobs{path}")) }
-}
-
-fn advise(failure: &Failure, advice: &str) -> Failure {
-    Failure::new(format!("{}. {advice}", failure.why))
-}
-
-/// Turns an error status into the scheduler's message, which may quote other users' text.
-fn check(response: &Response) -> Result<(), Failure> {
-    if response.is_success() {
-        return Ok(());
-    }
-    json_of(response).map(drop).map_err(|failure| Failure::new(printable(&failure.why)))
-}
-
-fn decode<T: DeserializeOwned>(response: &Response) -> Result<T, Failure> {
-    check(response)?;
-    serde_json::from_slice(&response.body).map_err(|error| {
-        Failure::new(format!("cannot read the batch scheduler's reply: {error}; use a `mesos` of its version"))
-    })
 }

@@ -1,0 +1,126 @@
+//! `--wait`: polls a stack, and shows its progress on stderr.
+
+use std::time::Duration;
+
+use clap::Args;
+use libprocess::time::{millis, secs};
+use mesos_protocol::units::{display_duration, parse_duration};
+use mesos_services::model::{StackState, StackView};
+
+use super::{client::Client, logs, views};
+use crate::{failure::Failure, table::printable};
+
+const POLL_INTERVAL: Duration = millis(250);
+/// The progress of a large stack changes with every poll.
+const REPORT_INTERVAL: Duration = secs(2);
+/// The scheduler keeps trying, but a wait ends when an instance has failed this often in a row.
+const MAX_FAILURES: u32 = 4;
+
+#[derive(Args, Debug, Default)]
+pub(crate) struct WaitFlags {
+    /// Wait until the change is complete. The exit status is 0 only if it succeeds.
+    #[arg(long)]
+    wait: bool,
+    /// Give up waiting after this time [default: no limit].
+    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = parse_duration)]
+    timeout: Option<Duration>,
+}
+
+impl WaitFlags {
+    pub(super) fn is_set(&self) -> bool {
+        self.wait
+    }
+}
+
+/// Sleeps between polls, and prints the progress when it has changed.
+struct Progress<'a> {
+    client: &'a Client,
+    timeout: Option<Duration>,
+    started: Duration,
+    shown: (String, Duration),
+}
+
+impl<'a> Progress<'a> {
+    fn new(client: &'a Client, flags: &WaitFlags) -> Progress<'a> {
+        let started = client.cluster().node.clock().now();
+        Progress { client, timeout: flags.timeout, started, shown: (String::new(), started) }
+    }
+
+    async fn pause(&mut self, stack: &StackView) -> Result<(), Failure> {
+        let node = &self.client.cluster().node;
+        let (now, line) = (node.clock().now(), views::summary(stack));
+        if let Some(timeout) = self.timeout.filter(|timeout| now >= self.started + *timeout) {
+            return Err(Failure::new(format!(
+                "stopped waiting after {}, but the change goes on: {line}",
+                display_duration(timeout)
+            )));
+        }
+        if line != self.shown.0 && now >= self.shown.1 + REPORT_INTERVAL {
+            eprintln!("{line}");
+            self.shown = (line, now);
+        }
+        node.sleep(POLL_INTERVAL).await;
+        Ok(())
+    }
+}
+
+/// With a `revision`, it is a failure if the stack ends up at another one.
+pub(super) async fn until_ready(
+    client: &Client,
+    name: &str,
+    revision: Option<u64>,
+    flags: &WaitFlags,
+) -> Result<StackView, Failure> {
+    let mut progress = Progress::new(client, flags);
+    let (mut failed_task, mut failures_before) = (None, None);
+    loop {
+        let stack = client.stack(name).await?;
+        let instances = stack.services.iter().flat_map(|service| &service.instances);
+        let failing =
+            instances.clone().filter(|instance| instance.failed_task.is_some()).max_by_key(|instance| instance.restarts);
+        failed_task = failing.and_then(|instance| instance.failed_task.clone()).or(failed_task);
+        // Failures from before this change do not count.
+        let failures = stack.services.iter().map(|service| service.failures).max().unwrap_or(0);
+        let baseline = failures.min(failures_before.unwrap_or(failures));
+        failures_before = Some(baseline);
+
+        let is_replaced = revision.is_some_and(|revision| revision != stack.revision);
+        let cause = printable(stack.failure.as_deref().unwrap_or_default());
+        let why = match stack.state {
+            StackState::Ready if !is_replaced => return Ok(stack),
+            StackState::Paused => {
+                format!("the update has failed and is paused: {cause}; run `mesos service up` or `rollback`")
+            }
+            StackState::Stopping | StackState::Down => format!("{name} has been taken down"),
+            StackState::Ready | StackState::Degraded if is_replaced && stack.failure.is_some() => {
+                format!("the update has failed, and {name} is back at revision {}: {cause}", stack.revision)
+            }
+            _ if is_replaced && stack.failure.is_none() => {
+                format!("another request has moved {name} to revision {}", stack.revision)
+            }
+            _ if failures >= baseline + MAX_FAILURES => format!("{}; the scheduler keeps trying", views::summary(&stack)),
+            _ => {
+                progress.pause(&stack).await?;
+                continue;
+            }
+        };
+        let output = match &failed_task {
+            Some(task) => logs::last_errors(client, task).await,
+            None => String::new(),
+        };
+        return Err(Failure::new(why + &output));
+    }
+}
+
+/// Returns whether the stack is still listed, for its volumes.
+pub(super) async fn until_down(client: &Client, name: &str, flags: &WaitFlags) -> Result<bool, Failure> {
+    let mut progress = Progress::new(client, flags);
+    loop {
+        match client.stacks().await?.into_iter().find(|stack| stack.name == name) {
+            None => return Ok(false),
+            Some(StackView { state: StackState::Down, .. }) => return Ok(true),
+            Some(stack @ StackView { state: StackState::Stopping, .. }) => progress.pause(&stack).await?,
+            Some(_) => return Err(Failure::new(format!("another request has started {name} again"))),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Checks a revision against the other stacks, and against what its own stack already runs.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use mesos_driver::access::Action;
+use mesos_framework::prelude::*;
+
+use super::{conflict, visible};
+use crate::{
+    Services,
+    deployment::Deployment,
+    revision::{Revision, Spec},
+    service::{
+        calls::Purpose,
+        launch::Rendered,
+        members::{Dependencies, Dependency, Member, Surroundings},
+    },
+    stack::{check_name, suggestion},
+    template::{Format, Renderer},
+};
+
+const MAX_SERVICES: usize = 50;
+
+pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, next: &Revision) -> Result<(), ApiError> {
+    if !(1..=MAX_SERVICES).contains(&next.services.len()) {
+        return Err(ApiError::bad_request(format!("services: a stack has 1 to {MAX_SERVICES} services")));
+    }
+    let checker = Checker { services, call, stack, next };
+    for (name, spec) in &next.services {
+        check_name("service", name).map_err(ApiError::bad_request)?;
+        spec.program.validate().map_err(|why| ApiError::bad_request(format!("program: {why}")))?;
+        let checked = spec.service.validate(&spec.program, &spec.stack.role).and_then(|()| checker.check_templates(spec));
+        checked.map_err(|why| ApiError::bad_request(format!("services.{name}.{why}")))?;
+        checker.check_for_cycle(spec)?;
+        checker.check_fixed_members(spec)?;
+        if spec.service.stateful {
+            call.approver.check(Action::ReserveResources, spec.stack.role.as_str())?;
+        }
+        if spec.service.volume.is_some() {
+            call.approver.check(Action::CreateVolumes, spec.stack.role.as_str())?;
+        }
+    }
+    let omitted = stack.services.iter().filter(|(name, _)| !next.services.contains_key(*name));
+    omitted.map(|(_, service)| &service.spec).try_for_each(|spec| check_unused(services, call, spec))
+}
+
+/// Refuses to stop a service that another running stack depends on.
+pub(super) fn check_unused(services: &Services, call: &Call<'_>, spec: &Spec) -> Result<(), ApiError> {
+    let group = spec.group();
+    let stacks = services.dependents_of(&group).filter_map(|dependent| services.stacks.get(&dependent.spec.stack.name));
+    let Some(other) = stacks.into_iter().find(|other| other.name() != spec.stack.name && !other.is_down()) else {
+        return Ok(());
+    };
+    let which = if call.approver.sees_workload(&other.workload()) { other.name() } else { "of another role" };
+    Err(conflict(format!("the stack {which} depends on {group}; take that stack down first")))
+}
+
+struct Checker<'a> {
+    services: &'a Services,
+    call: &'a Call<'a>,
+    stack: &'a Deployment,
+    next: &'a Revision,
+}
+
+impl Checker<'_> {
+    /// A service as it will be once the revision applies, with its number of instances.
+    fn find(&self, group: &str) -> Option<(&Arc<Spec>, u32)> {
+        let (stack, name) = group.split_once('.')?;
+        if stack == self.stack.name() {
+            return Some((self.next.services.get(name)?, self.stack.count_after(name, self.next)));
+        }
+        let stack = self.services.stacks.get(stack).filter(|stack| !stack.is_down())?;
+        Some((stack.current().services.get(name)?, stack.services.get(name)?.state.count))
+    }
+
+    fn unknown_dependency(&self, group: &str) -> String {
+        let others = visible(self.services, self.call).filter(|stack| !stack.is_down() && stack.name() != self.stack.name());
+        let specs = others.flat_map(|stack| stack.current().services.values()).chain(self.next.services.values());
+        let (stack, _) = group.split_once('.').unwrap_or_default();
+        let known: Vec<String> = specs.filter(|spec| spec.stack.name == stack).map(|spec| spec.group()).collect();
+        if known.is_empty() {
+            return format!("depends_on: there is no running stack {stack:.60?}; install it first");
+        }
+        format!("depends_on: there is no service {group:.70?}{}", suggestion(group, known.iter().map(String::as_str)))
+    }
+
+    /// Renders every template for the first and the last instance, with made-up addresses.
+    fn check_templates(&self, spec: &Spec) -> Result<(), String> {
+        let examples = |spec: &Spec, count: u32| Vec::from_iter((0..count.max(1)).map(|index| Member::example(spec, index)));
+        let mut dependencies = Dependencies::new();
+        for (alias, group) in &spec.service.depends_on.0 {
+            let is_visible = |(other, _): &(&Arc<Spec>, u32)| {
+                let stack = self.services.stacks.get(&other.stack.name);
+                stack.is_none_or(|stack| self.call.approver.sees_workload(&stack.workload()))
+            };
+            let (other, count) = self.find(group).filter(is_visible).ok_or_else(|| self.unknown_dependency(group))?;
+            dependencies
+                .insert(alias.clone(), Dependency { instances: examples(other, count), dns: other.dns_name("services") });
+        }
+        let members = examples(spec, self.stack.count_after(&spec.name, self.next));
+        let surroundings = Surroundings::new(spec, &members, &dependencies);
+        let render = |member: &Member| {
+            let context = surroundings.context(member, None);
+            Rendered::new(spec, &context)?;
+            let mut scripts = Purpose::ALL.into_iter().filter_map(|purpose| Some((purpose.name(), purpose.script(spec)?)));
+            scripts.try_for_each(|(name, script)| Renderer::new(&context).render(name, &script.0, Format::Shell).map(drop))
+        };
+        members.first().into_iter().chain(members.last()).try_for_each(render).map_err(|why| {
+            if why.contains("peers") && !spec.service.stateful {
+                format!("{why}; only a stateful service has peers")
+            } else {
+                why
+            }
+        })
+    }
+
+    fn check_for_cycle(&self, spec: &Spec) -> Result<(), ApiError> {
+        let (group, mut seen) = (spec.group(), BTreeSet::new());
+        let mut pending = Vec::from_iter(spec.dependencies());
+        while let Some(next) = pending.pop() {
+            if *next == group {
+                return Err(ApiError::bad_request(format!(
+                    "services.{}.depends_on: the service depends on itself",
+                    spec.name
+                )));
+            }
+            if seen.insert(next) {
+                pending.extend(self.find(next).into_iter().flat_map(|(other, _)| other.dependencies()));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_fixed_members(&self, spec: &Spec) -> Result<(), ApiError> {
+        let Some(running) = self.stack.services.get(&spec.name) else { return Ok(()) };
+        let (before, after) = (running.spec.task_members(), spec.task_members());
+        let fixed: &[&str] = if spec.service.stateful { &["stateful", "volume", "ports"] } else { &["stateful"] };
+        match fixed.iter().find(|member| before[**member] != after[**member]) {
+            Some(member) => Err(conflict(format!(
+                "services.{}.{member}: cannot change from {} while the service has instances or volumes; use another name",
+                spec.name, before[*member]
+            ))),
+            None => Ok(()),
+        }
+    }
+}

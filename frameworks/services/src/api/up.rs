@@ -1,0 +1,212 @@
+//! Creates a stack or changes its revision, and says what that changes.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use mesos_driver::access::{Caller, Workload};
+use mesos_framework::prelude::*;
+use sha2::{Digest, Sha256};
+
+use super::{checks, conflict, find, find_to_change};
+use crate::{
+    Services,
+    deployment::{Deployment, Phase},
+    model::{Plan, RollbackRequest, UpRequest},
+    revision::{Identity, Record, Revision},
+    scheduler::default_role,
+    stack::{Options, StackFile, check_name},
+    storage,
+};
+
+const MAX_STACKS: usize = 2000;
+/// An estimate of what is stored for an instance and its task.
+pub(super) const INSTANCE_BYTES: usize = 2048;
+
+pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, step: &mut Step) -> Result<Plan, ApiError> {
+    let (source, package) = choose_source(services, call, &request)?;
+    let file = StackFile::parse(&source).map_err(ApiError::bad_request)?;
+    let name = request.name.as_ref().or(file.name.as_ref());
+    let name =
+        name.ok_or_else(|| ApiError::bad_request("the stack has no name; add the member name, or use --name"))?.clone();
+    check_name("stack", &name).map_err(ApiError::bad_request)?;
+    let identity = identity(services, call, &name, &request, &file, step)?;
+    let new = Deployment::new(identity.clone());
+    let stack = services.stacks.get(&name).unwrap_or(&new);
+    if stack.state.phase == Phase::Destroying {
+        return Err(conflict(format!("the stack {name} is being destroyed; wait until it is gone")));
+    }
+    if request.only_new && !stack.is_down() {
+        return Err(conflict(format!("the stack {name} exists; upgrade it, or choose another name")));
+    }
+
+    let current = stack.revisions.get(&stack.state.revision);
+    let before = current.map(|current| current.record.options.clone()).unwrap_or_default();
+    let record = Record {
+        options: file.set_options(&before, &request.options).map_err(ApiError::bad_request)?,
+        source,
+        package,
+        versions: Default::default(),
+        created: step.now().as_secs(),
+        author: Caller::of(call.request).name().map(str::to_owned),
+        has_succeeded: false,
+    };
+    let is_same = current.is_some_and(|Revision { record: old, .. }| {
+        (&old.source, &old.options, &old.package) == (&record.source, &record.options, &record.package)
+    });
+    let last = stack.revisions.keys().last().copied().unwrap_or(0);
+    let number = if is_same { stack.state.revision } else { last + 1 };
+    let mut next = Revision::new(&identity, number, record).map_err(ApiError::bad_request)?;
+    assign_versions(stack, &mut next, number);
+    checks::check(services, call, stack, &next)?;
+    check_capacity(stack, &next, step)?;
+    let plan = plan(stack, &next, number);
+    if request.dry_run {
+        return Ok(plan);
+    }
+
+    if !is_same {
+        step.try_put(storage::revision(&name, number), &next.record)?;
+    }
+    let stack = services.stacks.entry(name.clone()).or_insert(new);
+    stack.revisions.entry(number).or_insert(next);
+    stack.state.failure = None;
+    stack.switch_to(number, Phase::RollingOut, step);
+    stack.prune(step);
+    services.on_stack_changed(&name);
+    Ok(plan)
+}
+
+pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, step: &mut Step) -> Result<Plan, ApiError> {
+    let request: RollbackRequest = if call.request.body.is_empty() { RollbackRequest::default() } else { call.json()? };
+    find_to_change(services, call, name)?;
+    let stack = find(services, call, name)?;
+    if stack.is_down() {
+        return Err(conflict(format!("the stack {name} is down; start it with `mesos service up`")));
+    }
+    let mut earlier = stack.revisions.range(..stack.state.revision).filter(|(_, revision)| revision.record.has_succeeded);
+    let unfinished = stack.state.fallback.filter(|number| *number != stack.state.revision);
+    let number = request.revision.or(unfinished).or(earlier.next_back().map(|(number, _)| *number));
+    let number = number.ok_or_else(|| conflict("no earlier revision was rolled out completely; name one with --to"))?;
+    let next = stack.revisions.get(&number).ok_or_else(|| {
+        ApiError::not_found(format!("the stack has only the revisions {:?}", Vec::from_iter(stack.revisions.keys())))
+    })?;
+    checks::check(services, call, stack, next)?;
+    let plan = plan(stack, next, number);
+
+    let stack = find_to_change(services, call, name)?;
+    stack.state.failure = None;
+    stack.switch_to(number, Phase::RollingBack, step);
+    services.on_stack_changed(name);
+    Ok(plan)
+}
+
+/// The text of the stack file, and the package that it is from.
+fn choose_source(services: &Services, call: &Call<'_>, request: &UpRequest) -> Result<(String, Option<String>), ApiError> {
+    match (&request.source, &request.package, &request.name) {
+        (None, Some(package), _) => {
+            let found = services.catalogue.find(package, request.version.as_deref())?;
+            Ok((found.source.unwrap_or_default(), Some(found.name)))
+        }
+        _ if request.version.is_some() => Err(ApiError::bad_request("version goes only with package")),
+        (Some(source), None, _) => Ok((source.clone(), None)),
+        (None, None, Some(name)) => {
+            let record = &find(services, call, name)?.current().record;
+            Ok((record.source.clone(), record.package.clone()))
+        }
+        _ => Err(ApiError::bad_request("expected either source or package, or the name of a stack")),
+    }
+}
+
+/// That of the existing stack, or a new one. The caller may run it.
+fn identity(
+    services: &Services,
+    call: &Call<'_>,
+    name: &str,
+    request: &UpRequest,
+    file: &StackFile,
+    step: &mut Step,
+) -> Result<Arc<Identity>, ApiError> {
+    let (approver, user) = (call.approver, request.user.clone().or(file.user.clone()));
+    let role = request.role.as_ref().or(file.role.as_ref()).map(Role::new).transpose();
+    let role = role.map_err(|error| ApiError::bad_request(format!("role: {error}")))?;
+    if let Some(stack) = services.stacks.get(name) {
+        if !approver.sees_workload(&stack.workload()) {
+            return Err(conflict(format!("the name {name} is taken; choose another with --name")));
+        }
+        approver.check_workload(&stack.workload())?;
+        let own = &stack.state.identity;
+        if role.is_some_and(|role| role != own.role) || user.is_some_and(|user| user != own.user) {
+            return Err(conflict(format!(
+                "the stack's role {} and user {} cannot change; use another name",
+                own.role, own.user
+            )));
+        }
+        return Ok(own.clone());
+    }
+    if services.stacks.len() >= MAX_STACKS {
+        return Err(ApiError::new(507, format!("there are {MAX_STACKS} stacks already; remove one")));
+    }
+    let configured = default_role(step);
+    let role = role.or_else(|| approver.default_role(&configured)).unwrap_or(configured);
+    if role.is_any() {
+        return Err(ApiError::bad_request("role: resources cannot be reserved for *; name another role"));
+    }
+    let own_user = step.settings().user.clone().unwrap_or_default();
+    let user = user.or_else(|| approver.default_user(&role, &own_user)).unwrap_or(own_user);
+    approver.check_workload(&Workload::new(&role, &user))?;
+    let id = format!("{:.32}", format!("{:x}", Sha256::digest(step.new_id())));
+    Ok(Arc::new(Identity { name: name.to_owned(), id, role, user }))
+}
+
+/// A service keeps the version of a revision that describes the same tasks, so that those keep running.
+fn assign_versions(stack: &Deployment, next: &mut Revision, number: u64) {
+    for (name, spec) in &next.services {
+        let members = spec.task_members();
+        let mut known = stack.revisions.get(&stack.state.revision).into_iter().chain(stack.revisions.values());
+        let same = known.find(|revision| revision.services.get(name).is_some_and(|other| other.task_members() == members));
+        next.record.versions.insert(name.clone(), same.and_then(|revision| revision.version_of(name)).unwrap_or(number));
+    }
+}
+
+fn check_capacity(stack: &Deployment, next: &Revision, step: &Step) -> Result<(), ApiError> {
+    let added = |name: &String| {
+        let running = stack.services.get(name).map_or(0, |service| service.wanted());
+        stack.count_after(name, next).saturating_sub(running) as usize
+    };
+    step.check_capacity(next.services.keys().map(added).sum::<usize>() * INSTANCE_BYTES)
+}
+
+fn plan(stack: &Deployment, next: &Revision, number: u64) -> Plan {
+    let current = stack.revisions.get(&stack.state.revision);
+    let mut changes = current.map(|current| option_changes(&current.options, &next.options)).unwrap_or_default();
+    for (name, spec) in &next.services {
+        let count = stack.count_after(name, next);
+        let Some(running) = stack.services.get(name).filter(|service| !service.conditions.stops) else {
+            let kept = stack.services.get(name).map_or(0, |service| service.replicas.all().range(..count).count());
+            let volumes = if kept > 0 { format!(", {kept} on their kept volumes") } else { String::new() };
+            changes.push(format!("start {name} with {count} instances{volumes}"));
+            continue;
+        };
+        if count != running.state.count {
+            changes.push(format!("scale {name} from {} to {count} instances", running.state.count));
+        }
+        let (before, after) = (running.spec.task_members(), spec.task_members());
+        let members = BTreeSet::from_iter(before.keys().chain(after.keys()));
+        let changed = Vec::from_iter(members.into_iter().filter(|key| before.get(*key) != after.get(*key)).cloned());
+        if !changed.is_empty() {
+            changes.push(format!("update the instances of {name}, for {}", changed.join(", ")));
+        }
+    }
+    let omitted = stack.services.iter().filter(|(name, service)| !next.services.contains_key(*name) && service.wanted() > 0);
+    changes.extend(omitted.map(|(name, _)| format!("stop {name}")));
+    if changes.is_empty() && number != stack.state.revision {
+        changes.push("store the revision, which restarts no instance".to_owned());
+    }
+    let notes = next.package.as_ref().and_then(|package| package.notes.clone());
+    Plan { stack: stack.name().to_owned(), revision: number, changes, notes }
+}
+
+fn option_changes(before: &Options, after: &Options) -> Vec<String> {
+    let changed =
+        after.iter().filter_map(|(name, value)| Some((name, before.get(name).filter(|old| *old != value)?, value)));
+    changed.map(|(name, old, new)| format!("change the option {name} from {old} to {new}")).collect()
+}

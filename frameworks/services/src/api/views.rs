@@ -1,0 +1,174 @@
+//! Describes stacks, services and instances.
+
+use mesos_framework::{prelude::*, replicas::Replica};
+use wildmatch::WildMatch;
+
+use super::visible;
+use crate::{
+    Services,
+    deployment::{Deployment, Phase},
+    model::{InstanceView, RevisionView, ServiceView, StackState, StackView},
+    service::{Service, members::Member},
+};
+
+/// A response between nodes has at most a few MiB.
+const MAX_INSTANCES: usize = 5000;
+
+pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool, step: &Step) -> StackView {
+    let (current, identity) = (stack.current(), &stack.state.identity);
+    let revisions = stack.revisions.iter().map(|(number, revision)| RevisionView {
+        revision: *number,
+        created: revision.record.created,
+        author: revision.record.author.clone(),
+        succeeded: revision.record.has_succeeded,
+    });
+    let mut room = if has_instances { MAX_INSTANCES } else { 0 };
+    let describe = |one| {
+        let view = service(services, one, room, step);
+        room -= view.instances.len();
+        view
+    };
+    StackView {
+        name: identity.name.clone(),
+        state: state(stack),
+        failure: stack.state.failure.clone(),
+        role: identity.role.to_string(),
+        user: identity.user.clone(),
+        revision: stack.state.revision,
+        package: current.record.package.clone(),
+        version: current.package.as_ref().map(|package| package.version.clone()),
+        options: (*current.options).clone(),
+        revisions: revisions.collect(),
+        services: stack.services.values().map(describe).collect(),
+    }
+}
+
+fn state(stack: &Deployment) -> StackState {
+    let is_changing = |service: &Service| {
+        let is_in_place = |(index, replica): (&u32, &Replica)| {
+            if *index < service.wanted() {
+                replica.is_current(service.version) && replica.is_steady()
+            } else {
+                replica.run.is_none()
+            }
+        };
+        service.is_settling || service.is_reloading() || !service.replicas.all().iter().all(is_in_place)
+    };
+    match stack.state.phase {
+        Phase::Down if !stack.services.values().any(|service| service.replicas.has_tasks()) => StackState::Down,
+        Phase::Down | Phase::Destroying => StackState::Stopping,
+        Phase::RollingOut if stack.state.fallback.is_none() => StackState::Starting,
+        Phase::RollingOut => StackState::Updating,
+        Phase::RollingBack => StackState::RollingBack,
+        Phase::Paused => StackState::Paused,
+        Phase::Done if stack.services.values().all(Service::is_settled) => StackState::Ready,
+        Phase::Done if stack.services.values().any(is_changing) => StackState::Updating,
+        Phase::Done => StackState::Degraded,
+    }
+}
+
+/// The replicas that are in service or have tasks.
+fn active(service: &Service) -> impl Iterator<Item = (u32, &Replica)> {
+    let all = service.replicas.all().iter().map(|(index, replica)| (*index, replica));
+    all.filter(|(index, replica)| *index < service.wanted() || replica.runs().next().is_some() || replica.is_leaving)
+}
+
+fn service(services: &Services, service: &Service, max_instances: usize, step: &Step) -> ServiceView {
+    let in_service = || service.replicas.all().range(..service.wanted()).map(|(_, replica)| replica);
+    let hook_failures =
+        |replica: &Replica| replica.run.as_ref().and_then(|run| service.calls.failure(&run.task)).map(|(n, _)| n);
+    let first_message = active(service).find_map(|(index, replica)| {
+        message(service, index, replica, step).map(|message| format!("instance {index}: {message}"))
+    });
+    let awaited = services.awaited(&service.spec).filter(|_| !service.has_converged && !service.conditions.stops);
+    let unready = || {
+        let (index, _) = active(service).find(|(index, replica)| *index < service.wanted() && !replica.is_ready())?;
+        Some(format!("waiting for instance {index} to be ready"))
+    };
+    ServiceView {
+        name: service.spec.name.clone(),
+        stateful: service.spec.service.stateful,
+        wanted: service.wanted(),
+        ready: in_service().filter(|replica| replica.is_ready()).count() as u32,
+        current: in_service().filter(|replica| replica.is_current(service.version)).count() as u32,
+        failures: active(service)
+            .map(|(_, replica)| replica.failures.max(hook_failures(replica).unwrap_or(0)))
+            .max()
+            .unwrap_or(0),
+        message: first_message.or(awaited.map(|group| format!("waiting for {group}"))).or_else(unready),
+        ports: service.spec.port_names().cloned().collect(),
+        dns: service.spec.dns_name(&services.name),
+        instances: active(service)
+            .take(max_instances)
+            .map(|(index, replica)| instance(service, index, replica, step))
+            .collect(),
+    }
+}
+
+fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Option<String> {
+    let Some(run) = &replica.run else {
+        let owner = service.replicas.owner(index);
+        let waiting = step.why_waiting(&owner).or((step.wanted(&owner) > 0).then_some("waiting for offers"));
+        let failure = replica.message.as_deref().filter(|_| replica.failures > 0);
+        return failure.or(waiting).or(replica.message.as_deref()).map(str::to_owned);
+    };
+    service.calls.failure(&run.task).map(|(_, why)| why.to_owned()).or_else(|| replica.message.clone())
+}
+
+fn instance(service: &Service, index: u32, replica: &Replica, step: &Step) -> InstanceView {
+    // While a replacement starts, the old task is the one that serves.
+    let run = replica.runs().find(|run| run.is_up()).or(replica.runs().next());
+    let state = match run {
+        None => "waiting",
+        Some(run) if run.is_stopping => "stopping",
+        Some(run) if !run.is_running => "starting",
+        Some(_) if replica.is_leaving => "leaving",
+        Some(_) if !replica.has_joined => "joining",
+        Some(_) if replica.is_ready() => "ready",
+        Some(_) => "running",
+    };
+    let site = run.map(|run| &run.site).or(replica.home.as_ref().map(|home| &home.site));
+    let spec = service.spec_of(run.map_or(replica.version, |run| run.version));
+    let member = site.map(|site| Member::at(spec, index, site));
+    InstanceView {
+        name: format!("{}-{index}", spec.group()),
+        stack: spec.stack.name.clone(),
+        service: spec.name.clone(),
+        index,
+        state: state.to_owned(),
+        role: run.and_then(|run| service.calls.role(&run.task)),
+        address: member.as_ref().and_then(|member| member.first_address().cloned()),
+        addresses: member.map(|member| member.addresses).unwrap_or_default(),
+        agent: site.map(|site| site.agent.clone()),
+        hostname: site.map(|site| site.location.hostname().to_owned()),
+        task: run.map(|run| run.task.clone()).or(replica.last_task.clone()),
+        failed_task: replica.last_task.clone().filter(|_| replica.failures > 0),
+        restarts: replica.restarts,
+        message: message(service, index, replica, step),
+    }
+}
+
+/// The instances whose stack, service or own name matches the query's pattern.
+pub(super) fn instances(services: &Services, call: &Call<'_>, step: &Step) -> Result<Vec<InstanceView>, ApiError> {
+    let pattern = call.query("pattern").unwrap_or("*");
+    if pattern.len() > 100 {
+        return Err(ApiError::bad_request("pattern: at most 100 bytes are allowed"));
+    }
+    let (pattern, mut found) = (WildMatch::new(pattern), Vec::new());
+    for service in visible(services, call).flat_map(|stack| stack.services.values()) {
+        let group = service.spec.group();
+        let matches_all = pattern.matches(&service.spec.stack.name) || pattern.matches(&group);
+        let matching = active(service).filter(|(index, _)| matches_all || pattern.matches(&format!("{group}-{index}")));
+        found.extend(matching.map(|(index, replica)| instance(service, index, replica, step)));
+        if found.len() > MAX_INSTANCES {
+            return Err(ApiError::new(413, format!("more than {MAX_INSTANCES} instances match; use a narrower pattern")));
+        }
+    }
+    Ok(found)
+}
+
+pub(super) fn source(stack: &Deployment, call: &Call<'_>) -> Result<Response, ApiError> {
+    let number = call.query("revision").map_or(Some(stack.state.revision), |number| number.parse().ok());
+    let revision = number.and_then(|number| stack.revisions.get(&number));
+    Ok(Response::text(revision.ok_or_else(|| ApiError::not_found("there is no such revision"))?.record.source.clone()))
+}

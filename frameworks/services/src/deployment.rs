@@ -1,0 +1,216 @@
+//! One deployed stack: its revisions, its services, and the progress of its update.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use mesos_driver::access::Workload;
+use mesos_framework::{prelude::*, replicas::Replicas};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    revision::{Identity, Record, Revision},
+    service::{self, Service},
+    storage,
+};
+
+const KEPT_REVISIONS: usize = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Phase {
+    RollingOut,
+    RollingBack,
+    Paused,
+    Done,
+    Down,
+    /// It is down, and a user has asked to destroy its volumes.
+    Destroying,
+}
+
+/// The stored part of a stack.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct State {
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) phase: Phase,
+    pub(crate) revision: u64,
+    /// The revision to go back to: the last that was rolled out completely, unless the stack has been down since.
+    pub(crate) fallback: Option<u64>,
+    pub(crate) failure: Option<String>,
+}
+
+pub(crate) struct Deployment {
+    pub(crate) state: State,
+    pub(crate) revisions: BTreeMap<u64, Revision>,
+    /// Those of the revision, and others that still have tasks or volumes.
+    pub(crate) services: BTreeMap<String, Service>,
+}
+
+impl Deployment {
+    pub(crate) fn new(identity: Arc<Identity>) -> Deployment {
+        let state = State { identity, phase: Phase::Down, revision: 0, fallback: None, failure: None };
+        Deployment { state, revisions: BTreeMap::new(), services: BTreeMap::new() }
+    }
+
+    pub(crate) fn load(state: State, stored: &Snapshot, step: &mut Step) -> Result<Deployment, LoadError> {
+        let name = state.identity.name.clone();
+        let mut stack = Deployment { state, revisions: BTreeMap::new(), services: BTreeMap::new() };
+        for (number, record) in stored.list::<Record>(&storage::revision(&name, ""))? {
+            let error = |why: String| LoadError::new(storage::revision(&name, &number), why);
+            let number = number.parse().map_err(|_| error("it is not a number".to_owned()))?;
+            stack.revisions.insert(number, Revision::new(&stack.state.identity, number, record).map_err(error)?);
+        }
+        if !stack.revisions.contains_key(&stack.state.revision) {
+            return Err(LoadError::new(storage::revision(&name, stack.state.revision), "it is missing"));
+        }
+        for (service, state) in stored.list::<service::State>(&storage::service(&format!("{name}.")))? {
+            let group = format!("{name}.{service}");
+            let spec = stack.revisions.values().rev().find_map(|revision| revision.services.get(&service));
+            let spec = spec.ok_or_else(|| LoadError::new(storage::service(&group), "no revision has this service"))?;
+            stack.services.insert(service, Service::new(state, Replicas::load(&group, stored, step)?, spec.clone()));
+        }
+        stack.link_specs();
+        Ok(stack)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.state.identity.name
+    }
+
+    pub(crate) fn workload(&self) -> Workload<'_> {
+        Workload::new(&self.state.identity.role, &self.state.identity.user)
+    }
+
+    pub(crate) fn current(&self) -> &Revision {
+        &self.revisions[&self.state.revision]
+    }
+
+    pub(crate) fn is_down(&self) -> bool {
+        matches!(self.state.phase, Phase::Down | Phase::Destroying)
+    }
+
+    pub(crate) fn set_phase(&mut self, phase: Phase, step: &mut Step) {
+        self.state.phase = phase;
+        if self.is_down() {
+            (self.state.fallback, self.state.failure) = (None, None);
+        }
+        step.put(storage::stack(self.name()), &self.state);
+    }
+
+    /// The number of instances that a service has after switching to `next`. Scaling lasts until `instances` changes.
+    pub(crate) fn count_after(&self, name: &str, next: &Revision) -> u32 {
+        let service = &next.services[name].service;
+        let written = service.instances.get();
+        let before = self.revisions.get(&self.state.revision).and_then(|revision| revision.services.get(name));
+        let is_unchanged = before.is_some_and(|before| before.service.instances.get() == written);
+        let count = self.services.get(name).filter(|_| is_unchanged).map_or(written, |running| running.state.count);
+        service.autoscale.as_ref().map_or(count, |autoscale| count.min(autoscale.max.get()).max(autoscale.min.get()))
+    }
+
+    /// Makes a stored revision the current one.
+    pub(crate) fn switch_to(&mut self, number: u64, phase: Phase, step: &mut Step) {
+        for (name, spec) in &self.revisions[&number].services {
+            let count = self.count_after(name, &self.revisions[&number]);
+            let new = || Service::new(service::State::default(), Replicas::new(&spec.group()), spec.clone());
+            let service = self.services.entry(name.clone()).or_insert_with(new);
+            service.state.skips_leaving &= service.state.count == count;
+            service.state.count = count;
+            service.replicas.resume(step);
+            service.has_converged = false;
+            step.put(storage::service(&spec.group()), &service.state);
+        }
+        self.state.revision = number;
+        self.set_phase(phase, step);
+        self.link_specs();
+    }
+
+    /// Gives each service its specifications.
+    fn link_specs(&mut self) {
+        for (name, service) in &mut self.services {
+            service.versions.clear();
+            // The current revision comes last, so that it wins.
+            for revision in self.revisions.values().chain([&self.revisions[&self.state.revision]]) {
+                if let Some((spec, version)) = revision.services.get(name).zip(revision.version_of(name)) {
+                    service.versions.insert(version, spec.clone());
+                    (service.spec, service.version) = (spec.clone(), version);
+                }
+            }
+        }
+    }
+
+    /// Ends an update that has failed or succeeded. Returns whether the services are affected.
+    pub(crate) fn check_update(&mut self, step: &mut Step) -> bool {
+        let phase = self.state.phase;
+        if !matches!(phase, Phase::RollingOut | Phase::RollingBack | Phase::Paused) {
+            return false;
+        }
+        let mut services = self.current().services.keys().filter_map(|name| self.services.get(name));
+        if services.clone().all(|service| service.has_converged) {
+            self.succeed(step);
+            return true;
+        }
+        let failed = services.find_map(|service| Some((service.spec.clone(), service.replicas.failure()?)));
+        let Some((spec, why)) = failed.filter(|_| phase != Phase::Paused) else { return false };
+        let failure = format!("revision {}, service {}: {why}", self.state.revision, spec.name);
+        tracing::warn!(stack = self.name(), %failure, "an update has failed");
+        self.state.failure = Some(failure);
+        match self.state.fallback.filter(|number| phase == Phase::RollingOut && *number != self.state.revision) {
+            Some(number) if spec.service.update.rollback => self.switch_to(number, Phase::RollingBack, step),
+            _ => self.set_phase(Phase::Paused, step),
+        }
+        true
+    }
+
+    fn succeed(&mut self, step: &mut Step) {
+        let number = self.state.revision;
+        if let Some(revision) = self.revisions.get_mut(&number).filter(|revision| !revision.record.has_succeeded) {
+            revision.record.has_succeeded = true;
+            step.put(storage::revision(&self.state.identity.name, number), &revision.record);
+        }
+        if self.state.phase != Phase::RollingBack {
+            self.state.failure = None;
+        }
+        self.state.fallback = Some(number);
+        self.set_phase(Phase::Done, step);
+    }
+
+    /// Deletes the old revisions that nothing needs.
+    pub(crate) fn prune(&mut self, step: &mut Step) {
+        let mut kept: BTreeSet<u64> = self.revisions.keys().rev().take(KEPT_REVISIONS).copied().collect();
+        kept.extend(self.state.fallback.into_iter().chain([self.state.revision]));
+        for service in self.services.values() {
+            kept.insert(service.spec.revision);
+            for replica in service.replicas.all().values() {
+                let versions = replica.runs().map(|run| run.version).chain([replica.version]);
+                kept.extend(versions.map(|version| service.spec_of(version).revision));
+            }
+        }
+        for (number, _) in self.revisions.extract_if(.., |number, _| !kept.contains(number)) {
+            step.delete(storage::revision(&self.state.identity.name, number));
+        }
+        self.link_specs();
+    }
+
+    /// Deletes a service that has been stopped, unless it keeps volumes. Returns whether it did.
+    pub(crate) fn remove_if_empty(&mut self, name: &str, step: &mut Step) -> bool {
+        let destroys_data = self.state.phase == Phase::Destroying;
+        let is_empty = |service: &Service| {
+            service.conditions.stops && !service.replicas.has_tasks() && (destroys_data || service.replicas.all().is_empty())
+        };
+        if !self.services.get(name).is_some_and(is_empty) {
+            return false;
+        }
+        if let Some(service) = self.services.remove(name) {
+            step.delete(storage::service(&service.spec.group()));
+            service.replicas.remove(destroys_data, step);
+        }
+        true
+    }
+
+    /// Deletes the records of a stack without services.
+    pub(crate) fn delete(self, step: &mut Step) {
+        step.delete(storage::stack(self.name()));
+        self.revisions.keys().for_each(|number| step.delete(storage::revision(self.name(), number)));
+    }
+}

@@ -1,0 +1,232 @@
+//! The REST API. Errors are `{"message": …}`.
+//!
+//! | Request | Body | Response |
+//! |---|---|---|
+//! | `GET /v1/stacks` | | `{"stacks": [`[`StackView`]`]}`, without instances |
+//! | `POST /v1/stacks` | [`UpRequest`] | [`Plan`] |
+//! | `GET /v1/stacks/STACK` | | [`StackView`] |
+//! | `GET /v1/stacks/STACK/source[?revision=N]` | | The stack file |
+//! | `POST /v1/stacks/STACK/rollback` | [`RollbackRequest`] | [`Plan`] |
+//! | `DELETE /v1/stacks/STACK[?destroy_data=true]` | | 202 |
+//! | `POST /v1/stacks/STACK/services/SERVICE/scale` | [`ScaleRequest`] | [`StackView`] |
+//! | `POST /v1/stacks/STACK/services/SERVICE/restart` | [`RestartRequest`] | [`StackView`] |
+//! | `POST /v1/stacks/STACK/services/SERVICE/replace` | [`ReplaceRequest`] | [`StackView`] |
+//! | `GET /v1/instances[?pattern=GLOB]` | | `{"instances": [`[`InstanceView`]`]}` |
+//! | `GET /v1/volumes` | | `{"volumes": [`[`VolumeView`]`]}` |
+//! | `POST /v1/volumes/ID/adopt`, `DELETE /v1/volumes/ID` | | 202 |
+//! | `GET /v1/schema` | | The JSON Schema of stack files |
+//! | `GET /v1/packages[?query=WORD]` | | `{"packages": [`[`PackageView`]`]}`, the newest of each |
+//! | `GET /v1/packages/PACKAGE[?version=V]` | | [`PackageView`], with its source |
+//! | `GET /v1/repositories` | | `{"repositories": [`[`RepositoryView`]`]}` |
+//! | `PUT /v1/repositories/NAME` | [`RepositoryRequest`] | [`RepositoryView`] |
+//! | `DELETE /v1/repositories/NAME` | | 204 |
+
+#![allow(missing_docs, reason = "members are described where their names do not suffice")]
+
+use std::collections::BTreeMap;
+
+use mesos_protocol::ids::{AgentId, TaskId};
+use serde::{Deserialize, Serialize};
+
+pub use crate::stack::{MAX_SOURCE_BYTES, OptionKind, OptionSpec, Options, Package, StackFile, schema};
+
+/// Creates or changes a stack. With neither `source` nor `package`, it changes the options of the stack `name`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct UpRequest {
+    /// The default is the name in the file.
+    pub name: Option<String>,
+    /// The text of a stack file.
+    pub source: Option<String>,
+    pub package: Option<String>,
+    /// The package's version. The default is the newest.
+    pub version: Option<String>,
+    /// Text is converted to the option's type. `NAME.KEY` sets an entry of a map, and `null` restores the default.
+    /// Options that were set before keep their values.
+    pub options: Options,
+    pub role: Option<String>,
+    pub user: Option<String>,
+    /// Refuses to change a stack that is not down.
+    pub only_new: bool,
+    /// Changes nothing.
+    pub dry_run: bool,
+}
+
+/// What a request changes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Plan {
+    pub stack: String,
+    /// The stack's revision afterwards.
+    pub revision: u64,
+    /// One line for each change.
+    pub changes: Vec<String>,
+    pub notes: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RollbackRequest {
+    /// The default is the last other revision that was rolled out completely.
+    pub revision: Option<u64>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ScaleRequest {
+    pub instances: u32,
+    /// Removes instances at once, without their hook `leave`.
+    #[serde(default)]
+    pub force: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RestartRequest {
+    /// Restarts this instance at once. The default is all, by the rules for updates.
+    pub index: Option<u32>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ReplaceRequest {
+    pub index: u32,
+    /// Destroys the old volume when its agent offers it. Otherwise it is kept.
+    #[serde(default)]
+    pub destroy_data: bool,
+    /// Also replaces an instance that is ready.
+    #[serde(default)]
+    pub force: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StackState {
+    /// Instances are starting for the first time.
+    Starting,
+    /// A revision is being rolled out, or instances are being added, removed or reconfigured.
+    Updating,
+    /// An update has failed, and the previous revision is being restored.
+    RollingBack,
+    /// An update has failed, and waits for `up` or `rollback`.
+    Paused,
+    Ready,
+    /// An instance that was ready is not.
+    Degraded,
+    Stopping,
+    /// Only its volumes are left.
+    Down,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StackView {
+    pub name: String,
+    pub state: StackState,
+    /// Why the last update failed.
+    pub failure: Option<String>,
+    pub role: String,
+    pub user: String,
+    pub revision: u64,
+    /// The package that it was installed from.
+    pub package: Option<String>,
+    pub version: Option<String>,
+    /// All options, with their defaults filled in.
+    pub options: Options,
+    pub revisions: Vec<RevisionView>,
+    pub services: Vec<ServiceView>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RevisionView {
+    pub revision: u64,
+    /// In seconds since the Unix epoch.
+    pub created: u64,
+    pub author: Option<String>,
+    /// It was rolled out completely.
+    pub succeeded: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ServiceView {
+    pub name: String,
+    pub stateful: bool,
+    pub wanted: u32,
+    pub ready: u32,
+    /// The instances that have the stack's revision and the current members.
+    pub current: u32,
+    /// The most failures in a row of one instance or hook.
+    pub failures: u32,
+    /// What it waits for, or what failed last.
+    pub message: Option<String>,
+    /// The names of the ports.
+    pub ports: Vec<String>,
+    pub dns: String,
+    pub instances: Vec<InstanceView>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct InstanceView {
+    /// `STACK.SERVICE-INDEX`.
+    pub name: String,
+    pub stack: String,
+    pub service: String,
+    pub index: u32,
+    /// `waiting`, `starting`, `joining`, `running` (but not ready), `ready`, `leaving` or `stopping`.
+    pub state: String,
+    /// What the role probe printed.
+    pub role: Option<String>,
+    /// The first port's entry of `addresses`.
+    pub address: Option<String>,
+    /// `host:port`, by the port's name.
+    pub addresses: BTreeMap<String, String>,
+    pub agent: Option<AgentId>,
+    pub hostname: Option<String>,
+    /// The current task, or else the last one.
+    pub task: Option<TaskId>,
+    /// The last task that failed, unless the instance has recovered.
+    pub failed_task: Option<TaskId>,
+    /// Tasks that have ended without a request.
+    pub restarts: u32,
+    pub message: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct VolumeView {
+    /// `STACK.SERVICE.INDEX.UNIQUE`.
+    pub id: String,
+    /// `used`, `kept` (for an instance that is out of service) or `unknown` (no instance owns it).
+    pub state: String,
+    pub role: String,
+    pub hostname: String,
+    pub agent: AgentId,
+    /// In MiB.
+    pub size: f64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PackageView {
+    pub name: String,
+    pub repository: String,
+    #[serde(flatten)]
+    pub package: Package,
+    /// All versions, newest first.
+    pub versions: Vec<String>,
+    pub options: BTreeMap<String, OptionSpec>,
+    pub source: Option<String>,
+}
+
+/// A repository's packages. The client reads them, so the scheduler fetches nothing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RepositoryRequest {
+    /// Where they were read, for `mesos package repo update`.
+    pub origin: String,
+    /// The text of each package, by the name of its file.
+    pub files: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RepositoryView {
+    pub name: String,
+    pub origin: String,
+    pub packages: usize,
+}

@@ -1,0 +1,198 @@
+//! One revision of a stack: what is stored, and the specifications of its services.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use mesos_driver::placement::{Constraint, Needs};
+use mesos_framework::{offers::Demand, replicas::Policy};
+use mesos_protocol::roles::Role;
+use minijinja::value::Serde;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::{
+    stack::{Options, Package, Program, Service, StackFile, Start, Text},
+    template,
+};
+
+/// What never changes about a stack.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    pub(crate) name: String,
+    pub(crate) id: String,
+    pub(crate) role: Role,
+    /// Empty for the agent's user.
+    pub(crate) user: String,
+}
+
+/// The stored part of a revision.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(crate) source: String,
+    /// Those that were set.
+    pub(crate) options: Options,
+    /// The package that the source came from.
+    pub(crate) package: Option<String>,
+    /// For each service, the first revision that described its tasks as this one does.
+    pub(crate) versions: BTreeMap<String, u64>,
+    /// In seconds since the Unix epoch.
+    pub(crate) created: u64,
+    pub(crate) author: Option<String>,
+    pub(crate) has_succeeded: bool,
+}
+
+pub(crate) struct Revision {
+    pub(crate) record: Record,
+    pub(crate) package: Option<Package>,
+    /// With the defaults.
+    pub(crate) options: Arc<Options>,
+    pub(crate) services: BTreeMap<String, Arc<Spec>>,
+}
+
+/// A service with its options applied.
+pub(crate) struct Spec {
+    pub(crate) stack: Arc<Identity>,
+    pub(crate) name: String,
+    pub(crate) revision: u64,
+    pub(crate) service: Service,
+    pub(crate) program: Program,
+    pub(crate) options: Arc<Options>,
+    pub(crate) policy: Policy,
+    constraints: Vec<Constraint>,
+    /// The names that the templates of its tasks mention.
+    mentions: BTreeSet<String>,
+}
+
+impl Revision {
+    /// Parses and resolves a record. Stored records are not validated again, so that stricter rules never lock one out.
+    pub(crate) fn new(stack: &Arc<Identity>, number: u64, record: Record) -> Result<Revision, String> {
+        let file = StackFile::parse(&record.source)?;
+        let options = Arc::new(file.option_values(&record.options)?);
+        let mut program = file.program.clone().unwrap_or_default();
+        if file.program.is_some() {
+            let Program { image, url, sha256, path, .. } = &mut program;
+            for (name, member) in [("image", image), ("url", url), ("sha256", sha256), ("path", path)] {
+                *member =
+                    options[name].as_str().ok_or(format!("the option {name} chooses the program, so it is text"))?.into();
+            }
+        }
+        let context = Serde(json!({ "options": options, "stack": { "name": stack.name, "id": stack.id } })).into();
+        let mut services = BTreeMap::new();
+        for (name, mut service) in file.services {
+            let at = |why: String| format!("services.{name:.60}.{why}");
+            service.resolve(&stack.name, &context).map_err(at)?;
+            let constraints =
+                service.placement.constraints.iter().map(|parts| Constraint::new(parts.iter().map(|part| &part.0)));
+            let spec = Spec {
+                stack: stack.clone(),
+                name: name.clone(),
+                revision: number,
+                constraints: constraints
+                    .collect::<Result<_, _>>()
+                    .map_err(|why| at(format!("placement.constraints: {why}")))?,
+                policy: policy(&service),
+                mentions: task_templates(&service).flat_map(|text| template::mentions(&text.0)).collect(),
+                program: program.clone(),
+                options: options.clone(),
+                service,
+            };
+            services.insert(name, Arc::new(spec));
+        }
+        Ok(Revision { record, package: file.package, options, services })
+    }
+
+    pub(crate) fn version_of(&self, service: &str) -> Option<u64> {
+        self.record.versions.get(service).copied()
+    }
+}
+
+fn task_templates(service: &Service) -> impl Iterator<Item = &Text> {
+    let checks = service.health.iter().chain(&service.ready).filter_map(|check| check.command.as_ref());
+    service.command.iter().chain(&service.hooks.init).chain(service.env.values()).chain(service.files.values()).chain(checks)
+}
+
+fn policy(service: &Service) -> Policy {
+    let (update, mut policy) = (&service.update, Policy::default());
+    policy.spread = service.placement.spread.clone();
+    policy.is_one_per_agent = service.placement.one_per_agent.get();
+    policy.is_stateful = service.stateful;
+    policy.volume = service.volume.as_ref().map(|size| size.get());
+    policy.starts_in_order = service.start == Start::Ordered;
+    policy.joins = service.hooks.join.is_some();
+    policy.leaves = service.hooks.leave.is_some();
+    policy.max_unavailable = service.max_unavailable.as_ref().map_or(1, |count| count.get());
+    // A replacement cannot get a fixed port while the old instance has it.
+    policy.surges = update.surge.unwrap_or(service.ports.iter().all(|port| port.0.number.get() == 0));
+    policy.batch = update.batch;
+    policy.watch = update.watch.0;
+    policy.canaries = update.canary;
+    policy.canary_watch = update.canary_watch.0;
+    policy.timeout = update.timeout.0;
+    policy.max_failures = update.failures;
+    policy
+}
+
+impl Spec {
+    /// `STACK.SERVICE`, which also names its group of replicas.
+    pub(crate) fn group(&self) -> String {
+        format!("{}.{}", self.stack.name, self.name)
+    }
+
+    /// The name that `mesos dns` gives its instances, in its default domain.
+    pub(crate) fn dns_name(&self, framework: &str) -> String {
+        format!("{}-{}.{framework}.mesos", self.name, self.stack.name)
+    }
+
+    /// 0 stands for any port.
+    pub(crate) fn port_numbers(&self) -> Vec<u16> {
+        self.service.ports.iter().map(|port| port.0.number.get()).collect()
+    }
+
+    pub(crate) fn port_names(&self) -> impl Iterator<Item = &String> {
+        self.service.ports.iter().map(|port| &port.0.name)
+    }
+
+    /// The groups that it depends on.
+    pub(crate) fn dependencies(&self) -> impl Iterator<Item = &String> {
+        self.service.depends_on.0.iter().map(|(_, group)| group)
+    }
+
+    /// Whether a change of its members, or of its dependencies' members, can affect its tasks.
+    pub(crate) fn follows_members(&self) -> bool {
+        self.mentions.contains("peers") || self.mentions.contains("dependencies")
+    }
+
+    pub(crate) fn demand(&self) -> Demand {
+        let service = &self.service;
+        let needs = Needs::new(service.cpus.get(), service.mem.get(), service.disk.get()).ports(self.port_numbers());
+        Demand::new(needs).constraints(self.constraints.clone()).role(self.stack.role.clone()).user(&self.stack.user)
+    }
+
+    /// Everything that its tasks are made from, by member. A change needs an update.
+    pub(crate) fn task_members(&self) -> BTreeMap<String, Value> {
+        let service = &self.service;
+        let Service { command, image, fetch, cpus, mem, disk, env, files, secrets, secret_files, labels, .. } = service;
+        let mut members = json!({
+            "command": command, "image": image, "fetch": fetch, "cpus": cpus, "mem": mem, "disk": disk, "env": env,
+            "files": files, "secrets": secrets, "secret_files": secret_files, "labels": labels, "program": self.program,
+            "ports": Vec::from_iter(self.port_names().zip(self.port_numbers())), "depends_on": service.depends_on,
+            "health": service.health, "ready": service.ready, "kill_grace": service.kill_grace, "hooks.init": service.hooks.init,
+            "stateful": service.stateful, "volume": service.volume, "max_unavailable": self.holds_up_drains(),
+            // A stateful instance stays where it is.
+            "placement": Some(&service.placement).filter(|_| !service.stateful),
+        });
+        for (name, value) in self.options.iter() {
+            let member = format!("options.{name}");
+            if self.mentions.contains(&member) || self.mentions.contains("options.*") {
+                members[member] = value.clone();
+            }
+        }
+        serde_json::from_value(members).expect("it is an object")
+    }
+
+    pub(crate) fn holds_up_drains(&self) -> bool {
+        self.service.stateful || self.service.max_unavailable.is_some()
+    }
+}

@@ -1,0 +1,283 @@
+//! All stacks, and how their services depend on each other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesos_framework::{
+    prelude::*,
+    replicas::{Home, group_of, index_of},
+};
+use mesos_protocol::ids::ExecutorId;
+use serde_json::{Value, json};
+
+use crate::{
+    api,
+    catalogue::Catalogue,
+    deployment::{Deployment, Phase},
+    revision::Spec,
+    service::{
+        Conditions, Service, calls,
+        members::{Dependencies, Dependency, Surroundings},
+    },
+    storage,
+};
+
+/// The start of the key of the timer that ends a service's `settle` time.
+const SETTLE_TIMER: &str = "settle:";
+/// The role of stacks when neither they, the caller nor `--role` name one. Reservations cannot be made for `*`.
+const DEFAULT_ROLE: &str = "services";
+
+/// The services framework. Start it with [`mesos_framework::start`].
+pub struct Services {
+    pub(crate) stacks: BTreeMap<String, Deployment>,
+    pub(crate) catalogue: Catalogue,
+    /// For each service, those that depend on it. All are named `STACK.SERVICE`.
+    pub(crate) dependents: BTreeMap<String, BTreeSet<String>>,
+    /// The services that have to be advanced before the next commit.
+    changed: BTreeSet<String>,
+    /// The framework's name in Mesos.
+    pub(crate) name: String,
+}
+
+pub(crate) fn default_role(step: &Step) -> Role {
+    let configured = &step.settings().role;
+    if configured.is_any() { Role::new(DEFAULT_ROLE).expect("the name is valid") } else { configured.clone() }
+}
+
+impl Framework for Services {
+    type Config = ();
+
+    const DESCRIPTOR: Descriptor = Descriptor::new("services", "Run stacks of services, and install packages", crate::PORT)
+        .routes(api::ROUTES)
+        .authorises_requests()
+        .runs_replicas();
+
+    fn load((): &(), stored: &Snapshot, step: &mut Step) -> Result<Services, LoadError> {
+        let mut services = Services {
+            stacks: BTreeMap::new(),
+            catalogue: Catalogue::load(stored)?,
+            dependents: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            name: step.settings().name.clone().unwrap_or_else(|| Self::DESCRIPTOR.name.to_owned()),
+        };
+        step.look_for_volumes(&default_role(step));
+        for (name, state) in stored.list(storage::STACKS)? {
+            services.stacks.insert(name.clone(), Deployment::load(state, stored, step)?);
+            services.on_stack_changed(&name);
+        }
+        for group in services.changed.clone() {
+            services.review(&group, step);
+            services.service_mut(&group).map(Service::note_members);
+        }
+        Ok(services)
+    }
+
+    fn on_request(&mut self, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
+        // Responses describe what the earlier messages of this commit have led to.
+        self.before_commit(step);
+        api::respond(self, call, step)
+    }
+
+    fn on_placed(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft> {
+        let group = group_of(&placement.owner);
+        let service = self.service(group)?;
+        let version = service.replicas.all().get(&index_of(&placement.owner)?)?.version;
+        let dependencies = self.dependencies(service.spec_of(version));
+        self.change(group)?.launch(placement, &dependencies, step)
+    }
+
+    fn on_reserved(&mut self, owner: &str, home: Home, step: &mut Step) {
+        if let Some(service) = self.change(group_of(owner)) {
+            service.replicas.on_reserved(owner, home, &service.spec.port_numbers(), step);
+        }
+    }
+
+    fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
+        if let Some(service) = self.change(group_of(&task.owner)) {
+            service.replicas.on_task(task, outcome, status, step);
+        }
+    }
+
+    fn on_maintenance(&mut self, task: &Task, _step: &mut Step) {
+        self.change(group_of(&task.owner));
+    }
+
+    fn on_timer(&mut self, key: &str, step: &mut Step) {
+        if let Some(group) = key.strip_prefix(SETTLE_TIMER) {
+            self.review(group, step);
+        } else if let Some(group) = key.strip_prefix(calls::TIMER) {
+            self.send_calls(group, step);
+        } else {
+            self.change(key);
+        }
+    }
+
+    fn on_message(&mut self, agent: &AgentId, executor: &ExecutorId, data: &[u8], step: &mut Step) {
+        // A command executor has the id of its task.
+        let task = TaskId::new(executor.as_str()).ok().and_then(|id| step.task(&id)).filter(|task| task.agent == *agent);
+        let Some((task, reply)) = task.cloned().zip(serde_json::from_slice(data).ok()) else { return };
+        let group = group_of(&task.owner);
+        if self.service_mut(group).is_some_and(|service| service.on_reply(&task.id, reply, step)) {
+            self.change(group);
+        }
+    }
+
+    fn before_commit(&mut self, step: &mut Step) {
+        while let Some(group) = self.changed.pop_first() {
+            self.advance(&group, step);
+            step.end_transaction();
+        }
+    }
+
+    fn inspect(&self) -> Value {
+        json!({ "stacks": self.stacks.len() })
+    }
+}
+
+impl Services {
+    pub(crate) fn service(&self, group: &str) -> Option<&Service> {
+        let (stack, name) = group.split_once('.')?;
+        self.stacks.get(stack)?.services.get(name)
+    }
+
+    fn service_mut(&mut self, group: &str) -> Option<&mut Service> {
+        let (stack, name) = group.split_once('.')?;
+        self.stacks.get_mut(stack)?.services.get_mut(name)
+    }
+
+    /// A service that is advanced before the next commit.
+    pub(crate) fn change(&mut self, group: &str) -> Option<&mut Service> {
+        self.changed.insert(group.to_owned());
+        self.service_mut(group)
+    }
+
+    /// Call it when a stack's revision or phase has changed.
+    pub(crate) fn on_stack_changed(&mut self, name: &str) {
+        for service in self.stacks.get(name).into_iter().flat_map(|stack| stack.services.values()) {
+            // Entries stay when a dependency is dropped, so their readers check them.
+            for dependency in service.versions.values().flat_map(|spec| spec.dependencies()) {
+                self.dependents.entry(dependency.clone()).or_default().insert(service.spec.group());
+            }
+            self.changed.insert(service.spec.group());
+        }
+    }
+
+    /// The services that now depend on `group`.
+    pub(crate) fn dependents_of<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a Service> {
+        let listed = self.dependents.get(group).into_iter().flatten().filter_map(|dependent| self.service(dependent));
+        listed.filter(move |dependent| dependent.spec.dependencies().any(|dependency| dependency == group))
+    }
+
+    /// A dependency that a service waits for: one that has never been ready, or one in its stack that is being updated.
+    pub(crate) fn awaited<'a>(&self, spec: &'a Spec) -> Option<&'a String> {
+        spec.dependencies().find(|group| {
+            let Some(dependency) = self.service(group) else { return true };
+            let is_in_stack = dependency.spec.stack.name == spec.stack.name;
+            dependency.state.ready_version.is_none_or(|version| is_in_stack && version != dependency.version)
+        })
+    }
+
+    fn dependencies(&self, spec: &Spec) -> Dependencies {
+        let describe = |group: &String| match self.service(group) {
+            Some(service) => Dependency { instances: service.members(), dns: service.spec.dns_name(&self.name) },
+            None => Dependency { instances: Vec::new(), dns: String::new() },
+        };
+        spec.service.depends_on.0.iter().map(|(alias, group)| (alias.clone(), describe(group))).collect()
+    }
+
+    fn surroundings(&self, service: &Service, versions: impl IntoIterator<Item = u64>) -> BTreeMap<u64, Surroundings> {
+        let describe = |version| {
+            let spec = service.spec_of(version);
+            (version, service.surroundings(spec, &self.dependencies(spec)))
+        };
+        BTreeSet::from_iter(versions).into_iter().map(describe).collect()
+    }
+
+    fn conditions(&self, stack: &Deployment, service: &Service) -> Conditions {
+        let (state, group) = (&stack.state, service.spec.group());
+        // A rollback would need a service that the update omits, unless that has never been ready.
+        let is_omitted = !stack.current().services.contains_key(&service.spec.name);
+        let is_unwanted =
+            stack.is_down() || (is_omitted && (state.phase == Phase::Done || service.state.ready_version.is_none()));
+        let is_needed = |dependent: &Service| dependent.spec.stack.name == stack.name() && dependent.replicas.has_tasks();
+        Conditions {
+            stops: is_unwanted && !(service.state.ready_version.is_some() && self.dependents_of(&group).any(is_needed)),
+            is_held: is_unwanted || self.awaited(&service.spec).is_some(),
+            may_fail: state.fallback.is_some() && state.phase != Phase::Done,
+            is_rolling_back: state.phase == Phase::RollingBack,
+        }
+    }
+
+    fn advance(&mut self, group: &str, step: &mut Step) {
+        let Some((stack_name, name)) = group.split_once('.') else { return };
+        let Some((stack, service)) = self.stacks.get(stack_name).zip(self.service(group)) else { return };
+        let conditions = self.conditions(stack, service);
+        let has_dependents = self.dependents.contains_key(group);
+        let Some(service) = self.service_mut(group) else { return };
+        let ready_version = service.state.ready_version;
+        service.advance(conditions, step);
+
+        let (spec, has_stopped) = (service.spec.clone(), conditions.stops && !service.replicas.has_tasks());
+        let has_new_readiness = service.state.ready_version != ready_version;
+        if (has_dependents || spec.service.stateful) && service.note_members() {
+            self.on_members_changed(group, step);
+        }
+        if has_new_readiness {
+            self.changed.extend(self.dependents.get(group).into_iter().flatten().cloned());
+        }
+        if has_stopped {
+            // Those that have stopped already are left out, in case services of different revisions depend on each other.
+            let waiting =
+                spec.dependencies().filter(|group| self.service(group).is_some_and(|other| !other.conditions.stops));
+            self.changed.extend(Vec::from_iter(waiting.cloned()));
+        }
+        self.send_calls(group, step);
+
+        let Some(stack) = self.stacks.get_mut(stack_name) else { return };
+        if stack.remove_if_empty(name, step) {
+            for dependency in spec.dependencies() {
+                self.dependents.entry(dependency.clone()).or_default().remove(group);
+            }
+            self.dependents.retain(|_, dependents| !dependents.is_empty());
+        }
+        if stack.services.is_empty() {
+            self.stacks.remove(stack_name).into_iter().for_each(|stack| stack.delete(step));
+        } else if stack.check_update(step) {
+            self.on_stack_changed(stack_name);
+        }
+    }
+
+    /// Starts the `settle` time of the services whose templates may show these members.
+    fn on_members_changed(&mut self, group: &str, step: &mut Step) {
+        let dependents = Vec::from_iter(self.dependents.get(group).into_iter().flatten().cloned());
+        for affected in dependents.iter().map(String::as_str).chain([group]) {
+            let Some(service) = self.service_mut(affected) else { continue };
+            if service.replicas.has_tasks() && service.versions.values().any(|spec| spec.follows_members()) {
+                service.is_settling = true;
+                step.wake_at(format!("{SETTLE_TIMER}{affected}"), step.now() + service.spec.service.settle.0);
+            }
+        }
+    }
+
+    /// Finds the instances that need a restart or a reload. While members are being placed, it finds only requested restarts,
+    /// and tries again later.
+    pub(crate) fn review(&mut self, group: &str, step: &mut Step) {
+        let Some(service) = self.service(group) else { return };
+        let dependencies = service.spec.dependencies().filter_map(|group| self.service(group));
+        let lacks_members = dependencies.chain([service]).any(Service::is_being_placed);
+        let following = service.versions.iter().filter(|(_, spec)| spec.follows_members()).map(|(version, _)| *version);
+        let is_settling = following.clone().next().is_some() && lacks_members;
+        let surroundings = self.surroundings(service, following.filter(|_| !is_settling));
+        let Some(service) = self.change(group) else { return };
+        service.review(&surroundings);
+        service.is_settling = is_settling;
+        if is_settling {
+            step.wake_at(format!("{SETTLE_TIMER}{group}"), step.now() + service.spec.service.settle.0.max(secs(1)));
+        }
+    }
+
+    fn send_calls(&mut self, group: &str, step: &mut Step) {
+        let Some(versions) = self.service_mut(group).map(|service| service.plan_calls(step)) else { return };
+        let Some(surroundings) = self.service(group).map(|service| self.surroundings(service, versions)) else { return };
+        self.service_mut(group).into_iter().for_each(|service| service.send_calls(&surroundings, step));
+    }
+}

@@ -1,0 +1,198 @@
+//! One running service: its replicas, and the specifications that they were made from.
+
+pub(crate) mod calls;
+pub(crate) mod launch;
+pub(crate) mod members;
+
+use std::{
+    collections::BTreeMap,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
+
+use mesos_framework::{
+    prelude::*,
+    replicas::{Autoscaler, Replicas, Site, Target},
+};
+use serde::{Deserialize, Serialize};
+
+use self::{
+    calls::Calls,
+    launch::{Configuration, Rendered},
+    members::{Dependencies, Member, Surroundings, peers},
+};
+use crate::{revision::Spec, storage};
+
+/// The stored part of a service.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct State {
+    /// The number of instances while it is not being stopped.
+    pub(crate) count: u32,
+    /// The number of requests to restart it.
+    pub(crate) restarts: u64,
+    /// The last request to scale it was forced.
+    pub(crate) skips_leaving: bool,
+    /// The last version at which all instances were ready, unless it has been stopped since.
+    pub(crate) ready_version: Option<u64>,
+}
+
+/// What a service's stack and dependencies allow.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Conditions {
+    pub(crate) stops: bool,
+    pub(crate) is_held: bool,
+    pub(crate) may_fail: bool,
+    pub(crate) is_rolling_back: bool,
+}
+
+pub(crate) struct Service {
+    pub(crate) state: State,
+    pub(crate) replicas: Replicas,
+    /// That of the stack's revision, or else of the last one that had the service.
+    pub(crate) spec: Arc<Spec>,
+    pub(crate) version: u64,
+    /// The newest specification of each version.
+    pub(crate) versions: BTreeMap<u64, Arc<Spec>>,
+    pub(crate) conditions: Conditions,
+    /// All instances are as they should be.
+    pub(crate) has_converged: bool,
+    /// Members have changed, and the instances have not been reviewed since.
+    pub(crate) is_settling: bool,
+    /// The configurations that instances have to reload, by index.
+    reloads: BTreeMap<u32, String>,
+    pub(crate) calls: Calls,
+    autoscaler: Autoscaler,
+    /// Of the members, to notice changes.
+    digest: Option<u64>,
+}
+
+impl Service {
+    pub(crate) fn new(state: State, replicas: Replicas, spec: Arc<Spec>) -> Service {
+        Service {
+            state,
+            replicas,
+            spec,
+            version: 0,
+            versions: BTreeMap::new(),
+            conditions: Conditions::default(),
+            has_converged: false,
+            is_settling: false,
+            reloads: BTreeMap::new(),
+            calls: Calls::default(),
+            autoscaler: Autoscaler::default(),
+            digest: None,
+        }
+    }
+
+    pub(crate) fn spec_of(&self, version: u64) -> &Arc<Spec> {
+        self.versions.get(&version).unwrap_or(&self.spec)
+    }
+
+    pub(crate) fn wanted(&self) -> u32 {
+        if self.conditions.stops { 0 } else { self.state.count }
+    }
+
+    pub(crate) fn change(&mut self, step: &mut Step, change: impl FnOnce(&mut State)) {
+        let before = self.state.clone();
+        change(&mut self.state);
+        if self.state != before {
+            step.put(storage::service(&self.spec.group()), &self.state);
+        }
+    }
+
+    pub(crate) fn advance(&mut self, conditions: Conditions, step: &mut Step) {
+        self.conditions = conditions;
+        let (spec, versions) = (&self.spec, &self.versions);
+        let demand = |version| versions.get(&version).unwrap_or(spec).demand();
+        let mut target = Target::new(self.version, self.wanted(), &spec.policy, &demand);
+        target.is_held = conditions.is_held;
+        target.may_fail = conditions.may_fail;
+        target.skips_canaries = conditions.is_rolling_back;
+        target.skips_leaving = self.state.skips_leaving;
+        self.replicas.advance(&target, step);
+        self.has_converged = self.replicas.has_converged(&target);
+        if conditions.stops {
+            self.change(step, |state| state.ready_version = None);
+        } else if self.has_converged {
+            let version = self.version;
+            self.change(step, |state| state.ready_version = Some(version));
+        }
+    }
+
+    /// Whether nothing is left to start, stop, update or reconfigure.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.has_converged && !self.is_settling && !self.is_reloading()
+    }
+
+    pub(crate) fn is_reloading(&self) -> bool {
+        !self.reloads.is_empty()
+    }
+
+    /// Whether its members cannot be called final yet.
+    pub(crate) fn is_being_placed(&self) -> bool {
+        self.spec.service.stateful && !self.replicas.is_placed(self.wanted())
+    }
+
+    /// Returns whether the members differ from those at the last call.
+    pub(crate) fn note_members(&mut self) -> bool {
+        let mut hasher = DefaultHasher::new();
+        self.members().hash(&mut hasher);
+        let digest = hasher.finish();
+        self.digest.replace(digest).is_some_and(|before| before != digest)
+    }
+
+    /// `dependencies` are those of the version that is launched.
+    pub(crate) fn launch(
+        &mut self,
+        placement: &Placement,
+        dependencies: &Dependencies,
+        step: &mut Step,
+    ) -> Option<TaskDraft> {
+        let (spec, versions, state) = (&self.spec, &self.versions, &self.state);
+        self.replicas.on_placed(placement, step, |replicas, index, version, site| {
+            let spec = versions.get(&version).unwrap_or(spec);
+            let peers = if spec.service.stateful { peers(spec, replicas, state.count) } else { Vec::new() };
+            let surroundings = Surroundings::new(spec, &peers, dependencies);
+            let rendered = Rendered::new(spec, &context(spec, &surroundings, replicas, index, site))?;
+            let configuration = rendered.configuration(state.restarts).text();
+            Ok((rendered.task(spec, &Member::at(spec, index, site), dependencies), configuration))
+        })
+    }
+
+    pub(crate) fn surroundings(&self, spec: &Spec, dependencies: &Dependencies) -> Surroundings {
+        let peers = if spec.service.stateful { peers(spec, &self.replicas, self.state.count) } else { Vec::new() };
+        Surroundings::new(spec, &peers, dependencies)
+    }
+
+    /// Finds the tasks that must be restarted or reloaded. Without an entry in `surroundings`, a version's tasks are
+    /// restarted only on request.
+    pub(crate) fn review(&mut self, surroundings: &BTreeMap<u64, Surroundings>) {
+        let restarts = self.state.restarts.to_string();
+        let mut stale = Vec::new();
+        self.reloads.clear();
+        for (index, replica) in self.replicas.all().range(..self.state.count) {
+            for run in replica.runs() {
+                let (spec, had) = (self.spec_of(run.version).clone(), Configuration::parse(&run.configuration));
+                let render = |around| Rendered::new(&spec, &context(&spec, around, &self.replicas, *index, &run.site)).ok();
+                // A task that could not be launched again is better left running.
+                let wanted =
+                    surroundings.get(&run.version).and_then(render).map(|now| now.configuration(self.state.restarts));
+                match wanted.filter(|wanted| *wanted != had) {
+                    _ if had.restarts != restarts => stale.push(run.task.clone()),
+                    Some(wanted) if wanted.process == had.process && spec.service.hooks.reload.is_some() => {
+                        self.reloads.insert(*index, wanted.text());
+                    }
+                    Some(_) => stale.push(run.task.clone()),
+                    None => {}
+                }
+            }
+        }
+        stale.sort();
+        self.replicas.review(|_, run| stale.binary_search(&run.task).is_ok());
+    }
+}
+
+fn context(spec: &Spec, surroundings: &Surroundings, replicas: &Replicas, index: u32, site: &Site) -> minijinja::Value {
+    let replaced = replicas.all().get(&index).and_then(|replica| replica.replaced.as_ref());
+    surroundings.context(&Member::at(spec, index, site), replaced.map(|site| Member::at(spec, index, site)))
+}

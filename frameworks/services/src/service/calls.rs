@@ -1,0 +1,306 @@
+//! Runs hooks and probes beside instances, through requests to their executors. Nothing here is stored.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use mesos_executors::command::requests::{Reply, Request};
+use mesos_framework::{prelude::*, replicas::Run};
+
+use super::{
+    Service, context,
+    launch::{Rendered, prologue},
+    members::Surroundings,
+};
+use crate::{
+    revision::Spec,
+    stack::{Text, Time},
+    template::{Format, Renderer},
+};
+
+/// The start of the key of a service's timer.
+pub(crate) const TIMER: &str = "calls:";
+/// A request is repeated this often until its reply arrives.
+const RESEND_INTERVAL: Duration = secs(2);
+const MAX_RETRY_DELAY: Duration = secs(30);
+const PROBE_TIMEOUT: Duration = secs(30);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Purpose {
+    Join,
+    Leave,
+    Reload,
+    Role,
+    Load,
+    Cpu,
+}
+
+impl Purpose {
+    pub(crate) const ALL: [Purpose; 6] =
+        [Purpose::Join, Purpose::Leave, Purpose::Reload, Purpose::Role, Purpose::Load, Purpose::Cpu];
+
+    /// The member of the stack file, which also names its requests.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Purpose::Join => "hooks.join",
+            Purpose::Leave => "hooks.leave",
+            Purpose::Reload => "hooks.reload",
+            Purpose::Role => "role_probe.command",
+            Purpose::Load => "autoscale.command",
+            Purpose::Cpu => "autoscale.cpu",
+        }
+    }
+
+    pub(crate) fn script(self, spec: &Spec) -> Option<&Text> {
+        let service = &spec.service;
+        match self {
+            Purpose::Join => service.hooks.join.as_ref(),
+            Purpose::Leave => service.hooks.leave.as_ref(),
+            Purpose::Reload => service.hooks.reload.as_ref(),
+            Purpose::Role => Some(&service.role_probe.as_ref()?.command),
+            Purpose::Load => service.autoscale.as_ref()?.command.as_ref(),
+            Purpose::Cpu => None,
+        }
+    }
+
+    /// `None` for a hook.
+    fn interval(self, spec: &Spec) -> Option<Duration> {
+        match self {
+            Purpose::Join | Purpose::Leave | Purpose::Reload => None,
+            Purpose::Role => Some(Time::or(spec.service.role_probe.as_ref()?.interval, 10)),
+            Purpose::Load | Purpose::Cpu => Some(Time::or(spec.service.autoscale.as_ref()?.interval, 15)),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Call {
+    index: u32,
+    /// The id of the run that has not been answered.
+    run: Option<String>,
+    /// When to send the next request, or to repeat this one.
+    due: Duration,
+    was_up: bool,
+    failures: u32,
+    failure: Option<String>,
+    /// A probe's last line. For a reload, the configuration that it applies.
+    value: Option<String>,
+    /// When the CPU time was last read and its value, then the CPUs that were in use before that.
+    sample: Option<(Duration, f64)>,
+    cpus: Option<f64>,
+}
+
+#[derive(Default)]
+pub(crate) struct Calls {
+    calls: BTreeMap<(TaskId, Purpose), Call>,
+    /// The time of the timer.
+    next: Option<Duration>,
+    next_cpu_review: Duration,
+}
+
+impl Calls {
+    pub(crate) fn role(&self, task: &TaskId) -> Option<String> {
+        self.calls.get(&(task.clone(), Purpose::Role))?.value.clone()
+    }
+
+    /// The failures in a row of a task's hook or load probe, and the last one.
+    pub(crate) fn failure(&self, task: &TaskId) -> Option<(u32, &str)> {
+        let calls = self.calls.range((task.clone(), Purpose::Join)..=(task.clone(), Purpose::Cpu));
+        let mut reported = calls.filter(|((_, purpose), _)| *purpose != Purpose::Role);
+        reported.find_map(|(_, call)| Some((call.failures, call.failure.as_deref()?)))
+    }
+
+    fn wake_at(&mut self, time: Duration, spec: &Spec, step: &mut Step) {
+        if self.next.is_none_or(|next| time < next) {
+            self.next = Some(time);
+            step.wake_at(format!("{TIMER}{}", spec.group()), time);
+        }
+    }
+}
+
+/// Calls fall on multiples of their interval, so that one timer serves all instances.
+fn next_multiple(now: Duration, interval: Duration) -> Duration {
+    let millis = interval.as_millis().max(1) as u64;
+    Duration::from_millis((now.as_millis() as u64 / millis + 1) * millis)
+}
+
+impl Service {
+    fn running(&self, index: u32) -> Option<&Run> {
+        self.replicas.all().get(&index)?.run.as_ref().filter(|run| run.is_running && !run.is_stopping)
+    }
+
+    /// Makes the list of calls match the instances. Returns the versions of the tasks whose calls are due.
+    pub(crate) fn plan_calls(&mut self, step: &Step) -> Vec<u64> {
+        let mut wanted = Vec::new();
+        wanted.extend(self.replicas.joining().map(|index| (index, Purpose::Join)));
+        wanted.extend(self.replicas.leaving().map(|index| (index, Purpose::Leave)));
+        wanted.extend(
+            self.reloads.keys().find(|index| self.running(**index).is_some()).map(|index| (*index, Purpose::Reload)),
+        );
+        let (service, all) = (&self.spec.service, self.replicas.all());
+        if service.role_probe.is_some() {
+            wanted.extend(all.keys().map(|index| (*index, Purpose::Role)));
+        }
+        let ready = all.range(..self.wanted()).filter(|(_, replica)| replica.is_ready()).map(|(index, _)| *index);
+        match &service.autoscale {
+            Some(autoscale) if autoscale.cpu.is_some() => wanted.extend(ready.map(|index| (index, Purpose::Cpu))),
+            Some(_) => wanted.extend(ready.take(1).map(|index| (index, Purpose::Load))),
+            None => {}
+        }
+
+        let (mut before, mut due) = (std::mem::take(&mut self.calls.calls), Vec::new());
+        for (index, purpose) in wanted {
+            let Some(run) = self.running(index) else { continue };
+            let key = (run.task.clone(), purpose);
+            let mut call = before.remove(&key).unwrap_or(Call { index, ..Call::default() });
+            // The role usually changes with the readiness.
+            if call.was_up != run.is_up() && purpose != Purpose::Cpu {
+                (call.was_up, call.due) = (run.is_up(), step.now());
+            }
+            due.extend((call.due <= step.now()).then_some(run.version));
+            self.calls.calls.insert(key, call);
+        }
+        due
+    }
+
+    /// Sends the requests that are due. `surroundings` has the versions that `plan_calls` returned.
+    pub(crate) fn send_calls(&mut self, surroundings: &BTreeMap<u64, Surroundings>, step: &mut Step) {
+        let (mut calls, now) = (std::mem::take(&mut self.calls.calls), step.now());
+        for ((task, purpose), call) in calls.iter_mut().filter(|(_, call)| call.due <= now) {
+            let Some((run, around)) = self.running(call.index).and_then(|run| Some((run, surroundings.get(&run.version)?)))
+            else {
+                continue;
+            };
+            match self.request(*purpose, call, run, around, step) {
+                Ok(request) => {
+                    call.due = next_multiple(now + RESEND_INTERVAL / 2, RESEND_INTERVAL);
+                    let data = serde_json::to_vec(&request).expect("a request has only text and numbers");
+                    step.send(&run.site.agent, &task.clone().into(), data);
+                }
+                Err(why) => call.fail(why, now),
+            }
+        }
+        self.calls.next = None;
+        if let Some(time) = calls.values().map(|call| call.due).min() {
+            self.calls.wake_at(time, &self.spec, step);
+        }
+        self.calls.calls = calls;
+    }
+
+    fn request(
+        &self,
+        purpose: Purpose,
+        call: &mut Call,
+        run: &Run,
+        around: &Surroundings,
+        step: &mut Step,
+    ) -> Result<Request, String> {
+        let spec = self.spec_of(run.version);
+        let context = context(spec, around, &self.replicas, call.index, &run.site);
+        let mut renderer = Renderer::new(&context);
+        // A task of an older version may lack the script, which then counts as done.
+        let own = renderer.render(purpose.name(), purpose.script(spec).map_or("", |text| &text.0), Format::Shell)?;
+        let mut environment = Vec::from_iter(renderer.variables);
+        let is_hook = purpose.interval(&self.spec).is_none();
+        let mut script = prologue(spec) + if is_hook { "exec 2>&1\nset -e\n" } else { "" };
+        if purpose == Purpose::Reload {
+            let rendered = Rendered::new(spec, &context)?;
+            let (write_files, contents) = rendered.write_files();
+            script += &write_files;
+            environment.extend(contents);
+            // Other files need another run.
+            let configuration = Some(rendered.configuration(self.state.restarts).text());
+            if call.value != configuration {
+                (call.value, call.run) = (configuration, None);
+            }
+        }
+        Ok(Request {
+            name: purpose.name().to_owned(),
+            run: call.run.get_or_insert_with(|| step.new_id()).clone(),
+            script: (purpose != Purpose::Cpu).then(|| script + &own),
+            environment,
+            timeout: if is_hook { Time::or(spec.service.hooks.timeout, 600) } else { PROBE_TIMEOUT },
+        })
+    }
+
+    /// Returns whether the service has to be advanced.
+    pub(crate) fn on_reply(&mut self, task: &TaskId, reply: Reply, step: &mut Step) -> bool {
+        let Some(purpose) = Purpose::ALL.into_iter().find(|purpose| purpose.name() == reply.name) else { return false };
+        let Some(call) = self.calls.calls.get_mut(&(task.clone(), purpose)) else { return false };
+        if call.run.take_if(|run| *run == reply.run).is_none() {
+            return false;
+        }
+        let (now, index) = (step.now(), call.index);
+        let line = format!("{:.200}", reply.output.trim_end().lines().last().unwrap_or_default().trim());
+        let number = line.parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0);
+        let lacks_number = matches!(purpose, Purpose::Load | Purpose::Cpu) && number.is_none();
+        let failure = reply.failure.or_else(|| lacks_number.then(|| "printed no number".to_owned()));
+        let has_succeeded = failure.is_none();
+        match failure {
+            Some(why) => call.fail(format!("{} {why:.100}: {line}", purpose.name()), now),
+            None => (call.failures, call.failure) = (0, None),
+        }
+        if let Some(interval) = purpose.interval(&self.spec) {
+            call.due = next_multiple(now, interval);
+            call.value = Some(format!("{line:.40}")).filter(|line| has_succeeded && !line.is_empty());
+        }
+        if let Some(seconds) = number.filter(|_| purpose == Purpose::Cpu) {
+            let before = call.sample.replace((now, seconds)).filter(|(time, _)| *time < now);
+            call.cpus = before.map(|(time, used)| (seconds - used).max(0.0) / (now - time).as_secs_f64());
+        }
+        let (due, applied) = (call.due, call.value.clone());
+        self.calls.wake_at(due, &self.spec, step);
+
+        match purpose {
+            _ if !has_succeeded => return false,
+            Purpose::Role => return false,
+            Purpose::Cpu => return self.follow_cpu(step),
+            Purpose::Load => {
+                let target = self.spec.service.autoscale.as_ref().and_then(|autoscale| autoscale.target.as_ref());
+                return self.follow(number.zip(target).map(|(load, target)| load / target.get()), step);
+            }
+            Purpose::Join => self.replicas.joined(index, step),
+            Purpose::Leave => self.replicas.left(index, step),
+            Purpose::Reload => {
+                self.reloads.remove(&index);
+                self.replicas.reconfigured(index, applied.unwrap_or_default(), step);
+            }
+        }
+        true
+    }
+
+    /// Once per interval, when all ready instances have been measured.
+    fn follow_cpu(&mut self, step: &mut Step) -> bool {
+        let service = &self.spec.service;
+        let Some((interval, share)) =
+            Purpose::Cpu.interval(&self.spec).zip(service.autoscale.as_ref().and_then(|a| a.cpu.as_ref()))
+        else {
+            return false;
+        };
+        if step.now() < self.calls.next_cpu_review {
+            return false;
+        }
+        self.calls.next_cpu_review = next_multiple(step.now(), interval);
+        let calls = Vec::from_iter(self.calls.calls.iter().filter(|((_, purpose), _)| *purpose == Purpose::Cpu));
+        let measured = Vec::from_iter(calls.iter().filter_map(|(_, call)| call.cpus));
+        if measured.len() < calls.len() {
+            return false;
+        }
+        let load = measured.iter().sum::<f64>() / (service.cpus.get() * share.get());
+        self.follow(Some(load), step)
+    }
+
+    fn follow(&mut self, load: Option<f64>, step: &mut Step) -> bool {
+        let Some((autoscale, load)) = self.spec.service.autoscale.as_ref().zip(load) else { return false };
+        let (current, limits) = (self.state.count, (autoscale.min.get(), autoscale.max.get()));
+        let count = self.autoscaler.count(current, load, limits, Time::or(autoscale.cooldown, 300), step.now());
+        self.change(step, |state| state.count = count);
+        count != current
+    }
+}
+
+impl Call {
+    fn fail(&mut self, why: String, now: Duration) {
+        self.failures = self.failures.saturating_add(1);
+        self.failure = Some(why);
+        self.due = now + (RESEND_INTERVAL * self.failures).min(MAX_RETRY_DELAY);
+    }
+}

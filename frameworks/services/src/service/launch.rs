@@ -1,0 +1,286 @@
+//! Renders an instance's templates, and describes its task in the terms of Mesos.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use mesos_driver::access::SecretName;
+use mesos_executors::command::requests;
+use mesos_framework::{prelude::*, replicas::VOLUME_PATH};
+use mesos_protocol::{
+    checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol},
+    container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, Image, ImageSource, Visibility},
+    task::Uri,
+    values::Labels,
+};
+use minijinja::Value;
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use super::members::{Dependencies, Member};
+use crate::{
+    revision::Spec,
+    stack::{Check, Text, Time},
+    template::{Format, Renderer},
+};
+
+const MAX_RENDERED_BYTES: usize = 512 << 10;
+const MAX_INJECTED_ADDRESSES: usize = 256;
+/// The master leaves a task with this label to its framework in a drain.
+const DRAIN_LABEL: &str = "mesos.drain";
+
+/// The templates of one instance's task.
+pub(crate) struct Rendered {
+    command: Option<String>,
+    init: Option<String>,
+    health: Option<String>,
+    ready: Option<String>,
+    env: BTreeMap<String, String>,
+    files: BTreeMap<String, String>,
+}
+
+/// Tells whether a task must be restarted or reloaded. It is stored with the task as three words.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Configuration {
+    /// The number of restarts that had been requested.
+    pub(crate) restarts: String,
+    pub(crate) process: String,
+    pub(crate) files: String,
+}
+
+impl Configuration {
+    pub(crate) fn parse(text: &str) -> Configuration {
+        let mut words = text.split(' ').map(str::to_owned);
+        let mut next = || words.next().unwrap_or_default();
+        Configuration { restarts: next(), process: next(), files: next() }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        format!("{} {} {}", self.restarts, self.process, self.files)
+    }
+}
+
+impl Rendered {
+    pub(crate) fn new(spec: &Spec, context: &Value) -> Result<Rendered, String> {
+        let (service, mut renderer) = (&spec.service, Renderer::new(context));
+        let mut bytes = 0;
+        let mut render = |member: &str, text: &Text, format| {
+            let rendered = renderer.render(member, &text.0, format)?;
+            bytes += rendered.len();
+            if bytes + renderer.variables.values().map(String::len).sum::<usize>() > MAX_RENDERED_BYTES {
+                return Err(format!("{member}: an instance's templates give more than 512 KiB in all"));
+            }
+            Ok(rendered)
+        };
+        let mut script = |member, text: Option<&Text>| text.map(|text| render(member, text, Format::Shell)).transpose();
+        let mut rendered = Rendered {
+            command: script("command", service.command.as_ref())?,
+            init: script("hooks.init", service.hooks.init.as_ref())?,
+            health: script("health.command", service.health.as_ref().and_then(|check| check.command.as_ref()))?,
+            ready: script("ready.command", service.ready.as_ref().and_then(|check| check.command.as_ref()))?,
+            env: BTreeMap::new(),
+            files: BTreeMap::new(),
+        };
+        for (name, text) in &service.env {
+            rendered.env.insert(name.clone(), render(&format!("env.{name}"), text, Format::Plain)?);
+        }
+        for (path, text) in &service.files {
+            rendered.files.insert(path.clone(), render(&format!("files.{path}"), text, Format::of_file(path))?);
+        }
+        rendered.env.append(&mut renderer.variables);
+        Ok(rendered)
+    }
+
+    pub(crate) fn configuration(&self, restarts: u64) -> Configuration {
+        let digest = |value: serde_json::Value| format!("{:.16}", format!("{:x}", Sha256::digest(value.to_string())));
+        let process = digest(json!([self.command, self.health, self.ready, self.env]));
+        Configuration { restarts: restarts.to_string(), process, files: digest(json!(self.files)) }
+    }
+
+    /// A script that writes the files, and the variables that hold their contents. The paths need no quoting.
+    pub(crate) fn write_files(&self) -> (String, Vec<(String, String)>) {
+        let (mut script, mut variables) = (String::new(), Vec::new());
+        for (number, (path, content)) in self.files.iter().enumerate() {
+            let variable = format!("SERVICE_FILE_{number}");
+            if let Some((directory, _)) = path.rsplit_once('/') {
+                script += &format!("mkdir -p ./{directory} && ");
+            }
+            script += &format!("printf %s \"${variable}\" > ./{path}.new && ");
+            if Format::of_file(path) == Format::Shell {
+                script += &format!("chmod +x ./{path}.new && ");
+            }
+            script += &format!("mv -f ./{path}.new ./{path} || exit\nunset {variable}\n");
+            variables.push((variable, content.clone()));
+        }
+        (script, variables)
+    }
+
+    pub(crate) fn task(self, spec: &Spec, member: &Member, dependencies: &Dependencies) -> TaskDraft {
+        let service = &spec.service;
+        let mut draft = TaskDraft::new(self.command(spec, member, dependencies))
+            .name(format!("{}-{}", spec.group(), member.index))
+            .kill_grace(service.kill_grace.0)
+            .discovery(discovery(spec, member))
+            .label(requests::LABEL, "true");
+        if spec.holds_up_drains() {
+            draft = draft.label(DRAIN_LABEL, "cooperative");
+        }
+        for (key, value) in &service.labels {
+            draft = draft.label(key, &value.0);
+        }
+        if let Some(container) = container(spec) {
+            draft = draft.container(container);
+        }
+
+        let script = |script: &str| Box::new(CommandInfo::shell(prologue(spec) + script));
+        let port =
+            |check: &Check| service.port_of(check).and_then(|at| member.ports.get(&service.ports[at].0.name).copied());
+        if let Some(check) = &service.health {
+            let (protocol, port) = (IpProtocol::V4, port(check).unwrap_or_default());
+            let probe = match (&self.health, check.http.clone()) {
+                (Some(text), _) => HealthProbe::Command(script(text)),
+                (None, path @ Some(_)) => HealthProbe::Http { protocol, scheme: None, port, path, statuses: Vec::new() },
+                (None, None) => HealthProbe::Tcp { protocol, port },
+            };
+            draft = draft.health_check(HealthCheck {
+                probe,
+                delay: secs(1),
+                interval: Time::or(check.interval, 10),
+                timeout: Time::or(check.timeout, 20),
+                consecutive_failures: check.failures.unwrap_or(3),
+                grace_period: Time::or(check.grace, 60),
+            });
+        }
+        if let Some(check) = &service.ready {
+            let port = port(check).unwrap_or_default();
+            let probe = match (&self.ready, check.http.clone()) {
+                (Some(text), _) => CheckProbe::Command(script(text)),
+                (None, path @ Some(_)) => CheckProbe::Http { port, path },
+                (None, None) => CheckProbe::Tcp { port },
+            };
+            let interval = Time::or(check.interval, 2);
+            let delay = interval.min(Duration::from_millis(500));
+            draft = draft.check(CheckInfo { probe, delay, interval, timeout: Time::or(check.timeout, 20) });
+        }
+        draft
+    }
+
+    fn command(&self, spec: &Spec, member: &Member, dependencies: &Dependencies) -> CommandInfo {
+        let mut variables = standard_variables(spec, member, dependencies);
+        variables.extend(self.env.clone());
+        let mut command = match &self.command {
+            Some(own) => {
+                let (write_files, contents) = self.write_files();
+                variables.extend(contents);
+                variables.extend(self.init.clone().map(|init| ("SERVICE_INIT".to_owned(), init)));
+                CommandInfo::shell([prologue(spec), check_needs(spec), write_files, run_init(spec), own.clone()].concat())
+            }
+            None => CommandInfo { shell: false, value: None, ..CommandInfo::shell("") },
+        };
+        variables.retain(|name, _| !spec.service.secrets.contains_key(name));
+        command = variables.into_iter().fold(command, |command, (name, value)| command.env(name, value));
+        command.user = Some(spec.stack.user.clone()).filter(|user| !user.is_empty());
+        for (variable, secret) in &spec.service.secrets {
+            // The names were validated with the revision.
+            command.environment.extend(secret.parse::<SecretName>().map(|secret| secret.variable(variable)));
+        }
+        let uri = |value: String, cache| Uri { value, executable: false, extract: true, cache, output_file: None };
+        if !spec.program.url.is_empty() {
+            command.uris.push(uri(format!("{}#sha256={}", spec.program.url, spec.program.sha256), true));
+        }
+        command.uris.extend(spec.service.fetch.iter().map(|value| uri(value.clone(), false)));
+        command
+    }
+}
+
+/// The start of every script. The sandbox's path is known only on the agent.
+pub(crate) fn prologue(spec: &Spec) -> String {
+    let mut script = "cd \"$MESOS_SANDBOX\" || exit\n".to_owned();
+    if spec.service.volume.is_some() {
+        script += &format!("export SERVICE_DATA=\"$PWD/{VOLUME_PATH}\"\n");
+    }
+    if let Some(path) = program_path(spec) {
+        if !path.starts_with('/') {
+            script += "SERVICE_PROGRAM=$PWD/$SERVICE_PROGRAM\n";
+        }
+        script += "export PATH=\"$SERVICE_PROGRAM/bin:$PATH\"\n";
+    }
+    script
+}
+
+fn program_path(spec: &Spec) -> Option<&str> {
+    let program = &spec.program;
+    if program.path.is_empty() { Some(".").filter(|_| !program.url.is_empty()) } else { Some(&program.path) }
+}
+
+fn check_needs(spec: &Spec) -> String {
+    let advice = "install it on the agents, or set the option path, url or image";
+    let check =
+        |name| format!("command -v {name} > /dev/null || {{ echo '{name} is not on PATH; {advice}' >&2; exit 127; }}\n");
+    spec.program.needs.iter().map(check).collect()
+}
+
+fn run_init(spec: &Spec) -> String {
+    let marker = format!("{VOLUME_PATH}/.initialized");
+    match (&spec.service.hooks.init, &spec.service.volume) {
+        (None, _) => String::new(),
+        (Some(_), None) => "/bin/sh -ec \"$SERVICE_INIT\" || exit\n".to_owned(),
+        (Some(_), Some(_)) => {
+            format!("[ -e {marker} ] || {{ /bin/sh -ec \"$SERVICE_INIT\" && true > {marker}; }} || exit\n")
+        }
+    }
+}
+
+fn standard_variables(spec: &Spec, member: &Member, dependencies: &Dependencies) -> BTreeMap<String, String> {
+    let upper = |name: &str| name.to_uppercase().replace('-', "_");
+    let mut variables = BTreeMap::new();
+    for (alias, dependency) in dependencies {
+        let (alias, instances) = (upper(alias), &dependency.instances);
+        let addresses = instances.iter().filter_map(Member::first_address).take(MAX_INJECTED_ADDRESSES).cloned();
+        variables.insert(format!("{alias}_ADDRESSES"), Vec::from_iter(addresses).join(","));
+        if let Some(first) = instances.first() {
+            variables.insert(format!("{alias}_HOST"), first.host.clone());
+            variables.extend(first.first_port().map(|port| (format!("{alias}_PORT"), port.to_string())));
+        }
+    }
+    let own = [
+        ("SERVICE_STACK", Some(spec.stack.name.clone())),
+        ("SERVICE_NAME", Some(spec.name.clone())),
+        ("SERVICE_INDEX", Some(member.index.to_string())),
+        ("SERVICE_HOST", Some(member.host.clone())),
+        ("SERVICE_PROGRAM", program_path(spec).map(str::to_owned)),
+        ("PORT", member.first_port().map(|port| port.to_string())),
+    ];
+    variables.extend(own.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+    variables.extend(member.ports.iter().map(|(name, port)| (format!("PORT_{}", upper(name)), port.to_string())));
+    variables
+}
+
+fn container(spec: &Spec) -> Option<ContainerInfo> {
+    let name = spec.service.image.clone().or_else(|| Some(spec.program.image.clone()).filter(|name| !name.is_empty()));
+    let image = name.map(|name| Image { source: ImageSource::Docker { name, config: None }, cached: true });
+    let file = |(path, secret): (&String, &String)| Some(secret.parse::<SecretName>().ok()?.file(path));
+    let volumes: Vec<_> = spec.service.secret_files.iter().filter_map(file).collect();
+    (image.is_some() || !volumes.is_empty()).then(|| ContainerInfo {
+        image,
+        volumes,
+        ..ContainerInfo::new(ContainerKind::Mesos)
+    })
+}
+
+fn discovery(spec: &Spec, member: &Member) -> DiscoveryInfo {
+    let port = |name: &String| DiscoveryPort {
+        number: member.ports.get(name).copied().unwrap_or_default(),
+        name: Some(name.clone()),
+        protocol: Some("tcp".to_owned()),
+        visibility: None,
+        labels: Labels::none(),
+    };
+    DiscoveryInfo {
+        visibility: Visibility::Cluster,
+        name: Some(format!("{}-{}", spec.name, spec.stack.name)),
+        environment: None,
+        location: None,
+        version: None,
+        ports: spec.port_names().map(port).collect(),
+        labels: Labels::none(),
+    }
+}

@@ -1,0 +1,293 @@
+//! The stack file. Its types give both the parser and the JSON Schema, whose descriptions are these comments.
+
+mod options;
+mod parse;
+mod resolve;
+mod validate;
+mod values;
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::{
+    options::number,
+    parse::suggestion,
+    validate::{check_name, max_instances},
+    values::{Dependencies, Param, Port, Text, Time},
+};
+pub use self::{
+    options::{OptionKind, OptionSpec, Options},
+    parse::{MAX_SOURCE_BYTES, schema},
+};
+
+/// A stack of services.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StackFile {
+    /// The address of this schema, for editors.
+    #[serde(default, rename = "$schema")]
+    _schema: Option<String>,
+    /// The stack's default name.
+    pub name: Option<String>,
+    /// The role of its resources.
+    pub(crate) role: Option<String>,
+    /// The Unix user of its tasks.
+    pub(crate) user: Option<String>,
+    /// What the catalogue shows.
+    pub package: Option<Package>,
+    /// Values that users set, by name.
+    #[serde(default)]
+    pub options: BTreeMap<String, OptionSpec>,
+    /// Where the services' program comes from.
+    pub(crate) program: Option<Program>,
+    /// The services, by name.
+    pub(crate) services: BTreeMap<String, Service>,
+}
+
+/// The description of a package.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Package {
+    /// The version of the package.
+    pub version: String,
+    /// One line.
+    pub description: String,
+    /// Words to search for.
+    #[serde(default)]
+    pub tags: Vec<String>,
+    /// The version and source of the program that the package was tested with.
+    pub tested: Option<String>,
+    /// Shown after installing.
+    pub notes: Option<String>,
+}
+
+/// The source of a program. Without one, it must be on the agents' PATH.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Program {
+    /// A container image.
+    pub(crate) image: String,
+    /// An archive to fetch and unpack.
+    pub(crate) url: String,
+    /// The archive's SHA-256 checksum.
+    pub(crate) sha256: String,
+    /// The program's directory. A relative one is in the sandbox.
+    pub(crate) path: String,
+    /// Commands that must be on PATH.
+    pub(crate) needs: Vec<String>,
+}
+
+/// Instances that run the same command.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Service {
+    /// A script for sh.
+    pub(crate) command: Option<Text>,
+    /// A container image.
+    pub(crate) image: Option<String>,
+    /// URIs to fetch into the sandbox.
+    pub(crate) fetch: Vec<String>,
+    /// The number of instances.
+    pub(crate) instances: Param<u32>,
+    /// CPUs of each instance.
+    pub(crate) cpus: Param<f64>,
+    /// Memory of each instance, in MiB.
+    pub(crate) mem: Param<f64>,
+    /// Sandbox space of each instance, in MiB.
+    pub(crate) disk: Param<f64>,
+    /// Host ports. Clients use the first.
+    pub(crate) ports: Vec<Port>,
+    /// Environment variables.
+    pub(crate) env: BTreeMap<String, Text>,
+    /// Files in the sandbox, by path.
+    pub(crate) files: BTreeMap<String, Text>,
+    /// Names of secrets, by variable.
+    pub(crate) secrets: BTreeMap<String, String>,
+    /// Names of secrets, by path.
+    pub(crate) secret_files: BTreeMap<String, String>,
+    /// Labels of the tasks, and for the load balancer.
+    pub(crate) labels: BTreeMap<String, Text>,
+    /// Services that start first. One in another stack is STACK.SERVICE.
+    pub(crate) depends_on: Dependencies,
+    /// An instance that fails this check is killed.
+    pub(crate) health: Option<Check>,
+    /// An instance that fails this check gets no traffic, and holds up updates.
+    pub(crate) ready: Option<Check>,
+    /// Prints the instance's role, such as leader.
+    pub(crate) role_probe: Option<Probe>,
+    /// Where instances run.
+    pub(crate) placement: Placement,
+    /// How new instances start.
+    pub(crate) start: Start,
+    /// How many instances may be down before updates in place, scaling and drains wait. The default is 1.
+    pub(crate) max_unavailable: Option<Param<u32>>,
+    /// How a new revision is rolled out.
+    pub(crate) update: Update,
+    /// Lets the number of instances follow the load.
+    pub(crate) autoscale: Option<Autoscale>,
+    /// The time between SIGTERM and SIGKILL.
+    pub(crate) kill_grace: Time,
+    /// Whether each instance keeps its agent and ports.
+    pub(crate) stateful: bool,
+    /// The size of each instance's persistent volume, in MiB.
+    pub(crate) volume: Option<Param<f64>>,
+    /// Scripts for the events in an instance's life.
+    pub(crate) hooks: Hooks,
+    /// How long the members must be unchanged before instances are reconfigured.
+    pub(crate) settle: Time,
+}
+
+impl Default for Service {
+    fn default() -> Service {
+        Service {
+            command: None,
+            image: None,
+            fetch: Vec::new(),
+            instances: Param::Value(1),
+            cpus: Param::Value(0.1),
+            mem: Param::Value(128.0),
+            disk: Param::Value(0.0),
+            ports: Vec::new(),
+            env: BTreeMap::new(),
+            files: BTreeMap::new(),
+            secrets: BTreeMap::new(),
+            secret_files: BTreeMap::new(),
+            labels: BTreeMap::new(),
+            depends_on: Dependencies::default(),
+            health: None,
+            ready: None,
+            role_probe: None,
+            placement: Placement::default(),
+            start: Start::Together,
+            max_unavailable: None,
+            update: Update::default(),
+            autoscale: None,
+            kill_grace: Time::secs(10),
+            stateful: false,
+            volume: None,
+            hooks: Hooks::default(),
+            settle: Time::secs(5),
+        }
+    }
+}
+
+/// A check, with one of `command`, `http` and `tcp`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Check {
+    /// A script that must exit with 0.
+    pub(crate) command: Option<Text>,
+    /// A path that must answer with a status from 200 to 399.
+    pub(crate) http: Option<String>,
+    /// The name of the port for `http`. The default is the first.
+    pub(crate) port: Option<String>,
+    /// The name of a port that must accept connections.
+    pub(crate) tcp: Option<String>,
+    /// The time between two attempts.
+    pub(crate) interval: Option<Time>,
+    /// How long an attempt may take.
+    pub(crate) timeout: Option<Time>,
+    /// How long a starting instance may fail its health check.
+    pub(crate) grace: Option<Time>,
+    /// The number of failed health checks in a row that kills an instance.
+    pub(crate) failures: Option<u32>,
+}
+
+/// A script that runs periodically beside each instance.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Probe {
+    /// Its last line of output counts.
+    pub(crate) command: Text,
+    /// The time between two runs. The default is 10s.
+    pub(crate) interval: Option<Time>,
+}
+
+/// Where instances run. They are always spread over agents where possible.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Placement {
+    /// Attributes to spread over where possible, such as rack or @zone.
+    pub(crate) spread: Vec<String>,
+    /// Whether two instances may never share an agent.
+    pub(crate) one_per_agent: Param<bool>,
+    /// Each is [field, operator] or [field, operator, value].
+    pub(crate) constraints: Vec<Vec<Text>>,
+}
+
+/// How new instances start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Start {
+    /// All at once.
+    Together,
+    /// Each after those before it are ready.
+    Ordered,
+}
+
+/// How a new revision is rolled out.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Update {
+    /// The number of instances that are updated at one time.
+    pub(crate) batch: u32,
+    /// The number of instances that go first, alone.
+    pub(crate) canary: u32,
+    /// How long an updated instance must stay ready.
+    pub(crate) watch: Time,
+    /// How long a canary must stay ready.
+    pub(crate) canary_watch: Time,
+    /// The update fails if an instance takes longer to become ready.
+    pub(crate) timeout: Time,
+    /// The update fails when this many of its tasks have failed.
+    pub(crate) failures: u32,
+    /// Whether a failed update goes back to the previous revision. Otherwise it pauses.
+    pub(crate) rollback: bool,
+    /// Whether a replacement starts before the old instance stops. The default is true, unless the service is stateful.
+    pub(crate) surge: Option<bool>,
+}
+
+impl Default for Update {
+    fn default() -> Update {
+        let (watch, canary_watch, timeout) = (Time::secs(5), Time::secs(60), Time::secs(600));
+        Update { batch: 1, canary: 0, watch, canary_watch, timeout, failures: 2, rollback: true, surge: None }
+    }
+}
+
+/// Follows either `cpu`, or `command` with `target`.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Autoscale {
+    /// The fewest instances, at least 1.
+    pub(crate) min: Param<u32>,
+    /// The most instances.
+    pub(crate) max: Param<u32>,
+    /// The share of its `cpus` that an instance should use, such as 0.7.
+    pub(crate) cpu: Option<Param<f64>>,
+    /// A script that prints the whole service's load. It runs beside one ready instance.
+    pub(crate) command: Option<Text>,
+    /// The load that one instance should carry.
+    pub(crate) target: Option<Param<f64>>,
+    /// The time between two measurements. The default is 15s.
+    pub(crate) interval: Option<Time>,
+    /// How long the load must stay low before instances are removed. The default is 5mins.
+    pub(crate) cooldown: Option<Time>,
+}
+
+/// Scripts for the events in an instance's life. Any of them may be repeated.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Hooks {
+    /// Runs before the command, until it has succeeded once on the instance's volume.
+    pub(crate) init: Option<Text>,
+    /// Runs beside a new instance until it succeeds. Only then is the instance ready.
+    pub(crate) join: Option<Text>,
+    /// Runs beside an instance that scaling removes, until it succeeds.
+    pub(crate) leave: Option<Text>,
+    /// Runs in place of a restart when a change of members affects only files.
+    pub(crate) reload: Option<Text>,
+    /// How long one run of join, leave or reload may take. The default is 10mins.
+    pub(crate) timeout: Option<Time>,
+}

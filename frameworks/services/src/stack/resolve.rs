@@ -1,0 +1,87 @@
+//! Fills in the members of a service that depend only on the options.
+
+use minijinja::Value;
+
+use super::{Param, Service, values::Scalar};
+use crate::template::{Format, Renderer};
+
+struct Resolver<'a>(&'a Value);
+
+impl Resolver<'_> {
+    fn text(&self, member: &str, text: &mut String) -> Result<(), String> {
+        *text = Renderer::new(self.0).render(member, text, Format::Line)?;
+        Ok(())
+    }
+
+    fn param<T: Scalar>(&self, member: &str, param: &mut Param<T>) -> Result<(), String> {
+        if let Param::Template(text) = param {
+            self.text(member, text)?;
+            *param = Param::Value(T::parse(text).map_err(|why| format!("{member}: {why}"))?);
+        }
+        Ok(())
+    }
+
+    fn optional<T: Scalar>(&self, member: &str, param: &mut Option<Param<T>>) -> Result<(), String> {
+        param.iter_mut().try_for_each(|param| self.param(member, param))
+    }
+
+    fn list(&self, member: &str, list: &mut Vec<String>) -> Result<(), String> {
+        list.iter_mut().try_for_each(|text| self.text(member, text))?;
+        list.retain(|text| !text.is_empty());
+        Ok(())
+    }
+}
+
+impl Service {
+    /// Also turns each dependency into an alias and `STACK.SERVICE`. An error starts with the member's name.
+    pub(crate) fn resolve(&mut self, stack: &str, context: &Value) -> Result<(), String> {
+        let resolver = Resolver(context);
+        resolver.param("instances", &mut self.instances)?;
+        resolver.param("cpus", &mut self.cpus)?;
+        resolver.param("mem", &mut self.mem)?;
+        resolver.param("disk", &mut self.disk)?;
+        resolver.optional("volume", &mut self.volume)?;
+        resolver.optional("max_unavailable", &mut self.max_unavailable)?;
+        resolver.list("fetch", &mut self.fetch)?;
+        self.image.iter_mut().try_for_each(|image| resolver.text("image", image))?;
+        self.image.take_if(|image| image.is_empty());
+        for port in &mut self.ports {
+            resolver.param("ports", &mut port.0.number)?;
+            resolver.param("ports", &mut port.0.service_port)?;
+        }
+        for (member, secrets) in [("secrets", &mut self.secrets), ("secret_files", &mut self.secret_files)] {
+            secrets.values_mut().try_for_each(|name| resolver.text(member, name))?;
+            secrets.retain(|_, name| !name.is_empty());
+        }
+        self.labels.values_mut().try_for_each(|label| resolver.text("labels", &mut label.0))?;
+
+        let placement = &mut self.placement;
+        resolver.param("placement.one_per_agent", &mut placement.one_per_agent)?;
+        resolver.list("placement.spread", &mut placement.spread)?;
+        placement
+            .constraints
+            .iter_mut()
+            .flatten()
+            .try_for_each(|part| resolver.text("placement.constraints", &mut part.0))?;
+
+        if let Some(autoscale) = &mut self.autoscale {
+            resolver.param("autoscale.min", &mut autoscale.min)?;
+            resolver.param("autoscale.max", &mut autoscale.max)?;
+            resolver.optional("autoscale.cpu", &mut autoscale.cpu)?;
+            resolver.optional("autoscale.target", &mut autoscale.target)?;
+        }
+
+        let dependencies = &mut self.depends_on.0;
+        dependencies.iter_mut().try_for_each(|(_, service)| resolver.text("depends_on", service))?;
+        dependencies.retain(|(_, service)| !service.is_empty());
+        for (alias, service) in dependencies {
+            if !service.contains('.') {
+                *service = format!("{stack}.{service}");
+            }
+            if alias.is_empty() {
+                *alias = service.rsplit('.').next().unwrap_or_default().to_owned();
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,34 @@
+//! The keys of the stored state, format 1. All values but the packages are JSON.
+//!
+//! | Key | Value |
+//! |---|---|
+//! | `stack/<stack>` | [`crate::deployment::State`] |
+//! | `revision/<stack>/<number>` | [`crate::revision::Record`] |
+//! | `service/<stack>.<service>` | [`crate::service::State`] |
+//! | `repository/<name>` | Its origin |
+//! | `package/<repository>/<number>` | The text of a package |
+
+pub(crate) const STACKS: &str = "stack/";
+pub(crate) const REPOSITORIES: &str = "repository/";
+
+pub(crate) fn stack(name: &str) -> String {
+    format!("{STACKS}{name}")
+}
+
+/// With an empty `number`, the prefix of all revisions of a stack.
+pub(crate) fn revision(stack: &str, number: impl std::fmt::Display) -> String {
+    format!("revision/{stack}/{number}")
+}
+
+pub(crate) fn service(group: &str) -> String {
+    format!("service/{group}")
+}
+
+pub(crate) fn repository(name: &str) -> String {
+    format!("{REPOSITORIES}{name}")
+}
+
+/// With an empty `number`, the prefix of all packages of a repository.
+pub(crate) fn package(repository: &str, number: impl std::fmt::Display) -> String {
+    format!("package/{repository}/{number}")
+}
