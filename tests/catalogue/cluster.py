@@ -211,7 +211,8 @@ class Cluster:
 
     def replace(self, instance):
         step(f"replace {instance}")
-        self.mesos("service", "replace", instance, "--wait", timeout=2 * TIMEOUT)
+        # The instance of a killed agent counts as ready until the master gives up on that agent.
+        self.mesos("service", "replace", instance, "--force", "--wait", timeout=2 * TIMEOUT)
 
     def wait_ready(self, stack):
         wait_for(f"{stack} to be ready", lambda: self.api(f"stacks/{stack}")["state"] == "ready")
