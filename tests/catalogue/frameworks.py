@@ -1,0 +1,62 @@
+"""The packages marathon, chronos and batch enrol with a join token, and keep their work when their leader's agent is lost."""
+
+import json
+
+from cluster import MASTER, PROGRAM, Cluster, get_json, step, wait_for
+
+# For each package, the flag that shortens a failover.
+FRAMEWORKS = {
+    "marathon": {"zk_session_timeout": 3000},
+    "chronos": {"zk_timeout": 3000},
+    "batch": {"lease_ttl": "3secs"},
+}
+
+
+def leader(cluster, name):
+    """Waits until one of the package's instances is subscribed, and returns it."""
+
+    def subscribed():
+        for framework in get_json(f"http://{MASTER}/frameworks")["frameworks"]:
+            if framework["name"] == name and framework["connected"]:
+                assert framework["principal"] == name, framework
+                instances = cluster.instances(f"{name}.")
+                return next((each for each in instances if framework["pid"].endswith(f"@{each['address']}")), None)
+
+    return wait_for(f"the leader of {name}", subscribed)
+
+
+def submit(cluster, name):
+    """Gives each framework a command that creates a file, and waits for the files."""
+    step(f"run {name} on each framework")
+    files = {framework: cluster.directory / f"{framework}-{name}" for framework in FRAMEWORKS}
+    app = {"id": f"/{name}", "cmd": f"touch {files['marathon']}; sleep 1000", "cpus": 0.1, "mem": 32}
+    job = {"name": name, "command": f"touch {files['chronos']}", "schedule": "R1//PT1H"}
+    for kind, definition in (("app", app), ("job", job)):
+        (cluster.directory / f"{kind}.json").write_text(json.dumps(definition))
+    cluster.mesos("app", "deploy", "app.json")
+    cluster.mesos("job", "add", "job.json")
+    cluster.mesos("batch", "submit", "--name", name, "--wait", "--", "touch", files["batch"])
+    wait_for("the files", lambda: all(file.exists() for file in files.values()))
+
+
+with Cluster() as cluster:
+    program = cluster.directory / "program"
+    (program / "bin").mkdir(parents=True)
+    (program / "bin/mesos").symlink_to(PROGRAM)
+    for name, config in FRAMEWORKS.items():
+        token = cluster.mesos("cluster", "token", "--role", "framework", "--principal", name)
+        cluster.mesos("secret", "put", f"services/{name}-token", input=token)
+        cluster.install(name, path=program, join_token_secret=f"services/{name}-token", config=config)
+    submit(cluster, "before")
+
+    for name in FRAMEWORKS:
+        old = leader(cluster, name)
+        agent = cluster.kill_agent_of(old["name"])
+        wait_for("a standby to lead", lambda name=name, old=old: leader(cluster, name)["name"] != old["name"])
+        cluster.restart_agent(agent, old["name"])
+        for stack in FRAMEWORKS:
+            cluster.wait_ready(stack)
+
+    submit(cluster, "after")
+    for command in ("app", "job", "batch"):
+        assert "before" in cluster.mesos(command, "list"), command
