@@ -172,7 +172,9 @@ class Cluster:
         run("ip", "link", "set", "lo", "up")
         # Many programs look up the host's name.
         socket.sethostname("localhost")
-        self.spawn("master", PROGRAM, "master", f"--work_dir={self.directory / 'master'}", "--allocation_interval=200ms")
+        # A replacement starts when the old instance's agent is unreachable, which takes five missed pings.
+        timing = ["--allocation_interval=200ms", "--agent_ping_timeout=3secs"]
+        self.spawn("master", PROGRAM, "master", f"--work_dir={self.directory / 'master'}", *timing)
         wait_for("the master", lambda: get_json(f"http://{MASTER}/slaves"))
         for agent in self.agents:
             agent.start()
