@@ -121,6 +121,12 @@ need_test_programs() {
     need_debian "${wanted[@]}" && need_python
 }
 
+# The programs of the default step `catalogue`. redis-tools has the server's binary too, and starts no system service.
+need_catalogue_programs() {
+    need_debian unshare=util-linux ip=iproute2 pgrep=procps redis-check-rdb=redis-tools \
+        java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java && need_python
+}
+
 # Like need_conda, in a script of tests/systems. Without micromamba, it reports the test as skipped and exits.
 need_conda_or_skip() { # test, package, version
     local status=0
@@ -144,4 +150,15 @@ catalogue_test() { # name, Python interpreter (default: python3)
     local start='import runpy, sys; sys.path.append("tests/catalogue"); runpy.run_path(sys.argv[1], run_name="__main__")'
     CONFORMANCE_PROGRAM=${CONFORMANCE_PROGRAM:-$target/debug/mesos} timeout --foreground --signal KILL 3600 \
         "${isolated[@]}" "${2:-python3}" -B -P -c "$start" "tests/catalogue/$1.py"
+}
+
+# Installs PyPI packages into an environment of their own, and puts its programs on PATH.
+need_pypi() { # name, PACKAGE==VERSION...
+    local prefix=$target/tools/$1
+    if [ "$(cat "$prefix/installed" 2>/dev/null)" != "${*:2}" ]; then
+        /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || need_debian /usr/share/doc/python3-venv=python3-venv || return
+        /usr/bin/python3 -m venv --clear "$prefix" && "$prefix/bin/pip" install --quiet "${@:2}" || return
+        echo "${*:2}" >"$prefix/installed"
+    fi
+    export PATH=$prefix/bin:$PATH
 }

@@ -1,0 +1,198 @@
+name: redis
+package:
+  version: "1.0.0"
+  description: Redis, an in-memory data store, as a primary and replicas with failover by Sentinel
+  tags: [database, cache, key-value]
+  tested: Redis 7.0.15 from Debian 12
+  notes: |
+    Clients ask a Sentinel for the primary, under the stack's name: `mesos service endpoints redis --port sentinel`.
+    Redis replicates asynchronously. A write that must survive the loss of the primary needs `WAIT 1 TIMEOUT` after it.
+    A replica is promoted only if it has been in sync since it started. If the primary is lost for good and no replica has,
+    run `CONFIG SET replica-priority 100` on the one to promote.
+    There is no authentication.
+
+options:
+  nodes: { type: integer, default: 3, minimum: 1, description: Number of nodes. Failover needs a majority of them. }
+  cpus: { type: number, default: 0.2, minimum: 0.01, description: CPUs of each node }
+  mem: { type: integer, default: 512, minimum: 64, description: Memory of each node in MiB. Half of it is for data. }
+  disk: { type: integer, default: 2048, minimum: 64, description: Size of each node's volume in MiB }
+  one_per_agent: { type: boolean, default: true, description: Never run two nodes on one agent }
+  down_after: { type: integer, default: 5000, minimum: 1000, description: Milliseconds of silence after which a primary is replaced }
+  config: { type: map, default: {}, description: Further settings for redis.conf }
+
+program:
+  needs: [redis-server, redis-cli]
+
+services:
+  node:
+    stateful: true
+    instances: "{{ options.nodes }}"
+    cpus: "{{ options.cpus }}"
+    mem: "{{ options.mem }}"
+    volume: "{{ options.disk }}"
+    ports: [client, sentinel]
+    placement: { one_per_agent: "{{ options.one_per_agent }}" }
+    command: exec sh redis.sh start
+    ready: { command: sh redis.sh ready, interval: 1s }
+    role_probe: { command: sh redis.sh role, interval: 3s }
+    update: { watch: 2s }
+    # A primary that is told to stop waits up to 10 s for its replicas.
+    kill_grace: 30s
+    hooks:
+      reload: sh redis.sh reload
+    env:
+      DOWN_AFTER: "{{ options.down_after }}"
+    files:
+      redis.conf: |
+        bind {{ instance.host }}
+        port {{ instance.ports.client }}
+        replica-announce-ip {{ instance.host }}
+        protected-mode no
+        dir data
+        appendonly yes
+        save ""
+        maxmemory {{ service.mem // 2 }}mb
+        repl-diskless-sync-delay 0
+        min-replicas-to-write {{ 1 if peers|length > 1 else 0 }}
+        {% for key, value in options.config|items %}
+        {{ key }} {{ value }}
+        {% endfor %}
+      redis.sh: |
+        # Each node runs a server and a Sentinel. The Sentinels decide which server is the primary, also after a restart.
+        set -eu
+        self=$SERVICE_HOST:$PORT_CLIENT
+        sentinel=$SERVICE_HOST:$PORT_SENTINEL
+        count={{ peers|length }}
+        majority=$((count / 2 + 1))
+
+        # Prints the index, server and Sentinel of each node.
+        nodes() {
+          {% for peer in peers %}
+          echo {{ peer.index }} {{ peer.addresses.client }} {{ peer.addresses.sentinel }}
+          {% endfor %}
+          :
+        }
+
+        ask() { # address, command...
+          address=$1
+          shift
+          timeout 5 redis-cli -h "${address%:*}" -p "${address##*:}" "$@" </dev/null 2>/dev/null
+        }
+
+        # Prints the epoch and the primary that a Sentinel knows, and the primary's flags.
+        view_of() {
+          ask "$1" sentinel master "$SERVICE_STACK" | awk '
+            NR % 2 { key = $0; next }
+            { value[key] = $0 }
+            END { if (value["ip"]) print value["config-epoch"], value["ip"] ":" value["port"], value["flags"] }'
+        }
+
+        # A replacement has the id of its predecessor, so that it does not count twice.
+        sentinel_id() {
+          printf '%s%08d' {{ stack.id }} "$1"
+        }
+
+        # Keeps the stored primary and epochs. The members are listed anew, since a Sentinel never forgets one by itself.
+        sentinel_config() {
+          primary=$(awk '$2 == "monitor" { print $4 ":" $5 }' data/sentinel.conf)
+          primary=${primary:-$(nodes | awk 'NR == 1 { print $2 }')}
+          echo "bind $SERVICE_HOST"
+          echo "port $PORT_SENTINEL"
+          echo "protected-mode no"
+          echo "sentinel announce-ip $SERVICE_HOST"
+          echo "sentinel myid $(sentinel_id "$SERVICE_INDEX")"
+          echo "sentinel monitor $SERVICE_STACK ${primary%:*} ${primary##*:} $majority"
+          echo "sentinel down-after-milliseconds $SERVICE_STACK $DOWN_AFTER"
+          echo "sentinel failover-timeout $SERVICE_STACK $((2 * DOWN_AFTER))"
+          awk '$1 == "sentinel" && $2 ~ /-epoch$/' data/sentinel.conf
+          nodes | while read -r index server other; do
+            [ "$server" = "$primary" ] || echo "sentinel known-replica $SERVICE_STACK ${server%:*} ${server##*:}"
+            [ "$other" = "$sentinel" ] || echo "sentinel known-sentinel $SERVICE_STACK ${other%:*} ${other##*:} $(sentinel_id "$index")"
+          done
+        }
+
+        run_sentinel() {
+          touch data/sentinel.conf
+          sentinel_config >data/sentinel.conf.new
+          sync data/sentinel.conf.new
+          mv data/sentinel.conf.new data/sentinel.conf
+          exec redis-server data/sentinel.conf --sentinel
+        }
+
+        # Prints the primary with the highest epoch, if a majority of the Sentinels answers.
+        elected_primary() {
+          nodes | while read -r _ _ other; do view_of "$other"; done | sort -n |
+            awk -v majority="$majority" '{ primary = $2 } END { if (NR >= majority) print primary }'
+        }
+
+        is_promotable() {
+          ask "$1" config get replica-priority | grep -q '^[1-9]'
+        }
+
+        # A former primary must not take writes while the Sentinels may be replacing it, nor erase the replicas' data.
+        may_be_primary() {
+          for server in $(nodes | cut -d ' ' -f 2); do
+            ! is_promotable "$server" || return 1
+          done
+          {% if instance.replaces and peers|length > 1 %}
+          [ -e data/synced ]
+          {% endif %}
+        }
+
+        # Prints the primary if this server is that one, or in sync with it.
+        synced_primary() {
+          ask "$self" ping | grep -q PONG || return 0
+          ask "$self" role | paste -s | awk -v self="$self" '$1 == "master" { print self } $4 == "connected" { print $2 ":" $3 }'
+        }
+
+        # Until then, its data may be empty or old.
+        allow_promotion_when_synced() {
+          until [ -n "$(synced_primary)" ] && ask "$self" config set replica-priority 100 | grep -q OK; do sleep 0.5; done
+          touch data/synced
+        }
+
+        start() {
+          # Each round reads this file again, which may have new members.
+          while :; do
+            sh redis.sh run_sentinel || sleep 1
+          done &
+          until arguments=$(sh redis.sh server_arguments); do
+            echo "waiting for the Sentinels to name a primary"
+            sleep 1
+          done
+          allow_promotion_when_synced &
+          exec redis-server redis.conf --replica-priority 0 $arguments
+        }
+
+        server_arguments() {
+          primary=$(elected_primary)
+          case $primary in
+          "") return 1 ;;
+          "$self") may_be_primary ;;
+          *) echo --replicaof "${primary%:*}" "${primary##*:}" ;;
+          esac
+        }
+
+        ready() {
+          primary=$(synced_primary)
+          [ -n "$primary" ] && is_promotable "$self" && [ "$(view_of "$sentinel" | cut -d ' ' -f 2-)" = "$primary master" ]
+        }
+
+        role() {
+          ask "$self" role | sed -n '1s/^master$/primary/p; 1s/^slave$/replica/p'
+        }
+
+        reload() {
+          if view_of "$sentinel" | grep -q failover_in_progress; then
+            echo "waiting for the failover to end"
+            return 1
+          fi
+          ask "$sentinel" shutdown || true
+          {% if "min-replicas-to-write" not in options.config %}
+          if ask "$self" ping >/dev/null; then
+            ask "$self" config set min-replicas-to-write $((count > 1)) | grep -q OK
+          fi
+          {% endif %}
+        }
+
+        "$1"
