@@ -25,9 +25,30 @@ pub(crate) struct Plan {
     pub(crate) containers: ContainerFlags,
     pub(crate) masters: u32,
     pub(crate) agents: u32,
+    /// The agents share a host, so each offers its own part of the default ports.
+    pub(crate) splits_ports: bool,
     pub(crate) loopback: LoopbackFlags,
     /// Keeps framework state and sandboxes. Several masters then listen on consecutive ports.
     pub(crate) work_dir: Option<PathBuf>,
+}
+
+impl Plan {
+    /// `--resources` for the agent with this number, from 1. Ports that the user names are left as they are.
+    fn resources_of(&self, number: u32) -> Option<String> {
+        let given = self.agent.flags().resources.clone();
+        let text = given.as_deref().unwrap_or_default().trim();
+        let share = 1000 / self.agents;
+        if !self.splits_ports || share == 0 || text.contains("ports") || text.starts_with("file:") {
+            return given;
+        }
+        let (begin, end) = (31_000 + share * (number - 1), 31_000 + share * number - 1);
+        if let Ok(mut list) = serde_json::from_str::<Vec<serde_json::Value>>(text) {
+            list.push(serde_json::json!({ "name": "ports", "type": "RANGES", "ranges": { "range": [{ "begin": begin, "end": end }] } }));
+            return Some(serde_json::Value::from(list).to_string());
+        }
+        let others = text.split(';').filter(|part| !part.trim().is_empty()).map(|part| format!("{part};"));
+        Some(others.collect::<String>() + &format!("ports:[{begin}-{end}]"))
+    }
 }
 
 /// A running cluster.
@@ -113,6 +134,7 @@ impl Embedded {
                 master: Some(self.master_list()),
                 work_dir: Some(plan.work_dir.as_deref().unwrap_or(self.folder.path()).join(format!("agent-{number}"))),
                 registration_backoff_factor: Duration::ZERO,
+                resources: plan.resources_of(number),
                 ..plan.agent.flags().clone()
             };
             mesos_slave::start_with(&node, config, launcher.clone()).await?;

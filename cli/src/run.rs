@@ -249,6 +249,7 @@ async fn here(mut args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
         agent: args.daemons.agent.clone().into(),
         containers: args.daemons.containers.clone(),
         agents: 1,
+        splits_ports: false,
         loopback: Default::default(),
         work_dir: None,
     };

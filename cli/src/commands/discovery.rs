@@ -23,7 +23,7 @@ use crate::{
 pub(crate) struct LbArgs {
     #[command(flatten)]
     config: lb::Config,
-    /// The masters to ask for Marathon's address at the start, unless --marathon is set.
+    /// The masters to ask for Marathon's address at the start, unless --marathon or --services is set.
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT")]
     master: Option<String>,
     /// Print the HAProxy configuration and exit.
@@ -49,9 +49,11 @@ pub(super) fn lb(mut args: LbArgs, loaded: &Loaded, as_json: bool) -> Result<(),
     if !args.dry {
         signals::hold_back()?;
     }
+    let has_default_marathon = loaded.settings.get("marathon").is_some_and(|setting| setting.source == Source::Default);
+    let lacks_marathon = has_default_marathon && args.config.only_services();
     if let Some(master) = &args.master {
         let remote = RemoteFlags::without_contexts(master.clone(), args.key.clone());
-        if loaded.settings.get("marathon").is_some_and(|setting| setting.source == Source::Default) {
+        if has_default_marathon && !lacks_marathon {
             args.config.set_marathon(rest::locate("marathon", &remote)?);
         }
         args.key = remote.select()?.key;
@@ -62,6 +64,11 @@ pub(super) fn lb(mut args: LbArgs, loaded: &Loaded, as_json: bool) -> Result<(),
         let rendered = blocking::wait(lb::preview(&node, &args.config));
         blocking::wait(node.shut_down(PATIENCE));
         return output::line(rendered?.trim_end());
+    }
+    // Otherwise Marathon names the masters.
+    if let Some(master) = args.master.as_ref().filter(|_| lacks_marathon) {
+        let detector = mesos_detector::Detector::new(master).map_err(Failure::new)?;
+        blocking::wait(mesos_access::follower::start(&node, detector, None))?;
     }
     let top = blocking::wait(lb::start(&node, args.config))?;
     announce(as_json, "lb", &node)?;

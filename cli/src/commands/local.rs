@@ -4,7 +4,8 @@ pub(crate) mod daemon_flags;
 pub(crate) mod framework_flags;
 
 use std::{
-    fs,
+    collections::BTreeMap,
+    env, fs,
     future::pending,
     net::{Ipv4Addr, SocketAddr},
     path::Path,
@@ -32,15 +33,22 @@ use crate::{
 pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
     let _lock = args.work_dir.as_deref().map(|directory| claim(directory, &args)).transpose()?;
     signals::hold_back()?;
+    // Other clusters keep the ports that their volumes were reserved with, and the environment of a real agent.
+    let has_services = args.frameworks.ports.iter().any(|(kind, _)| kind.name == "services");
+    let mut agent = args.daemons.agent.clone();
+    if has_services {
+        share_programs(agent.flags_mut().executor_environment_variables.get_or_insert_default());
+    }
     let plan = Plan {
         bind: SocketAddr::from((Ipv4Addr::LOCALHOST, args.port)),
         // That of this user, so that other commands of theirs reach it.
         key: ClusterKey::resolve(None, true).map_err(Failure::new)?,
         master: args.daemons.master.clone(),
-        agent: args.daemons.agent.clone(),
+        agent,
         containers: args.daemons.agent.containers().clone(),
         masters: args.masters,
         agents: args.agents,
+        splits_ports: has_services && args.agents > 1,
         loopback: args.loopback,
         work_dir: args.work_dir.clone(),
     };
@@ -67,6 +75,18 @@ fn claim(directory: &Path, args: &LocalArgs) -> Result<FolderLock, Failure> {
         _ => fs::write(&file, group)
             .map(|()| lock)
             .map_err(|error| Failure::new(format!("cannot write {}: {error}", file.display()))),
+    }
+}
+
+/// Lets packages find the programs that the user can run, and `mesos` itself.
+fn share_programs(variables: &mut BTreeMap<String, String>) {
+    let own_directory = env::current_exe().ok().and_then(|program| Some(program.parent()?.to_str()?.to_owned()));
+    if let Ok(path) = env::var("PATH") {
+        let directories = Vec::from_iter([path].into_iter().chain(own_directory));
+        variables.entry("PATH".to_owned()).or_insert_with(|| directories.join(":"));
+    }
+    if let Ok(home) = env::var("JAVA_HOME") {
+        variables.entry("JAVA_HOME".to_owned()).or_insert(home);
     }
 }
 

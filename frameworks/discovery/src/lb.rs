@@ -1,4 +1,4 @@
-//! A load balancer for Marathon's apps: configures and reloads HAProxy, following marathon-lb's labels.
+//! A load balancer for Marathon's apps and the services of stacks: configures and reloads HAProxy, following marathon-lb's labels.
 
 mod access;
 mod balancer;
@@ -15,6 +15,7 @@ mod tests;
 use std::{
     net::{IpAddr, SocketAddr},
     path::PathBuf,
+    time::Duration,
 };
 
 use clap::Args;
@@ -23,10 +24,13 @@ use serde_json::Value;
 
 use crate::{
     items,
-    upstream::{Instance, Upstream},
+    upstream::{Instance, Kind, Upstream},
     watcher::{self, Watcher},
 };
 pub use explain::label_problems;
+
+const REFRESH_PERIOD: Duration = secs(30);
+const SERVICES_POLL_PERIOD: Duration = secs(1);
 
 /// The load balancer's settings, under marathon-lb's flag names.
 #[derive(Args, Clone, Debug)]
@@ -41,6 +45,9 @@ pub struct Config {
         default_value = "127.0.0.1:8080"
     )]
     marathon: Vec<Instance>,
+    /// Also expose the services of stacks: the services scheduler's instances, separated by commas.
+    #[arg(long, env = "MESOS_LB_SERVICES", value_name = "HOST:PORT", value_delimiter = ',', value_parser = parse_node)]
+    services: Vec<Instance>,
     /// Basic authentication for a Marathon URL.
     #[arg(long, value_name = "USER:PASSWORD")]
     auth_credentials: Option<String>,
@@ -100,6 +107,10 @@ pub struct Config {
     has_users: bool,
 }
 
+fn parse_node(text: &str) -> Result<Instance, String> {
+    if text.contains("://") { Err("write HOST:PORT, without http://".to_owned()) } else { text.parse() }
+}
+
 fn parse_network(text: &str) -> Result<String, &'static str> {
     labels::network(text).ok_or("write an IP address, or a network such as 192.0.2.0/24")
 }
@@ -107,12 +118,27 @@ fn parse_network(text: &str) -> Result<String, &'static str> {
 impl Config {
     /// An instance that the node must be able to reach over QUIC, if there is one.
     pub fn marathon_node(&self) -> Option<SocketAddr> {
-        self.marathon.iter().find_map(|instance| if let Instance::Node(address) = instance { Some(*address) } else { None })
+        let mut instances = self.marathon.iter().chain(&self.services);
+        instances.find_map(|instance| if let Instance::Node(address) = instance { Some(*address) } else { None })
     }
 
-    /// The settings that apply to a response of `/v2/apps`.
-    fn for_snapshot(&self, snapshot: &Value) -> Config {
-        Config { has_users: snapshot["policyEnforced"] == true, ..self.clone() }
+    /// The settings that apply to responses of `/v2/apps`.
+    fn for_snapshots<'a>(&self, snapshots: impl IntoIterator<Item = &'a Value>) -> Config {
+        Config { has_users: snapshots.into_iter().any(|snapshot| snapshot["policyEnforced"] == true), ..self.clone() }
+    }
+
+    /// Leaves Marathon out, if `--services` is set. Returns whether it is.
+    #[doc(hidden)]
+    pub fn only_services(&mut self) -> bool {
+        if !self.services.is_empty() {
+            self.marathon.clear();
+        }
+        self.marathon.is_empty()
+    }
+
+    fn frameworks(&self) -> impl Iterator<Item = Kind> {
+        let all = [(Kind::Marathon, &self.marathon), (Kind::Services, &self.services)];
+        all.into_iter().filter(|(_, instances)| !instances.is_empty()).map(|(kind, _)| kind)
     }
 
     /// Reads from this instance of Marathon, in place of `--marathon`.
@@ -120,7 +146,10 @@ impl Config {
         self.marathon = vec![Instance::Node(address)];
     }
 
-    fn upstream(&self) -> Result<Upstream, Exit> {
+    fn upstream(&self, kind: Kind) -> Result<Upstream, Exit> {
+        if kind == Kind::Services {
+            return Upstream::framework(kind, self.services.clone(), None);
+        }
         let from_file = self.marathon_auth_credential_file.as_ref().map(std::fs::read_to_string).transpose();
         let from_file = from_file.map_err(|error| Exit::failed(format!("--marathon-auth-credential-file: {error}")))?;
         let credentials = from_file.as_ref().or(self.auth_credentials.as_ref()).map(|text| {
@@ -128,7 +157,7 @@ impl Config {
             pair.map(|(user, password)| (user.into(), password.into()))
                 .ok_or("the credentials must have the form user:password")
         });
-        Upstream::marathon(self.marathon.clone(), credentials.transpose().map_err(Exit::failed)?)
+        Upstream::framework(kind, self.marathon.clone(), credentials.transpose().map_err(Exit::failed)?)
     }
 
     /// HAProxy's control socket, through which a new process takes over the listeners.
@@ -138,14 +167,18 @@ impl Config {
     }
 }
 
-/// Returns the HAProxy configuration for Marathon's current apps, without applying it.
+/// Returns the HAProxy configuration for the current apps and services, without applying it.
 pub async fn preview(node: &Node, config: &Config) -> Result<String, Exit> {
-    // The HTTP client has to run on one of the node's threads.
-    let ((reply, snapshot), upstream, caller) = (Reply::pair(), config.upstream()?, node.clone());
-    node.run_beside(async move { reply.send(upstream.snapshot(&caller).await) });
-    let snapshot = snapshot.await??;
-    let config = &config.for_snapshot(&snapshot);
-    let selection = services::select(items(&snapshot["apps"]), config, &claims::Claims::load(&config.haproxy_config));
+    let mut snapshots = Vec::new();
+    for kind in config.frameworks() {
+        // The HTTP client has to run on one of the node's threads.
+        let ((reply, snapshot), upstream, caller) = (Reply::pair(), config.upstream(kind)?, node.clone());
+        node.run_beside(async move { reply.send(upstream.snapshot(&caller).await) });
+        snapshots.push(snapshot.await??);
+    }
+    let config = &config.for_snapshots(&snapshots);
+    let apps = snapshots.iter().flat_map(|snapshot| items(&snapshot["apps"]));
+    let selection = services::select(apps, config, &claims::Claims::load(&config.haproxy_config));
     selection.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(render::render(&selection.services, &selection.claims, config))
 }
@@ -154,14 +187,21 @@ pub async fn preview(node: &Node, config: &Config) -> Result<String, Exit> {
 pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
     haproxy::check_setup(&config).map_err(Exit::failed)?;
     // With only URLs, the node stays on loopback and need not belong to the cluster.
-    if config.marathon_node().is_some() {
-        node.run_beside(access::follow_policy(node.clone(), config.upstream()?));
+    if config.marathon_node().is_some() && !config.marathon.is_empty() {
+        node.run_beside(access::follow_policy(node.clone(), config.upstream(Kind::Marathon)?));
     }
-    let watch = watcher::Args { upstream: config.upstream()?, consumer: "balancer", period: secs(30), delay: millis(10) };
-    let supervisor = node
-        .supervisor("lb")
-        .strategy(Strategy::RestForOne)
-        .with::<balancer::Balancer>("balancer", config, |policy| policy.blocking())
-        .with::<Watcher<balancer::Message>>("watcher", watch, |policy| policy);
+    let mut supervisor = node.supervisor("lb").strategy(Strategy::RestForOne).with::<balancer::Balancer>(
+        "balancer",
+        config.clone(),
+        |policy| policy.blocking(),
+    );
+    for kind in config.frameworks() {
+        let (name, period) = match kind {
+            Kind::Marathon => ("watcher", REFRESH_PERIOD),
+            Kind::Services => ("services-watcher", SERVICES_POLL_PERIOD),
+        };
+        let watch = watcher::Args { upstream: config.upstream(kind)?, consumer: "balancer", period, delay: millis(10) };
+        supervisor = supervisor.with::<Watcher<balancer::Message>>(name, watch, |policy| policy);
+    }
     Ok(supervisor.start().await?.pid())
 }

@@ -1,4 +1,4 @@
-//! Requests to Marathon or to the leading master.
+//! Requests to Marathon, to the services scheduler, or to the leading master.
 
 use std::{
     fmt,
@@ -27,7 +27,7 @@ const TIMEOUT: Duration = secs(20);
 const MAX_SNAPSHOT_BYTES: usize = 512 << 20;
 const MAX_CAUSE_CHARS: usize = 500;
 
-/// One instance of Marathon.
+/// One instance of a framework.
 #[derive(Clone, Debug)]
 pub(crate) enum Instance {
     Http(Url),
@@ -47,11 +47,20 @@ impl FromStr for Instance {
     }
 }
 
+/// A framework whose workloads the load balancer serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Marathon,
+    /// It has no event stream.
+    Services,
+}
+
 #[derive(Clone)]
 pub(crate) enum Upstream {
     Masters(Detector),
     /// `current` moves on to the next instance after a failure.
-    Marathon {
+    Framework {
+        kind: Kind,
         instances: Vec<Instance>,
         current: Arc<AtomicUsize>,
         client: Client,
@@ -89,11 +98,19 @@ pub(crate) async fn within<T>(node: &Node, limit: Duration, work: impl Future<Ou
 }
 
 impl Upstream {
-    pub(crate) fn marathon(instances: Vec<Instance>, credentials: Option<(String, String)>) -> Result<Upstream, Exit> {
+    pub(crate) fn framework(
+        kind: Kind,
+        instances: Vec<Instance>,
+        credentials: Option<(String, String)>,
+    ) -> Result<Upstream, Exit> {
         // Fails only if a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = Client::builder().no_proxy().connect_timeout(secs(3)).build()?;
-        Ok(Upstream::Marathon { instances, current: Arc::default(), client, credentials })
+        Ok(Upstream::Framework { kind, instances, current: Arc::default(), client, credentials })
+    }
+
+    pub(crate) fn kind(&self) -> Option<Kind> {
+        if let Upstream::Framework { kind, .. } = self { Some(*kind) } else { None }
     }
 
     /// Opens a stream that has data whenever the snapshot may have changed.
@@ -102,7 +119,7 @@ impl Upstream {
             Upstream::Masters(_) => {
                 accepting("application/json", Request::post("/api/v1", &serde_json::json!({"type": "SUBSCRIBE"})))
             }
-            Upstream::Marathon { .. } => accepting("text/event-stream", Request::get("/v2/events")),
+            Upstream::Framework { .. } => accepting("text/event-stream", Request::get("/v2/events")),
         };
         self.open(node, request).await
     }
@@ -110,7 +127,8 @@ impl Upstream {
     pub(crate) async fn snapshot(&self, node: &Node) -> Result<Value, Exit> {
         let (path, member) = match self {
             Upstream::Masters(_) => ("/master/state", "slaves"),
-            Upstream::Marathon { .. } => ("/v2/apps?embed=apps.tasks", "apps"),
+            Upstream::Framework { kind: Kind::Marathon, .. } => ("/v2/apps?embed=apps.tasks", "apps"),
+            Upstream::Framework { kind: Kind::Services, .. } => ("/v1/balancer", "apps"),
         };
         let snapshot = self.get(node, path).await?;
         if let Upstream::Masters(_) = self {
@@ -125,7 +143,7 @@ impl Upstream {
     /// Null if the response is not JSON.
     pub(crate) async fn get(&self, node: &Node, path: &str) -> Result<Value, Exit> {
         let mut request = accepting("application/json", Request::get(path));
-        if let Upstream::Marathon { .. } = self {
+        if self.kind() == Some(Kind::Marathon) {
             // Marathon then refuses a caller that would get only some of the apps.
             request.headers.insert("x-marathon-require-all".into(), "true".into());
         }
@@ -142,7 +160,7 @@ impl Upstream {
     async fn open(&self, node: &Node, request: Request) -> Result<Body, Exit> {
         match self {
             Upstream::Masters(detector) => over_quic(node, detector.find(node).await?, request).await,
-            Upstream::Marathon { instances, current, client, credentials } => {
+            Upstream::Framework { instances, current, client, credentials, .. } => {
                 let (first, mut result) = (current.load(Ordering::Relaxed), Err(Exit::failed("--marathon is empty")));
                 for index in (first..instances.len()).chain(0..first) {
                     result = match &instances[index] {

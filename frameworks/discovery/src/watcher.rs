@@ -8,14 +8,14 @@ use libprocess::prelude::*;
 use mesos_driver::Backoff;
 use serde_json::Value;
 
-use crate::upstream::{Body, Upstream, within};
+use crate::upstream::{Body, Kind, Upstream, within};
 
 const REFRESH: Key = Key("refresh");
 /// A stream without heartbeats for this long is opened again.
 const MAX_SILENCE: Duration = secs(45);
 
-/// The consumer replies when it has applied the snapshot.
-pub(crate) struct Snapshot(pub(crate) Value, pub(crate) Reply<()>);
+/// The consumer replies when it has applied the snapshot. The last member is the framework that it is from.
+pub(crate) struct Snapshot(pub(crate) Value, pub(crate) Reply<()>, pub(crate) Option<Kind>);
 
 impl fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -57,7 +57,9 @@ impl<M: From<Snapshot> + fmt::Debug + Send + 'static> Actor for Watcher<M> {
         let consumer = ctx.node().find(args.consumer).ok_or(Exit::NoSuchActor)?;
         let reconnects = Backoff::new(millis(100), 2.0, secs(2));
         let watcher = Watcher { args, consumer, refresh_is_due: true, fetch_time: Duration::ZERO, reconnects };
-        watcher.subscribe(Duration::ZERO, ctx);
+        if watcher.args.upstream.kind() != Some(Kind::Services) {
+            watcher.subscribe(Duration::ZERO, ctx);
+        }
         ctx.after(Duration::ZERO, REFRESH, Message::Refresh);
         Ok(watcher)
     }
@@ -102,7 +104,7 @@ impl<M: From<Snapshot> + fmt::Debug + Send + 'static> Watcher<M> {
         let started = node.clock().now();
         let snapshot = self.args.upstream.snapshot(&node).await?;
         self.fetch_time = (node.clock().now() - started).min(secs(2));
-        Ok(self.consumer.ask(|reply| Snapshot(snapshot, reply).into(), mins(5)).await?)
+        Ok(self.consumer.ask(|reply| Snapshot(snapshot, reply, self.args.upstream.kind()).into(), mins(5)).await?)
     }
 }
 

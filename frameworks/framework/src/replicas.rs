@@ -29,6 +29,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::time::secs;
 use mesos_protocol::status::TaskStatus;
 
 use self::rollout::Rollout;
@@ -45,6 +46,9 @@ use crate::{
 
 /// Where a replica's volume is, in its sandbox.
 pub const VOLUME_PATH: &str = "data";
+
+/// How long a confirmation counts.
+const CONFIRMATION_TIME: Duration = secs(2);
 
 const PREFIX: &str = "mesos/replica/";
 const ROLLOUT_PREFIX: &str = "mesos/rollout/";
@@ -70,13 +74,23 @@ pub struct Replicas {
     edited: BTreeSet<u32>,
     /// The earliest time at which `advance` has something to do.
     wake_at: Option<Duration>,
+    /// A replica is to be stopped as far as `max_unavailable` allows.
+    is_disrupting: bool,
 }
 
 impl Replicas {
     /// A group without replicas. Its name must not contain `/`.
     pub fn new(group: &str) -> Replicas {
         let (replicas, edited) = (BTreeMap::new(), BTreeSet::new());
-        Replicas { group: group.to_owned(), replicas, rollout: Rollout::default(), count: 0, edited, wake_at: None }
+        Replicas {
+            group: group.to_owned(),
+            replicas,
+            rollout: Rollout::default(),
+            count: 0,
+            edited,
+            wake_at: None,
+            is_disrupting: false,
+        }
     }
 
     /// Reads a group's stored replicas. Call [`review`](Self::review) before the first `advance`.
@@ -128,7 +142,7 @@ impl Replicas {
 
     /// Works towards the target: queues launches, kills tasks, and sets the timer with the group's name.
     pub fn advance(&mut self, target: &Target<'_>, step: &mut Step) {
-        (self.count, self.wake_at) = (target.count, None);
+        (self.count, self.wake_at, self.is_disrupting) = (target.count, None, false);
         self.begin_rollout(target, step);
         self.add_replicas(target, step);
         self.finish_watches(target, step);
@@ -174,6 +188,16 @@ impl Replicas {
             run.configuration = configuration;
         }
         self.save(step);
+    }
+
+    /// Whether the framework should now ask each task about once a second if it is alive, and [`confirm`](Self::confirm) it.
+    pub fn needs_confirmations(&self, policy: &Policy) -> bool {
+        policy.confirms && self.is_disrupting
+    }
+
+    /// Records that a replica's task has just answered.
+    pub fn confirm(&mut self, index: u32, step: &Step) {
+        self.replicas.get_mut(&index).into_iter().for_each(|replica| replica.confirmed_until = step.now + CONFIRMATION_TIME);
     }
 
     /// Kills a replica's task at once. It starts again without back-off.
@@ -225,9 +249,11 @@ impl Replicas {
         time <= step.now
     }
 
-    /// The number of replicas in service that are not ready, without or with those that never were.
-    fn unavailable(&self, counts_new: bool) -> u32 {
-        let is_down = |replica: &&Replica| !replica.is_ready() && (counts_new || !replica.is_new);
+    /// The number of replicas in service that are not known to be ready, without or with those that never were.
+    fn unavailable(&self, counts_new: bool, policy: &Policy, step: &Step) -> u32 {
+        let is_available =
+            |replica: &Replica| replica.is_ready() && (!policy.confirms || step.now < replica.confirmed_until);
+        let is_down = |replica: &&Replica| !is_available(replica) && (counts_new || !replica.is_new);
         self.replicas.range(..self.count).map(|(_, replica)| replica).filter(is_down).count() as u32
     }
 }

@@ -1,5 +1,6 @@
 //! The REST API. [`crate::model`] lists its routes.
 
+mod balancer;
 mod checks;
 mod control;
 pub(crate) mod up;
@@ -16,6 +17,7 @@ pub(crate) const ROUTES: &[(&str, &str)] = &[
     ("/v1/stacks", "Creates, lists and controls stacks."),
     ("/v1/instances", "The instances of all services."),
     ("/v1/volumes", "Lists, adopts and destroys volumes."),
+    ("/v1/balancer", "The services for the load balancer."),
     ("/v1/schema", "The JSON Schema of stack files."),
     ("/v1/packages", "The package catalogue."),
     ("/v1/repositories", "Lists, adds and removes package repositories."),
@@ -45,6 +47,7 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
         ("GET", ["volumes"]) => json!({ "volumes": volumes::list(services, call, step) }),
         ("POST", ["volumes", id, "adopt"]) => return volumes::adopt(services, call, id, step).map(|()| empty(202)),
         ("DELETE", ["volumes", id]) => return volumes::destroy(services, call, id, step).map(|()| empty(202)),
+        ("GET", ["balancer"]) => balancer::apps(services, call)?,
         ("GET", ["schema"]) => stack::schema(),
         ("GET", ["packages"]) => json!({ "packages": services.catalogue.search(call.query("query").unwrap_or_default()) }),
         ("GET", ["packages", name]) => json!(services.catalogue.find(name, call.query("version"))?),

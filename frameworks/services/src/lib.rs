@@ -17,6 +17,8 @@ mod service;
 mod stack;
 mod storage;
 mod template;
+#[cfg(test)]
+mod tests;
 
 pub use scheduler::Services;
 

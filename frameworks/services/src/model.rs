@@ -14,6 +14,7 @@
 //! | `GET /v1/instances[?pattern=GLOB]` | | `{"instances": [`[`InstanceView`]`]}` |
 //! | `GET /v1/volumes` | | `{"volumes": [`[`VolumeView`]`]}` |
 //! | `POST /v1/volumes/ID/adopt`, `DELETE /v1/volumes/ID` | | 202 |
+//! | `GET /v1/balancer` | | The services with `HAPROXY_` labels, in the form of Marathon's apps |
 //! | `GET /v1/schema` | | The JSON Schema of stack files |
 //! | `GET /v1/packages[?query=WORD]` | | `{"packages": [`[`PackageView`]`]}`, the newest of each |
 //! | `GET /v1/packages/PACKAGE[?version=V]` | | [`PackageView`], with its source |

@@ -125,6 +125,7 @@ fn policy(service: &Service) -> Policy {
     policy.max_unavailable = service.max_unavailable.as_ref().map_or(1, |count| count.get());
     // A replacement cannot get a fixed port while the old instance has it.
     policy.surges = update.surge.unwrap_or(service.ports.iter().all(|port| port.0.number.get() == 0));
+    policy.confirms = service.stateful || service.max_unavailable.is_some();
     policy.batch = update.batch;
     policy.watch = update.watch.0;
     policy.canaries = update.canary;
@@ -193,6 +194,6 @@ impl Spec {
     }
 
     pub(crate) fn holds_up_drains(&self) -> bool {
-        self.service.stateful || self.service.max_unavailable.is_some()
+        self.policy.confirms
     }
 }

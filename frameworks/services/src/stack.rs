@@ -113,7 +113,7 @@ pub(crate) struct Service {
     pub(crate) depends_on: Dependencies,
     /// An instance that fails this check is killed.
     pub(crate) health: Option<Check>,
-    /// An instance that fails this check gets no traffic, and holds up updates.
+    /// An instance that fails this check gets no traffic from the load balancer, and holds up updates.
     pub(crate) ready: Option<Check>,
     /// Prints the instance's role, such as leader.
     pub(crate) role_probe: Option<Probe>,

@@ -43,16 +43,28 @@ impl Master {
         let Some(drain) = drain else { return };
         let remaining = drain.started_at.saturating_sub(self.moment.epoch);
         if remaining.is_zero() {
-            tasks.into_iter().for_each(|task| self.evict(task, Reason::AgentDraining, drain.max_grace_period));
+            for task in tasks {
+                if !self.is_cooperative(&task) {
+                    self.evict(task, Reason::AgentDraining, drain.max_grace_period);
+                }
+            }
         } else {
             self.effect(Effect::After(Timer::Drain(id.clone()), remaining));
         }
         self.check_drained(id);
     }
 
-    /// The agent's drain, if it is a graceful one that still leaves the tasks to their frameworks.
+    /// Whether a task is active, and has the label with which a drain waits for its framework to end it.
+    fn is_cooperative(&self, (framework, task): &TaskKey) -> bool {
+        let task = self.state.task(framework, task).map(|active| &active.task);
+        task.is_some_and(|task| !task.state.is_terminal() && task.labels.get("mesos.drain") == Some("cooperative"))
+    }
+
+    /// The agent's drain, if it still leaves tasks to their frameworks: all until its deadline, then the cooperative ones.
     pub(super) fn graceful_drain(&self, id: &AgentId) -> Option<Drain> {
-        self.state.policy.drain(id).filter(|drain| !drain.drained && drain.started_at > self.moment.epoch)
+        let drain = self.state.policy.drain(id).filter(|drain| !drain.drained)?;
+        let mut tasks = self.state.agents.get(id).into_iter().flat_map(|agent| &agent.tasks);
+        (drain.started_at > self.moment.epoch || tasks.any(|task| self.is_cooperative(task))).then_some(drain)
     }
 
     /// Ends a graceful drain, so that the agent can be reactivated. A drain that already kills tasks has to finish.

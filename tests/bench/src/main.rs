@@ -55,6 +55,8 @@ enum Suite {
     Tasks,
     /// Batch jobs of short tasks, and ordinary tasks in few slots.
     Batch,
+    /// Stacks of services on emulated agents.
+    Platform,
     /// Three masters with up to 100,000 emulated agents.
     Scale,
     /// Start time, throughput and memory of isolated tasks. Needs root.

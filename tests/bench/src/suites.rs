@@ -8,6 +8,7 @@ mod ha;
 mod http;
 mod machine;
 mod nomad;
+mod platform;
 mod remote;
 mod resources;
 mod runtime;
@@ -72,6 +73,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Soak => soak::plans(quick),
         Suite::Tasks => return tasks::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Batch => return batch::figures(quick, only).map_err(|error| error.to_string()),
+        Suite::Platform => return platform::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Scale => return scale::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Allocator => [allocator::plans(quick), resources::plans(quick)].concat(),
     };

@@ -118,6 +118,46 @@ fn batch_gang_keeps_the_contract() {
     contract::check(&BatchJobs(json!({"gang": 2, "cpus": 1.25, "retries": 2})));
 }
 
+/// Each piece is a stack whose service has these further members.
+struct Stacks(Value);
+
+impl Subject for Stacks {
+    async fn start(&self, node: &Node, masters: &str) -> Result<Pid, Exit> {
+        mesos_framework::start::<mesos_services::Services>(node, masters, Settings::default(), ()).await
+    }
+
+    /// A service never ends, so the command is ignored.
+    fn submit(&self, n: usize, _command: &str) -> Request {
+        let mut service = self.0.clone();
+        service["command"] = "sleep 999999".into();
+        let source = json!({"name": format!("stack-{n}"), "services": {"main": service}});
+        Request::post("/v1/stacks", &json!({"source": source.to_string()}))
+    }
+
+    fn show(&self, n: usize, _receipt: &Value) -> Request {
+        Request::get(&format!("/v1/stacks/stack-{n}"))
+    }
+
+    fn is_done(&self, stack: &Value) -> bool {
+        stack["state"] == "ready"
+    }
+
+    fn cancel(&self, n: usize, receipt: &Value) -> Request {
+        with_method("DELETE", self.show(n, receipt))
+    }
+}
+
+#[test]
+fn stateless_service_keeps_the_contract() {
+    contract::check(&Stacks(json!({"instances": 2})));
+}
+
+/// An instance with a volume would wait for an agent that never returns.
+#[test]
+fn stateful_service_keeps_the_contract() {
+    contract::check(&Stacks(json!({"stateful": true})));
+}
+
 #[test]
 fn example_has_at_most_80_lines() {
     assert!(include_str!("../../../frameworks/framework/examples/queue.rs").lines().count() <= 80);

@@ -15,6 +15,7 @@ mod marathon;
 mod operator;
 mod path;
 mod policy;
+mod services;
 mod shared_cluster;
 mod silence;
 

@@ -6,7 +6,7 @@ use mesos_conformance::source;
 use mesos_conformance::workspace::{self, Package};
 
 /// Which folder may use which others of ours; a folder that is not here has no room in the drawing.
-const EDGES: [(&str, &[&str]); 23] = [
+const EDGES: [(&str, &[&str]); 24] = [
     ("libprocess/wire", &[]),
     ("libprocess", &["libprocess/wire"]),
     ("libprocess/raft", &["libprocess"]),
@@ -48,6 +48,7 @@ const EDGES: [(&str, &[&str]); 23] = [
     ("frameworks/framework", &["frameworks/driver", "protocol/access", "protocol/detector", "protocol", "libprocess"]),
     ("frameworks/marathon", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("frameworks/batch", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
+    ("frameworks/services", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
     ("frameworks/chronos", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("protocol/http", &["protocol/access", "protocol/v1", "protocol", "libprocess"]),
     ("slave/fetcher", &["protocol", "libprocess"]),
@@ -75,6 +76,7 @@ const EVERYTHING: &[&str] = &[
     "frameworks/marathon",
     "frameworks/batch",
     "frameworks/chronos",
+    "frameworks/services",
     "frameworks/discovery",
     "slave/images",
     "slave/fetcher",

@@ -33,6 +33,7 @@ mod operator_api;
 mod refusals;
 mod run;
 mod security;
+mod services;
 mod start;
 mod task_text;
 mod vm;

@@ -69,7 +69,7 @@ impl Actor for Records {
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let current = self.zone.borrow().clone();
         match (message, current) {
-            (Message::Snapshot(Snapshot(state, reply)), _) => {
+            (Message::Snapshot(Snapshot(state, reply, _)), _) => {
                 let state = Arc::new(state);
                 self.rebuild(state.clone(), ctx).await?;
                 self.look_up_hosts(state, ctx);

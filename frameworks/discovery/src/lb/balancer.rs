@@ -1,9 +1,12 @@
 //! The actor that keeps HAProxy in step with the snapshots. It has its own thread, and blocks while HAProxy starts.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use libprocess::prelude::*;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     Config,
@@ -11,7 +14,7 @@ use super::{
     haproxy, render,
     services::{self, Service},
 };
-use crate::{items, watcher::Snapshot};
+use crate::{items, upstream::Kind, watcher::Snapshot};
 
 #[derive(Debug)]
 pub(super) enum Message {
@@ -29,8 +32,12 @@ pub(super) struct Balancer {
     config: Config,
     /// The configuration that HAProxy runs with.
     active: Option<String>,
+    /// The latest one of each framework.
+    snapshots: BTreeMap<Option<Kind>, Value>,
     claims: Claims,
     warnings: BTreeSet<String>,
+    /// When unchanged snapshots are applied again, in case a taken port has become free.
+    retry_at: Duration,
 }
 
 impl Actor for Balancer {
@@ -42,19 +49,37 @@ impl Actor for Balancer {
             ctx.every(secs(1), Key("check"), || Message::CheckProcess);
         }
         let claims = Claims::load(&config.haproxy_config);
-        Ok(Balancer { config, active: None, claims, warnings: BTreeSet::new() })
+        Ok(Balancer {
+            config,
+            active: None,
+            snapshots: BTreeMap::new(),
+            claims,
+            warnings: BTreeSet::new(),
+            retry_at: Duration::ZERO,
+        })
     }
 
-    async fn handle(&mut self, message: Message, _ctx: &mut Context<Self>) -> Result<(), Exit> {
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Snapshot(Snapshot(apps, reply)) => {
-                self.config = self.config.for_snapshot(&apps);
-                let selection = services::select(items(&apps["apps"]), &self.config, &self.claims);
+            Message::Snapshot(Snapshot(snapshot, reply, kind)) => {
+                // The services scheduler is polled, and mostly reports the same.
+                let now = ctx.clock().now();
+                let is_same = kind == Some(Kind::Services) && self.snapshots.get(&kind) == Some(&snapshot);
+                self.snapshots.insert(kind, snapshot);
+                // Without the first snapshot of one framework, its workloads would lose their claims.
+                if self.snapshots.len() < self.config.frameworks().count() || (is_same && now < self.retry_at) {
+                    reply.send(());
+                    return Ok(());
+                }
+                self.config = self.config.for_snapshots(self.snapshots.values());
+                let apps = self.snapshots.values().flat_map(|snapshot| items(&snapshot["apps"]));
+                let selection = services::select(apps, &self.config, &self.claims);
                 let mut warnings = selection.warnings.iter().map(ToString::to_string).collect();
                 self.claims = selection.claims;
                 let applied = self.apply(selection.services, &mut warnings);
                 warnings.difference(&self.warnings).for_each(|warning| tracing::warn!("{warning}"));
                 self.warnings = warnings;
+                self.retry_at = now + super::REFRESH_PERIOD;
                 if let Err(why) = applied {
                     tracing::error!("cannot configure HAProxy: {why}");
                 }

@@ -33,7 +33,7 @@ pub fn label_problems(snapshot: &Value, id: &str) -> Vec<String> {
         groups.insert("*");
     }
     for group in groups {
-        let config = with_flags(&[&format!("--group={group}")]).for_snapshot(snapshot);
+        let config = with_flags(&[&format!("--group={group}")]).for_snapshots([snapshot]);
         let others = select(apps.iter().filter(|other| other["id"] != id), &config, &Claims::default());
         let warnings = select(apps, &config, &others.claims).warnings;
         problems.extend(warnings.into_iter().filter(|warning| warning.app == id).map(|warning| warning.message));

@@ -105,6 +105,8 @@ impl Pass {
                 continue;
             }
             let mut rest = available.clone();
+            // Agents on one host may offer the same ports, so each replica starts at another one.
+            self.random = self.random.wrapping_add(STRIDE);
             match take(&mut rest, self.random) {
                 Ok(taken) => best = Some((score, index, rest, taken)),
                 Err(missing) if closest.as_ref().is_none_or(|(fewest, _)| missing.len() < fewest.len()) => {

@@ -87,9 +87,10 @@ impl Replicas {
     /// Stateful replicas, and those that have to leave, go one at a time from the highest index.
     pub(super) fn remove_surplus(&mut self, target: &Target<'_>, step: &mut Step) {
         let is_gradual = must_leave(target) || (target.policy.is_stateful && target.count > 0 && !target.skips_leaving);
-        let mut may_begin = !is_gradual || self.unavailable(true) < target.policy.max_unavailable;
+        let mut may_begin = !is_gradual || self.unavailable(true, target.policy, step) < target.policy.max_unavailable;
         for index in Vec::from_iter(self.replicas.range(target.count..).rev().map(|(index, _)| *index)) {
             let Some(replica) = self.replicas.get_mut(&index) else { continue };
+            self.is_disrupting |= is_gradual && replica.run.is_some() && !replica.is_leaving;
             if must_leave(target) && replica.has_joined {
                 if may_begin && !replica.is_leaving {
                     replica.is_leaving = true;

@@ -63,6 +63,9 @@ pub struct Policy {
     pub leaves: bool,
     /// No ready replica is stopped in place while this many are not ready.
     pub max_unavailable: u32,
+    /// For that, a ready replica counts only if it was just [confirmed](super::Replicas::needs_confirmations). The master takes
+    /// more than a minute to report the tasks of a dead agent.
+    pub confirms: bool,
     /// A replacement starts before the old task stops. It has no effect on stateful replicas.
     pub surges: bool,
     /// The number of replicas that are updated at one time.
@@ -90,6 +93,7 @@ impl Default for Policy {
             joins: false,
             leaves: false,
             max_unavailable: 1,
+            confirms: false,
             surges: true,
             batch: 1,
             watch: secs(5),

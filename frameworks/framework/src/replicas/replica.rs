@@ -177,6 +177,8 @@ pub struct Replica {
     pub(super) backoff: Backoff,
     #[serde(skip)]
     pub(super) queued: Option<Queued>,
+    #[serde(skip)]
+    pub(super) confirmed_until: Duration,
 }
 
 fn backoff() -> Backoff {
@@ -201,6 +203,7 @@ impl Replica {
             last_task: None,
             backoff: backoff(),
             queued: None,
+            confirmed_until: Duration::ZERO,
         }
     }
 

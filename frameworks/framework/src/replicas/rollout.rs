@@ -96,7 +96,7 @@ impl Replicas {
         if step.maintenance.is_empty() {
             return;
         }
-        let mut unavailable = self.unavailable(true);
+        let mut unavailable = self.unavailable(true, target.policy, step);
         for (index, replica) in self.replicas.range_mut(..target.count) {
             let has_volume = replica.home.as_ref().is_some_and(|home| home.volume.is_some());
             let Some(run) = replica.run.as_ref().filter(|run| !run.is_stopping) else { continue };
@@ -106,6 +106,7 @@ impl Replicas {
                 _ => continue,
             }
             if target.policy.replaces_in_place() {
+                self.is_disrupting = true;
                 if !replica.may_stop(unavailable, target.policy) {
                     continue;
                 }
@@ -163,7 +164,9 @@ impl Replicas {
         let size = if self.is_at_canaries(target) { policy.canaries - self.rollout.passed } else { policy.batch };
         let mut in_batch = self.replicas.range(..target.count).filter(|(_, replica)| replica.is_updating).count() as u32;
         // A new member may become ready only once the others have been reconfigured to know it.
-        let (mut unavailable, new) = (self.unavailable(false), self.unavailable(true) - self.unavailable(false));
+        let mut unavailable = self.unavailable(false, policy, step);
+        let new = self.unavailable(true, policy, step) - unavailable;
+        self.is_disrupting |= in_place && !waiting.is_empty();
         waiting.sort_unstable();
         for (is_outside, is_ready, index) in waiting {
             let Some(replica) = self.replicas.get_mut(&index) else { continue };

@@ -112,6 +112,9 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
         let failure = replica.message.as_deref().filter(|_| replica.failures > 0);
         return failure.or(waiting).or(replica.message.as_deref()).map(str::to_owned);
     };
+    if service.calls.is_silent(&run.task) {
+        return Some("its agent does not answer, so no other instance is stopped".to_owned());
+    }
     service.calls.failure(&run.task).map(|(_, why)| why.to_owned()).or_else(|| replica.message.clone())
 }
 

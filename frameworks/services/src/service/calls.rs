@@ -31,11 +31,13 @@ pub(crate) enum Purpose {
     Role,
     Load,
     Cpu,
+    /// Any reply shows that the task's agent is alive.
+    Ping,
 }
 
 impl Purpose {
-    pub(crate) const ALL: [Purpose; 6] =
-        [Purpose::Join, Purpose::Leave, Purpose::Reload, Purpose::Role, Purpose::Load, Purpose::Cpu];
+    pub(crate) const ALL: [Purpose; 7] =
+        [Purpose::Join, Purpose::Leave, Purpose::Reload, Purpose::Role, Purpose::Load, Purpose::Cpu, Purpose::Ping];
 
     /// The member of the stack file, which also names its requests.
     pub(crate) fn name(self) -> &'static str {
@@ -46,6 +48,7 @@ impl Purpose {
             Purpose::Role => "role_probe.command",
             Purpose::Load => "autoscale.command",
             Purpose::Cpu => "autoscale.cpu",
+            Purpose::Ping => "ping",
         }
     }
 
@@ -57,7 +60,7 @@ impl Purpose {
             Purpose::Reload => service.hooks.reload.as_ref(),
             Purpose::Role => Some(&service.role_probe.as_ref()?.command),
             Purpose::Load => service.autoscale.as_ref()?.command.as_ref(),
-            Purpose::Cpu => None,
+            Purpose::Cpu | Purpose::Ping => None,
         }
     }
 
@@ -65,6 +68,7 @@ impl Purpose {
     fn interval(self, spec: &Spec) -> Option<Duration> {
         match self {
             Purpose::Join | Purpose::Leave | Purpose::Reload => None,
+            Purpose::Ping => Some(secs(1)),
             Purpose::Role => Some(Time::or(spec.service.role_probe.as_ref()?.interval, 10)),
             Purpose::Load | Purpose::Cpu => Some(Time::or(spec.service.autoscale.as_ref()?.interval, 15)),
         }
@@ -78,6 +82,8 @@ struct Call {
     run: Option<String>,
     /// When to send the next request, or to repeat this one.
     due: Duration,
+    /// How often that run has been requested.
+    attempts: u32,
     was_up: bool,
     failures: u32,
     failure: Option<String>,
@@ -106,6 +112,11 @@ impl Calls {
         let calls = self.calls.range((task.clone(), Purpose::Join)..=(task.clone(), Purpose::Cpu));
         let mut reported = calls.filter(|((_, purpose), _)| *purpose != Purpose::Role);
         reported.find_map(|(_, call)| Some((call.failures, call.failure.as_deref()?)))
+    }
+
+    /// Whether a task has left several pings in a row unanswered.
+    pub(crate) fn is_silent(&self, task: &TaskId) -> bool {
+        self.calls.get(&(task.clone(), Purpose::Ping)).is_some_and(|call| call.attempts > 2)
     }
 
     fn wake_at(&mut self, time: Duration, spec: &Spec, step: &mut Step) {
@@ -140,6 +151,9 @@ impl Service {
             wanted.extend(all.keys().map(|index| (*index, Purpose::Role)));
         }
         let ready = all.range(..self.wanted()).filter(|(_, replica)| replica.is_ready()).map(|(index, _)| *index);
+        if self.replicas.needs_confirmations(&self.spec.policy) {
+            wanted.extend(ready.clone().map(|index| (index, Purpose::Ping)));
+        }
         match &service.autoscale {
             Some(autoscale) if autoscale.cpu.is_some() => wanted.extend(ready.map(|index| (index, Purpose::Cpu))),
             Some(_) => wanted.extend(ready.take(1).map(|index| (index, Purpose::Load))),
@@ -171,6 +185,7 @@ impl Service {
             };
             match self.request(*purpose, call, run, around, step) {
                 Ok(request) => {
+                    call.attempts = call.attempts.saturating_add(1);
                     call.due = next_multiple(now + RESEND_INTERVAL / 2, RESEND_INTERVAL);
                     let data = serde_json::to_vec(&request).expect("a request has only text and numbers");
                     step.send(&run.site.agent, &task.clone().into(), data);
@@ -215,7 +230,7 @@ impl Service {
         Ok(Request {
             name: purpose.name().to_owned(),
             run: call.run.get_or_insert_with(|| step.new_id()).clone(),
-            script: (purpose != Purpose::Cpu).then(|| script + &own),
+            script: (!matches!(purpose, Purpose::Cpu | Purpose::Ping)).then(|| script + &own),
             environment,
             timeout: if is_hook { Time::or(spec.service.hooks.timeout, 600) } else { PROBE_TIMEOUT },
         })
@@ -228,6 +243,7 @@ impl Service {
         if call.run.take_if(|run| *run == reply.run).is_none() {
             return false;
         }
+        call.attempts = 0;
         let (now, index) = (step.now(), call.index);
         let line = format!("{:.200}", reply.output.trim_end().lines().last().unwrap_or_default().trim());
         let number = line.parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0);
@@ -250,6 +266,7 @@ impl Service {
         self.calls.wake_at(due, &self.spec, step);
 
         match purpose {
+            Purpose::Ping => self.replicas.confirm(index, step),
             _ if !has_succeeded => return false,
             Purpose::Role => return false,
             Purpose::Cpu => return self.follow_cpu(step),

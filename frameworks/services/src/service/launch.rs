@@ -24,7 +24,7 @@ use crate::{
 
 const MAX_RENDERED_BYTES: usize = 512 << 10;
 const MAX_INJECTED_ADDRESSES: usize = 256;
-/// The master leaves a task with this label to its framework in a drain.
+/// With this label, the master leaves a task to its framework in a drain.
 const DRAIN_LABEL: &str = "mesos.drain";
 
 /// The templates of one instance's task.

@@ -1,7 +1,7 @@
 //! Marathon on real processes with default flags, beside Nomad. The quick mode uses a tenth of each size.
 
 mod nomad;
-mod stub_agent;
+pub(super) mod stub_agent;
 
 use std::{fs, path::Path, thread::sleep, time::Instant};
 
@@ -63,7 +63,7 @@ fn measure(divisor: u64, only: &str) -> Outcome<Vec<Figure>> {
     if ["app_growth", "app_bytes"].iter().any(|name| name.starts_with(only)) {
         let (few, many) = (1000 / divisor, 10_000 / divisor);
         let marathon = Marathon::start()?;
-        let _agents = stub_agent::start(&marathon.cluster, 10)?;
+        let _agents = stub_agent::start(&marathon.cluster, 10, "cpus:12;mem:65536;ports:[31000-32200]")?;
         let resident = || processes::resident(marathon.process.id().cast_signed()) as f64;
         let idle = resident();
         let (among_few, among_many) = (marathon.grow_and_update(0, few)?, marathon.grow_and_update(few, many)?);
@@ -115,7 +115,7 @@ fn replace(submit: Submit<'_>, file: &Path, instances: u64) -> Outcome<f64> {
     Ok(median(times))
 }
 
-fn call(client: &Client, port: u16, method: &str, path: &str, body: &Value) -> Outcome<Value> {
+pub(super) fn call(client: &Client, port: u16, method: &str, path: &str, body: &Value) -> Outcome<Value> {
     let request = if body.is_null() { Request::get(path) } else { Request::post(path, body) };
     let response =
         wait(client.send(&format!("http://127.0.0.1:{port}"), Request { method: method.into(), ..request }, secs(30)))?;

@@ -9,7 +9,7 @@ fn of_role(role: &str, id: &str, port: u16, labels: &[(&str, &str)]) -> Value {
 }
 
 fn with_users(flags: &[&str], previous: &str, apps: &[Value]) -> (String, Vec<String>) {
-    let config = with_flags(&[&["--group=*"], flags].concat()).for_snapshot(&json!({ "policyEnforced": true }));
+    let config = with_flags(&[&["--group=*"], flags].concat()).for_snapshots([&json!({ "policyEnforced": true })]);
     let selection = services::select(apps, &config, &Claims::parse(previous));
     let warnings = selection.warnings.iter().map(ToString::to_string).collect();
     (render::render(&selection.services, &selection.claims, &config), warnings)

@@ -12,13 +12,21 @@ use mesos_protocol::{
 
 use crate::suites::ha::daemons::{Cluster, Outcome};
 
-pub(super) fn start(cluster: &Cluster, count: usize) -> Outcome<Vec<Node>> {
-    let one = |_| {
-        let node = wait(Node::builder().bind("127.0.0.1:0").role(Role::Agent).cluster_key(cluster.path("key")).start())?;
-        wait(node.spawn::<StubAgent>("agent", cluster.master(0)).into_future())?;
-        Ok(node)
-    };
-    (0..count).map(one).collect()
+/// The agents are dealt out to this many nodes, each of which is a rack.
+pub(crate) const RACKS: usize = 10;
+
+/// Returns the nodes.
+pub(crate) fn start(cluster: &Cluster, count: usize, resources: &str) -> Outcome<Vec<Node>> {
+    let node = |_| wait(Node::builder().bind("127.0.0.1:0").role(Role::Agent).cluster_key(cluster.path("key")).start());
+    let nodes = (0..RACKS).map(node).collect::<Result<Vec<_>, _>>()?;
+    for number in 0..count {
+        let (rack, node) = (number % RACKS, &nodes[number % RACKS]);
+        let mut info =
+            AgentInfo::named(format!("host-{number}")).port(node.address().port()).resources(resources.parse()?).build();
+        info.attributes = format!("rack:r{rack}").parse()?;
+        wait(node.spawn::<StubAgent>(format!("agent-{number}"), (cluster.master(0), info)).into_future())?;
+    }
+    Ok(nodes)
 }
 
 struct StubAgent {
@@ -28,14 +36,12 @@ struct StubAgent {
 }
 
 impl Actor for StubAgent {
-    type Args = SocketAddr;
+    type Args = (SocketAddr, AgentInfo);
     type Message = ToAgent;
 
-    async fn start(master: SocketAddr, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+    async fn start((master, info): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.serve();
-        let (master, port) = (ctx.node().pid(&Address::new("master", master)), ctx.node().address().port());
-        let info =
-            AgentInfo::named("localhost").port(port).resources("cpus:12;mem:65536;ports:[31000-32200]".parse()?).build();
+        let master = ctx.node().pid(&Address::new("master", master));
         master.send(ToMaster::Register { info: Box::new(info), version: env!("CARGO_PKG_VERSION").into() }).await?;
         Ok(StubAgent { master, id: None, tasks: BTreeSet::new() })
     }

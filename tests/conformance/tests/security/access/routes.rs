@@ -48,6 +48,12 @@ fn batch_job() -> Value {
     json!({ "name": "classified-job", "command": "true", "cpus": 64, "role": "classified-role" })
 }
 
+/// It fits no agent either.
+fn stack() -> Value {
+    let source = "{name: classified-stack, role: classified-role, services: {main: {command: 'true', cpus: 64}}}";
+    json!({ "source": source })
+}
+
 /// Requests that get past validation, for the routes that a plain GET does not exercise.
 fn samples(route: &str, sandbox: &str) -> Vec<Request> {
     let post = |body: Value| Request::post(route, &body);
@@ -96,6 +102,14 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
             requests
         }
         "/v1/jobs" => vec![get(""), post(batch_job()), Request::post("/v1/jobs/1/cancel", &json!({}))],
+        "/v1/stacks" => {
+            let scale = Request::post("/v1/stacks/classified-stack/services/main/scale", &json!({ "instances": 1 }));
+            vec![get(""), scale, Request { method: "DELETE".into(), ..get("/classified-stack") }]
+        }
+        "/v1/repositories" => {
+            let change = Request::post("/v1/repositories/extra", &json!({ "origin": "here", "files": {} }));
+            vec![get(""), Request { method: "PUT".into(), ..change.clone() }, Request { method: "DELETE".into(), ..change }]
+        }
         "/v1" => ["/enumerate", "/axfr"].map(get).into(),
         _ => vec![get("")],
     }

@@ -96,7 +96,7 @@ impl Probe<'_> {
         // An agent has no password.
         let http = (caller != Caller::AgentIdentity).then(|| ("HTTP", self.over_http(user)));
         let quic = node.map(|node| ("QUIC", self.over_quic(node)));
-        let is_framework = ["marathon", "chronos", "batch"].contains(&kind);
+        let is_framework = ["marathon", "chronos", "batch", "services"].contains(&kind);
         let outcomes = http.into_iter().chain(quic);
         let wrong = outcomes.filter(|(transport, outcome)| !outcome.obeys(rule, caller, *transport == "QUIC", is_framework));
         let describe = |(transport, Outcome { status, body }): (&str, Outcome)| {
@@ -128,6 +128,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
     let framework = |name| daemon(&site, &[name, "--http_port=0", "--hostname=127.0.0.1", "--mesos_role=classified-role"]);
     let [(_marathon, marathon), (_chronos, chronos)] = ["marathon", "chronos"].map(framework);
     let (_batch, batch) = daemon(&site, &["start", "batch", "--port=0", "--hostname=127.0.0.1"]);
+    let (_services, services) = daemon(&site, &["start", "services", "--port=0", "--hostname=127.0.0.1"]);
     let lb_flags = ["--group=*", "--haproxy-config=haproxy.cfg", "--skip-validation", "--command=true"];
     let (_lb, lb) = daemon(&site, &[&["lb", "--marathon", &marathon], &lb_flags[..]].concat());
     let [port, resolver] = [format!("--port={}", ports::free()), format!("--resolvers=127.0.0.1:{}", ports::free())];
@@ -141,6 +142,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
         (&marathon, Request::post("/v2/apps", &json!({ "id": "classified-app", "cmd": "true", "instances": 0 }))),
         (&chronos, Request::post("/scheduler/iso8601", &job)),
         (&batch, Request::post("/v1/jobs", &batch_job())),
+        (&services, Request::post("/v1/stacks", &stack())),
     ] {
         let (status, body) = site.http(daemon, None, setup);
         assert!(status < 300, "{status} {body}");
@@ -165,6 +167,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
         ("marathon", &marathon),
         ("chronos", &chronos),
         ("batch", &batch),
+        ("services", &services),
         ("lb", &lb),
         ("dns", &dns),
         ("master", &site.master),

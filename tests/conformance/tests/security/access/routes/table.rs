@@ -181,6 +181,18 @@ const RULES: &[(&str, Rule)] = &[
     ("/framework", Scoped("view_tasks")),
     ("/v1/jobs", Listing("view_tasks")),
     ("POST /v1/jobs", Changes("run_tasks")),
+    // Services.
+    ("/v1/stacks", Listing("view_tasks")),
+    ("POST /v1/stacks", Changes("run_tasks")),
+    ("DELETE /v1/stacks", Changes("run_tasks")),
+    ("/v1/instances", Listing("view_tasks")),
+    ("/v1/volumes", Scoped("view_tasks")),
+    ("/v1/balancer", Viewing("view_tasks")),
+    ("/v1/schema", Granted),
+    ("/v1/packages", Granted),
+    ("/v1/repositories", Granted),
+    ("PUT /v1/repositories", Needs("administer")),
+    ("DELETE /v1/repositories", Needs("administer")),
     // The DNS server.
     ("/v1/hosts", Open),
     ("/v1/services", Open),

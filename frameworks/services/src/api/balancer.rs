@@ -1,0 +1,41 @@
+//! Describes the labelled services to `mesos lb`, in the form of Marathon's `/v2/apps`.
+
+use mesos_driver::access::Action;
+use mesos_framework::prelude::*;
+use serde_json::{Value, json};
+
+use crate::{Services, service::Service};
+
+/// A partial list would make the load balancer drop the others, so the caller must see all roles.
+pub(super) fn apps(services: &Services, call: &Call<'_>) -> Result<Value, ApiError> {
+    call.approver.check_all(Action::ViewFrameworks)?;
+    call.approver.check_all(Action::ViewTasks)?;
+    let all = services.stacks.values().flat_map(|stack| stack.services.values());
+    let is_labelled = |service: &&Service| service.spec.service.labels.keys().any(|key| key.starts_with("HAPROXY_"));
+    let apps = all.filter(is_labelled).filter(|service| !service.conditions.stops).map(app);
+    let has_users = call.approver.for_principal(None).is_under_policy();
+    Ok(json!({ "apps": Vec::from_iter(apps), "policyEnforced": has_users }))
+}
+
+fn app(service: &Service) -> Value {
+    let (spec, role) = (&service.spec, &service.spec.stack.role);
+    let mut tasks = Vec::new();
+    let ready = service.replicas.all().values().filter(|replica| replica.is_ready() && !replica.is_leaving);
+    for run in ready.flat_map(|replica| replica.runs()).filter(|run| run.is_up()) {
+        // A task of an earlier revision may have other ports.
+        let own = service.spec_of(run.version);
+        let port = |name| own.port_names().position(|own| own == name).and_then(|position| run.site.ports.get(position));
+        let ports: Vec<_> = spec.port_names().map(port).collect();
+        tasks.push(json!({ "state": "TASK_RUNNING", "host": run.site.host, "ports": ports }));
+    }
+    let definitions =
+        spec.service.ports.iter().map(|port| json!({ "name": port.0.name, "port": port.0.service_port.get() }));
+    // The load balancer restricts an app below its role's name, as one that the role's members can change.
+    json!({
+        "id": format!("/{role}/stacks/{}/{}", spec.stack.name, spec.name),
+        "role": role,
+        "labels": spec.service.labels,
+        "portDefinitions": Vec::from_iter(definitions),
+        "tasks": tasks,
+    })
+}

@@ -1,0 +1,262 @@
+//! The API and the stack file, without a cluster. `tests/cluster` has the behaviour over time.
+
+mod templates;
+
+use std::collections::BTreeMap;
+
+use mesos_driver::state::Entry;
+use mesos_framework::{Settings, prelude::*, testing::Harness};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use crate::{Services, catalogue, stack};
+
+struct Rig(Harness<Services>);
+
+impl Rig {
+    fn new() -> Rig {
+        Rig::with(BTreeMap::new())
+    }
+
+    fn with(stored: BTreeMap<String, Value>) -> Rig {
+        let entry = |(key, value): (String, Value)| {
+            let text =
+                value.as_str().filter(|_| key.starts_with("package/")).map_or_else(|| value.to_string(), str::to_owned);
+            Entry::new(key, text.into_bytes().into(), 1)
+        };
+        let settings: Settings = mesos_protocol::flags::read("--role eng --user www").unwrap();
+        Rig(Harness::load(settings, (), stored.into_iter().map(entry).collect()).unwrap())
+    }
+
+    /// The plan's changes, or the error.
+    fn send(&mut self, request: Value) -> Result<Value, String> {
+        match self.0.call("POST", "/v1/stacks", request) {
+            (200, plan) => Ok(plan["changes"].clone()),
+            (_, error) => Err(error["message"].as_str().unwrap().to_owned()),
+        }
+    }
+
+    fn up(&mut self, source: &str) -> Result<Value, String> {
+        self.send(json!({ "source": source }))
+    }
+
+    fn get(&mut self, path: &str) -> Value {
+        self.0.call("GET", &format!("/v1/{path}"), Value::Null).1
+    }
+}
+
+/// A stack `app` whose service `web` has a command and these members.
+fn with_members(members: &str) -> String {
+    format!("name: app\nservices:\n  web:\n    command: serve\n    {members}\n")
+}
+
+#[test]
+fn errors_name_the_place_and_the_fix() {
+    for (members, expected) in [
+        ("instanses: 2", r#"line 5: unknown member "instanses"; did you mean "instances"?"#),
+        ("ports: [{name: a, nubmer: 1}]", r#"line 5: unknown member "nubmer"; did you mean "number"?"#),
+        ("update: {zzz: 1}", "use one of batch, canary"),
+        ("command: twice", "line 5"),
+        ("mem: 1GB", r#"expected a number without a unit, found "1GB""#),
+        ("settle: 5", "5secs"),
+        ("cpus: .nan", "expected a number"),
+        ("instances: 1001", "services.web.instances: at most 1000"),
+        ("instances: '{{ options.size }}'", "services.web.instances: undefined value"),
+        ("volume: 10", "services.web.volume: needs stateful: true"),
+        ("ready: {tcp: htp}\n    ports: [http]", r#"there is no port "htp"; did you mean "http"?"#),
+        ("ready: {http: /, tcp: a}", "set one of command, http and tcp"),
+        ("ports: [a-b, a_b]", "a_b occurs twice"),
+        ("files: {../x: y}", "must be a path in the sandbox"),
+        ("files: {x: '{{ peers[0].host }}'}", "only a stateful service has peers"),
+        ("hooks: {join: '{{ instance.port }}'}", "services.web.hooks.join: undefined value"),
+        ("env: {A B: c}", "is not a valid name"),
+        ("secrets: {KEY: ops/key}", "the stack's role eng may not use ops/key"),
+        ("labels: {mesos.drain: cooperative}", "is reserved"),
+        ("depends_on: [wbe]", r#"did you mean "app.web"?"#),
+        ("depends_on: [web]", "depends on itself"),
+        ("depends_on: {zk: zookeeper.server}", r#"no running stack "zookeeper"; install it first"#),
+        ("placement: {constraints: [[rack, SPREAD]]}", "unknown operator"),
+        ("autoscale: {min: 1, max: 3}", "set either cpu, or command and target"),
+        ("autoscale: {min: 0, max: 3, cpu: 0.5}", "1 <= min <= max"),
+    ] {
+        let mut rig = Rig::new();
+        let error = rig.up(&with_members(members)).unwrap_err();
+        assert!(error.contains(expected), "{members}: {error}");
+        assert_eq!(rig.get("stacks")["stacks"], json!([]));
+    }
+}
+
+#[test]
+fn oversized_and_exploding_files_are_refused() {
+    let mut laughs = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned();
+    for level in 1..12 {
+        laughs += &format!("a{level}: &a{level} [{}]\n", vec![format!("*a{}", level - 1); 9].join(", "));
+    }
+    let indented: String = laughs.lines().map(|line| format!("      {line}\n")).collect();
+    let nested = format!("options: {{a: {{type: map, default: {}{}}}}}", "[".repeat(5000), "]".repeat(5000));
+    for source in [format!("options:\n  a:\n    type: map\n    default:\n{indented}"), nested, "#".repeat(200_000)] {
+        assert!(Rig::new().up(&(with_members("") + &source)).is_err());
+    }
+}
+
+#[test]
+fn json_and_files_saved_on_windows_read_alike() {
+    let yaml = with_members("files:\n      a: |\n        one\n        two\n    env: {V: 1.10}");
+    let json = r#"{"$schema": "x", "name": "app", "services": {"web": {"command": "serve",
+        "files": {"a": "one\ntwo\n"}, "env": {"V": "1.10"}, "instances": 1}}}"#;
+    let mut rig = Rig::new();
+    rig.up(&yaml).unwrap();
+    for source in [format!("\u{feff}{}", yaml.replace('\n', "\r\n")), json.replace("        ", "\t")] {
+        assert_eq!(rig.up(&source), Ok(json!(["store the revision, which restarts no instance"])));
+    }
+}
+
+const WITH_OPTIONS: &str = "
+name: app
+options:
+  size: {type: integer, default: 2, minimum: 1, maximum: 9}
+  mode: {type: string, default: fast, choices: [fast, safe]}
+  config: {type: map, default: {a: 1}}
+program: {}
+services:
+  db: {command: 'db {{ options.mode }}', stateful: true, volume: 5}
+  web: {command: serve, instances: '{{ options.size }}', env: {C: \"{{ options.config | length }}\"}}
+";
+
+#[test]
+fn options_are_typed_and_kept_and_affect_only_their_services() {
+    let mut rig = Rig::new();
+    rig.up(WITH_OPTIONS).unwrap();
+    let mut set = |options: Value| rig.send(json!({ "name": "app", "options": options }));
+    for (options, expected) in [
+        (json!({"size": "many"}), r#"option size: expected a whole number, found "many""#),
+        (json!({"size": 10}), "option size: 10 is above the maximum 9"),
+        (json!({"mode": "x"}), r#"option mode: "x" is not one of ["fast","safe"]"#),
+        (json!({"sise": 1}), r#"there is no option "sise"; did you mean "size"?"#),
+        (json!({"mode.x": 1}), "the option mode is not a map"),
+        (json!({"url": "https://example.org/a.tgz"}), "program: url and sha256 must be set together"),
+    ] {
+        assert_eq!(set(options), Err(expected.to_owned()));
+    }
+    assert_eq!(
+        set(json!({"size": "3"})),
+        Ok(json!(["change the option size from 2 to 3", "scale web from 2 to 3 instances"]))
+    );
+    assert_eq!(set(json!({"mode": "safe"})).unwrap()[1], "update the instances of db, for options.mode");
+    assert_eq!(set(json!({"config.b.c": true})).unwrap()[1], "update the instances of web, for options.config");
+    assert_eq!(set(json!({"config.a": null, "mode": null})).unwrap().as_array().unwrap().len(), 4);
+    assert_eq!(rig.up(WITH_OPTIONS), Ok(json!([])));
+    let options = &rig.get("stacks/app")["options"];
+    assert_eq!(json!([options["size"], options["mode"], options["config"]]), json!([3, "fast", {"b.c": "true"}]));
+}
+
+#[test]
+fn changes_that_would_strand_data_or_dependents_are_refused() {
+    let mut rig = Rig::new();
+    rig.up(WITH_OPTIONS).unwrap();
+    for (old, new, expected) in [
+        ("volume: 5", "volume: 6", "services.db.volume: cannot change from 5"),
+        ("volume: 5", "volume: 5, ports: [a]", "services.db.ports: cannot change"),
+        (", stateful: true, volume: 5", "", "services.db.stateful: cannot change"),
+        ("name: app", "name: app\nrole: ops", "cannot change; use another name"),
+    ] {
+        let error = rig.up(&WITH_OPTIONS.replace(old, new)).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    rig.up("{name: user, services: {a: {command: x, depends_on: [app.db]}}}").unwrap();
+    assert!(rig.up(&with_members("")).unwrap_err().contains("the stack user depends on app.db"));
+    assert_eq!(rig.0.call("DELETE", "/v1/stacks/app", Value::Null).0, 409);
+    assert!(rig.up(&WITH_OPTIONS.replace("volume: 5", "volume: 5, depends_on: [user.a]")).unwrap_err().contains("itself"));
+}
+
+#[test]
+fn old_revisions_are_pruned_unless_a_task_has_one() {
+    let mut rig = Rig::new();
+    rig.up(&with_members("")).unwrap();
+    let task = rig.0.offer("a", "cpus:1;mem:1024").remove(0).task_id;
+    rig.0.update(&task, TaskState::Running);
+    rig.0.advance(secs(2));
+    for number in 0..15 {
+        rig.up(&with_members(&format!("env: {{N: {number}}}"))).unwrap();
+    }
+    rig.0.fail_over();
+    let stack = rig.get("stacks/app");
+    let numbers = Vec::from_iter(stack["revisions"].as_array().unwrap().iter().map(|one| one["revision"].as_u64().unwrap()));
+    assert_eq!(numbers, [1, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]);
+    assert_eq!((&stack["services"][0]["ready"], rig.0.killed.len()), (&json!(1), 0));
+}
+
+#[test]
+fn added_repository_takes_precedence_and_has_versions() {
+    let package = |version: &str| format!("package: {{version: '{version}', description: Mine}}\n{}", with_members(""));
+    let shadow = package("2").replace("name: app", "name: zookeeper");
+    let mut rig = Rig::new();
+    let mut put = |files: Value| rig.0.call("PUT", "/v1/repositories/mine", json!({ "origin": "here", "files": files }));
+    assert_eq!(put(json!({"a.yaml": package("1.9"), "b.yaml": package("1.10"), "c.yaml": shadow})).0, 200);
+    assert!(put(json!({"d.yaml": with_members("")})).1["message"].as_str().unwrap().starts_with("d.yaml: a package needs"));
+    rig.0.fail_over();
+    assert_eq!(rig.get("packages/app")["versions"], json!(["1.10", "1.9"]));
+    assert_eq!(rig.get("packages?query=MINE")["packages"][1]["name"], "zookeeper");
+
+    rig.send(json!({"package": "app", "version": "1.9", "only_new": true})).unwrap();
+    assert!(rig.send(json!({"package": "app", "only_new": true})).unwrap_err().contains("exists"));
+    assert_eq!(rig.0.call("DELETE", "/v1/repositories/mine", Value::Null).0, 204);
+    assert_eq!(
+        (&rig.get("packages/zookeeper")["repository"], &rig.get("stacks/app")["version"]),
+        (&json!("built-in"), &json!("1.9"))
+    );
+}
+
+#[test]
+fn built_in_packages_are_valid_with_their_defaults() {
+    let mut rig = Rig::new();
+    let names = catalogue::BUILT_IN.iter().map(|(file, _)| file.trim_end_matches(".yaml"));
+    // Others depend on ZooKeeper.
+    for name in ["zookeeper"].into_iter().chain(names.filter(|name| *name != "zookeeper")) {
+        let package = rig.get(&format!("packages/{name}"));
+        assert!(package["tested"].is_string(), "{name}");
+        let required = package["options"]
+            .as_object()
+            .unwrap()
+            .iter()
+            .filter(|(_, one)| one["default"].is_null() && one["type"] != "map");
+        let options: BTreeMap<_, _> = required.map(|(name, _)| (name, "eng/x")).collect();
+        rig.send(json!({ "package": name, "options": options })).unwrap_or_else(|why| panic!("{name}: {why}"));
+    }
+}
+
+#[test]
+fn published_schema_is_current() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/stack.schema.json");
+    let published: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    assert!(published == stack::schema(), "run `mesos service schema > docs/stack.schema.json`");
+}
+
+/// The fixture has a stack in the middle of an update, with a kept volume, and a repository.
+#[test]
+fn format_1_opens_whole() {
+    let mut rig = Rig::with(serde_json::from_str(include_str!("../fixtures/state-1.json")).unwrap());
+    let stack = rig.get("stacks/app");
+    assert_eq!(json!([stack["state"], stack["revision"], stack["options"]["tag"]]), json!(["updating", 2, "two"]));
+    let volumes = rig.get("volumes");
+    assert_eq!(Vec::from_iter(volumes["volumes"].as_array().unwrap().iter().map(|one| &one["state"])), ["used", "kept"]);
+    let instances = rig.get("instances");
+    assert_eq!(
+        Vec::from_iter(instances["instances"].as_array().unwrap().iter().map(|one| &one["state"])),
+        ["ready", "ready"]
+    );
+    assert_eq!(rig.get("packages/app")["repository"], "mine");
+    rig.0.advance(secs(60));
+    assert_eq!((rig.0.killed.len(), rig.0.step().wanted("app.db/0")), (0, 0));
+}
+
+proptest! {
+    #[test]
+    fn damaged_file_is_refused_or_accepted_whole(start in 0..WITH_OPTIONS.len(), length in 0..12usize, text in "[-a-z0-9{}%:,.'\"\\[\\] \n&*!|]{0,6}") {
+        let end = (start + length).min(WITH_OPTIONS.len());
+        let mut rig = Rig::new();
+        let is_accepted = rig.up(&format!("{}{text}{}", &WITH_OPTIONS[..start], &WITH_OPTIONS[end..])).is_ok();
+        rig.0.fail_over();
+        prop_assert_eq!(rig.get("stacks")["stacks"].as_array().unwrap().len(), usize::from(is_accepted));
+    }
+}
