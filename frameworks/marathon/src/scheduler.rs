@@ -12,6 +12,7 @@ use mesos_driver::{
     leader::{HttpCall, Leadership},
 };
 use mesos_framework::{
+    maintenance::Maintenance,
     offers::Subscription,
     volumes::{Unknown, UnknownVolumes},
 };
@@ -67,7 +68,7 @@ pub(crate) struct Scheduler {
     apps: Apps,
     queue: LaunchQueue,
     unknown_volumes: UnknownVolumes,
-    renewals: maintenance::Renewals,
+    maintenance: Maintenance,
     info: FrameworkInfo,
     subscription: Subscription,
     group_roles: BTreeSet<Role>,
@@ -103,6 +104,7 @@ impl Actor for Scheduler {
             ctx.spawn::<Registry>("registry", (shared.clone(), preloaded(stored))).capacity(REGISTRY_MAILBOX).await?;
         let snapshot = registry.ask(registry::Message::Snapshot, mins(1)).await?;
         let subscription = Subscription::new(shared.config.mesos_role.clone());
+        let maintenance = Maintenance::new(secs(shared.config.draining_seconds.into()));
         let group_roles = snapshot.group_roles();
         let api = services.child::<Api>("api", (shared.clone(), registry)).spread().start().await?;
         Ok(Scheduler {
@@ -113,7 +115,7 @@ impl Actor for Scheduler {
             apps: snapshot.apps,
             queue: LaunchQueue::default(),
             unknown_volumes: UnknownVolumes::default(),
-            renewals: Default::default(),
+            maintenance,
             info,
             subscription,
             group_roles,

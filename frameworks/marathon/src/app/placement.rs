@@ -4,16 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::{Context, Exit, time::secs};
 use mesos_driver::placement::{Missing, Needs, Placed};
-use mesos_framework::{offers::AgentOffers, volumes::Ownership};
+use mesos_framework::{maintenance::Phase, offers::AgentOffers, volumes::Ownership};
 use mesos_protocol::{prelude::*, resources::Name};
 
 use super::{AppActor, instance::Instance, launch::Launch};
 use crate::{
     model::{App, Time},
-    scheduler::{
-        maintenance::Phase,
-        offers::{Placement, Slot},
-    },
+    scheduler::offers::{Placement, Slot},
 };
 
 /// The rejections of this many agents are kept.

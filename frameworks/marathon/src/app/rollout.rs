@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mesos_driver::placement::{Constraint, Placed};
+use mesos_framework::maintenance::Phase;
 
 use super::instance::Instance;
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
         App, Time,
         app::{EVERY_AGENT, KillSelection, SINGLE_INSTANCE, UpgradeStrategy},
     },
-    scheduler::maintenance::{Leaving, Phase},
+    scheduler::maintenance::Leaving,
 };
 
 pub(super) struct Rollout<'a> {
