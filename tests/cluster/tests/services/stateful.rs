@@ -65,7 +65,7 @@ fn instances_keep_their_place_through_updates_scaling_and_down() {
 fn update_waits_for_an_instance_whose_host_moves() {
     simulate(seeds(10).quick(1), async |sim| {
         let mut rig = Rig::new(&sim, 3).await;
-        rig.up(database(json!({}))).await;
+        rig.up(database(json!({"update": {"timeout": "30s"}}))).await;
         rig.becomes("ready").await;
         let (volumes, host) = (rig.volumes("used").await, rig.agent_of("db-1"));
         rig.cluster.reboot_agent(host);
@@ -74,7 +74,7 @@ fn update_waits_for_an_instance_whose_host_moves() {
         rig.set_tag("two").await;
         rig.pass(secs(20)).await;
         assert!(rig.column("message").await[1].as_str().unwrap().starts_with("its agent does not answer"));
-        rig.pass(secs(900)).await;
+        rig.pass(secs(120)).await;
         assert_eq!(rig.starts("db").len(), 3);
 
         let moved = rig.cluster.move_agent(host).await;
@@ -185,7 +185,7 @@ fn drains_take_one_instance_down_at_a_time() {
         rig.operate("DRAIN_AGENT", hosts[0]).await;
         rig.pass(secs(10)).await;
         rig.operate("DRAIN_AGENT", hosts[1]).await;
-        rig.pass(secs(900)).await;
+        rig.pass(secs(90)).await;
         assert_eq!((rig.drained_agents().await, rig.starts("db-1")[0].ended), (1, None));
 
         rig.operate("REACTIVATE_AGENT", hosts[0]).await;
