@@ -76,7 +76,17 @@ pub(crate) enum Kind {
     /// A reservation away from the others, with a volume of this size.
     Reserve { group: String, volume: Option<f64> },
     /// A launch on its reservation.
-    OnReservation { id: String, hostname: String, ports: Vec<u16> },
+    OnReservation(Claim),
+}
+
+/// What a replica's reservation must have.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Claim {
+    pub(crate) id: String,
+    /// Where it was last offered.
+    pub(crate) hostname: String,
+    pub(crate) ports: Vec<u16>,
+    pub(crate) has_volume: bool,
 }
 
 impl Demand {

@@ -111,6 +111,7 @@ impl Service {
         target.skips_leaving = self.state.skips_leaving;
         self.replicas.advance(&target, step);
         self.has_converged = self.replicas.has_converged(&target);
+        self.reloads.retain(|index, _| *index < target.count);
         if conditions.stops {
             self.change(step, |state| state.ready_version = None);
         } else if self.has_converged {

@@ -140,7 +140,11 @@ impl Rig {
 
     async fn operate(&self, call: &str, agent: usize) {
         let agent = json!({"agent_id": {"value": self.cluster.id_of(self.cluster.agent(agent)).await.unwrap()}});
-        let mut request = Request::post("/api/v1", &json!({"type": call, call.to_lowercase(): agent}));
+        self.call_master(call, agent).await;
+    }
+
+    async fn call_master(&self, call: &str, members: Value) {
+        let mut request = Request::post("/api/v1", &json!({"type": call, call.to_lowercase(): members}));
         request.headers.insert("content-type".into(), "application/json".into());
         let response = self.cluster.master().serve(request).await;
         assert!(response.is_success(), "{}", String::from_utf8_lossy(&response.body));

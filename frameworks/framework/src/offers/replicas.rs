@@ -9,7 +9,7 @@ use mesos_protocol::{
 };
 
 use super::{
-    AgentOffers, Kind,
+    AgentOffers, Claim, Kind,
     matching::{Pass, describe},
     queue::Waiting,
 };
@@ -29,7 +29,9 @@ impl Pass {
     /// Notes the offered reservations that replicas may run on, and handles the others.
     pub(super) fn find_reservations(&mut self, step: &mut Step) {
         for (index, slot) in self.slots.iter_mut().enumerate() {
-            for (id, reserved) in step.claims.keys.offered(slot.offers.available.resources()) {
+            // A reservation is also offered to the roles below its own, where its replica must not run.
+            let own = slot.offers.available.resources().reserved_for(&slot.offers.offer().role);
+            for (id, reserved) in step.claims.keys.offered(&own) {
                 match step.settle_reservation(&reserved, slot.offers.offer()) {
                     Some(operations) => slot.operations.extend(operations),
                     None => _ = self.reservations.insert(id, (index, reserved.resources)),
@@ -50,7 +52,7 @@ impl Pass {
         let needs = &waiting.demand.needs;
         let found = match kind {
             Kind::Launch { group } => self.spread(waiting, group, step, |offered, random| offered.take(needs, random))?,
-            Kind::OnReservation { id, hostname, ports } => self.resize(id, hostname, ports, needs, step)?,
+            Kind::OnReservation(claim) => self.resize(claim, needs, step)?,
             Kind::Reserve { group, volume } => {
                 let unreserved = |needs: Needs| needs.roles([Role::any()]);
                 let (needs, disk) = (unreserved(needs.clone()), unreserved(Needs::new(0.0, 0.0, volume.unwrap_or(0.0))));
@@ -147,17 +149,18 @@ impl Pass {
     }
 
     /// Takes a whole reservation, after growing or shrinking it to what its replica now needs.
-    fn resize(
-        &mut self,
-        id: &str,
-        hostname: &str,
-        ports: &[u16],
-        needs: &Needs,
-        step: &Step,
-    ) -> Result<(usize, Matched), Option<String>> {
+    fn resize(&mut self, claim: &Claim, needs: &Needs, step: &Step) -> Result<(usize, Matched), Option<String>> {
+        let Claim { id, hostname, ports, has_volume } = claim;
         let waits =
             || format!("waiting for {hostname} to offer its reservation; if that agent is gone, replace the instance");
         let (index, mut held) = self.reservations.get(id).cloned().ok_or_else(waits)?;
+        let held_ports = held.ranges(&Name::PORTS);
+        if (*has_volume && held.persistent_volumes().is_empty()) || !ports.iter().all(|port| held_ports.has((*port).into()))
+        {
+            return Err(Some(format!(
+                "its reservation on {hostname} lacks the volume or a port; if that lasts, replace the instance"
+            )));
+        }
         let slot = &mut self.slots[index];
         if step.maintenance.phase_of(slot.offers.offer(), step.now) == Some(Phase::Begun) {
             return Err(Some(format!("{hostname} is under maintenance")));
@@ -189,7 +192,7 @@ impl Pass {
             slot.operations.push(Operation::Unreserve { resources: surplus });
         }
         self.reservations.remove(id);
-        (matched.resources, matched.ports) = (held, ports.to_vec());
+        (matched.resources, matched.ports) = (held, ports.clone());
         Ok((index, matched))
     }
 }

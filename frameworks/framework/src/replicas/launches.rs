@@ -8,7 +8,7 @@ use mesos_protocol::task::TaskDraft;
 use super::{Home, Replica, Replicas, Run, Site, Target, index_of};
 use crate::{
     Step,
-    offers::{Kind, Placement, Spread},
+    offers::{Claim, Kind, Placement, Spread},
 };
 
 /// A reservation that holds no data is given up if it is not offered for this long.
@@ -94,10 +94,12 @@ impl Replicas {
                 _ if replica.is_new && new_ones_wait => None,
                 _ if !Self::is_due(&mut self.wake_at, step.now + replica.backoff.remaining(step.now), step) => None,
                 None => Some(Kind::Launch { group: group() }),
-                Some(Home { id, site, .. }) => {
-                    let hostname = site.location.hostname().to_owned();
-                    Some(Kind::OnReservation { id: id.clone(), hostname, ports: site.ports.clone() })
-                }
+                Some(Home { id, site, volume, .. }) => Some(Kind::OnReservation(Claim {
+                    id: id.clone(),
+                    hostname: site.location.hostname().to_owned(),
+                    ports: site.ports.clone(),
+                    has_volume: volume.is_some(),
+                })),
             };
             new_ones_wait |= policy.starts_in_order && replica.is_new;
             needs_spread |= matches!(kind, Some(Kind::Reserve { .. } | Kind::Launch { .. }));

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use mesos_driver::access::SecretName;
 use mesos_executors::command::requests;
-use mesos_framework::{prelude::*, replicas::VOLUME_PATH};
+use mesos_framework::{container::with_image, prelude::*, replicas::VOLUME_PATH};
 use mesos_protocol::{
     checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol},
-    container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, Image, ImageSource, Visibility},
+    container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, Visibility},
     task::Uri,
     values::Labels,
 };
@@ -256,14 +256,14 @@ fn standard_variables(spec: &Spec, member: &Member, dependencies: &Dependencies)
 
 fn container(spec: &Spec) -> Option<ContainerInfo> {
     let name = spec.service.image.clone().or_else(|| Some(spec.program.image.clone()).filter(|name| !name.is_empty()));
-    let image = name.map(|name| Image { source: ImageSource::Docker { name, config: None }, cached: true });
     let file = |(path, secret): (&String, &String)| Some(secret.parse::<SecretName>().ok()?.file(path));
     let volumes: Vec<_> = spec.service.secret_files.iter().filter_map(file).collect();
-    (image.is_some() || !volumes.is_empty()).then(|| ContainerInfo {
-        image,
-        volumes,
-        ..ContainerInfo::new(ContainerKind::Mesos)
-    })
+    let container = match name {
+        Some(name) => with_image(name, false, None),
+        None if volumes.is_empty() => return None,
+        None => ContainerInfo::new(ContainerKind::Mesos),
+    };
+    Some(ContainerInfo { volumes, ..container })
 }
 
 fn discovery(spec: &Spec, member: &Member) -> DiscoveryInfo {

@@ -112,6 +112,26 @@ fn replaced_volume_is_kept_and_can_be_adopted() {
 }
 
 #[test]
+fn instance_never_starts_without_its_volume() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 1).await;
+        rig.up(database(json!({"instances": 1}))).await;
+        rig.becomes("ready").await;
+        rig.scale(0).await;
+        rig.until_reserved(0.0, 10.0).await;
+        let agent = rig.cluster.read("/slaves").await["slaves"][0].take();
+        let mut resources = agent["reserved_resources_full"]["services"].as_array().unwrap().iter();
+        let volume = resources.find(|resource| resource["name"] == "disk").unwrap();
+        rig.call_master("DESTROY_VOLUMES", json!({"agent_id": {"value": agent["id"]}, "volumes": [volume]})).await;
+
+        rig.post("stacks/app/services/db/scale", json!({"instances": 1})).await;
+        rig.pass(secs(90)).await;
+        assert!(rig.column("message").await[0].as_str().unwrap().contains("lacks the volume"));
+        assert_eq!(rig.starts("db").len(), 1);
+    });
+}
+
+#[test]
 fn restoring_a_backup_destroys_no_volume() {
     simulate(seeds(10).quick(1), async |sim| {
         let mut rig = Rig::new(&sim, 3).await;

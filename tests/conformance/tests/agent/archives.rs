@@ -183,6 +183,8 @@ fn results_equal_those_of_tar_and_unzip() {
     if let Some(seed) = number("MESOS_SEED") {
         return compare(&site, seed);
     }
+    // Here, tar cuts the placeholder name of a sparse file off after a slash.
+    compare(&site, 185_161_695_982_279);
     let count = if std::env::var_os("MESOS_TEST_FULL").is_some() { 20 } else { 1 };
     for offset in 0..count {
         compare(&site, number("MESOS_SEED_BASE").unwrap_or(0).wrapping_add(offset));

@@ -5,6 +5,7 @@ mod groups;
 mod launcher;
 mod limits;
 mod security;
+mod services;
 mod volumes;
 
 use std::path::Path;
