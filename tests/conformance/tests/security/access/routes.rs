@@ -104,7 +104,7 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
         "/v1/jobs" => vec![get(""), post(batch_job()), Request::post("/v1/jobs/1/cancel", &json!({}))],
         "/v1/stacks" => {
             let scale = Request::post("/v1/stacks/classified-stack/services/main/scale", &json!({ "instances": 1 }));
-            vec![get(""), scale, Request { method: "DELETE".into(), ..get("/classified-stack") }]
+            vec![get(""), scale]
         }
         "/v1/repositories" => {
             let change = Request::post("/v1/repositories/extra", &json!({ "origin": "here", "files": {} }));

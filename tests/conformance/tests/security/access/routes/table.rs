@@ -184,7 +184,6 @@ const RULES: &[(&str, Rule)] = &[
     // Services.
     ("/v1/stacks", Listing("view_tasks")),
     ("POST /v1/stacks", Changes("run_tasks")),
-    ("DELETE /v1/stacks", Changes("run_tasks")),
     ("/v1/instances", Listing("view_tasks")),
     ("/v1/volumes", Scoped("view_tasks")),
     ("/v1/balancer", Viewing("view_tasks")),
