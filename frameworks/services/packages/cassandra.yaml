@@ -1,0 +1,103 @@
+name: cassandra
+package:
+  version: "1.0.0"
+  description: Apache Cassandra, a partitioned and replicated database
+  tags: [database, nosql, data]
+  tested: "Cassandra 5.0.6, the jars from Maven Central: only the start of one node, outside Mesos"
+  notes: |
+    Clients connect to the addresses that `mesos service endpoints STACK` prints. Cassandra has no authentication or encryption here.
+    Each node has its own port, which needs a driver for Cassandra 4 or later. The data center is named datacenter1.
+    Run `nodetool repair` regularly, and `nodetool cleanup` after scaling up. nodetool needs the node's port `jmx`, on 127.0.0.1.
+    Scaling down decommissions a node, and waits while a keyspace has more replicas than nodes would remain. If the node returns,
+    it starts empty, and keeps its old files in left-TIME on its volume.
+options:
+  nodes: { type: integer, default: 3, minimum: 1, maximum: 100, description: Number of nodes }
+  cpus: { type: number, default: 0.5, minimum: 0.1, description: CPUs of each node }
+  mem: { type: integer, default: 4096, minimum: 1024, description: Memory of each node in MiB. Half of it is the Java heap. }
+  volume: { type: integer, default: 4096, minimum: 512, description: Size of each node's volume in MiB. It cannot change. }
+  one_per_agent: { type: boolean, default: true, description: Never put two nodes on one agent }
+  java_options: { type: string, default: "", description: More options for the JVM }
+  config: { type: map, default: {}, description: "Settings for cassandra.yaml, such as config.concurrent_writes=64" }
+program:
+  needs: [cassandra, nodetool, bash]
+services:
+  node:
+    stateful: true
+    instances: "{{ options.nodes }}"
+    cpus: "{{ options.cpus }}"
+    mem: "{{ options.mem }}"
+    volume: "{{ options.volume }}"
+    ports: [client, storage, jmx]
+    placement: { one_per_agent: "{{ options.one_per_agent }}" }
+    # Only one node may bootstrap at a time.
+    start: ordered
+    kill_grace: 60s
+    # A new node first copies its share of the data.
+    update: { timeout: 24hrs }
+    env:
+      CASSANDRA_LOG_DIR: logs
+    files:
+      settings.yaml: |
+        cluster_name: {{ stack.name }}
+        listen_address: {{ instance.host }}
+        rpc_address: {{ instance.host }}
+        storage_port: {{ instance.ports.storage }}
+        native_transport_port: {{ instance.ports.client }}
+        partitioner: org.apache.cassandra.dht.Murmur3Partitioner
+        endpoint_snitch: SimpleSnitch
+        num_tokens: 16
+        allocate_tokens_for_local_replication_factor: 3
+        commitlog_sync: periodic
+        commitlog_sync_period: 10s
+        commitlog_total_space: {{ (options.volume // 4) ~ "MiB" }}
+        disk_failure_policy: die
+        commit_failure_policy: die
+        {% for key, value in options.config | items %}
+        {{ key }}: {{ value }}
+        {% endfor %}
+      # A node that is its own seed joins without fetching its data, but can start while all others are down.
+      # So only the node that founds the ring, and those that have joined it, list themselves.
+      configure.sh: |
+        seeds={{ peers[:3] | rejectattr('index', 'eq', instance.index) | map(attribute='addresses.storage') | join(',') }}
+        {% if instance.index == 0 and (not instance.replaces or peers | length == 1) %}
+        seeds=$seeds,{{ instance.addresses.storage }}
+        {% else %}
+        [ ! -e data/cassandra/joined ] || seeds=$seeds,{{ instance.addresses.storage }}
+        {% endif %}
+        cat - settings.yaml >cassandra.yaml <<END
+        seed_provider:
+          - class_name: org.apache.cassandra.locator.SimpleSeedProvider
+            parameters: [seeds: "${seeds#,}"]
+        END
+    command: |
+      set -e
+      # Rows from before a decommission could undo later deletions.
+      [ ! -e data/cassandra/left ] || mv data/cassandra "data/left-$(date +%s)"
+      sh configure.sh
+      set -- -Dcassandra.config="file://$PWD/cassandra.yaml" -Dcassandra.storagedir=data/cassandra \
+          -Dcassandra.jmx.local.port="$PORT_JMX"
+      {% if instance.replaces and instance.index + peers | length > 1 %}
+      [ -e data/replaced ] || set -- "$@" -Dcassandra.replace_address_first_boot={{ instance.replaces.addresses.storage }}
+      {% endif %}
+      export MAX_HEAP_SIZE={{ service.mem // 2 }}M MAX_DIRECT_MEMORY_SIZE={{ service.mem // 4 }}M
+      export JVM_EXTRA_OPTS={{ options.java_options }}
+      exec cassandra -f -R "$@"
+    # A node opens this port when it has its data and its gossip has settled.
+    ready:
+      command: "bash -c ': </dev/tcp/$SERVICE_HOST/$PORT_CLIENT' 2>/dev/null"
+    hooks:
+      timeout: 24hrs
+      join: |
+        until bash -c ': </dev/tcp/$SERVICE_HOST/$PORT_CLIENT' 2>/dev/null; do sleep 1; done
+        touch data/cassandra/joined
+        {% if instance.replaces %}
+        # The node has copied each range from one replica, which may have missed writes.
+        [ -e data/replaced ] || nodetool -p "$PORT_JMX" repair --full
+        touch data/replaced
+        {% endif %}
+      leave: |
+        [ -e data/cassandra/left ] || nodetool -p "$PORT_JMX" decommission
+        touch data/cassandra/left
+      reload: |
+        sh -e configure.sh
+        nodetool -p "$PORT_JMX" reloadseeds
