@@ -47,6 +47,7 @@ need_conda() { # package, version
 }
 
 # Copies Maven artifacts and their runtime dependencies to $target/tools/NAME/lib. Fails with status 2 if Maven is missing.
+# A caller that verifies the files itself may set maven_checksums=lax.
 need_maven() { # name, GROUP:ARTIFACT:VERSION[:TYPE[:CLASSIFIER]]...
     local prefix=$target/tools/$1 coordinates group artifact version type classifier
     shift
@@ -64,7 +65,7 @@ need_maven() { # name, GROUP:ARTIFACT:VERSION[:TYPE[:CLASSIFIER]]...
         done
         echo "</dependencies></project>"
     } >"$prefix/pom.xml"
-    mvn --batch-mode --quiet --strict-checksums --file "$prefix/pom.xml" -Dmaven.repo.local="$target/tools/maven" \
+    mvn --batch-mode --quiet "--${maven_checksums:-strict}-checksums" --file "$prefix/pom.xml" -Dmaven.repo.local="$target/tools/maven" \
         org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
         -DincludeScope=runtime -DoutputDirectory="$prefix/lib" >&2 || return 1
     echo "$*" >"$prefix/installed"
