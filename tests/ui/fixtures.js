@@ -3,6 +3,8 @@ import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { Cluster, REPOSITORY } from "./cluster.js";
 
+export const SCREENSHOTS = process.env.UI_SCREENSHOTS;
+
 const FRAMEWORKS = readdirSync(join(REPOSITORY, "frameworks")).map((name) => `frameworks/${name}`);
 const CRATES = ["libprocess", "protocol", "master", ...FRAMEWORKS];
 
@@ -58,6 +60,27 @@ export async function confirm(page, button, confirmation) {
   await click(page, button);
   await click(page.getByRole("dialog"), confirmation);
   await expect(page.getByRole("dialog")).toBeHidden();
+}
+
+/** Checks that the page fits a phone. With UI_SCREENSHOTS=DIRECTORY, it also saves the page there. */
+export async function checkLayout(page, name) {
+  const original = page.viewportSize();
+  await page.setViewportSize({ width: 390, height: 800 });
+  expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(390);
+  if (SCREENSHOTS) await capture(page, name);
+  await page.setViewportSize(original);
+}
+
+async function capture(page, name) {
+  for (const [suffix, width, colorScheme] of [
+    ["phone", 390, "light"],
+    ["dark", 1360, "dark"],
+    ["light", 1360, "light"],
+  ]) {
+    await page.setViewportSize({ width, height: 860 });
+    await page.emulateMedia({ colorScheme });
+    await page.screenshot({ path: join(SCREENSHOTS, `${name}-${suffix}.png`), fullPage: true, animations: "disabled" });
+  }
 }
 
 export const status = (page) => page.locator(".title .badge").first();

@@ -1,10 +1,8 @@
 // Visits every page of a busy cluster. UI_SCREENSHOTS=DIRECTORY saves each in both themes and at phone width.
 
-import { join } from "node:path";
 import { call, eventually } from "./cluster.js";
-import { expect, test } from "./fixtures.js";
+import { SCREENSHOTS, checkLayout, expect, test } from "./fixtures.js";
 
-const SCREENSHOTS = process.env.UI_SCREENSHOTS;
 const LOG = 'while sleep 0.5; do echo "$(date +%T) GET /cart/$((n += 7)) 200"; done';
 
 async function populate({ marathon, chronos }, leader) {
@@ -94,24 +92,10 @@ test("every page shows its data and fits a phone", async ({ page, cluster }) => 
   ];
   for (const [name, url, text] of pages) {
     await test.step(name, async () => {
-      await page.setViewportSize({ width: 390, height: 800 });
       await page.goto(url);
       await expect(page.locator("main")).toContainText(text);
       await expect(page.locator(".loading, .empty.failed")).toHaveCount(0);
-      expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(390);
-      if (SCREENSHOTS) await capture(page, name);
+      await checkLayout(page, name);
     });
   }
 });
-
-async function capture(page, name) {
-  for (const [suffix, width, colorScheme] of [
-    ["phone", 390, "light"],
-    ["dark", 1360, "dark"],
-    ["light", 1360, "light"],
-  ]) {
-    await page.setViewportSize({ width, height: 860 });
-    await page.emulateMedia({ colorScheme });
-    await page.screenshot({ path: join(SCREENSHOTS, `${name}-${suffix}.png`), fullPage: true, animations: "disabled" });
-  }
-}

@@ -11,7 +11,7 @@ use mesos_driver::access::Action;
 use mesos_framework::prelude::*;
 use serde_json::json;
 
-use crate::{Services, deployment::Deployment, stack};
+use crate::{Services, deployment::Deployment, stack, ui};
 
 pub(crate) const ROUTES: &[(&str, &str)] = &[
     ("/v1/stacks", "Creates, lists and controls stacks."),
@@ -21,6 +21,7 @@ pub(crate) const ROUTES: &[(&str, &str)] = &[
     ("/v1/schema", "The JSON Schema of stack files."),
     ("/v1/packages", "The package catalogue."),
     ("/v1/repositories", "Lists, adds and removes package repositories."),
+    ("/v1/ui", "Lists and details for the web UI."),
 ];
 
 pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
@@ -64,6 +65,14 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
                 .then(|| empty(204))
                 .ok_or_else(|| ApiError::not_found(format!("no repository {name:.60?} was added")));
         }
+        ("GET", ["ui", "stacks"]) => {
+            return Ok(ui::stacks(visible(services, call).map(|stack| views::stack(services, stack, false, step)), call));
+        }
+        ("GET", ["ui", "stacks", name]) => json!(views::stack(services, find(services, call, name)?, false, step)),
+        ("GET", ["ui", "stacks", name, number]) => ui::revision(find(services, call, name)?, number)?,
+        ("GET", ["ui", "instances"]) => return Ok(ui::page(views::instances(services, call, step)?, call)),
+        ("GET", ["ui", "volumes"]) => return Ok(ui::volumes(volumes::list(services, call, step), call)),
+        ("GET", ["ui", "packages"]) => return Ok(ui::packages(services.catalogue.search(""), call)),
         _ => return Err(call.no_route()),
     };
     Ok(Response::json(&body))

@@ -19,6 +19,7 @@ mod storage;
 mod template;
 #[cfg(test)]
 mod tests;
+mod ui;
 
 pub use scheduler::Services;
 

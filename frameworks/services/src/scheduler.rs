@@ -49,7 +49,8 @@ impl Framework for Services {
     const DESCRIPTOR: Descriptor = Descriptor::new("services", "Run stacks of services, and install packages", crate::PORT)
         .routes(api::ROUTES)
         .authorises_requests()
-        .runs_replicas();
+        .runs_replicas()
+        .ui("Stacks", crate::ui::MAIN, crate::ui::ASSETS);
 
     fn load((): &(), stored: &Snapshot, step: &mut Step) -> Result<Services, LoadError> {
         let mut services = Services {

@@ -1,0 +1,114 @@
+// One stack: its state, services and actions.
+
+import { list } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { number } from "../lib/format.js";
+import { href } from "../lib/router.js";
+import { table } from "../lib/table.js";
+import { button, card, link, loaded, mono, muted, notice, stacked, tabs } from "../lib/widgets.js";
+import { destroyStack, restartService, rollBack, scale, startStack, takeDown } from "./actions.js";
+import {
+  STACKS,
+  isDown,
+  liveRevision,
+  liveStack,
+  packageHref,
+  preformatted,
+  readyMeter,
+  stackHref,
+  stateBadge,
+} from "./common.js";
+import { instanceList } from "./instances.js";
+import { currentOptions, currentSource, revisionList } from "./revisions.js";
+import { volumeList } from "./volumes.js";
+
+/** @typedef {import("../lib/api.js").Row} Row */
+
+/** @param {Row} stack */
+function failure(stack) {
+  const advice = stack.state === "paused" && h("p", "The update is paused. Change the stack, or roll it back.");
+  return stack.failure && notice("bad", "The last update failed", [h("p", stack.failure), advice]);
+}
+
+/** @param {Row} stack */
+function services(stack) {
+  const name = (/** @type {Row} */ service) =>
+    stacked(
+      link(stackHref(stack.name, { service: service.name }), service.name),
+      service.stateful ? "stateful" : "stateless",
+    );
+  const buttons = (/** @type {Row} */ service) =>
+    h(
+      "div.tools",
+      !isDown(stack) && [
+        button("Scale", () => scale(stack, service), "small"),
+        button("Restart", () => restartService(stack, service), "small"),
+      ],
+    );
+  return card(
+    "Services",
+    table(
+      [
+        { title: "Service", cell: name },
+        { title: "Ready", cell: readyMeter },
+        { title: "Up to date", class: "number wide", cell: (service) => number(service.current) },
+        { title: "DNS name", class: "wide", cell: (service) => mono(service.dns) },
+        { title: "Message", class: "text wide", cell: (service) => muted(service.message) },
+        { title: "", cell: buttons },
+      ],
+      stack.services,
+    ),
+  );
+}
+
+/** @param {Row} stack */
+function notes(stack) {
+  const text = stack.version && liveRevision(stack.name, stack.revision).data?.notes;
+  return text && card("Notes of the package", preformatted(text));
+}
+
+/** @param {Row} stack */
+function buttons(stack) {
+  const hasFallback = list(stack.revisions).some(({ revision, succeeded }) => succeeded && revision < stack.revision);
+  return [
+    stack.package
+      ? h("a.button", { href: packageHref(stack.package, { stack: stack.name }) }, "Upgrade")
+      : h("a.button", { href: href(["edit", stack.name]) }, "Edit"),
+    hasFallback && !isDown(stack) && button("Roll back", () => rollBack(stack)),
+    isDown(stack)
+      ? button("Start", () => startStack(stack), "primary")
+      : button("Take down", () => takeDown(stack), "danger"),
+    button("Destroy", () => destroyStack(stack), "danger"),
+  ];
+}
+
+/** @param {Row} stack */
+const summary = (stack) => [
+  stack.package && ["Package ", link(packageHref(stack.package), stack.package), ` ${stack.version} · `],
+  `Revision ${stack.revision} · Role ${stack.role}`,
+  stack.user && ` · User ${stack.user}`,
+];
+
+/** @param {string} name @returns {import("../lib/shell.js").View} */
+export function stackPage(name) {
+  const entry = liveStack(name);
+  const known = entry.data;
+  return {
+    title: name,
+    parents: [STACKS],
+    status: known && stateBadge(known),
+    subtitle: known && summary(known),
+    actions: known && buttons(known),
+    content: loaded(entry, (stack) => [
+      failure(stack),
+      services(stack),
+      tabs([
+        ["instances", "Instances", () => [instanceList(stack), notes(stack)]],
+        ["options", "Options", () => currentOptions(stack)],
+        ["volumes", "Volumes", () => volumeList(name)],
+        ["revisions", "Revisions", () => revisionList(stack)],
+        ["source", "Source", () => currentSource(stack)],
+      ]),
+    ]),
+  };
+}
