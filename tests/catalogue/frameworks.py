@@ -1,4 +1,4 @@
-"""The packages marathon, chronos and batch enrol with a join token, and keep their work when their leader's agent is lost."""
+"""The packages marathon, chronos and batch enrol with a join token, and keep their work when a leader is lost."""
 
 import json
 
