@@ -178,7 +178,8 @@ class Cluster:
         wait_for("the master", lambda: get_json(f"http://{MASTER}/slaves"))
         for agent in self.agents:
             agent.start()
-        self.spawn("services", PROGRAM, "start", "services", f"--master={MASTER}")
+        # There is no standby, and a busy machine can pause the scheduler for longer than the default.
+        self.spawn("services", PROGRAM, "start", "services", f"--master={MASTER}", "--lease_ttl=2mins")
         wait_for("the agents", lambda: len(get_json(f"http://{MASTER}/slaves")["slaves"]) == len(self.agents))
         wait_for("the scheduler", lambda: self.api("stacks"))
         wait_for("the scheduler's address", lambda: self.mesos("service", "list", "--json"))

@@ -1,4 +1,4 @@
-"""The package redis keeps replicated writes through failovers, a replacement, an update and scaling.
+"""The package redis keeps replicated writes through failovers, a replacement, an update, a full restart and scaling.
 
 The program is installed from an archive, and the client is redis-cli.
 """
@@ -72,7 +72,8 @@ with Cluster() as cluster:
     dead = set()
     archive = make_archive()
     checksum = hashlib.sha256(archive.read_bytes()).hexdigest()
-    cluster.install("redis", url=f"file://{archive}", sha256=checksum, path="redis", down_after=3000)
+    options = {"url": f"file://{archive}", "sha256": checksum, "path": "redis", "down_after": 3000}
+    cluster.install("redis", **options)
     assert len({node["agent"] for node in live_nodes()}) == 3
     (executable,) = [line for line in ask(primary_node()["address"], "info server") if line.startswith("executable:")]
     assert executable.startswith(f"executable:{cluster.directory}/agent"), executable
@@ -100,14 +101,14 @@ with Cluster() as cluster:
     for node in live_nodes():
         assert ask(node["address"], "config get maxclients") == ["maxclients", "777"]
 
+    step("stop all nodes")
+    cluster.mesos("service", "down", "redis", "--wait")
+    cluster.install("redis", **options)
+    write("restarted")
+
     cluster.scale("redis", 4)
     wait_for("four Sentinels", lambda: sentinels_know(4))
     write("grown")
     cluster.scale("redis", 1)
     wait_for("one Sentinel", lambda: sentinels_know(1))
     write("shrunk")
-
-    step("stop the stack, and start it again")
-    cluster.mesos("service", "down", "redis", "--wait")
-    cluster.install("redis", url=f"file://{archive}", sha256=checksum, path="redis", nodes=1)
-    write("restarted")
