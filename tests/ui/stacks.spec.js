@@ -86,7 +86,7 @@ test("create a stack from a file, then scale, update, roll back and stop it", as
   await expect(page.getByRole("log")).toContainText(MARKUP);
   await page.goBack();
   await follow(row(page, "web-0"), "Sandbox");
-  await expect(page.getByRole("link", { name: "stderr" })).toBeVisible();
+  await expect(page.getByRole("link", { name: "stderr", exact: true })).toBeVisible();
   await page.goBack();
 
   await confirmIn(row(page, "web-0"), "Restart", "Restart instance");
