@@ -85,7 +85,7 @@ services:
     ready:
       command: |
         . ./api.sh
-        [ ! -e recovered ] || { api GET '' -o /dev/null; exit; }
+        [ ! -e recovered ] || { api GET '_cat/master?local=true' -o /dev/null; exit; }
         api GET '_cluster/health?wait_for_events=languid&master_timeout=10s&timeout=10s' -o health.json || exit
         for count in initializing_shards delayed_unassigned_shards number_of_in_flight_fetch; do
             grep -q "\"$count\":0," health.json || exit
