@@ -31,7 +31,7 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
             let stacks = visible(services, call).map(|stack| views::stack(services, stack, false, step));
             json!({ "stacks": Vec::from_iter(stacks) })
         }
-        ("POST", ["stacks"]) => json!(up::up(services, call, call.json()?, step)?),
+        ("POST", ["stacks"]) => json!(up::up(services, call, up::read_request(call)?, step)?),
         ("GET", ["stacks", name]) => json!(views::stack(services, find(services, call, name)?, true, step)),
         ("GET", ["stacks", name, "source"]) => return views::source(find(services, call, name)?, call),
         ("POST", ["stacks", name, "rollback"]) => json!(up::roll_back(services, call, name, step)?),

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use mesos_driver::access::{Caller, Workload};
+use mesos_driver::{
+    access::{Caller, Workload},
+    json,
+};
 use mesos_framework::prelude::*;
 use sha2::{Digest, Sha256};
 
@@ -20,6 +23,13 @@ use crate::{
 const MAX_STACKS: usize = 2000;
 /// An estimate of what is stored for an instance and its task.
 pub(super) const INSTANCE_BYTES: usize = 2048;
+
+/// The lenient reader drops nulls, which here restore the defaults of options.
+pub(super) fn read_request(call: &Call<'_>) -> Result<UpRequest, ApiError> {
+    let body = json::parse(&call.request.body)?;
+    let options = body["options"].as_object().cloned().unwrap_or_default();
+    Ok(UpRequest { options: options.into_iter().collect(), ..json::from_value(&body)? })
+}
 
 pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, step: &mut Step) -> Result<Plan, ApiError> {
     let (source, package) = choose_source(services, call, &request)?;
