@@ -66,6 +66,16 @@ fn manual_works() {
     assert!(output.contains("2/2 ready\nhello\nhello is removed"), "{output}");
 }
 
+#[test]
+fn settings_are_not_below_the_file_etc_services() {
+    let Some(room) = chronos::room() else { return };
+    fs::create_dir_all(room.path("etc/mesos-services/conf")).unwrap();
+    fs::write(room.path("etc/services"), "ssh 22/tcp\n").unwrap();
+    fs::write(room.path("etc/mesos-services/conf/port"), "eighty").unwrap();
+    let ended = room.run(&["start", "services", "--master=127.0.0.1:1"], TIMEOUT);
+    assert!(ended.status != 0 && ended.stderr.contains("eighty"), "{ended:?}");
+}
+
 const DATABASE: &str = r#"
 name: shop
 options:

@@ -17,6 +17,12 @@ pub fn framework_prefix(name: &str) -> String {
     name.replace('-', "_").to_uppercase()
 }
 
+/// The directory of a framework's settings, relative to `/etc`.
+pub fn framework_directory(name: &str) -> String {
+    // `/etc/services` is the system's list of ports.
+    if name == "services" { "mesos-services/conf".to_owned() } else { format!("{name}/conf") }
+}
+
 fn with_variable(flag: Arg, prefix: &str) -> Arg {
     match flag.get_long() {
         Some(name) if flag.get_env().is_none() && !NO_SETTINGS.contains(&name) => {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use super::{Daemon, Entry, Scope, Source, Target, values};
+use crate::daemon::spelling::framework_directory;
 
 pub(super) const ROOT: &str = "/etc";
 
@@ -49,7 +50,8 @@ pub(super) fn layers(root: &Path, scope: &Scope<'_>) -> Result<Vec<Vec<Entry>>, 
         layers.push(script(&root.join("default").join(program), &mut variables, scope)?);
     }
     for program in programs {
-        let directory = if scope.framework().is_some() { root.join(program).join("conf") } else { root.join(program) };
+        let directory =
+            if scope.framework().is_some() { root.join(framework_directory(program)) } else { root.join(program) };
         layers.push(
             list(&directory)?.into_iter().map(|(name, path)| flag_file(&name, path, scope)).collect::<Result<_, _>>()?,
         );
@@ -68,6 +70,8 @@ fn list(directory: &Path) -> Result<BTreeMap<String, PathBuf>, String> {
     let entries: Vec<_> = match fs::read_dir(directory).and_then(Iterator::collect) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        // A framework may have the name of a file in `/etc`.
+        Err(_) if directory.parent().is_some_and(Path::is_file) => Vec::new(),
         Err(error) => return Err(format!("cannot read {}: {error}", directory.display())),
     };
     let named = entries.iter().map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()));

@@ -18,7 +18,7 @@ services:
     role_probe: {command: cat conf/name, interval: 200ms}
     ready: {command: test -e started, interval: 200ms}
     update: {watch: 100ms}
-    command: echo $(id -u) $PWD $(cat password data/log); touch started; exec sleep 1000
+    command: echo $(id -u) $PWD $(cat password) $(cat data/log); touch started; exec sleep 1000
 "#;
 
 #[test]
