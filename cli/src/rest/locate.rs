@@ -42,7 +42,8 @@ pub(super) async fn locate_in(name: &str, flag: &str, cluster: &Remote) -> Resul
         let Found { trusted, disconnected } = find(name, cluster).await?;
         let timeout = if disconnected { FAILOVER_TIMEOUT } else { START_TIMEOUT };
         match trusted.as_slice() {
-            [(_, address)] => return Ok(*address),
+            // A scheduler that failed before it stored its first id has registered twice.
+            [(_, address), others @ ..] if others.iter().all(|(_, other)| other == address) => return Ok(*address),
             [] if clock.now() - started < timeout => cluster.node.sleep(millis(250)).await,
             [] => {
                 return Err(Failure::new(format!(

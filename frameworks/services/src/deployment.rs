@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     revision::{Identity, Record, Revision},
     service::{self, Service},
+    stack::Options,
     storage,
 };
 
@@ -98,20 +99,25 @@ impl Deployment {
         step.put(storage::stack(self.name()), &self.state);
     }
 
-    /// The number of instances that a service has after switching to `next`. Scaling lasts until `instances` changes.
-    pub(crate) fn count_after(&self, name: &str, next: &Revision) -> u32 {
+    /// The number of instances that a service has after switching to `next`. Scaling lasts until `instances` changes, or its
+    /// option is among those that the request has `set`.
+    pub(crate) fn count_after(&self, name: &str, next: &Revision, set: &Options) -> u32 {
         let service = &next.services[name].service;
         let written = service.instances.get();
         let before = self.revisions.get(&self.state.revision).and_then(|revision| revision.services.get(name));
         let is_unchanged = before.is_some_and(|before| before.service.instances.get() == written);
-        let count = self.services.get(name).filter(|_| is_unchanged).map_or(written, |running| running.state.count);
+        let count = self
+            .services
+            .get(name)
+            .filter(|_| is_unchanged && !next.services[name].is_counted_by(set))
+            .map_or(written, |running| running.state.count);
         service.autoscale.as_ref().map_or(count, |autoscale| count.min(autoscale.max.get()).max(autoscale.min.get()))
     }
 
     /// Makes a stored revision the current one.
-    pub(crate) fn switch_to(&mut self, number: u64, phase: Phase, step: &mut Step) {
+    pub(crate) fn switch_to(&mut self, number: u64, phase: Phase, set: &Options, step: &mut Step) {
         for (name, spec) in &self.revisions[&number].services {
-            let count = self.count_after(name, &self.revisions[&number]);
+            let count = self.count_after(name, &self.revisions[&number], set);
             let new = || Service::new(service::State::default(), Replicas::new(&spec.group()), spec.clone());
             let service = self.services.entry(name.clone()).or_insert_with(new);
             service.state.skips_leaving &= service.state.count == count;
@@ -156,7 +162,9 @@ impl Deployment {
         tracing::warn!(stack = self.name(), %failure, "an update has failed");
         self.state.failure = Some(failure);
         match self.state.fallback.filter(|number| phase == Phase::RollingOut && *number != self.state.revision) {
-            Some(number) if spec.service.update.rollback => self.switch_to(number, Phase::RollingBack, step),
+            Some(number) if spec.service.update.rollback => {
+                self.switch_to(number, Phase::RollingBack, &Options::new(), step)
+            }
             _ => self.set_phase(Phase::Paused, step),
         }
         true

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
-    stack::{Options, Package, Program, Service, StackFile, Start, Text},
+    stack::{Options, Package, Param, Program, Service, StackFile, Start, Text},
     template,
 };
 
@@ -61,6 +61,8 @@ pub(crate) struct Spec {
     pub(crate) options: Arc<Options>,
     pub(crate) policy: Policy,
     constraints: Vec<Constraint>,
+    /// The names that the template of `instances` mentions.
+    count_mentions: BTreeSet<String>,
     /// The names that the templates of its tasks mention.
     mentions: BTreeSet<String>,
 }
@@ -82,6 +84,10 @@ impl Revision {
         let mut services = BTreeMap::new();
         for (name, mut service) in file.services {
             let at = |why: String| format!("services.{name:.60}.{why}");
+            let count_mentions = match &service.instances {
+                Param::Template(text) => template::mentions(text),
+                Param::Value(_) => BTreeSet::new(),
+            };
             service.resolve(&stack.name, &context).map_err(at)?;
             let constraints =
                 service.placement.constraints.iter().map(|parts| Constraint::new(parts.iter().map(|part| &part.0)));
@@ -94,6 +100,7 @@ impl Revision {
                     .map_err(|why| at(format!("placement.constraints: {why}")))?,
                 policy: policy(&service),
                 mentions: task_templates(&service).flat_map(|text| template::mentions(&text.0)).collect(),
+                count_mentions,
                 program: program.clone(),
                 options: options.clone(),
                 service,
@@ -163,6 +170,11 @@ impl Spec {
     /// Whether a change of its members, or of its dependencies' members, can affect its tasks.
     pub(crate) fn follows_members(&self) -> bool {
         self.mentions.contains("peers") || self.mentions.contains("dependencies")
+    }
+
+    /// Whether one of these options decides its number of instances.
+    pub(crate) fn is_counted_by(&self, options: &Options) -> bool {
+        options.keys().any(|name| self.count_mentions.contains(&format!("options.{name}")))
     }
 
     pub(crate) fn demand(&self) -> Demand {

@@ -151,6 +151,16 @@ fn options_are_typed_and_kept_and_affect_only_their_services() {
 }
 
 #[test]
+fn scaling_lasts_until_its_option_is_set() {
+    let mut rig = Rig::new();
+    rig.up(WITH_OPTIONS).unwrap();
+    assert_eq!(rig.0.call("POST", "/v1/stacks/app/services/web/scale", json!({"instances": 5})).0, 200);
+    assert_eq!(rig.up(WITH_OPTIONS), Ok(json!([])));
+    assert_eq!(rig.send(json!({"name": "app", "options": {"size": 2}})), Ok(json!(["scale web from 5 to 2 instances"])));
+    assert_eq!(rig.get("stacks/app")["services"][1]["wanted"], 2);
+}
+
+#[test]
 fn changes_that_would_strand_data_or_dependents_are_refused() {
     let mut rig = Rig::new();
     rig.up(WITH_OPTIONS).unwrap();

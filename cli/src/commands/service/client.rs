@@ -16,6 +16,8 @@ use crate::{
 
 /// How long a request is repeated while no scheduler answers.
 const TIMEOUT: Duration = secs(35);
+/// The same, while a command waits for a change.
+const LONG_TIMEOUT: Duration = secs(300);
 
 #[derive(Args, Clone, Debug)]
 #[group(id = "services_scheduler")]
@@ -50,6 +52,12 @@ impl Client {
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         self.0.decode(&self.0.send(&Request::get(&format!("/v1/{path}")), TIMEOUT).await?)
+    }
+
+    /// Like [`get`](Self::get), but waits minutes for a scheduler to return.
+    pub(super) async fn poll<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        let response = self.0.send(&Request::get(&format!("/v1/{path}")), LONG_TIMEOUT).await;
+        self.0.decode(&response.map_err(|failure| advise(&failure, "The change goes on once the scheduler is back"))?)
     }
 
     /// Reads a response whose only member is a list.

@@ -1,6 +1,6 @@
 //! `--wait`: polls a stack, and shows its progress on stderr.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
 use libprocess::time::{millis, secs};
@@ -74,7 +74,7 @@ pub(super) async fn until_ready(
     let mut progress = Progress::new(client, flags);
     let (mut failed_task, mut failures_before) = (None, None);
     loop {
-        let stack = client.stack(name).await?;
+        let stack: StackView = client.poll(&format!("stacks/{name}")).await?;
         let instances = stack.services.iter().flat_map(|service| &service.instances);
         let failing =
             instances.clone().filter(|instance| instance.failed_task.is_some()).max_by_key(|instance| instance.restarts);
@@ -116,7 +116,8 @@ pub(super) async fn until_ready(
 pub(super) async fn until_down(client: &Client, name: &str, flags: &WaitFlags) -> Result<bool, Failure> {
     let mut progress = Progress::new(client, flags);
     loop {
-        match client.stacks().await?.into_iter().find(|stack| stack.name == name) {
+        let listing: BTreeMap<String, Vec<StackView>> = client.poll("stacks").await?;
+        match listing.into_values().flatten().find(|stack| stack.name == name) {
             None => return Ok(false),
             Some(StackView { state: StackState::Down, .. }) => return Ok(true),
             Some(stack @ StackView { state: StackState::Stopping, .. }) => progress.pause(&stack).await?,

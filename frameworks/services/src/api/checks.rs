@@ -15,7 +15,7 @@ use crate::{
         launch::Rendered,
         members::{Dependencies, Dependency, Member, Surroundings},
     },
-    stack::{check_name, suggestion},
+    stack::{Options, check_name, suggestion},
     template::{Format, Renderer},
 };
 
@@ -67,7 +67,7 @@ impl Checker<'_> {
     fn find(&self, group: &str) -> Option<(&Arc<Spec>, u32)> {
         let (stack, name) = group.split_once('.')?;
         if stack == self.stack.name() {
-            return Some((self.next.services.get(name)?, self.stack.count_after(name, self.next)));
+            return Some((self.next.services.get(name)?, self.stack.count_after(name, self.next, &Options::new())));
         }
         let stack = self.services.stacks.get(stack).filter(|stack| !stack.is_down())?;
         Some((stack.current().services.get(name)?, stack.services.get(name)?.state.count))
@@ -97,7 +97,7 @@ impl Checker<'_> {
             dependencies
                 .insert(alias.clone(), Dependency { instances: examples(other, count), dns: other.dns_name("services") });
         }
-        let members = examples(spec, self.stack.count_after(&spec.name, self.next));
+        let members = examples(spec, self.stack.count_after(&spec.name, self.next, &Options::new()));
         let surroundings = Surroundings::new(spec, &members, &dependencies);
         let render = |member: &Member| {
             let context = surroundings.context(member, None);

@@ -67,8 +67,8 @@ pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, s
     let mut next = Revision::new(&identity, number, record).map_err(ApiError::bad_request)?;
     assign_versions(stack, &mut next, number);
     checks::check(services, call, stack, &next)?;
-    check_capacity(stack, &next, step)?;
-    let plan = plan(stack, &next, number);
+    check_capacity(stack, &next, &request.options, step)?;
+    let plan = plan(stack, &next, number, &request.options);
     if request.dry_run {
         return Ok(plan);
     }
@@ -79,7 +79,7 @@ pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, s
     let stack = services.stacks.entry(name.clone()).or_insert(new);
     stack.revisions.entry(number).or_insert(next);
     stack.state.failure = None;
-    stack.switch_to(number, Phase::RollingOut, step);
+    stack.switch_to(number, Phase::RollingOut, &request.options, step);
     stack.prune(step);
     services.on_stack_changed(&name);
     Ok(plan)
@@ -100,11 +100,11 @@ pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, st
         ApiError::not_found(format!("the stack has only the revisions {:?}", Vec::from_iter(stack.revisions.keys())))
     })?;
     checks::check(services, call, stack, next)?;
-    let plan = plan(stack, next, number);
+    let plan = plan(stack, next, number, &Options::new());
 
     let stack = find_to_change(services, call, name)?;
     stack.state.failure = None;
-    stack.switch_to(number, Phase::RollingBack, step);
+    stack.switch_to(number, Phase::RollingBack, &Options::new(), step);
     services.on_stack_changed(name);
     Ok(plan)
 }
@@ -177,19 +177,19 @@ fn assign_versions(stack: &Deployment, next: &mut Revision, number: u64) {
     }
 }
 
-fn check_capacity(stack: &Deployment, next: &Revision, step: &Step) -> Result<(), ApiError> {
+fn check_capacity(stack: &Deployment, next: &Revision, set: &Options, step: &Step) -> Result<(), ApiError> {
     let added = |name: &String| {
         let running = stack.services.get(name).map_or(0, |service| service.wanted());
-        stack.count_after(name, next).saturating_sub(running) as usize
+        stack.count_after(name, next, set).saturating_sub(running) as usize
     };
     step.check_capacity(next.services.keys().map(added).sum::<usize>() * INSTANCE_BYTES)
 }
 
-fn plan(stack: &Deployment, next: &Revision, number: u64) -> Plan {
+fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options) -> Plan {
     let current = stack.revisions.get(&stack.state.revision);
     let mut changes = current.map(|current| option_changes(&current.options, &next.options)).unwrap_or_default();
     for (name, spec) in &next.services {
-        let count = stack.count_after(name, next);
+        let count = stack.count_after(name, next, set);
         let Some(running) = stack.services.get(name).filter(|service| !service.conditions.stops) else {
             let kept = stack.services.get(name).map_or(0, |service| service.replicas.all().range(..count).count());
             let volumes = if kept > 0 { format!(", {kept} on their kept volumes") } else { String::new() };
