@@ -106,6 +106,7 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
             let scale = Request::post("/v1/stacks/classified-stack/services/main/scale", &json!({ "instances": 1 }));
             vec![get(""), scale]
         }
+        "/v1/ui" => ["/stacks", "/instances"].map(get).into(),
         "/v1/repositories" => {
             let change = Request::post("/v1/repositories/extra", &json!({ "origin": "here", "files": {} }));
             vec![get(""), Request { method: "PUT".into(), ..change.clone() }, Request { method: "DELETE".into(), ..change }]

@@ -186,6 +186,7 @@ const RULES: &[(&str, Rule)] = &[
     ("POST /v1/stacks", Changes("run_tasks")),
     ("/v1/instances", Listing("view_tasks")),
     ("/v1/volumes", Scoped("view_tasks")),
+    ("/v1/ui", Listing("view_tasks")),
     ("/v1/balancer", Viewing("view_tasks")),
     ("/v1/schema", Granted),
     ("/v1/packages", Granted),
