@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::{
     Descriptor, Host, Step,
-    http::{ApiError, Call},
+    http::{Answer, ApiError, Call},
     offers::Placement,
     replicas::Home,
     table::{LoadError, Snapshot},
@@ -79,6 +79,12 @@ pub trait Framework: Sized + Send + 'static {
     /// A small JSON object for `mesos actor`. Its numeric members are also metrics.
     fn inspect(&self) -> Value {
         Value::Null
+    }
+
+    /// Replaces [`on_request`](Self::on_request) in a framework whose responses may need I/O.
+    #[doc(hidden)]
+    fn answer(&mut self, call: &Call<'_>, step: &mut Step) -> Answer<Self> {
+        Answer::Now(self.on_request(call, step).unwrap_or_else(Response::from))
     }
 
     /// For a framework whose stored format has its own task records: the active tasks after [`load`](Self::load). The library

@@ -2,7 +2,7 @@
 //!
 //! So no task is launched, no update acknowledged and no request answered that the next leader would not know about.
 
-use std::{collections::BTreeSet, mem::take, time::Duration};
+use std::{any::Any, collections::BTreeSet, mem::take, time::Duration};
 
 use libprocess::{Node, Relation, http::Response};
 use mesos_driver::{
@@ -14,7 +14,8 @@ use mesos_driver::{
 use serde_json::{Value, json};
 
 use crate::{
-    Framework, Settings, http,
+    Framework, Settings,
+    http::{self, Answer, ApiError, Callback, Work},
     instance::Instance,
     offers::{self, Pool, RoleChange, Subscription},
     step::Effect,
@@ -27,6 +28,8 @@ const WAKE: Key = Key("wake");
 const MAX_SLEEP: Duration = secs(1);
 /// Messages that may share one commit.
 const MAX_UNCOMMITTED: usize = 256;
+/// Requests that wait for their [work](Answer::later).
+const MAX_DEFERRED: usize = 64;
 
 /// Starts an instance of a framework on `node`, and returns its top actor. `masters` has the syntax of `--master`.
 ///
@@ -64,6 +67,8 @@ pub struct Message(Input);
 enum Input {
     Event(Event),
     Http(HttpCall),
+    /// A request's work has ended with a [`Callback`], or was dropped because the caller gave up.
+    Resumed(HttpCall, Option<Box<dyn Any + Send>>),
     Wake,
 }
 
@@ -91,6 +96,10 @@ pub struct Host<F> {
     /// Messages since the last commit.
     uncommitted: usize,
     responses: Vec<(Reply<Response>, Response)>,
+    /// Work that starts after the next commit.
+    deferred: Vec<(HttpCall, Work<F>)>,
+    /// The number of requests whose work is deferred or running.
+    unfinished: usize,
     /// Dropping an update acknowledges it.
     updates: Vec<Update>,
     /// The names of the gauges that have been set.
@@ -125,6 +134,8 @@ impl<F: Framework> Actor for Host<F> {
             address,
             uncommitted: 0,
             responses: Vec::new(),
+            deferred: Vec::new(),
+            unfinished: 0,
             updates: Vec::new(),
             gauges: BTreeSet::new(),
             measured_at: Duration::ZERO,
@@ -137,10 +148,12 @@ impl<F: Framework> Actor for Host<F> {
         let is_wake = matches!(input, Input::Wake);
         match input {
             Input::Event(event) => self.on_event(event).await?,
-            Input::Http(call) => {
-                let approver = Approver::of(&self.node, &call.request);
-                let response = self.instance.on_request(&call.request, &approver, &self.address);
-                self.responses.push((call.reply, response));
+            Input::Http(call) => self.on_request(call, None),
+            Input::Resumed(call, callback) => {
+                self.unfinished -= 1;
+                if let Some(callback) = callback.and_then(|callback| callback.downcast::<Callback<F>>().ok()) {
+                    self.on_request(call, Some(*callback));
+                }
             }
             Input::Wake => {}
         }
@@ -149,6 +162,7 @@ impl<F: Framework> Actor for Host<F> {
         let mut sleep = Duration::ZERO;
         if is_wake || ctx.waiting() == 0 || self.uncommitted >= MAX_UNCOMMITTED {
             self.commit().await?;
+            self.start_deferred(ctx);
             let next = self.instance.step.timers.next();
             sleep = next.map_or(MAX_SLEEP, |time| time.saturating_sub(ctx.clock().since_epoch()).min(MAX_SLEEP));
         }
@@ -182,6 +196,32 @@ impl<F> Drop for Host<F> {
 }
 
 impl<F: Framework> Host<F> {
+    fn on_request(&mut self, call: HttpCall, resumed: Option<Callback<F>>) {
+        let approver = Approver::of(&self.node, &call.request);
+        match self.instance.on_request(&call.request, &approver, &self.address, resumed) {
+            Answer::Now(response) => self.responses.push((call.reply, response)),
+            Answer::Later(_) if self.unfinished >= MAX_DEFERRED => {
+                let error = ApiError::new(503, format!("{MAX_DEFERRED} slow requests are in progress; retry shortly"));
+                self.responses.push((call.reply, error.into()));
+            }
+            Answer::Later(work) => {
+                self.unfinished += 1;
+                self.deferred.push((call, work));
+            }
+        }
+    }
+
+    fn start_deferred(&mut self, ctx: &mut Context<Self>) {
+        for (call, work) in take(&mut self.deferred) {
+            let running = call.reply.while_wanted(work(self.node.clone()));
+            let resume = move |callback: Option<Callback<F>>| {
+                Message(Input::Resumed(call, callback.map(|callback| Box::new(callback) as Box<dyn Any + Send>)))
+            };
+            // The current message may be another request, whose deadline must not apply.
+            ctx.on_own_time(|ctx| ctx.pipe(running, resume));
+        }
+    }
+
     async fn on_event(&mut self, event: Event) -> Result<(), Exit> {
         self.leadership.record(&event).await?;
         self.subscription.on_event(&event, self.node.clock().now());

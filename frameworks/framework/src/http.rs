@@ -2,7 +2,12 @@
 //!
 //! Every framework also serves `GET /framework`, with its waiting demands and active tasks. `?owner=NAME` selects one owner.
 
-use libprocess::http::{Request, Response};
+use std::pin::Pin;
+
+use libprocess::{
+    Node,
+    http::{Request, Response},
+};
 use mesos_driver::{
     access::{Approver, Denied, Workload},
     json,
@@ -47,6 +52,33 @@ impl Call<'_> {
     /// The error for a method and path that the framework does not serve.
     pub fn no_route(&self) -> ApiError {
         ApiError::not_found(format!("there is no endpoint {} {}", self.request.method, self.request.path))
+    }
+}
+
+/// A response, or I/O that has to come first. See [`Framework::answer`](crate::Framework::answer).
+#[doc(hidden)]
+pub enum Answer<F> {
+    Now(Response),
+    Later(Work<F>),
+}
+
+pub(crate) type Work<F> = Box<dyn FnOnce(Node) -> Pin<Box<dyn Future<Output = Callback<F>> + Send>> + Send>;
+pub(crate) type Callback<F> = Box<dyn FnOnce(&mut F, &Call<'_>, &mut Step) -> Answer<F> + Send>;
+
+impl<F: 'static> Answer<F> {
+    /// Starts `work` after the commit, and passes its result to the callback `then`. Other callbacks run in between. If the
+    /// caller gives up or the leader changes, the work is dropped and `then` does not run.
+    pub fn later<T: Send + 'static, W: Future<Output = T> + Send + 'static>(
+        work: impl FnOnce(Node) -> W + Send + 'static,
+        then: impl FnOnce(T, &mut F, &Call<'_>, &mut Step) -> Answer<F> + Send + 'static,
+    ) -> Answer<F> {
+        Answer::Later(Box::new(move |node| {
+            Box::pin(async move {
+                let result = work(node).await;
+                let callback: Callback<F> = Box::new(move |framework, call, step| then(result, framework, call, step));
+                callback
+            })
+        }))
     }
 }
 

@@ -16,7 +16,7 @@ use mesos_protocol::{
 
 use crate::{
     Framework, Settings, Step,
-    http::{self, Call},
+    http::{self, Answer, Call, Callback},
     offers::{self, Pool, Reply},
     table::{self, LoadError, Snapshot},
     tasks::{self, Outcome, Task},
@@ -96,16 +96,24 @@ impl<F: Framework> Instance<F> {
         self.apply(F::on_subscribed);
     }
 
-    pub(crate) fn on_request(&mut self, request: &Request, approver: &Approver, leader: &str) -> Response {
+    /// `resumed` continues a request whose [work](Answer::later) has ended.
+    pub(crate) fn on_request(
+        &mut self,
+        request: &Request,
+        approver: &Approver,
+        leader: &str,
+        resumed: Option<Callback<F>>,
+    ) -> Answer<F> {
         let path: Vec<&str> = request.path.split('/').filter(|segment| !segment.is_empty()).collect();
         let method = if request.method == "HEAD" { "GET" } else { &request.method };
         let call = Call { method, path: &path, request, approver, leader };
-        let result = if path.first().copied() == http::STATUS_ROUTE.strip_prefix('/') {
-            http::status(&F::DESCRIPTOR, &call, &self.step)
-        } else {
-            self.apply(|framework, step| framework.on_request(&call, step))
-        };
-        result.unwrap_or_else(Response::from)
+        if path.first().copied() == http::STATUS_ROUTE.strip_prefix('/') {
+            return Answer::Now(http::status(&F::DESCRIPTOR, &call, &self.step).unwrap_or_else(Response::from));
+        }
+        self.apply(|framework, step| match resumed {
+            Some(callback) => callback(framework, &call, step),
+            None => framework.answer(&call, step),
+        })
     }
 
     /// Returns the outcome, if the task is recorded.

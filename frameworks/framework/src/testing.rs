@@ -110,9 +110,12 @@ impl<F: Framework> Harness<F> {
 
     /// Sends any request as any caller.
     pub fn request(&mut self, request: &Request, approver: &Approver) -> Response {
-        let response = self.instance.on_request(request, approver, &format!("leader:{}", F::DESCRIPTOR.port));
+        let answer = self.instance.on_request(request, approver, &format!("leader:{}", F::DESCRIPTOR.port), None);
         self.commit();
-        response
+        match answer {
+            crate::http::Answer::Now(response) => response,
+            crate::http::Answer::Later(_) => Response::error(501, "this request needs I/O; test it with a cluster"),
+        }
     }
 
     /// Offers resources such as `cpus:2;mem:1024` in the default role. `host` is also the agent's id. Returns the new tasks.
