@@ -3,13 +3,14 @@
 //! Receives  `Join` from a driver's maker; `Subscribed` and `Left` from drivers.
 //! Answers   each `Join` with the masters, the operator's flags, and the id that the framework's earlier life had.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use libprocess::{Actor, Context, Exit, Name, Node, Reply};
+use libprocess::{Actor, Context, Exit, Name, Node, Reply, http::Request, time::secs};
 use mesos_access::security::Security;
 use mesos_detector::Detector;
 use mesos_protocol::ids::{ClusterId, FrameworkId};
 use nix::unistd;
+use serde::de::DeserializeOwned;
 
 use crate::flags::Flags;
 
@@ -68,6 +69,18 @@ pub async fn join(node: &Node, mut flags: Flags) -> Result<(), Exit> {
 /// The user that runs this program, which is the default of [`Flags::user`].
 pub fn current_user() -> Option<String> {
     unistd::User::from_uid(unistd::geteuid()).ok().flatten().map(|user| user.name)
+}
+
+/// Reads one of the leading master's endpoints for frameworks.
+pub(crate) async fn read_master<T: DeserializeOwned>(node: &Node, path: &str, timeout: Duration) -> Result<T, Exit> {
+    let cluster = node.find(NAME).ok_or_else(|| Exit::failed("this node has not joined a cluster"))?;
+    let detector = cluster.ask(Message::Detector, secs(1)).await?;
+    let master = detector.find(node).await?;
+    let response = node.fetch(master, Request::get(path), timeout).await?;
+    if !response.is_success() {
+        return Err(Exit::failed(format!("the master responded with status {}", response.status)));
+    }
+    Ok(serde_json::from_slice(&response.body)?)
 }
 
 /// Remembers for the frameworks of its node.

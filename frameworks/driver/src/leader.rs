@@ -9,6 +9,8 @@
 //! `/ping` itself.
 
 mod candidate;
+#[doc(hidden)]
+pub mod peer;
 mod proxy;
 mod sections;
 

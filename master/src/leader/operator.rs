@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use libprocess::http::{Request, Response};
+use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
 use mesos_allocator::{Allocator, Error};
 use mesos_http::legacy::jsonp;
@@ -26,6 +26,7 @@ const AGENT_TIMEOUT: Duration = secs(10);
 #[derive(Debug)]
 pub(crate) enum Event {
     Request(&'static Endpoint, Request, Reply<Response>),
+    PeerFrameworks(Request, Reply<Response>),
     Refused(Response, Reply<Response>),
     QuotasChecked(u64, Result<Edit, Refusal>),
     AgentSlow(u64),
@@ -71,6 +72,10 @@ impl Leader {
                 Message::OperatorEvent(Event::Request(endpoint, request, reply))
             });
         }
+        let help = "for frameworks, over QUIC: the trusted frameworks, with their addresses";
+        ctx.route("/master/peer-frameworks", Access::Open, help, |request, reply| {
+            Message::OperatorEvent(Event::PeerFrameworks(request, reply))
+        });
         let (flags, master) = (&self.args.policy, &mut self.master);
         let agents = master.state.recovered.len() as f64;
         master.removals.interval = flags.agent_removal_rate_limit;
@@ -84,6 +89,7 @@ impl Leader {
     pub(super) fn on_operator_event(&mut self, event: Event, ctx: &mut Context<Self>) {
         match event {
             Event::Request(endpoint, request, reply) => self.on_endpoint(endpoint, request, reply, ctx),
+            Event::PeerFrameworks(request, reply) => reply.send(trusted::peers(&ctx.node(), &self.master.state, &request)),
             Event::Refused(response, reply) => reply.send(response),
             Event::QuotasChecked(ticket, Ok(edit)) => self.master.edit(edit, Some(ticket)),
             Event::QuotasChecked(ticket, Err(refusal)) => self.requests.finish(ticket, Err(refusal), ctx),

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use libprocess::http::Request;
+use libprocess::http::{Request, Response};
 use libprocess::{Node, Role};
 use mesos_access::{Approver, Caller};
 use serde_json::{Value, json};
@@ -48,4 +48,15 @@ pub(crate) fn frameworks(node: &Node, state: &State, request: &Request) -> Value
         }
     }
     json!({ "frameworks": trusted, "disconnected": disconnected, "disconnected_kinds": disconnected_kinds })
+}
+
+/// `/master/peer-frameworks`: the same list for a framework that is itself trusted, and passes its users' requests on.
+pub(crate) fn peers(node: &Node, state: &State, request: &Request) -> Response {
+    let refusal = "this endpoint is for frameworks with the cluster key or the grant `framework`";
+    let Some(role) = request.role else { return Response::error(404, refusal) };
+    let is_framework = role == Role::Framework || (role == Role::Anyone && node.role() == Role::Anyone);
+    if !is_framework || !Approver::of(node, request).serves_all_roles() {
+        return Response::error(403, refusal);
+    }
+    Response::json(&frameworks(node, state, request))
 }

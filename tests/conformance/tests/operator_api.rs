@@ -125,9 +125,9 @@ fn followers_redirect_every_route_of_the_leader() {
     let routes = on_leader.iter().filter(|route| !on_follower.contains(route));
     let routes: Vec<&str> = routes.map(|route| route["path"].as_str().unwrap()).collect();
     assert!(routes.contains(&"/master/weights"), "{routes:?}");
-    // The web UI's routes have no spelling without the prefix.
+    // The routes for the web UI and for frameworks have no spelling without the prefix.
     let unprefixed = routes.iter().map(|path| path.strip_prefix("/master").expect(path));
-    let unprefixed = unprefixed.filter(|path| !["/agent", "/ui", "/ui/sections"].contains(path));
+    let unprefixed = unprefixed.filter(|path| !["/agent", "/ui", "/ui/sections", "/peer-frameworks"].contains(path));
     for path in routes.iter().copied().chain(unprefixed).chain(spellings) {
         assert_eq!(get(0, path).0, format!("307 http://{}{path}", site.addresses[1]));
     }

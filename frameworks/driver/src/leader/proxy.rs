@@ -11,12 +11,19 @@ use mesos_access::{Approver, Caller, acl::Action};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::HttpCall;
+use super::{HttpCall, peer};
 
 pub(super) const ROUTE: &str = "/election/forwarded";
 
 /// Carries the [`Origin`]. HTTP clients cannot send this header name.
 const ORIGIN: &str = ":origin";
+
+/// Replaces [`ORIGIN`] in a request from [another framework](super::peer). Release 0.2.0 lacks the checks for those, and
+/// refuses them because it does not know this name.
+pub(super) const PEER_ORIGIN: &str = ":peer-origin";
+
+/// Marks a request that a node on another host has forwarded.
+pub(super) const FROM_OTHER_HOST: &str = ":from-other-host";
 
 /// The fields of a request that forwarding overwrites.
 #[derive(Serialize, Deserialize)]
@@ -69,8 +76,8 @@ pub(super) fn deliver<M: From<HttpCall> + Send + 'static>(node: &Node, actor: &P
     });
 }
 
-/// Sends a request to the leader's node, once: a write may not be safe to repeat.
-pub(super) fn forward(node: &Node, leader: SocketAddr, HttpCall { mut request, reply }: HttpCall) {
+/// Addresses a request to [`ROUTE`], with its path and caller in `header`.
+pub(super) fn wrap(mut request: Request, header: &str) -> Request {
     let origin = Origin {
         caller: Caller::of(&request),
         path: std::mem::replace(&mut request.path, ROUTE.to_owned()),
@@ -80,7 +87,13 @@ pub(super) fn forward(node: &Node, leader: SocketAddr, HttpCall { mut request, r
         principal: request.principal.take().map(|principal| principal.to_string()),
     };
     request.headers.remove("authorization");
-    request.headers.insert(ORIGIN.to_owned(), json!(origin).to_string());
+    request.headers.insert(header.to_owned(), json!(origin).to_string());
+    request
+}
+
+/// Sends a request to the leader's node, once: a write may not be safe to repeat.
+pub(super) fn forward(node: &Node, leader: SocketAddr, HttpCall { request, reply }: HttpCall) {
+    let request = wrap(request, ORIGIN);
     let sender = node.clone();
     node.run_beside(async move {
         let failed = |cause| error(503, &format!("the leader at {leader} did not respond: {cause}; retry shortly"));
@@ -95,11 +108,21 @@ pub(super) fn unwrap(node: &Node, request: &mut Request) -> Result<(), Response>
     // With --insecure, every node has the role `Anyone`.
     let is_peer = request.role == Some(node.role())
         && request.peer_principal().is_none_or(|principal| node.principal().as_deref() == Some(principal));
-    let origin = request.headers.remove(ORIGIN).filter(|_| is_peer).and_then(|text| serde_json::from_str(&text).ok());
+    // A follower passes on the headers that its QUIC caller chose, so only the one that it sets itself counts.
+    let is_from_follower = request.headers.contains_key(ORIGIN);
+    let header = if is_from_follower { ORIGIN } else { PEER_ORIGIN };
+    if !is_peer && request.headers.contains_key(PEER_ORIGIN) {
+        return Err(error(403, "the two frameworks cannot vouch for callers; give both the cluster key or one principal"));
+    }
+    let sender = request.asker.as_deref().and_then(|asker| asker.parse::<SocketAddr>().ok());
+    if sender.is_none_or(|sender| sender.ip() != node.address().ip()) {
+        request.headers.insert(FROM_OTHER_HOST.to_owned(), String::new());
+    }
+    let origin = request.headers.remove(header).filter(|_| is_peer).and_then(|text| serde_json::from_str(&text).ok());
     let Origin { path, rest, asker, role, principal, caller } =
         origin.ok_or_else(|| error(403, "only followers may forward requests"))?;
     (request.path, request.rest, request.asker, request.role) = (path, rest, asker, role);
     caller.restore(request);
     request.principal = principal.map(|name| Principal { value: Some(name), ..Principal::default() });
-    Ok(())
+    if is_from_follower { Ok(()) } else { peer::admit(node, request) }
 }

@@ -1,10 +1,6 @@
 //! The frameworks that announce a section of the web UI. A framework's page cannot ask a master, which is another origin.
 
-use libprocess::{
-    Exit, Node,
-    http::{Request, Response},
-    time::secs,
-};
+use libprocess::{Exit, Node, http::Response, time::secs};
 use mesos_access::{Approver, security::Security};
 use mesos_protocol::{framework::FrameworkInfo, roles::Role};
 use serde::Deserialize;
@@ -46,14 +42,7 @@ async fn fetch(node: &Node) -> Result<Vec<Section>, Exit> {
     if node.gate::<Security>().is_some_and(|gate| !gate.has_policy()) {
         return Err(Exit::failed("the masters have not sent the access policy yet"));
     }
-    let cluster = node.find(cluster::NAME).ok_or_else(|| Exit::failed("this node has not joined a cluster"))?;
-    let detector = cluster.ask(cluster::Message::Detector, secs(1)).await?;
-    let master = detector.find(node).await?;
-    let response = node.fetch(master, Request::get("/master/ui/sections"), secs(2)).await?;
-    if !response.is_success() {
-        return Err(Exit::failed(format!("the master responded with status {}", response.status)));
-    }
-    Ok(serde_json::from_slice(&response.body)?)
+    cluster::read_master(node, "/master/ui/sections", secs(2)).await
 }
 
 fn visible(sections: Vec<Section>, approver: &Approver) -> Vec<Value> {

@@ -83,6 +83,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/master/tasks", Listing("view_tasks")),
     ("/master/ui", Listing("view_tasks")),
     ("/master/ui/sections", Internal),
+    ("/master/peer-frameworks", Internal),
     ("/master/weights", Listing("view_roles")),
     ("/master/offers", Scoped("view_frameworks")),
     ("/master/why", Scoped("view_frameworks")),
@@ -193,6 +194,9 @@ const RULES: &[(&str, Rule)] = &[
     ("/v1/repositories", Granted),
     ("PUT /v1/repositories", Needs("administer")),
     ("DELETE /v1/repositories", Needs("administer")),
+    // The DC/OS package API of services.
+    ("/capabilities", Granted),
+    ("/package", Scoped("view_tasks")),
     // The DNS server.
     ("/v1/hosts", Open),
     ("/v1/services", Open),
