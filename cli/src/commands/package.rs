@@ -1,6 +1,7 @@
 //! `mesos package`: the catalogue, and the stacks that were installed from it.
 
 mod repositories;
+mod universe;
 
 use clap::{Args, Subcommand};
 use mesos_services::model::{PackageView, UpRequest};
@@ -54,7 +55,7 @@ pub(crate) enum PackageCommand {
         #[command(flatten)]
         change: ChangeFlags,
     },
-    /// List the stacks that were installed from packages.
+    /// List the stacks and Marathon apps that were installed from packages.
     List(SchedulerFlags),
     /// Update an installed stack to its package's newest version, and change its options.
     #[command(after_help = "Example:\n  mesos package upgrade kafka --set config.log.retention.hours=24 --wait")]
@@ -71,7 +72,7 @@ pub(crate) enum PackageCommand {
         #[command(flatten)]
         change: ChangeFlags,
     },
-    /// Stop an installed stack. Its volumes are kept.
+    /// Stop an installed stack. Its volumes are kept. For a Universe package, give its app's id, such as /nginx.
     Uninstall(DownArgs),
     /// Manage the repositories of packages.
     #[command(subcommand)]
@@ -92,8 +93,7 @@ pub(super) fn run(command: PackageCommand, as_json: bool) -> Result<(), Failure>
             search(&Client::with(&scheduler, async |client| client.list(&path).await)?, as_json)
         }
         PackageCommand::Describe { package, version, source, scheduler } => {
-            let query = version.package_version.map(|version| format!("?version={}", escaped(&version))).unwrap_or_default();
-            let path = format!("packages/{}{query}", escaped(&package));
+            let path = package_path(&package, &version);
             let package: PackageView = Client::with(&scheduler, async |client| client.get(&path).await)?;
             if source {
                 views::print_source(&package.source.unwrap_or_default(), as_json)
@@ -102,15 +102,21 @@ pub(super) fn run(command: PackageCommand, as_json: bool) -> Result<(), Failure>
             }
         }
         PackageCommand::Install { package, version, names, options, change } => {
+            let path = package_path(&package, &version);
             let (package, version) = (Some(package), version.package_version);
             let request = UpRequest { package, version, only_new: true, ..names.request(&options) };
-            Client::with(&change.scheduler, async |client| change.submit(client, &request, as_json).await)
+            Client::with(&change.scheduler, async |client| {
+                if client.get::<PackageView>(&path).await?.is_universe {
+                    return universe::install(client, &request, &change, as_json).await;
+                }
+                change.submit(client, &request, as_json).await
+            })
         }
-        PackageCommand::List(scheduler) => {
-            let mut stacks = Client::with(&scheduler, async |client| client.stacks().await)?;
+        PackageCommand::List(scheduler) => Client::with(&scheduler, async |client| {
+            let mut stacks = client.stacks().await?;
             stacks.retain(|stack| stack.package.is_some());
-            views::list(&stacks, as_json)
-        }
+            universe::list_with(client, &stacks, as_json).await
+        }),
         PackageCommand::Upgrade { stack, version, options, plan, change } => {
             Client::with(&change.scheduler, async |client| {
                 let package = client.stack(&stack).await?.package;
@@ -127,9 +133,15 @@ pub(super) fn run(command: PackageCommand, as_json: bool) -> Result<(), Failure>
                     .await
             })
         }
+        PackageCommand::Uninstall(args) if args.stack.starts_with('/') => universe::uninstall(&args, as_json),
         PackageCommand::Uninstall(args) => service::down(&args, as_json),
         PackageCommand::Repo(command) => repositories::run(command, as_json),
     }
+}
+
+fn package_path(package: &str, version: &VersionFlag) -> String {
+    let query = version.package_version.as_ref().map(|version| format!("?version={}", escaped(version)));
+    format!("packages/{}{}", escaped(package), query.unwrap_or_default())
 }
 
 fn search(packages: &[PackageView], as_json: bool) -> Result<(), Failure> {

@@ -152,12 +152,12 @@ pub(crate) struct ChangeFlags {
 #[derive(Args, Debug)]
 pub(crate) struct DownArgs {
     /// The stack.
-    stack: String,
+    pub(super) stack: String,
     /// Also destroy its volumes, with their data.
     #[arg(long)]
-    destroy_data: bool,
+    pub(super) destroy_data: bool,
     #[command(flatten)]
-    change: ChangeFlags,
+    pub(super) change: ChangeFlags,
 }
 
 pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure> {

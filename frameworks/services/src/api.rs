@@ -2,7 +2,7 @@
 
 mod balancer;
 mod checks;
-mod control;
+pub(crate) mod control;
 pub(crate) mod up;
 pub(crate) mod views;
 mod volumes;
@@ -22,6 +22,8 @@ pub(crate) const ROUTES: &[(&str, &str)] = &[
     ("/v1/packages", "The package catalogue."),
     ("/v1/repositories", "Lists, adds and removes package repositories."),
     ("/v1/ui", "Lists and details for the web UI."),
+    ("/capabilities", "Tells the DC/OS command line that /package is served."),
+    ("/package", "The DC/OS package API."),
 ];
 
 pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use mesos_framework::prelude::*;
 
 use crate::{
+    dcos::universe,
     model::{PackageView, RepositoryRequest, RepositoryView},
     stack::{OptionSpec, Package, StackFile, check_name, suggestion},
     storage,
@@ -23,6 +24,8 @@ pub(crate) struct Entry {
     pub(crate) package: Package,
     pub(crate) options: BTreeMap<String, OptionSpec>,
     pub(crate) source: String,
+    /// For a package in the Universe format: the number that orders its versions.
+    pub(crate) release: Option<u64>,
 }
 
 struct Repository {
@@ -37,18 +40,21 @@ pub(crate) struct Catalogue {
 
 impl Entry {
     fn parse(source: &str) -> Result<Entry, String> {
+        if let Some(entry) = universe::entry(source)? {
+            return Ok(entry);
+        }
         let file = StackFile::parse(source)?;
         let options = file.all_options();
         let (Some(name), Some(package)) = (file.name, file.package) else {
             return Err("a package needs the members name and package".to_owned());
         };
         check_name("package", &name)?;
-        Ok(Entry { name, package, options, source: source.to_owned() })
+        Ok(Entry { name, package, options, source: source.to_owned(), release: None })
     }
 
     /// Compares the numbers in versions as numbers.
-    fn version_order(&self) -> Vec<(u64, &str)> {
-        self.package.version.split(['.', '-']).map(|part| (part.parse().unwrap_or(0), part)).collect()
+    fn version_order(&self) -> (Option<u64>, Vec<(u64, &str)>) {
+        (self.release, self.package.version.split(['.', '-']).map(|part| (part.parse().unwrap_or(0), part)).collect())
     }
 }
 
@@ -141,6 +147,7 @@ impl Catalogue {
             return Err(ApiError::new(409, format!("there are {MAX_REPOSITORIES} repositories already; remove one")));
         }
         let RepositoryRequest { origin, files } = request;
+        let files = universe::expand(files).map_err(ApiError::bad_request)?;
         let bytes = origin.len() + files.values().map(String::len).sum::<usize>();
         if files.len() > MAX_FILES || bytes > MAX_BYTES {
             return Err(ApiError::new(413, format!("a repository has at most {MAX_FILES} files and 768 KiB; split it")));
@@ -182,5 +189,6 @@ fn view(entry: &Entry, repository: &str, versions: &[&Entry]) -> PackageView {
         versions: versions.iter().map(|entry| entry.package.version.clone()).collect(),
         options: entry.options.clone(),
         source: None,
+        is_universe: entry.release.is_some(),
     }
 }

@@ -8,6 +8,7 @@
 
 mod api;
 mod catalogue;
+mod dcos;
 mod deployment;
 #[doc(hidden)]
 pub mod model;

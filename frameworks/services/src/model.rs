@@ -213,6 +213,9 @@ pub struct PackageView {
     pub versions: Vec<String>,
     pub options: BTreeMap<String, OptionSpec>,
     pub source: Option<String>,
+    /// It has the Universe format, and installs as a Marathon app through `POST /package/install`.
+    #[serde(default)]
+    pub is_universe: bool,
 }
 
 /// A repository's packages. The client reads them, so the scheduler fetches nothing.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_framework::{
+    http::Answer,
     prelude::*,
     replicas::{Home, group_of, index_of},
 };
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 use crate::{
     api,
     catalogue::Catalogue,
+    dcos,
     deployment::{Deployment, Phase},
     revision::Spec,
     service::{
@@ -76,6 +78,13 @@ impl Framework for Services {
         // Responses describe what the earlier messages of this commit have led to.
         self.before_commit(step);
         api::respond(self, call, step)
+    }
+
+    fn answer(&mut self, call: &Call<'_>, step: &mut Step) -> Answer<Services> {
+        match call.path {
+            ["capabilities" | "package", ..] => dcos::answer(self, call, step),
+            _ => Answer::Now(self.on_request(call, step).unwrap_or_else(Response::from)),
+        }
     }
 
     fn on_placed(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft> {

@@ -29,7 +29,7 @@ pub(crate) enum RepoCommand {
     Add {
         /// The repository's name.
         name: String,
-        /// A directory, or the path or URL of one package or an archive. Every .yaml, .yml and .json file is a package.
+        /// A directory, or the path or URL of one package or an archive. It holds stack files or Universe packages.
         origin: String,
         #[command(flatten)]
         scheduler: SchedulerFlags,
@@ -106,8 +106,9 @@ fn collect(root: &Path, directory: &Path, files: &mut BTreeMap<String, String>) 
     for entry in fs::read_dir(root.join(directory)).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let (path, kind) = (directory.join(entry.file_name()), entry.file_type().map_err(failed)?);
-        let is_package =
-            path.extension().is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension == *known));
+        let is_package = path
+            .extension()
+            .is_some_and(|extension| ["yaml", "yml", "json", "mustache"].iter().any(|known| extension == *known));
         if entry.file_name().as_encoded_bytes().starts_with(b".") || !(kind.is_dir() || is_package) {
             continue;
         }

@@ -88,6 +88,11 @@ impl Client {
         self.0.decode(&self.0.send(&request, Duration::ZERO).await.map_err(|failure| advise(&failure, advice))?)
     }
 
+    /// Calls the DC/OS package API, once.
+    pub(crate) async fn call_package_api(&self, call: &str, body: &Value) -> Result<Value, Failure> {
+        self.0.decode(&self.0.send(&Request::post(&format!("/package/{call}"), body), Duration::ZERO).await?)
+    }
+
     pub(crate) async fn stacks(&self) -> Result<Vec<StackView>, Failure> {
         self.list("stacks").await
     }

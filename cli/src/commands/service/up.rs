@@ -61,6 +61,10 @@ impl NameFlags {
 }
 
 impl ChangeFlags {
+    pub(crate) fn waits(&self) -> bool {
+        self.wait.is_set()
+    }
+
     pub(crate) async fn submit(&self, client: &Client, request: &UpRequest, as_json: bool) -> Result<(), Failure> {
         submit(client, request, &self.wait, as_json).await
     }

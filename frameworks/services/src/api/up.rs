@@ -114,6 +114,9 @@ fn choose_source(services: &Services, call: &Call<'_>, request: &UpRequest) -> R
     match (&request.source, &request.package, &request.name) {
         (None, Some(package), _) => {
             let found = services.catalogue.find(package, request.version.as_deref())?;
+            if found.is_universe {
+                return Err(conflict(format!("{package} runs as a Marathon app; use `mesos package install {package}`")));
+            }
             Ok((found.source.unwrap_or_default(), Some(found.name)))
         }
         _ if request.version.is_some() => Err(ApiError::bad_request("version goes only with package")),

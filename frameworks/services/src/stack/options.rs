@@ -54,7 +54,7 @@ pub enum OptionKind {
 
 impl OptionSpec {
     /// Converts a value, which may be text, to the option's type.
-    fn convert(&self, value: &Value) -> Result<Value, String> {
+    pub(crate) fn convert(&self, value: &Value) -> Result<Value, String> {
         let converted = self.kind.convert(value)?;
         let number = converted.as_f64();
         if let Some(minimum) = self.minimum.filter(|minimum| number.is_some_and(|number| number < *minimum)) {

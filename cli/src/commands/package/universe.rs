@@ -1,0 +1,83 @@
+//! Packages in the Universe format, which the scheduler's DC/OS package API installs as Marathon apps.
+
+use mesos_services::model::{StackView, UpRequest};
+use serde_json::{Value, json};
+
+use crate::{
+    commands::{
+        list,
+        service::{ChangeFlags, DownArgs, client::Client, views},
+        text,
+    },
+    failure::Failure,
+    output,
+    table::{Table, printable},
+};
+
+pub(super) async fn install(
+    client: &Client,
+    request: &UpRequest,
+    change: &ChangeFlags,
+    as_json: bool,
+) -> Result<(), Failure> {
+    if request.role.is_some() || request.user.is_some() || change.waits() {
+        return Err(Failure::new(
+            "this package runs as a Marathon app, so --role, --user and --wait do not apply; omit them",
+        ));
+    }
+    let mut options = json!({});
+    for (path, value) in &request.options {
+        let mut member = &mut options;
+        for name in path.split('.') {
+            if !member.is_object() && !member.is_null() {
+                return Err(Failure::new(format!("{path} is part of another option that is set; set only one of them")));
+            }
+            member = &mut member[name];
+        }
+        *member = value.clone();
+    }
+    let body = json!({
+        "packageName": request.package, "packageVersion": request.version, "appId": request.name, "options": options,
+    });
+    let installed = client.call_package_api("install", &body).await?;
+    if as_json {
+        return output::json(&installed);
+    }
+    output::line(printable(&format!("{} is being deployed; `mesos app list` shows it", text(&installed, "appId"))))?;
+    installed["postInstallNotes"].as_str().map_or(Ok(()), views::paragraph)
+}
+
+/// Prints the stacks, and then the apps.
+pub(super) async fn list_with(client: &Client, stacks: &[StackView], as_json: bool) -> Result<(), Failure> {
+    let installed = client.call_package_api("list", &json!({})).await?;
+    let describe = |one: &Value| {
+        let package = &one["packageInformation"]["packageDefinition"];
+        [text(one, "appId"), text(package, "name"), text(package, "version")]
+    };
+    let apps = Vec::from_iter(list(&installed, "packages").filter(|one| one["isStack"] == false).map(describe));
+    if as_json {
+        let apps = apps.iter().map(|[app, package, version]| json!({ "app": app, "package": package, "version": version }));
+        return output::json(&stacks.iter().map(|stack| json!(stack)).chain(apps).collect::<Value>());
+    }
+    views::list(stacks, false)?;
+    if apps.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::new(&["MARATHON APP", "PACKAGE", "VERSION"]);
+    apps.into_iter().for_each(|app| table.row(app));
+    output::line("")?;
+    views::print(&table)
+}
+
+pub(super) fn uninstall(DownArgs { stack: id, destroy_data, change }: &DownArgs, as_json: bool) -> Result<(), Failure> {
+    if *destroy_data || change.waits() {
+        return Err(Failure::new("--destroy-data and --wait do not apply to a Marathon app; omit them"));
+    }
+    let body = json!({ "appId": id });
+    let removed = Client::with(&change.scheduler, async |client| client.call_package_api("uninstall", &body).await)?;
+    if as_json {
+        return output::json(&removed);
+    }
+    output::line(format!("{id} is stopping"))?;
+    removed["results"][0]["postUninstallNotes"].as_str().map_or(Ok(()), views::paragraph)
+}
