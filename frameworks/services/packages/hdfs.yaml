@@ -201,8 +201,7 @@ services:
           done
         }
 
-        name_init() {
-          compgen -G 'data/name/current/fsimage_*.md5' >/dev/null && return
+        create_image() {
           touch data/leaving
           if [ "$SERVICE_INDEX" = 0 ] && ! $is_replacement; then
             # This refuses to overwrite journals that are in use.
@@ -212,6 +211,15 @@ services:
             sleep 1
           done
           hdfs namenode -bootstrapStandby -force
+        }
+
+        name_init() {
+          compgen -G 'data/name/current/fsimage_*.md5' >/dev/null || create_image
+          # If the replaced NameNode was the last active one, ZooKeeper has its old address, and no controller accepts that.
+          # Clearing it can collide with the other controller's attempts.
+          while $is_replacement && ! active_name_node && ! hdfs zkfc -formatZK -force; do
+            sleep 1
+          done
         }
 
         follow_leaving() {
