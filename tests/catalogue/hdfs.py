@@ -35,7 +35,7 @@ class Client:
         address = self.cluster.endpoints("hdfs.name", "http")[0]
         configuration = run("curl", "-sSf", "--noproxy", "*", f"http://{address}/conf")
         # A NameNode names itself as the default file system.
-        configuration = re.sub(r">hdfs://[0-9.:]*<", ">hdfs://hdfs<", configuration)
+        configuration = re.sub(r">hdfs://[^<]*<", ">hdfs://hdfs<", configuration)
         self.conf.mkdir(exist_ok=True)
         for name in ("core-site.xml", "hdfs-site.xml"):
             (self.conf / name).write_text(configuration)

@@ -8,7 +8,7 @@ package:
     The file system is hdfs://STACK. Clients need no authentication, and can act as any user.
     Clients, and agents that fetch hdfs:// URIs, need this configuration in HADOOP_CONF_DIR, and again after a NameNode was replaced:
       curl -sSf "http://$(mesos service endpoints hdfs.name --port http | cut -d, -f1)/conf" |
-        sed 's|>hdfs://[0-9.:]*<|>hdfs://hdfs<|' | tee core-site.xml > hdfs-site.xml
+        sed 's|>hdfs://[^<]*<|>hdfs://hdfs<|' | tee core-site.xml > hdfs-site.xml
     Scaling hdfs.data down first copies the blocks elsewhere, so it cannot end with fewer DataNodes than `replication`.
     After scaling up, run `hdfs balancer` to move existing blocks. Do not scale hdfs.journal or hdfs.name.
     Replace one instance at a time. A new DataNode is ready when HDFS has given up the old one, by default after up to 16 minutes.
