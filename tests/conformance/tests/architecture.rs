@@ -48,7 +48,10 @@ const EDGES: [(&str, &[&str]); 24] = [
     ("frameworks/framework", &["frameworks/driver", "protocol/access", "protocol/detector", "protocol", "libprocess"]),
     ("frameworks/marathon", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("frameworks/batch", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
-    ("frameworks/services", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
+    (
+        "frameworks/services",
+        &["frameworks/framework", "frameworks/driver", "executors", "slave/fetcher", "protocol", "libprocess"],
+    ),
     ("frameworks/chronos", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("protocol/http", &["protocol/access", "protocol/v1", "protocol", "libprocess"]),
     ("slave/fetcher", &["protocol", "libprocess"]),

@@ -70,10 +70,10 @@ pub(super) async fn list_with(client: &Client, stacks: &[StackView], as_json: bo
 }
 
 pub(super) fn uninstall(DownArgs { stack: id, destroy_data, change }: &DownArgs, as_json: bool) -> Result<(), Failure> {
-    if *destroy_data || change.waits() {
-        return Err(Failure::new("--destroy-data and --wait do not apply to a Marathon app; omit them"));
+    if change.waits() {
+        return Err(Failure::new("--wait does not apply to a Marathon app; omit it"));
     }
-    let body = json!({ "appId": id });
+    let body = json!({ "appId": id, "keepData": !destroy_data });
     let removed = Client::with(&change.scheduler, async |client| client.call_package_api("uninstall", &body).await)?;
     if as_json {
         return output::json(&removed);

@@ -24,12 +24,17 @@ pub(super) struct Selection {
     app_id: Option<String>,
     #[serde(default)]
     all: bool,
+    /// Refuses to uninstall an app with volumes. `dcos` warns of their loss instead.
+    #[serde(default)]
+    keep_data: bool,
 }
 
 struct Installation {
     /// An app's id, or `/STACK`.
     id: String,
     is_stack: bool,
+    /// Uninstalling it destroys persistent volumes.
+    loses_data: bool,
     package: String,
     version: String,
     description: String,
@@ -50,7 +55,7 @@ pub(super) fn uninstall(call: &Call<'_>, selection: Selection) -> Result<Answer,
     if selection.package_name.is_none() && selection.app_id.is_none() {
         return Err(ApiError::bad_request("expected packageName or appId"));
     }
-    let takes_all = selection.all;
+    let (takes_all, keeps_data) = (selection.all, selection.keep_data);
     Ok(with_selected(call, selection, move |selected, services, call, step| {
         if selected.is_empty() {
             return Err(ApiError::not_found(
@@ -60,6 +65,9 @@ pub(super) fn uninstall(call: &Call<'_>, selection: Selection) -> Result<Answer,
         if selected.len() > 1 && !takes_all {
             let ids = Vec::from_iter(selected.iter().map(|one| one.id.as_str())).join(", ");
             return Err(ApiError::new(409, format!("the package is installed as {ids}; use --app-id or --all")));
+        }
+        if let Some(app) = selected.iter().find(|one| keeps_data && one.loses_data) {
+            return Err(ApiError::new(409, format!("uninstalling {} destroys its volumes; add --destroy-data", app.id)));
         }
         for stack in selected.iter().filter(|one| one.is_stack) {
             control::down(services, call, &stack.id[1..], false, step)?;
@@ -119,6 +127,7 @@ fn stacks(services: &Services, call: &Call<'_>) -> Vec<Installation> {
         installed.push(Installation {
             id: format!("/{}", stack.name()),
             is_stack: true,
+            loses_data: false,
             package: name.clone(),
             version: package.version.clone(),
             description: package.description.clone(),
@@ -143,6 +152,11 @@ async fn apps(node: Node, original: Request) -> Result<Vec<Installation>, ApiErr
         Installation {
             id: text(&app["id"]),
             is_stack: false,
+            loses_data: app["container"]["volumes"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|one| one["persistent"].is_object()),
             package: text(&labels[NAME_LABEL]),
             version: text(&labels[VERSION_LABEL]),
             description: text(&metadata["description"]),
