@@ -124,7 +124,7 @@ need_test_programs() {
 
 # The programs of the default step `catalogue`. redis-tools has the server's binary too, and starts no system service.
 need_catalogue_programs() {
-    need_debian unshare=util-linux ip=iproute2 pgrep=procps redis-check-rdb=redis-tools \
+    need_debian unshare=util-linux ip=iproute2 pgrep=procps curl=curl redis-check-rdb=redis-tools \
         java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java && need_python
 }
 

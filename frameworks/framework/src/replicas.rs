@@ -10,6 +10,7 @@
 //!
 //! # Guarantees
 //! - An update, a drain or a departure stops no ready replica in place while [`Policy::max_unavailable`] are not ready.
+//!   For a stale task, that leaves out added replicas, and replaced ones after [`Policy::timeout`].
 //! - A replica with a volume runs only on that volume, which is destroyed only by [`Step::destroy_volume`].
 //! - A new leader continues where the last commit left off. Only back-off delays and timeouts start again.
 //!

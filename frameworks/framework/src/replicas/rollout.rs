@@ -25,6 +25,8 @@ pub(super) struct Rollout {
     failure: Option<String>,
     #[serde(skip)]
     progress_at: Option<Duration>,
+    #[serde(skip)]
+    replacing_since: Option<Duration>,
 }
 
 impl Replicas {
@@ -163,8 +165,8 @@ impl Replicas {
         let (policy, in_place) = (target.policy, target.policy.replaces_in_place());
         let size = if self.is_at_canaries(target) { policy.canaries - self.rollout.passed } else { policy.batch };
         let mut in_batch = self.replicas.range(..target.count).filter(|(_, replica)| replica.is_updating).count() as u32;
-        // A new member may become ready only once the others have been reconfigured to know it.
-        let mut unavailable = self.unavailable(false, policy, step);
+        // An added member may become ready only once the others have been reconfigured to know it.
+        let mut unavailable = self.unavailable(false, policy, step) + self.awaited_replacements(target, step);
         let new = self.unavailable(true, policy, step) - unavailable;
         self.is_disrupting |= in_place && !waiting.is_empty();
         waiting.sort_unstable();
@@ -188,6 +190,16 @@ impl Replicas {
             self.rollout.progress_at = None;
             self.edited.insert(index);
         }
+    }
+
+    /// The replaced replicas that are not ready yet. They may need the others' reconfiguration too, so they count only until
+    /// the timeout.
+    fn awaited_replacements(&mut self, target: &Target<'_>, step: &Step) -> u32 {
+        let is_awaited = |replica: &Replica| replica.is_new && replica.replaced.is_some() && !replica.is_ready();
+        let count = self.replicas.range(..target.count).filter(|(_, replica)| is_awaited(replica)).count() as u32;
+        self.rollout.replacing_since = self.rollout.replacing_since.or(Some(step.now)).filter(|_| count > 0);
+        let deadline = self.rollout.replacing_since.map(|since| since + target.policy.timeout);
+        if deadline.is_some_and(|deadline| Self::is_due(&mut self.wake_at, deadline, step)) { 0 } else { count }
     }
 
     /// Ends the rollout when it has succeeded or failed.

@@ -179,6 +179,20 @@ fn change_of_members_reconfigures_each_instance_once() {
 }
 
 #[test]
+fn reconfiguration_waits_for_a_replaced_member() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 4).await;
+        let peers = "{{ peers | map(attribute='addresses.main') | join(',') }}";
+        rig.up(database(json!({"env": {"PEERS": peers}, "hooks": {"join": "sleep 30"}}))).await;
+        rig.becomes("ready").await;
+        rig.post("stacks/app/services/db/replace", json!({"index": 0, "force": true})).await;
+        rig.becomes("ready").await;
+        let joined = rig.starts("db-0")[1].at + secs(30);
+        assert!(["db-1", "db-2"].iter().all(|name| rig.starts(name)[0].ended.unwrap() >= joined));
+    });
+}
+
+#[test]
 fn instance_stays_while_its_leave_hook_fails() {
     simulate(seeds(5).quick(1), async |sim| {
         let rig = Rig::new(&sim, 3).await;
