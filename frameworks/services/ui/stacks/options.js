@@ -148,7 +148,7 @@ export function optionsForm(form) {
   const values = eachOption((name, spec) => (Object.hasOwn(set, name) ? set[name] : spec.default));
   // Members that the file does not declare are kept, so that the server refuses them.
   return editor({
-    initial: { name: form.newName, options: values },
+    initial: { ...(form.newName ? { name: form.newName } : {}), options: values },
     sections: sectionsOf(form, values),
     toForm: ({ options, ...rest }) => ({
       ...rest,
