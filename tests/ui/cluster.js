@@ -42,7 +42,7 @@ export class Cluster {
   /** Processes by URL. */
   masters = new Map();
 
-  async start() {
+  async start(...masterFlags) {
     await this.run("cluster", "new-key", this.env.MESOS_CLUSTER_KEY);
     const ports = [await freePort(), await freePort(), await freePort()];
     this.masterList = ports.map((port) => `127.0.0.1:${port}`).join(",");
@@ -51,6 +51,7 @@ export class Cluster {
         `--masters=${this.masterList}`,
         "--cluster=demo",
         "--allocation_interval=100ms",
+        ...masterFlags,
         ...this.ownFlags(port),
       ];
       this.masters.set(`http://127.0.0.1:${port}`, this.spawn("master", ...flags));
@@ -59,8 +60,7 @@ export class Cluster {
       ["agent-1", "a"],
       ["agent-2", "b"],
     ]) {
-      const flags = [`--hostname=${hostname}`, `--attributes=rack:${rack}`, "--resources=cpus:4;mem:4096;disk:20480"];
-      this.spawn("agent", `--master=${this.masterList}`, ...flags, ...this.ownFlags(await freePort()));
+      await this.agent(hostname, `--attributes=rack:${rack}`);
     }
     this.marathon = await this.framework("marathon");
     this.chronos = await this.framework("chronos");
@@ -73,6 +73,11 @@ export class Cluster {
   ownFlags(port) {
     const directory = join(this.directory, String(port));
     return [`--port=${port}`, `--work_dir=${directory}`, `--log_dir=${directory}-log`];
+  }
+
+  async agent(hostname, ...flags) {
+    const common = [`--master=${this.masterList}`, `--hostname=${hostname}`, "--resources=cpus:4;mem:4096;disk:20480"];
+    this.spawn("agent", ...common, ...flags, ...this.ownFlags(await freePort()));
   }
 
   async framework(name, ...flags) {

@@ -1,8 +1,10 @@
 import { execFileSync } from "node:child_process";
-import { writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { appendFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { join } from "node:path";
 import { call, eventually } from "./cluster.js";
-import { click, confirm, expect, follow, rows, status, test } from "./fixtures.js";
+import { checkLayout, click, confirm, expect, follow, rows, status, test } from "./fixtures.js";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
@@ -52,6 +54,52 @@ test("follow a log, browse the sandbox and kill the task", async ({ page, cluste
   });
   expect([...origins]).toEqual([leader]);
 });
+
+// A download keeps the task staging, and the test writes the pull log, because a real pull needs root.
+for (const kind of ["app", "pod"]) {
+  test(`a staging ${kind} shows the end of its pull log`, async ({ page, cluster }) => {
+    const leader = await cluster.leader();
+    const server = createServer().listen(0, "127.0.0.1");
+    await once(server, "listening");
+    const requested = once(server, "request");
+    const [id, command] = [`pulling-${kind}`, "sleep 600"];
+    const uris = [{ uri: `http://127.0.0.1:${server.address().port}/file` }];
+    const resources = { cpus: 0.1, mem: 32 };
+    const definitions = {
+      app: { id, cmd: command, ...resources, fetch: uris },
+      pod: { id, containers: [{ name: "main", resources, exec: { command: { shell: command } }, artifacts: uris }] },
+    };
+    await call("POST", `${cluster.marathon}/v2/${kind}s`, definitions[kind]);
+    try {
+      const [, download] = await requested;
+      const [task] = (await call("GET", `${leader}/master/ui/tasks?search=${id}`)).rows;
+      const [agent] = (await call("GET", `${leader}/master/ui/agents?slave_id=${task.slave_id}`)).rows;
+      const executor = `slaves/${agent.id}/frameworks/${task.framework_id}/executors/${task.executor_id}/runs/latest`;
+      const sandbox = join(cluster.directory, String(agent.port), executor, kind === "pod" ? `tasks/${task.id}` : "");
+      const append = (...lines) => appendFileSync(join(sandbox, "image-pull.log"), `${lines.join("\n")}\n`);
+      const card = page.locator(".card", { hasText: "Image pull" });
+
+      await page.goto(`${leader}/#/tasks/${task.framework_id}/${task.id}`);
+      await expect(status(page)).toHaveText(/staging|starting/);
+      await expect(card).toHaveCount(0);
+      append(`pulling ${MARKUP}`);
+      await expect(card.getByRole("log")).toHaveText(`pulling ${MARKUP}`);
+      await expect(page.locator("main img")).toHaveCount(0);
+      const progress = Array.from({ length: 30 }, (_, index) => `layer: ${index + 1}.0 of 30.0 MB`);
+      append(...progress);
+      await expect(card.getByRole("log")).toHaveText(progress.slice(-10).join("\n"));
+      await checkLayout(page, `pull-${kind}`);
+
+      download.end();
+      await expect(status(page)).toHaveText("running");
+      await expect(card).toHaveCount(0);
+    } finally {
+      server.close().closeAllConnections();
+      await call("DELETE", `${cluster.marathon}/v2/${kind}s/${id}?force=true`);
+    }
+    await expect(status(page)).toHaveText("killed");
+  });
+}
 
 test("names stay text, and a framework can be torn down", async ({ page, cluster }) => {
   const leader = await cluster.leader();

@@ -21,7 +21,7 @@ export function showShortcuts() {
 
 /** @param {number} step */
 function moveRow(step) {
-  const links = visible("main tbody tr, main [data-row]").flatMap((row) => row.querySelector("a") ?? []);
+  const links = visible("main tbody tr:not(.totals), main [data-row]").flatMap((row) => row.querySelector("a") ?? []);
   const index = links.findIndex((link) => link.closest("tr, [data-row]")?.contains(document.activeElement));
   links[Math.max(0, Math.min(links.length - 1, index + step))]?.focus();
 }

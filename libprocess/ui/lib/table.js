@@ -30,7 +30,7 @@ import { empty, loaded, muted, segmented } from "./widgets.js";
  * @property {string} [sort] The default sort column, with `-` in front for descending order.
  * @property {number} [limit]
  * @property {string} [title]
- * @property {Child} [tools]
+ * @property {Child | ((page: Page | undefined) => Child)} [tools]
  */
 
 /** @param {Column[]} columns @param {Row[]} rows
@@ -127,7 +127,7 @@ export function pagedList(list, content) {
       list.title && h("h2", list.title),
       searchBox(list.noun),
       stateFilter(list, shown.entry.data),
-      h("div.tools", list.tools),
+      h("div.tools", typeof list.tools === "function" ? list.tools(shown.entry.data) : list.tools),
     ),
     loaded(shown.entry, body),
   );

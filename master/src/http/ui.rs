@@ -3,6 +3,7 @@
 use libprocess::http::{Request, Response};
 use libprocess::ui::{Asset, Listing, Ui};
 use libprocess::{Node, Role, ui_assets};
+use mesos_protocol::agent::Domain;
 use serde_json::{Value, json};
 
 use super::Services;
@@ -17,6 +18,7 @@ const ASSETS: &[Asset] = ui_assets![
     "cluster/actions.js",
     "cluster/agents.js",
     "cluster/common.js",
+    "cluster/domains.js",
     "cluster/failover.js",
     "cluster/files.js",
     "cluster/frameworks.js",
@@ -41,16 +43,44 @@ pub(crate) fn serve_pages(node: &Node, replica: Replica) {
 }
 
 /// What the view is rendered as.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Page {
     Summary,
     Sections,
     Map,
-    Agents,
+    Agents(DomainFilter),
+    Domains,
     Executors,
     Frameworks,
     Offers,
     Tasks,
+}
+
+/// Narrows the agent list by fault domain, with `region=`, `zone=` or `domain=none`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct DomainFilter {
+    region: Option<String>,
+    zone: Option<String>,
+    without_domain: bool,
+}
+
+impl DomainFilter {
+    fn parse(request: &Request) -> Result<DomainFilter, Response> {
+        let text = |name: &str| request.query.get(name).filter(|text| !text.is_empty()).cloned();
+        let without_domain = match text("domain").as_deref() {
+            None => false,
+            Some("none") => true,
+            Some(other) => return Err(Response::error(400, &format!("domain={other} is unknown; use none"))),
+        };
+        Ok(DomainFilter { region: text("region"), zone: text("zone"), without_domain })
+    }
+
+    pub(super) fn matches(&self, domain: Option<&Domain>) -> bool {
+        let Some(domain) = domain else { return self.region.is_none() && self.zone.is_none() };
+        !self.without_domain
+            && self.region.as_ref().is_none_or(|region| *region == domain.region)
+            && self.zone.as_ref().is_none_or(|zone| *zone == domain.zone)
+    }
 }
 
 pub(super) async fn serve(services: Services, request: Request) -> Result<Response, Response> {
@@ -60,7 +90,8 @@ pub(super) async fn serve(services: Services, request: Request) -> Result<Respon
     let (page, shown_by) = match request.rest.as_str() {
         "/summary" => (Page::Summary, "/master/state-summary"),
         "/map" => (Page::Map, "/master/state"),
-        "/agents" => (Page::Agents, "/master/slaves"),
+        "/agents" => (Page::Agents(DomainFilter::parse(&request)?), "/master/slaves"),
+        "/domains" => (Page::Domains, "/master/slaves"),
         "/executors" => (Page::Executors, "/master/frameworks"),
         "/frameworks" => (Page::Frameworks, "/master/frameworks"),
         "/offers" => (Page::Offers, "/master/offers"),

@@ -24,6 +24,16 @@ import {
 } from "../lib/widgets.js";
 import { deactivateAgent, drainAgent, reactivateAgent } from "./actions.js";
 import { RESOURCES, amounts, failedCount, found, frameworkLink, lookUp, resourceColumns, roleLink } from "./common.js";
+import {
+  agentsPath,
+  allAgentsHref,
+  domainOf,
+  domainSummary,
+  domainTotals,
+  groupLink,
+  groupName,
+  selectedGroup,
+} from "./domains.js";
 import { agentPath, fileBrowser, sandboxOf } from "./files.js";
 import { logViewer } from "./log.js";
 import { taskTable } from "./tasks.js";
@@ -41,15 +51,23 @@ export const noAgents = () =>
 /** @param {Row} agent */
 const attributes = (agent) => tags(Object.entries(agent.attributes).map(([name, value]) => `${name}:${value}`));
 
-/** @returns {View} */
-const agentList = () => ({
-  title: "Agents",
-  subtitle: "The machines that run tasks, with their allocated resources",
-  content: pagedTable({
-    path: "/master/ui/agents",
+/** @type {import("../lib/table.js").Column} */
+const DOMAIN_COLUMN = {
+  title: "Region/Zone",
+  sort: "domain_name",
+  class: "wide",
+  cell: (agent) => (agent.domain ? groupLink(domainOf(agent)) : NONE),
+};
+
+/** @param {import("./domains.js").Group | undefined} group @param {boolean} hasDomains */
+const agentTable = (group, hasDomains) =>
+  pagedTable({
+    path: agentsPath(group),
     noun: "agents",
     sort: "hostname",
-    empty: noAgents(),
+    title: group && groupName(group),
+    tools: group && h("a.button.small", { href: allAgentsHref() }, "Show all agents"),
+    empty: group ? empty("No agents match") : noAgents(),
     columns: [
       {
         title: "Agent",
@@ -57,6 +75,7 @@ const agentList = () => ({
         cell: (agent) => stacked(link(href(["agents", agent.id]), agent.hostname), mono(agent.agent_address ?? agent.id)),
       },
       { title: "State", sort: "state", cell: (agent) => badge(agent.state) },
+      ...(hasDomains ? [DOMAIN_COLUMN] : []),
       ...RESOURCES.slice(0, 3).map(([name, title, format]) => ({
         title,
         sort: `used_resources.${name}`,
@@ -68,8 +87,19 @@ const agentList = () => ({
       { title: "Attributes", class: "wide", cell: attributes },
       { title: "Registered", sort: "registered_time", class: "number wide", cell: (agent) => time(agent.registered_time) },
     ],
-  }),
-});
+  });
+
+/** @returns {View} */
+function agentList() {
+  const totals = domainTotals();
+  const group = selectedGroup();
+  const hasDomains = totals.total > 0;
+  return {
+    title: "Agents",
+    subtitle: "The machines that run tasks, with their allocated resources",
+    content: [hasDomains && domainSummary(totals, group), agentTable(group, hasDomains)],
+  };
+}
 
 /** @param {Row} agent */
 function reservations(agent) {

@@ -48,6 +48,14 @@ class FileWindow {
     return this.chunks.at(-1)?.end ?? this.first;
   }
 
+  /** Without terminal escape sequences. */
+  get text() {
+    return this.chunks
+      .map((chunk) => chunk.text)
+      .join("")
+      .replace(ESCAPES, "");
+  }
+
   /** @param {number} offset @param {number} length
    * @param {(chunk: { start: number, end: number, text: string }) => void} add */
   async read(offset, length, add) {
@@ -88,6 +96,17 @@ class FileWindow {
   }
 }
 
+/** The last lines of a growing file. There are none while the file is missing or cannot be read.
+ * @param {string} server The prefix of `/files`. @param {string} path @param {number} count */
+export function lastLines(server, path, count) {
+  const url = withQuery(`${server}/files/read`, { path });
+  const size = live(url).data?.offset;
+  if (size === undefined) return [];
+  const file = local(`last lines ${url}`, () => new FileWindow(url, 0));
+  file.advance(size);
+  return file.text.split("\n").filter(Boolean).slice(-count);
+}
+
 /** Shows stdout or stderr, as the parameter `stream` selects.
  * @param {(stream: "stdout" | "stderr", choices: Child) => Child} viewer */
 export function streams(viewer) {
@@ -107,10 +126,7 @@ export function logViewer(server, path, tools, span) {
   const [size, { grep }] = [live(url), route().query];
   const last = Math.max(first, Math.min(size.data?.offset ?? 0, span?.end ?? Infinity));
   if (size.data) file.advance(last);
-  const all = file.chunks
-    .map((chunk) => chunk.text)
-    .join("")
-    .replace(ESCAPES, "");
+  const all = file.text;
   const text = grep
     ? all
         .split("\n")

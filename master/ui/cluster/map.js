@@ -4,11 +4,12 @@ import { list } from "../lib/api.js";
 import { local, redraw } from "../lib/app.js";
 import { h } from "../lib/dom.js";
 import { mebibytes, number, percent, plural, words } from "../lib/format.js";
-import { href } from "../lib/router.js";
+import { href, hrefWith, route } from "../lib/router.js";
 import { pagedList } from "../lib/table.js";
-import { badge, link, muted, toneOf } from "../lib/widgets.js";
+import { badge, link, muted, segmented, toneOf } from "../lib/widgets.js";
 import { noAgents } from "./agents.js";
 import { taskHref } from "./common.js";
+import { domainOf, domainTotals, groupLink, isSameGroup } from "./domains.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
@@ -44,7 +45,42 @@ function lane(agent, resource, label, highlighted) {
   );
 }
 
+/** One section per region or zone. The totals cover the whole group, which may continue on other pages.
+ * @param {Row[]} agents @param {string} level @param {(agent: Row) => import("../lib/dom.js").Child} tile */
+function grouped(agents, level, tile) {
+  /** @type {{ group: import("./domains.js").Group, members: Row[] }[]} */
+  const sections = [];
+  for (const agent of agents) {
+    const { region, zone } = domainOf(agent);
+    const group = level === "zone" ? { region, zone } : { region };
+    const section = sections.find((one) => isSameGroup(one.group, group));
+    if (section) section.members.push(agent);
+    else sections.push({ group, members: [agent] });
+  }
+  const { rows } = domainTotals();
+  const describe = (/** @type {Row} */ { agents: count, resources: total, used_resources: used }) =>
+    [
+      plural(count, "agent"),
+      `${number(used.cpus)} of ${number(total.cpus)} CPUs`,
+      `${mebibytes(used.mem)} of ${mebibytes(total.mem)}`,
+    ].join(" · ");
+  return sections.map(({ group, members }) => {
+    const totals = rows.find((row) => isSameGroup(row, group));
+    const header = h("header", h("h3", groupLink(group)), totals && muted(describe(totals)));
+    return h("section.map-group", header, h("div.map", members.map(tile)));
+  });
+}
+
+/** @param {string | undefined} level */
+const groupChoices = (level) =>
+  segmented([
+    [hrefWith({ group: undefined }), "ungrouped", !level],
+    [hrefWith({ group: "region" }), "by region", level === "region"],
+    [hrefWith({ group: "zone" }), "by zone", level === "zone"],
+  ]);
+
 export function agentMap() {
+  const level = ["region", "zone"].find((name) => name === route().query.group);
   const highlighted = local("map", () => ({}));
   const tile = (/** @type {Row} */ agent) => {
     const hidden = agent.active_tasks - agent.blocks.length;
@@ -61,14 +97,15 @@ export function agentMap() {
       hidden > 0 && h("div.detail", `${plural(hidden, "task")} not shown`),
     );
   };
-  const tools = h(
+  const legend = h(
     "div.legend",
     h("span.good", "Running"),
     h("span.busy", "Starting or stopping"),
     h("span.bad", "Unhealthy"),
   );
+  const tools = (/** @type {Row | undefined} */ page) => [page?.has_domains && groupChoices(level), legend];
   return pagedList(
-    { path: "/master/ui/map", title: "Cluster map", noun: "agents", limit: 24, empty: noAgents(), tools },
-    (page) => h("div.map", page.rows.map(tile)),
+    { path: "/master/ui/map", title: "Cluster map", noun: "agents", limit: 24, sort: level, empty: noAgents(), tools },
+    (page) => (level && page.has_domains ? grouped(page.rows, level, tile) : h("div.map", page.rows.map(tile))),
   );
 }

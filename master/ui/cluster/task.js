@@ -24,11 +24,15 @@ import {
 import { killTask } from "./actions.js";
 import { agentLink, amounts, found, frameworkLink, lookUp, roleLink } from "./common.js";
 import { agentPath, fileBrowser, sandboxOf } from "./files.js";
-import { logViewer, streams } from "./log.js";
+import { lastLines, logViewer, streams } from "./log.js";
 import { isActive, taskBadges } from "./tasks.js";
 import { usage } from "./usage.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
+
+const PULL_LOG = "image-pull.log";
+const PULL_LINES = 10;
+const PULL_LINE_LENGTH = 300;
 
 /** @param {Row} task */
 function history(task) {
@@ -72,15 +76,37 @@ const details = (task) =>
     ]),
   );
 
-/** Each task of a group has its own directory inside the executor's sandbox.
- * @param {Row} task @param {(agent: string, sandbox: string) => import("../lib/dom.js").Child} content */
-function inSandbox(task, content) {
-  const [agent, root] = [agentPath(task.slave_id), sandboxOf(task.framework_id, task.executor_id)];
-  if (task.executor_id === task.id) return content(agent, root);
+/** The path of the task's sandbox, as the entry's data. Each task of a group has its own directory inside the executor's.
+ * @param {Row} task @returns {import("../lib/live.js").Entry} */
+function sandboxPath(task) {
+  const root = sandboxOf(task.framework_id, task.executor_id);
+  if (task.executor_id === task.id) return { data: root };
   const own = `${root}/tasks/${task.id}`;
-  const entry = live(withQuery(`${agent}/files/browse`, { path: own }));
-  return entry.error?.status === 404 ? content(agent, root) : loaded(entry, () => content(agent, own));
+  const entry = live(withQuery(`${agentPath(task.slave_id)}/files/browse`, { path: own }));
+  return entry.error?.status === 404 ? { data: root } : { ...entry, data: entry.data && own };
 }
+
+/** @param {Row} task @param {(agent: string, sandbox: string) => import("../lib/dom.js").Child} content */
+const inSandbox = (task, content) => loaded(sandboxPath(task), (sandbox) => content(agentPath(task.slave_id), sandbox));
+
+/** The agent writes no pull log if the image is cached.
+ * @param {Row} task */
+function pullProgress(task) {
+  if (task.state !== "TASK_STAGING" && task.state !== "TASK_STARTING") return null;
+  const sandbox = sandboxPath(task).data;
+  if (!sandbox) return null;
+  const lines = lastLines(agentPath(task.slave_id), `${sandbox}/${PULL_LOG}`, PULL_LINES);
+  const text = lines.map((line) => (line.length > PULL_LINE_LENGTH ? `${line.slice(0, PULL_LINE_LENGTH)}…` : line));
+  const props = { role: "log", "aria-label": "Image pull progress" };
+  return lines.length > 0 && card("Image pull", h("pre.log.short", props, text.join("\n")));
+}
+
+/** @param {Row} task */
+const overview = (task) => [
+  pullProgress(task),
+  isActive(task) && usage(task),
+  h("div.columns", details(task), history(task)),
+];
 
 /** @param {string} agent @param {string} sandbox */
 const logs = (agent, sandbox) => streams((stream, choices) => logViewer(agent, `${sandbox}/${stream}`, choices));
@@ -102,7 +128,7 @@ export function taskPage(framework, id) {
         last?.message &&
         notice("bad", `The task's state is ${words(task.state)}`, h("p", last.message)),
       tabs([
-        ["overview", "Overview", () => [isActive(task) && usage(task), h("div.columns", details(task), history(task))]],
+        ["overview", "Overview", () => overview(task)],
         ["logs", "Logs", () => inSandbox(task, logs)],
         ["files", "Sandbox", () => inSandbox(task, fileBrowser)],
         ["json", "JSON", () => h("section.card", json(task))],

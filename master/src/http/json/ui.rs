@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use libprocess::http::Response;
 use libprocess::ui::Listing;
 use mesos_http::legacy::{self, merge};
-use mesos_protocol::resources::{Name, Resources};
+use mesos_protocol::agent::{AgentInfo, Domain};
+use mesos_protocol::resources::{Name, Resource, Resources};
 use mesos_protocol::status::TaskState;
 use mesos_protocol::task::Task;
+use mesos_protocol::values::Scalar;
 use serde_json::{Value, json};
 
 use super::{Renderer, agent_info, offer, select};
@@ -37,13 +39,18 @@ pub(super) fn render(renderer: Renderer<'_>, process: &Process, snapshot: &Snaps
         Page::Summary => renderer.summary(process, snapshot),
         Page::Sections => view.live_frameworks().filter_map(section).take(LINKS_MAX).collect(),
         Page::Map => renderer.map(listing),
-        Page::Agents => {
-            let registered = select(&view.agents, agent_id).into_iter().map(|(_, agent)| renderer.agent_row(agent));
-            let recovered = select(&view.recovered, agent_id).into_iter();
-            listing.page(
-                registered.chain(recovered.map(|(id, info)| merge(agent_info(id, info), json!({ "state": "recovered" })))),
-            )
+        Page::Agents(filter) => {
+            let registered = select(&view.agents, agent_id)
+                .into_iter()
+                .filter(|(_, agent)| filter.matches(agent.info.domain.as_ref()))
+                .map(|(_, agent)| renderer.agent_row(agent));
+            let recovered = select(&view.recovered, agent_id)
+                .into_iter()
+                .filter(|(_, info)| filter.matches(info.domain.as_ref()))
+                .map(|(id, info)| merge(agent_info(id, info), agent_members(info, "recovered")));
+            listing.page(registered.chain(recovered))
         }
+        Page::Domains => listing.page(renderer.domain_rows()),
         Page::Executors => listing.page(renderer.executor_rows()),
         Page::Frameworks => {
             let frameworks = select(&view.frameworks, query.framework.as_deref());
@@ -83,8 +90,41 @@ impl<'a> Renderer<'a> {
 
     fn agent_row(self, agent: &AgentView) -> Value {
         let tasks = agent.sums(&self.view.usage_on(&agent.id)).tasks;
-        let members = json!({ "state": agent_state(agent), "tasks": by_state(&tasks), "active_tasks": active(&tasks) });
-        merge(self.agent(agent), members)
+        let counts = json!({ "tasks": by_state(&tasks), "active_tasks": active(&tasks) });
+        [agent_members(&agent.info, agent_state(agent)), counts].into_iter().fold(self.agent(agent), merge)
+    }
+
+    fn has_domains(self) -> bool {
+        self.view.agents.values().any(|agent| agent.info.domain.is_some())
+            || self.view.recovered.values().any(|info| info.domain.is_some())
+    }
+
+    /// Each region followed by its zones, then the agents without a domain. Empty if no agent has a domain.
+    fn domain_rows(self) -> Vec<Value> {
+        if !self.has_domains() {
+            return Vec::new();
+        }
+        let mut zones = BTreeMap::<Option<&Domain>, DomainTotals>::new();
+        for agent in self.view.agents.values() {
+            let used = agent.sums(&self.view.usage_on(&agent.id)).used;
+            zones.entry(agent.info.domain.as_ref()).or_default().add(&DomainTotals::of_agent(&agent.info, &used));
+        }
+        // The agent list shows recovered agents too, without resources.
+        for info in self.view.recovered.values() {
+            zones.entry(info.domain.as_ref()).or_default().agents += 1;
+        }
+        let mut groups = BTreeMap::<(&str, Option<&str>), DomainTotals>::new();
+        let mut without_domain = None;
+        for (domain, totals) in zones {
+            match domain {
+                Some(domain) => {
+                    groups.entry((domain.region.as_str(), None)).or_default().add(&totals);
+                    groups.insert((domain.region.as_str(), Some(domain.zone.as_str())), totals);
+                }
+                None => without_domain = Some(totals.row(None, None)),
+            }
+        }
+        groups.into_iter().map(|((region, zone), totals)| totals.row(Some(region), zone)).chain(without_domain).collect()
     }
 
     fn framework_row(self, framework: &FrameworkView) -> Value {
@@ -180,10 +220,18 @@ impl<'a> Renderer<'a> {
         Ok(json!({ "rows": rows, "total": tasks.len() }))
     }
 
-    /// A page of agents, each with its active tasks.
+    /// A page of agents, each with its active tasks. `sort=region` and `sort=zone` keep each group's agents together.
     fn map(self, listing: &Listing) -> Value {
         let mut agents: Vec<_> = self.view.agents.values().filter(|agent| listing.matches(&agent.info.hostname)).collect();
         agents.sort_by_key(|agent| &agent.info.hostname);
+        // The sort is stable, so each group stays ordered by hostname. Agents without a domain come last.
+        if let Some(level @ ("region" | "zone")) = listing.sort.as_deref() {
+            agents.sort_by_key(|agent| match &agent.info.domain {
+                Some(domain) if level == "zone" => (false, domain.region.as_str(), domain.zone.as_str()),
+                Some(domain) => (false, domain.region.as_str(), ""),
+                None => (true, "", ""),
+            });
+        }
         let shown = || agents.iter().skip(listing.offset).take(listing.limit);
         let mut blocks: BTreeMap<_, Vec<Value>> = shown().map(|agent| (&agent.id, Vec::new())).collect();
         self.matching_tasks().for_each(&mut |entry| {
@@ -205,8 +253,58 @@ impl<'a> Renderer<'a> {
         });
         let rows: Value =
             shown().map(|agent| merge(self.agent_row(agent), json!({ "blocks": blocks[&agent.id] }))).collect();
-        json!({ "rows": rows, "total": agents.len() })
+        json!({ "rows": rows, "total": agents.len(), "has_domains": self.has_domains() })
     }
+}
+
+/// Sums over the agents of a region or zone.
+#[derive(Default)]
+struct DomainTotals {
+    agents: usize,
+    cpus: f64,
+    mem: f64,
+    used_cpus: f64,
+    used_mem: f64,
+}
+
+impl DomainTotals {
+    fn of_agent(info: &AgentInfo, used: &Resources) -> DomainTotals {
+        // Like an agent's row, this leaves out revocable resources.
+        let regular = |resources: &Resources, name: &Name| -> f64 {
+            let matching = resources.iter().filter(|resource| resource.name() == name && !resource.is_revocable());
+            matching.filter_map(Resource::scalar).map(Scalar::as_f64).sum()
+        };
+        DomainTotals {
+            agents: 1,
+            cpus: regular(&info.resources, &Name::CPUS),
+            mem: regular(&info.resources, &Name::MEM),
+            used_cpus: regular(used, &Name::CPUS),
+            used_mem: regular(used, &Name::MEM),
+        }
+    }
+
+    fn add(&mut self, other: &DomainTotals) {
+        self.agents += other.agents;
+        self.cpus += other.cpus;
+        self.mem += other.mem;
+        self.used_cpus += other.used_cpus;
+        self.used_mem += other.used_mem;
+    }
+
+    fn row(&self, region: Option<&str>, zone: Option<&str>) -> Value {
+        let totals = json!({
+            "agents": self.agents,
+            "resources": { "cpus": self.cpus, "mem": self.mem },
+            "used_resources": { "cpus": self.used_cpus, "mem": self.used_mem },
+        });
+        merge(totals, json!({ "region": region, "zone": zone }))
+    }
+}
+
+/// What the rows of registered and recovered agents both add. `domain_name` is the sort key for region and zone.
+fn agent_members(info: &AgentInfo, state: &str) -> Value {
+    let domain_name = info.domain.as_ref().map(|domain| format!("{}/{}", domain.region, domain.zone));
+    json!({ "state": state, "domain_name": domain_name })
 }
 
 /// A framework's web UI.
