@@ -43,6 +43,8 @@ services:
       nimbus.yaml: |
         nimbus.seeds: [{{ instance.host }}]
         nimbus.thrift.port: {{ instance.ports.thrift }}
+        # A restarted Nimbus assigns nothing until all known supervisors have reported, and a replaced one never does.
+        supervisor.worker.heartbeats.max.timeout.secs: 90
       common.yaml: &common |
         # Storm appends its one port to each entry, but every server has its own. So a single entry lists them all.
         storm.zookeeper.servers:
