@@ -140,7 +140,8 @@ impl Config {
         if !(secs(1)..=mins(60)).contains(&session_timeout) {
             return Err("--zk_session_timeout must be between 1secs and 1hrs".to_owned());
         }
-        Ok(Some(zookeeper::Settings { url, session_timeout, quorum, hostname: self.flags.hostname.clone() }))
+        let (hostname, domain) = (self.flags.hostname.clone(), self.policy.domain.clone());
+        Ok(Some(zookeeper::Settings { url, session_timeout, quorum, hostname, domain }))
     }
 
     fn peers(&self) -> Result<Vec<String>, String> {

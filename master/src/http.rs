@@ -41,6 +41,7 @@ pub(crate) struct Args {
     pub(crate) master: Pid<leader::Message>,
     pub(crate) events: Pid<events::Message>,
     pub(crate) flags: Flags,
+    pub(crate) domain: Option<mesos_protocol::agent::Domain>,
     pub(crate) enforcing_agents: EnforcingAgents,
 }
 
@@ -131,7 +132,10 @@ impl Actor for Views {
     type Args = Args;
     type Message = Message;
 
-    async fn start(Args { master, events, flags, enforcing_agents }: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+    async fn start(
+        Args { master, events, flags, domain, enforcing_agents }: Args,
+        ctx: &mut Context<Self>,
+    ) -> Result<Self, Exit> {
         for (path, endpoint, help) in paths::READS {
             ctx.route(path, Access::Read, help, move |request, reply| Message::Legacy(endpoint, request, reply));
         }
@@ -143,7 +147,7 @@ impl Actor for Views {
         ctx.route(agent_proxy::PATH, Access::Read, help, Message::AgentProxy);
         let node = ctx.node();
         Ok(Views {
-            process: Arc::new(Process::new(&node, flags)),
+            process: Arc::new(Process::new(&node, flags, domain)),
             queues: Default::default(),
             budget: Budget::default(),
             requests: 0,

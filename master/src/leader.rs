@@ -198,7 +198,7 @@ impl Actor for Leader {
         let registry = lead.await.map_err(|why| Exit::failed(format_args!("cannot recover the registry: {why}")))?;
         // The replica has applied the whole log by now.
         crate::access::enforce(&ctx.node(), &args.replica);
-        let settings = settings(&args.flags, &registry, &ctx.random());
+        let settings = settings(&args, &registry, &ctx.random());
         tracing::info!(
             cluster = %settings.cluster_id, term = %settings.term, agents = registry.agents.len(), "elected as the leader"
         );
@@ -334,7 +334,8 @@ impl Actor for Leader {
     }
 }
 
-fn settings(flags: &Flags, registry: &registrar::registry::Registry, random: &libprocess::Random) -> Settings {
+fn settings(args: &Args, registry: &registrar::registry::Registry, random: &libprocess::Random) -> Settings {
+    let Args { flags, policy, .. } = args;
     Settings {
         master_id: UpdateUuid::from_random(random.bytes()).to_string(),
         cluster_id: registry.cluster_id.clone(),
@@ -345,6 +346,8 @@ fn settings(flags: &Flags, registry: &registrar::registry::Registry, random: &li
         offer_timeout: flags.offer_timeout,
         heartbeat_interval: HEARTBEAT,
         root_submissions: flags.root_submissions,
+        domain: policy.domain.clone(),
+        require_agent_domain: policy.require_agent_domain,
         completed_frameworks_max: flags.max_completed_frameworks,
         completed_tasks_max: flags.max_completed_tasks_per_framework,
         unreachable_tasks_max: flags.max_unreachable_tasks_per_framework,

@@ -239,8 +239,8 @@ async fn start_leader(
     leader.child::<SchedulerApi>("schedulers", master.clone()).spread().start().await.map_err(start_failure)?;
     // Before the allocator, so that the views stay up when it crashes.
     let events = leader.child::<Events>("events", (master.clone(), max_subscribers)).spread();
-    let args =
-        http::Args { master: master.clone(), events: events.start().await.map_err(start_failure)?, flags, enforcing_agents };
+    let events = events.start().await.map_err(start_failure)?;
+    let args = http::Args { master: master.clone(), events, flags, domain: policy.domain.clone(), enforcing_agents };
     leader.child::<Views>("views", args).spread().start().await.map_err(start_failure)?;
     let args = allocator::Args {
         master,

@@ -67,6 +67,8 @@ pub(crate) struct Settings {
     pub(crate) offer_timeout: Option<Duration>,
     pub(crate) heartbeat_interval: Duration,
     pub(crate) root_submissions: bool,
+    pub(crate) domain: Option<mesos_protocol::agent::Domain>,
+    pub(crate) require_agent_domain: bool,
     pub(crate) completed_frameworks_max: usize,
     pub(crate) completed_tasks_max: usize,
     pub(crate) unreachable_tasks_max: usize,

@@ -27,6 +27,7 @@ pub(crate) struct Settings {
     /// `None` if `--masters` forms the group, and ZooKeeper only publishes it.
     pub(crate) quorum: Option<usize>,
     pub(crate) hostname: Option<String>,
+    pub(crate) domain: Option<mesos_protocol::agent::Domain>,
 }
 
 #[derive(Debug)]
@@ -235,7 +236,7 @@ impl Round {
             address: self.address,
             hostname: Some(self.settings.hostname.clone().unwrap_or_else(|| self.address.ip().to_string())),
             version: mesos_http::daemon::API_VERSION.to_owned(),
-            domain: None,
+            domain: self.settings.domain.clone(),
         });
         mesos_v1::json::encode(&info)
     }

@@ -38,6 +38,11 @@ pub struct Offer {
 }
 
 impl Offer {
+    /// The attribute that names the master's region. Only offers from other regions have it, and only those to this
+    /// product's own frameworks, which do not learn the region when they subscribe.
+    #[doc(hidden)]
+    pub const MASTER_REGION: &'static str = "@master_region";
+
     /// Of these resources, in the default role, of an agent of which nothing else is known.
     pub fn of(id: OfferId, framework_id: FrameworkId, agent_id: AgentId, resources: Resources) -> Offer {
         Offer {

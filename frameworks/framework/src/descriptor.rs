@@ -78,9 +78,11 @@ impl Descriptor {
         Descriptor { ui: Some(Section { title, main, assets }), ..self }
     }
 
-    /// Adds the labels by which the command line and the web UI recognise the framework.
+    /// Adds the labels by which the command line and the web UI recognise the framework. They also make the master mark
+    /// offers from other regions, so the framework can take those.
     #[doc(hidden)]
     pub fn announce(&self, info: FrameworkInfo) -> FrameworkInfo {
+        let info = info.capability(mesos_protocol::framework::FrameworkCapability::RegionAware);
         info.label("mesos.framework", self.name).label("mesos.ui.title", crate::ui::title(self))
     }
 }

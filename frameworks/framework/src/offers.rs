@@ -31,7 +31,10 @@ mod subscription;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use mesos_driver::placement::{Constraint, Location, Needs, Placed};
 use mesos_protocol::{
@@ -63,6 +66,8 @@ pub struct Demand {
     is_gang: bool,
     holds_offers: bool,
     is_preemptible: bool,
+    pub(crate) spreads_over_regions: bool,
+    pools_gpus: bool,
     pub(crate) constraints: Vec<Constraint>,
     role: Option<Role>,
     pub(crate) user: Option<String>,
@@ -102,6 +107,8 @@ impl Demand {
             is_gang: false,
             holds_offers: false,
             is_preemptible: false,
+            spreads_over_regions: false,
+            pools_gpus: false,
             constraints: Vec::new(),
             role: None,
             user: None,
@@ -133,9 +140,16 @@ impl Demand {
     }
 
     /// Uses only agents that have each constraint's field and satisfy it. `UNIQUE`, `MAX_PER`, `GROUP_BY` and `CLUSTER` count
-    /// only the members of one gang, or the [replicas](crate::replicas) of one group.
+    /// only the members of one gang, or the [replicas](crate::replicas) of one group. Agents of another region than the
+    /// masters' are used only with a constraint on `@region` or `@zone`.
     pub fn constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
         Demand { constraints: constraints.into_iter().collect(), ..self }
+    }
+
+    /// Gives the GPUs of a gang's members on each agent to their common executor, which then has all from its start.
+    #[doc(hidden)]
+    pub fn pool_gpus(self) -> Demand {
+        Demand { pools_gpus: true, ..self }
     }
 
     /// Uses offers of this role.
@@ -178,6 +192,11 @@ impl Demand {
     }
 
     fn violated_at(&self, location: &Location, placed: &Placed) -> Option<&Constraint> {
+        static LOCAL: LazyLock<Option<Constraint>> =
+            LazyLock::new(|| Constraint::new(["@region", "IS", "(the masters')"]).ok());
+        if !self.spreads_over_regions && location.is_too_remote(self.constraints.iter().map(Constraint::field)) {
+            return LOCAL.as_ref();
+        }
         self.constraints.iter().find(|one| location.get(one.field()).is_none() || !one.allows(location, placed))
     }
 }

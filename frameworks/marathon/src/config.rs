@@ -200,7 +200,7 @@ impl Config {
     }
 
     pub(crate) fn framework_info(&self, node: &Node, id: Option<FrameworkId>) -> FrameworkInfo {
-        use FrameworkCapability::{GpuResources, PartitionAware, TaskKillingState};
+        use FrameworkCapability::{GpuResources, PartitionAware, RegionAware, TaskKillingState};
         let gpus = self.has_feature("gpu_resources").then_some(GpuResources);
         FrameworkInfo {
             id,
@@ -209,7 +209,7 @@ impl Config {
             hostname: self.hostname.clone(),
             webui_url: Some(self.webui_url.clone().unwrap_or_else(|| self.url(node))),
             failover_timeout: secs(self.failover_timeout.into()),
-            capabilities: [PartitionAware, TaskKillingState].into_iter().chain(gpus).collect(),
+            capabilities: [PartitionAware, RegionAware, TaskKillingState].into_iter().chain(gpus).collect(),
             ..crate::DESCRIPTOR.announce(FrameworkInfo::named(&self.framework_name).role(self.mesos_role.clone()))
         }
     }

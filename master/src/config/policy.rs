@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::ArgAction;
 use mesos_allocator::{Minimum, Options};
+use mesos_protocol::agent::Domain;
 use mesos_protocol::roles::Role;
 use mesos_protocol::units::parse_duration;
 
@@ -23,6 +24,16 @@ pub(crate) struct PolicyFlags {
     #[arg(long, env = "MESOS_REVOCATION", value_name = "BOOL", default_value_t = false,
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     pub(crate) revocation: bool,
+
+    /// The masters' region and zone: REGION/ZONE, or the JSON of a DomainInfo. Agents of other regions are offered only to
+    /// frameworks with the capability REGION_AWARE.
+    #[arg(long, env = "MESOS_DOMAIN", value_name = "DOMAIN", value_parser = mesos_v1::convert::parse_domain)]
+    pub(crate) domain: Option<Domain>,
+
+    /// Refuse agents without --domain.
+    #[arg(long, env = "MESOS_REQUIRE_AGENT_DOMAIN", value_name = "BOOL", default_value_t = false,
+          num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
+    pub(crate) require_agent_domain: bool,
 
     /// Smallest offer: alternatives separated by `|`, each a list separated by `;` [default: cpus:0.01|mem:32].
     #[arg(long, env = "MESOS_MIN_ALLOCATABLE_RESOURCES", value_name = "RESOURCES", value_parser = Minimum::parse)]
@@ -66,6 +77,7 @@ impl PolicyFlags {
             recovery_timeout: self.allocator_recovery_timeout.unwrap_or(defaults.recovery_timeout),
             // Nothing is offered until the file has been read.
             whitelist: self.whitelist().map(|_| Default::default()),
+            region: self.domain.as_ref().map(|domain| domain.region.clone()),
             ..defaults
         }
     }

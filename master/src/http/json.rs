@@ -92,6 +92,8 @@ impl<'a> Renderer<'a> {
         let flags = (self.detail == Detail::Full && snapshot.shows_flags).then_some(&process.flags);
         let started_at = if extended { snapshot.elected_at } else { process.started_at };
         let (id, hostname) = (&snapshot.master_id, &process.hostname);
+        let domain = process.domain.as_ref().map(legacy::domain);
+        let leader_info = json!({ "id": id, "pid": pid, "port": process.address.port(), "hostname": hostname });
         let members = json!({
             "start_time": started_at.as_secs_f64(),
             "elected_time": snapshot.elected_at.as_secs_f64(),
@@ -100,7 +102,8 @@ impl<'a> Renderer<'a> {
             "hostname": hostname,
             "capabilities": CAPABILITIES.map(Enumeration::name),
             "leader": pid,
-            "leader_info": { "id": id, "pid": pid, "port": process.address.port(), "hostname": hostname },
+            "leader_info": merge(leader_info, json!({ "domain": domain })),
+            "domain": domain,
             "activated_slaves": totals.active_agents,
             "deactivated_slaves": totals.agents - totals.active_agents,
             "unreachable_slaves": totals.unreachable_agents,

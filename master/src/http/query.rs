@@ -14,6 +14,8 @@ use mesos_v1::master::response;
 use super::paths::Endpoint;
 use super::ui::Page;
 use super::{json, redirect, v1};
+use mesos_protocol::agent::Domain;
+
 use crate::Flags;
 use crate::view::Snapshot;
 
@@ -27,17 +29,19 @@ pub(super) struct Process {
     pub(super) address: SocketAddr,
     pub(super) hostname: String,
     pub(super) cluster: Option<String>,
+    pub(super) domain: Option<Domain>,
     /// Since the Unix epoch.
     pub(super) started_at: Duration,
     pub(super) flags: BTreeMap<String, String>,
 }
 
 impl Process {
-    pub(super) fn new(node: &Node, flags: Flags) -> Process {
+    pub(super) fn new(node: &Node, flags: Flags, domain: Option<Domain>) -> Process {
         Process {
             address: node.address(),
             hostname: flags.hostname.unwrap_or_else(|| node.address().ip().to_string()),
             cluster: flags.cluster,
+            domain,
             started_at: node.clock().since_epoch().saturating_sub(node.clock().now()),
             flags: node.flags(),
         }

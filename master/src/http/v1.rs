@@ -89,7 +89,7 @@ fn leader(process: &Process, snapshot: &Snapshot) -> response::GetMaster {
         address: process.address,
         hostname: Some(process.hostname.clone()),
         version: API_VERSION.to_owned(),
-        domain: None,
+        domain: process.domain.clone(),
     });
     info.capabilities = CAPABILITIES.map(|kind| Capability { r#type: Some(kind) }).into();
     response::GetMaster {

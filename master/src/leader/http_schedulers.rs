@@ -114,7 +114,7 @@ impl Leader {
             address,
             hostname: Some(self.args.flags.hostname.clone().unwrap_or_else(|| address.ip().to_string())),
             version: mesos_http::daemon::API_VERSION.to_owned(),
-            domain: None,
+            domain: self.master.settings.domain.clone(),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::mem::take;
 use std::time::Duration;
 
 use libprocess::Address;
+use mesos_protocol::attributes::Attribute;
 use mesos_protocol::ids::{FrameworkId, OfferId};
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::offer::{Filters, Offer};
@@ -122,6 +123,14 @@ impl Master {
         });
         let executors = agent.executors.keys().filter(|key| key.0 == allocated.framework).map(|key| key.1.clone());
         let executor_ids = commands.map(|(_, task)| task.clone().into()).chain(executors).collect();
+        let mut attributes = agent.info.attributes.clone();
+        if let (Some(own), Some(other)) = (&self.settings.domain, &agent.info.domain)
+            && own.region != other.region
+            && connected.is_some_and(|framework| framework.info.labels.get("mesos.framework").is_some())
+            && let Ok(mark) = Attribute::new(Offer::MASTER_REGION, own.region.as_str())
+        {
+            attributes.push(mark);
+        }
         let offer = Offer {
             id: id.clone(),
             framework_id: allocated.framework.clone(),
@@ -129,7 +138,7 @@ impl Master {
             hostname: agent.info.hostname.clone(),
             address: Some(agent.address.node.to_string()),
             resources: allocated.resources.clone(),
-            attributes: agent.info.attributes.clone(),
+            attributes,
             role: allocated.role.clone(),
             executor_ids,
             domain: agent.info.domain.clone(),

@@ -47,7 +47,8 @@ impl Master {
     /// A new agent wants to join. The id of an enrolled agent ends with the id of its `key`.
     pub(crate) fn on_register(&mut self, from: Address, info: AgentInfo, version: String, key: Option<&str>) {
         self.metrics.messages_register_slave.increment();
-        if let Err(reason) = validation::agent(&info).and_then(|()| self.require_machine_up(&info.hostname, &from)) {
+        let is_valid = validation::agent(&info).and_then(|()| self.require_domain(&info));
+        if let Err(reason) = is_valid.and_then(|()| self.require_machine_up(&info.hostname, &from)) {
             return self.turn_away(from, reason, false);
         }
         let place = from.clone().with_life(None);
@@ -72,6 +73,13 @@ impl Master {
         let joining =
             Returning { id: id.clone(), from, info, version: version.into(), tasks, frameworks, executors: Vec::new() };
         self.waiting.insert(id, Waiting::Joining(joining));
+    }
+
+    fn require_domain(&self, info: &AgentInfo) -> Result<(), String> {
+        if self.settings.require_agent_domain && info.domain.is_none() {
+            return Err("the master runs with --require_agent_domain; start the agent with --domain=REGION/ZONE".into());
+        }
+        Ok(())
     }
 
     pub(crate) fn turn_away(&mut self, from: Address, reason: String, shutdown: bool) {
@@ -118,7 +126,7 @@ impl Master {
             let reason = format!("this is cluster {own}, and agent {id} belongs to cluster {cluster_id}");
             return self.turn_away(agent.from, reason, true);
         }
-        if let Err(reason) = validation::returning(&agent) {
+        if let Err(reason) = validation::returning(&agent).and_then(|()| self.require_domain(&agent.info)) {
             return self.turn_away(agent.from, reason, false);
         }
         if self.state.gone.contains_key(&id) {

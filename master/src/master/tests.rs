@@ -109,6 +109,8 @@ impl World {
             offer_timeout: Some(Duration::from_secs(60)),
             heartbeat_interval: Duration::from_secs(15),
             root_submissions: true,
+            domain: None,
+            require_agent_domain: false,
             completed_frameworks_max: 2,
             completed_tasks_max: 1000,
             unreachable_tasks_max: 1000,

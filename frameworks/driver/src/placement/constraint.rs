@@ -42,6 +42,12 @@ impl Location {
         self.get(HOSTNAME).unwrap_or_default()
     }
 
+    /// Whether the agent is in another region than the masters, and none of these fields of constraints asks for that.
+    #[doc(hidden)]
+    pub fn is_too_remote<'a>(&self, mut fields: impl Iterator<Item = &'a str>) -> bool {
+        self.0.contains_key(Offer::MASTER_REGION) && !fields.any(|field| field == "@region" || field == "@zone")
+    }
+
     /// A field's value. `hostname` is the host name, unless the agent has such an attribute.
     pub fn get(&self, field: &str) -> Option<&str> {
         self.0.get(field).or_else(|| self.0.get(HOSTNAME).filter(|_| field == "hostname")).map(String::as_str)

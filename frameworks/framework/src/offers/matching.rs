@@ -12,7 +12,7 @@ use mesos_driver::placement::{Available, Matched, Missing, Placed};
 use mesos_protocol::{
     ids::{AgentId, TaskId},
     operation::Operation,
-    resources::Resources,
+    resources::{Name, Resources},
     roles::Role,
     task::TaskInfo,
 };
@@ -269,6 +269,7 @@ impl Pass {
         };
         let members: Arc<[Member]> = matches.iter().map(member).collect();
         let mut has_launched = false;
+        let earlier: BTreeMap<_, _> = matches.iter().map(|(index, _)| (*index, self.slots[*index].tasks.len())).collect();
         for (rank, (index, matched)) in matches.into_iter().enumerate() {
             let placement =
                 Placement { owner: owner.to_owned(), task_id: task_id(owner, step), rank, members: members.clone() };
@@ -287,8 +288,22 @@ impl Pass {
             slot.tasks.push(info);
             has_launched = true;
         }
+        if waiting.demand.pools_gpus {
+            earlier.into_iter().for_each(|(index, count)| pool_gpus(&mut self.slots[index].tasks[count..]));
+        }
         step.end_transaction();
         has_launched
+    }
+}
+
+/// Moves the GPUs of tasks to the executor that they share.
+fn pool_gpus(tasks: &mut [TaskInfo]) {
+    let gpus = tasks.iter().fold(Resources::none(), |sum, task| sum + &task.resources.named(&Name::GPUS));
+    for task in tasks {
+        if let Some(executor) = &mut task.executor {
+            executor.resources.add(&gpus);
+            task.resources.retain(|resource| resource.name() != &Name::GPUS);
+        }
     }
 }
 

@@ -113,7 +113,9 @@ impl Replicas {
                 // Lower indexes go first, so that scaling down leaves the others well spread.
                 Some(kind) => {
                     let since = step.now + Duration::from_micros((*index).into());
-                    step.want(&owner, (target.demand)(replica.version).for_replica(kind.clone()).since(since));
+                    let mut demand = (target.demand)(replica.version).for_replica(kind.clone()).since(since);
+                    demand.spreads_over_regions = policy.spread.iter().any(|field| field == "@region");
+                    step.want(&owner, demand);
                 }
                 None => step.withdraw(&owner),
             }

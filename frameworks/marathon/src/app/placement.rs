@@ -214,6 +214,10 @@ impl AppActor {
         shortfalls.extend(broken.map(|constraint| {
             Shortfall::new(Cause::UnfulfilledConstraint, format!("the constraint {constraint} is not met"))
         }));
+        if agent.location.is_too_remote(self.constraints.iter().map(|constraint| constraint.field())) {
+            let text = "the agent is in another region; add a constraint on @region or @zone";
+            shortfalls.push(Shortfall::new(Cause::UnfulfilledConstraint, text));
+        }
         let gpu_behavior = app.labels.get("GPU_SCHEDULING_BEHAVIOR").unwrap_or(&config.gpu_scheduling_behavior);
         if app.gpus == 0 && gpu_behavior == "restricted" && agent.available.resources().scalar(&Name::GPUS).is_some() {
             shortfalls.push(Shortfall::new(Cause::DeclinedScarceResources, "the agent is kept for apps that use GPUs"));

@@ -35,6 +35,8 @@ pub use executor::{Speaker, executor_call, to_agent, to_executor};
 pub use invalid_tasks::remove_invalid_tasks;
 pub use resources::{ReservationFormat, single_reservations};
 pub use scheduler::{Audience, call, event, to_scheduler};
+#[doc(hidden)]
+pub use values::parse_domain;
 
 #[cfg(test)]
 mod tests;

@@ -199,6 +199,29 @@ impl TryFrom<crate::DomainInfo> for Domain {
     }
 }
 
+/// Parses `--domain`: `REGION/ZONE`, or the JSON of a `DomainInfo`.
+///
+/// # Errors
+/// Says what is expected.
+#[doc(hidden)]
+pub fn parse_domain(text: &str) -> Result<Domain, String> {
+    const EXPECTED: &str = r#"expected REGION/ZONE, or {"fault_domain":{"region":{"name":"eu"},"zone":{"name":"a"}}}"#;
+    let text = text.trim();
+    let domain = if text.starts_with('{') {
+        let info = crate::json::decode::<crate::DomainInfo>(text.as_bytes());
+        info.and_then(Domain::try_from).map_err(|error| format!("{error}; {EXPECTED}"))?
+    } else {
+        let (region, zone) = text.split_once('/').filter(|(_, zone)| !zone.contains('/')).ok_or(EXPECTED)?;
+        Domain { region: region.trim().to_owned(), zone: zone.trim().to_owned() }
+    };
+    let is_name = |name: &str| (1..=255).contains(&name.len()) && !name.contains(char::is_control);
+    if is_name(&domain.region) && is_name(&domain.zone) {
+        Ok(domain)
+    } else {
+        Err("a region and a zone need names of 1 to 255 bytes, on one line".into())
+    }
+}
+
 impl From<&Domain> for crate::DomainInfo {
     fn from(domain: &Domain) -> Self {
         use domain_info::fault_domain::{RegionInfo, ZoneInfo};
