@@ -11,6 +11,7 @@
 mod explain;
 mod framework;
 mod inherited;
+mod networks;
 mod progress;
 pub(crate) mod secrets;
 mod verdict;
@@ -30,6 +31,7 @@ use libprocess::{
     time::{millis, secs},
 };
 use mesos_driver::Flags;
+use mesos_protocol::framework::FrameworkCapability;
 use mesos_protocol::{
     framework::FrameworkInfo,
     resources::Resources,
@@ -96,6 +98,9 @@ pub(crate) struct RunArgs {
     /// Disk space of each instance, in MB or with a unit.
     #[arg(long, default_value = "0", value_name = "SIZE", value_parser = parse_size)]
     pub(crate) disk: MiB,
+    /// GPUs of each instance.
+    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
+    pub(crate) gpus: u32,
     /// Number of instances.
     #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) instances: u32,
@@ -110,6 +115,8 @@ pub(crate) struct RunArgs {
     /// Check the registry for a newer image, even if the agent has it cached.
     #[arg(long, requires = "image")]
     pub(crate) pull: bool,
+    #[command(flatten)]
+    pub(crate) networks: networks::NetworkFlags,
     /// Role to use resources from [default: a member's only role, or else *].
     #[arg(long)]
     pub(crate) role: Option<Role>,
@@ -177,6 +184,7 @@ impl RunArgs {
         };
         let mut container = self.image.clone().map(|name| mesos_framework::container::with_image(name, self.pull, None));
         self.secrets.add_to(&mut command, &mut container);
+        self.networks.add_to(&mut container);
         let mut task = TaskDraft::new(command).name(self.name.clone());
         if let Some(container) = container {
             task = task.container(container);
@@ -190,13 +198,14 @@ impl RunArgs {
 
     /// What each instance needs.
     fn needs(&self) -> Resources {
-        let needs = Resources::none().cpus(self.cpus).mem(self.mem);
+        let needs = Resources::none().cpus(self.cpus).mem(self.mem).gpus(self.gpus).ports(self.networks.host_ports());
         if self.disk == MiB(0) { needs } else { needs.disk(self.disk) }
     }
 
     fn info(&self) -> FrameworkInfo {
         let info =
             FrameworkInfo::named(self.name.clone()).role(self.role.clone().unwrap_or_default()).failover_timeout(FAILOVER);
+        let info = if self.gpus > 0 { info.capability(FrameworkCapability::GpuResources) } else { info };
         // An embedded agent never restarts, so its tasks must end with it.
         FrameworkInfo { checkpoint: self.master.is_some() && !self.no_checkpoint, ..info }
     }

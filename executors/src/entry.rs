@@ -126,8 +126,9 @@ impl Identity {
     }
 }
 
-async fn live(identity: Identity, environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Exit, String> {
-    let node = start_node(identity.agent, credential).await?;
+async fn live(identity: Identity, mut environment: Vec<(String, String)>, credential: Vec<u8>) -> Result<Exit, String> {
+    let has_own_network = environment.extract_if(.., |(name, _)| name == "MESOS_HOST_SOCKET").count() > 0;
+    let node = start_node(identity.agent, credential, has_own_network).await?;
     NODE.get_or_init(|| node.clone());
     if variable(&environment, "MESOS_EXECUTOR_TYPE") == Some("DEFAULT") {
         let runners = Arc::new(NestedContainers::new(&environment));
@@ -160,11 +161,16 @@ async fn live(identity: Identity, environment: Vec<(String, String)>, credential
 }
 
 /// The executor's node: reaches its agent, on the same machine, and proves itself with the credential.
-async fn start_node(agent: SocketAddr, mut credential: Vec<u8>) -> Result<Node, String> {
+async fn start_node(agent: SocketAddr, mut credential: Vec<u8>, has_own_network: bool) -> Result<Node, String> {
     let proof = ExecutorCredential::from_bytes(&credential);
     credential.fill(0);
     std::hint::black_box(&credential);
-    let builder = Node::builder().bind(SocketAddr::new(agent.ip(), 0).to_string()).role(Role::Executor).minimal();
+    let builder = Node::builder().role(Role::Executor).minimal();
+    // A container's network need not have a route to the agent.
+    let builder = match has_own_network {
+        true => builder.socket(supervisor::bind_on_host(agent.ip()).map_err(|error| error.to_string())?),
+        false => builder.bind(SocketAddr::new(agent.ip(), 0).to_string()),
+    };
     builder.executor(proof.map_err(|error| error.to_string())?).start().await.map_err(|error| error.to_string())
 }
 

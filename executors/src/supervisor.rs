@@ -3,6 +3,7 @@
 
 use std::{
     io::{self, BufRead, BufReader, Write},
+    net::{IpAddr, UdpSocket},
     os::unix::net::UnixStream,
     sync::OnceLock,
     time::Duration,
@@ -45,6 +46,16 @@ pub(crate) fn connect_to_agent() -> io::Result<UnixStream> {
     let mut socket = SOCKET.get().ok_or(io::ErrorKind::NotConnected)?.lock();
     socket.get_mut().write_all(b"connect\n")?;
     Ok(libprocess::os::descriptors::receive(socket.get_ref())?.ok_or(io::ErrorKind::UnexpectedEof)?.into())
+}
+
+/// A UDP socket on an address of the host, for an executor in another network namespace. Blocks.
+pub(crate) fn bind_on_host(ip: IpAddr) -> io::Result<UdpSocket> {
+    let mut socket = SOCKET.get().ok_or(io::ErrorKind::NotConnected)?.lock();
+    socket.get_mut().write_all(format!("bind {ip}\n").as_bytes())?;
+    let bound =
+        UdpSocket::from(libprocess::os::descriptors::receive(socket.get_ref())?.ok_or(io::ErrorKind::UnexpectedEof)?);
+    bound.local_addr().map_err(|_| io::Error::other(format!("the supervisor cannot bind a socket to {ip}")))?;
+    Ok(bound)
 }
 
 /// Why the last flush could not write all output.

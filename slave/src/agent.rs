@@ -39,7 +39,7 @@ use libprocess::{
     http::{Request, Response},
     prelude::*,
 };
-use mesos_containerizer::{Ended, LaunchError, Launcher, container::Launched, containerizer};
+use mesos_containerizer::{Ended, LaunchError, actors, container::Launched, host::Host};
 use mesos_detector::Detector;
 use mesos_protocol::{
     agent::AgentInfo,
@@ -87,10 +87,9 @@ pub(crate) struct Args {
     pub work_dir: PathBuf,
     /// What it says of itself, without an id.
     pub info: Arc<AgentInfo>,
-    /// Looks into sandboxes.
-    pub launcher: Arc<dyn Launcher>,
+    pub host: Host,
     /// Starts containers.
-    pub containerizer: Pid<containerizer::Request>,
+    pub containerizer: Pid<actors::Command>,
     /// Keeps updates.
     pub status_updates: Pid<status_updates::Message>,
 }
@@ -126,7 +125,7 @@ pub(crate) enum Message {
     Committed(bool),
     /// The journal cannot write for this reason, and keeps trying.
     Stalled(String),
-    /// A checkpointed container needs a new actor.
+    /// Time to ask again for a container whose actor has failed.
     Reattach(ContainerId),
     /// An operation or another command from the master.
     Command(Sender, Command),
@@ -217,7 +216,7 @@ pub(crate) struct Agent {
     watched: Option<(u64, Pid<ToMaster>)>,
     ping_timeout: Duration,
     pings: run_task::Pings,
-    containerizer: Outbox<Agent, containerizer::Request>,
+    containerizer: Outbox<Agent, actors::Command>,
     status_updates: Outbox<Agent, status_updates::Message>,
     state: State,
     /// Tasks that were over before, so that a launch that comes late does not start them.

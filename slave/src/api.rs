@@ -1,6 +1,6 @@
 //! The agent's HTTP endpoints. They have their own supervised actor, so that a failing request does not affect tasks.
 //!
-//! Each request runs as a future of that actor, which queries the agent for state and calls the launcher.
+//! Each request runs as a future of that actor, which queries the agent for state and calls the containers' actors.
 
 mod attach;
 mod authorization;
@@ -25,7 +25,7 @@ use libprocess::{
     http::{Access, Request, Response},
     prelude::*,
 };
-use mesos_containerizer::{Boxed, Launcher};
+use mesos_containerizer::{Boxed, host::Host};
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
 
@@ -74,7 +74,7 @@ pub(crate) async fn start(args: &agent::Args, ctx: &mut Context<Agent>) -> Resul
     let api = Api {
         node: ctx.node(),
         agent: ctx.me(),
-        launcher: args.launcher.clone(),
+        host: args.host.clone(),
         work_dir: args.work_dir.clone(),
         switch_user: args.config.flags.switch_user,
         heartbeat_interval: args.config.api.http_heartbeat_interval,
@@ -94,7 +94,7 @@ pub(crate) async fn start(args: &agent::Args, ctx: &mut Context<Agent>) -> Resul
 struct Api {
     node: Node,
     agent: Pid<agent::Message>,
-    launcher: Arc<dyn Launcher>,
+    host: Host,
     work_dir: PathBuf,
     switch_user: bool,
     heartbeat_interval: Duration,

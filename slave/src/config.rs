@@ -26,6 +26,9 @@ pub struct Config {
     #[arg(long = "oversubscribed_resources", env = "MESOS_OVERSUBSCRIBED_RESOURCES", value_name = "RESOURCES",
           value_parser = crate::resources::oversubscribed)]
     pub(crate) oversubscribed_resources: Option<mesos_protocol::resources::Resources>,
+    /// The agent's region and zone: REGION/ZONE, or the JSON of a DomainInfo.
+    #[arg(long, env = "MESOS_DOMAIN", value_name = "DOMAIN", value_parser = mesos_v1::convert::parse_domain)]
+    pub(crate) domain: Option<mesos_protocol::agent::Domain>,
     #[command(flatten)]
     pub(crate) api: ApiFlags,
 }
@@ -161,6 +164,7 @@ impl From<Flags> for Config {
             gc: defaults(),
             api: defaults(),
             oversubscribed_resources: None,
+            domain: None,
         }
     }
 }

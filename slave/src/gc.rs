@@ -1,9 +1,9 @@
 //! Runs sandbox garbage collection at an interval.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
-use mesos_containerizer::{Collected, Launcher};
+use mesos_containerizer::{Collected, host::Sandboxes};
 
 use crate::config::GcFlags;
 
@@ -11,8 +11,7 @@ const MAX_AGE_METRIC: &str = "slave/executor_directory_max_allowed_age_secs";
 
 #[derive(Clone)]
 pub(crate) struct GarbageCollector {
-    pub(crate) launcher: Arc<dyn Launcher>,
-    pub(crate) work_dir: PathBuf,
+    pub(crate) sandboxes: Arc<dyn Sandboxes>,
     pub(crate) flags: GcFlags,
 }
 
@@ -42,7 +41,7 @@ impl Actor for GarbageCollector {
                     gauge.set(age.as_secs_f64());
                     age
                 });
-                ctx.pipe(self.launcher.collect_garbage(self.work_dir.clone(), max_age), Message::Collected);
+                ctx.pipe(self.sandboxes.clone().collect_garbage(max_age), Message::Collected);
             }
             Message::Collected(collected) => self.on_collected(collected, ctx),
         }

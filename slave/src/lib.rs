@@ -1,10 +1,10 @@
 //! The agent: offers the resources of a machine and runs tasks on it.
 //!
 //! ```text
-//!  agent node (one_for_all): checkpoint, status_updates, containerizer, gc, agent
+//!  agent node (one_for_all): checkpoint, status_updates, containers, gc, agent
 //!
 //!              doors   ┌────────────────────────────┐ Launch, Destroy     ┌───────────────┐
-//!   master ───────────▶│ agent                      │────────────────────▶│ containerizer │─▶ container(id) ─▶ Launcher
+//!   master ───────────▶│ agent                      │────────────────────▶│ containerizer │─▶ container(id)
 //!   executors ────────▶│  register, run_task, kill, │◀─ launched, ended ──│               │
 //!                      │  executors, updates        │                     └───────────────┘
 //!                      │  state.rs: what it knows   │ Update, Acknowledge ┌────────────────┐
@@ -27,7 +27,8 @@
 //! | What does an executor find in its environment? | `environment.rs` |
 //!
 //! Invariants: no message handler waits for another actor. Each task starts at most once and gets exactly one terminal update,
-//! which is kept until its framework acknowledges it. When one actor fails, all restart and recover as after a crash.
+//! which is kept until its framework acknowledges it. When one of these actors fails, all restart and recover as after a
+//! crash. The actors below `containers` restart by themselves, and no task notices.
 
 mod agent;
 mod api;
@@ -49,7 +50,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use libprocess::prelude::*;
-use mesos_containerizer::{Containerizer, Launcher, Machine};
+use mesos_containerizer::{Launcher, Machine, actors, host::Host};
 use mesos_detector::Detector;
 use mesos_protocol::agent::{AgentCapability, AgentInfo};
 
@@ -96,14 +97,15 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
     let flags = &config.flags;
     let (master, work_dir) = flags.check().map_err(Exit::failed)?;
     let detector = Detector::new(&master).map_err(Exit::failed)?;
-    let machine = launcher.machine(work_dir.clone()).await?;
+    let host = Host::open(launcher, &work_dir).await?;
+    let machine = host.system.machine().await?;
     let name = match flags.hostname_lookup {
-        true => launcher.name_of(node.address().ip()).await.or(machine.hostname.clone()),
+        true => host.system.name_of(node.address().ip()).await.or(machine.hostname.clone()),
         false => None,
     };
-    let info = Arc::new(describe(node, flags, &machine, name)?);
-    metrics::report_launcher(node, &launcher, work_dir.clone());
-    let durable = launcher.keeps_containers();
+    let info = Arc::new(describe(node, &config, &machine, host.system.gpus(), name)?);
+    metrics::report_containers(node, &host.containers);
+    let durable = host.actors.keeps_containers();
     if durable {
         checkpoint::open_journal(node, &work_dir, config.recovery.strict).await?;
     }
@@ -122,15 +124,13 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         };
         let status_updates =
             supervisor.child::<status_updates::StatusUpdates>("status_updates", flags.planted).start().await?;
-        let containerizer =
-            supervisor.child::<Containerizer<mesos_containerizer::Request>>("containerizer", launcher.clone());
-        let containerizer = containerizer.shutdown(CONTAINERS_END_WITHIN).start().await?;
-        let gc = gc::GarbageCollector { launcher: launcher.clone(), work_dir: work_dir.clone(), flags: config.gc };
+        let containerizer = actors::start(supervisor.supervisor("containers"), "", &host.actors).await?;
+        let gc = gc::GarbageCollector { sandboxes: host.sandboxes.clone(), flags: config.gc };
         // Before the agent, whose recovery may wait for disk space.
         supervisor.child::<gc::GarbageCollector>("gc", gc).start().await?;
-        let (config, boot_id) = (config.clone(), launcher.boot_id());
+        let (config, boot_id) = (config.clone(), host.system.boot_id());
         let args =
-            agent::Args { config, detector, work_dir, info, boot_id, launcher, containerizer, status_updates, checkpoint };
+            agent::Args { config, detector, work_dir, info, boot_id, host, containerizer, status_updates, checkpoint };
         supervisor.child::<agent::Agent>("agent", args).start().await
     };
     if let Err(why) = started.await {
@@ -159,12 +159,23 @@ pub async fn wind_down(node: &Node) {
 }
 
 /// What the agent says of itself; `name` is what the machine is called.
-fn describe(node: &Node, flags: &Flags, machine: &Machine, name: Option<String>) -> Result<AgentInfo, Exit> {
-    let resources = resources::offered(machine, flags.resources.as_deref(), &flags.default_role)?;
+fn describe(
+    node: &Node,
+    config: &Config,
+    machine: &Machine,
+    gpus: Option<usize>,
+    name: Option<String>,
+) -> Result<AgentInfo, Exit> {
+    let flags = &config.flags;
+    let mut resources = resources::offered(machine, flags.resources.as_deref(), &flags.default_role)?;
+    if let Some(found) = gpus {
+        resources::add_gpus(&mut resources, found, flags.resources.as_deref(), &flags.default_role).map_err(Exit::failed)?;
+    }
     let address = node.address();
     let hostname = flags.hostname.clone().or(name).unwrap_or_else(|| address.ip().to_string());
     let capabilities =
         AgentCapability::ALL.iter().copied().filter(|capability| *capability != AgentCapability::ResourceProvider);
     let info = AgentInfo::named(hostname).capabilities(capabilities).port(address.port()).resources(resources);
-    Ok(info.attributes(flags.attributes.clone().unwrap_or_default()).build())
+    let info = info.attributes(flags.attributes.clone().unwrap_or_default()).build();
+    Ok(AgentInfo { domain: config.domain.clone(), ..info })
 }

@@ -1,13 +1,13 @@
 //! What the agent counts, by Mesos' names.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::{
     Node, Pid,
     metrics::{Counter, Gauge},
     time::secs,
 };
-use mesos_containerizer::Launcher;
+use mesos_containerizer::host::Containers;
 use mesos_protocol::{
     resources::{Name, Resources},
     status::TaskState,
@@ -23,11 +23,11 @@ pub(crate) fn report_resources(node: &Node, agent: Pid<Message>) {
     });
 }
 
-/// Adds the launcher's own metrics, such as `containerizer/fetcher/*`.
-pub(crate) fn report_launcher(node: &Node, launcher: &Arc<dyn Launcher>, work_dir: PathBuf) {
-    let launcher = Arc::downgrade(launcher);
+/// Adds the containerizer's metrics, such as `containerizer/fetcher/*`.
+pub(crate) fn report_containers(node: &Node, containers: &Arc<dyn Containers>) {
+    let containers = Arc::downgrade(containers);
     node.metrics().ask_all("containerizer/", move || {
-        let values = launcher.upgrade().map(|launcher| launcher.metrics(&work_dir)).unwrap_or_default();
+        let values = containers.upgrade().map(|containers| containers.metrics()).unwrap_or_default();
         std::future::ready(Ok(values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()))
     });
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use libprocess::os::files::Disk;
-use mesos_containerizer::Launcher;
+use mesos_containerizer::host::Volumes;
 use mesos_protocol::{
     ids::{AgentId, UpdateUuid},
     messages::operations::Record,
@@ -63,7 +63,7 @@ impl Directory {
 #[derive(Clone)]
 pub(crate) struct Reservations {
     disk: Arc<dyn Disk>,
-    launcher: Arc<dyn Launcher>,
+    volumes: Arc<dyn Volumes>,
     work_dir: PathBuf,
     total: Resources,
     stored: Stored,
@@ -103,7 +103,7 @@ impl Reservations {
     /// Applies the stored reservations and volumes to the configured resources.
     pub(crate) async fn load(
         disk: Arc<dyn Disk>,
-        launcher: Arc<dyn Launcher>,
+        volumes: Arc<dyn Volumes>,
         work_dir: &Path,
         mut total: Resources,
     ) -> Result<Reservations, String> {
@@ -123,7 +123,7 @@ impl Reservations {
             }
         }
         total.add(&stored.resources);
-        Ok(Reservations { disk, launcher, work_dir: work_dir.to_owned(), total, stored })
+        Ok(Reservations { disk, volumes, work_dir: work_dir.to_owned(), total, stored })
     }
 
     pub(crate) fn total(&self) -> &Resources {
@@ -163,7 +163,7 @@ impl Reservations {
                 let directory = Directory::of(volume)?;
                 self.purge(&directory).await?;
                 self.disk.create_dir_all(&self.work_dir.join(&directory.path)).await?;
-                self.launcher.create_volume(self.work_dir.clone(), directory.path).await.map_err(io::Error::other)?;
+                self.volumes.create(directory.path).await.map_err(io::Error::other)?;
             }
         } else if let Operation::Destroy { volumes } = operation {
             for volume in volumes {
@@ -193,7 +193,7 @@ impl Reservations {
         if !self.stored.destroyed.contains(directory) {
             return Ok(());
         }
-        let is_removed = self.launcher.destroy_volume(self.work_dir.clone(), directory.path.clone(), directory.is_mount);
+        let is_removed = self.volumes.destroy(directory.path.clone(), directory.is_mount);
         if !is_removed.await.map_err(io::Error::other)? {
             self.delete(directory).await?;
         }

@@ -79,6 +79,21 @@ pub(crate) fn offered(machine: &Machine, flag: Option<&str>, default_role: &Role
     Ok(all)
 }
 
+/// Offers the `found` GPUs, unless `--resources` names a number of them.
+pub(crate) fn add_gpus(all: &mut Resources, found: usize, flag: Option<&str>, default_role: &Role) -> Result<(), String> {
+    let said =
+        flag.map_or(Ok(Vec::new()), |text| Resource::parse_list(text, default_role)).map_err(|error| error.to_string())?;
+    if said.iter().all(|resource| resource.name() != &Name::GPUS) {
+        for gpus in Resources::none().gpus(u32::try_from(found).unwrap_or(u32::MAX)).iter() {
+            all.add_one(for_role(gpus.clone(), default_role).map_err(|error| error.to_string())?);
+        }
+    }
+    match all.scalar(&Name::GPUS).map_or(0.0, |gpus| gpus.as_f64()) {
+        offered if offered > found as f64 => Err(format!("--resources has {offered} GPUs, but the agent finds {found}")),
+        _ => Ok(()),
+    }
+}
+
 /// What is left of `total` bytes for tasks: all but `kept`, or half if there is less than twice that.
 fn share(total: u64, kept: u64) -> u64 {
     if total >= 2 * kept { total - kept } else { total / 2 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use libprocess::{Address, Outbox, Pid};
-use mesos_containerizer::{ContainerConfig, Sandbox};
+use mesos_containerizer::{ContainerConfig, Sandbox, actors::Client};
 use mesos_protocol::{
     container::ContainerStatus,
     executor::{ExecutorInfo, ExecutorKind},
@@ -489,7 +489,7 @@ impl Executor {
     }
 
     /// Fills in what the executor has not said about a task's container.
-    pub(crate) fn complete(&self, status: &mut ContainerStatus, agent_ip: std::net::IpAddr) {
+    pub(crate) fn complete(&self, status: &mut ContainerStatus, agent_ip: std::net::IpAddr, containers: &Client) {
         use mesos_protocol::{
             checks::IpProtocol,
             container::{IpAddress, NetworkInfo},
@@ -497,6 +497,9 @@ impl Executor {
         let protocol = if agent_ip.is_ipv6() { IpProtocol::V6 } else { IpProtocol::V4 };
         let address = IpAddress { protocol, ip: Some(agent_ip.to_string()) };
         status.container_id.get_or_insert_with(|| self.container_id.clone());
+        if status.networks.is_empty() && self.info.container.is_some() {
+            status.networks = containers.networks(&self.container_id);
+        }
         if status.networks.is_empty() {
             status.networks.push(NetworkInfo { ip_addresses: vec![address], ..NetworkInfo::default() });
         }

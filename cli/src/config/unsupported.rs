@@ -27,7 +27,7 @@ const EMBEDDED: &str = "an embedded cluster has no access control or HTTPS; run 
 const ISOLATION: &str = "this isolation feature is not implemented";
 const ACLS: &str = "the local authorizer is built in; set --acls";
 const MODULES: &str = "modules cannot be loaded";
-const NETWORK: &str = "tasks use the host network, without port or bandwidth isolation";
+const NETWORK: &str = "port and bandwidth isolation and network statistics are not implemented";
 
 const BOTH: &[Group] = &[
     group(Refused, EMBEDDED, "acls firewall_rules ssl_cert_file ssl_key_file"),
@@ -44,7 +44,6 @@ const BOTH: &[Group] = &[
         "external_log_file initialize_driver_logging logbufsecs",
     ),
     group(Ignored, "the daemon raises its own open files limit; set other limits in the service manager", "ulimit"),
-    group(Ignored, "fault domains are not implemented", "domain"),
     group(Ignored, "there is no built-in memory profiler", "memory_profiling"),
     group(Ignored, "only masters keep a ZooKeeper session", "zk_session_timeout"),
 ];
@@ -59,7 +58,6 @@ const MASTER: &[Group] = &[
     group(Only(&["basic"]), EMBEDDED, "http_framework_authenticators"),
     group(Ignored, KEY, "authentication_v0_timeout"),
     group(Off, "the strict registry was removed from Mesos", "registry_strict"),
-    group(Off, "fault domains are not implemented", "require_agent_domain"),
     group(Ignored, "the registry initializes and recovers by itself", "log_auto_initialize registry_fetch_timeout"),
     group(Ignored, "this allocator setting is not configurable", "max_executors_per_agent"),
     group(Ignored, "the master reports --hostname, or else its IP address", "hostname_lookup"),
@@ -82,7 +80,7 @@ const AGENT: &[Group] = &[
         Refused,
         ISOLATION,
         "agent_subsystems cgroups_net_cls_primary_handle cgroups_net_cls_secondary_handles default_container_info \
-         nvidia_gpu_devices volume_gid_range",
+         volume_gid_range",
     ),
     group(Off, ISOLATION, "xfs_kill_containers"),
     group(Ignored, "processes and threads are always counted", "cgroups_cpu_enable_pids_and_tids_count"),
@@ -101,14 +99,15 @@ const AGENT: &[Group] = &[
         Refused,
         NETWORK,
         "container_ports_isolated_range egress_rate_limit_per_container egress_* ingress_rate_limit_per_container \
-         ingress_* network_cni_config_dir network_cni_plugins_dir",
+         ingress_*",
     ),
     group(Off, NETWORK, "enforce_container_ports"),
+    group(Ignored, "the state of container networks always persists", "network_cni_root_dir_persist"),
     group(
         Ignored,
         NETWORK,
-        "check_agent_port_range_only container_ports_watch_interval default_container_dns ephemeral_ports_per_container \
-         eth0_name lo_name network_cni_metrics network_cni_root_dir_persist network_enable_snmp_statistics \
+        "check_agent_port_range_only container_ports_watch_interval ephemeral_ports_per_container \
+         eth0_name lo_name network_cni_metrics network_enable_snmp_statistics \
          network_enable_socket_statistics network_enable_socket_statistics_details \
          network_enable_socket_statistics_summary",
     ),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mesos_protocol::resources::Resources;
+use mesos_protocol::resources::{Name, Resources};
 use serde_json::Value;
 
 use crate::{
@@ -111,6 +111,9 @@ fn round(amount: f64) -> f64 {
 
 fn advice(needs: &Resources, agents: &[Agent], own_id: Option<&str>, cluster: &Cluster) -> String {
     let wanted = KINDS.map(|(kind, _)| needs.scalar(&kind.into()).map_or(0.0, |amount| amount.as_f64()));
+    if let Some(advice) = lacks_gpus_or_ports(needs, cluster) {
+        return advice;
+    }
     let fits = |has: &Amounts| wanted.iter().zip(has).all(|(wanted, has)| wanted <= has);
     let suitable: BTreeSet<&str> =
         agents.iter().filter(|agent| agent.active && fits(&agent.free)).map(|agent| agent.id.as_str()).collect();
@@ -138,6 +141,23 @@ fn advice(needs: &Resources, agents: &[Agent], own_id: Option<&str>, cluster: &C
     format!("ask for at most {}, or add an agent with more", less.join(" "))
 }
 
+/// Few tasks ask for these, so the list of agents leaves them out.
+fn lacks_gpus_or_ports(needs: &Resources, cluster: &Cluster) -> Option<String> {
+    let totals = || list(&cluster.agents, "slaves").map(|agent| &agent["resources"]);
+    let most = totals().filter_map(|total| total["gpus"].as_f64()).fold(0.0, f64::max);
+    if needs.scalar(&Name::GPUS).is_some_and(|wanted| wanted.as_f64() > most) {
+        return Some(format!("ask for at most --gpus {most}, or add an agent with GPUs and --isolation=gpu/nvidia"));
+    }
+    let wanted = needs.ranges(&Name::PORTS);
+    let offered = totals().filter_map(|total| format!("ports:{}", total["ports"].as_str()?).parse::<Resources>().ok());
+    let offered: Vec<_> = offered.map(|resources| resources.ranges(&Name::PORTS)).collect();
+    if wanted.is_empty() || offered.iter().any(|ports| ports.contains(&wanted)) {
+        return None;
+    }
+    let example = offered.first().map(|ports| format!(", such as one in {ports}")).unwrap_or_default();
+    Some(format!("--publish a host port that an agent offers{example}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,6 +178,13 @@ mod tests {
             json!({ "id": format!("a{cpus}"), "hostname": "db-7", "active": true, "resources": { "cpus": cpus, "mem": mem }, "used_resources": used })
         };
         json!({ "slaves": totals.iter().map(agent).collect::<Vec<_>>() })
+    }
+
+    #[test]
+    fn missing_gpus_and_ports_are_named() {
+        let agents = json!({ "slaves": [{ "hostname": "db-7", "resources": { "gpus": 1, "ports": "[31000-32000]" } }] });
+        assert!(explain(&"gpus:2".parse().unwrap(), &agents).contains("at most --gpus 1"));
+        assert!(explain(&"ports:[80-80]".parse().unwrap(), &agents).ends_with("such as one in [31000-32000]"));
     }
 
     #[test]

@@ -511,7 +511,9 @@ fn not_ended(tasks: &[String], failover: Duration) -> String {
 /// The resources of each instance, in the terms of the driver.
 fn needs_of(resources: &Resources) -> Needs {
     let add = |needs: Needs, (name, amount): (&Name, Scalar)| needs.scalar(name.clone(), amount.as_f64());
-    resources.scalar_quantities().iter().fold(Needs::default().reserved_last(), add)
+    let ports = resources.ranges(&Name::PORTS);
+    let ports = ports.numbers().filter_map(|port| u16::try_from(port).ok());
+    resources.scalar_quantities().iter().fold(Needs::default().reserved_last().ports(ports), add)
 }
 
 #[cfg(test)]

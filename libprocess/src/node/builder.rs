@@ -12,7 +12,7 @@ use crate::{
     membership::Seed,
     node::{Node, NodeCore, Options, Parts, role::Role},
     transport::{
-        bind::{Bound, bind},
+        bind::{Bound, adopt, bind},
         network::{Network, Settings},
         quic::Quic,
         renewal,
@@ -34,6 +34,7 @@ fn snapshot_limit(text: &str) -> Result<Option<RateLimit>, String> {
 #[must_use = "call start"]
 pub struct Builder {
     pub(crate) bind: Option<String>,
+    socket: Option<std::net::UdpSocket>,
     pub(crate) advertise: Option<SocketAddr>,
     pub(crate) role: Role,
     pub(crate) threads: Option<usize>,
@@ -60,6 +61,7 @@ impl Builder {
     pub(crate) fn new() -> Self {
         Builder {
             bind: None,
+            socket: None,
             advertise: None,
             role: Role::Anyone,
             threads: None,
@@ -91,6 +93,14 @@ impl Builder {
     /// port.
     pub fn advertise(mut self, address: SocketAddr) -> Self {
         self.advertise = Some(address);
+        self
+    }
+
+    /// Uses a bound UDP socket instead of [`Builder::bind`], for example one of another network namespace. The node then
+    /// serves no HTTP.
+    #[doc(hidden)]
+    pub fn socket(mut self, socket: std::net::UdpSocket) -> Self {
+        self.socket = Some(socket);
         self
     }
 
@@ -308,9 +318,12 @@ impl Builder {
                 self.http.snapshots =
                     snapshot_limit(&text).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?;
             }
-            let sockets = match &self.bind {
-                Some(text) => {
-                    let bound = bind(text, self.advertise)?;
+            let bound = match self.socket.take() {
+                Some(socket) => Some(adopt(socket, self.advertise)?),
+                None => self.bind.as_ref().map(|text| bind(text, self.advertise)).transpose()?,
+            };
+            let sockets = match bound {
+                Some(bound) => {
                     let stored = self.stored()?;
                     let trust = self.trust(&bound, stored.as_ref())?;
                     Some((bound, trust, stored))
@@ -378,7 +391,7 @@ impl Builder {
                     Trust::Cluster(_) | Trust::Enrolled(_) | Trust::Executor(_) => Unproved::Nothing,
                 };
                 renewal::start(core, &network, carrier, trust, advertised, valid);
-                (Some(tcp), unproved)
+                (tcp, unproved)
             }
             None => (None, Unproved::All),
         };

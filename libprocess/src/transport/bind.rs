@@ -19,7 +19,8 @@ const DATAGRAMS: usize = 4 << 20;
 /// The sockets of a node.
 pub(crate) struct Bound {
     pub(crate) udp: UdpSocket,
-    pub(crate) tcp: TcpListener,
+    /// `None` for a node without HTTP.
+    pub(crate) tcp: Option<TcpListener>,
     /// Where they are bound.
     pub(crate) local: SocketAddr,
     /// The id of the node: where others reach it.
@@ -35,7 +36,14 @@ pub(crate) fn bind(text: &str, advertise: Option<SocketAddr>) -> io::Result<Boun
     let (tcp, udp) = if wanted.port() == 0 { free(wanted)? } else { fixed(wanted)? };
     let local = tcp.local_addr()?;
     let advertised = advertised(local, advertise)?;
-    Ok(Bound { udp, tcp, local, advertised })
+    Ok(Bound { udp, tcp: Some(tcp), local, advertised })
+}
+
+/// Uses a UDP socket that is bound already.
+pub(crate) fn adopt(udp: UdpSocket, advertise: Option<SocketAddr>) -> io::Result<Bound> {
+    udp.set_nonblocking(true)?;
+    let local = udp.local_addr()?;
+    Ok(Bound { udp, tcp: None, local, advertised: advertised(local, advertise)? })
 }
 
 fn free(wanted: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
@@ -144,7 +152,7 @@ mod tests {
     #[test]
     fn port_0_takes_one_number_for_both() {
         let bound = bind("127.0.0.1:0", None).unwrap();
-        assert_eq!(bound.udp.local_addr().unwrap(), bound.tcp.local_addr().unwrap());
+        assert_eq!(bound.udp.local_addr().unwrap(), bound.tcp.unwrap().local_addr().unwrap());
         assert_eq!(bound.advertised, bound.local);
         assert_ne!(bound.local.port(), 0);
     }

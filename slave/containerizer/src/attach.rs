@@ -27,7 +27,6 @@ use crate::{
     output::{self, open_terminal},
     plan::Layout,
     sockets, sys,
-    work_dir::WorkDir,
 };
 
 const CHUNK: usize = 32 << 10;
@@ -79,7 +78,8 @@ impl Streams {
     }
 
     /// Follows the output files, and gets the terminal from the supervisor if there is one. Blocks.
-    pub(crate) fn for_container(work_dir: &WorkDir, monitor: Arc<Monitor>, reactor: Handle) -> io::Result<Streams> {
+    pub(crate) fn for_container(monitor: Arc<Monitor>) -> io::Result<Streams> {
+        let (work_dir, reactor) = (&monitor.work_dir, monitor.work_dir.shared.reactor.clone());
         let layout = monitor.layout.get();
         let mut input = None;
         if let Some(process) = layout.and_then(|layout| layout.tty).and(monitor.executor()).filter(|_| monitor.is_running())
@@ -200,7 +200,7 @@ impl Tail {
     #[allow(clippy::disallowed_methods, reason = "real containers are never simulated")]
     async fn next(self: Arc<Self>, reactor: Handle) -> Option<ContainerOutput> {
         loop {
-            let is_last = self.monitor.is_ending();
+            let is_last = !self.monitor.is_running();
             match self.read() {
                 None if !is_last => reactor.spawn(async { tokio::time::sleep(TAIL_INTERVAL).await }).await.ok()?,
                 output => return output,

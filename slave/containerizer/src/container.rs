@@ -1,4 +1,4 @@
-//! Container: the life of one container, from its launch to its end.
+//! [`Container`]: one container of any [`Launcher`] as an actor, for programs that have no containerizer.
 //!
 //! Receives  `Begin` once, `Destroy` at any time; `Launched` and `Ended` from what it waits for.
 //! Answers   `Begin` twice: when the container runs or was not started, and when it ended.
@@ -7,12 +7,8 @@
 use std::{fmt::Debug, marker::PhantomData, sync::Arc};
 
 use libprocess::prelude::*;
-use mesos_protocol::resources::{ResourceLimits, Resources};
 
-use crate::{
-    launcher::{ContainerConfig, Ended, LaunchError, Launcher, Run, Sandbox},
-    spec::ContainerSpec,
-};
+use crate::launcher::{ContainerConfig, Ended, LaunchError, Launcher, Run, Sandbox};
 
 /// The executor's process, once it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,29 +48,6 @@ impl std::fmt::Debug for Message {
     }
 }
 
-/// What the containerizer sends to its containers.
-#[derive(Debug)]
-pub(crate) enum Command {
-    Basic(Message),
-    Begin {
-        config: Box<ContainerConfig>,
-        spec: Box<ContainerSpec>,
-        launched: Reply<Result<Launched, LaunchError>>,
-        ended: Reply<Ended>,
-    },
-    Update {
-        resources: Resources,
-        limits: ResourceLimits,
-        done: Reply<Result<(), LaunchError>>,
-    },
-}
-
-impl From<Message> for Command {
-    fn from(message: Message) -> Command {
-        Command::Basic(message)
-    }
-}
-
 /// Where a container stands.
 enum Phase {
     /// Not begun.
@@ -94,7 +67,7 @@ pub struct Container<M = Message> {
     checkpointed: bool,
 }
 
-impl<M: From<Message> + Into<Command> + Debug + Send + 'static> Actor for Container<M> {
+impl<M: From<Message> + Into<Message> + Debug + Send + 'static> Actor for Container<M> {
     type Args = Arc<dyn Launcher>;
     type Message = M;
 
@@ -104,19 +77,10 @@ impl<M: From<Message> + Into<Command> + Debug + Send + 'static> Actor for Contai
 
     async fn handle(&mut self, message: M, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message.into() {
-            Command::Begin { config, spec, launched, ended } => self.on_begin(*config, *spec, launched, ended, ctx),
-            Command::Update { resources, limits, done } => {
-                if let Some(sandbox) = &self.sandbox {
-                    let updated = self.launcher.update(sandbox, resources, limits);
-                    ctx.node().run_beside(async move { done.send(updated.await) });
-                }
-            }
-            Command::Basic(Message::Begin { config, launched, ended }) => {
-                self.on_begin(*config, ContainerSpec::default(), launched, ended, ctx);
-            }
-            Command::Basic(Message::Destroy) => self.on_destroy(),
-            Command::Basic(Message::Launched(outcome)) => self.on_launched(outcome, ctx),
-            Command::Basic(Message::Ended(how)) => self.on_ended(how, ctx),
+            Message::Begin { config, launched, ended } => self.on_begin(*config, launched, ended, ctx),
+            Message::Destroy => self.on_destroy(),
+            Message::Launched(outcome) => self.on_launched(outcome, ctx),
+            Message::Ended(how) => self.on_ended(how, ctx),
         }
         Ok(())
     }
@@ -150,7 +114,6 @@ where
     fn on_begin(
         &mut self,
         config: ContainerConfig,
-        spec: ContainerSpec,
         launched: Reply<Result<Launched, LaunchError>>,
         ended: Reply<Ended>,
         ctx: &mut Context<Self>,
@@ -158,7 +121,7 @@ where
         self.phase = Phase::Launching { destroy: false, launched, ended };
         self.checkpointed = config.is_checkpointed();
         self.sandbox = Some(config.sandbox.clone());
-        ctx.pipe(self.launcher.launch_with(config, spec), |outcome| M::from(Message::Launched(outcome)));
+        ctx.pipe(self.launcher.launch_with(config, Default::default()), |outcome| M::from(Message::Launched(outcome)));
     }
 
     fn on_destroy(&mut self) {

@@ -18,7 +18,10 @@ use std::{
     fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -34,18 +37,21 @@ use nix::unistd::geteuid;
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::{
+    actors::{Progress, Subject, Transfers},
     dir::{Dir, fd_path},
     flags::ContainerFlags,
+    gpu::Edits,
     isolator::{refuse, reveal},
     log_limits::LogLimits,
+    monitor::Monitor,
+    order::Order,
     plan::{Kind, Layout},
-    prepare::Order,
     spec::ExecutorProgram,
     work_dir::private_dir,
 };
 pub(crate) use client::api_version;
 use client::{Client, EngineSettings};
-pub(crate) use container::{DockerContainer, DockerState, update, usage};
+pub(crate) use container::{DockerContainer, update, usage};
 use flags::Containerizers;
 pub(crate) use flags::DockerFlags;
 use host_paths::HostPaths;
@@ -70,9 +76,15 @@ pub(crate) struct Request<'a> {
     pub(crate) layout: &'a Layout,
     pub(crate) logs: LogLimits,
     pub(crate) command: &'a CommandInfo,
+    /// What its GPUs need.
+    pub(crate) devices: &'a Edits,
+    pub(crate) transfers: &'a Transfers,
     /// The agent's variables for a custom executor, or `None` for a task.
     pub(crate) executor_environment: Option<&'a [(String, String)]>,
 }
+
+/// By image and credentials.
+type Pulls = SingleFlight<(String, Option<String>), Result<(), String>>;
 
 /// The Docker containers of one work directory.
 pub(crate) struct Docker {
@@ -80,9 +92,8 @@ pub(crate) struct Docker {
     flags: DockerFlags,
     work_dir: PathBuf,
     directory: PathBuf,
-    /// By image and credentials.
-    pulls: SingleFlight<(String, Option<String>), Result<(), String>>,
-    pulling: Semaphore,
+    pulls: Arc<Pulls>,
+    pulling: Arc<Semaphore>,
     creating: Semaphore,
     has_swept: AtomicBool,
     host_paths: OnceCell<HostPaths>,
@@ -99,8 +110,8 @@ impl Docker {
             flags: flags.clone(),
             work_dir: work_dir.into(),
             directory: private_dir(&work_dir.join("docker"))?,
-            pulls: SingleFlight::default(),
-            pulling: Semaphore::new(CALLS_MAX),
+            pulls: Arc::default(),
+            pulling: Arc::new(Semaphore::new(CALLS_MAX)),
             creating: Semaphore::new(CALLS_MAX),
             has_swept: AtomicBool::new(false),
             host_paths: OnceCell::new(),
@@ -146,7 +157,8 @@ impl Docker {
             directory: container.directory.clone(),
         };
         let sources = volumes.clone();
-        let mounts = blocking::run(move || private_dir(&sources.directory).and_then(|_| sources.prepare())).await?;
+        let mut mounts = blocking::run(move || private_dir(&sources.directory).and_then(|_| sources.prepare())).await?;
+        mounts.extend(volumes.for_devices(request.devices)?);
         let create = || async {
             let _permit = self.creating.acquire().await;
             let label = format!("--label={LABEL}={}", self.work_dir.display());
@@ -189,18 +201,23 @@ impl Docker {
             config.iter().try_for_each(|config| fs::write(&path, config))?;
             let log =
                 File::create_new(sandbox.entry(PULL_LOG)).or_else(|_| File::options().write(true).open("/dev/null"))?;
-            Ok((config, log))
+            Ok((config, Arc::new(log)))
         };
         let (config, log) = blocking::run(prepare).await?;
-        let mut command = self.client.command(["pull", "--", image]);
-        if config.is_some() {
-            command = command.env("DOCKER_CONFIG", directory);
-        }
-        let pull = async {
-            let _permit = self.pulling.acquire().await;
-            subprocess::run_into(command, Vec::new(), log).await.map_err(|error| error.to_string())
+        let pull = |progress: Progress| {
+            let mut command = self.client.command(["pull", "--", image]);
+            if config.is_some() {
+                command = command.env("DOCKER_CONFIG", directory);
+            }
+            let (pulls, pulling, log) = (self.pulls.clone(), self.pulling.clone(), log.clone());
+            let key = (image.to_owned(), config.clone());
+            let pull = async move {
+                let _permit = pulling.acquire().await;
+                subprocess::run_reporting(command, Vec::new(), log.try_clone()?, &progress).await
+            };
+            async move { pulls.run(key, async { pull.await.map_err(|error| error.to_string()) }).await.map_err(io::Error::other) }
         };
-        self.pulls.run((image.into(), config), pull).await.map_err(io::Error::other)
+        request.transfers.run(Subject::Image, image, pull).await
     }
 
     /// Removes this agent's containers that `is_known` rejects. The first call also removes those that an agent of
@@ -234,13 +251,12 @@ impl Docker {
 }
 
 /// Refuses a container that no enabled containerizer can run.
-pub(crate) fn admit(flags: &DockerFlags, info: &ContainerInfo, kind: Kind, order: &Order) -> io::Result<()> {
+pub(crate) fn admit(flags: &DockerFlags, info: &ContainerInfo, order: &Order, parent: Option<&Monitor>) -> io::Result<()> {
     let Containerizers { mesos, docker } = flags.containerizers;
-    let parent = order.parent.as_deref();
     // A session in a Docker container has its client on the host, and a child of it would run there.
     let is_below_docker = parent.is_some_and(|parent| parent.layout.get().is_some_and(|layout| layout.is_docker_client));
     match (info.kind == ContainerKind::Docker, parent) {
-        (false, Some(parent)) if kind == Kind::Session && parent.docker().is_some() => Ok(()),
+        (false, Some(parent)) if order.kind == Kind::Session && parent.docker().is_some() => Ok(()),
         (false, Some(_)) if !is_below_docker => Ok(()),
         (_, Some(_)) => refuse("Docker containers cannot be nested, or have nested containers"),
         // The executor of a Docker container runs on the host as the agent's user, and so would the items.

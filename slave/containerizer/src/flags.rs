@@ -137,6 +137,12 @@ pub struct ContainerFlags {
     pub(crate) container_log_max_files: u8,
 
     #[command(flatten)]
+    pub(crate) networks: crate::network::NetworkFlags,
+
+    #[command(flatten)]
+    pub(crate) gpus: crate::gpu::GpuFlags,
+
+    #[command(flatten)]
     pub(crate) fetcher: mesos_fetcher::FetcherFlags,
 
     #[command(flatten)]
@@ -208,6 +214,6 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     Some(parse_bytes(text)?).filter(|size| *size >= 4096).ok_or_else(|| "expected at least 4KB".to_owned())
 }
 
-fn parse_interval(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
     Some(parse_duration(text)?).filter(|interval| !interval.is_zero()).ok_or_else(|| "expected a positive duration".into())
 }

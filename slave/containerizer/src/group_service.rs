@@ -20,13 +20,16 @@ use tokio::{
 };
 
 use crate::{
-    control::{ContainerError, ContainerIo, ContainerLaunch, Termination},
+    actors::Client,
+    control::{ContainerError, ContainerLaunch, Termination},
     handover::LENGTH_MAX,
-    nested,
-    process::Shared,
+    host::Containers,
+    order::Order,
     sockets,
     work_dir::WorkDir,
 };
+
+const SIGKILL: i32 = 9;
 
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -52,28 +55,29 @@ enum Action {
 }
 
 /// Starts the service, unless it runs already.
-pub(crate) fn start(shared: &Arc<Shared>, work_dir: &Arc<WorkDir>) -> io::Result<()> {
+pub(crate) fn start(work_dir: &Arc<WorkDir>) -> io::Result<()> {
+    let reactor = &work_dir.shared.reactor;
     let mut started = work_dir.serves_groups.lock();
     if !*started {
-        let _entered = shared.reactor.enter();
+        let _entered = reactor.enter();
         let listener = UnixListener::from_std(sockets::listen(&work_dir.sockets, sockets::GROUPS)?)?;
-        shared.reactor.spawn(accept(shared.clone(), work_dir.clone(), listener));
+        reactor.spawn(accept(work_dir.client(), listener));
         *started = true;
     }
     Ok(())
 }
 
 #[allow(clippy::disallowed_methods, reason = "real containers are never simulated")]
-async fn accept(shared: Arc<Shared>, work_dir: Arc<WorkDir>, listener: UnixListener) {
+async fn accept(client: Client, listener: UnixListener) {
     loop {
         match listener.accept().await {
-            Ok((socket, _)) => drop(shared.reactor.spawn(serve(shared.clone(), work_dir.clone(), socket))),
+            Ok((socket, _)) => drop(tokio::spawn(serve(client.clone(), socket))),
             Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
         }
     }
 }
 
-async fn serve(shared: Arc<Shared>, work_dir: Arc<WorkDir>, mut socket: UnixStream) -> io::Result<()> {
+async fn serve(client: Client, mut socket: UnixStream) -> io::Result<()> {
     let (mut caller, mut call) = (String::new(), String::new());
     let mut reader = BufReader::new((&mut socket).take(LENGTH_MAX as u64));
     reader.read_line(&mut caller).await?;
@@ -81,7 +85,7 @@ async fn serve(shared: Arc<Shared>, work_dir: Arc<WorkDir>, mut socket: UnixStre
     drop(reader);
     let reply = match serde_json::from_slice::<Call>(call.as_bytes()) {
         Ok(call) if call.id.as_str().starts_with(&format!("{}.", caller.trim_end())) => {
-            handle(&shared, work_dir, call, &mut socket).await.map_err(|error| error.to_string())
+            handle(&client, call, &mut socket).await.map_err(|error| error.to_string())
         }
         Ok(call) => Err(format!("container {} belongs to another executor", call.id)),
         Err(error) => Err(format!("invalid call: {error}")),
@@ -89,38 +93,33 @@ async fn serve(shared: Arc<Shared>, work_dir: Arc<WorkDir>, mut socket: UnixStre
     socket.write_all(&serde_json::to_vec(&reply)?).await
 }
 
-async fn handle(
-    shared: &Arc<Shared>,
-    work_dir: Arc<WorkDir>,
-    Call { id, action }: Call,
-    socket: &mut UnixStream,
-) -> Result<Termination, ContainerError> {
+async fn handle(client: &Client, Call { id, action }: Call, socket: &mut UnixStream) -> Result<Termination, ContainerError> {
     match action {
         Action::Launch { command, container, resources, limits } => {
-            let launch = ContainerLaunch { container, resources, limits, ..ContainerLaunch::new(id, command) };
-            let monitor = match shared.start_container(&work_dir, launch, true) {
-                Err(ContainerError::AlreadyLaunched(id)) => work_dir.find(&id)?,
-                started => started?,
+            let launch = ContainerLaunch { container, resources, limits, ..ContainerLaunch::new(id.clone(), command) };
+            let mut order = Order::command(launch);
+            order.graceful = true;
+            match client.admit(order) {
+                Ok(()) | Err(ContainerError::AlreadyLaunched(_)) => client.started(&id).await?,
+                Err(error) => return Err(error),
             };
-            nested::started(&monitor).await?;
         }
-        Action::Wait => return Ok(work_dir.find(&id)?.termination().await),
-        Action::Signal(signal) => nested::send_signal(&*work_dir.find(&id)?, signal)?,
+        Action::Wait => return client.wait(&id).await,
+        Action::Signal(signal) => client.signal(&id, signal).await?,
         Action::Check(command) => {
-            let launch = ContainerLaunch { session: true, ..ContainerLaunch::new(id.clone(), command) };
-            let monitor = shared.start_container(&work_dir, launch, false)?;
-            nested::started(&monitor).await?;
+            client.launch(ContainerLaunch { session: true, ..ContainerLaunch::new(id.clone(), command) }).await?;
             let exited = async {
-                if let Some(streams) = monitor.session.get() {
+                if let Ok(streams) = client.attach(&id).await {
                     streams.close_input();
                     while streams.read().await.is_some() {}
                 }
-                monitor.ended().await
+                client.wait(&id).await
             };
             select(pin!(exited), pin!(socket.read_u8())).await;
-            monitor.destroy();
-            let termination = monitor.termination().await;
-            return nested::remove(work_dir, id).await.map(|()| termination);
+            // This fails if it has exited.
+            let _ = client.signal(&id, SIGKILL).await;
+            let termination = client.wait(&id).await?;
+            return client.remove(&id).await.map(|()| termination);
         }
     }
     Ok(Termination::default())

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Version of [`Handover`] and all that follows on the socket.
-pub(crate) const VERSION: u32 = 4;
+pub(crate) const VERSION: u32 = 5;
 
 /// A byte from the agent: the container is recorded, and keeps running when the socket closes.
 pub(crate) const DETACH: u8 = b'D';

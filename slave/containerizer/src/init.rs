@@ -135,7 +135,11 @@ fn enter_namespaces(plan: &Plan, parent: Option<OwnedFd>) -> io::Result<()> {
     if let Some(parent) = parent.as_ref().filter(|_| !shared.is_empty()) {
         setns(parent, shared).map_err(failed("join the parent container"))?;
     }
-    let own = namespaces.flags(Namespace::Own) - CloneFlags::CLONE_NEWPID - CloneFlags::CLONE_NEWNS;
+    if let Some(network) = &plan.network {
+        setns(std::fs::File::open(network)?, CloneFlags::CLONE_NEWNET).map_err(failed("join the container's network"))?;
+    }
+    let own =
+        namespaces.flags(Namespace::Own) - CloneFlags::CLONE_NEWPID - CloneFlags::CLONE_NEWNS - CloneFlags::CLONE_NEWNET;
     if !own.is_empty() {
         unshare(own).map_err(failed("create namespaces"))?;
     }

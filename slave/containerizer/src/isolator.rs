@@ -10,8 +10,10 @@ mod cgroups_mem;
 mod cgroups_pids;
 mod disk_du;
 mod filesystem_linux;
+mod gpu_nvidia;
 mod namespaces_ipc;
 mod namespaces_pid;
+mod network_cni;
 mod nnp;
 pub(crate) mod posix;
 pub(crate) mod rlimits;
@@ -39,7 +41,9 @@ use crate::{
     cgroup::Cgroup,
     control::{Limitation, Usage},
     flags::{ContainerFlags, LauncherKind},
-    mounts::{Mount, Source},
+    gpu::Edits,
+    mounts::{Mount, NETWORK_FILES, Source},
+    network,
     plan::{Allocation, Kind, Layout, Plan},
 };
 
@@ -82,6 +86,8 @@ pub(crate) struct NewContainer<'a> {
     pub(crate) parent: Option<&'a Layout>,
     /// The provisioned image volumes, by container path.
     pub(crate) image_volumes: &'a BTreeMap<String, PathBuf>,
+    /// What its GPUs need.
+    pub(crate) devices: &'a Edits,
 }
 
 impl NewContainer<'_> {
@@ -107,13 +113,15 @@ impl Container<'_> {
 }
 
 /// The isolators in the order in which they run, by the name that turns each on. An empty name is always on.
-static ISOLATORS: [(&str, &dyn Isolator); 18] = [
+static ISOLATORS: [(&str, &dyn Isolator); 20] = [
     ("", &posix::Posix),
     ("filesystem/linux", &filesystem_linux::Filesystem),
+    ("", &network_cni::Network),
     ("cgroups/cpu", &cgroups_cpu::Cpu),
     ("cgroups/mem", &cgroups_mem::Memory),
     ("cgroups/pids", &cgroups_pids::Pids),
     ("cgroups/devices", &cgroups_devices::Devices),
+    ("gpu/nvidia", &gpu_nvidia::Nvidia),
     ("disk/du", &disk_du::Disk),
     ("namespaces/pid", &namespaces_pid::PidNamespace),
     ("namespaces/ipc", &namespaces_ipc::IpcNamespace),
@@ -140,13 +148,16 @@ pub(crate) fn parse(list: &str) -> Result<BTreeSet<&'static str>, String> {
             "" | "posix/cpu" | "posix/mem" | "process" | "environment_secret" | "docker/runtime" | "volume/sandbox_path" => {
             }
             "filesystem/posix" => names.extend(["filesystem/posix"]),
+            // Always on. Naming it makes the agent check for root at its start.
+            "network/cni" => names.extend(["network/cni"]),
+            "gpu/nvidia" => names.extend(["gpu/nvidia", "cgroups/devices"]),
             "posix/disk" => names.extend(["disk/du"]),
             "cgroups" => names.extend(["cgroups/cpu", "cgroups/mem"]),
             "cgroups/all" => names.extend(known.iter().filter(|name| name.starts_with("cgroups/"))),
             "volume/host_path" | "volume/image" | "volume/secret" | "linux/devices" => names.extend(["filesystem/linux"]),
             _ => names.extend([*known.get(name).ok_or_else(|| {
                 let known = Vec::from_iter(known.iter().copied()).join(", ");
-                format!("the isolator {name:?} is not supported; use posix/cpu, posix/mem, {known}")
+                format!("the isolator {name:?} is not supported; use posix/cpu, posix/mem, network/cni, {known}")
             })?]),
         }
     }
@@ -169,6 +180,7 @@ pub(crate) fn select(flags: &ContainerFlags) -> Result<BTreeSet<&'static str>, S
     }
     // Ignoring one of these would leave the operator unprotected.
     let dependent = [
+        ("nvidia_gpu_devices", !flags.gpus.nvidia_gpu_devices.is_empty(), "gpu/nvidia"),
         ("cgroups_enable_cfs", flags.cgroups_enable_cfs, "cgroups/cpu"),
         ("cgroups_limit_swap", flags.cgroups_limit_swap, "cgroups/mem"),
         ("cgroups_pids_limit", flags.cgroups_pids_limit.is_some(), "cgroups/pids"),
@@ -223,23 +235,17 @@ impl Isolation {
         ISOLATORS.iter().filter(|(name, _)| name.is_empty() || self.has(name)).map(|(_, isolator)| *isolator)
     }
 
+    /// Without `gpu/nvidia`, GPUs are only counted. That is refused for a container that would not see the devices.
+    pub(crate) fn admit_gpus(&self, info: &ContainerInfo, allocation: &Allocation) -> io::Result<()> {
+        let is_confined = info.image.is_some() || info.docker.is_some() || self.has("cgroups/devices");
+        if allocation.request(&Name::GPUS).is_some() && is_confined && !self.has("gpu/nvidia") {
+            return refuse("the container would not see its GPUs; add gpu/nvidia to the agent's --isolation");
+        }
+        Ok(())
+    }
+
     /// Refuses a container that asks for something that these isolators would not provide.
-    pub(crate) fn admit(&self, info: &ContainerInfo, allocation: &Allocation) -> io::Result<()> {
-        if let Some(name) = info.networks.iter().find_map(|network| network.name.as_ref()) {
-            return refuse(format!(
-                "cannot join the network {name:?}: CNI is not supported; use the host network or Docker"
-            ));
-        }
-        let mut mappings = info.networks.iter().flat_map(|network| &network.port_mappings);
-        if mappings.any(|mapping| mapping.host_port != mapping.container_port) {
-            return refuse("cannot apply port_mappings on the host network; listen on the host port, or use Docker");
-        }
-        if info.networks.iter().flat_map(|network| &network.ip_addresses).any(|address| address.ip.is_some()) {
-            return refuse("cannot assign ip_addresses on the host network; remove them, or use Docker");
-        }
-        if allocation.request(&Name::GPUS).is_some() && (info.image.is_some() || self.has("cgroups/devices")) {
-            return refuse("GPUs are not supported in containers with an image or with the isolator cgroups/devices");
-        }
+    pub(crate) fn admit(&self, info: &ContainerInfo) -> io::Result<()> {
         if info.volumes.iter().any(|volume| matches!(volume.source, Some(VolumeSource::Docker { .. }))) {
             return refuse("Docker volume drivers are supported only in containers of type DOCKER");
         }
@@ -248,7 +254,7 @@ impl Isolation {
         let needs = [
             ("a secret file", info.volumes.iter().any(is_secret), "filesystem/linux"),
             ("mounted volumes", !info.volumes.iter().all(volume_sandbox_path::can_link), "filesystem/linux"),
-            ("a hostname", info.hostname.is_some(), "filesystem/linux"),
+            ("a hostname", info.hostname.is_some() && !network::is_requested(info), "filesystem/linux"),
             ("rlimits", !info.rlimits.is_empty(), "posix/rlimits"),
             ("capabilities", linux(capabilities::are_requested), "linux/capabilities"),
             ("a seccomp profile", linux(|linux| matches!(linux.seccomp, Some(Seccomp::Profile(_)))), "linux/seccomp"),
@@ -264,7 +270,14 @@ impl Isolation {
         self.choose_cgroup(new, &mut plan.layout)?;
         self.all().try_for_each(|isolator| isolator.prepare(new, plan))?;
         // Otherwise a user could put their own /etc/passwd before a setuid program, or bring such a program along.
-        let covers_host = |mount: &Mount| mount.target.is_absolute() && mount.target != Path::new(namespaces_ipc::SHM);
+        let own = network::directory(new.work_dir, new.id);
+        let is_network_file = |mount: &Mount| {
+            NETWORK_FILES.iter().any(|file| mount.target == Path::new(file))
+                && matches!(&mount.source, Source::Host(source) if source.parent() == Some(&own))
+        };
+        let covers_host = |mount: &Mount| {
+            mount.target.is_absolute() && mount.target != Path::new(namespaces_ipc::SHM) && !is_network_file(mount)
+        };
         let controls_files = !plan.layout.images.is_empty() || plan.mounts.iter().any(covers_host);
         plan.layout.no_new_privileges |= controls_files && plan.layout.is_unprivileged();
         if let Some(parent) = new.parent {
@@ -328,7 +341,8 @@ mod tests {
     #[test]
     fn refuses_conflicting_flags() {
         for (arguments, cause) in [
-            (&["--isolation=network/cni"][..], "\"network/cni\" is not supported"),
+            (&["--isolation=network/ports"][..], "\"network/ports\" is not supported"),
+            (&["--nvidia_gpu_devices=0"], "without gpu/nvidia"),
             (&["--isolation=filesystem/posix,namespaces/ipc"], "remove filesystem/posix"),
             (&["--isolation=filesystem/linux", "--launcher=posix"], "--launcher=linux"),
             (&["--cgroups_enable_cfs"], "without cgroups/cpu"),

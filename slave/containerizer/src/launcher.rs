@@ -1,4 +1,5 @@
-//! [`Launcher`]: what the agent asks of its machine. Real machines start processes, simulated ones start actors.
+//! [`Launcher`]: everything that an agent asks of its machine, in one trait. Real machines start processes, simulated ones
+//! start actors. The agent itself uses the traits of `host.rs`, which adapts any launcher to them.
 
 use std::{
     collections::BTreeSet,
@@ -30,6 +31,18 @@ pub type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Starts containers and looks into their sandboxes.
 pub trait Launcher: Send + Sync + 'static {
+    /// Opens a work directory, if this launcher implements the subjects itself.
+    #[doc(hidden)]
+    fn host(&self, _work_dir: &Path) -> Option<Boxed<Result<crate::host::Host, LaunchError>>> {
+        None
+    }
+
+    /// What the fetcher and the provisioner should do before a launch.
+    #[doc(hidden)]
+    fn downloads(&self, _config: &ContainerConfig, _spec: &ContainerSpec) -> Vec<crate::actors::Transfer> {
+        Vec::new()
+    }
+
     /// Makes the agent's work folder if it is missing, and tells what the machine has.
     ///
     /// # Errors
@@ -223,7 +236,7 @@ pub trait Launcher: Send + Sync + 'static {
     }
 }
 
-fn unsupported<T: 'static>() -> Boxed<Result<T, ContainerError>> {
+pub(crate) fn unsupported<T: 'static>() -> Boxed<Result<T, ContainerError>> {
     Box::pin(async { Err(ContainerError::Unsupported) })
 }
 

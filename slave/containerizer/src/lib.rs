@@ -1,11 +1,11 @@
 //! Containers: launching, watching and ending the processes of an executor.
 //!
 //! ```text
-//!   agent ── Launch, Destroy ──▶ Containerizer ── spawns ──▶ Container (one per executor run)
-//!                                                               │ dyn Launcher
-//!                      ┌────────────────────────────────────────┴───────────────┐
-//!            ProcessLauncher                                              SimulatedLauncher
-//!   agent process ═ socket ═ supervise ── executor ── tasks         executor actor on a simulated node
+//!   agent, HTTP API ──▶ containerizer ──▶ container(ID) ──▶ fetcher, provisioner            actors.rs
+//!                                             │ Instance                                    runtime.rs
+//!                      ┌──────────────────────┴──────────────────┐
+//!                   Monitor                              any other Launcher                 host/released.rs
+//!   agent process ═ socket ═ supervise ── executor ── tasks
 //!         └── starter ── forks ──┘
 //! ```
 //!
@@ -20,6 +20,8 @@
 //! If the supervisor dies, the executor kills the tree. If both die, the starter does. If all three die, the agent finds the
 //! orphans. A container's exit is reported only after its last process is gone.
 
+#[doc(hidden)]
+pub mod actors;
 mod attach;
 mod cgroup;
 pub mod container;
@@ -30,8 +32,11 @@ mod docker;
 mod files;
 mod flags;
 mod gc;
+mod gpu;
 mod group_service;
 mod handover;
+#[doc(hidden)]
+pub mod host;
 mod init;
 mod isolator;
 pub mod launcher;
@@ -44,19 +49,23 @@ mod mounts;
 #[path = "../../../libprocess/wire/src/mutations.rs"]
 #[allow(dead_code, reason = "the packages that share it use a part each")]
 mod mutations;
-mod nested;
+mod network;
 mod oom;
+mod order;
 mod orphans;
 mod output;
 mod plan;
 mod prepare;
 pub mod process;
 mod record;
+mod recovery;
+mod runtime;
 mod sandbox;
 mod secret_variables;
 mod sockets;
 mod spec;
 pub mod starter;
+mod subjects;
 pub mod supervise;
 mod sys;
 mod volumes;
@@ -76,7 +85,11 @@ pub use launcher::{
     Boxed, Collected, ContainerConfig, Credential, Ended, Ending, LaunchError, Launcher, Machine, Recovered, Run, Sandbox,
     SandboxPath,
 };
+#[doc(hidden)]
+pub use order::Order;
 pub use process::ProcessLauncher;
+#[doc(hidden)]
+pub use runtime::Outcome;
 pub use spec::{ContainerSpec, ExecutorProgram};
 pub use starter::start_containers;
 pub use supervise::ExecutorMain;

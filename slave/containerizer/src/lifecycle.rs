@@ -1,99 +1,255 @@
-//! The agent's side of a container from launch to exit: preparation, handover, updates and measurements.
+//! The steps of a real container from launch to cleanup. Its actor decides when each runs.
 
-use std::{io, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
-use libprocess::os::{blocking, descriptors};
+use libprocess::os::{blocking, descriptors, process::ProcessId};
+use mesos_protocol::container::NetworkInfo;
 use tokio::{io::AsyncWriteExt, net::UnixStream};
 
 use crate::{
+    actors::Transfers,
     attach::Streams,
-    control::Usage,
+    container::Launched,
+    control::{ContainerError, ContainerIo, Limitation, Privileges, Usage},
+    docker,
     handover::{self, Handover, Report},
     isolator::{Container, Isolator, refuse},
+    launcher::{Boxed, LaunchError},
     monitor::{Monitor, read_report},
+    order::Order,
     plan::{Allocation, Kind, Layout},
-    prepare::{Order, Preparation},
-    process::{Shared, launch_error},
-    record::{self, Exited, Line, Processes},
-    spec::ExecutorProgram,
-    work_dir::WorkDir,
+    prepare::Preparation,
+    process::launch_error,
+    record::{self, Line},
+    runtime::{Instance, Outcome},
+    work_dir::CONTAINERS,
 };
 
-impl Shared {
-    /// Launches a container and follows it until it exits.
-    pub(crate) async fn run(self: Arc<Self>, work_dir: Arc<WorkDir>, order: Box<Order>, monitor: Arc<Monitor>) {
-        // Boxed, so that a running container does not keep the memory of its launch.
-        let (exited, failure) = match Box::pin(self.launch(&work_dir, *order, &monitor)).await {
-            Ok((socket, processes)) => {
-                monitor.set_launched(Ok(Some(processes.executor)));
-                (monitor.follow_socket(socket, processes).await, None)
+impl Instance for Monitor {
+    fn sandbox(&self) -> &Path {
+        self.layout.get().filter(|_| self.kind != Kind::Session).map_or(&self.sandbox, |layout| &layout.sandbox)
+    }
+
+    fn create_child(self: Arc<Self>, order: &Order, detached: bool) -> Result<Arc<dyn Instance>, ContainerError> {
+        let sandbox = self.sandbox.join(CONTAINERS).join(order.id.name());
+        let mut child = Monitor::new(self.work_dir.clone(), order.id.clone(), order.kind, sandbox, detached);
+        child.parent = Some(self);
+        Ok(Arc::new(child))
+    }
+
+    fn prepare(self: Arc<Self>, order: Option<Box<Order>>, transfers: Transfers) -> Option<Boxed<Result<(), LaunchError>>> {
+        Some(self.run_step(|monitor| async move {
+            let mut step = monitor.step.lock().await;
+            if let Some(order) = order {
+                *step = Some(Box::pin(monitor.run_preparation(*order, &transfers)).await);
             }
-            Err(error) => (Exited { message: Some(error.to_string()), ..Exited::default() }, Some(launch_error(error))),
-        };
-        // A detached executor's record stays until the agent has delivered the task's terminal update.
-        let release = if monitor.kind == Kind::Executor { !monitor.detached } else { failure.is_some() };
-        work_dir.finish(monitor.clone(), exited, release).await;
-        if let Some(error) = failure {
-            monitor.set_launched(Err(error));
+            match &*step {
+                Some(Err(error)) => refuse(error.to_string()),
+                _ => Ok(()),
+            }
+        }))
+    }
+
+    fn start(self: Arc<Self>) -> Boxed<Result<Launched, LaunchError>> {
+        self.run_step(|monitor| async move {
+            let mut step = monitor.step.lock().await;
+            if let Some(preparation) = step.take() {
+                Box::pin(monitor.start_supervisor(preparation?)).await?;
+            }
+            let executor = monitor.executor().ok_or_else(|| io::Error::other("its actor failed while it started"))?;
+            Ok(Launched { pid: Some(executor.pid) })
+        })
+    }
+
+    fn exited(self: Arc<Self>) -> Boxed<Outcome> {
+        Box::pin(async move {
+            // Waits for a start in progress, and prevents a later one.
+            self.step.lock().await.take();
+            if self.executor().is_none() {
+                return Outcome::default();
+            }
+            self.wait_for(|reports| reports.exited.as_deref().cloned()).await.into()
+        })
+    }
+
+    fn destroy(&self) {
+        self.destroy.notify_one();
+    }
+
+    fn clean_up(self: Arc<Self>) -> Boxed<()> {
+        let id = self.id.clone();
+        let cleaned = self.run_step(|monitor| async move {
+            monitor.clone().exited().await;
+            let _step = monitor.step.lock().await;
+            let permit = monitor.work_dir.cleanups.acquire().await;
+            let ended = monitor.clone();
+            let dismantled = blocking::run(move || ended.dismantle()).await;
+            drop(permit);
+            monitor.work_dir.shared.gpus.iter().for_each(|gpus| gpus.set(&monitor.id, Vec::new()));
+            // Without a layout, the launch may have failed half way into a network.
+            if monitor.id.parent().is_none() && monitor.layout.get().is_none_or(|layout| !layout.networks.is_empty()) {
+                monitor.work_dir.networks.detach(&monitor.id).await?;
+            }
+            dismantled
+        });
+        Box::pin(async move {
+            if let Err(error) = cleaned.await {
+                tracing::warn!(container = %id, %error, "cannot clean up a container");
+            }
+        })
+    }
+
+    fn release(self: Arc<Self>) -> Boxed<()> {
+        let released = blocking::run(move || {
+            self.work_dir.release(&self.id, &self.sandbox);
+            Ok(())
+        });
+        Box::pin(async move {
+            if let Err(error) = released.await {
+                tracing::warn!(%error, "cannot release a container; its sandbox stays until the agent restarts");
+            }
+        })
+    }
+
+    fn update(self: Arc<Self>, wanted: Arc<Allocation>, applied: Arc<Allocation>) -> Boxed<Result<(), LaunchError>> {
+        self.run_step(|monitor| async move {
+            let _step = monitor.step.lock().await;
+            let updated = async {
+                monitor.resize_gpus(&wanted).await?;
+                if monitor.docker().is_some() {
+                    return docker::update(&monitor, &wanted).await;
+                }
+                let apply = move |monitor: &Monitor| {
+                    monitor.isolate(&wanted, |isolator, container| isolator.update(container, Some(&applied)))
+                };
+                monitor.offload(apply).await
+            };
+            match updated.await {
+                Err(error) if monitor.has_process() => Err(error),
+                _ => Ok(()),
+            }
+        })
+    }
+
+    fn process(&self) -> Option<ProcessId> {
+        self.executor()
+    }
+
+    fn networks(&self) -> Vec<NetworkInfo> {
+        self.layout.get().map(|layout| layout.networks.clone()).unwrap_or_default()
+    }
+
+    fn privileges(&self) -> Option<Privileges> {
+        let layout = self.layout.get()?;
+        let user = layout.user.as_ref().map(|user| Privileges::of_user(&user.name, user.uid));
+        Some(Privileges { beyond_user: layout.privileged, ..user.unwrap_or_else(|| self.work_dir.shared.own_privileges()) })
+    }
+
+    fn usage(self: Arc<Self>, allocation: Arc<Allocation>, mut usage: Usage) -> Boxed<Result<Usage, ContainerError>> {
+        let measured = self.run_step(|monitor| async move {
+            usage.timestamp = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+            if monitor.docker().is_some() {
+                return docker::usage(&monitor, allocation, usage).await;
+            }
+            let measure = move |monitor: &Monitor| {
+                monitor.isolate(&allocation, |isolator, container| {
+                    isolator.usage(container, &mut usage);
+                    Ok(())
+                })?;
+                Ok(usage)
+            };
+            monitor.offload(measure).await
+        });
+        Box::pin(async move { measured.await.map_err(|error| ContainerError::Failed(error.0)) })
+    }
+
+    fn watch(self: Arc<Self>, allocation: Arc<Allocation>) -> Boxed<(Usage, Option<Limitation>)> {
+        Box::pin(async move {
+            let _turn = self.work_dir.shared.watching.acquire().await;
+            self.offload(move |monitor| monitor.check_limits(&allocation)).await.unwrap_or_else(|error| {
+                tracing::warn!(container = %self.id, %error, "cannot check a container's limits");
+                Default::default()
+            })
+        })
+    }
+
+    fn attach(self: Arc<Self>) -> Boxed<Result<Arc<dyn ContainerIo>, ContainerError>> {
+        Box::pin(async move {
+            let streams = match self.session.get().cloned() {
+                Some(streams) => streams,
+                None => Arc::new(blocking::run(move || Streams::for_container(self)).await?),
+            };
+            Ok(streams as Arc<dyn ContainerIo>)
+        })
+    }
+}
+
+impl Monitor {
+    /// Runs a step on the reactor, to its end even if the actor that waits for it fails.
+    fn run_step<T: Send + 'static, F: Future<Output = io::Result<T>> + Send + 'static>(
+        self: &Arc<Self>,
+        step: impl FnOnce(Arc<Monitor>) -> F,
+    ) -> Boxed<Result<T, LaunchError>> {
+        let task = self.work_dir.shared.reactor.spawn(step(self.clone()));
+        Box::pin(async move { task.await.map_err(io::Error::from).flatten().map_err(launch_error) })
+    }
+
+    /// Runs a call on the blocking pool, but only a few at once.
+    pub(crate) async fn offload<T: Send + 'static>(
+        self: &Arc<Self>,
+        call: impl FnOnce(&Monitor) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let _permit = self.work_dir.shared.blocking_calls.acquire().await;
+        let monitor = self.clone();
+        blocking::run(move || call(&monitor)).await
+    }
+
+    async fn run_preparation(self: &Arc<Self>, order: Order, transfers: &Transfers) -> io::Result<Box<Preparation>> {
+        if let Some(parent) = &self.parent {
+            self.unless_destroyed(async { Ok(parent.wait_for(|reports| reports.executor).await) }).await?;
         }
+        let mut preparation = self.offload(|monitor| Preparation::begin(monitor, order).map(Box::new)).await?;
+        self.unless_destroyed(preparation.acquire(self, transfers)).await?;
+        Ok(preparation)
     }
 
     /// An error closes the socket before the supervisor is detached, which destroys the container.
-    async fn launch(
-        self: &Arc<Self>,
-        work_dir: &Arc<WorkDir>,
-        order: Order,
-        monitor: &Arc<Monitor>,
-    ) -> io::Result<(UnixStream, Processes)> {
-        if let Some(parent) = &order.parent {
-            monitor.unless_destroyed(async { parent.launched().await.map_err(io::Error::other) }).await?;
-        }
-        let nests = order.spec.executor == ExecutorProgram::Default;
-        let begin =
-            |shared: &Shared, work_dir: &WorkDir, monitor: &Monitor| Preparation::begin(shared, work_dir, monitor, order);
-        let mut preparation = self.offload(work_dir, monitor, begin).await?;
-        monitor.unless_destroyed(preparation.download(self, work_dir, monitor.id.as_str())).await?;
-        let socket = self.offload(work_dir, monitor, move |shared, work_dir, monitor| {
-            shared.hand_over(work_dir, monitor, preparation, nests)
-        });
-        let mut socket = UnixStream::from_std(socket.await?)?;
+    async fn start_supervisor(self: &Arc<Self>, preparation: Box<Preparation>) -> io::Result<()> {
+        let mut socket = UnixStream::from_std(self.offload(move |monitor| monitor.hand_over(*preparation)).await?)?;
         let processes = match read_report(&mut socket).await {
             Ok(Report::Started(processes)) => processes,
             Ok(Report::Failed(cause)) => return refuse(cause),
             Ok(Report::Exited(_)) | Err(_) => return refuse("the container's supervisor exited unexpectedly"),
         };
-        let record = work_dir.record(&monitor.id);
+        let record = self.work_dir.record(&self.id);
         blocking::run(move || record::append(&record, &Line::Running(processes))).await?;
-        if monitor.detached {
+        if self.detached {
             // If the container has exited already, its report is waiting.
             let _ = socket.write_u8(handover::DETACH).await;
         }
-        Ok((socket, processes))
+        self.follow(socket, processes);
+        Ok(())
     }
 
-    fn hand_over(
-        &self,
-        work_dir: &WorkDir,
-        monitor: &Monitor,
-        preparation: Preparation,
-        nests: bool,
-    ) -> io::Result<std::os::unix::net::UnixStream> {
-        let (plan, program) = preparation.finish(self, work_dir, monitor)?;
+    fn hand_over(&self, preparation: Preparation) -> io::Result<std::os::unix::net::UnixStream> {
+        let (work_dir, shared) = (&self.work_dir, &self.work_dir.shared);
+        let nests_as = preparation.runs_groups().then(|| self.id.clone());
+        let (plan, program) = preparation.finish(self)?;
         let mut stdio = Vec::new();
-        if monitor.kind == Kind::Session {
-            let (streams, theirs) = Streams::for_session(&plan.layout, &self.reactor)?;
-            monitor.session.get_or_init(|| Arc::new(streams));
+        if self.kind == Kind::Session {
+            let (streams, theirs) = Streams::for_session(&plan.layout, &shared.reactor)?;
+            self.session.get_or_init(|| Arc::new(streams));
             stdio.extend(theirs);
         }
         let frame = handover::frame(&Handover {
             version: handover::VERSION,
-            record: work_dir.record(&monitor.id),
+            record: work_dir.record(&self.id),
             sockets: work_dir.sockets.clone(),
-            nests_as: nests.then(|| monitor.id.clone()),
+            nests_as,
             plan,
             program,
         })?;
-        let mut socket = self.starter.start()?;
+        let mut socket = shared.starter.start()?;
         // If the supervisor could not start, the starter's report has the cause.
         if io::Write::write_all(&mut socket, &frame).is_ok() {
             stdio.iter().try_for_each(|stream| descriptors::send(&socket, stream))?;
@@ -102,91 +258,47 @@ impl Shared {
         Ok(socket)
     }
 
-    /// Runs a call on the blocking pool, but only a few at once.
-    pub(crate) async fn offload<T: Send + 'static>(
-        self: &Arc<Self>,
-        work_dir: &Arc<WorkDir>,
-        monitor: &Arc<Monitor>,
-        call: impl FnOnce(&Shared, &WorkDir, &Monitor) -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        let _permit = self.blocking_calls.acquire().await;
-        let (shared, work_dir, monitor) = (self.clone(), work_dir.clone(), monitor.clone());
-        blocking::run(move || call(&shared, &work_dir, &monitor)).await
-    }
-
-    /// Calls each isolator for a container. Blocks.
+    /// Calls each isolator. Blocks.
     pub(crate) fn isolate(
         &self,
-        work_dir: &WorkDir,
-        monitor: &Monitor,
         allocation: &Allocation,
         mut call: impl FnMut(&dyn Isolator, &Container) -> io::Result<()>,
     ) -> io::Result<()> {
-        let nested = work_dir.descendants(&monitor.id);
-        let nested = nested.iter().filter(|child| child.is_running()).filter_map(|child| child.executor());
-        let processes: Vec<_> = monitor.executor().into_iter().chain(nested).collect();
+        let (work_dir, shared) = (&self.work_dir, &self.work_dir.shared);
+        let nested = work_dir.table.descendants(&self.id);
+        let nested = nested.iter().filter(|child| child.is_running()).filter_map(|child| child.instance.process());
+        let processes: Vec<_> = self.executor().into_iter().chain(nested).collect();
         // Records before version 3 have no layout.
-        let plain = Layout { sandbox: monitor.sandbox.clone(), ..Layout::default() };
-        let layout = monitor.layout.get().unwrap_or(&plain);
+        let plain = Layout { sandbox: self.sandbox.clone(), ..Layout::default() };
+        let layout = self.layout.get().unwrap_or(&plain);
         let container =
-            Container { flags: &self.flags, work_dir: &work_dir.path, layout, allocation, processes: &processes };
-        self.isolation.all().try_for_each(|isolator| call(isolator, &container))
-    }
-
-    /// Applies the latest requested resources. Blocks.
-    pub(crate) fn update(&self, work_dir: &WorkDir, monitor: &Monitor) -> io::Result<()> {
-        let mut applied = monitor.applied.lock();
-        let wanted = monitor.allocation.lock().clone();
-        match self.isolate(work_dir, monitor, &wanted, |isolator, container| isolator.update(container, Some(&*applied))) {
-            Ok(()) => *applied = wanted,
-            Err(error) if monitor.has_process() => return Err(error),
-            Err(_) => {}
-        }
-        Ok(())
+            Container { flags: &shared.flags, work_dir: &work_dir.path, layout, allocation, processes: &processes };
+        shared.isolation.all().try_for_each(|isolator| call(isolator, &container))
     }
 
     /// Blocks.
-    pub(crate) fn usage(&self, work_dir: &WorkDir, monitor: &Monitor) -> io::Result<Usage> {
-        let (mut usage, allocation) = (monitor.watched.lock().clone(), monitor.allocation.lock().clone());
-        usage.timestamp = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
-        self.isolate(work_dir, monitor, &allocation, |isolator, container| {
-            isolator.usage(container, &mut usage);
+    fn check_limits(&self, allocation: &Allocation) -> io::Result<(Usage, Option<Limitation>)> {
+        let (mut usage, mut exceeded) = (Usage::default(), None);
+        self.isolate(allocation, |isolator, container| {
+            exceeded = exceeded.take().or(isolator.watch(container, &mut usage));
             Ok(())
         })?;
-        Ok(usage)
-    }
-
-    /// Runs [`Isolator::watch`] periodically, for one top-level container at a time.
-    #[allow(clippy::disallowed_methods, reason = "real containers are never simulated")]
-    pub(crate) async fn watch(self: Arc<Self>) {
-        loop {
-            tokio::time::sleep(self.flags.container_disk_watch_interval).await;
-            let work_dirs: Vec<_> = self.work_dirs.lock().values().cloned().collect();
-            for work_dir in work_dirs {
-                for monitor in work_dir.running() {
-                    if monitor.id.parent().is_none()
-                        && let Err(error) = self.offload(&work_dir, &monitor, Shared::watch_one).await
-                    {
-                        tracing::warn!(container = %monitor.id, %error, "cannot check a container's limits");
-                    }
-                }
-            }
+        let exceeded = exceeded.filter(|_| self.is_running());
+        if let Some(limitation) = exceeded.clone()
+            && let Err(error) = record::append(&self.work_dir.record(&self.id), &Line::Limited(limitation))
+        {
+            tracing::warn!(container = %self.id, %error, "cannot record an exceeded limit");
         }
+        Ok((usage, exceeded))
     }
 
-    fn watch_one(&self, work_dir: &WorkDir, monitor: &Monitor) -> io::Result<()> {
-        let (mut usage, allocation) = (Usage::default(), monitor.allocation.lock().clone());
-        // A recovered executor has no resources until the agent attaches to it.
-        self.isolate(work_dir, monitor, &allocation, |isolator, container| {
-            let Some(limitation) = isolator.watch(container, &mut usage).filter(|_| monitor.is_running()) else {
-                return Ok(());
-            };
-            let recorded = record::append(&work_dir.record(&monitor.id), &Line::Limited(limitation.clone()));
-            monitor.limitation.get_or_init(|| limitation);
-            monitor.destroy();
-            recorded
-        })?;
-        *monitor.watched.lock() = usage;
-        Ok(())
+    /// Blocks.
+    fn dismantle(&self) -> io::Result<()> {
+        let dismantled = self.work_dir.dismantle(&self.id, self.layout.get());
+        // The ids of other kinds can be used again.
+        if dismantled.is_err() && self.kind == Kind::Executor {
+            self.work_dir.leftovers.lock().insert(self.id.clone(), self.layout.get().cloned());
+        }
+        dismantled
     }
 }

@@ -1,13 +1,10 @@
-//! The agent's view of one container's supervisor. It does not depend on any actor, so it survives actor restarts.
+//! The agent's connection to one container's supervisor. It does not depend on any actor, so it survives actor restarts.
 
 use std::{
     io,
     path::PathBuf,
     pin::pin,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock},
 };
 
 use futures_util::future::{Either, select};
@@ -16,139 +13,93 @@ use libprocess::os::{
     process::{ProcessHandle, ProcessId, Signal},
 };
 use mesos_protocol::ids::ContainerId;
-use parking_lot::Mutex;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWriteExt, unix::AsyncFd},
+    io::{AsyncRead, AsyncReadExt, AsyncWriteExt, Interest, unix::AsyncFd},
     net::UnixStream,
-    sync::{Notify, watch},
+    sync::{Mutex, Notify, watch},
 };
 
 use crate::{
     attach::Streams,
-    control::{Limitation, Termination, Usage},
-    docker::{DockerContainer, DockerState},
+    cgroup::Cgroup,
+    docker::DockerContainer,
     handover::{self, Report},
-    launcher::{Ended, LaunchError},
+    launcher::Ended,
     orphans,
-    plan::{Allocation, Kind, Layout},
+    plan::{Kind, Layout},
+    prepare::Preparation,
     record::{self, Exited, Processes, Record},
+    runtime::Outcome,
+    work_dir::WorkDir,
 };
 
+/// What the supervisor has reported.
 #[derive(Default)]
-struct State {
-    /// The executor's process, or why the launch failed.
-    launched: Option<Result<Option<ProcessId>, LaunchError>>,
-    exited: Option<Exited>,
+pub(crate) struct Reports {
+    pub(crate) executor: Option<ProcessId>,
+    pub(crate) exited: Option<Box<Exited>>,
 }
 
 pub(crate) struct Monitor {
+    pub(crate) work_dir: Arc<WorkDir>,
     pub(crate) id: ContainerId,
+    pub(crate) kind: Kind,
     pub(crate) sandbox: PathBuf,
     /// The container outlives the agent.
     pub(crate) detached: bool,
-    pub(crate) kind: Kind,
+    /// Not set for a recovered container.
+    pub(crate) parent: Option<Arc<Monitor>>,
     pub(crate) layout: OnceLock<Layout>,
-    /// The resources that were last asked for.
-    pub(crate) allocation: Mutex<Allocation>,
-    /// The resources that were last applied. The lock serializes updates.
-    pub(crate) applied: Mutex<Allocation>,
-    /// The last result of the periodic measurements.
-    pub(crate) watched: Mutex<Usage>,
-    /// Set if the agent has destroyed the container for exceeding a limit.
-    pub(crate) limitation: OnceLock<Limitation>,
     pub(crate) session: OnceLock<Arc<Streams>>,
-    pub(crate) docker_state: DockerState,
-    /// Its processes are gone, so it takes no more children.
-    ending: AtomicBool,
-    state: watch::Sender<State>,
-    destroy: Notify,
-    destroyed: AtomicBool,
+    /// The first process and the cgroup that the Docker engine has made.
+    pub(crate) docker_process: OnceLock<Box<(ProcessId, Cgroup)>>,
+    /// Held during each step that changes the machine, which goes on if the actor that began it fails. Between two steps of
+    /// the launch, it has the result of the first.
+    pub(crate) step: Mutex<Option<io::Result<Box<Preparation>>>>,
+    pub(crate) reports: watch::Sender<Reports>,
+    pub(crate) destroy: Notify,
+}
+
+impl From<Exited> for Outcome {
+    fn from(Exited { status, message, task, limitation }: Exited) -> Outcome {
+        Outcome { ended: Ended { status, message, destroyed: false }, limitation, saved_status: task }
+    }
 }
 
 impl Monitor {
-    pub(crate) fn new(id: ContainerId, kind: Kind, sandbox: PathBuf, detached: bool) -> Monitor {
-        let (layout, allocation, applied, watched, limitation, session, ending, destroy, destroyed) = Default::default();
-        let state = watch::Sender::new(State::default());
+    pub(crate) fn new(work_dir: Arc<WorkDir>, id: ContainerId, kind: Kind, sandbox: PathBuf, detached: bool) -> Monitor {
         Monitor {
+            work_dir,
             id,
+            kind,
             sandbox,
             detached,
-            kind,
-            layout,
-            allocation,
-            applied,
-            watched,
-            limitation,
-            session,
-            docker_state: DockerState::default(),
-            ending,
-            state,
-            destroy,
-            destroyed,
+            parent: None,
+            layout: OnceLock::new(),
+            session: OnceLock::new(),
+            docker_process: OnceLock::new(),
+            step: Mutex::default(),
+            reports: watch::Sender::default(),
+            destroy: Notify::new(),
         }
-    }
-
-    pub(crate) fn set_layout(&self, layout: Layout) -> &Layout {
-        *self.applied.lock() = layout.allocation.clone();
-        self.layout.get_or_init(|| layout)
     }
 
     pub(crate) fn docker(&self) -> Option<&DockerContainer> {
         self.layout.get()?.docker.as_ref()
     }
 
-    pub(crate) fn set_ending(&self) {
-        self.ending.store(true, Ordering::SeqCst);
-    }
-
-    pub(crate) fn is_ending(&self) -> bool {
-        self.ending.load(Ordering::SeqCst)
+    pub(crate) fn executor(&self) -> Option<ProcessId> {
+        self.reports.borrow().executor
     }
 
     pub(crate) fn is_running(&self) -> bool {
-        !self.is_ending() && self.executor().is_some()
+        let reports = self.reports.borrow();
+        reports.executor.is_some() && reports.exited.is_none()
     }
 
     /// Asks the kernel, which knows of an exit before the supervisor has reported it.
     pub(crate) fn has_process(&self) -> bool {
         self.executor().is_some_and(|process| !matches!(ProcessHandle::open(process), Ok(None)))
-    }
-
-    pub(crate) fn destroy(&self) {
-        self.destroyed.store(true, Ordering::Relaxed);
-        self.destroy.notify_one();
-    }
-
-    pub(crate) fn set_launched(&self, outcome: Result<Option<ProcessId>, LaunchError>) {
-        self.state.send_modify(|state| state.launched = Some(outcome));
-    }
-
-    pub(crate) fn set_exited(&self, mut exited: Exited) {
-        self.set_ending();
-        exited.limitation = exited.limitation.or_else(|| self.limitation.get().cloned());
-        self.state.send_modify(|state| state.exited = Some(exited));
-    }
-
-    pub(crate) fn executor(&self) -> Option<ProcessId> {
-        self.state.borrow().launched.clone()?.ok()?
-    }
-
-    pub(crate) fn exited(&self) -> Option<Exited> {
-        self.state.borrow().exited.clone()
-    }
-
-    pub(crate) async fn launched(&self) -> Result<Option<ProcessId>, LaunchError> {
-        self.wait_for(|state| state.launched.clone()).await
-    }
-
-    pub(crate) async fn ended(&self) -> Ended {
-        let Exited { status, message, .. } = self.wait_for(|state| state.exited.clone()).await;
-        Ended { status, message, destroyed: self.destroyed.load(Ordering::Relaxed) }
-    }
-
-    pub(crate) async fn termination(&self) -> Termination {
-        let Exited { status, message, limitation, .. } = self.wait_for(|state| state.exited.clone()).await;
-        Termination { status, message, limitation }
     }
 
     /// Runs a step of the launch, and drops it if the container is destroyed meanwhile.
@@ -159,45 +110,62 @@ impl Monitor {
         }
     }
 
-    async fn wait_for<T>(&self, get: fn(&State) -> Option<T>) -> T {
-        let mut state = self.state.subscribe();
+    pub(crate) async fn wait_for<T>(&self, get: fn(&Reports) -> Option<T>) -> T {
+        let mut reports = self.reports.subscribe();
         loop {
-            if let Some(value) = get(&state.borrow_and_update()) {
+            if let Some(value) = get(&reports.borrow_and_update()) {
                 return value;
             }
             // Cannot fail, because `self` holds the sender.
-            let _ = state.changed().await;
+            let _ = reports.changed().await;
         }
     }
 
-    /// Waits for the exit of a container that this process launched.
-    pub(crate) async fn follow_socket(&self, mut socket: UnixStream, processes: Processes) -> Exited {
-        let (mut reader, mut writer) = socket.split();
-        let destroy = async { drop(writer.write_u8(handover::DESTROY).await) };
-        match self.until(read_report(&mut reader), destroy).await {
-            Ok(Report::Exited(exited)) => {
-                // The socket closes when the supervisor is gone.
-                let _ = reader.read_u8().await;
-                exited
-            }
-            _ => self.kill_orphans(processes).await,
-        }
+    /// Follows a container that this process has launched.
+    pub(crate) fn follow(self: &Arc<Self>, mut socket: UnixStream, processes: Processes) {
+        self.report(processes, |monitor| async move {
+            let (mut reader, mut writer) = socket.split();
+            let destroy = async { drop(writer.write_u8(handover::DESTROY).await) };
+            let Ok(Report::Exited(exited)) = monitor.until(read_report(&mut reader), destroy).await else { return None };
+            // The socket closes when the supervisor is gone.
+            let _ = reader.read_u8().await;
+            Some(exited)
+        });
     }
 
-    /// Waits for the exit of a container that an earlier agent launched.
-    pub(crate) async fn follow_process(
-        &self,
-        supervisor: AsyncFd<ProcessHandle>,
+    /// Follows a container that an earlier agent launched.
+    pub(crate) fn adopt(
+        self: &Arc<Self>,
+        supervisor: ProcessHandle,
         processes: Processes,
         record: PathBuf,
-    ) -> Exited {
-        let destroy = async { drop(supervisor.get_ref().signal(Signal::SIGTERM)) };
-        drop(self.until(supervisor.readable(), destroy).await);
-        drop(supervisor);
-        match blocking::run(move || record::read(&record, &record::boot_id()?)).await {
-            Ok(Record { exited: Some(exited), .. }) => exited,
-            _ => self.kill_orphans(processes).await,
-        }
+    ) -> io::Result<()> {
+        let _entered = self.work_dir.shared.reactor.enter();
+        #[allow(deprecated, reason = "sound because the handle owns its descriptor; the replacement is an unsafe function")]
+        let supervisor = AsyncFd::with_interest(supervisor, Interest::READABLE)?;
+        self.report(processes, |monitor| async move {
+            let destroy = async { drop(supervisor.get_ref().signal(Signal::SIGTERM)) };
+            drop(monitor.until(supervisor.readable(), destroy).await);
+            drop(supervisor);
+            blocking::run(move || record::read(&record, &record::boot_id()?)).await.ok()?.exited
+        });
+        Ok(())
+    }
+
+    /// Reports the start now, and the exit when `exit` is ready. That gives `None` if the supervisor has died.
+    fn report<F>(self: &Arc<Self>, processes: Processes, exit: impl FnOnce(Arc<Monitor>) -> F)
+    where
+        F: Future<Output = Option<Exited>> + Send + 'static,
+    {
+        self.reports.send_modify(|reports| reports.executor = Some(processes.executor));
+        let (monitor, exit) = (self.clone(), exit(self.clone()));
+        self.work_dir.shared.reactor.spawn(async move {
+            let exited = match exit.await {
+                Some(exited) => exited,
+                None => Box::pin(monitor.kill_orphans(processes)).await,
+            };
+            monitor.reports.send_modify(|reports| reports.exited = Some(Box::new(exited)));
+        });
     }
 
     /// Waits for `exit`, and runs `destroy` if that is requested meanwhile.

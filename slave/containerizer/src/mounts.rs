@@ -37,7 +37,7 @@ const DEVICE_LINKS: [(&str, &str); 5] = [
     ("dev/stderr", "/proc/self/fd/2"),
     ("dev/ptmx", "pts/ptmx"),
 ];
-const NETWORK_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+pub(crate) const NETWORK_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 const READ_ONLY: &str = "proc/bus proc/fs proc/irq proc/sys proc/sysrq-trigger";
 const MASKED: &str = "proc/acpi proc/asound proc/kcore proc/keys proc/key-users proc/latency_stats proc/sched_debug \
                       proc/scsi proc/timer_list proc/timer_stats sys/firmware";
@@ -168,8 +168,9 @@ impl Builder<'_> {
         special("tmpfs", "dev", MsFlags::MS_NOSUID, "mode=755,size=64m")?;
         special("devpts", "dev/pts", MsFlags::MS_NOSUID, "newinstance,ptmxmode=0666,mode=0620,gid=5")?;
         special("tmpfs", "dev/shm", DATA_ONLY, "mode=1777")?;
-        for device in DEVICES.iter().map(Path::new).chain(self.plan.devices.iter().map(PathBuf::as_path)) {
-            copy_device(device, &image, rootfs).map_err(cannot("create the device", device))?;
+        let standard = DEVICES.iter().map(|device| (Path::new(device), Path::new(device)));
+        for (source, device) in standard.chain(self.plan.devices.iter().map(|(source, path)| (&**source, &**path))) {
+            copy_device(source, device, &image, rootfs).map_err(cannot("create the device", device))?;
         }
         DEVICE_LINKS.iter().try_for_each(|(link, target)| symlink(target, rootfs.join(link)))?;
         let existing = |paths: &'static str| paths.split(' ').map(|path| rootfs.join(path)).filter(|path| path.exists());
@@ -187,7 +188,8 @@ impl Builder<'_> {
                 bind(&directory, &root.create(&Path::new("sys/fs/cgroup").join(name), DIRECTORY, None)?, true)?;
             }
         }
-        for file in NETWORK_FILES.iter().map(Path::new).filter(|file| file.is_file()) {
+        let has_host_network = layout.namespaces.net == Namespace::Host;
+        for file in NETWORK_FILES.iter().map(Path::new).filter(|file| has_host_network && file.is_file()) {
             bind(file, &root.create(file, Node::File, None).map_err(cannot("create", file))?, true)?;
         }
         let target = root.create(&layout.inner_sandbox, DIRECTORY, None).map_err(cannot("create", &layout.inner_sandbox))?;
@@ -195,8 +197,8 @@ impl Builder<'_> {
     }
 }
 
-fn copy_device(device: &Path, image: &Dir, rootfs: &Path) -> io::Result<()> {
-    let (host, path) = (fs::metadata(device)?, rootfs.join(device.strip_prefix("/").unwrap_or(device)));
+fn copy_device(source: &Path, device: &Path, image: &Dir, rootfs: &Path) -> io::Result<()> {
+    let (host, path) = (fs::metadata(source)?, rootfs.join(device.strip_prefix("/").unwrap_or(device)));
     image.create(device.parent().unwrap_or(device), DIRECTORY, None)?;
     match mknod(&path, SFlag::from_bits_truncate(host.mode()), Mode::from_bits_truncate(host.mode()), host.rdev()) {
         Ok(()) => chown(&path, Some(host.uid()), Some(host.gid())),

@@ -7,7 +7,7 @@ use std::{
 
 use libprocess::os::process::{Account, ProcessId};
 use mesos_protocol::{
-    container::{LinuxInfo, TtyInfo},
+    container::{LinuxInfo, NetworkInfo, TtyInfo},
     resources::{Name, ResourceLimits, Resources},
     values::Scalar,
 };
@@ -56,6 +56,9 @@ pub(crate) struct Namespaces {
     pub(crate) uts: Namespace,
     #[serde(default)]
     pub(crate) cgroup: Namespace,
+    /// The agent creates an own one, so that it is ready before the first process starts.
+    #[serde(default)]
+    pub(crate) net: Namespace,
 }
 
 impl Namespaces {
@@ -66,6 +69,7 @@ impl Namespaces {
             ipc: self.ipc.shared(),
             uts: self.uts.shared(),
             cgroup: self.cgroup.shared(),
+            net: self.net.shared(),
         }
     }
 
@@ -76,6 +80,7 @@ impl Namespaces {
             (self.ipc, CloneFlags::CLONE_NEWIPC),
             (self.uts, CloneFlags::CLONE_NEWUTS),
             (self.cgroup, CloneFlags::CLONE_NEWCGROUP),
+            (self.net, CloneFlags::CLONE_NEWNET),
         ];
         all.into_iter().filter(|(namespace, _)| *namespace == whose).map(|(_, flag)| flag).collect()
     }
@@ -141,6 +146,15 @@ pub(crate) struct Layout {
     /// See [`Privileges::beyond_user`](crate::Privileges::beyond_user).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) privileged: bool,
+    /// The networks of its top-level container, with the addresses in them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) networks: Vec<NetworkInfo>,
+    /// The UUIDs of its GPUs at launch.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) gpus: Vec<String>,
+    /// Its environment or its image names those GPUs, so it can get no others.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_fixed_gpus: bool,
     /// At launch.
     pub(crate) allocation: Allocation,
 }
@@ -163,8 +177,10 @@ pub(crate) struct Plan {
     pub(crate) parent: Option<ProcessId>,
     pub(crate) rootfs: Option<PathBuf>,
     pub(crate) mounts: Vec<Mount>,
-    /// Host devices to create in `rootfs`, besides the standard ones.
-    pub(crate) devices: Vec<PathBuf>,
+    /// Devices to create in `rootfs` besides the standard ones, each with its path on the host and in the container.
+    pub(crate) devices: Vec<(PathBuf, PathBuf)>,
+    /// The file of its own network namespace.
+    pub(crate) network: Option<PathBuf>,
     pub(crate) hostname: Option<String>,
     pub(crate) logs: LogLimits,
     /// The image's replacement for SIGTERM.

@@ -9,27 +9,30 @@ use std::{
 };
 
 use libprocess::os::{blocking, process::Account};
-use mesos_images::ImageConfig;
+use mesos_images::{ImageConfig, Rootfs};
 use mesos_protocol::{
-    container::{ContainerInfo, ContainerKind},
+    container::{ContainerInfo, ContainerKind, Image, ImageSource},
     task::{CommandInfo, VariableValue},
 };
 use nix::unistd::Uid;
 
 use crate::{
+    actors::{Subject, Transfers},
     dir::{Dir, fd_path},
     docker,
     flags::ContainerFlags,
+    gpu::Edits,
     handover::Program,
     isolator::{NewContainer, refuse, reveal},
-    launcher::{Credential, Sandbox},
+    launcher::Credential,
     log_limits::LogLimits,
     monitor::Monitor,
-    plan::{Allocation, Kind, Layout, Plan},
-    process::{CONTAINER_ID, Shared},
+    network,
+    order::Order,
+    plan::{Kind, Layout, Namespace, Plan},
+    process::CONTAINER_ID,
     record::{self, Line},
-    spec::{ContainerSpec, ExecutorProgram},
-    work_dir::WorkDir,
+    spec::ExecutorProgram,
 };
 
 pub(crate) const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -40,41 +43,22 @@ const TASK_LAUNCH: &str = "MESOS_TASK_LAUNCH";
 /// Tells the command executor the number of the image's stop signal.
 const TASK_STOP_SIGNAL: &str = "MESOS_TASK_STOP_SIGNAL";
 
-/// The request for a container of any kind. One without an executor has its command as a custom executor.
-#[derive(Default)]
-pub(crate) struct Order {
-    pub(crate) spec: ContainerSpec,
-    /// Only executors have this.
-    pub(crate) sandbox: Option<Sandbox>,
-    pub(crate) user: Option<String>,
-    pub(crate) environment: Vec<(String, String)>,
-    pub(crate) credential: Credential,
-    pub(crate) parent: Option<Arc<Monitor>>,
-    /// See [`Program::Exec`].
-    pub(crate) graceful: bool,
-    pub(crate) privileged: bool,
+/// Tells a built-in executor to get the socket for its agent from its supervisor, which is in the host's network.
+const HOST_SOCKET: &str = "MESOS_HOST_SOCKET";
+
+fn account(order: &Order, parent: Option<&Layout>) -> io::Result<Option<Account>> {
+    match &order.user {
+        None => Ok(parent.and_then(|parent| parent.user.clone())),
+        Some(name) if Uid::effective().is_root() => Account::named(name).map(Some),
+        // For executors, the agent has decided that its own user will do.
+        Some(name) if order.executor.is_some() || Account::named(name)?.may_be_used() => Ok(None),
+        Some(name) => refuse(format!("cannot run as user {name}: the agent is not root")),
+    }
 }
 
-impl Order {
-    fn command(&self) -> Option<&CommandInfo> {
-        match &self.spec.executor {
-            ExecutorProgram::Custom(command) => Some(command),
-            _ => self.spec.command.as_ref(),
-        }
-    }
-
-    fn parent_layout(&self) -> Option<&Layout> {
+impl Monitor {
+    pub(crate) fn parent_layout(&self) -> Option<&Layout> {
         self.parent.as_ref()?.layout.get()
-    }
-
-    fn account(&self) -> io::Result<Option<Account>> {
-        match &self.user {
-            None => Ok(self.parent_layout().and_then(|parent| parent.user.clone())),
-            Some(name) if Uid::effective().is_root() => Account::named(name).map(Some),
-            // For executors, the agent has decided that its own user will do.
-            Some(name) if self.sandbox.is_some() || Account::named(name)?.may_be_used() => Ok(None),
-            Some(name) => refuse(format!("cannot run as user {name}: the agent is not root")),
-        }
     }
 }
 
@@ -85,27 +69,26 @@ pub(crate) struct Preparation {
     plan: Plan,
     image: ImageConfig,
     image_volumes: BTreeMap<String, PathBuf>,
+    /// What its GPUs need.
+    devices: Edits,
 }
 
 impl Preparation {
     /// Creates the record and the sandbox. Blocks.
-    pub(crate) fn begin(
-        shared: &Shared,
-        work_dir: &WorkDir,
-        monitor: &Monitor,
-        mut order: Order,
-    ) -> io::Result<Preparation> {
+    pub(crate) fn begin(monitor: &Monitor, mut order: Order) -> io::Result<Preparation> {
+        let (work_dir, shared) = (&monitor.work_dir, &monitor.work_dir.shared);
         let mut info = order.spec.container.take().unwrap_or_else(|| ContainerInfo::new(ContainerKind::Mesos));
-        docker::admit(&shared.flags.docker, &info, monitor.kind, &order)?;
-        let allocation = Allocation { resources: order.spec.resources.clone(), limits: order.spec.limits.clone() };
+        docker::admit(&shared.flags.docker, &info, &order, monitor.parent.as_deref())?;
+        let (allocation, parent) = (order.allocation(), monitor.parent_layout());
+        shared.isolation.admit_gpus(&info, &allocation)?;
         if info.kind == ContainerKind::Mesos {
-            shared.isolation.admit(&info, &allocation)?;
+            network::admit(&shared.flags, &info, &allocation, parent)?;
+            shared.isolation.admit(&info)?;
         }
-        let mut layout =
-            Layout { kind: monitor.kind, user: order.account()?, tty: info.tty, allocation, ..Layout::default() };
-        let logs = LogLimits::new(&shared.flags, order.command())?;
-        let parent = order.parent_layout();
-        if order.parent.is_some() && parent.is_none() {
+        let user = account(&order, parent)?;
+        let mut layout = Layout { kind: monitor.kind, user, tty: info.tty, allocation, ..Layout::default() };
+        let logs = LogLimits::new(&shared.flags, order.command_info())?;
+        if monitor.parent.is_some() && parent.is_none() {
             return refuse("the parent container was launched by an older agent; restart its task");
         }
         work_dir.create_record(&monitor.id, &monitor.sandbox)?;
@@ -117,8 +100,8 @@ impl Preparation {
             layout = Layout { sandbox, inner_sandbox, working_dir, environment, secret_variables, ..layout };
             info.linux = linux;
         } else {
-            layout.sandbox = match &order.sandbox {
-                Some(sandbox) => work_dir.create_sandbox(sandbox, &layout)?,
+            layout.sandbox = match &order.executor {
+                Some(config) => work_dir.create_sandbox(&config.sandbox, &layout)?,
                 None => work_dir.create_other_sandbox(&monitor.id, parent, layout.user.as_ref())?,
             };
             layout.inner_sandbox.clone_from(&layout.sandbox);
@@ -126,44 +109,77 @@ impl Preparation {
         }
         layout.linux.clone_from(&info.linux);
         layout.privileged = order.privileged || parent.is_some_and(|parent| parent.privileged);
-        let parent = order.parent.as_ref().and_then(|parent| parent.executor());
+        let parent = monitor.parent.as_ref().and_then(|parent| parent.executor());
         let survives_oom = order.spec.executor == ExecutorProgram::Batch;
         let plan = Plan { layout, logs, parent, survives_oom, ..Plan::default() };
-        Ok(Preparation { order, info, plan, image: ImageConfig::default(), image_volumes: BTreeMap::new() })
+        Ok(Preparation {
+            order,
+            info,
+            plan,
+            image: ImageConfig::default(),
+            image_volumes: BTreeMap::new(),
+            devices: Edits::default(),
+        })
     }
 
-    /// Provisions the images and fetches the files. Dropping the future cancels that.
-    pub(crate) async fn download(&mut self, shared: &Shared, work_dir: &WorkDir, id: &str) -> io::Result<()> {
+    pub(crate) fn runs_groups(&self) -> bool {
+        self.order.spec.executor == ExecutorProgram::Default
+    }
+
+    /// Gets its GPUs, images, files and networks. Dropping the future cancels that. Must run on the reactor.
+    pub(crate) async fn acquire(&mut self, monitor: &Arc<Monitor>, transfers: &Transfers) -> io::Result<()> {
+        let (work_dir, shared) = (&monitor.work_dir, &monitor.work_dir.shared);
+        if let Some(gpus) = &shared.gpus {
+            self.devices = gpus.assign(&self.order, &self.info, &mut self.plan.layout).await?;
+        }
         if let Some(docker) = work_dir.docker.as_ref().filter(|_| self.info.kind == ContainerKind::Docker) {
-            let Preparation { order, info, plan: Plan { layout, logs, .. }, .. } = self;
             // The files come first, because they may hold the registry login.
-            work_dir.fetcher.fetch(&order.spec.uris, &layout.sandbox, layout.user.as_ref()).await?;
-            let Some(command) = order.command() else { return refuse("task groups cannot run in Docker containers") };
-            let executor_environment = (order.spec.executor != ExecutorProgram::Command).then_some(&order.environment[..]);
+            self.fetch(monitor, transfers).await?;
+            let Preparation { order, info, devices, plan: Plan { layout, logs, .. }, .. } = self;
+            let Some(command) = order.command_info() else { return refuse("task groups cannot run in Docker containers") };
+            let executor_environment = (order.spec.executor != ExecutorProgram::Command).then(|| order.environment());
+            let (flags, id, logs) = (&shared.flags, monitor.id.as_str(), *logs);
             let request =
-                docker::Request { flags: &shared.flags, id, info, layout, logs: *logs, command, executor_environment };
+                docker::Request { flags, id, info, layout, logs, command, devices, transfers, executor_environment };
             layout.docker = Some(docker.create(request).await?);
             layout.tty = None;
             return Ok(());
         }
         if self.info.image.is_some() || self.info.volumes.iter().any(|volume| volume.image.is_some()) {
-            self.provision(shared, work_dir, id).await?;
+            self.provision(monitor, transfers).await?;
         }
-        work_dir.fetcher.fetch(&self.order.spec.uris, &self.plan.layout.sandbox, self.plan.layout.user.as_ref()).await
+        self.fetch(monitor, transfers).await?;
+        if monitor.parent.is_none() && network::is_requested(&self.info) {
+            self.plan.layout.networks = work_dir.networks.attach(&monitor.id, &self.info).await?;
+        }
+        Ok(())
     }
 
-    async fn provision(&mut self, shared: &Shared, work_dir: &WorkDir, id: &str) -> io::Result<()> {
-        let layout = &mut self.plan.layout;
+    async fn fetch(&self, monitor: &Monitor, transfers: &Transfers) -> io::Result<()> {
+        let Layout { sandbox, user, .. } = &self.plan.layout;
+        for uri in &self.order.spec.uris {
+            let download = |progress| {
+                let (work_dir, uri, sandbox, user) = (monitor.work_dir.clone(), uri.clone(), sandbox.clone(), user.clone());
+                async move { work_dir.fetcher.download(&uri, &sandbox, user.as_ref(), &progress).await }
+            };
+            transfers.run(Subject::File, &mesos_fetcher::display_uri(uri), download).await?;
+        }
+        monitor.work_dir.fetcher.count_success(&self.order.spec.uris);
+        Ok(())
+    }
+
+    async fn provision(&mut self, monitor: &Arc<Monitor>, transfers: &Transfers) -> io::Result<()> {
+        let (layout, shared) = (&mut self.plan.layout, &monitor.work_dir.shared);
         let path = layout.sandbox.clone();
-        let sandbox = blocking::run(move || Dir::open(&path)).await?;
+        let sandbox = Arc::new(blocking::run(move || Dir::open(&path)).await?);
         for volume in &self.info.volumes {
             let Some(image) = &volume.image else { continue };
-            let rootfs = work_dir.provisioner.provision(id, image, &fd_path(&sandbox.file)).await?;
+            let rootfs = provision(monitor, transfers, image, &sandbox).await?;
             layout.images.push(rootfs.path.clone());
             self.image_volumes.insert(volume.container_path.clone(), rootfs.path);
         }
         let Some(image) = &self.info.image else { return Ok(()) };
-        let rootfs = work_dir.provisioner.provision(id, image, &fd_path(&sandbox.file)).await?;
+        let rootfs = provision(monitor, transfers, image, &sandbox).await?;
         layout.images.push(rootfs.path.clone());
         (self.plan.rootfs, self.image) = (Some(rootfs.path), rootfs.config);
         self.plan.stop_signal = self.image.stop_signal;
@@ -171,7 +187,7 @@ impl Preparation {
         layout.working_dir =
             self.image.working_dir.as_ref().map_or(layout.inner_sandbox.clone(), |dir| Path::new("/").join(dir));
         // The image's user replaces only a root that the command did not ask for by name.
-        let is_chosen = layout.is_unprivileged() || self.order.command().is_some_and(|command| command.user.is_some());
+        let is_chosen = layout.is_unprivileged() || self.order.command_info().is_some_and(|command| command.user.is_some());
         if let Some(user) = self.image.user.clone().filter(|_| !is_chosen) {
             layout.user = Some(user.clone());
             blocking::run(move || chown(fd_path(&sandbox.file), Some(user.uid), Some(user.gid))).await?;
@@ -180,16 +196,15 @@ impl Preparation {
     }
 
     /// Runs the isolators. Blocks.
-    pub(crate) fn finish(mut self, shared: &Shared, work_dir: &WorkDir, monitor: &Monitor) -> io::Result<(Plan, Program)> {
-        if let Some(program) = self.docker_client(&shared.flags)? {
+    pub(crate) fn finish(mut self, monitor: &Monitor) -> io::Result<(Plan, Program)> {
+        let (work_dir, shared) = (&monitor.work_dir, &monitor.work_dir.shared);
+        if let Some(program) = self.docker_client(&shared.flags, monitor.parent_layout())? {
             // Nothing from the task may reach the client's environment.
             let id = (CONTAINER_ID.to_owned(), monitor.id.to_string());
             let environment = docker::api_version().into_iter().chain([id]).collect();
             let layout = Layout { is_docker_client: true, working_dir: "/".into(), environment, ..self.plan.layout };
-            record::append(
-                &work_dir.record(&monitor.id),
-                &Line::Planned(Box::new(monitor.set_layout(layout.clone()).clone())),
-            )?;
+            monitor.layout.get_or_init(|| layout.clone());
+            record::append(&work_dir.record(&monitor.id), &Line::Planned(Box::new(layout.clone())))?;
             return Ok((Plan { layout, ..self.plan }, program));
         }
         let new = NewContainer {
@@ -197,7 +212,8 @@ impl Preparation {
             work_dir: &work_dir.path,
             id: &monitor.id,
             info: &self.info,
-            parent: self.order.parent_layout(),
+            parent: monitor.parent_layout(),
+            devices: &self.devices,
             image_volumes: &self.image_volumes,
         };
         shared.isolation.prepare(&new, &mut self.plan)?;
@@ -206,25 +222,32 @@ impl Preparation {
             self.plan.layout.secrets_file = Some(work_dir.secrets_file(&monitor.id)?);
         }
         // Recorded before the cgroup and the secrets' file exist, so that the next agent can always remove them.
-        let layout = monitor.set_layout(self.plan.layout.clone());
+        let layout = monitor.layout.get_or_init(|| self.plan.layout.clone());
         record::append(&work_dir.record(&monitor.id), &Line::Planned(Box::new(layout.without_secrets())))?;
         layout.save_secrets()?;
         layout.own_cgroup().map_or(Ok(()), |cgroup| cgroup.create())?;
-        shared.isolate(work_dir, monitor, &layout.allocation, |isolator, container| isolator.update(container, None))?;
+        monitor.isolate(&layout.allocation, |isolator, container| isolator.update(container, None))?;
+        if !layout.gpus.is_empty() || layout.kind == Kind::Nested {
+            monitor.restrict_gpus(&layout.gpus)?;
+        }
         Ok((self.plan, program))
     }
 
+    fn credential(&self) -> Credential {
+        self.order.executor.as_ref().map(|config| config.credential.clone()).unwrap_or_default()
+    }
+
     /// The program of a Docker container, or of a session in one.
-    fn docker_client(&self, flags: &ContainerFlags) -> io::Result<Option<Program>> {
+    fn docker_client(&self, flags: &ContainerFlags, parent: Option<&Layout>) -> io::Result<Option<Program>> {
         let (order, layout) = (&self.order, &self.plan.layout);
-        match (order.parent_layout(), order.command()) {
+        match (parent, order.command_info()) {
             (Some(parent @ Layout { docker: Some(docker), .. }), Some(command)) => {
                 docker.session(command, layout, parent).map(Some)
             }
             _ => Ok(layout
                 .docker
                 .as_ref()
-                .map(|docker| docker.starter(flags, order.environment.clone(), order.credential.clone()))),
+                .map(|docker| docker.starter(flags, order.environment().to_vec(), self.credential()))),
         }
     }
 
@@ -232,12 +255,13 @@ impl Preparation {
     fn program(&mut self, monitor: &Monitor) -> io::Result<Program> {
         let (layout, has_image) = (&mut self.plan.layout, self.plan.rootfs.is_some());
         let environment = &mut layout.environment;
-        environment.extend(std::mem::take(&mut self.order.environment));
+        environment.extend(self.order.environment().iter().cloned());
         environment.entry("PATH".into()).or_insert_with(|| DEFAULT_PATH.into());
         if let Some(user) = layout.user.as_ref().filter(|_| has_image) {
             environment.insert("HOME".into(), user.home.to_string_lossy().into_owned());
         }
         environment.extend(self.image.environment.iter().filter(|(name, _)| !name.starts_with("MESOS_")).cloned());
+        environment.extend(self.devices.variables.clone());
         environment.insert(CONTAINER_ID.into(), monitor.id.to_string());
         if has_image || layout.kind != Kind::Executor {
             let sandbox = layout.inner_sandbox.to_string_lossy().into_owned();
@@ -246,7 +270,10 @@ impl Preparation {
         }
         let mut of_executor = environment.clone();
         of_executor.extend(self.image.stop_signal.map(|signal| (TASK_STOP_SIGNAL.into(), signal.to_string())));
-        for variable in self.order.command().iter().flat_map(|command| &command.environment) {
+        if layout.namespaces.net == Namespace::Own {
+            of_executor.insert(HOST_SOCKET.into(), "1".into());
+        }
+        for variable in self.order.command_info().iter().flat_map(|command| &command.environment) {
             let value = match &variable.value {
                 VariableValue::Plain(value) => value.clone(),
                 VariableValue::Secret(secret) => {
@@ -257,7 +284,7 @@ impl Preparation {
             environment.insert(variable.name.clone(), value);
         }
         let resolve = |command: &CommandInfo| if has_image { self.image.command(command) } else { Ok(command.clone()) };
-        let command = self.order.command().map(resolve).transpose()?;
+        let command = self.order.command_info().map(resolve).transpose()?;
         if let (ExecutorProgram::Custom(_), Some(command)) = (&self.order.spec.executor, &command) {
             let Some(value) = command.value.clone() else {
                 return refuse("the command has no value, and there is no image");
@@ -271,6 +298,18 @@ impl Preparation {
         if has_image || !layout.rlimits.is_empty() {
             of_executor.insert(TASK_LAUNCH.into(), serde_json::to_string(&(command, &layout.working_dir, &layout.rlimits))?);
         }
-        Ok(Program::BuiltIn { environment: of_executor.into_iter().collect(), credential: self.order.credential.clone() })
+        Ok(Program::BuiltIn { environment: of_executor.into_iter().collect(), credential: self.credential() })
     }
+}
+
+async fn provision(monitor: &Arc<Monitor>, transfers: &Transfers, image: &Image, sandbox: &Arc<Dir>) -> io::Result<Rootfs> {
+    let (ImageSource::Docker { name, .. } | ImageSource::Appc { name, .. }) = &image.source;
+    let pull = |progress| {
+        let (monitor, image, sandbox) = (monitor.clone(), image.clone(), sandbox.clone());
+        async move {
+            let provisioner = &monitor.work_dir.provisioner;
+            provisioner.provision_reporting(monitor.id.as_str(), &image, &fd_path(&sandbox.file), &progress).await
+        }
+    };
+    transfers.run(Subject::Image, name, pull).await
 }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::{control::Limitation, plan::Layout};
 
 /// Release 0.1.0 wrote version 1, which has no version field.
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Line {
@@ -26,6 +26,8 @@ pub(crate) enum Line {
     Planned(Box<Layout>),
     /// Since version 3. Written by the agent before it destroys the container for this reason.
     Limited(Limitation),
+    /// Since version 4. Written by the agent when the GPUs of a running container change.
+    Gpus(Vec<String>),
     /// Version 1 only: the executor.
     Started(ProcessId),
     /// Written by the agent before it detaches the supervisor.
@@ -64,6 +66,8 @@ pub(crate) struct Record {
     pub(crate) exited: Option<Exited>,
     pub(crate) layout: Option<Layout>,
     pub(crate) limitation: Option<Limitation>,
+    /// The UUIDs of its current GPUs.
+    pub(crate) gpus: Vec<String>,
 }
 
 pub(crate) fn boot_id() -> io::Result<String> {
@@ -110,7 +114,8 @@ fn parse(text: &str, current_boot: &str) -> io::Result<Record> {
             Line::Started(_) | Line::Running(_) if record.rebooted => {}
             Line::Started(executor) => record.executor = Some(executor),
             Line::Running(processes) => (record.executor, record.processes) = (Some(processes.executor), Some(processes)),
-            Line::Planned(layout) => record.layout = Some(*layout),
+            Line::Planned(layout) => (record.gpus, record.layout) = (layout.gpus.clone(), Some(*layout)),
+            Line::Gpus(gpus) => record.gpus = gpus,
             Line::Limited(limitation) => record.limitation = Some(limitation),
             Line::Exited(exited) => record.exited = Some(exited),
         }
@@ -124,6 +129,7 @@ mod tests {
 
     const V1: &str = include_str!("../fixtures/record-v1");
     const V2: &str = include_str!("../fixtures/record-v2");
+    const V4: &str = include_str!("../fixtures/record-v4");
 
     #[test]
     fn reads_every_version() {
@@ -132,6 +138,10 @@ mod tests {
         let record = parse(V2, "boot-1").unwrap();
         assert_eq!((record.executor, record.processes.unwrap().pipes), (executor, [11, 12]));
         assert_eq!(record.exited.unwrap().task.unwrap().message.unwrap(), "Command exited with status 7");
+        let record = parse(V4, "boot-1").unwrap();
+        let layout = record.layout.unwrap();
+        assert_eq!((layout.gpus, record.gpus), (vec!["GPU-a".to_owned()], vec!["GPU-a".to_owned(), "GPU-b".to_owned()]));
+        assert_eq!(layout.networks[0].ip_addresses[0].ip.as_deref(), Some("172.31.252.2"));
     }
 
     #[test]
@@ -146,7 +156,7 @@ mod tests {
             assert_eq!(parse(&V2[..end], "boot-1").unwrap().exited, None);
         }
         assert!(parse("junk\n", "boot-1").unwrap_err().to_string().contains("damaged"));
-        let newer = V2.replace("\"version\":2", "\"version\":4");
+        let newer = V2.replace("\"version\":2", "\"version\":5");
         assert!(parse(&newer, "boot-1").unwrap_err().to_string().contains("newer agent"));
         crate::mutations::mutate_text(&[V1, V2], |text| parse(text, "boot-1").is_ok());
     }

@@ -124,8 +124,8 @@ fn open(work_dir: Option<&WorkDir>, path: &SandboxPath, flags: OFlag) -> Result<
 /// The persistent volume of a running container that holds `path`, and the path within it. A shared volume of another user
 /// does not count, because the sandbox's owner could then read more than the task can.
 fn in_volume<'a>(work_dir: &WorkDir, id: &ContainerId, sandbox: &File, path: &'a Path) -> Option<(File, &'a Path)> {
-    let monitor = work_dir.find(id).ok().filter(|monitor| monitor.is_running())?;
-    let volumes = volume_persistent::volumes(&work_dir.path, &monitor.allocation.lock().resources);
+    let entry = work_dir.table.get(id).ok().filter(|entry| entry.state.outcome.is_none())?;
+    let volumes = volume_persistent::volumes(&work_dir.path, &entry.state.allocation.resources);
     let (volume, rest) = volumes.iter().find_map(|volume| Some((volume, path.strip_prefix(&volume.target).ok()?)))?;
     let (volume, owner) = (File::open(&volume.source).ok()?, sandbox.metadata().ok()?.uid());
     (owner == 0 || owner == volume.metadata().ok()?.uid()).then_some((volume, rest))

@@ -133,11 +133,14 @@ struct Running {
 }
 
 impl Starter {
-    /// With a starter that runs: the first container is not to wait for it.
-    pub(crate) fn new(program: PathBuf, arguments: Vec<String>) -> io::Result<Starter> {
-        let starter = Starter { program, arguments, running: Mutex::default() };
-        *starter.running.lock() = Some(starter.begin()?);
-        Ok(starter)
+    pub(crate) fn new(program: PathBuf, arguments: Vec<String>) -> Starter {
+        Starter { program, arguments, running: Mutex::default() }
+    }
+
+    /// Starts the process now, so that the first container need not wait for it.
+    pub(crate) fn warm_up(&self) -> io::Result<()> {
+        *self.running.lock() = Some(self.begin()?);
+        Ok(())
     }
 
     fn begin(&self) -> io::Result<Running> {

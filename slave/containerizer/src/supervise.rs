@@ -7,6 +7,7 @@
 //!
 //! - An empty line asks for the output so far to be written to the sandbox. The reply is a line with the error, if any.
 //! - `connect` asks for a connection to `group_service.rs`. The reply is a socket, which is closed if the agent is down.
+//! - `bind IP` asks for a UDP socket in the host's network. The reply is that socket, or one of another kind on failure.
 //! - A number is the wait status of init's program.
 //! - A `TaskStatus` in JSON is recorded with the exit status.
 //! - Any other line is recorded as the cause of the executor's failure.
@@ -14,6 +15,7 @@
 use std::{
     fs::{self, File},
     io::{self, Read, Write},
+    net::UdpSocket,
     os::{
         fd::{AsFd, OwnedFd},
         unix::{
@@ -110,6 +112,14 @@ fn run(main: ExecutorMain) -> io::Result<()> {
     let _ = record::append(&record, &Line::Exited(supervisor.exited.clone()));
     let _ = handover::write(&mut agent, &Report::Exited(supervisor.exited));
     Ok(())
+}
+
+/// A built-in executor in another network reaches its agent through this socket.
+fn bind(ip: &[u8]) -> io::Result<OwnedFd> {
+    match UdpSocket::bind((&*String::from_utf8_lossy(ip), 0)) {
+        Ok(socket) => Ok(socket.into()),
+        Err(_) => UnixStream::pair().map(|(closed, _)| closed.into()),
+    }
 }
 
 /// Leaves no secret, mount or cgroup even if the agent never returns. The agent repeats this, and deletes the images' files.
@@ -297,6 +307,8 @@ impl Supervisor {
                     if self.line == b"connect" {
                         let socket = self.connect().or_else(|_| UnixStream::pair().map(|(closed, _)| closed));
                         let _ = socket.and_then(|socket| descriptors::send(&control, socket));
+                    } else if let Some(ip) = self.line.strip_prefix(b"bind ") {
+                        let _ = bind(ip).and_then(|socket| descriptors::send(&control, socket));
                     } else if let Ok(status) = serde_json::from_slice(&self.line) {
                         self.exited.status = Some(status);
                     } else if let Ok(status) = serde_json::from_slice(&self.line) {

@@ -53,6 +53,19 @@ pub(crate) fn resize_terminal(terminal: impl AsFd, rows: u16, columns: u16) -> i
     Ok(())
 }
 
+/// Enables the loopback interface of this thread's network namespace.
+pub(crate) fn enable_loopback() -> io::Result<()> {
+    let socket = std::os::unix::net::UnixDatagram::unbound()?;
+    // SAFETY: zero is a valid `ifreq`, and it lives for the call.
+    unsafe {
+        let mut request: libc::ifreq = std::mem::zeroed();
+        request.ifr_name[..2].copy_from_slice(&b"lo".map(|byte| byte as libc::c_char));
+        request.ifr_ifru.ifru_flags = libc::IFF_UP as libc::c_short;
+        Errno::result(libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS as _, &raw const request))?;
+    }
+    Ok(())
+}
+
 /// Gives a command its own session, unblocked signals and its rlimits. With `terminal`, stdin becomes its controlling
 /// terminal. The calling process must have one thread.
 pub(crate) fn prepare_exec(command: &mut Command, terminal: bool, limits: Vec<Rlimit>) {
@@ -92,10 +105,13 @@ pub(crate) fn add_seccomp_filter(filter: &[libc::sock_filter]) -> io::Result<()>
 #[derive(Clone, Copy)]
 pub(crate) struct Instruction(pub(crate) u8, pub(crate) u8, pub(crate) i16, pub(crate) i32);
 
-/// Attaches a device filter to a cgroup v2 directory. It stays until the cgroup is removed.
-pub(crate) fn attach_device_filter(cgroup: &File, program: &[Instruction]) -> io::Result<()> {
+/// Attaches a device filter to a cgroup v2 directory, in place of the previous one. It stays until the cgroup is removed.
+pub(crate) fn replace_device_filter(cgroup: &File, program: &[Instruction]) -> io::Result<()> {
     const PROG_LOAD: i32 = 5;
     const PROG_ATTACH: i32 = 8;
+    const PROG_DETACH: i32 = 9;
+    const PROG_GET_FD_BY_ID: i32 = 13;
+    const PROG_QUERY: i32 = 16;
     const PROG_TYPE_CGROUP_DEVICE: u32 = 15;
     const ATTACH_CGROUP_DEVICE: u32 = 6;
     const ALLOW_MULTI: u32 = 2;
@@ -106,18 +122,46 @@ pub(crate) fn attach_device_filter(cgroup: &File, program: &[Instruction]) -> io
         instructions: u64,
         license: u64,
     }
+    #[repr(C)]
+    #[derive(Default)]
+    struct Query {
+        target: u32,
+        attach_type: u32,
+        flags: [u32; 2],
+        ids: u64,
+        count: u32,
+        /// Newer kernels write to later members.
+        rest: [u32; 25],
+    }
+    let target = cgroup.as_raw_fd() as u32;
+    let mut previous = [0_u32; 8];
+    let mut query = Query {
+        target,
+        attach_type: ATTACH_CGROUP_DEVICE,
+        ids: previous.as_mut_ptr() as u64,
+        count: previous.len() as u32,
+        ..Query::default()
+    };
     let load = Load {
         kind: PROG_TYPE_CGROUP_DEVICE,
         count: program.len() as u32,
         instructions: program.as_ptr() as u64,
         license: c"Apache-2.0".as_ptr() as u64,
     };
-    // SAFETY: both values are prefixes of `union bpf_attr`, their pointers live for the call, and the descriptor is new.
+    // SAFETY: all values are prefixes of `union bpf_attr`, their pointers live for the calls, and the descriptors are new.
     unsafe {
+        Errno::result(libc::syscall(libc::SYS_bpf, PROG_QUERY, &raw mut query, size_of::<Query>()))?;
         let loaded = Errno::result(libc::syscall(libc::SYS_bpf, PROG_LOAD, &raw const load, size_of::<Load>()))?;
         let loaded = File::from_raw_fd(loaded as RawFd);
-        let attach = [cgroup.as_raw_fd() as u32, loaded.as_raw_fd() as u32, ATTACH_CGROUP_DEVICE, ALLOW_MULTI];
+        let attach = [target, loaded.as_raw_fd() as u32, ATTACH_CGROUP_DEVICE, ALLOW_MULTI];
         Errno::result(libc::syscall(libc::SYS_bpf, PROG_ATTACH, attach.as_ptr(), size_of_val(&attach)))?;
+        // Meanwhile, only what both filters allow is allowed.
+        for id in previous.iter().take(query.count as usize) {
+            let old = Errno::result(libc::syscall(libc::SYS_bpf, PROG_GET_FD_BY_ID, &raw const *id, size_of::<u32>()))?;
+            let old = File::from_raw_fd(old as RawFd);
+            let detach = [target, old.as_raw_fd() as u32, ATTACH_CGROUP_DEVICE];
+            Errno::result(libc::syscall(libc::SYS_bpf, PROG_DETACH, detach.as_ptr(), size_of_val(&detach)))?;
+        }
     }
     Ok(())
 }

@@ -11,6 +11,8 @@ mod extract;
 mod flags;
 pub mod http;
 pub mod paths;
+#[doc(hidden)]
+pub mod progress;
 mod remove;
 mod single_flight;
 mod source;
@@ -38,6 +40,8 @@ use tokio::sync::Semaphore;
 
 use cache::Cache;
 pub use flags::FetcherFlags;
+#[doc(hidden)]
+pub use progress::Progress;
 pub use single_flight::SingleFlight;
 use source::Sources;
 pub use worker::main;
@@ -83,16 +87,28 @@ impl Fetcher {
     /// Names the first URI that failed, without its password or query.
     pub async fn fetch(&self, uris: &[Uri], sandbox: &Path, user: Option<&Account>) -> io::Result<()> {
         for uri in uris {
-            let (sandbox, sources) = (std::path::absolute(sandbox)?, self.sources.clone());
-            let request = Request { uri: uri.clone(), sandbox, user: user.cloned(), sources, cache: None };
-            if let Err(error) = self.fetch_one(&request).await {
-                self.failed.fetch_add(1, Relaxed);
-                let message = format!("Failed to fetch all URIs: {}: {error}", uri.value);
-                return Err(io::Error::other(source::redact(&message, &uri.value)));
-            }
+            self.download(uri, sandbox, user, &Progress::default()).await?;
         }
-        self.succeeded.fetch_add(u64::from(!uris.is_empty()), Relaxed);
+        self.count_success(uris);
         Ok(())
+    }
+
+    /// One step of [`fetch`](Self::fetch).
+    #[doc(hidden)]
+    pub async fn download(&self, uri: &Uri, sandbox: &Path, user: Option<&Account>, progress: &Progress) -> io::Result<()> {
+        let (sandbox, sources) = (std::path::absolute(sandbox)?, self.sources.clone());
+        let request = Request { uri: uri.clone(), sandbox, user: user.cloned(), sources, cache: None };
+        self.fetch_one(&request, progress).await.map_err(|error| {
+            self.failed.fetch_add(1, Relaxed);
+            let message = format!("Failed to fetch all URIs: {}: {error}", uri.value);
+            io::Error::other(source::redact(&message, &uri.value))
+        })
+    }
+
+    /// The last step of [`fetch`](Self::fetch).
+    #[doc(hidden)]
+    pub fn count_success(&self, uris: &[Uri]) {
+        self.succeeded.fetch_add(u64::from(!uris.is_empty()), Relaxed);
     }
 
     /// The `containerizer/fetcher/*` metrics.
@@ -115,22 +131,22 @@ impl Fetcher {
         self.sources.stall_timeout
     }
 
-    async fn fetch_one(&self, request: &Request) -> io::Result<()> {
+    async fn fetch_one(&self, request: &Request, progress: &Progress) -> io::Result<()> {
         if !request.uri.cache || self.cache.capacity == 0 {
-            return self.run(request, None).await;
+            return self.run(request, None, progress).await;
         }
         let key = (request.user.as_ref().map(|user| user.uid), request.uri.value.clone());
         let mut own_result = None;
         let fill = async {
             if self.cached(&key).await.is_none() {
-                own_result = Some(self.fetch_and_cache(request, key.clone()).await);
+                own_result = Some(self.fetch_and_cache(request, key.clone(), progress).await);
             }
         };
         self.downloads.run(key.clone(), fill).await;
         match own_result {
             Some(result) => result,
             // If the shared download failed or did not fit, each task fetches for itself.
-            None => self.run(request, self.cached(&key).await.map(|file| (file, true))).await,
+            None => self.run(request, self.cached(&key).await.map(|file| (file, true)), progress).await,
         }
     }
 
@@ -140,22 +156,29 @@ impl Fetcher {
     }
 
     /// Downloads into the sandbox first, so the cache stays within its limit even if the server announces no size.
-    async fn fetch_and_cache(&self, request: &Request, key: cache::Key) -> io::Result<()> {
+    async fn fetch_and_cache(&self, request: &Request, key: cache::Key, progress: &Progress) -> io::Result<()> {
         let (sandbox, cache) = (request.sandbox.clone(), self.cache.clone());
         let file = blocking::run(move || tempfile::tempfile_in(sandbox)).await?;
-        self.run(request, Some((file.try_clone()?, false))).await?;
+        self.run(request, Some((file.try_clone()?, false)), progress).await?;
         if let Err(error) = blocking::run(move || cache.insert(key, &file)).await {
             tracing::warn!(%error, "cannot cache a download");
         }
         Ok(())
     }
 
-    async fn run(&self, request: &Request, cache: Option<(File, bool)>) -> io::Result<()> {
+    async fn run(&self, request: &Request, cache: Option<(File, bool)>, progress: &Progress) -> io::Result<()> {
         let _permit = self.workers.acquire().await;
         let mut launch = worker(&self.program, "fetcher");
         let cache = cache.map(|(file, is_filled)| CacheFile { path: subprocess::share(&mut launch, file), is_filled });
-        subprocess::run(launch, serde_json::to_vec(&Request { cache, ..request.clone() })?).await.map(drop)
+        let input = serde_json::to_vec(&Request { cache, ..request.clone() })?;
+        subprocess::run_reporting(launch, input, subprocess::memory_file(&[])?, progress).await
     }
+}
+
+/// A URI without its password and query.
+#[doc(hidden)]
+pub fn display_uri(uri: &Uri) -> String {
+    source::redact(&uri.value, &uri.value)
 }
 
 /// Prepares `program command` as a worker that inherits the agent's proxy, TLS, Hadoop and AWS settings.

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     FetcherFlags, context,
     http::{self, Failure},
-    subprocess,
+    progress, subprocess,
 };
 
 const NAME_MAX: usize = 255;
@@ -81,9 +81,13 @@ impl Sources {
 
     pub(crate) fn download(&self, source: &Source<'_>, sandbox: &Path, target: &mut File) -> io::Result<()> {
         match source {
-            Source::Local(path) => copy(path, target),
+            Source::Local(path) => {
+                progress::report("copying");
+                copy(path, target)
+            }
             Source::Http(url) => self.http(url, target),
             Source::Hadoop(uri) => {
+                progress::report("running the Hadoop client");
                 let directory = tempfile::tempdir_in(sandbox)?;
                 let path = directory.path().join("download");
                 let hadoop = Launch::new(&self.hadoop).args(["fs", "-copyToLocal", *uri]).arg(&path).dir(sandbox);
@@ -106,7 +110,8 @@ impl Sources {
             // An earlier attempt may have written a part.
             target.set_len(0)?;
             target.rewind()?;
-            client.receive(response, target, FAILED)
+            let mut counting = progress::Counting::new(target, response.content_length());
+            client.receive(response, &mut counting, FAILED)
         })
     }
 }

@@ -70,6 +70,13 @@ pub async fn run_into(launch: Launch, input: Vec<u8>, stdout: File) -> io::Resul
     }))
 }
 
+/// Like [`run_into`], for a process that prints its progress. `stdout` must be readable.
+#[doc(hidden)]
+pub async fn run_reporting(launch: Launch, input: Vec<u8>, stdout: File, progress: &crate::Progress) -> io::Result<()> {
+    progress.follow(stdout.try_clone()?);
+    run_into(launch, input, stdout).await
+}
+
 /// The main function of a worker: handles the JSON request on stdin, and reports an error the way [`run`] expects it.
 pub fn serve<R: DeserializeOwned>(handle: impl FnOnce(R) -> io::Result<()>) -> ExitCode {
     // If a download exhausts memory, the kernel should kill this process and no task.
@@ -96,13 +103,17 @@ pub fn find_program(name: &str, directories: &[&Path]) -> PathBuf {
     directories.iter().map(|directory| directory.join(name)).find(is_program).unwrap_or_else(|| name.into())
 }
 
-fn memory_file(content: &[u8]) -> io::Result<File> {
+/// A file in memory.
+#[doc(hidden)]
+pub fn memory_file(content: &[u8]) -> io::Result<File> {
     let file = File::from(memfd_create(c"mesos", MFdFlags::MFD_CLOEXEC)?);
     file.write_all_at(content, 0)?;
     Ok(file)
 }
 
-fn tail(file: &File, limit: u64) -> io::Result<Vec<u8>> {
+/// The last `limit` bytes of a file.
+#[doc(hidden)]
+pub fn tail(file: &File, limit: u64) -> io::Result<Vec<u8>> {
     let size = file.metadata()?.len();
     let mut bytes = vec![0; size.min(limit) as usize];
     file.read_exact_at(&mut bytes, size.saturating_sub(limit))?;

@@ -75,6 +75,7 @@ fn fetch(Request { uri, sandbox, user, sources, cache }: Request) -> io::Result<
             checksum::verify(&mut file, expected)?;
         }
     }
+    crate::progress::report(if format.is_some() { "unpacking" } else { "copying" });
     match format {
         Some(format) => format.extract(file, name, &sandbox).map_err(context("cannot unpack the archive")),
         None if is_in_sandbox => Ok(()),

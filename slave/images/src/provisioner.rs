@@ -10,7 +10,7 @@ use std::{
 };
 
 use libprocess::os::blocking;
-use mesos_fetcher::{Fetcher, SingleFlight, context, paths, subprocess};
+use mesos_fetcher::{Fetcher, Progress, SingleFlight, context, paths, subprocess};
 use mesos_protocol::container::{Image, ImageSource, Secret};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -101,6 +101,18 @@ impl Provisioner {
     /// # Errors
     /// Names the image and the cause.
     pub async fn provision(&self, container: &str, image: &Image, sandbox: &Path) -> io::Result<Rootfs> {
+        self.provision_reporting(container, image, sandbox, &Progress::default()).await
+    }
+
+    /// Like [`provision`](Self::provision), with the progress of the pull.
+    #[doc(hidden)]
+    pub async fn provision_reporting(
+        &self,
+        container: &str,
+        image: &Image,
+        sandbox: &Path,
+        progress: &Progress,
+    ) -> io::Result<Rootfs> {
         let ImageSource::Docker { name, config } = &image.source else {
             return Err(io::Error::other("Appc images are not supported; use a Docker or OCI image"));
         };
@@ -115,7 +127,8 @@ impl Provisioner {
             {
                 return Ok(rootfs);
             }
-            self.pull(&request, sandbox).await?;
+            self.pull(&request, sandbox, progress).await?;
+            progress.set("mounting");
             self.mount(&destroyed, &request).await?.ok_or_else(|| io::Error::other("it was pruned right after the pull"))
         };
         provisioned.await.map_err(context::<io::Error>(format!("cannot provision the image {name:.200}")))
@@ -201,7 +214,7 @@ impl Provisioner {
         self.blocking(destroyed, mount).await
     }
 
-    async fn pull(&self, request: &Request, sandbox: &Path) -> io::Result<()> {
+    async fn pull(&self, request: &Request, sandbox: &Path, progress: &Progress) -> io::Result<()> {
         let (path, line) = (sandbox.join(PULL_LOG), format!("pulling {}\n", request.name));
         // The sandbox belongs to the task's user, so an existing file is never opened.
         let create = move || File::create_new(path).and_then(|mut log| log.write_all(line.as_bytes()).map(|()| log));
@@ -211,7 +224,8 @@ impl Provisioner {
             let mut launch = mesos_fetcher::worker(&self.program, "puller");
             let request = Request { log: log.map(|log| subprocess::share(&mut launch, log)), ..request.clone() };
             let input = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
-            subprocess::run(launch, input).await.map(drop).map_err(|error| error.to_string())
+            let output = subprocess::memory_file(&[]).map_err(|error| error.to_string())?;
+            subprocess::run_reporting(launch, input, output, progress).await.map_err(|error| error.to_string())
         };
         self.pulls.run((request.key()?, request.use_cache), pull).await.map_err(io::Error::other)
     }

@@ -216,6 +216,7 @@ impl Request {
     }
 
     fn report(&self, line: String) {
+        mesos_fetcher::progress::report(&line);
         if let Some(Ok(mut log)) = self.log.as_ref().map(|path| File::options().append(true).open(path)) {
             let _ = log.write_all((line + "\n").as_bytes());
         }

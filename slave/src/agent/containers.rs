@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use libprocess::{Outbox, prelude::*, wire::Answer};
-use mesos_containerizer::{ContainerConfig, Credential, Ended, LaunchError, Sandbox, container::Launched, containerizer};
+use mesos_containerizer::{
+    ContainerConfig, Credential, Ended, LaunchError, Order, Sandbox, actors::Command, container::Launched,
+};
 use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId},
@@ -24,7 +26,7 @@ use crate::{
 /// Messages to an executor that wait for room; launches and kills beyond that are sent later.
 const TO_EXECUTOR_MAX: usize = 4096;
 
-/// Delay before replacing a failed container actor, whose name must be free again.
+/// Delay before asking again for a container whose actor has failed.
 const REATTACH_DELAY: Duration = millis(200);
 
 /// The end of a container, to be waited for once it runs.
@@ -127,11 +129,11 @@ impl Agent {
         self.state.containers.insert(container_id, (framework_id.clone(), executor_id));
     }
 
-    /// Starts a container, or attaches to it if the launcher has it already.
+    /// Starts a container, or attaches to it if the containerizer has it already.
     pub(super) fn launch_container(&mut self, container_id: &ContainerId, ctx: &mut Context<Self>) {
-        let Some(spec) = spec::of_container(&self.state, container_id).map(Box::new) else { return };
+        let Some(spec) = spec::of_container(&self.state, container_id) else { return };
         let Some(executor) = self.state.executor_mut(container_id) else { return };
-        let mut config = executor.config.clone();
+        let mut config = ContainerConfig::clone(&executor.config);
         if executor.phase() == Phase::Registering && executor.run.is_some() {
             executor.applied.get_or_insert_with(|| (spec.resources.clone(), spec.limits.clone()));
         }
@@ -140,9 +142,9 @@ impl Agent {
         }
         let (launched, runs) = Reply::pair();
         let (ended, over) = Reply::pair();
-        self.containerizer.post(containerizer::Request::Launch { config, spec, launched, ended }, ctx);
+        self.containerizer.post(Command::launch(Order::executor(config, spec), launched, ended), ctx);
         if executor.destroying {
-            self.containerizer.post(containerizer::Message::Destroy(container_id.clone()).into(), ctx);
+            self.containerizer.post(Command::destroy(container_id.clone()), ctx);
         }
         let container_id = container_id.clone();
         ctx.pipe(runs, move |outcome| Message::Launched(container_id, outcome, Over(over)));
@@ -163,8 +165,7 @@ impl Agent {
                 return ctx.pipe(over, move |outcome| Message::Ended(ended, outcome));
             }
             Ok(Err(error)) => error.to_string(),
-            Err(error) if executor.config.is_checkpointed() => return self.on_ended(container_id, Err(error), ctx),
-            Err(error) => format!("the container failed: {error}"),
+            Err(error) => return self.on_ended(container_id, Err(error), ctx),
         };
         self.fail_launch(container_id, &error, ctx);
     }
@@ -187,12 +188,10 @@ impl Agent {
         ctx: &mut Context<Self>,
     ) {
         let Some(executor) = self.state.executor_mut(container_id) else { return };
-        if outcome.is_err() && executor.config.is_checkpointed() {
-            // Only the container's actor has failed.
+        let Ok(ended) = outcome else {
+            // Only an actor of the containerizer has failed.
             return ctx.after(REATTACH_DELAY, ("reattach", container_id), Message::Reattach(container_id.clone()));
-        }
-        let lost = |error: AskError| Ended { message: Some(format!("the container failed: {error}")), ..Ended::default() };
-        let ended = outcome.unwrap_or_else(lost);
+        };
         self.launches.starting.remove(container_id);
         ctx.cancel(("registration", container_id));
         ctx.cancel(("shutdown", container_id));
@@ -202,14 +201,15 @@ impl Agent {
             ctx.finish_child(stream);
         }
         executor.outbox.point_at(None);
-        let (verdict, limitation) = match self.args.launcher.limitation(&executor.config.sandbox) {
+        let outcome = self.args.host.actors.outcome(container_id).unwrap_or_default();
+        let (verdict, limitation) = match outcome.limitation {
             Some(limit) => {
                 (Verdict { state: TaskState::Failed, reason: limit.reason, message: limit.message }, Some(limit.resources))
             }
             None => (verdict(executor.verdict.take(), &ended), None),
         };
         self.metrics.executors_terminated.increment();
-        let saved = self.args.launcher.saved_status(&executor.config.sandbox).filter(|_| limitation.is_none());
+        let saved = outcome.saved_status.map(|status| *status).filter(|_| limitation.is_none());
         let Sandbox { agent_id, framework_id, executor_id, .. } = executor.config.sandbox.clone();
         if let Some(run) = executor.run.clone() {
             if executor.checkpointed {
@@ -227,7 +227,7 @@ impl Agent {
     }
 
     pub(super) fn tidy(&mut self, framework_id: &FrameworkId) {
-        self.state.tidy(framework_id, |sandbox| self.args.launcher.release(sandbox));
+        self.state.tidy(framework_id, |sandbox| self.args.host.actors.release(&sandbox.container_id));
     }
 
     fn end_tasks(
@@ -296,7 +296,7 @@ impl Agent {
             self.launches.waiting.remove(position);
             return self.on_ended(container_id, Ok(Ended::default()), ctx);
         }
-        self.containerizer.post(containerizer::Message::Destroy(container_id.clone()).into(), ctx);
+        self.containerizer.post(Command::destroy(container_id.clone()), ctx);
     }
 }
 

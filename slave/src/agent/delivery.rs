@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use libprocess::prelude::*;
-use mesos_containerizer::{LaunchError, Request};
+use mesos_containerizer::{LaunchError, actors::Command};
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{ContainerId, TaskId},
@@ -33,8 +33,7 @@ impl Agent {
                 Some((resources, limits)) => {
                     (executor.applied, executor.updating) = (Some((resources.clone(), limits.clone())), true);
                     let (done, updated) = Reply::pair();
-                    self.containerizer
-                        .post(Request::Update { container_id: container_id.clone(), resources, limits, done }, ctx);
+                    self.containerizer.post(Command::update(container_id.clone(), resources, limits, done), ctx);
                     let (container_id, upto) = (container_id.clone(), executor.assigned);
                     ctx.pipe(updated, move |outcome| Message::ContainerUpdated(container_id, upto, outcome));
                 }

@@ -31,7 +31,7 @@ impl Agent {
         let keep = self.args.config.recovery.keep_tasks || !ctx.node().has_journal();
         self.ending.leaving |= !keep || self.args.checkpoint.is_none();
         if self.ending.leaving {
-            self.args.launcher.stop_keeping_containers();
+            self.args.host.actors.stop_keeping_containers();
             self.commits.next.events.push(Event::Reset);
         }
         tracing::info!(keep_tasks = !self.ending.leaving, "the agent is shutting down");

@@ -91,7 +91,7 @@ impl Agent {
             return reply
                 .send(self.apply_executor_call(call, &container_id, &request, ctx).await.unwrap_or_else(|refusal| refusal));
         }
-        match executor.config.user.clone().filter(|_| executor.uid.is_none() && self.args.launcher.can_switch_user()) {
+        match executor.config.user.clone().filter(|_| executor.uid.is_none() && self.args.host.system.can_switch_user()) {
             Some(user) => ctx.pipe(blocking::run(move || Account::named(&user)), move |account| {
                 Message::ExecutorUid(container_id, account.ok().map(|account| account.uid), request, reply)
             }),

@@ -58,7 +58,7 @@ struct Launch {
 impl Operations {
     pub(super) async fn load(args: &Args, node: Node) -> Result<Operations, Exit> {
         let configured = args.info.resources.clone() + &args.config.oversubscribed_resources.clone().unwrap_or_default();
-        let reservations = Reservations::load(node.disk(), args.launcher.clone(), &args.work_dir, configured);
+        let reservations = Reservations::load(node.disk(), args.host.volumes.clone(), &args.work_dir, configured);
         Ok(Operations {
             reservations: reservations.await.map_err(Exit::failed)?,
             received: Position::default(),

@@ -61,7 +61,7 @@ impl Agent {
     fn executor_containers(&self, ip: IpAddr) -> Vec<ExecutorContainer> {
         let status = |executor: &state::Executor| {
             let mut status = ContainerStatus::default();
-            executor.complete(&mut status, ip);
+            executor.complete(&mut status, ip, &self.args.host.actors);
             status
         };
         let alive = self.state.executors().filter(|(_, _, executor)| executor.phase() != state::Phase::Terminated);

@@ -26,7 +26,7 @@ impl Agent {
     /// the other executors.
     pub(super) async fn recover(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let started = ctx.clock().now();
-        let (config, launcher) = (self.args.config.clone(), self.args.launcher.clone());
+        let (config, containers) = (self.args.config.clone(), self.args.host.actors.clone());
         let mut stored = Checkpoint::default();
         if let Some(checkpoint) = &self.args.checkpoint {
             let (reply, loaded) = Reply::pair();
@@ -55,7 +55,7 @@ impl Agent {
 
         let commands = stored.tasks.values().filter(|task| task.info.executor.is_none());
         let wanted: BTreeSet<_> = commands.map(|task| &task.container_id).chain(stored.executors.keys()).cloned().collect();
-        let found = launcher.recover(self.args.work_dir.clone(), wanted.clone(), config.recovery.strict).await?;
+        let found = containers.recover(wanted.clone(), config.recovery.strict).await?;
         self.status_updates.post(status_updates::Message::Attach(ctx.me()), ctx);
         if let Some(Identity { agent_id, cluster_id, term, .. }) = stored.identity {
             tracing::info!(%agent_id, tasks = stored.tasks.len(), containers = found.containers.len(), rebooted, "recovered");
@@ -141,6 +141,9 @@ fn forbidden_change(stored: &Identity, new: &AgentInfo, address: SocketAddr, pol
         Some(format!("the address changed from {} to {address}", stored.address))
     } else if old.hostname != new.hostname {
         Some(format!("the host name changed from {} to {}", old.hostname, new.hostname))
+    } else if let Some(domain) = old.domain.as_ref().filter(|_| old.domain != new.domain) {
+        // Gaining one is allowed, because agents used to ignore --domain.
+        Some(format!("the domain is no longer the zone {} of the region {}", domain.zone, domain.region))
     } else if !allowed(|all, part| all.resources.contains(&part.resources)) {
         Some(format!("the resources changed from \"{}\" to \"{}\"", old.resources, new.resources))
     } else if !allowed(|all, part| part.attributes.iter().all(|part| all.attributes.iter().any(|all| covers(all, part)))) {

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use libprocess::{Reply, prelude::*};
 use mesos_access::secrets::Values;
-use mesos_containerizer::containerizer;
+use mesos_containerizer::actors::Command;
 use mesos_protocol::{
     agent::AgentInfo,
     ids::{AgentId, ClusterId, Term},
@@ -72,11 +72,11 @@ impl Agent {
         ctx.cancel(REGISTER);
         self.status_updates.post(status_updates::Message::Attach(ctx.me()), ctx);
         let (done, emptied) = Reply::pair();
-        self.containerizer.post(containerizer::Message::DestroyAll { done }.into(), ctx);
-        let (launcher, work_dir) = (self.args.launcher.clone(), self.args.work_dir.clone());
+        self.containerizer.post(Command::destroy_executors(done), ctx);
+        let containers = self.args.host.actors.clone();
         let released = async move {
             emptied.await?;
-            launcher.recover(work_dir, BTreeSet::new(), false).await?;
+            containers.recover(BTreeSet::new(), false).await?;
             Ok(())
         };
         ctx.pipe(released, Message::Emptied);

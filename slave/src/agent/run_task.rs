@@ -295,8 +295,8 @@ impl Agent {
 
     /// The user that a task will run as. Fails if the task names a user that the agent cannot become.
     fn real_user(&self, task: &TaskInfo, framework: &FrameworkInfo) -> Result<Option<String>, String> {
-        let own = self.args.launcher.user();
-        let switches = self.args.config.flags.switch_user && self.args.launcher.can_switch_user();
+        let own = self.args.host.system.user();
+        let switches = self.args.config.flags.switch_user && self.args.host.system.can_switch_user();
         if framework.labels.get(mesos_http::RESTRICTED_LABEL).is_some() && !switches && own.as_ref() != Some(&framework.user)
         {
             return Err(format!(
@@ -307,7 +307,7 @@ impl Agent {
         let Some(requested) = spec::user(self.args.config.flags.switch_user, spec::command_of(task), framework) else {
             return Ok(own);
         };
-        if self.args.launcher.can_switch_user() || own.as_ref() == Some(&requested) {
+        if self.args.host.system.can_switch_user() || own.as_ref() == Some(&requested) {
             return Ok(Some(requested));
         }
         if spec::command_of(task).is_some_and(|command| command.user.is_some()) {
@@ -322,12 +322,12 @@ impl Agent {
 
     /// The masters approve the user that a task names. An agent that does not switch users would run it as another one.
     fn require_approved_user(&self, task: &TaskInfo, framework: &FrameworkInfo, node: &Node) -> Result<(), String> {
-        if self.args.config.flags.switch_user && self.args.launcher.can_switch_user() {
+        if self.args.config.flags.switch_user && self.args.host.system.can_switch_user() {
             return Ok(());
         }
-        let Some(own) = self.args.launcher.user() else { return Ok(()) };
+        let Some(own) = self.args.host.system.user() else { return Ok(()) };
         let policy = mesos_access::security::Security::of(node).policy();
-        if policy.forbids_root && self.args.launcher.can_switch_user() {
+        if policy.forbids_root && self.args.host.system.can_switch_user() {
             return Err("the task would run as root, and the masters run with --no-root_submissions; remove the agent's \
                         --no-switch_user"
                 .to_owned());

@@ -350,7 +350,7 @@ fn an_agent_that_crashes_takes_its_containers_along_and_joins_as_a_new_one() {
     simulate(seeds(10), async |sim| {
         let mut bench = Bench::registered(&sim, 100).await;
         let (container, _executor) = bench.running("a").await;
-        for name in ["agent", "containerizer", "status_updates"] {
+        for name in ["agent", "containers", "status_updates"] {
             let pid = bench.node.untyped(&Address::new(name, bench.node.address()));
             bench.node.kill(&pid);
             while !matches!(bench.master.ear.next(secs(8)).await, ToMaster::Register { .. }) {}
@@ -662,7 +662,7 @@ fn the_actors_of_an_agent_show_their_state_in_bounded_size() {
         let all = state(&bench.node, "containerizer").await;
         assert_eq!((&all["containers"], all["some_containers"].as_array().unwrap().len()), (&25.into(), 20));
         let one = state(&bench.node, &format!("container({})", container.config.container_id)).await;
-        assert_eq!(one, serde_json::json!({ "phase": "running", "pid": 4711 }));
+        assert_eq!((&one["phase"], &one["pid"]), (&"running".into(), &4711.into()));
     });
 }
 

@@ -77,7 +77,7 @@ impl Agent {
             let container = status
                 .container_status
                 .get_or_insert_with(|| last.and_then(|last| last.container_status.clone()).unwrap_or_default());
-            executor.complete(container, ctx.node().address().ip());
+            executor.complete(container, ctx.node().address().ip(), &self.args.host.actors);
         }
         status.labels = status.labels.iter().filter(|label| label.key != USER_LABEL).cloned().collect();
         let requested = super::spec::user(true, super::spec::command_of(&entry.info), &framework.info);

@@ -72,13 +72,13 @@ struct Session(Arc<Api>, Claim);
 impl Drop for Session {
     fn drop(&mut self) {
         let (api, id) = (self.0.clone(), self.1.1.clone());
-        let killed = api.launcher.signal_container(&api.work_dir, &id, SIGKILL);
+        let killed = api.host.containers.signal(&id, SIGKILL);
         // Each step fails if the container is already gone.
         self.0.node.run_beside(async move {
             let _ = killed.await;
-            let _ = api.launcher.wait_container(&api.work_dir, &id).await;
+            let _ = api.host.containers.wait(&id).await;
             api.node.sleep(SESSION_RETENTION).await;
-            let _ = api.launcher.remove_container(&api.work_dir, &id).await;
+            let _ = api.host.containers.remove(&id).await;
         });
     }
 }
@@ -130,7 +130,7 @@ impl Output {
             self.send(ProcessIo { r#type: Some(process_io::Type::Data), data, control: None }).await?;
         }
         // A command may close its output and keep running.
-        let _ = self.idle(api, api.launcher.wait_container(&api.work_dir, id)).await?;
+        let _ = self.idle(api, api.host.containers.wait(id)).await?;
         self.0.close();
         Some(())
     }
@@ -271,11 +271,11 @@ impl Api {
         let io = self.attach(&id).await?;
         let _claim =
             self.inputs.claim(&id).ok_or_else(|| Response::error(409, "another client is attached to this input"))?;
-        until(self.launcher.wait_container(&self.work_dir, &id), input.copy(io)).await.transpose()?;
+        until(self.host.containers.wait(&id), input.copy(io)).await.transpose()?;
         Ok(empty(200))
     }
 
     async fn attach(&self, id: &ContainerId) -> Result<Arc<dyn ContainerIo>, Response> {
-        self.launcher.attach(&self.work_dir, id).await.map_err(|error| refusal(&error, 409))
+        self.host.containers.attach(id).await.map_err(|error| refusal(&error, 409))
     }
 }

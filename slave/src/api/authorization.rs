@@ -126,7 +126,7 @@ impl Api {
             return Err(denied.into());
         }
         // The agent has forgotten the run and its user. The role is on disk.
-        let found = self.launcher.sandbox_role(path.clone()).await;
+        let found = self.host.sandboxes.role(path.clone()).await;
         let (run, role) = found.map_err(files::refusal)?;
         approver.check_all_in(Action::AccessSandboxes, role.as_ref())?;
         Ok(SandboxPath { container_id: Some(run), ..path })
@@ -168,7 +168,7 @@ impl Api {
 
     /// `None` if the launcher has no nested containers, so that the call fails anyway.
     fn privileges(&self, id: &ContainerId) -> Result<Option<Privileges>, Response> {
-        match self.launcher.container_privileges(&self.work_dir, id) {
+        match self.host.containers.privileges(id) {
             Ok(privileges) => Ok(Some(privileges)),
             Err(ContainerError::Unsupported) => Ok(None),
             Err(error) => Err(refusal(&error, 409)),
@@ -178,7 +178,7 @@ impl Api {
     /// For a container without a running executor. A member is told that a task has ended, rather than to get a grant.
     fn check_standalone(&self, approver: &Approver, action: Action, id: &ContainerId) -> Result<(), Response> {
         let root = root_of(id);
-        let is_standalone = || self.launcher.containers(&self.work_dir).iter().any(|one| one.id == root && one.standalone);
+        let is_standalone = || self.host.containers.running().iter().any(|one| one.id == root && one.standalone);
         match approver.check_all(action) {
             Err(_) if approver.is_under_policy() && id.parent().is_some() && !is_standalone() => {
                 Err(refusal(&ContainerError::NotFound(id.clone()), 404))
@@ -311,7 +311,7 @@ impl Api {
         }
         let real = match &parent {
             Some(parent) if named.is_none() => parent.clone(),
-            _ => self.launcher.user_privileges(named).await.map_err(|error| refusal(&error, 400))?,
+            _ => self.host.system.user_privileges(named).await.map_err(|error| refusal(&error, 400))?,
         };
         let option = launch.container.as_ref().and_then(privilege);
         if option.is_some() || !is_parents(&real.user) {
@@ -347,7 +347,7 @@ impl Api {
     pub(super) fn record_token_launch(&self, request: &Request, id: &ContainerId) {
         self.launched_by_token.lock().remove(id);
         if executor_container(&self.node, request).is_some() {
-            let running = self.launcher.containers(&self.work_dir);
+            let running = self.host.containers.running();
             let mut launched = self.launched_by_token.lock();
             launched.retain(|id| running.iter().any(|container| container.id == *id));
             launched.insert(id.clone());

@@ -20,8 +20,7 @@ impl Api {
     pub(super) async fn require_owner(&self, request: &Request, id: &ContainerId) -> Result<(), Response> {
         let Some(user) = request.restricted_user() else { return Ok(()) };
         let root = root_of(id);
-        let executor =
-            self.launcher.containers(&self.work_dir).into_iter().find(|found| found.id == root && !found.standalone);
+        let executor = self.host.containers.running().into_iter().find(|found| found.id == root && !found.standalone);
         if let Some(executor) = executor
             && let Ok(sandbox) = blocking::run(move || fs::symlink_metadata(executor.sandbox)).await
             && user.uid() == Some(sandbox.uid())
@@ -63,8 +62,7 @@ impl Api {
 
     pub(super) fn record_creator(&self, request: &Request, id: ContainerId) {
         let Some(uid) = request.restricted_user().and_then(|user| user.uid()) else { return };
-        let running: BTreeSet<_> =
-            self.launcher.containers(&self.work_dir).into_iter().map(|container| container.id).collect();
+        let running: BTreeSet<_> = self.host.containers.running().into_iter().map(|container| container.id).collect();
         let mut launched_by = self.launched_by.lock();
         launched_by.retain(|id, _| running.contains(id));
         launched_by.insert(id, uid);

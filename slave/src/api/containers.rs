@@ -20,7 +20,7 @@ pub(super) const SIGKILL: i32 = 9;
 
 const SIGNAL_MAX: i32 = 64;
 
-/// `status` applies to a request that the launcher could not meet.
+/// `status` applies to a request that the containerizer could not meet.
 pub(super) fn refusal(error: &ContainerError, status: u16) -> Response {
     match error {
         ContainerError::NotFound(_) => Response::error(404, &error.to_string()),
@@ -81,7 +81,7 @@ fn validate(launch: &ContainerLaunch) -> Result<(), &'static str> {
 }
 
 impl Api {
-    /// Waits for recovery, before which the launcher would not know the containers.
+    /// Waits for recovery, before which the containerizer would not know the containers.
     pub(super) async fn recovered(&self) -> Result<(), Response> {
         self.query(Query::Id).await.map(drop)
     }
@@ -117,7 +117,7 @@ impl Api {
     pub(super) async fn start_container(&self, launch: ContainerLaunch, request: &Request) -> Result<bool, Response> {
         let id = launch.id.clone();
         tracing::info!(target: "audit", container = %id, user = launch.command.user, caller = request.asked_by(), "launching a container");
-        match self.launcher.launch_container(&self.work_dir, launch).await {
+        match self.host.containers.launch(launch).await {
             Ok(()) => {
                 self.record_token_launch(request, &id);
                 self.record_creator(request, id);
@@ -137,8 +137,8 @@ impl Api {
         self.recovered().await?;
         self.require_owner(request, &id).await?;
         self.authorize_container(request, &id, Use::Wait).await?;
-        let ended = self.launcher.wait_container(&self.work_dir, &id);
-        if !self.launcher.containers(&self.work_dir).iter().any(|running| running.id == id) {
+        let ended = self.host.containers.wait(&id);
+        if !self.host.containers.running().iter().any(|running| running.id == id) {
             let ended = ended.await.map_err(|error| refusal(&error, 400))?;
             return Ok(mesos_http::reply(encoding, &waited(ended, nested)).into());
         }
@@ -167,7 +167,7 @@ impl Api {
         self.require_owner(&request, &id).await?;
         self.authorize_container(&request, &id, Use::Kill).await?;
         tracing::info!(target: "audit", container = %id, signal, caller = request.asked_by(), "signalling a container");
-        self.launcher.signal_container(&self.work_dir, &id, signal).await.map_err(|error| refusal(&error, 400))?;
+        self.host.containers.signal(&id, signal).await.map_err(|error| refusal(&error, 400))?;
         Ok(empty(200))
     }
 
@@ -182,7 +182,7 @@ impl Api {
         self.require_owner(&request, &id).await?;
         self.authorize_container(&request, &id, Use::Remove).await?;
         audit(&request, "removing a container", &id);
-        self.launcher.remove_container(&self.work_dir, &id).await.map_err(|error| refusal(&error, 409))?;
+        self.host.containers.remove(&id).await.map_err(|error| refusal(&error, 409))?;
         Ok(empty(200))
     }
 
@@ -193,7 +193,7 @@ impl Api {
         audit(&request, "pruning images", "unused images");
         let excluded = call.prune_images.unwrap_or_default().excluded_images;
         let excluded = excluded.into_iter().map(Image::try_from).collect::<Result<_, _>>().map_err(invalid)?;
-        self.launcher.prune_images(&self.work_dir, excluded).await.map_err(|error| refusal(&error, 400))?;
+        self.host.containers.prune_images(excluded).await.map_err(|error| refusal(&error, 400))?;
         Ok(empty(200))
     }
 }

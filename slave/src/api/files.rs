@@ -99,7 +99,7 @@ impl Api {
 
     async fn chunk(&self, source: &Source, offset: Option<u64>, length: usize) -> Result<Chunk, FileError> {
         let path = match source.clone() {
-            Source::Sandbox(path) => return self.launcher.read(path, offset, length).await,
+            Source::Sandbox(path) => return self.host.sandboxes.read(path, offset, length).await,
             Source::Log(path) => path,
         };
         let read = blocking::run(move || {
@@ -169,13 +169,13 @@ impl Api {
         let Source::Sandbox(directory) = self.resolve(path, request).await? else {
             return Err(refusal(FileError::NotAFolder(LOG.into())));
         };
-        let entries = self.launcher.browse(directory).await.map_err(refusal)?;
+        let entries = self.host.sandboxes.browse(directory).await.map_err(refusal)?;
         let (mut owners, mut files) = (BTreeMap::new(), Vec::new());
         let directory = path.map_or("", |path| path.trim_end_matches('/'));
         for entry in entries {
             let (user, group): (Option<String>, Option<String>) = match owners.get(&(entry.uid, entry.gid)).cloned() {
                 Some(known) => known,
-                None => self.launcher.owner_names(entry.uid, entry.gid).await,
+                None => self.host.system.owner_names(entry.uid, entry.gid).await,
             };
             owners.insert((entry.uid, entry.gid), (user.clone(), group.clone()));
             files.push(FileInfo {

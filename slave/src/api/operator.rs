@@ -109,7 +109,7 @@ impl Api {
     async fn containers(&self, wanted: call::GetContainers, request: &Request) -> Result<response::GetContainers, Response> {
         let executors = self.visible_containers(request).await?;
         let sees_standalone = self.approver(request).allows_all(Action::ViewStandaloneContainers);
-        let running = self.launcher.containers(&self.work_dir);
+        let running = self.host.containers.running();
         let of_executors: BTreeSet<_> =
             running.iter().filter(|one| !one.standalone && one.id.parent().is_none()).map(|one| one.id.clone()).collect();
         let executors: BTreeMap<_, _> = executors.iter().map(|executor| (&executor.id, executor)).collect();

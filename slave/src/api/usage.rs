@@ -46,7 +46,7 @@ impl Api {
     fn measurement(&self, id: ContainerId) -> Measurement {
         let mut cache = self.usage.lock();
         let (_, measurement) = cache.entry(id.clone()).or_insert_with(|| {
-            let usage = self.launcher.usage(&self.work_dir, &id);
+            let usage = self.host.containers.usage(&id);
             (self.node.clock().now(), usage.map(move |usage| (id, usage.ok())).boxed().shared())
         });
         measurement.clone()

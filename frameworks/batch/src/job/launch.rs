@@ -15,7 +15,7 @@ impl Job {
         let needs = Needs::new(spec.cpus, spec.mem, spec.disk).scalar(Name::GPUS, spec.gpus.into());
         let demand = match spec.gang {
             // Any member may become rank 0, whose port is MASTER_PORT.
-            Some(_) => Demand::new(needs.ports([0])).gang(count),
+            Some(_) => Demand::new(needs.ports([0])).gang(count).pool_gpus(),
             None => Demand::new(needs).count(count).hold_offers().preemptible(),
         };
         demand

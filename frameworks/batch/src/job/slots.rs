@@ -127,7 +127,9 @@ impl Job {
     /// Adds a slot to the agent's executor, which starts with its first slot.
     pub(crate) fn add_slot(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft> {
         let member = placement.member();
-        let id = match self.executors.by_agent.get(&member.agent) {
+        // An agent assigns GPUs to containers, so tasks that must not share theirs need one each.
+        let is_shared = self.spec().gpus == 0 || self.spec().gang.is_some();
+        let id = match self.executors.by_agent.get(&member.agent).filter(|_| is_shared) {
             Some(id) => id.clone(),
             None => self.add_executor(member, step)?,
         };

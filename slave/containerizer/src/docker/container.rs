@@ -1,13 +1,8 @@
 //! A created Docker container: how it is started, entered, measured, resized and removed.
 
-use std::{
-    fs, io,
-    path::PathBuf,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
 
-use libprocess::os::process::{Launch, ProcessId, look};
+use libprocess::os::process::{Launch, look};
 use mesos_protocol::{task::CommandInfo, units::display_duration};
 use serde::{Deserialize, Serialize};
 
@@ -23,9 +18,7 @@ use crate::{
     isolator::{self, Container, refuse},
     launcher::Credential,
     monitor::Monitor,
-    plan::Layout,
-    process::Shared,
-    work_dir::WorkDir,
+    plan::{Allocation, Layout},
 };
 
 /// A slow engine must not hold up the statistics of other containers.
@@ -43,13 +36,6 @@ pub(crate) struct DockerContainer {
     /// The engine keeps its containers running while it restarts. Only the launch needs this.
     #[serde(skip)]
     pub(super) live_restore: bool,
-}
-
-/// What the agent keeps in memory for a Docker container.
-#[derive(Default)]
-pub(crate) struct DockerState {
-    process: OnceLock<(ProcessId, Cgroup)>,
-    updating: tokio::sync::Mutex<()>,
 }
 
 impl DockerContainer {
@@ -123,55 +109,44 @@ impl DockerContainer {
 }
 
 /// Measures the cgroup that the engine has made. Must run on the reactor.
-pub(crate) async fn usage(shared: Arc<Shared>, work_dir: Arc<WorkDir>, monitor: Arc<Monitor>) -> io::Result<Usage> {
+pub(crate) async fn usage(monitor: &Arc<Monitor>, allocation: Arc<Allocation>, mut usage: Usage) -> io::Result<Usage> {
     let mut found = String::new();
-    if let Some(docker) = monitor.docker().filter(|_| monitor.docker_state.process.get().is_none()) {
+    if let Some(docker) = monitor.docker().filter(|_| monitor.docker_process.get().is_none()) {
         found = docker.client.run(docker.inspect("{{.Id}} {{.State.Pid}}"), Vec::new(), USAGE_TIMEOUT).await?;
     }
-    let measure = move |shared: &Shared, work_dir: &WorkDir, monitor: &Monitor| {
+    let measure = move |monitor: &Monitor| {
+        let (work_dir, flags) = (&monitor.work_dir.path, &monitor.work_dir.shared.flags);
         if let Some((id, pid)) = found.trim().split_once(' ')
             && let Ok(cgroups) = fs::read_to_string(format!("/proc/{pid}/cgroup"))
             && let Some(path) = cgroups.lines().filter_map(|line| line.splitn(3, ':').nth(2)).find(|path| path.contains(id))
             && let Some(process) = look(pid.parse().unwrap_or_default())?
         {
-            monitor
-                .docker_state
-                .process
-                .get_or_init(|| (process.id, Cgroup::foreign(&shared.flags.cgroups_hierarchy, path)));
+            monitor.docker_process.get_or_init(|| Box::new((process.id, Cgroup::foreign(&flags.cgroups_hierarchy, path))));
         }
-        let (process, cgroup) = monitor.docker_state.process.get().cloned().unzip();
+        let (process, cgroup) = monitor.docker_process.get().map(|found| (**found).clone()).unzip();
         let layout = &Layout { cgroup, ..Layout::default() };
-        let allocation =
-            &options::inner_allocation(&monitor.allocation.lock(), monitor.docker().is_some_and(|docker| docker.is_task));
-        let container =
-            Container { flags: &shared.flags, work_dir: &work_dir.path, layout, allocation, processes: process.as_slice() };
-        let timestamp = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
-        let mut usage = Usage { timestamp, ..monitor.watched.lock().clone() };
+        let allocation = &options::inner_allocation(&allocation, monitor.docker().is_some_and(|docker| docker.is_task));
+        let container = Container { flags, work_dir, layout, allocation, processes: process.as_slice() };
         isolator::MEASURING.iter().for_each(|isolator| isolator.usage(&container, &mut usage));
         Ok(usage)
     };
-    shared.offload(&work_dir, &monitor, measure).await
+    monitor.offload(measure).await
 }
 
-/// Applies the latest resources of a custom executor. Must run on the reactor.
-pub(crate) async fn update(shared: Arc<Shared>, monitor: Arc<Monitor>) -> io::Result<()> {
+/// Applies the resources of a custom executor. Must run on the reactor.
+pub(crate) async fn update(monitor: &Monitor, wanted: &Allocation) -> io::Result<()> {
     let Some((docker, layout)) = monitor.docker().filter(|docker| !docker.is_task).zip(monitor.layout.get()) else {
         return Ok(());
     };
-    let _serialized = monitor.docker_state.updating.lock().await;
-    let wanted = monitor.allocation.lock().clone();
     if !layout.allocation.resources.contains(&wanted.resources.persistent_volumes()) {
         return refuse("cannot add a persistent volume to a running Docker container; give it to the executor");
     }
     let resize = async {
         let memory = docker.client.call(docker.inspect("{{json .HostConfig.Memory}}")).await?;
-        let limits = options::limits(&shared.flags, &wanted, Some(serde_json::from_str(&memory)?));
+        let limits = options::limits(&monitor.work_dir.shared.flags, wanted, Some(serde_json::from_str(&memory)?));
         docker.client.call(docker.client.command(["update"]).args(limits).arg(&docker.name)).await
     };
-    match resize.await {
-        Err(error) if monitor.has_process() => refuse(format!("cannot resize the Docker container: {error}")),
-        _ => Ok(()),
-    }
+    resize.await.map(drop).map_err(mesos_fetcher::context("cannot resize the Docker container"))
 }
 
 #[cfg(test)]

@@ -46,9 +46,6 @@ impl Options {
     pub(super) fn new(request: &Request, docker: &DockerInfo, name: &str, log_driver: &str) -> io::Result<Options> {
         let Request { flags, layout, command, .. } = request;
         let allocation = &inner_allocation(&layout.allocation, request.executor_environment.is_none());
-        if allocation.request(&Name::GPUS).is_some() {
-            return refuse("GPUs are not supported in Docker containers");
-        }
         let (mut arguments, mut env_file) = (limits(flags, allocation, None), String::new());
         let burstable = allocation.request(&Name::MEM).filter(|mem| allocation.limits.get(&Name::MEM) > Some(*mem));
         let score = burstable.map(|mem| 1000 - bytes(mem).min(host_memory()) * 1000 / host_memory());
@@ -192,12 +189,13 @@ fn environment(request: &Request, name: &str) -> io::Result<BTreeMap<String, Str
     environment.entry("MESOS_DIRECTORY".into()).and_modify(|directory| directory.clone_from(&sandbox));
     let role = request.layout.allocation.resources.iter().find_map(|resource| resource.allocated_to());
     environment.extend(role.map(|role| ("MESOS_ALLOCATION_ROLE".to_owned(), role.to_string())));
+    environment.extend(request.devices.variables.clone());
     environment.extend(variables(request.command)?);
     environment.extend([("MESOS_SANDBOX".to_owned(), sandbox), ("MESOS_CONTAINER_NAME".to_owned(), name.to_owned())]);
     Ok(environment)
 }
 
-fn network(Request { info, layout, .. }: &Request, docker: &DockerInfo) -> io::Result<Vec<String>> {
+fn network(Request { flags, info, layout, .. }: &Request, docker: &DockerInfo) -> io::Result<Vec<String>> {
     let parameter = docker.parameters.iter().find(|(key, _)| key == "net" || key == "network");
     let network = match (parameter, docker.network.unwrap_or(DockerNetwork::Host), info.networks.as_slice()) {
         (Some((_, name)), ..) => name.as_str(),
@@ -212,6 +210,10 @@ fn network(Request { info, layout, .. }: &Request, docker: &DockerInfo) -> io::R
     };
     let mut options = Vec::from_iter(parameter.is_none().then(|| format!("--network={network}")));
     options.extend(info.hostname.iter().map(|hostname| format!("--hostname={hostname}")));
+    // Docker adds up repeated options, so the task's own settings would not replace these.
+    if !docker.parameters.iter().any(|(key, _)| key.starts_with("dns")) {
+        options.extend(flags.networks.dns().for_docker(network));
+    }
     let ports = layout.allocation.resources.ranges(&Name::PORTS);
     for address in info.networks.iter().flat_map(|network| &network.ip_addresses) {
         let Some(ip) = &address.ip else { continue };

@@ -15,6 +15,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use super::host_paths::HostPaths;
 use crate::{
     dir::{Dir, Node, fd_path},
+    gpu::{Device, Edits},
     isolator::{
         refuse, reveal,
         volume_persistent::{self, PersistentVolume},
@@ -48,6 +49,16 @@ impl Volumes {
         for (index, volume) in self.info.volumes.iter().enumerate() {
             let prepared = self.volume(volume, &persistent, &self.directory.join(index.to_string()));
             options.extend(prepared.map_err(cannot("mount a volume at", Path::new(&volume.container_path)))?);
+        }
+        Ok(options)
+    }
+
+    /// The options for the devices of GPUs, and for the files of their driver.
+    pub(super) fn for_devices(&self, edits: &Edits) -> io::Result<Vec<String>> {
+        let device = |node: &Device| format!("--device={}:{}:{}", node.source.display(), node.path.display(), node.access);
+        let mut options: Vec<_> = edits.devices.iter().map(device).collect();
+        for mount in &edits.mounts {
+            options.push(option(self.bind(&mount.source)?, &mount.path, mount.read_only));
         }
         Ok(options)
     }

@@ -5,13 +5,15 @@ use std::{
     fs::{self, File},
     io,
     os::unix::fs::{FileTypeExt, MetadataExt},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use serde::Deserialize;
 
-use super::{Container, Isolator};
+use super::{Container, Isolator, refuse};
 use crate::{
+    cgroup::Cgroup,
+    flags::ContainerFlags,
     plan::{Allocation, Kind},
     record::cannot,
     sys::{self, Instruction},
@@ -30,12 +32,27 @@ const STANDARD: [(i32, i32); 11] =
 const PTS_MAJOR: i32 = 136;
 
 /// A missing number matches all.
-#[derive(Clone, Copy, Debug)]
-struct Rule {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Rule {
     kind: i32,
     major: Option<i32>,
     minor: Option<i32>,
     access: i32,
+}
+
+impl Rule {
+    /// Allows the device of a node of the host.
+    pub(crate) fn for_node(path: &Path, read: bool, write: bool) -> io::Result<Rule> {
+        let node = fs::metadata(path).map_err(cannot("find the device", path))?;
+        let kind = match node.file_type() {
+            kind if kind.is_block_device() => BLOCK,
+            kind if kind.is_char_device() => CHARACTER,
+            _ => return refuse(format!("{} is not a device", path.display())),
+        };
+        let [major, minor] = [libc::major(node.rdev()), libc::minor(node.rdev())].map(|number| Some(number as i32));
+        let access = if read { READ } else { 0 } | if write { WRITE } else { 0 } | MKNOD;
+        Ok(Rule { kind, major, minor, access })
+    }
 }
 
 /// The syntax of `devices.allow`.
@@ -63,15 +80,9 @@ impl AllowedDevices {
         let mut devices = AllowedDevices::default();
         for entry in serde_json::from_str::<List>(json).map_err(|error| error.to_string())?.allowed_devices {
             let path = entry["device"]["path"].as_str().ok_or("each entry needs device.path")?;
-            let node = fs::metadata(path).map_err(|error| format!("{path}: {error}"))?;
-            let kind = match node.file_type() {
-                kind if kind.is_block_device() => BLOCK,
-                kind if kind.is_char_device() => CHARACTER,
-                _ => return Err(format!("{path} is not a device")),
-            };
-            let bit = |name: &str, bit| if entry["access"][name] == true { bit } else { 0 };
-            let [major, minor] = [libc::major(node.rdev()), libc::minor(node.rdev())].map(|number| Some(number as i32));
-            devices.rules.push(Rule { kind, major, minor, access: bit("read", READ) | bit("write", WRITE) | MKNOD });
+            let allows = |name: &str| entry["access"][name] == true;
+            let rule = Rule::for_node(Path::new(path), allows("read"), allows("write"));
+            devices.rules.push(rule.map_err(|error| error.to_string())?);
             devices.paths.push(path.into());
         }
         Ok(devices)
@@ -89,19 +100,42 @@ impl Isolator for Devices {
         // Nested cgroups inherit the rules.
         let is_new = previous.is_none() && container.layout.kind != Kind::Nested;
         let Some(cgroup) = container.layout.own_cgroup().filter(|_| is_new) else { return Ok(()) };
-        let open = |major, minor| Rule { kind: CHARACTER, major: Some(major), minor, access: READ | WRITE | MKNOD };
-        let mut rules = vec![open(PTS_MAJOR, None)];
-        rules.extend(STANDARD.map(|(major, minor)| open(major, Some(minor))));
-        rules.extend([BLOCK, CHARACTER].map(|kind| Rule { kind, major: None, minor: None, access: MKNOD }));
-        rules.extend(container.flags.allowed_devices.iter().flat_map(|devices| &devices.rules));
+        let rules = standard_rules(container.flags);
         if cgroup.unified {
-            let directory = cgroup.directory("");
-            let attached = sys::attach_device_filter(&File::open(&directory)?, &compile(&rules));
-            return attached.map_err(cannot("attach the eBPF device filter to", &directory));
+            return set_filter(cgroup, &rules);
         }
         cgroup.set("devices.deny", "a")?;
         rules.iter().try_for_each(|rule| cgroup.set("devices.allow", rule))
     }
+}
+
+fn standard_rules(flags: &ContainerFlags) -> Vec<Rule> {
+    let open = |major, minor| Rule { kind: CHARACTER, major: Some(major), minor, access: READ | WRITE | MKNOD };
+    let mut rules = vec![open(PTS_MAJOR, None)];
+    rules.extend(STANDARD.map(|(major, minor)| open(major, Some(minor))));
+    rules.extend([BLOCK, CHARACTER].map(|kind| Rule { kind, major: None, minor: None, access: MKNOD }));
+    rules.extend(flags.allowed_devices.iter().flat_map(|devices| &devices.rules));
+    rules
+}
+
+fn set_filter(cgroup: &Cgroup, rules: &[Rule]) -> io::Result<()> {
+    let directory = cgroup.directory("");
+    let attached = sys::replace_device_filter(&File::open(&directory)?, &compile(rules));
+    attached.map_err(cannot("attach the eBPF device filter to", &directory))
+}
+
+/// Of all `assignable` devices, leaves a cgroup the `granted` ones.
+pub(crate) fn assign(cgroup: &Cgroup, flags: &ContainerFlags, granted: &[Rule], assignable: &[Rule]) -> io::Result<()> {
+    if cgroup.unified {
+        return set_filter(cgroup, &[&standard_rules(flags), granted].concat());
+    }
+    assignable.iter().filter(|rule| !granted.contains(rule)).try_for_each(|rule| cgroup.set("devices.deny", rule))?;
+    // A denial reaches existing descendants, but a grant does not. Nested containers copy the rules of `mesos`.
+    let nested = Some(cgroup.child("mesos")).filter(|nested| nested.directory("devices").exists());
+    for cgroup in [cgroup].into_iter().chain(&nested) {
+        granted.iter().try_for_each(|rule| cgroup.set("devices.allow", rule))?;
+    }
+    Ok(())
 }
 
 /// An eBPF program that returns 1 if any rule allows the access.

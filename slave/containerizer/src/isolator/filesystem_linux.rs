@@ -34,7 +34,8 @@ impl Isolator for Filesystem {
             plan.layout.namespaces.cgroup = Namespace::Own;
         }
         plan.hostname.clone_from(&new.info.hostname);
-        plan.devices.extend(new.flags.allowed_devices.iter().flat_map(|devices| devices.paths.clone()));
+        let allowed = new.flags.allowed_devices.iter().flat_map(|devices| &devices.paths);
+        plan.devices.extend(allowed.map(|path| (path.clone(), path.clone())));
         Ok(())
     }
 }

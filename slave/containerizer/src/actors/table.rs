@@ -1,0 +1,193 @@
+//! The table of a work directory's containers. Anybody reads it, but only a container's actor writes that container's state.
+
+use std::{
+    collections::BTreeMap,
+    ops::Bound::Excluded,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use libprocess::{Node, Pid};
+use mesos_protocol::ids::ContainerId;
+use parking_lot::Mutex;
+
+use super::Command;
+use crate::{
+    container::Launched,
+    control::{ContainerError, Limitation},
+    launcher::{ContainerConfig, LaunchError},
+    order::Order,
+    plan::{Allocation, Kind},
+    runtime::{Adopted, Instance, Outcome, Runtime},
+};
+
+/// Exited containers count until they are removed. Executors are limited by the agent's resources instead.
+const CONTAINERS_MAX: usize = 50_000;
+
+/// The whole id is the name of a file.
+const ID_MAX: usize = 255;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    /// Its sandbox, files, images, networks and GPUs are being set up.
+    #[default]
+    Preparing,
+    Starting,
+    Running,
+    /// Its processes are gone, so it takes no more children.
+    Ending,
+    Exited,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct State {
+    pub(crate) phase: Phase,
+    /// The result of its launch.
+    pub(crate) launched: Option<Result<Launched, LaunchError>>,
+    /// The resources that were last asked for.
+    pub(crate) allocation: Arc<Allocation>,
+    /// The resources that were last applied.
+    pub(crate) applied: Arc<Allocation>,
+    /// A recovered executor has no resources until the agent attaches to it.
+    pub(crate) awaits_resources: bool,
+    pub(crate) destroyed: bool,
+    /// Set if the agent has destroyed it for exceeding a limit.
+    pub(crate) limitation: Option<Box<Limitation>>,
+    /// Set from [`Phase::Ending`] on.
+    pub(crate) outcome: Option<Box<Outcome>>,
+    pub(crate) release_at_exit: bool,
+    /// How many actors it has had.
+    pub(crate) incarnations: u32,
+}
+
+#[derive(Clone)]
+pub(crate) struct Entry {
+    pub(crate) id: ContainerId,
+    /// Tells containers that have had the same id apart.
+    pub(crate) serial: u64,
+    pub(crate) kind: Kind,
+    /// It outlives the agent.
+    pub(crate) detached: bool,
+    pub(crate) instance: Arc<dyn Instance>,
+    pub(crate) state: Arc<State>,
+}
+
+impl Entry {
+    pub(crate) fn is_running(&self) -> bool {
+        self.state.phase == Phase::Running
+    }
+
+    pub(crate) fn has_exited(&self) -> bool {
+        self.state.phase == Phase::Exited
+    }
+}
+
+/// A container, with its order until its actor takes that.
+type Row = (Entry, Option<Box<Order>>);
+
+#[derive(Default)]
+pub(crate) struct Table {
+    /// The containers that are not released.
+    entries: Mutex<BTreeMap<ContainerId, Row>>,
+    serials: AtomicU64,
+    actors: Mutex<Option<(Node, Pid<Command>)>>,
+}
+
+impl Table {
+    /// The containerizer and its node, once they are started.
+    pub(crate) fn actors(&self) -> Option<(Node, Pid<Command>)> {
+        self.actors.lock().clone()
+    }
+
+    pub(super) fn set_actors(&self, node: Node, containerizer: Pid<Command>) {
+        *self.actors.lock() = Some((node, containerizer));
+    }
+
+    pub(crate) fn get(&self, id: &ContainerId) -> Result<Entry, ContainerError> {
+        self.entries.lock().get(id).map(|(entry, _)| entry.clone()).ok_or_else(|| ContainerError::NotFound(id.clone()))
+    }
+
+    pub(crate) fn contains(&self, id: &str) -> bool {
+        self.entries.lock().contains_key(id)
+    }
+
+    /// A parent comes before its children.
+    pub(crate) fn select(&self, wanted: impl Fn(&Entry) -> bool) -> Vec<Entry> {
+        self.entries.lock().values().map(|(entry, _)| entry).filter(|entry| wanted(entry)).cloned().collect()
+    }
+
+    pub(crate) fn descendants(&self, id: &ContainerId) -> Vec<Entry> {
+        // `/` follows `.` in ASCII.
+        let (first, last) = (format!("{id}."), format!("{id}/"));
+        let entries = self.entries.lock();
+        entries.range::<str, _>((Excluded(&*first), Excluded(&*last))).map(|(_, (entry, _))| entry.clone()).collect()
+    }
+
+    /// Adds a new container. Its actor starts with the first call to it.
+    pub(super) fn admit(&self, order: Box<Order>, runtime: &Arc<dyn Runtime>) -> Result<(), ContainerError> {
+        let failed = |cause: String| Err(ContainerError::Failed(cause));
+        let (id, kind) = (order.id.clone(), order.kind);
+        let mut entries = self.entries.lock();
+        if entries.contains_key(&id) {
+            return Err(ContainerError::AlreadyLaunched(id));
+        }
+        if kind != Kind::Executor && entries.len() >= CONTAINERS_MAX {
+            return failed(format!("the agent has {CONTAINERS_MAX} containers, which is the limit; remove exited ones"));
+        }
+        if id.as_str().len() > ID_MAX {
+            return failed(format!("a container id may have {ID_MAX} bytes, including its ancestors"));
+        }
+        let (detached, instance) = match id.parent().filter(|_| kind != Kind::Executor) {
+            Some(parent_id) => {
+                let parent = entries.get(&parent_id).filter(|(parent, _)| parent.state.phase < Phase::Ending);
+                let (parent, _) = parent.ok_or(ContainerError::NotFound(parent_id))?;
+                let detached = parent.detached && kind == Kind::Nested;
+                (detached, parent.instance.clone().create_child(&order, detached)?)
+            }
+            None if kind == Kind::Session => return failed("a session needs a parent container".into()),
+            None => {
+                let is_checkpointed = order.executor.as_ref().is_none_or(ContainerConfig::is_checkpointed);
+                let detached = is_checkpointed && runtime.keeps_containers();
+                (detached, runtime.clone().create(&order, detached)?)
+            }
+        };
+        let allocation = Arc::new(order.allocation());
+        let state =
+            State { applied: allocation.clone(), allocation, release_at_exit: order.release_at_exit, ..State::default() };
+        let serial = self.serials.fetch_add(1, Ordering::Relaxed);
+        entries.insert(id.clone(), (Entry { id, serial, kind, detached, instance, state: Arc::new(state) }, Some(order)));
+        Ok(())
+    }
+
+    pub(crate) fn adopt(&self, Adopted { id, kind, instance, state }: Adopted) {
+        let serial = self.serials.fetch_add(1, Ordering::Relaxed);
+        let entry = Entry { id: id.clone(), serial, kind, detached: true, instance, state: Arc::new(state) };
+        self.entries.lock().entry(id).or_insert((entry, None));
+    }
+
+    pub(super) fn take_order(&self, id: &ContainerId) -> Option<Box<Order>> {
+        self.entries.lock().get_mut(id)?.1.take()
+    }
+
+    pub(super) fn publish(&self, new: &Entry) {
+        if let Some((entry, _)) = self.entries.lock().get_mut(&new.id).filter(|(entry, _)| entry.serial == new.serial) {
+            entry.state = new.state.clone();
+        }
+    }
+
+    pub(super) fn remove(&self, old: &Entry) {
+        let mut entries = self.entries.lock();
+        if entries.get(&old.id).is_some_and(|(entry, _)| entry.serial == old.serial) {
+            entries.remove(&old.id);
+        }
+    }
+
+    /// Instances refer to their runtime, which refers to this table. This breaks the cycle.
+    pub(crate) fn clear(&self) {
+        let entries = std::mem::take(&mut *self.entries.lock());
+        let actors = self.actors.lock().take();
+        drop((entries, actors));
+    }
+}

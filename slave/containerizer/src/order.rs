@@ -1,0 +1,79 @@
+//! The request for a container of any kind. Every way to launch one converts to it.
+
+use mesos_protocol::{ids::ContainerId, task::CommandInfo};
+
+use crate::{
+    control::ContainerLaunch,
+    launcher::ContainerConfig,
+    plan::{Allocation, Kind},
+    spec::{ContainerSpec, ExecutorProgram},
+};
+
+/// A container to launch. One without an executor has its command as a custom executor.
+pub struct Order {
+    pub(crate) id: ContainerId,
+    pub(crate) kind: Kind,
+    pub(crate) spec: ContainerSpec,
+    /// Only executors have this.
+    pub(crate) executor: Option<ContainerConfig>,
+    pub(crate) user: Option<String>,
+    /// A task of a group. See [`Program::Exec`](crate::handover::Program::Exec).
+    pub(crate) graceful: bool,
+    pub(crate) privileged: bool,
+    /// The caller may never release it. It stays only if it has exceeded a limit.
+    pub(crate) release_at_exit: bool,
+}
+
+impl Order {
+    /// The container of an executor.
+    pub fn executor(config: ContainerConfig, spec: ContainerSpec) -> Box<Order> {
+        Box::new(Order {
+            id: config.container_id.clone(),
+            kind: Kind::Executor,
+            spec,
+            user: config.user.clone(),
+            executor: Some(config),
+            graceful: false,
+            privileged: false,
+            release_at_exit: false,
+        })
+    }
+
+    /// A nested or standalone container.
+    pub(crate) fn command(launch: ContainerLaunch) -> Box<Order> {
+        let ContainerLaunch { id, command, container, resources, limits, session, privileged } = launch;
+        let kind = match id.parent() {
+            _ if session => Kind::Session,
+            Some(_) => Kind::Nested,
+            None => Kind::Standalone,
+        };
+        let user = command.user.clone().filter(|user| !user.is_empty());
+        let uris = command.uris.clone();
+        let executor = ExecutorProgram::Custom(command);
+        let spec = ContainerSpec { executor, uris, container, resources, limits, ..ContainerSpec::default() };
+        Box::new(Order { id, kind, spec, executor: None, user, graceful: false, privileged, release_at_exit: false })
+    }
+
+    pub(crate) fn command_info(&self) -> Option<&CommandInfo> {
+        match &self.spec.executor {
+            ExecutorProgram::Custom(command) => Some(command),
+            _ => self.spec.command.as_ref(),
+        }
+    }
+
+    /// The agent's variables for an executor.
+    pub(crate) fn environment(&self) -> &[(String, String)] {
+        self.executor.as_ref().map_or(&[], |config| &config.environment)
+    }
+
+    pub(crate) fn allocation(&self) -> Allocation {
+        Allocation { resources: self.spec.resources.clone(), limits: self.spec.limits.clone() }
+    }
+}
+
+/// Omits the values of variables, which can be secrets.
+impl std::fmt::Debug for Order {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Order").field("id", &self.id).field("executor", &self.executor).finish_non_exhaustive()
+    }
+}
