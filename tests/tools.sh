@@ -113,6 +113,7 @@ need_test_programs() {
     # The container tests need root. Each starts its own Docker engine and registry.
     if is_root; then
         wanted+=(dockerd=docker.io docker-registry=docker-registry iptables=iptables)
+        wanted+=(/usr/lib/cni/bridge=containernetworking-plugins)
         wanted+=(/var/lib/dpkg/info/busybox-static.md5sums=busybox-static)
     fi
     if [ -n "${MESOS_TEST_FULL:-}" ]; then

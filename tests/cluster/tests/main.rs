@@ -3,8 +3,10 @@
 mod agent_recovery;
 mod batch;
 mod chronos;
+mod containers;
 mod contract;
 mod crashes;
+mod domains;
 mod election;
 mod elsewhere;
 mod executors;

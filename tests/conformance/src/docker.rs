@@ -27,6 +27,9 @@ const ISOLATED: &str = "CONFORMANCE_ISOLATED";
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
+/// Later flags can override these.
+const NO_FIREWALL: [&str; 2] = ["--iptables=false", "--ip-masq=false"];
+
 const LIVE_RESTORE: [&str; 2] = ["--bridge=none", "--live-restore"];
 
 /// Runs the current test again, in new network and mount namespaces that have only loopback. Returns true in that copy. In
@@ -76,6 +79,11 @@ impl Engine {
         Engine::in_directory(&room.path("docker"), true)
     }
 
+    /// Like [`with_bridge`](Self::with_bridge), with the firewall rules that an engine makes by default.
+    pub fn with_firewall(room: &Room) -> Option<Engine> {
+        Engine::with_flags(&room.path("docker"), &["--iptables=true", "--ip-masq=true"])
+    }
+
     /// Like [`start`](Self::start), but containers keep running from [`stop`](Self::stop) to [`resume`](Self::resume).
     pub fn with_live_restore(room: &Room) -> Option<Engine> {
         let mut engine = Engine::with_flags(&room.path("docker"), &LIVE_RESTORE)?;
@@ -102,7 +110,7 @@ impl Engine {
             "-c",
             script,
         ]);
-        command.arg(daemon).args(flags);
+        command.arg(daemon).args(NO_FIREWALL).args(flags);
         Some(Engine { daemon: start_daemon(command, directory), client, directory: directory.into(), namespace: None })
     }
 
@@ -110,7 +118,8 @@ impl Engine {
     pub fn resume(&mut self) {
         let namespace = self.namespace.as_ref().expect("the engine has live restore").as_raw_fd();
         let mut command = Command::new("nsenter");
-        command.arg(format!("--mount=/proc/{}/fd/{namespace}", std::process::id())).arg("dockerd").args(LIVE_RESTORE);
+        command.arg(format!("--mount=/proc/{}/fd/{namespace}", std::process::id())).arg("dockerd");
+        command.args(NO_FIREWALL).args(LIVE_RESTORE);
         self.daemon = start_daemon(command, &self.directory);
     }
 
@@ -164,7 +173,7 @@ impl Engine {
 
 /// `command` ends with `dockerd` and some of its flags.
 fn start_daemon(mut command: Command, directory: &Path) -> Program {
-    command.args(["--iptables=false", "--ip-masq=false", "--group=0", "--shutdown-timeout=1"]);
+    command.args(["--group=0", "--shutdown-timeout=1"]);
     command.arg("--data-root").arg(directory.join("data"));
     command.arg(format!("--host=unix://{}/socket", directory.display()));
     command.env_clear().env("PATH", skip::SYSTEM_PATH).current_dir(directory);

@@ -43,6 +43,7 @@ impl Actor for Framework {
 
     async fn start(log: Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let info = FrameworkInfo::named("test").capability(FrameworkCapability::PartitionAware).failover_timeout(TIMEOUT);
+        let info = info.capability(FrameworkCapability::GpuResources);
         Ok(Framework(Driver::subscribe(FrameworkInfo { checkpoint: true, ..info }, ctx).await?, log))
     }
 
@@ -66,7 +67,12 @@ impl Actor for Framework {
                         filters,
                     );
                 }
-                match log.wanted.is_empty() {
+                // The GPUs of an ended task can be offered later than the rest of the agent.
+                let gpus = |resources: &Resources| resources.scalar(&mesos_protocol::resources::Name::GPUS);
+                let lacks_gpus = |task: &TaskDraft| {
+                    gpus(&task.clone().on(offer.agent_id.clone(), self.0.new_task_id()).resources) > gpus(&offer.resources)
+                };
+                match log.wanted.is_empty() || log.wanted.iter().any(lacks_gpus) {
                     true => self.0.decline(offer, filters),
                     false => drop(self.0.launch_filtered(offer, log.wanted.drain(..), filters)),
                 }

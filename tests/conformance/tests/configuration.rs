@@ -171,9 +171,9 @@ fn unenforced_security_is_refused() {
         ("master MESOS_AUTHENTICATE_HTTP_READ_ONLY=1", "security setting"),
         ("local LIBPROCESS_SSL_ENABLED=true", "no access control or HTTPS"),
         ("master --registry_strict", "only false"),
-        ("agent --isolation=posix/cpu,gpu/nvidia", "\"gpu/nvidia\" is not supported"),
+        ("agent --isolation=posix/cpu,network/ports", "\"network/ports\" is not supported"),
         ("agent --containerizers=external", "not implemented"),
-        ("run true MESOS_ISOLATION=network/cni", "variable MESOS_ISOLATION"),
+        ("run true MESOS_ISOLATION=network/ports", "variable MESOS_ISOLATION"),
         ("local --port=0 MESOS_AUTHENTICATE_HTTP=true", "no HTTP authentication"),
     ] {
         refuses(&room, line, cause);

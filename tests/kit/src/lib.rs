@@ -17,6 +17,7 @@ mod batch;
 mod builder;
 mod cluster;
 pub mod contract;
+mod download;
 pub mod filters;
 mod journal;
 mod ledger;
@@ -25,6 +26,7 @@ mod shop;
 
 pub use builder::Builder;
 pub use cluster::{Agent, Cluster, Running, TaskView};
+pub use download::Download;
 pub use journal::{Journal, Seen, offered_too_soon, violations};
 pub use ledger::{ItemStart, Ledger, Start};
 pub use machine::Machine;

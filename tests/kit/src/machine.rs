@@ -9,7 +9,7 @@ use std::{
     process::ExitStatus,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU16, Ordering},
+        atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -17,7 +17,7 @@ use std::{
 use libprocess::{prelude::*, testing::Sim};
 use mesos_containerizer::{
     Boxed, Chunk, ContainerConfig, ContainerSpec, Ended, Ending, Entry, ExecutorProgram, FileError, LaunchError, Launcher,
-    Recovered, Run, Sandbox, SandboxPath,
+    Recovered, Run, Sandbox, SandboxPath, actors::Transfer,
 };
 use mesos_executors::{
     batch,
@@ -36,6 +36,7 @@ use parking_lot::Mutex;
 
 use crate::{
     batch::ScriptedItems,
+    download::Download,
     ledger::{Ledger, Start},
 };
 
@@ -66,6 +67,8 @@ struct Inner {
     keeps_containers: AtomicBool,
     boots: AtomicU16,
     programs: Mutex<BTreeMap<String, Program>>,
+    downloads: Mutex<Vec<Download>>,
+    transfers: Arc<AtomicUsize>,
 }
 
 /// The machine of an agent. Clones are the same machine.
@@ -150,6 +153,8 @@ impl Machine {
             keeps_containers: true.into(),
             boots: 0.into(),
             programs: Mutex::default(),
+            downloads: Mutex::default(),
+            transfers: Arc::default(),
         }))
     }
 
@@ -159,6 +164,16 @@ impl Machine {
             Box::pin(async move { driver::run::<E>(&node, environment, |driver| driver).await })
         });
         self.0.programs.lock().insert(command.to_owned(), program);
+    }
+
+    /// Makes each container that is launched from now on wait for these downloads.
+    pub fn set_downloads(&self, downloads: &[Download]) {
+        *self.0.downloads.lock() = downloads.to_vec();
+    }
+
+    /// The number of downloads that have begun.
+    pub fn transfers(&self) -> usize {
+        self.0.transfers.load(Ordering::Relaxed)
     }
 
     /// The contents and current resources of a running executor's container.
@@ -400,6 +415,10 @@ impl Launcher for Machine {
         Box::pin(async move {
             Ok(mesos_containerizer::Machine { hostname, cpus: Some(4), mem: Some(4 << 30), disk: Some(64 << 30) })
         })
+    }
+
+    fn downloads(&self, _config: &ContainerConfig, _spec: &ContainerSpec) -> Vec<Transfer> {
+        self.0.downloads.lock().iter().map(|download| download.transfer(self.0.sim.test_node(), &self.0.transfers)).collect()
     }
 
     fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {

@@ -7,8 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mesos_conformance::{Program, Room, binary::Mesos, docker::Engine, http, image::Image, ports};
-use nix::sys::signal::Signal;
+use mesos_conformance::{Program, Room, binary::Mesos, docker::Engine, http, image::Image, ports, skip};
+use nix::{
+    sched::{CloneFlags, unshare},
+    sys::signal::Signal,
+};
 use serde_json::Value;
 
 use super::{ROUNDS, tasks};
@@ -28,6 +31,7 @@ pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
     }
     let measurements = [
         ("image_start", "s", Goal::WithinPeer(0.33), image_start as fn(&Room, bool) -> Measured),
+        ("bridge_start", "s", Goal::WithinPeer(0.5), bridge_start),
         ("isolated_rate", "/s", Goal::TimesPeer(0.7), isolated_rate),
         ("task_bytes", "B", Goal::AtMost(2e6), task_bytes),
     ];
@@ -96,16 +100,32 @@ fn race(rounds: usize, mut commands: [Command; 2]) -> Result<[f64; 2], String> {
     Ok(times.map(median))
 }
 
-/// Both times are of the whole client command.
 fn image_start(room: &Room, quick: bool) -> Measured {
-    let (image, engine) = Image::busybox().zip(Engine::start(room)).ok_or("install busybox-static and docker.io")?;
+    start_times(room, quick, Engine::start(room), "--network=host", &[])
+}
+
+/// Runs in a new network namespace, so that the machine gets neither the bridge nor firewall rules.
+fn bridge_start(room: &Room, quick: bool) -> Measured {
+    let measure = || {
+        unshare(CloneFlags::CLONE_NEWNET).map_err(|error| format!("cannot create a network namespace: {error}"))?;
+        let mut loopback = Command::new(skip::needs_program("ip").ok_or("install iproute2")?);
+        loopback.args(["link", "set", "lo", "up"]).status().map_err(|error| error.to_string())?;
+        start_times(room, quick, Engine::with_firewall(room), "--publish=31000:80", &["--publish=31000:80"])
+    };
+    std::thread::scope(|scope| scope.spawn(measure).join()).map_err(|_| "the measurement panicked")?
+}
+
+/// Both times are of the whole client command.
+fn start_times(room: &Room, quick: bool, engine: Option<Engine>, theirs: &str, ours: &[&str]) -> Measured {
+    let (image, engine) = Image::busybox().zip(engine).ok_or("install busybox-static and docker.io")?;
     engine.load("busybox", &image);
     image.save(&room.path("home"), "busybox");
     let registry = format!("--docker_registry={}", room.path("home").display());
     let isolation = format!("{CGROUPS},filesystem/linux,docker/runtime,namespaces/pid,namespaces/ipc");
     let cluster = Cluster::start(room, 64, &[&isolation, "--image_providers=docker", &registry, "--docker_store_dir=store"]);
-    let docker = engine.command(&["run", "--rm", "--network=host", "busybox", "true"]);
-    let [ours, theirs] = race(if quick { 3 } else { 21 }, [cluster.run(&["--image=busybox", "true"]), docker])?;
+    let docker = engine.command(&["run", "--rm", theirs, "busybox", "true"]);
+    let run = cluster.run(&[ours, &["--image=busybox", "true"]].concat());
+    let [ours, theirs] = race(if quick { 3 } else { 21 }, [run, docker])?;
     Ok((ours, Some(("docker run", theirs))))
 }
 

@@ -159,3 +159,20 @@ fn roles_and_maintenance_exclude_agents() {
         m.until("queue", |queue| queue.to_string().contains("AgentMaintenance")).await;
     });
 }
+
+#[test]
+fn other_regions_need_a_constraint() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let mut m = Marathon::start(&sim, crate::domains::two_regions(&sim), "").await;
+        crate::domains::place_agents(&mut m.cluster).await;
+        for (id, constraint, agents) in [
+            ("local", json!(["hostname", "UNIQUE"]), &[0, 1][..]),
+            ("remote", json!(["@region", "IS", "us"]), &[2]),
+            ("zones", json!(["@zone", "GROUP_BY", "3"]), &[0, 1, 2]),
+        ] {
+            m.begin("PUT", &format!("apps/{id}"), app(json!({ "instances": 3, "constraints": [constraint] }))).await;
+            m.wait(20).await;
+            assert_eq!(Vec::from_iter(crate::domains::agents_of(&m.cluster, id)), agents, "{id}");
+        }
+    });
+}

@@ -128,3 +128,22 @@ fn restart_replaces_each_instance_once() {
         assert_eq!((rig.starts("web").len(), rig.range_up("web", begun)), (8, (4, 5)));
     });
 }
+
+#[test]
+fn instances_leave_the_masters_region_only_on_request() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let mut cluster = crate::domains::two_regions(&sim).start().await;
+        crate::domains::place_agents(&mut cluster).await;
+        let rig = Rig::on(cluster).await;
+        let placed = |placement: Value| service(json!({"instances": 4, "placement": placement}));
+        rig.up(json!({
+            "zones": placed(json!({"spread": ["@zone"]})),
+            "regions": placed(json!({"spread": ["@region"]})),
+            "remote": placed(json!({"constraints": [["@zone", "IS", "c"]]})),
+        }))
+        .await;
+        rig.becomes("ready").await;
+        let agents = |name: &str| Vec::from_iter(crate::domains::agents_of(&rig.cluster, &format!("app-{name}")));
+        assert_eq!(["zones", "regions", "remote"].map(agents), [&[0, 1][..], &[0, 1, 2], &[2]]);
+    });
+}

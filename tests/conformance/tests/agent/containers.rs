@@ -1,9 +1,11 @@
 //! The Mesos containerizer on real cgroups and namespaces. Each test has its own cgroup root.
 
 mod batch;
+mod gpus;
 mod groups;
 mod launcher;
 mod limits;
+mod networks;
 mod security;
 mod services;
 mod volumes;
@@ -160,7 +162,7 @@ fn missing_features_are_named() {
     let agent = host.agent("");
     assert!(agent.stderr().contains("limits are not enforced"), "{}", agent.stderr());
     for (id, settings, cause) in [
-        ("cni", json!({ "network_infos": [{ "name": "overlay" }] }), "CNI is not supported"),
+        ("cni", json!({ "network_infos": [{ "name": "overlay" }] }), "there is no network \"overlay\""),
         ("hostname", json!({ "hostname": "inside" }), "a hostname; add filesystem/linux"),
         (
             "ports",

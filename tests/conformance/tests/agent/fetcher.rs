@@ -255,3 +255,22 @@ fn kill_or_timeout_stops_a_download() {
     let _agent = site.agent("--executor_registration_timeout=500ms");
     assert!(site.run("late", task).message.unwrap().contains("still being downloaded"));
 }
+
+#[test]
+fn a_stuck_download_is_an_actor() {
+    let Some(site) = Site::new(&[]) else { return };
+    let server = MockServer::start(|mut exchange| {
+        exchange.send("200 OK", 4 << 20, &vec![0; 1 << 20]);
+        exchange.stall();
+    });
+    let _agent = site.agent("");
+    site.submit("stuck", fetching("true", [uri(format!("http://user:s3cret@{}/big?key=s3cret", server.address))]));
+    let agent = format!("127.0.0.1:{}", site.port);
+    let state = || site.room.run(&["state", &format!("download(1)@{agent}")], TIMEOUT).stdout;
+    let has_progress = |state: &str| ["0.9 of 4.0 MB", "1.0 of 4.0 MB"].iter().any(|progress| state.contains(progress));
+    site.until("the download shows its progress", || has_progress(&state()));
+    assert!(state().contains(&format!("\"http://{}/big\"", server.address)) && state().contains("age_secs"), "{}", state());
+    assert!(site.get("/inspect/tree").to_string().contains("download(1)"));
+    site.kill("stuck");
+    site.until("the download ends", || !site.get("/inspect/tree").to_string().contains("download(1)"));
+}

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use libprocess::os::process::{self, look};
 use mesos_conformance::processes;
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, Entry, FileError, LaunchError, Launcher, Machine, ProcessLauncher, Recovered, Run,
-    SandboxPath,
+    Boxed, Chunk, ContainerConfig, ContainerLaunch, Entry, FileError, LaunchError, Launcher, Machine, ProcessLauncher,
+    Recovered, Run, SandboxPath,
 };
 use mesos_protocol::{ids::ContainerId, status::Reason};
 
@@ -165,7 +165,7 @@ fn released_work_directory_opens_and_is_garbage_collected() {
     assert_eq!(site.run("next", TaskInfo::command("true")).state, TaskState::Finished);
 }
 
-/// Panics once in the actor that reads a file, and once in the actor that attaches to a container after that.
+/// A launcher with only the released methods. It panics in the actor that reads a file, and once in the actor of a container.
 struct Panicking(ProcessLauncher, AtomicBool);
 
 impl Launcher for Panicking {
@@ -179,7 +179,6 @@ impl Launcher for Panicking {
     }
 
     fn read(&self, _: SandboxPath, _: Option<u64>, _: usize) -> Boxed<Result<Chunk, FileError>> {
-        self.1.store(true, Ordering::Relaxed);
         panic!("injected")
     }
 
@@ -211,23 +210,59 @@ fn tasks_survive_actor_panics() {
         site.master,
         site.room.path("work").display()
     );
-    let launcher = Panicking(ProcessLauncher::recoverable(site.room.mesos(), None).unwrap(), false.into());
+    let launcher = Panicking(ProcessLauncher::recoverable(site.room.mesos(), None).unwrap(), true.into());
     // Other tests may share this process, and it must not adopt their orphans.
     nix::sys::prctl::set_child_subreaper(false).unwrap();
     blocking::wait(mesos_slave::start(&node, mesos_protocol::flags::read(&flags).unwrap(), Arc::new(launcher))).unwrap();
     let (pid, id) = (site.start("task", WAITS), site.agent_id());
     site.get("/files/read?path=/frameworks/f/executors/e/runs/latest/stdout");
     let panics = || node.exits().all().iter().filter(|exit| exit.reason == "panic: injected").count();
-    site.until("the endpoints panic", || panics() == 1);
-    for actor in ["checkpoint", "status_updates", "containerizer", "gc"] {
+    site.until("the container's first actor and the endpoints panic", || panics() == 2);
+    for actor in ["checkpoint", "status_updates", "containers", "gc"] {
         site.until("the container is attached", || site.get("/containers")[0]["status"]["executor_pid"].is_number());
         let agent = node.untyped(&libprocess::Address::new("agent", node.address())).pin();
         node.kill(&node.untyped(&libprocess::Address::new(actor, node.address())));
         blocking::wait(node.ended(&agent));
     }
     assert!(runs(pid));
-    assert_eq!(panics(), 2, "the first attachment after the restart of the agent panics");
     site.finish("task");
     assert_eq!(site.agent_id(), id);
+    blocking::wait(node.shut_down(TIMEOUT));
+}
+
+#[test]
+fn containers_of_every_kind_outlive_their_actors() {
+    let Some(mut site) = Site::new(&[]) else { return };
+    let node = crate::faults::actors::node(&site.room, libprocess::Role::Agent);
+    site.port = node.address().port();
+    let work = site.room.path("work");
+    let flags = format!("--master={} --work_dir={} --registration_backoff_factor=10ms", site.master, work.display());
+    // This launcher's containers end as soon as nothing holds them.
+    let launcher = Arc::new(ProcessLauncher::new(site.room.mesos()).unwrap());
+    nix::sys::prctl::set_child_subreaper(false).unwrap();
+    blocking::wait(mesos_slave::start(&node, mesos_protocol::flags::read(&flags).unwrap(), launcher.clone())).unwrap();
+    let pid = site.start("task", WAITS);
+    let ids = [launcher.containers(&work)[0].id.to_string(), "alone".into()];
+    let ids = [format!("{}.nested", ids[0]), ids[0].clone(), ids[1].clone()];
+    for id in [&ids[0], &ids[2]] {
+        let launch = ContainerLaunch::new(id.parse().unwrap(), CommandInfo::program("sleep", ["1000"]));
+        blocking::wait(launcher.launch_container(&work, launch)).unwrap();
+    }
+    let actor = |name: &str| node.untyped(&libprocess::Address::new(name, node.address()));
+    let restarts = |id: &String| {
+        let state = blocking::wait(node.inspect(&actor(&format!("container({id})")), TIMEOUT));
+        state.ok().filter(|state| state.0["phase"] == "running").and_then(|state| state.0["restarts"].as_u64())
+    };
+    ids.iter().for_each(|id| node.kill(&actor(&format!("container({id})"))));
+    site.until("each container has a new actor", || ids.iter().all(|id| restarts(id) == Some(1)));
+    ["fetcher", "provisioner", "containerizer"].iter().for_each(|name| node.kill(&actor(name)));
+    site.until("the next containerizer has them all", || ids.iter().all(|id| restarts(id) == Some(2)));
+
+    assert!(runs(pid));
+    let alone = ids[2].parse().unwrap();
+    blocking::wait(launcher.signal_container(&work, &alone, 15)).unwrap();
+    assert_eq!(blocking::wait(launcher.wait_container(&work, &alone)).unwrap().status, Some(15));
+    site.finish("task");
+    site.until("the nested container ends with its parent", || launcher.containers(&work).is_empty());
     blocking::wait(node.shut_down(TIMEOUT));
 }

@@ -129,3 +129,35 @@ fn mapped_port_of_a_container_answers_on_its_service_port() {
     assert!(created.starts_with("HTTP/1.1 201"), "{created}");
     assert!(room.eventually(SOON, || page() == "200 hello"), "{}", page());
 }
+
+#[test]
+fn bridged_apps_are_checked_resolved_and_balanced() {
+    let has_plugins = skip::needs_program("/usr/lib/cni/bridge").and(skip::needs_program("iptables")).is_some();
+    let Some(room) = has_plugins.then(isolated_room).flatten() else { return };
+    let mut local = room.start(&["local", "--marathon", RESOURCES]);
+    local.wait_for("Ctrl-C", SOON);
+    let _lb =
+        room.start(&["lb", "--marathon", "http://localhost:8080", "--group", "external", "--haproxy-config", "haproxy.cfg"]);
+    let mut server = room.start(&["dns", "--port", "8053"]);
+    server.wait_for("dns at", SOON);
+    let app = json!({
+        "id": "web", "cmd": "echo hello > index.html; exec python3 -m http.server 80", "instances": 2, "cpus": 0.1, "mem": 32,
+        "networks": [{ "mode": "container/bridge" }],
+        "container": { "type": "MESOS", "portMappings": [{ "containerPort": 80, "hostPort": 0, "servicePort": 9000 }] },
+        "healthChecks": (["HTTP", "MESOS_HTTP"].map(|protocol| json!({ "protocol": protocol, "intervalSeconds": 1 }))),
+        "labels": { "HAPROXY_GROUP": "external" },
+    });
+    curl(&room, &["-H", "Content-Type: application/json", "localhost:8080/v2/apps", "-d", &app.to_string()]);
+    let shown = || serde_json::from_str::<Value>(&http::get("127.0.0.1:8080", "/v2/apps/web", SOON).unwrap().body).unwrap();
+    assert!(room.eventually(SOON, || shown()["app"]["tasksHealthy"] == 2), "{:#}", shown());
+    assert!(room.eventually(SOON, || page() == "200 hello"), "{}", page());
+    let tasks = shown()["app"]["tasks"].take();
+    let addresses =
+        BTreeSet::from([0, 1].map(|task| tasks[task]["ipAddresses"][0]["ipAddress"].as_str().unwrap().to_owned()));
+    assert!(addresses.len() == 2 && addresses.iter().all(|ip| ip.starts_with("172.31.25")), "{addresses:?}");
+    let resolved = || BTreeSet::from_iter(dns::values(&dns::over_udp(8053, "web.marathon.mesos.", RecordType::A)));
+    assert!(room.eventually(SOON, || resolved() == addresses), "{:?}", resolved());
+    // Unlike a kill, this frees the addresses.
+    local.signal(Signal::SIGTERM);
+    assert_eq!(local.wait(SOON).status, 0);
+}

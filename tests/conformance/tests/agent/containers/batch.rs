@@ -117,3 +117,25 @@ fn label_gives_no_access_to_the_host() {
     // A command task's executor has the task's labels.
     assert_eq!(host.output("command", TaskInfo::command("echo ran").label("mesos.executor", "batch")), "ran\n");
 }
+
+#[test]
+fn tasks_get_their_own_gpus_and_a_gang_all_of_its() {
+    let Some(gpus::GpuHost(host, flags)) = &gpus::GpuHost::new() else { return };
+    let _agent = host.agent(flags);
+    let scheduler = Scheduler::start(host);
+    let meet = format!(
+        "cd {}; touch $MESOS_ARRAY_INDEX; until [ -e 1 -a -e 2 ]; do sleep 0.1; done",
+        host.room.path("dev").display()
+    );
+    let job = scheduler.submit(
+        json!({ "command": format!("echo $CUDA_VISIBLE_DEVICES; {meet}"), "array": "1-2", "gpus": 1, "user": "root" }),
+    );
+    scheduler.ends(&job, "succeeded");
+    let [first, second] = [1, 2].map(|index| scheduler.stdout(&job, index));
+    assert!(first != second && [&first, &second].iter().all(|own| own.len() == "GPU-a\n".len()), "{first}{second}");
+
+    let job = scheduler.submit(json!({ "command": "echo /dev/gpu-*", "gang": 3, "gpus": 1, "image": "box" }));
+    scheduler.ends(&job, "succeeded");
+    assert_eq!([0, 2].map(|rank| scheduler.stdout(&job, rank)), ["/dev/gpu-a /dev/gpu-b /dev/gpu-c\n"; 2]);
+    host.assert_clean();
+}

@@ -10,11 +10,21 @@ use mesos_protocol::{
 
 use super::*;
 
-fn launch<const N: usize>(host: &Host, executor: &str, tasks: [(&str, TaskDraft); N]) {
+pub(super) fn launch<const N: usize>(host: &Host, executor: &str, tasks: [(&str, TaskDraft); N]) {
+    launch_in(host, executor, None, tasks);
+}
+
+pub(super) fn launch_in<const N: usize>(
+    host: &Host,
+    executor: &str,
+    container: Option<ContainerInfo>,
+    tasks: [(&str, TaskDraft); N],
+) {
     let resources = Resources::none().cpus(0.1).mem(MiB(32));
     let info = ExecutorInfo {
         kind: Some(ExecutorKind::Default),
         resources,
+        container: container.map(Box::new),
         ..ExecutorInfo::new(ExecutorId::new(executor).unwrap())
     };
     let tasks = tasks.map(|(id, task)| task.id(TaskId::new(id).unwrap()).cpus(0.1).mem(MiB(32)));

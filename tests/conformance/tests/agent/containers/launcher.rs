@@ -158,7 +158,7 @@ fn standalone_terminal_survives_the_launcher() {
     start(sleeper("top.child")).unwrap();
     let mut gpu = sleeper("gpu");
     gpu.resources = Resources::none().gpus(1);
-    assert!(start(gpu).unwrap_err().to_string().contains("GPUs are not supported"));
+    assert!(start(gpu).unwrap_err().to_string().contains("add gpu/nvidia"));
 
     drop(machine.launcher);
     machine.launcher = open(&machine.room, &[FULL]);
