@@ -44,7 +44,8 @@ pub(super) struct Collection {
 impl Collection {
     /// Returns whether the gang keeps its offers.
     fn continues(&mut self, fitting: u32, now: Duration, random: u64) -> bool {
-        if fitting > self.best || self.deadline.is_none() {
+        // An attempt starts with the first member that fits. Otherwise a gang on a full cluster would mostly be paused.
+        if fitting > self.best {
             self.best = fitting;
             self.deadline = Some(now + COLLECTION_TIME + millis(random % COLLECTION_TIME.as_millis() as u64));
         }

@@ -96,6 +96,18 @@ fn gang_that_cannot_fit_blocks_nothing_and_returns_its_offers() {
 }
 
 #[test]
+fn gang_that_has_held_nothing_does_not_pause() {
+    let mut harness = Harness::new(());
+    want(&mut harness, "gang", cpus(1.0).gang(2));
+    for _ in 0..2 {
+        harness.advance(secs(10));
+        harness.offer("full", "mem:1024");
+    }
+    assert!(harness.offer("a", "cpus:1").is_empty());
+    assert_eq!(owners(&harness.offer("b", "cpus:1")), "gang gang");
+}
+
+#[test]
 fn small_tasks_do_not_starve_gangs_and_gangs_do_not_deadlock() {
     let mut harness = Harness::new(());
     want(&mut harness, "early", cpus(1.0).count(4));
