@@ -88,10 +88,14 @@ impl Loaded {
 pub fn load(command: Command, rules: Rules, line: Vec<OsString>) -> Result<(ArgMatches, Loaded), clap::Error> {
     let mut loader = Loader { scope: Scope::new(&command, rules), chosen: BTreeMap::new(), warnings: Vec::new() };
     let line = loader.merge(line).map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")))?;
-    let matches = loader.without_variables(command.clone()).try_get_matches_from(line);
-    let matches = matches.map_err(|error| loader.name_source(error))?;
-    let settings = loader.settings(&matches);
-    Ok((matches, Loaded { settings, warnings: loader.warnings }))
+    let Loader { scope, chosen, warnings } = loader;
+    // Parsing consumes the definition. A copy of all its subcommands would slow down every start.
+    let selected =
+        Selected { path: scope.path().map(str::to_owned).collect(), flags: scope.flags().cloned().collect(), chosen };
+    let matches = selected.without_variables(command, 0).try_get_matches_from(line);
+    let matches = matches.map_err(|error| selected.name_source(error))?;
+    let settings = selected.settings(&matches);
+    Ok((matches, Loaded { settings, warnings }))
 }
 
 struct Loader<'a> {
@@ -215,14 +219,27 @@ impl Loader<'_> {
         self.warnings.push(format!("ignoring unknown {source}"));
         Ok(())
     }
+}
 
+/// The selected subcommand, after all sources are merged.
+struct Selected {
+    /// The subcommands that lead to it.
+    path: Vec<String>,
+    flags: Vec<Arg>,
+    chosen: BTreeMap<String, (OsString, Source)>,
+}
+
+impl Selected {
     /// Keeps clap from reading variables that the canonical command line cannot override.
-    fn without_variables(&self, command: Command) -> Command {
+    fn without_variables(&self, command: Command, depth: usize) -> Command {
         let strip = |flag: Arg| {
             let is_chosen = flag.get_long().is_some_and(|name| self.chosen.contains_key(name));
             if is_chosen && (flag.is_global_set() || !flag.get_action().takes_values()) { flag.env(None) } else { flag }
         };
-        command.mut_args(strip).mut_subcommands(|below| self.without_variables(below))
+        let is_selected = |below: &Command| self.path.get(depth).is_some_and(|name| name == below.get_name());
+        command
+            .mut_args(strip)
+            .mut_subcommands(|below| if is_selected(&below) { self.without_variables(below, depth + 1) } else { below })
     }
 
     /// Adds the source of a bad value, so that the error does not blame a flag that nobody typed.
@@ -247,7 +264,7 @@ impl Loader<'_> {
             let source = self.chosen.get(name).map_or(Source::Default, |(_, source)| source.clone());
             Some((name.to_owned(), Setting { value, source }))
         };
-        self.scope.flags().filter_map(setting).collect()
+        self.flags.iter().filter_map(setting).collect()
     }
 }
 

@@ -80,6 +80,10 @@ impl<'a> Scope<'a> {
         true
     }
 
+    pub(super) fn path(&self) -> impl Iterator<Item = &'a str> {
+        self.path.iter().copied()
+    }
+
     /// Whether the words from the first positional argument on are not this command's.
     pub(super) fn has_trailing_words(&self) -> bool {
         self.command.is_allow_external_subcommands_set() || self.command.get_arguments().any(Arg::is_trailing_var_arg_set)
