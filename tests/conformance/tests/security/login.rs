@@ -307,18 +307,23 @@ fn only_trusted_frameworks_are_found() {
     let mut impostor = room.start(&["run", "--master", &cluster.address, &operator, "--name=chronos", "true"]);
     impostor.wait_until("it has subscribed", SOON, |_| cluster.frameworks().contains("chronos"));
     assert_fails(&jobs(&cluster.key), "is not trusted");
-    let (_first, first) = cluster.framework("chronos", &[&cluster.token("framework")]);
+    let framework = cluster.token("framework");
+    let (_before_users, _) = cluster.framework("chronos", &[&framework]);
     assert_found(&operator);
 
     // Once there are users, the role in a certificate is not enough: every member can get it.
     let cluster = cluster.with_administrator();
     cluster.add_user("framework", &json!({ "level": "member", "role": "eng", "run_as": ["nobody"] }));
     cluster.add_user("bob", &json!({ "level": "member", "role": "ops", "run_as": ["nobody"] }));
+    // The earlier two have lost their rights, and may exit at any time. This one has the rights to stay.
+    let mut member = room.start(&["run", "--master", &address, &framework, "--name=chronos", "--role=eng", "true"]);
+    member.wait_until("it has subscribed", SOON, |_| cluster.frameworks().contains("\"eng\""));
     ok(cluster.log_in("bob", &[]));
     let jobs = || room.run(&["job", "list"], SOON);
     assert_fails(&jobs(), "is not trusted");
 
     cluster.post("/master/users/grant", &json!({ "name": "framework", "grants": [{ "level": "framework" }] }));
+    let (_first, first) = cluster.framework("chronos", &[&framework, "--zk_path=/first"]);
     let (_second, second) = cluster.framework("chronos", &[&cluster.key, "--zk_path=/second"]);
     let names_both = || {
         let why = jobs().stderr;
