@@ -662,7 +662,17 @@ fn the_actors_of_an_agent_show_their_state_in_bounded_size() {
         let all = state(&bench.node, "containerizer").await;
         assert_eq!((&all["containers"], all["some_containers"].as_array().unwrap().len()), (&25.into(), 20));
         let one = state(&bench.node, &format!("container({})", container.config.container_id)).await;
-        assert_eq!((&one["phase"], &one["pid"]), (&"running".into(), &4711.into()));
+        let expected = serde_json::json!({
+            "phase": "running",
+            "kind": "executor",
+            "pid": 4711,
+            "resources": "cpus:0.6; mem:32",
+            "addresses": [],
+            "outlives_agent": false,
+            "destroyed": false,
+            "restarts": 0,
+        });
+        assert_eq!(one, expected);
     });
 }
 
