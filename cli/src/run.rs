@@ -31,9 +31,8 @@ use libprocess::{
     time::{millis, secs},
 };
 use mesos_driver::Flags;
-use mesos_protocol::framework::FrameworkCapability;
 use mesos_protocol::{
-    framework::FrameworkInfo,
+    framework::{FrameworkCapability, FrameworkInfo},
     resources::Resources,
     roles::Role,
     task::{CommandInfo, TaskDraft},

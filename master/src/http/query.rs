@@ -8,14 +8,13 @@ use libprocess::Node;
 use libprocess::http::{Request, Response};
 use libprocess::ui::Listing;
 use mesos_http::model::Detail;
+use mesos_protocol::agent::Domain;
 use mesos_v1::Encoding;
 use mesos_v1::master::response;
 
 use super::paths::Endpoint;
 use super::ui::Page;
 use super::{json, redirect, v1};
-use mesos_protocol::agent::Domain;
-
 use crate::Flags;
 use crate::view::Snapshot;
 

@@ -47,8 +47,8 @@ impl Master {
     /// A new agent wants to join. The id of an enrolled agent ends with the id of its `key`.
     pub(crate) fn on_register(&mut self, from: Address, info: AgentInfo, version: String, key: Option<&str>) {
         self.metrics.messages_register_slave.increment();
-        let is_valid = validation::agent(&info).and_then(|()| self.require_domain(&info));
-        if let Err(reason) = is_valid.and_then(|()| self.require_machine_up(&info.hostname, &from)) {
+        let checked = validation::agent(&info).and_then(|()| self.require_domain(&info));
+        if let Err(reason) = checked.and_then(|()| self.require_machine_up(&info.hostname, &from)) {
             return self.turn_away(from, reason, false);
         }
         let place = from.clone().with_life(None);
