@@ -1,20 +1,18 @@
-//! Tells owners about failed, disabled and deleted jobs. Each channel has its own actor, so a slow server delays nothing else.
+//! Tells owners about failed, disabled and deleted jobs.
 
 mod channel;
-mod mail;
+#[cfg(test)]
+mod tests;
 
-use std::{collections::BTreeMap, fmt, io, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use libprocess::os::blocking;
-use mesos_driver::{Backoff, prelude::*};
+use mesos_driver::prelude::*;
+use mesos_framework::notify::{self, Delivery};
 use serde_json::Value;
 
 use crate::{Config, job::Job};
 use channel::Channel;
 pub(crate) use channel::NotifyFlags;
-
-const ATTEMPTS: u32 = 4;
-const MAX_WAITING: usize = 10_000;
 
 /// The job's fields that a webhook receives.
 const FIELDS: &str = "command cpus epsilon errorCount errorsSinceLastSuccess executor executorFlags lastError lastSuccess mem \
@@ -55,10 +53,15 @@ impl Notification {
         }
     }
 
-    fn send(&self, notifiers: &[Pid<Notification>]) {
+    fn send(mut self, prefix: &str, channels: &[(Arc<Channel>, Pid<Delivery>)]) {
         tracing::info!(details = ?self.message, "{}", self.subject);
-        for notifier in notifiers.iter().filter(|notifier| notifier.tell(self.clone()).is_err()) {
-            tracing::error!(%notifier, subject = %self.subject, "dropping a notification: the channel is backed up");
+        self.subject.insert_str(0, prefix);
+        for (channel, notifier) in channels {
+            for to in channel.recipients(&self) {
+                let (channel, notification, recipient) = (channel.clone(), self.clone(), to.clone());
+                let send = Arc::new(move || channel.deliver(notification.clone(), recipient.clone()));
+                Delivery { subject: self.subject.clone(), to, send }.queue(notifier);
+            }
         }
     }
 }
@@ -68,50 +71,9 @@ pub(crate) type Notify = Arc<dyn Fn(Notification) + Send + Sync>;
 
 /// Starts a supervised notifier for each configured channel.
 pub(crate) async fn start<A: Actor>(config: &Config, ctx: &mut Context<A>) -> Result<Notify, Exit> {
-    let supervisor = ctx.supervisor("notifiers").start().await?;
-    ctx.link(&supervisor.pid());
-    let mut notifiers = Vec::new();
-    for (name, channel) in config.notify.channels(config.hostname.as_deref()).map_err(Exit::failed)? {
-        let notifier = Notifier { channel: Arc::new(channel), prefix: config.notify.subject_prefix() };
-        notifiers.push(supervisor.child::<Notifier>(name, notifier).capacity(MAX_WAITING).start().await?);
-    }
-    Ok(Arc::new(move |notification: Notification| notification.send(&notifiers)))
-}
-
-#[derive(Clone)]
-struct Notifier {
-    channel: Arc<Channel>,
-    prefix: String,
-}
-
-impl Actor for Notifier {
-    type Args = Notifier;
-    type Message = Notification;
-
-    async fn start(notifier: Notifier, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(notifier)
-    }
-
-    async fn handle(&mut self, mut notification: Notification, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        notification.subject.insert_str(0, &self.prefix);
-        for to in self.channel.recipients(&notification) {
-            let mut backoff = Backoff::new(secs(1), 4.0, mins(1));
-            while let Err(error) = self.deliver(notification.clone(), to.clone()).await {
-                let delay = backoff.fail(ctx.clock().now());
-                if backoff.failures() == ATTEMPTS {
-                    tracing::error!(%error, to, subject = %notification.subject, "cannot send a notification");
-                    break;
-                }
-                ctx.node().sleep(delay).await;
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Notifier {
-    async fn deliver(&self, notification: Notification, to: String) -> io::Result<()> {
-        let channel = self.channel.clone();
-        blocking::run(move || channel.deliver(notification, to).map_err(io::Error::other)).await
-    }
+    let channels = config.notify.channels(config.hostname.as_deref()).map_err(Exit::failed)?;
+    let notifiers = notify::start(&Vec::from_iter(channels.iter().map(|(name, _)| *name)), ctx).await?;
+    let channels = Vec::from_iter(channels.into_iter().map(|(_, channel)| Arc::new(channel)).zip(notifiers));
+    let prefix = config.notify.subject_prefix();
+    Ok(Arc::new(move |notification: Notification| notification.send(&prefix, &channels)))
 }

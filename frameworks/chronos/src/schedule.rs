@@ -1,13 +1,12 @@
 //! When a job is due: an ISO 8601 repeating interval or a cron expression, in a time zone.
 
-mod cron;
 mod interval;
 #[cfg(test)]
 mod tests;
-mod zone;
 
 use jiff::tz::TimeZone;
 use mesos_driver::json::Error;
+use mesos_framework::schedule::{Cron, time_zone};
 use serde::{Deserialize, Serialize};
 
 use crate::time::Millis;
@@ -15,7 +14,7 @@ use crate::time::Millis;
 #[derive(Clone, Debug)]
 pub(crate) enum Schedule {
     Interval(interval::Interval),
-    Cron(cron::Expression),
+    Cron(Cron),
 }
 
 /// A job's position in its schedule.
@@ -39,10 +38,10 @@ impl Schedule {
         let unknown = || {
             Error::at("/scheduleTimeZone", format!("unknown time zone {zone:?}; use a name such as Europe/Berlin or GMT+8"))
         };
-        let zone = (!zone.is_empty()).then(|| zone::parse(zone).ok_or_else(unknown)).transpose()?;
+        let zone = (!zone.is_empty()).then(|| time_zone(zone).ok_or_else(unknown)).transpose()?;
         let schedule = match text.strip_prefix(['R', 'r']) {
             Some(rest) => interval::Interval::parse(rest, zone, since).map(Schedule::Interval),
-            None => cron::Expression::parse(text, zone.unwrap_or(TimeZone::UTC), since).map(Schedule::Cron),
+            None => Cron::parse(text, zone.unwrap_or(TimeZone::UTC), since).map(Schedule::Cron),
         };
         let examples = "write R/2030-01-01T02:00:00Z/P1D, R//PT10M or a cron expression such as */5 * * * *";
         schedule.map_err(|why| Error::at("/schedule", format!("invalid schedule {text:?}: {why}; {examples}")))

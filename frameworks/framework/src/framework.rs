@@ -3,6 +3,7 @@
 use libprocess::{Context, Exit, http::Response};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId},
+    offer::Offer,
     status::TaskStatus,
     task::TaskDraft,
 };
@@ -10,6 +11,7 @@ use serde_json::Value;
 
 use crate::{
     Descriptor, Host, Step,
+    fetch::Fetched,
     http::{Answer, ApiError, Call},
     offers::Placement,
     replicas::Home,
@@ -86,6 +88,18 @@ pub trait Framework: Sized + Send + 'static {
     fn answer(&mut self, call: &Call<'_>, step: &mut Step) -> Answer<Self> {
         Answer::Now(self.on_request(call, step).unwrap_or_else(Response::from))
     }
+
+    /// A [request](Step::fetch) has ended.
+    #[doc(hidden)]
+    fn on_fetched(&mut self, _key: &str, _result: Result<Fetched, String>, _step: &mut Step) {}
+
+    /// An offer has arrived, for a framework that lists agents. Offers come only while a demand waits.
+    #[doc(hidden)]
+    fn on_offer(&mut self, _offer: &Offer, _step: &mut Step) {}
+
+    /// The master has removed an agent, or has marked it unreachable.
+    #[doc(hidden)]
+    fn on_agent_lost(&mut self, _agent: &AgentId, _step: &mut Step) {}
 
     /// For a framework whose stored format has its own task records: the active tasks after [`load`](Self::load). The library
     /// then stores none.

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use crate::{
     Framework, Settings,
+    fetch::Fetched,
     http::{self, Answer, ApiError, Callback, Work},
     instance::Instance,
     offers::{self, Pool, RoleChange, Subscription},
@@ -69,6 +70,7 @@ enum Input {
     Http(HttpCall),
     /// A request's work has ended with a [`Callback`], or was dropped because the caller gave up.
     Resumed(HttpCall, Option<Box<dyn Any + Send>>),
+    Fetched(String, Result<Fetched, String>),
     Wake,
 }
 
@@ -155,6 +157,7 @@ impl<F: Framework> Actor for Host<F> {
                     self.on_request(call, Some(*callback));
                 }
             }
+            Input::Fetched(key, result) => self.instance.on_fetched(&key, result),
             Input::Wake => {}
         }
         self.uncommitted += 1;
@@ -220,6 +223,9 @@ impl<F: Framework> Host<F> {
             // The current message may be another request, whose deadline must not apply.
             ctx.on_own_time(|ctx| ctx.pipe(running, resume));
         }
+        while let Some((key, fetch)) = self.instance.step.fetches.start() {
+            ctx.on_own_time(|ctx| ctx.pipe(fetch.send(), move |result| Message(Input::Fetched(key, result))));
+        }
     }
 
     async fn on_event(&mut self, event: Event) -> Result<(), Exit> {
@@ -250,6 +256,9 @@ impl<F: Framework> Host<F> {
                 self.updates.push(update);
             }
             Event::Message { agent_id, executor_id, data } => self.instance.on_message(&agent_id, &executor_id, &data),
+            Event::Failure { agent_id: Some(agent), executor_id: None, .. } => {
+                self.instance.apply(|framework, step| framework.on_agent_lost(&agent, step));
+            }
             _ => {}
         }
         Ok(())

@@ -16,6 +16,7 @@ use mesos_protocol::{
 
 use crate::{
     Framework, Settings, Step,
+    fetch::Fetched,
     http::{self, Answer, Call, Callback},
     offers::{self, Pool, Reply},
     table::{self, LoadError, Snapshot},
@@ -139,7 +140,13 @@ impl<F: Framework> Instance<F> {
         for agent in self.step.maintenance.note_available(&offers, self.step.now) {
             self.on_maintenance(&agent);
         }
+        self.apply(|framework, step| offers.iter().for_each(|offer| framework.on_offer(offer, step)));
         self.pool.add(offers);
+    }
+
+    pub(crate) fn on_fetched(&mut self, key: &str, result: Result<Fetched, String>) {
+        self.step.fetches.finish(key);
+        self.apply(|framework, step| framework.on_fetched(key, result, step));
     }
 
     /// Returns the filters to accept the inverse offer with.

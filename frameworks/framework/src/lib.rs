@@ -24,14 +24,24 @@ pub mod container;
 #[doc(hidden)]
 pub mod daemon;
 mod descriptor;
+#[doc(hidden)]
+#[allow(missing_docs, reason = "for the built-in frameworks only")]
+pub mod fetch;
 mod framework;
+#[doc(hidden)]
+pub mod history;
 mod host;
 pub mod http;
 mod instance;
 #[doc(hidden)]
 pub mod maintenance;
+#[doc(hidden)]
+#[allow(missing_docs, reason = "for the built-in frameworks only")]
+pub mod notify;
 pub mod offers;
 pub mod replicas;
+#[doc(hidden)]
+pub mod schedule;
 mod settings;
 mod step;
 pub mod table;

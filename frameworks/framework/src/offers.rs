@@ -19,6 +19,7 @@
 //! # Cost
 //! Demands with the same share, role, resources and constraints form a class, and only the first of each class is tried.
 
+mod avoided;
 mod matching;
 mod plan;
 mod pool;
@@ -45,9 +46,9 @@ use mesos_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::pool::AgentOffers;
 #[doc(hidden)]
 pub use self::subscription::{RoleChange, Subscription, Work};
+pub use self::{avoided::Avoid, pool::AgentOffers};
 pub(crate) use self::{
     matching::place,
     pool::{Pool, Reply},
@@ -69,6 +70,7 @@ pub struct Demand {
     pub(crate) spreads_over_regions: bool,
     pools_gpus: bool,
     pub(crate) constraints: Vec<Constraint>,
+    lenient_constraints: Vec<Constraint>,
     role: Option<Role>,
     pub(crate) user: Option<String>,
     share: String,
@@ -110,6 +112,7 @@ impl Demand {
             spreads_over_regions: false,
             pools_gpus: false,
             constraints: Vec::new(),
+            lenient_constraints: Vec::new(),
             role: None,
             user: None,
             share: String::new(),
@@ -144,6 +147,12 @@ impl Demand {
     /// masters' are used only with a constraint on `@region` or `@zone`.
     pub fn constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
         Demand { constraints: constraints.into_iter().collect(), ..self }
+    }
+
+    /// Constraints that apply only to agents that have their field. They must not count tasks, as `UNIQUE` does.
+    #[doc(hidden)]
+    pub fn lenient_constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
+        Demand { lenient_constraints: constraints.into_iter().collect(), ..self }
     }
 
     /// Gives the GPUs of a gang's members on each agent to their common executor, which then has all from its start.
@@ -197,7 +206,9 @@ impl Demand {
         if !self.spreads_over_regions && location.is_too_remote(self.constraints.iter().map(Constraint::field)) {
             return LOCAL.as_ref();
         }
-        self.constraints.iter().find(|one| location.get(one.field()).is_none() || !one.allows(location, placed))
+        let has_field = |one: &Constraint| location.get(one.field()).is_some();
+        let strict = self.constraints.iter().find(|one| !has_field(one) || !one.allows(location, placed));
+        strict.or_else(|| self.lenient_constraints.iter().find(|one| has_field(one) && !one.allows(location, placed)))
     }
 }
 

@@ -77,6 +77,9 @@ pub struct Replicas {
     wake_at: Option<Duration>,
     /// A replica is to be stopped as far as `max_unavailable` allows.
     is_disrupting: bool,
+    awaits_switch: bool,
+    /// From the policy of the last target.
+    needs_approval: bool,
 }
 
 impl Replicas {
@@ -91,6 +94,8 @@ impl Replicas {
             edited,
             wake_at: None,
             is_disrupting: false,
+            awaits_switch: false,
+            needs_approval: false,
         }
     }
 
@@ -133,17 +138,17 @@ impl Replicas {
     /// Whether exactly the target's replicas run, and all are current and ready.
     pub fn has_converged(&self, target: &Target<'_>) -> bool {
         let is_done = |(index, replica): (&u32, &Replica)| {
-            if *index >= target.count {
-                return replica.runs().next().is_none();
-            }
-            replica.is_current(target.version) && replica.is_ready() && replica.is_steady()
+            let Some(version) = target.version_of(*index) else { return replica.runs().next().is_none() };
+            replica.is_current(version) && replica.is_ready() && replica.is_steady()
         };
-        self.replicas.range(..target.count).count() == target.count as usize && self.replicas.iter().all(is_done)
+        let exists = |index| target.version_of(index).is_none() || self.replicas.contains_key(&index);
+        self.replicas.iter().all(is_done) && (0..target.count).all(exists)
     }
 
     /// Works towards the target: queues launches, kills tasks, and sets the timer with the group's name.
     pub fn advance(&mut self, target: &Target<'_>, step: &mut Step) {
         (self.count, self.wake_at, self.is_disrupting) = (target.count, None, false);
+        self.needs_approval = target.policy.needs_approval;
         self.begin_rollout(target, step);
         self.add_replicas(target, step);
         self.finish_watches(target, step);
@@ -199,6 +204,28 @@ impl Replicas {
     /// Records that a replica's task has just answered.
     pub fn confirm(&mut self, index: u32, step: &Step) {
         self.replicas.get_mut(&index).into_iter().for_each(|replica| replica.confirmed_until = step.now + CONFIRMATION_TIME);
+    }
+
+    /// Records that a task has passed the framework's own check. See [`Policy::needs_approval`].
+    pub fn approve(&mut self, task: &Task, step: &mut Step) {
+        let Some(replica) = index_of(&task.owner).and_then(|index| self.edit(index)) else { return };
+        replica.runs_mut().filter(|run| run.task == task.id).for_each(|run| run.approve(step.now));
+        self.save(step);
+    }
+
+    /// Kills one of the group's tasks at once.
+    pub fn stop(&mut self, task: &Task, step: &mut Step) {
+        let Some(replica) = index_of(&task.owner).and_then(|index| self.replicas.get_mut(&index)) else { return };
+        replica.runs_mut().filter(|run| run.task == task.id).for_each(|run| run.stop(step));
+    }
+
+    /// Makes the next `advance` queue the waiting launches again, because their demand has changed.
+    pub fn requeue(&mut self, step: &mut Step) {
+        for (index, replica) in &mut self.replicas {
+            if replica.queued.take().is_some() {
+                step.withdraw(&format!("{}/{index}", self.group));
+            }
+        }
     }
 
     /// Kills a replica's task at once. It starts again without back-off.

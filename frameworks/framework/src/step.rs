@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::{
     Descriptor, Settings,
+    fetch::{Fetch, Fetches},
     http::ApiError,
     maintenance::Maintenance,
     offers::{Demand, Queue, Spread},
@@ -61,6 +62,7 @@ pub struct Step {
     pub(crate) claims: Claims,
     pub(crate) maintenance: Maintenance,
     pub(crate) timers: Timers,
+    pub(crate) fetches: Fetches,
     pub(crate) writes: Batches,
     pub(crate) effects: Vec<Effect>,
     /// What each key counts towards the namespace's limit.
@@ -92,6 +94,7 @@ impl Step {
             claims: Claims::new(descriptor.name),
             maintenance: Maintenance::new(MAINTENANCE_LEAD),
             timers: Timers::default(),
+            fetches: Fetches::default(),
             writes: Batches::default(),
             effects: Vec::new(),
             stored_bytes: sizes.values().sum(),
@@ -216,12 +219,51 @@ impl Step {
         self.tasks.of_owner(owner)
     }
 
+    /// The active tasks on an agent.
+    #[doc(hidden)]
+    pub fn tasks_on<'a>(&'a self, agent: &AgentId) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.tasks.on_agent(agent)
+    }
+
     /// Kills a task. It stays active until [`on_task`](crate::Framework::on_task) reports its end.
     pub fn kill(&mut self, id: &TaskId) {
         if let Some(task) = self.tasks.get(id).filter(|task| !task.is_killing) {
             self.record(Task { is_killing: true, ..task.clone() });
         }
-        self.effects.push(Effect::Kill(id.clone()));
+        if !self.tasks.get(id).is_some_and(|task| task.is_kill_held) {
+            self.effects.push(Effect::Kill(id.clone()));
+        }
+    }
+
+    /// Makes [`kill`](Self::kill) only mark a task, so that the framework can first take it out of a load balancer.
+    #[doc(hidden)]
+    pub fn hold_kill(&mut self, id: &TaskId) {
+        if let Some(task) = self.tasks.get(id).filter(|task| !task.is_kill_held) {
+            self.record(Task { is_kill_held: true, ..task.clone() });
+        }
+    }
+
+    /// Ends a [hold](Self::hold_kill), and kills the task if it is marked.
+    #[doc(hidden)]
+    pub fn release_kill(&mut self, id: &TaskId) {
+        let Some(task) = self.tasks.get(id).filter(|task| task.is_kill_held).cloned() else { return };
+        if task.is_killing {
+            self.effects.push(Effect::Kill(id.clone()));
+        }
+        self.record(Task { is_kill_held: false, ..task });
+    }
+
+    /// Sends a request after the commit, unless one with this key is in progress, and passes the result to
+    /// [`on_fetched`](crate::Framework::on_fetched). A new leader does not repeat it.
+    #[doc(hidden)]
+    pub fn fetch(&mut self, key: impl Into<String>, fetch: Fetch) {
+        self.fetches.add(key.into(), fetch);
+    }
+
+    /// Whether a [request](Self::fetch) with this key is in progress.
+    #[doc(hidden)]
+    pub fn is_fetching(&self, key: &str) -> bool {
+        self.fetches.contains(key)
     }
 
     /// Removes an owner's queued launches, and kills its tasks.

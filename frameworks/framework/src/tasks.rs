@@ -108,6 +108,9 @@ pub struct Task {
     pub has_started: bool,
     /// Whether [`Step::kill`](crate::Step::kill) was called for it.
     pub is_killing: bool,
+    /// See [`Step::hold_kill`](crate::Step::hold_kill).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_kill_held: bool,
     pub(crate) resources: Resources,
     pub(crate) share: String,
     pub(crate) rank: Rank,
@@ -130,6 +133,7 @@ impl Task {
             user: None,
             has_started: false,
             is_killing: false,
+            is_kill_held: false,
             resources: Resources::none(),
             share: String::new(),
             rank: Rank::default(),

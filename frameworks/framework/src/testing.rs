@@ -1,6 +1,6 @@
 //! Runs a framework without a cluster, for unit tests of its policy.
 
-use std::{mem::take, time::Duration};
+use std::{collections::BTreeMap, iter::from_fn, mem::take, time::Duration};
 
 use libprocess::{
     http::{Request, Response},
@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use crate::{
     Framework, Settings, Step,
+    fetch::{Fetch, Fetched},
     instance::Instance,
     step::Effect,
     table::{LoadError, Snapshot},
@@ -40,6 +41,9 @@ pub struct Harness<F: Framework> {
     pub shut_down: Vec<ExecutorId>,
     /// The offers that were declined.
     pub declined: Vec<Offer>,
+    /// The requests that have been sent and not [answered](Self::fetched), by key.
+    #[doc(hidden)]
+    pub fetches: BTreeMap<String, Fetch>,
     instance: Instance<F>,
     config: F::Config,
     stored: Snapshot,
@@ -61,6 +65,7 @@ impl<F: Framework> Harness<F> {
             sent: Vec::new(),
             shut_down: Vec::new(),
             declined: Vec::new(),
+            fetches: BTreeMap::new(),
             instance: Instance::load(settings, &config, &stored, START, 0)?,
             config,
             stored,
@@ -73,6 +78,7 @@ impl<F: Framework> Harness<F> {
     /// Replaces the leader with one that loads the committed state.
     pub fn fail_over(&mut self) {
         self.sequence += 1;
+        self.fetches.clear();
         let step = &self.instance.step;
         let loaded = Instance::load(step.settings.clone(), &self.config, &self.stored, step.now, self.sequence << 16);
         self.instance = loaded.expect("the framework loads what it has stored");
@@ -153,6 +159,14 @@ impl<F: Framework> Harness<F> {
         self.commit();
     }
 
+    /// Answers a request of the framework.
+    #[doc(hidden)]
+    pub fn fetched(&mut self, key: &str, result: Result<Fetched, String>) {
+        self.fetches.remove(key).expect("the request was sent");
+        self.instance.on_fetched(key, result);
+        self.commit();
+    }
+
     /// Moves the clock forward in one jump, and runs the timers that are due.
     pub fn advance(&mut self, time: Duration) {
         self.instance.advance_to(self.instance.step.now + time);
@@ -177,6 +191,7 @@ impl<F: Framework> Harness<F> {
                 None => self.stored.0.remove(&write.key),
             };
         }
+        self.fetches.extend(from_fn(|| self.instance.step.fetches.start()));
         for effect in take(&mut self.instance.step.effects) {
             match effect {
                 Effect::Kill(task) => self.killed.push(task),

@@ -1,12 +1,9 @@
 //! The network side of the health and readiness checks that the leader runs.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use mesos_framework::fetch::{Fetch, Fetched, root_cause};
 use tokio::{net::TcpStream, sync::Semaphore};
 
 const MAX_BODY_BYTES: usize = 4096;
@@ -63,40 +60,16 @@ impl Prober {
     }
 }
 
-async fn run(Probe { host, port, scheme, path, .. }: &Probe) -> ProbeResult {
+async fn run(Probe { host, port, scheme, path, timeout }: &Probe) -> ProbeResult {
     let Some(scheme) = scheme else {
         TcpStream::connect((host.as_str(), *port)).await.map_err(root_cause)?;
         return Ok(ProbeResponse { status: 200, ..ProbeResponse::default() });
     };
     let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-    let mut response = client()?.get(format!("{scheme}://{host}:{port}{path}")).send().await.map_err(root_cause)?;
-    let content_type =
-        response.headers().get("content-type").and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
-    let mut body = Vec::new();
-    while body.len() < MAX_BODY_BYTES
-        && let Ok(Some(chunk)) = response.chunk().await
-    {
-        body.extend(chunk.iter().take(MAX_BODY_BYTES - body.len()));
-    }
-    Ok(ProbeResponse { status: response.status().as_u16(), content_type, body: String::from_utf8_lossy(&body).into() })
-}
-
-/// As in Marathon, checks verify no certificates and follow no redirects.
-fn client() -> Result<reqwest::Client, String> {
-    static CLIENT: OnceLock<Result<reqwest::Client, String>> = OnceLock::new();
-    let build = || {
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let builder =
-            reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).pool_max_idle_per_host(0);
-        builder.tls_danger_accept_invalid_certs(true).build().map_err(root_cause)
-    };
-    CLIENT.get_or_init(build).clone()
-}
-
-fn root_cause(error: impl std::error::Error) -> String {
-    let mut cause: &dyn std::error::Error = &error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
+    // As in Marathon, checks verify no certificates.
+    let mut fetch = Fetch::new("GET", format!("{scheme}://{host}:{port}{path}"));
+    // The prober's own timeout comes first, and names its length.
+    (fetch.timeout, fetch.max_bytes, fetch.is_insecure) = (timeout.saturating_mul(2), MAX_BODY_BYTES, true);
+    let Fetched { status, content_type, body } = fetch.send().await?;
+    Ok(ProbeResponse { status, content_type, body })
 }

@@ -1,39 +1,19 @@
 //! Mail, webhooks and chat messages.
 
-use std::{error::Error, time::Duration};
-
 use clap::Args;
-use lettre::message::Mailbox;
+use mesos_framework::notify::{self, Failure, MailFlags, Mailer, TIMEOUT};
 use reqwest::{Url, blocking::Client, redirect::Policy};
 use serde_json::{Value, json};
 
-use super::{
-    Notification,
-    mail::{self, Mailer},
-};
-
-pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+use super::Notification;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct NotifyFlags {
     /// Name of the cluster, put before the subject of notifications.
     #[arg(long = "cluster_name", value_name = "NAME")]
     cluster_name: Option<String>,
-    /// SMTP server for mail to the jobs' owners [default port: 25, or 465 with --mail_ssl].
-    #[arg(long = "mail_server", value_name = "HOST:PORT", requires = "mail_from")]
-    mail_server: Option<String>,
-    /// Sender address of the mail.
-    #[arg(long = "mail_from", value_name = "ADDRESS")]
-    mail_from: Option<Mailbox>,
-    /// SMTP user. Off loopback the server must then offer STARTTLS, unless --mail_ssl is set.
-    #[arg(long = "mail_user", value_name = "NAME", requires = "mail_password")]
-    mail_user: Option<String>,
-    /// Password of the SMTP user.
-    #[arg(long = "mail_password", value_name = "PASSWORD")]
-    mail_password: Option<String>,
-    /// Connect to the SMTP server with TLS.
-    #[arg(long = "mail_ssl")]
-    mail_ssl: bool,
+    #[command(flatten)]
+    mail: MailFlags,
     /// Webhook that receives each notification as JSON.
     #[arg(long = "http_notification_url", value_name = "URL", value_parser = http_url)]
     http_notification_url: Option<Url>,
@@ -65,15 +45,8 @@ impl NotifyFlags {
 
     /// The configured channels, with the names of their actors.
     pub(crate) fn channels(&self, hostname: Option<&str>) -> Result<Vec<(&'static str, Channel)>, String> {
-        // Fails only if a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let mut channels = Vec::new();
-        if let (Some(server), Some(from)) = (&self.mail_server, self.mail_from.clone()) {
-            let login = self.mail_user.clone().zip(self.mail_password.clone());
-            let mailer = Mailer::new(server, from, login.map(Into::into), self.mail_ssl, hostname);
-            let mailer = mailer.map_err(|why| format!("--mail_server {server:?}: {why}"))?;
-            channels.push(("mail", Channel::Mail(Box::new(mailer))));
-        }
+        channels.extend(self.mail.mailer(hostname)?.map(|mailer| ("mail", Channel::Mail(Box::new(mailer)))));
         let credentials = self.http_notification_credentials.clone();
         channels.extend(self.http_notification_url.clone().map(|url| ("webhook", Channel::Webhook { url, credentials })));
         channels.extend(self.slack_url.clone().map(|url| ("slack", Channel::Chat(url))));
@@ -82,13 +55,11 @@ impl NotifyFlags {
     }
 }
 
-pub(super) type Failure = Box<dyn Error + Send + Sync>;
-
 impl Channel {
     /// Mail and webhooks get one message per owner. An owner need not be a mail address.
     pub(super) fn recipients(&self, Notification { owners, .. }: &Notification) -> Vec<String> {
         match self {
-            Channel::Mail(_) => owners.iter().flat_map(|owner| mail::recipients(owner)).collect(),
+            Channel::Mail(_) => owners.iter().flat_map(|owner| notify::recipients(owner)).collect(),
             Channel::Webhook { .. } if !owners.is_empty() => owners.clone(),
             _ => vec![String::new()],
         }

@@ -41,7 +41,8 @@ const VIEWS: &[&str] = &[
 ];
 
 /// Routes whose handlers check that the task belongs to the caller.
-const OWN_TASKS: &[&str] = &["/api/v1", "/files/browse", "/files/download", "/files/read", "/master/agent", "/master/kill"];
+const OWN_TASKS: &[&str] =
+    &["/api/v1", "/files/archive", "/files/browse", "/files/download", "/files/read", "/master/agent", "/master/kill"];
 
 /// Their handler lets a caller run tasks only as itself.
 const OWN_FRAMEWORKS: &[&str] = &["/master/api/v1/scheduler"];

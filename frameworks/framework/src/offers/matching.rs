@@ -65,6 +65,7 @@ pub(super) struct Slot {
     pub(super) wants_rest: bool,
     /// A gang wants the offers, unless a later demand uses them.
     is_collected: bool,
+    is_avoided: bool,
 }
 
 pub(super) struct Pass {
@@ -105,7 +106,14 @@ fn match_offers<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut Ste
         return Vec::new();
     }
     let merged = AgentOffers::merge(take(&mut pool.offers).into_values());
-    let slot = |offers| Slot { offers, operations: Vec::new(), tasks: Vec::new(), wants_rest: false, is_collected: false };
+    let slot = |offers: AgentOffers| Slot {
+        is_avoided: step.queue.avoided.contains(&offers.offer().agent_id, &offers.location),
+        offers,
+        operations: Vec::new(),
+        tasks: Vec::new(),
+        wants_rest: false,
+        is_collected: false,
+    };
     let slots = merged.into_iter().map(slot).collect();
     let mut pass = Pass { slots, reservations: BTreeMap::new(), position: random, held: BTreeSet::new(), gangs: 0, random };
     if F::DESCRIPTOR.runs_replicas {
@@ -179,7 +187,8 @@ impl Pass {
     }
 
     pub(super) fn is_open(&self, slot: &Slot, role: &Role) -> bool {
-        slot.offers.offer().role == *role && (self.held.is_empty() || !self.held.contains(&key(&slot.offers)))
+        let is_held = !self.held.is_empty() && self.held.contains(&key(&slot.offers));
+        slot.offers.offer().role == *role && !slot.is_avoided && !is_held
     }
 
     /// Takes the resources of one task or gang, each from the first slot that has them. Otherwise describes the closest agent.

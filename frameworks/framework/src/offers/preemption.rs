@@ -14,7 +14,8 @@ const RETRY_INTERVAL: Duration = secs(5);
 
 /// Marks and returns the tasks to preempt for the first demand that would fit through them.
 pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
-    let offers = AgentOffers::merge(pool.offers.values().cloned());
+    let mut offers = AgentOffers::merge(pool.offers.values().cloned());
+    offers.retain(|offers| !step.queue.avoided.contains(&offers.offer().agent_id, &offers.location));
     let mut cursor = Cursor::default();
     let mut candidates = 0;
     while candidates < MAX_CANDIDATES {
@@ -38,7 +39,10 @@ pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
             let other = tasks.usage(&task.share);
             usage.saturating_add(weight) < other || (usage < other && waiting.rank < task.rank)
         };
-        let may_end = |task: &Task| task.owner != owner && (task.is_preempted || (task.is_preemptible && comes_later(task)));
+        let may_end = |task: &Task| {
+            let is_useful = task.owner != owner && !step.queue.avoided.contains(&task.agent, &task.location);
+            is_useful && (task.is_preempted || (task.is_preemptible && comes_later(task)))
+        };
 
         // Half of the difference between two shares evens them out.
         let evening = (tasks.highest_usage().saturating_sub(usage) / weight / 2).max(1);

@@ -10,7 +10,7 @@ use std::{
 
 use mesos_protocol::roles::Role;
 
-use super::{Demand, Rank};
+use super::{Demand, Rank, avoided::Avoided};
 use crate::tasks::{Tasks, shrink};
 
 /// A rank, and the owner.
@@ -32,6 +32,7 @@ pub(crate) struct Queue {
     pub(super) has_changed: bool,
     /// Why the master refuses roles.
     pub(super) refused: BTreeMap<Role, String>,
+    pub(super) avoided: Avoided,
 }
 
 #[derive(Clone)]
@@ -73,6 +74,7 @@ impl Queue {
             promoted: None,
             has_changed: false,
             refused: BTreeMap::new(),
+            avoided: Avoided::default(),
         }
     }
 
@@ -108,7 +110,7 @@ impl Queue {
             (since, _) => since.unwrap_or(now).as_micros() as u64,
         };
         let rank = Rank { negated_priority: -i64::from(demand.priority), since_micros };
-        let constraints = serde_json::json!(demand.constraints);
+        let constraints = serde_json::json!([demand.constraints, demand.lenient_constraints]);
         let (share, needs, kind) = (&demand.share, &demand.needs, &demand.replica);
         let class =
             format!("{share:?} {role} {needs:?} {constraints} {} {} {kind:?}", demand.unit(), demand.holds_offers).into();

@@ -26,10 +26,15 @@ impl Spread {
 
     pub(crate) fn add(&mut self, agent: &AgentId, location: &Location) {
         self.placed.add(location);
-        *self.agents.entry(agent.clone()).or_default() += 1;
+        self.occupy(agent);
         for (field, counts) in &mut self.fields {
             *counts.entry(location.get(field).unwrap_or_default().to_owned()).or_default() += 1;
         }
+    }
+
+    /// Counts a task for its agent alone.
+    pub(crate) fn occupy(&mut self, agent: &AgentId) {
+        *self.agents.entry(agent.clone()).or_default() += 1;
     }
 
     pub(super) fn excludes(&self, agent: &AgentId) -> bool {

@@ -49,11 +49,13 @@ impl Replicas {
             (home.site, home.is_confirmed) = (site.clone(), true);
         }
         let described = describe(self, index, version, &site);
+        let needs_approval = self.needs_approval;
         let replica = self.edit(index)?;
         let draft = match described {
             Ok((draft, configuration)) => {
                 let info = draft.clone().on(member.agent.clone(), placement.task_id.clone());
-                replica.run = Some(Run::new(&info, version, configuration, site));
+                let run = replica.run.insert(Run::new(&info, version, configuration, site));
+                run.passes_check &= !needs_approval;
                 Some(draft)
             }
             Err(message) => {
@@ -83,16 +85,18 @@ impl Replicas {
         let mut needs_spread = false;
         for (index, replica) in &mut self.replicas {
             // A surplus replica has to run in order to leave.
-            let is_wanted = *index < target.count || (replica.has_joined && super::membership::must_leave(target));
+            let is_wanted =
+                target.version_of(*index).is_some() || (replica.has_joined && super::membership::must_leave(target));
             if let Some(home) = &replica.home {
                 step.own(&home.id, &home.role, is_wanted || replica.run.is_some());
             }
             let group = || self.group.clone();
+            let launch_at = target.launches_after.max(step.now + replica.backoff.remaining(step.now));
             let kind = match &replica.home {
                 _ if !is_wanted || replica.run.is_some() => None,
                 None if policy.is_stateful => Some(Kind::Reserve { group: group(), volume: policy.volume }),
                 _ if replica.is_new && new_ones_wait => None,
-                _ if !Self::is_due(&mut self.wake_at, step.now + replica.backoff.remaining(step.now), step) => None,
+                _ if !Self::is_due(&mut self.wake_at, launch_at, step) => None,
                 None => Some(Kind::Launch { group: group() }),
                 Some(Home { id, site, volume, .. }) => Some(Kind::OnReservation(Claim {
                     id: id.clone(),
@@ -115,6 +119,7 @@ impl Replicas {
                     let since = step.now + Duration::from_micros((*index).into());
                     let mut demand = (target.demand)(replica.version).for_replica(kind.clone()).since(since);
                     demand.spreads_over_regions = policy.spread.iter().any(|field| field == "@region");
+                    demand.constraints.extend(target.constraints.into_iter().flat_map(|of_index| of_index(*index)));
                     step.want(&owner, demand);
                 }
                 None => step.withdraw(&owner),
@@ -138,6 +143,7 @@ impl Replicas {
         for replica in self.replicas.values() {
             let site = replica.home.as_ref().map(|home| &home.site).or(replica.run.as_ref().map(|run| &run.site));
             site.into_iter().for_each(|site| spread.add(&site.agent, &site.location));
+            replica.old.iter().filter(|_| policy.counts_replaced).for_each(|old| spread.occupy(&old.site.agent));
         }
         step.spreads.insert(self.group.clone(), spread);
     }

@@ -70,7 +70,8 @@ impl Replicas {
 
     pub(super) fn add_replicas(&mut self, target: &Target<'_>, step: &mut Step) {
         for index in 0..target.count {
-            let replica = self.replicas.entry(index).or_insert_with(|| Replica::new(target.version));
+            let Some(version) = target.version_of(index) else { continue };
+            let replica = self.replicas.entry(index).or_insert_with(|| Replica::new(version));
             if replica.is_leaving {
                 // The restart ends the attempt to leave, and joining undoes what that has done.
                 (replica.is_leaving, replica.has_joined, replica.is_new) = (false, false, true);
@@ -88,7 +89,8 @@ impl Replicas {
     pub(super) fn remove_surplus(&mut self, target: &Target<'_>, step: &mut Step) {
         let is_gradual = must_leave(target) || (target.policy.is_stateful && target.count > 0 && !target.skips_leaving);
         let mut may_begin = !is_gradual || self.unavailable(true, target.policy, step) < target.policy.max_unavailable;
-        for index in Vec::from_iter(self.replicas.range(target.count..).rev().map(|(index, _)| *index)) {
+        for index in Vec::from_iter(self.replicas.keys().rev().copied().filter(|index| target.version_of(*index).is_none()))
+        {
             let Some(replica) = self.replicas.get_mut(&index) else { continue };
             self.is_disrupting |= is_gradual && replica.run.is_some() && !replica.is_leaving;
             if must_leave(target) && replica.has_joined {

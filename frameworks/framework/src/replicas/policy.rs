@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use libprocess::time::{mins, secs};
+use mesos_driver::placement::Constraint;
 
 use crate::offers::Demand;
 
@@ -25,10 +26,19 @@ pub struct Target<'a> {
     pub skips_canaries: bool,
     /// Removes surplus replicas at once, without [leaving](super::Replicas::leaving). A count of 0 does that too.
     pub skips_leaving: bool,
+    /// The version of each index below `count`, if not all should have `version`. `None` leaves the index empty.
+    pub versions: Option<&'a dyn Fn(u32) -> Option<u64>>,
+    /// A batch that [switches together](Policy::switches_together) waits, with its old tasks, even when it
+    /// [could switch](super::Replicas::awaits_switch).
+    pub holds_switch: bool,
+    /// Further constraints for an index. They must not count tasks, as `UNIQUE` does.
+    pub constraints: Option<&'a dyn Fn(u32) -> Vec<Constraint>>,
+    /// No task is launched before this time since the Unix epoch.
+    pub launches_after: Duration,
 }
 
 impl<'a> Target<'a> {
-    /// A target whose other members are false.
+    /// A target whose other members are false or empty.
     pub fn new(version: u64, count: u32, policy: &'a Policy, demand: &'a dyn Fn(u64) -> Demand) -> Target<'a> {
         Target {
             version,
@@ -39,7 +49,19 @@ impl<'a> Target<'a> {
             may_fail: false,
             skips_canaries: false,
             skips_leaving: false,
+            versions: None,
+            holds_switch: false,
+            constraints: None,
+            launches_after: Duration::ZERO,
         }
+    }
+
+    /// The version that a replica should have, or `None` if it should not run.
+    pub fn version_of(&self, index: u32) -> Option<u64> {
+        if index >= self.count {
+            return None;
+        }
+        self.versions.map_or(Some(self.version), |versions| versions(index))
     }
 }
 
@@ -51,6 +73,8 @@ pub struct Policy {
     pub spread: Vec<String>,
     /// No agent gets two replicas.
     pub is_one_per_agent: bool,
+    /// For that, a task that is being replaced counts too.
+    pub counts_replaced: bool,
     /// Each replica reserves its resources and ports, and always runs there. The role must not be `*`.
     pub is_stateful: bool,
     /// The size of a stateful replica's volume, in MiB.
@@ -70,6 +94,10 @@ pub struct Policy {
     pub surges: bool,
     /// The number of replicas that are updated at one time.
     pub batch: u32,
+    /// A batch ends when all its replicas, and all new ones, have been watched. Only then do its old tasks stop.
+    pub switches_together: bool,
+    /// A task is up only once the framework has [approved](super::Replicas::approve) it. It must have no check of its own.
+    pub needs_approval: bool,
     /// How long an updated replica must stay ready.
     pub watch: Duration,
     /// The number of replicas that are updated first, alone.
@@ -87,6 +115,7 @@ impl Default for Policy {
         Policy {
             spread: Vec::new(),
             is_one_per_agent: false,
+            counts_replaced: false,
             is_stateful: false,
             volume: None,
             starts_in_order: false,
@@ -96,6 +125,8 @@ impl Default for Policy {
             confirms: false,
             surges: true,
             batch: 1,
+            switches_together: false,
+            needs_approval: false,
             watch: secs(5),
             canaries: 0,
             canary_watch: mins(1),

@@ -84,7 +84,7 @@ pub struct Run {
     /// Its command has started.
     pub is_running: bool,
     is_healthy: bool,
-    passes_check: bool,
+    pub(super) passes_check: bool,
     /// Since when it has been running, healthy and passing its check.
     pub(super) up_since: Option<Duration>,
     pub(super) has_been_up: bool,
@@ -136,10 +136,19 @@ impl Run {
                 CheckStatus::Command(Some(0)) | CheckStatus::Http(Some(200..400)) | CheckStatus::Tcp(Some(true))
             );
         }
+        self.note_whether_up(now);
+        before != (self.is_running, self.is_healthy, self.passes_check)
+    }
+
+    pub(super) fn approve(&mut self, now: Duration) {
+        self.passes_check = true;
+        self.note_whether_up(now);
+    }
+
+    fn note_whether_up(&mut self, now: Duration) {
         let is_up = self.is_running && self.is_healthy && self.passes_check;
         self.up_since = self.up_since.or(Some(now)).filter(|_| is_up);
         self.has_been_up |= is_up;
-        before != (self.is_running, self.is_healthy, self.passes_check)
     }
 }
 

@@ -44,6 +44,11 @@ impl Replicas {
         }
     }
 
+    /// Whether only [`Target::holds_switch`] kept a batch from ending in the last `advance`.
+    pub fn awaits_switch(&self) -> bool {
+        self.awaits_switch
+    }
+
     pub(super) fn begin_rollout(&mut self, target: &Target<'_>, step: &mut Step) {
         if self.rollout.version != target.version {
             self.rollout = Rollout { version: target.version, is_active: true, ..Rollout::default() };
@@ -67,11 +72,39 @@ impl Replicas {
         self.rollout.is_active && !target.skips_canaries && self.rollout.passed < target.policy.canaries
     }
 
+    /// Whether a batch that switches together has to wait.
+    fn holds_batch(&mut self, target: &Target<'_>, watch: Duration, step: &Step) -> bool {
+        let is_member = |(index, replica): &(&u32, &Replica)| {
+            let is_added = |version| replica.is_new && self.rollout.is_active && version == target.version;
+            target.version_of(**index).is_some_and(|version| replica.is_updating || is_added(version))
+        };
+        let mut members = self.replicas.iter().filter(is_member).peekable();
+        if members.peek().is_none() {
+            return false;
+        }
+        let up_since = |(index, replica): (&u32, &Replica)| {
+            let is_wanted = |run: &&Run| Some(run.version) == target.version_of(*index);
+            replica.run.as_ref().filter(|run| run.is_up()).filter(is_wanted)?.up_since
+        };
+        let Some(last) = members.try_fold(Duration::ZERO, |last, member| Some(last.max(up_since(member)?))) else {
+            return true;
+        };
+        if !Self::is_due(&mut self.wake_at, last + watch, step) {
+            return true;
+        }
+        self.awaits_switch = target.holds_switch;
+        target.holds_switch
+    }
+
     /// Ends the updates and first starts of the replicas that have been ready for long enough.
     pub(super) fn finish_watches(&mut self, target: &Target<'_>, step: &mut Step) {
         let policy = target.policy;
         let watch = if self.is_at_canaries(target) { policy.canary_watch } else { policy.watch };
         let passed = self.rollout.passed;
+        self.awaits_switch = false;
+        if policy.switches_together && self.holds_batch(target, watch, step) {
+            return;
+        }
         for (index, replica) in self.replicas.range_mut(..target.count) {
             let Some(run) = replica.run.as_ref().filter(|run| replica.has_joined && run.is_up()) else { continue };
             if !replica.is_new && !replica.is_updating && replica.message.is_none() {
@@ -133,12 +166,13 @@ impl Replicas {
         let is_paused = self.rollout.failure.is_some();
         let mut waiting = Vec::new();
         for (index, replica) in self.replicas.range_mut(..target.count) {
-            if replica.restore_old(target.version, step) {
+            let Some(version) = target.version_of(*index) else { continue };
+            if replica.restore_old(version, step) {
                 self.edited.insert(*index);
             }
             let is_stopping = replica.run.as_ref().is_some_and(|run| run.is_stopping);
-            let has_version = replica.version == target.version;
-            if replica.is_current(target.version) || (has_version && is_stopping) || (is_paused && !has_version) {
+            let has_version = replica.version == version;
+            if replica.is_current(version) || (has_version && is_stopping) || (is_paused && !has_version) {
                 continue;
             }
             // Restarting these takes nothing away: they serve nobody, or are in the batch already.
@@ -146,7 +180,7 @@ impl Replicas {
             let is_idle = replica.is_new || replica.is_updating || (has_version && has_never_been_up);
             let serves = replica.has_joined && replica.run.as_ref().is_some_and(Run::is_up);
             if is_idle && !serves {
-                replica.version = target.version;
+                replica.version = version;
                 replica.backoff.reset();
                 replica.run.iter_mut().for_each(|run| run.stop(step));
                 self.edited.insert(*index);
@@ -184,7 +218,7 @@ impl Replicas {
             }
             in_batch += u32::from(is_outside);
             unavailable += u32::from(is_ready);
-            replica.version = target.version;
+            replica.version = target.version_of(index).unwrap_or(target.version);
             replica.replace_task(in_place, step);
             replica.is_updating = true;
             self.rollout.progress_at = None;
@@ -208,6 +242,10 @@ impl Replicas {
             return;
         }
         if self.has_converged(target) {
+            // The framework may go on to move the replicas that it has left at another version.
+            if self.replicas.range(..target.count).any(|(_, replica)| replica.version != target.version) {
+                return;
+            }
             self.rollout = Rollout { version: target.version, ..Rollout::default() };
             return self.save_rollout(step);
         }

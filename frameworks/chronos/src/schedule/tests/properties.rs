@@ -1,10 +1,11 @@
 //! Properties of schedules.
 
 use jiff::{ToSpan, tz::TimeZone};
+use mesos_framework::schedule::time_zone;
 use proptest::{collection::btree_set, prelude::*};
 
 use crate::{
-    schedule::{Schedule, zone},
+    schedule::Schedule,
     time::{Millis, iso, timestamp},
 };
 
@@ -21,7 +22,7 @@ fn instant() -> impl Strategy<Value = Millis> {
 
 /// Often within days of a change of the clocks.
 fn near_transition(zone: &str, time: Millis, shift: Millis) -> Millis {
-    let zone = zone::parse(zone).unwrap_or(TimeZone::UTC);
+    let zone = time_zone(zone).unwrap_or(TimeZone::UTC);
     let transition = zone.following(timestamp(time)).next();
     transition.map_or(time, |transition| transition.timestamp().as_millisecond()) + shift
 }

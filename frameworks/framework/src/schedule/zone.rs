@@ -1,4 +1,4 @@
-//! `scheduleTimeZone`, which takes the names that Java knows.
+//! Time zones by the names that Java knows.
 
 use jiff::tz::{Offset, TimeZone};
 
@@ -34,7 +34,8 @@ const SHORT_IDS: [(&str, &str); 28] = [
     ("VST", "Asia/Ho_Chi_Minh"),
 ];
 
-pub(super) fn parse(name: &str) -> Option<TimeZone> {
+/// A name such as `Europe/Berlin`, `PST` or `GMT+8`.
+pub fn parse(name: &str) -> Option<TimeZone> {
     if let Some(offset) = name.strip_prefix("GMT").and_then(offset) {
         return Some(TimeZone::fixed(offset));
     }

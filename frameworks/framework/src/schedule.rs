@@ -1,38 +1,59 @@
-//! Cron expressions, with an optional leading field for seconds.
+//! Cron expressions and time zones. Times are milliseconds since the Unix epoch.
+
+mod zone;
 
 use std::cmp::Ordering;
 
 use croner::{
-    CivilDate, CivilDateTime, CivilTime, Cron, CronDateTime, CronError, Resolution, Weekday,
-    parser::{CronParser, FixedTimeRule},
+    CivilDate, CivilDateTime, CivilTime, CronDateTime, CronError, Resolution, Weekday,
+    parser::{CronParser, CronParserBuilder, FixedTimeRule, Seconds},
 };
-use jiff::{civil::DateTime, tz::TimeZone};
+pub use jiff::tz::TimeZone;
+use jiff::{Timestamp, civil::DateTime};
 
-use crate::time::{Millis, timestamp};
+pub use self::zone::parse as time_zone;
 
+const MAX_EXPRESSION_BYTES: usize = 4096;
+
+/// A cron expression in a time zone.
 #[derive(Clone, Debug)]
-pub(crate) struct Expression {
-    cron: Box<Cron>,
+pub struct Cron {
+    cron: Box<croner::Cron>,
     zone: TimeZone,
 }
 
-impl Expression {
-    pub(super) fn parse(text: &str, zone: TimeZone, since: Millis) -> Result<Expression, String> {
-        let parser = CronParser::builder().sloppy_ranges(true).fixed_time_rule(FixedTimeRule::NoWildcard).build();
+impl Cron {
+    /// Five fields, with an optional leading one for seconds. It must match a time after `since`.
+    pub fn parse(text: &str, zone: TimeZone, since: i64) -> Result<Cron, String> {
+        Cron::parse_with(CronParser::builder(), text, zone, since)
+    }
+
+    /// Quartz's form: seconds come first, Sunday is 1, and a year may follow.
+    pub fn parse_quartz(text: &str, zone: TimeZone, since: i64) -> Result<Cron, String> {
+        Cron::parse_with(CronParser::builder().seconds(Seconds::Required).alternative_weekdays(true), text, zone, since)
+    }
+
+    fn parse_with(parser: CronParserBuilder, text: &str, zone: TimeZone, since: i64) -> Result<Cron, String> {
+        if text.len() > MAX_EXPRESSION_BYTES {
+            return Err("it is longer than 4,096 bytes".into());
+        }
+        let parser = parser.sloppy_ranges(true).fixed_time_rule(FixedTimeRule::NoWildcard).build();
         let cron = parser.parse(text).map_err(|error| error.to_string().trim_end_matches('.').to_owned())?;
-        let expression = Expression { cron: Box::new(cron), zone };
+        let expression = Cron { cron: Box::new(cron), zone };
         expression.after(since).map(|_| expression).ok_or_else(|| "it matches no future date".into())
     }
 
-    pub(super) fn after(&self, time: Millis) -> Option<Millis> {
+    /// The first match later than `time`.
+    pub fn after(&self, time: i64) -> Option<i64> {
         Some(self.cron.find_next_occurrence(&self.at(time), false).ok()?.second * 1000)
     }
 
-    pub(super) fn latest(&self, time: Millis) -> Option<Millis> {
+    /// The last match up to and including `time`.
+    pub fn latest(&self, time: i64) -> Option<i64> {
         Some(self.cron.find_previous_occurrence(&self.at(time), true).ok()?.second * 1000)
     }
 
-    fn at(&self, time: Millis) -> Second<'_> {
+    fn at(&self, time: i64) -> Second<'_> {
         Second { second: time.div_euclid(1000), zone: &self.zone }
     }
 }
@@ -46,7 +67,7 @@ struct Second<'a> {
 
 impl Second<'_> {
     fn wall_clock(&self) -> DateTime {
-        self.zone.to_datetime(timestamp(self.second * 1000))
+        self.zone.to_datetime(Timestamp::from_second(self.second).unwrap_or(Timestamp::MAX))
     }
 }
 

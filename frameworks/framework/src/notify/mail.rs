@@ -17,9 +17,9 @@ use lettre::{
 };
 use reqwest::Url;
 
-use super::channel::{Failure, TIMEOUT};
+use super::{Failure, TIMEOUT};
 
-pub(crate) struct Mailer {
+pub struct Mailer {
     host: String,
     port: u16,
     from: Mailbox,
@@ -68,7 +68,7 @@ impl Mailer {
     }
 
     /// Blocks until the server has answered.
-    pub(super) fn send(&self, to: &str, subject: String, text: String) -> Result<(), Failure> {
+    pub fn send(&self, to: &str, subject: String, text: String) -> Result<(), Failure> {
         let headers = Message::builder().from(self.from.clone()).to(to.parse()?).subject(subject).message_id(None);
         let mail = headers.header(ContentType::TEXT_PLAIN).body(text)?;
         let mut connection = self.connect()?;
@@ -112,7 +112,7 @@ fn greeting(hostname: Option<&str>) -> ClientId {
 }
 
 /// The mailboxes in one owner. An owner is free text, so unless it is one mailbox, the addresses are picked from its words.
-pub(super) fn recipients(owner: &str) -> Vec<String> {
+pub fn recipients(owner: &str) -> Vec<String> {
     if owner.parse::<Mailbox>().is_ok() {
         return vec![owner.to_owned()];
     }

@@ -1,0 +1,150 @@
+//! HTTP requests that a scheduler makes: health checks, webhooks and calls of a load balancer.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::OnceLock,
+    time::Duration,
+};
+
+use reqwest::{Client, Method, Url, redirect::Policy};
+use serde_json::Value;
+
+/// The requests that one leader has in progress. Others wait.
+const MAX_RUNNING: usize = 256;
+
+/// A request. It uses no proxy, and follows no redirect.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Fetch {
+    pub method: &'static str,
+    pub url: String,
+    /// It is sent as JSON.
+    pub body: Option<Value>,
+    /// For the whole exchange.
+    pub timeout: Duration,
+    /// The rest of a longer response is not read.
+    pub max_bytes: usize,
+    /// Accepts any certificate, as health checks do.
+    pub is_insecure: bool,
+}
+
+/// A response.
+#[derive(Clone, Debug, Default)]
+pub struct Fetched {
+    pub status: u16,
+    pub content_type: String,
+    pub body: String,
+}
+
+impl Fetched {
+    pub fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+}
+
+/// Checks that `text` is an `http://` or `https://` URL.
+pub fn check_url(text: &str) -> Result<String, String> {
+    match Url::parse(text) {
+        Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(text.to_owned()),
+        _ => Err("expected an http:// or https:// URL".to_owned()),
+    }
+}
+
+impl Fetch {
+    /// A request without a body, which may take 10 s and reads 8 KiB.
+    pub fn new(method: &'static str, url: impl Into<String>) -> Fetch {
+        Fetch { method, url: url.into(), body: None, timeout: Duration::from_secs(10), max_bytes: 8192, is_insecure: false }
+    }
+
+    /// The error does not contain the URL, which may be a secret.
+    pub async fn send(self) -> Result<Fetched, String> {
+        let method = Method::from_bytes(self.method.as_bytes()).map_err(root_cause)?;
+        let mut request = client(self.is_insecure)?.request(method, &self.url).timeout(self.timeout);
+        if let Some(body) = &self.body {
+            request = request.json(body);
+        }
+        let mut response = request.send().await.map_err(|error| root_cause(error.without_url()))?;
+        let content_type = response.headers().get("content-type").and_then(|value| value.to_str().ok());
+        let content_type = content_type.unwrap_or_default().to_owned();
+        let mut body = Vec::new();
+        while body.len() < self.max_bytes
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            body.extend(chunk.iter().take(self.max_bytes - body.len()));
+        }
+        Ok(Fetched { status: response.status().as_u16(), content_type, body: String::from_utf8_lossy(&body).into() })
+    }
+}
+
+fn client(is_insecure: bool) -> Result<Client, String> {
+    static CLIENTS: [OnceLock<Result<Client, String>>; 2] = [OnceLock::new(), OnceLock::new()];
+    let build = || {
+        // Fails only if a provider is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let builder = Client::builder().no_proxy().redirect(Policy::none()).pool_max_idle_per_host(0);
+        builder.tls_danger_accept_invalid_certs(is_insecure).build().map_err(root_cause)
+    };
+    CLIENTS[usize::from(is_insecure)].get_or_init(build).clone()
+}
+
+/// The message of an error's innermost source.
+pub fn root_cause(error: impl std::error::Error) -> String {
+    let mut cause: &dyn std::error::Error = &error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
+}
+
+/// The requests that wait or run, at most one for each key.
+#[derive(Default)]
+pub(crate) struct Fetches {
+    /// `None` while it runs.
+    by_key: BTreeMap<String, Option<Fetch>>,
+    waiting: VecDeque<String>,
+}
+
+impl Fetches {
+    pub(crate) fn contains(&self, key: &str) -> bool {
+        self.by_key.contains_key(key)
+    }
+
+    pub(crate) fn add(&mut self, key: String, fetch: Fetch) {
+        if !self.contains(&key) {
+            self.waiting.push_back(key.clone());
+            self.by_key.insert(key, Some(fetch));
+        }
+    }
+
+    /// The next request that may start.
+    pub(crate) fn start(&mut self) -> Option<(String, Fetch)> {
+        if self.by_key.len() - self.waiting.len() >= MAX_RUNNING {
+            return None;
+        }
+        let key = self.waiting.pop_front()?;
+        let fetch = self.by_key.get_mut(&key)?.take()?;
+        Some((key, fetch))
+    }
+
+    pub(crate) fn finish(&mut self, key: &str) {
+        self.by_key.remove(key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter::from_fn;
+
+    use super::*;
+
+    #[test]
+    fn limits_running_requests_and_repeats_no_key() {
+        let mut fetches = Fetches::default();
+        for number in (0..300).chain(0..300) {
+            fetches.add(number.to_string(), Fetch::new("GET", "http://localhost/"));
+        }
+        assert_eq!(from_fn(|| fetches.start()).count(), MAX_RUNNING);
+        (0..MAX_RUNNING).for_each(|number| fetches.finish(&number.to_string()));
+        assert_eq!(from_fn(|| fetches.start()).count(), 300 - MAX_RUNNING);
+    }
+}

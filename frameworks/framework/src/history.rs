@@ -1,0 +1,169 @@
+//! Stored records of what has ended, such as tasks and updates. The oldest are dropped to stay within a [`Retention`].
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::{
+    Step,
+    table::{self, LoadError, Snapshot},
+    tasks::shrink,
+};
+
+/// The expired records that one addition drops, so that its cost stays small.
+const MAX_EXPIRED: usize = 64;
+
+/// How much a [`History`] keeps.
+#[derive(Clone, Copy, Debug)]
+pub struct Retention {
+    /// The number of records of one owner.
+    pub per_owner: usize,
+    /// The stored size of all records.
+    pub bytes: usize,
+    /// An older record is dropped when another one is added.
+    pub age: Duration,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Record<T> {
+    owner: String,
+    id: String,
+    added_millis: u64,
+    value: T,
+    #[serde(skip)]
+    bytes: usize,
+}
+
+/// Records in the order of their addition. Each has an owner, and an id that is unique within the history.
+pub struct History<T> {
+    prefix: &'static str,
+    retention: Retention,
+    records: BTreeMap<u64, Record<T>>,
+    by_id: BTreeMap<String, u64>,
+    by_owner: BTreeMap<String, BTreeSet<u64>>,
+    bytes: usize,
+}
+
+impl<T: Serialize + DeserializeOwned> History<T> {
+    /// Reads the keys that start with `prefix`, such as `history/task/`.
+    pub fn load(stored: &Snapshot, prefix: &'static str, retention: Retention) -> Result<History<T>, LoadError> {
+        let (records, by_id, by_owner) = Default::default();
+        let mut history = History { prefix, retention, records, by_id, by_owner, bytes: 0 };
+        for (name, value) in stored.bytes(prefix) {
+            let error = |why: String| LoadError::new(format!("{prefix}{name}"), why);
+            let number = name.parse::<u64>().map_err(|why| error(why.to_string()))?;
+            let record: Record<T> = serde_json::from_slice(value).map_err(|why| error(why.to_string()))?;
+            history.index(number, Record { bytes: value.len(), ..record });
+        }
+        Ok(history)
+    }
+
+    /// The record with an id.
+    pub fn get(&self, id: &str) -> Option<&T> {
+        Some(&self.records[self.by_id.get(id)?].value)
+    }
+
+    /// An owner's records, the newest first.
+    pub fn of<'a>(&'a self, owner: &str) -> impl DoubleEndedIterator<Item = &'a T> + use<'a, T> {
+        self.by_owner.get(owner).into_iter().flatten().rev().map(|number| &self.records[number].value)
+    }
+
+    /// All records, the newest first.
+    pub fn all(&self) -> impl DoubleEndedIterator<Item = &T> {
+        self.records.values().rev().map(|record| &record.value)
+    }
+
+    /// The owners that have records.
+    pub fn owners(&self) -> impl Iterator<Item = &str> {
+        self.by_owner.keys().map(String::as_str)
+    }
+
+    /// Adds a record, in place of the one with this id, and drops those beyond the retention.
+    pub fn add(&mut self, owner: &str, id: &str, value: T, step: &mut Step) {
+        let number = self.records.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.remove(id, step);
+        let added_millis = step.now.as_millis() as u64;
+        let mut record = Record { owner: owner.to_owned(), id: id.to_owned(), added_millis, value, bytes: 0 };
+        let write = table::put(self.key(number), &record);
+        record.bytes = write.value.as_ref().map_or(0, |value| value.len());
+        step.write(write);
+        self.index(number, record);
+
+        while let Some(own) = self.by_owner.get(owner).filter(|own| own.len() > self.retention.per_owner) {
+            own.first().copied().into_iter().for_each(|oldest| self.drop_record(oldest, step));
+        }
+        let mut expired = 0;
+        while let Some((&oldest, record)) = self.records.first_key_value() {
+            let age = Duration::from_millis(added_millis.saturating_sub(record.added_millis));
+            if self.bytes <= self.retention.bytes && (age <= self.retention.age || expired >= MAX_EXPIRED) {
+                break;
+            }
+            expired += 1;
+            self.drop_record(oldest, step);
+        }
+    }
+
+    /// Removes a record, if it exists.
+    pub fn remove(&mut self, id: &str, step: &mut Step) {
+        if let Some(&number) = self.by_id.get(id) {
+            self.drop_record(number, step);
+        }
+    }
+
+    /// Removes an owner's records.
+    pub fn forget(&mut self, owner: &str, step: &mut Step) {
+        for number in self.by_owner.get(owner).cloned().unwrap_or_default() {
+            self.drop_record(number, step);
+        }
+    }
+
+    fn key(&self, number: u64) -> String {
+        format!("{}{number}", self.prefix)
+    }
+
+    fn index(&mut self, number: u64, record: Record<T>) {
+        self.bytes += record.bytes;
+        self.by_id.insert(record.id.clone(), number);
+        self.by_owner.entry(record.owner.clone()).or_default().insert(number);
+        self.records.insert(number, record);
+    }
+
+    fn drop_record(&mut self, number: u64, step: &mut Step) {
+        let Some(record) = self.records.remove(&number) else { return };
+        self.bytes -= record.bytes;
+        self.by_id.remove(&record.id);
+        shrink(&mut self.by_owner, &record.owner, |numbers| _ = numbers.remove(&number));
+        step.delete(self.key(number));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libprocess::time::secs;
+
+    use super::*;
+    use crate::{Descriptor, Settings};
+
+    #[test]
+    fn keeps_the_newest_within_each_limit() {
+        let stored = Snapshot::default();
+        let mut step = Step::new(&Descriptor::new("test", "", 1), Settings::default(), &stored, secs(0), 0);
+        let retention = Retention { per_owner: 2, bytes: 1000, age: secs(60) };
+        let mut history = History::<String>::load(&stored, "history/", retention).unwrap();
+        for (owner, id) in [("a", "1"), ("b", "2"), ("a", "3"), ("a", "4"), ("b", "2")] {
+            history.add(owner, id, id.to_owned(), &mut step);
+        }
+        assert_eq!(Vec::from_iter(history.all()), ["2", "4", "3"]);
+        assert_eq!(Vec::from_iter(history.of("a")), ["4", "3"]);
+
+        history.add("c", "large", "x".repeat(860), &mut step);
+        assert_eq!(history.all().count(), 2);
+        step.now = secs(61);
+        history.add("c", "5", "5".to_owned(), &mut step);
+        assert_eq!(Vec::from_iter(history.all()), ["5"]);
+        assert_eq!(Vec::from_iter(history.owners()), ["c"]);
+    }
+}
