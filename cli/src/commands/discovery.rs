@@ -23,7 +23,7 @@ use crate::{
 pub(crate) struct LbArgs {
     #[command(flatten)]
     config: lb::Config,
-    /// The masters to ask for Marathon's address at the start, unless --marathon or --services is set.
+    /// The masters to ask for Marathon's address at the start, unless --marathon, --services or --singularity is set.
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT")]
     master: Option<String>,
     /// Print the HAProxy configuration and exit.
@@ -50,7 +50,7 @@ pub(super) fn lb(mut args: LbArgs, loaded: &Loaded, as_json: bool) -> Result<(),
         signals::hold_back()?;
     }
     let has_default_marathon = loaded.settings.get("marathon").is_some_and(|setting| setting.source == Source::Default);
-    let lacks_marathon = has_default_marathon && args.config.only_services();
+    let lacks_marathon = has_default_marathon && args.config.drop_default_marathon();
     if let Some(master) = &args.master {
         let remote = RemoteFlags::without_contexts(master.clone(), args.key.clone());
         if has_default_marathon && !lacks_marathon {

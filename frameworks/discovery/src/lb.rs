@@ -1,4 +1,5 @@
-//! A load balancer for Marathon's apps and the services of stacks: configures and reloads HAProxy, following marathon-lb's labels.
+//! A load balancer for Marathon's apps, the services of stacks and Singularity's requests. It configures and reloads HAProxy,
+//! following marathon-lb's labels.
 
 mod access;
 mod balancer;
@@ -30,7 +31,8 @@ use crate::{
 pub use explain::label_problems;
 
 const REFRESH_PERIOD: Duration = secs(30);
-const SERVICES_POLL_PERIOD: Duration = secs(1);
+/// Singularity stops a task 3 s after it has left the list, so this must stay well below that.
+const POLL_PERIOD: Duration = secs(1);
 
 /// The load balancer's settings, under marathon-lb's flag names.
 #[derive(Args, Clone, Debug)]
@@ -48,6 +50,9 @@ pub struct Config {
     /// Also expose the services of stacks: the services scheduler's instances, separated by commas.
     #[arg(long, env = "MESOS_LB_SERVICES", value_name = "HOST:PORT", value_delimiter = ',', value_parser = parse_node)]
     services: Vec<Instance>,
+    /// Also expose Singularity's load-balanced requests: its instances, separated by commas.
+    #[arg(long, env = "MESOS_LB_SINGULARITY", value_name = "HOST:PORT", value_delimiter = ',', value_parser = parse_node)]
+    singularity: Vec<Instance>,
     /// Basic authentication for a Marathon URL.
     #[arg(long, value_name = "USER:PASSWORD")]
     auth_credentials: Option<String>,
@@ -81,7 +86,7 @@ pub struct Config {
     /// IP address that HAProxy listens on, unless an app sets BIND_ADDR.
     #[arg(long, value_name = "IP", default_value = "0.0.0.0")]
     bind_addr: IpAddr,
-    /// Port for virtual hosts.
+    /// Port for virtual hosts and for Singularity's base paths.
     #[arg(long, value_name = "PORT", default_value_t = 80)]
     http_port: u16,
     /// Port for virtual hosts with TLS.
@@ -118,7 +123,7 @@ fn parse_network(text: &str) -> Result<String, &'static str> {
 impl Config {
     /// An instance that the node must be able to reach over QUIC, if there is one.
     pub fn marathon_node(&self) -> Option<SocketAddr> {
-        let mut instances = self.marathon.iter().chain(&self.services);
+        let mut instances = self.frameworks().flat_map(|kind| self.instances(kind));
         instances.find_map(|instance| if let Instance::Node(address) = instance { Some(*address) } else { None })
     }
 
@@ -127,18 +132,25 @@ impl Config {
         Config { has_users: snapshots.into_iter().any(|snapshot| snapshot["policyEnforced"] == true), ..self.clone() }
     }
 
-    /// Leaves Marathon out, if `--services` is set. Returns whether it is.
+    /// Leaves Marathon out, if the flags name another framework. Returns whether they do.
     #[doc(hidden)]
-    pub fn only_services(&mut self) -> bool {
-        if !self.services.is_empty() {
+    pub fn drop_default_marathon(&mut self) -> bool {
+        if self.frameworks().any(|kind| kind != Kind::Marathon) {
             self.marathon.clear();
         }
         self.marathon.is_empty()
     }
 
     fn frameworks(&self) -> impl Iterator<Item = Kind> {
-        let all = [(Kind::Marathon, &self.marathon), (Kind::Services, &self.services)];
-        all.into_iter().filter(|(_, instances)| !instances.is_empty()).map(|(kind, _)| kind)
+        [Kind::Marathon, Kind::Services, Kind::Singularity].into_iter().filter(|kind| !self.instances(*kind).is_empty())
+    }
+
+    fn instances(&self, kind: Kind) -> &[Instance] {
+        match kind {
+            Kind::Marathon => &self.marathon,
+            Kind::Services => &self.services,
+            Kind::Singularity => &self.singularity,
+        }
     }
 
     /// Reads from this instance of Marathon, in place of `--marathon`.
@@ -147,8 +159,8 @@ impl Config {
     }
 
     fn upstream(&self, kind: Kind) -> Result<Upstream, Exit> {
-        if kind == Kind::Services {
-            return Upstream::framework(kind, self.services.clone(), None);
+        if kind != Kind::Marathon {
+            return Upstream::framework(kind, self.instances(kind).to_vec(), None);
         }
         let from_file = self.marathon_auth_credential_file.as_ref().map(std::fs::read_to_string).transpose();
         let from_file = from_file.map_err(|error| Exit::failed(format!("--marathon-auth-credential-file: {error}")))?;
@@ -167,7 +179,7 @@ impl Config {
     }
 }
 
-/// Returns the HAProxy configuration for the current apps and services, without applying it.
+/// Returns the HAProxy configuration for the current workloads, without applying it.
 pub async fn preview(node: &Node, config: &Config) -> Result<String, Exit> {
     let mut snapshots = Vec::new();
     for kind in config.frameworks() {
@@ -198,7 +210,8 @@ pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
     for kind in config.frameworks() {
         let (name, period) = match kind {
             Kind::Marathon => ("watcher", REFRESH_PERIOD),
-            Kind::Services => ("services-watcher", SERVICES_POLL_PERIOD),
+            Kind::Services => ("services-watcher", POLL_PERIOD),
+            Kind::Singularity => ("singularity-watcher", POLL_PERIOD),
         };
         let watch = watcher::Args { upstream: config.upstream(kind)?, consumer: "balancer", period, delay: millis(10) };
         supervisor = supervisor.with::<Watcher<balancer::Message>>(name, watch, |policy| policy);

@@ -1,4 +1,4 @@
-//! Requests to Marathon, to the services scheduler, or to the leading master.
+//! Requests to a framework or to the leading master.
 
 use std::{
     fmt,
@@ -51,8 +51,24 @@ impl FromStr for Instance {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Marathon,
-    /// It has no event stream.
     Services,
+    Singularity,
+}
+
+impl Kind {
+    /// Whether the framework has no event stream.
+    pub(crate) fn is_polled(self) -> bool {
+        self != Kind::Marathon
+    }
+
+    /// The endpoint that lists the workloads, in the form of Marathon's apps.
+    fn apps_path(self) -> &'static str {
+        match self {
+            Kind::Marathon => "/v2/apps?embed=apps.tasks",
+            Kind::Services => "/v1/balancer",
+            Kind::Singularity => "/singularity/balancer",
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -127,8 +143,7 @@ impl Upstream {
     pub(crate) async fn snapshot(&self, node: &Node) -> Result<Value, Exit> {
         let (path, member) = match self {
             Upstream::Masters(_) => ("/master/state", "slaves"),
-            Upstream::Framework { kind: Kind::Marathon, .. } => ("/v2/apps?embed=apps.tasks", "apps"),
-            Upstream::Framework { kind: Kind::Services, .. } => ("/v1/balancer", "apps"),
+            Upstream::Framework { kind, .. } => (kind.apps_path(), "apps"),
         };
         let snapshot = self.get(node, path).await?;
         if let Upstream::Masters(_) = self {

@@ -57,7 +57,7 @@ impl<M: From<Snapshot> + fmt::Debug + Send + 'static> Actor for Watcher<M> {
         let consumer = ctx.node().find(args.consumer).ok_or(Exit::NoSuchActor)?;
         let reconnects = Backoff::new(millis(100), 2.0, secs(2));
         let watcher = Watcher { args, consumer, refresh_is_due: true, fetch_time: Duration::ZERO, reconnects };
-        if watcher.args.upstream.kind() != Some(Kind::Services) {
+        if !watcher.args.upstream.kind().is_some_and(Kind::is_polled) {
             watcher.subscribe(Duration::ZERO, ctx);
         }
         ctx.after(Duration::ZERO, REFRESH, Message::Refresh);

@@ -62,9 +62,9 @@ impl Actor for Balancer {
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
             Message::Snapshot(Snapshot(snapshot, reply, kind)) => {
-                // The services scheduler is polled, and mostly reports the same.
+                // A framework that is polled mostly reports the same.
                 let now = ctx.clock().now();
-                let is_same = kind == Some(Kind::Services) && self.snapshots.get(&kind) == Some(&snapshot);
+                let is_same = kind.is_some_and(Kind::is_polled) && self.snapshots.get(&kind) == Some(&snapshot);
                 self.snapshots.insert(kind, snapshot);
                 // Without the first snapshot of one framework, its workloads would lose their claims.
                 if self.snapshots.len() < self.config.frameworks().count() || (is_same && now < self.retry_at) {

@@ -60,6 +60,17 @@ fn word(what: &str, value: &str, extra: &str) -> Result<String, String> {
     }
 }
 
+/// Returns an app's id, and the part of HAProxy's section names that it gives. The id may start with the role `*`.
+fn id_and_name(app: &Value) -> Result<(String, String), String> {
+    let id = text(&app["id"]);
+    let plain = match id.strip_prefix("/*/") {
+        Some(rest) => format!("/any/{rest}"),
+        None => id.to_owned(),
+    };
+    let name = word("the id", &plain, "/._-")?.trim_start_matches('/').replace('/', "_");
+    Ok((id.to_owned(), name))
+}
+
 fn path(what: &str, value: &str) -> Result<String, String> {
     word(what, &format!("/{}", value.trim_start_matches('/')), "/._~-%?&=:@+,")
 }
@@ -153,7 +164,7 @@ impl AppPort<'_> {
             let has_labels = LABELS.iter().any(|name| self.label(name).is_some());
             return if has_labels { Err("HAProxy cannot forward UDP".into()) } else { Ok(None) };
         }
-        let app_id = word("the id", text(&self.app["id"]), "/._-")?;
+        let (app_id, name) = id_and_name(self.app)?;
         let access = self.access(config)?;
         let shares_port = self.shares_port(&access, config)?;
         let check = self.check()?;
@@ -168,7 +179,7 @@ impl AppPort<'_> {
         let stripped_prefix =
             self.label(PROXYPASS).map(|prefix| prefix.trim_matches('/')).filter(|prefix| !prefix.is_empty());
         let mut service = Service {
-            name: format!("{}_{}", app_id.trim_start_matches('/').replace('/', "_"), access.bind.port()),
+            name: format!("{name}_{}", access.bind.port()),
             apps: vec![app_id],
             index: self.index,
             deployment_group: text(&self.app["labels"]["HAPROXY_DEPLOYMENT_GROUP"]).to_owned(),
@@ -211,10 +222,22 @@ impl AppPort<'_> {
         Ok(Some(service))
     }
 
-    fn access(&self, config: &Config) -> Result<Access, String> {
+    /// Singularity's requests have no port of their own, and set `usesHttpPort`.
+    fn service_port(&self, config: &Config) -> Result<u16, String> {
         let definition = &definitions(self.app)[self.index];
-        let number = self.parsed("PORT", "a port")?.or(port(&definition["servicePort"])).or(port(&definition["port"]));
-        let number = number.filter(|number| *number != 0).ok_or("it has no service port")?;
+        let label = self.parsed("PORT", "a port")?;
+        if label.is_none() && definition["usesHttpPort"] == true {
+            if config.dont_bind_http_https {
+                return Err("it needs --http-port, but the load balancer has --dont-bind-http-https; set PORT".into());
+            }
+            return Ok(config.http_port);
+        }
+        let number = label.or(port(&definition["servicePort"])).or(port(&definition["port"]));
+        number.filter(|number| *number != 0).ok_or_else(|| "it has no service port".into())
+    }
+
+    fn access(&self, config: &Config) -> Result<Access, String> {
+        let number = self.service_port(config)?;
         if [config.stats_port, config.app_id_port].contains(&number) {
             return Err(format!("the load balancer uses port {number} itself"));
         }

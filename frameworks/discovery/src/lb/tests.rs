@@ -1,5 +1,6 @@
 mod members;
 mod properties;
+mod singularity;
 
 use serde_json::{Value, json};
 
@@ -12,6 +13,13 @@ fn rendered(flags: &str, apps: &[Value]) -> (String, Vec<String>) {
 /// As a load balancer would that finds the configuration `previous`.
 fn rendered_after(previous: &str, flags: &str, apps: &[Value]) -> (String, Vec<String>) {
     let config = with_flags(&Vec::from_iter(flags.split(' ')));
+    let selection = services::select(apps, &config, &Claims::parse(previous));
+    let warnings = selection.warnings.iter().map(ToString::to_string).collect();
+    (render::render(&selection.services, &selection.claims, &config), warnings)
+}
+
+fn with_users(flags: &[&str], previous: &str, apps: &[Value]) -> (String, Vec<String>) {
+    let config = with_flags(&[&["--group=*"], flags].concat()).for_snapshots([&json!({ "policyEnforced": true })]);
     let selection = services::select(apps, &config, &Claims::parse(previous));
     let warnings = selection.warnings.iter().map(ToString::to_string).collect();
     (render::render(&selection.services, &selection.claims, &config), warnings)

@@ -8,13 +8,6 @@ fn of_role(role: &str, id: &str, port: u16, labels: &[(&str, &str)]) -> Value {
     app
 }
 
-fn with_users(flags: &[&str], previous: &str, apps: &[Value]) -> (String, Vec<String>) {
-    let config = with_flags(&[&["--group=*"], flags].concat()).for_snapshots([&json!({ "policyEnforced": true })]);
-    let selection = services::select(apps, &config, &Claims::parse(previous));
-    let warnings = selection.warnings.iter().map(ToString::to_string).collect();
-    (render::render(&selection.services, &selection.claims, &config), warnings)
-}
-
 #[test]
 fn members_cannot_use_the_balancers_privileges() {
     let cases: [&[(&str, &str)]; 6] = [
