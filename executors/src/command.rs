@@ -7,7 +7,7 @@
 //! Fails     when the agent has exited, and the task ends with it. A checkpointing executor reconnects instead, until its
 //!           recovery timeout expires.
 
-mod checks;
+pub(crate) mod checks;
 #[doc(hidden)]
 pub mod requests;
 mod task;

@@ -24,7 +24,7 @@ use crate::{
     driver, group, main_thread,
     runner::{DockerRunner, NestedContainers, ProcessRunner, take_container_settings},
     session::variable,
-    supervisor,
+    supervisor, thermos,
 };
 
 /// So long the last messages may take to leave.
@@ -139,6 +139,11 @@ async fn live(identity: Identity, mut environment: Vec<(String, String)>, creden
     if variable(&environment, "MESOS_EXECUTOR_TYPE") == Some("BATCH") {
         let processes = batch::Processes::for_executor(identity.sandbox).map_err(|error| error.to_string())?;
         let exit = batch::run(&node, environment, Box::new(processes)).await;
+        node.shut_down(FLUSH_MAX).await;
+        return Ok(exit);
+    }
+    if variable(&environment, "MESOS_EXECUTOR_TYPE") == Some("THERMOS") {
+        let exit = thermos::run(&node, environment, Box::new(thermos::Processes::new(identity.sandbox))).await;
         node.shut_down(FLUSH_MAX).await;
         return Ok(exit);
     }

@@ -8,8 +8,8 @@
 //! The command executor is a process and a node of its own ([`main()`]). It runs one task: TASK_STARTING, TASK_RUNNING, and
 //! one state that is final, each kept and sent again until the agent has it.
 //!
-//! The default executor ([`group`]) runs task groups, and the batch executor the items of a batch job. Custom
-//! executors are actors on a [`driver`].
+//! The default executor ([`group`]) runs task groups, the batch executor the items of a batch job, and the Thermos executor
+//! the processes of an Aurora task. Custom executors are actors on a [`driver`].
 //!
 //! Invariants: after the final state nothing of the task is left; the credential that proves the executor to its agent
 //! stands in no environment, file or descriptor of a child; an executor whose agent is gone ends its task, at once or,
@@ -27,6 +27,8 @@ mod main_thread;
 pub mod runner;
 mod session;
 mod supervisor;
+#[doc(hidden)]
+pub mod thermos;
 
 pub use entry::main;
 

@@ -28,7 +28,7 @@ const INTERVAL_MIN: Duration = millis(10);
 /// Stands for no timeout, and for times too long to add to a clock.
 const FOREVER: Duration = secs(365 * 24 * 3600);
 
-enum Outcome {
+pub(crate) enum Outcome {
     Exited(ExitStatus),
     Responded(u16),
     Connected,
@@ -39,7 +39,16 @@ enum Outcome {
 }
 
 impl Outcome {
-    fn failure(&self) -> Option<String> {
+    /// Runs a probe, and cancels it at the timeout.
+    pub(crate) async fn within(node: &Node, timeout: Duration, probe: impl Future<Output = io::Result<Outcome>>) -> Outcome {
+        match select(pin!(probe), pin!(node.sleep(timeout))).await {
+            Either::Left((Err(error), _)) if error.kind() == io::ErrorKind::Interrupted => Outcome::Skipped,
+            Either::Left((result, _)) => result.unwrap_or_else(Outcome::Failed),
+            Either::Right(_) => Outcome::TimedOut(timeout),
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
         match self {
             Outcome::Exited(status) => (!status.success()).then(|| format!("Command {}", describe_status(*status))),
             Outcome::Responded(200..400) | Outcome::Connected | Outcome::Skipped => None,
@@ -171,11 +180,7 @@ impl Executor {
         let slot = outcome.clone();
         let (finished, abort) = abortable(async move {
             node.sleep(delay.clamp(INTERVAL_MIN, FOREVER)).await;
-            let outcome = match select(pin!(run), pin!(node.sleep(timeout))).await {
-                Either::Left((Err(error), _)) if error.kind() == io::ErrorKind::Interrupted => Outcome::Skipped,
-                Either::Left((result, _)) => result.unwrap_or_else(Outcome::Failed),
-                Either::Right(_) => Outcome::TimedOut(timeout),
-            };
+            let outcome = Outcome::within(&node, timeout, run).await;
             slot.get_or_init(|| outcome);
         });
         ctx.pipe(finished, |_| Message::Done);

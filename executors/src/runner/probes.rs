@@ -14,7 +14,10 @@ use libprocess::os::{
     process::{Launch, Output, ProcessId, Signal, kill_tree},
 };
 use nix::{sys::signal::killpg, unistd::Pid};
-use reqwest::blocking::{Client, ClientBuilder};
+use reqwest::{
+    Method,
+    blocking::{Client, ClientBuilder, Response},
+};
 
 use super::process::KILL_MAX;
 
@@ -60,12 +63,21 @@ pub(crate) fn local_client() -> ClientBuilder {
 
 /// Returns the status after following redirects. Blocks.
 pub(crate) fn http(url: &str, timeout: Duration) -> io::Result<u16> {
-    let response = local_client().timeout(timeout).build().and_then(|client| client.get(url).send());
-    response.map(|response| response.status().as_u16()).map_err(|error| {
+    request(Method::GET, url, timeout).map(|response| response.status().as_u16())
+}
+
+/// Sends a request without a body, and follows redirects. Blocks.
+pub(crate) fn request(method: Method, url: &str, timeout: Duration) -> io::Result<Response> {
+    let response = local_client().timeout(timeout).build().and_then(|client| {
+        let request = client.request(method.clone(), url);
+        // Some servers refuse a POST that states no length.
+        if method == Method::POST { request.header("content-length", 0).send() } else { request.send() }
+    });
+    response.map_err(|error| {
         let mut cause: &dyn Error = &error;
         while let Some(source) = cause.source() {
             cause = source;
         }
-        io::Error::other(format!("GET {url}: {cause}"))
+        io::Error::other(format!("{method} {url}: {cause}"))
     })
 }

@@ -62,22 +62,13 @@ pub struct ProcessRunner;
 impl Runner for ProcessRunner {
     fn start(&self, task: TaskCommand) -> Boxed<Result<Started, String>> {
         Box::pin(async move {
-            let (command, directory, rlimits) = SETTINGS.get().cloned().unwrap_or((None, task.sandbox.clone(), Vec::new()));
+            let (command, directory, _) = SETTINGS.get().cloned().unwrap_or((None, task.sandbox.clone(), Vec::new()));
             let command = command.unwrap_or(task.command);
             let mut launch = launch(&command, &[&directory, &task.sandbox])?.envs(task.environment).dir(directory);
-            for (resource, soft, hard) in rlimits {
-                launch = launch.rlimit(resource, soft, hard);
-            }
             if supervisor::is_connected() && io::stdout().is_terminal() {
                 launch = launch.stdin(io::stdout().as_fd().try_clone_to_owned().map_err(|error| error.to_string())?);
             }
-            // The kernel ends it with this process, also when nobody is left who could.
-            let launch = launch.dies_with_parent(Signal::SIGKILL);
-            let launch = launch.stdout(Output::Inherit).stderr(Output::Inherit);
-            let child = main_thread::run(move || launch.spawn()).await.map_err(|error| error.to_string())?;
-            let pid = Some(child.id().pid);
-            let ended = Box::pin(async move { child.wait().await.map_err(|error| error.to_string()) });
-            Ok(Started { pid, ended })
+            spawn(launch.stdout(Output::Inherit).stderr(Output::Inherit)).await
         })
     }
 
@@ -129,6 +120,19 @@ impl Runner for ProcessRunner {
     fn tidy(&self) -> Boxed<()> {
         told("cannot reap exited processes", || reap_orphans(&[]).map(drop))
     }
+}
+
+/// Starts a process of the task, with the container's rlimits.
+pub(crate) async fn spawn(mut launch: Launch) -> Result<Started, String> {
+    for (resource, soft, hard) in container_rlimits() {
+        launch = launch.rlimit(resource, soft, hard);
+    }
+    // The kernel ends it with this process, also when nobody is left who could.
+    let launch = launch.dies_with_parent(Signal::SIGKILL);
+    let child = main_thread::run(move || launch.spawn()).await.map_err(|error| error.to_string())?;
+    let pid = Some(child.id().pid);
+    let ended = Box::pin(async move { child.wait().await.map_err(|error| error.to_string()) });
+    Ok(Started { pid, ended })
 }
 
 /// The user and system time of a process and of the children that it has reaped. Zero if it has exited.
