@@ -20,8 +20,14 @@ use mesos_framework::{
 pub(crate) use self::subcommands::{FrameworkArgs, LegacyCommand, START_HELP, StartCommand};
 
 /// A new framework needs one line here.
-pub(crate) static BUILT_IN: &[BuiltIn] =
-    &[legacy::MARATHON, legacy::CHRONOS, BuiltIn::of::<mesos_batch::Batch>(), BuiltIn::of::<mesos_services::Services>()];
+pub(crate) static BUILT_IN: &[BuiltIn] = &[
+    legacy::MARATHON,
+    legacy::CHRONOS,
+    BuiltIn::of::<mesos_batch::Batch>(),
+    BuiltIn::of::<mesos_services::Services>(),
+    BuiltIn::of::<mesos_singularity::Singularity>(),
+    BuiltIn::of::<mesos_aurora::Aurora>(),
+];
 
 /// Starts a framework on a node, given the list of masters, and returns its top actor.
 pub(crate) type Start = Box<dyn FnOnce(Node, String) -> LocalBoxFuture<'static, Result<Pid, Exit>>>;

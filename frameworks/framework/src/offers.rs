@@ -263,3 +263,9 @@ fn weight(cpus: Scalar, mem: Scalar) -> u64 {
 pub(crate) fn weight_of(resources: &Resources) -> u64 {
     weight(resources.scalar(&Name::CPUS).unwrap_or(Scalar::ZERO), resources.scalar(&Name::MEM).unwrap_or(Scalar::ZERO))
 }
+
+impl From<&Member> for crate::replicas::Site {
+    fn from(member: &Member) -> Self {
+        Self::new(member.agent.clone(), (*member.location).clone(), member.address.as_deref(), member.ports.clone())
+    }
+}

@@ -41,8 +41,7 @@ impl Replicas {
         describe: impl FnOnce(&Replicas, u32, u64, &Site) -> Result<(TaskDraft, String), String>,
     ) -> Option<TaskDraft> {
         let (index, member) = (index_of(&placement.owner)?, placement.member());
-        let site =
-            Site::new(member.agent.clone(), (*member.location).clone(), member.address.as_deref(), member.ports.clone());
+        let site = Site::from(member);
         let replica = self.edit(index)?;
         let version = replica.queued.take()?.version;
         if let Some(home) = &mut replica.home {

@@ -1,0 +1,135 @@
+//! Passes what has happened on to the history, the webhooks and the owners' mail.
+
+use std::sync::Arc;
+
+use libprocess::Pid;
+use mesos_framework::{
+    history::{History, Retention},
+    notify::{self, Delivery, Mailer},
+    prelude::*,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::{
+    Config,
+    entry::{DeployState, Entry, Marker, Scope, TaskRecord},
+    model::{Deploy, Request, now},
+    storage, views,
+    webhooks::{WebhookType, Webhooks},
+};
+
+names!(EventType {
+    Created,
+    Updated,
+    Deleting,
+    Deleted,
+    Paused,
+    Unpaused,
+    EnteredCooldown,
+    ExitedCooldown,
+    Finished,
+    DeployedToUnpause,
+    Bounced,
+    Scaled,
+    ScaleReverted,
+});
+
+/// An ended deploy or a change of a request.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Event {
+    pub(crate) scope: Scope,
+    /// In the form of the API.
+    pub(crate) body: Value,
+}
+
+impl Event {
+    pub(crate) fn was_canceled(&self) -> bool {
+        self.body["deployResult"]["deployState"] == json!(DeployState::Canceled)
+    }
+}
+
+pub(crate) struct Journal {
+    /// The owners of all three are requests.
+    pub(crate) tasks: History<TaskRecord>,
+    pub(crate) deploys: History<Event>,
+    pub(crate) requests: History<Event>,
+    pub(crate) webhooks: Webhooks,
+    pub(crate) mail: Option<(Arc<Mailer>, Pid<Delivery>)>,
+}
+
+impl Journal {
+    pub(crate) fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Journal, LoadError> {
+        let retention =
+            |per_owner, mebibytes: usize| Retention { per_owner, bytes: mebibytes << 20, age: config.history_age };
+        Ok(Journal {
+            tasks: History::load(stored, storage::TASK_HISTORY, retention(1000, 8))?,
+            deploys: History::load(stored, storage::DEPLOY_HISTORY, retention(100, 4))?,
+            requests: History::load(stored, storage::REQUEST_HISTORY, retention(100, 2))?,
+            webhooks: Webhooks::load(stored, step)?,
+            mail: None,
+        })
+    }
+
+    pub(crate) fn task(&self, id: &str) -> Option<&TaskRecord> {
+        self.tasks.get(id)
+    }
+
+    pub(crate) fn deploy(&self, request: &str, deploy: &str) -> Option<&Event> {
+        self.deploys.get(&format!("{request}/{deploy}"))
+    }
+
+    pub(crate) fn request_changed(
+        &mut self,
+        entry: &Entry,
+        event: EventType,
+        user: Option<&str>,
+        message: Option<&str>,
+        step: &mut Step,
+    ) {
+        let request = views::request(&entry.record.definition);
+        let body =
+            json!({ "createdAt": now(step), "user": user, "eventType": event, "request": request, "message": message });
+        self.webhooks.publish(WebhookType::Request, [entry.id(), "", ""], || body.clone(), step);
+        self.requests.add(entry.id(), &step.new_id(), Event { scope: entry.scope(), body }, step);
+    }
+
+    pub(crate) fn deploy_started(&mut self, marker: &Marker, deploy: &Deploy, step: &mut Step) {
+        let body = || json!({ "deployMarker": views::marker(&deploy.request_id, marker), "deploy": deploy, "eventType": "STARTING" });
+        self.webhooks.publish(WebhookType::Deploy, [&deploy.request_id, &deploy.id, ""], body, step);
+    }
+
+    pub(crate) fn deploy_ended(&mut self, scope: Scope, marker: &Marker, deploy: &Deploy, result: Value, step: &mut Step) {
+        let request = &deploy.request_id;
+        let body = json!({ "deployMarker": views::marker(request, marker), "deploy": deploy, "deployResult": result });
+        let event = || views::with(body.clone(), json!({ "eventType": "FINISHED" }));
+        self.webhooks.publish(WebhookType::Deploy, [request, &deploy.id, ""], event, step);
+        self.deploys.add(request, &format!("{request}/{}", deploy.id), Event { scope, body }, step);
+    }
+
+    /// Publishes a task's last update.
+    pub(crate) fn task_changed(&mut self, entry: &Entry, task: &TaskRecord, step: &mut Step) {
+        let body = || {
+            let update = task.updates.last().map(|update| views::update(task, update));
+            json!({ "task": views::active_task(entry, task), "taskUpdate": update })
+        };
+        self.webhooks.publish(WebhookType::Task, [entry.id(), &task.deploy_id, task.id.as_str()], body, step);
+    }
+
+    pub(crate) fn task_ended(&mut self, task: TaskRecord, step: &mut Step) {
+        let (request, id) = (task.request_id.clone(), task.id.clone());
+        self.tasks.add(&request, id.as_str(), task, step);
+    }
+
+    pub(crate) fn mail(&self, request: &Request, subject: String, text: String, step: &mut Step) {
+        tracing::info!(details = ?text, "{subject}");
+        let Some((mailer, notifier)) = &self.mail else { return };
+        let subject = format!("[Singularity] {subject}");
+        for to in request.owners.iter().flat_map(|owner| notify::recipients(owner)) {
+            let (mailer, parts) = (mailer.clone(), (to.clone(), subject.clone(), text.clone()));
+            let send = Arc::new(move || mailer.send(&parts.0, parts.1.clone(), parts.2.clone()));
+            let (delivery, notifier) = (Delivery { subject: subject.clone(), to, send }, notifier.clone());
+            step.after_commit(move || delivery.queue(&notifier));
+        }
+    }
+}

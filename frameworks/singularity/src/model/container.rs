@@ -1,0 +1,173 @@
+//! A deploy's `containerInfo`.
+
+use std::collections::BTreeSet;
+
+use mesos_framework::{container, prelude::*};
+use mesos_protocol::{container as mesos, values::Labels};
+
+use super::{Pair, Texts, ensure};
+
+names!(ContainerType { Mesos, Docker });
+names!(Network { Host, Bridge, None });
+names!(PortType { Literal, FromOffer });
+names!(Mode { Rw, Ro });
+names!(ImageType { Docker });
+
+object!(ContainerInfo {
+    r#type: Option<ContainerType>,
+    volumes: Vec<Volume>,
+    docker: Option<Docker>,
+    mesos: Option<MesosInfo>,
+    network_infos: Vec<NetworkInfo>,
+});
+
+object!(Volume {
+    container_path: String,
+    host_path: Option<String>,
+    mode: Option<Mode>,
+});
+
+object!(Docker {
+    image: String,
+    privileged: bool,
+    network: Option<Network>,
+    port_mappings: Vec<DockerPortMapping>,
+    force_pull_image: bool,
+    parameters: Texts,
+    docker_parameters: Vec<Pair>,
+});
+
+object!(DockerPortMapping {
+    container_port_type: Option<PortType>,
+    container_port: u16,
+    host_port_type: Option<PortType>,
+    host_port: u16,
+    protocol: Option<String>,
+});
+
+object!(MesosInfo {
+    image: Option<Image>,
+});
+
+object!(Image {
+    r#type: Option<ImageType>,
+    docker: Option<ImageName>,
+    cached: Option<bool>,
+});
+
+object!(ImageName { name: String });
+
+object!(NetworkInfo {
+    name: Option<String>,
+    groups: Vec<String>,
+    port_mappings: Vec<PortMapping>,
+});
+
+object!(PortMapping {
+    host_port: u16,
+    container_port: u16,
+    protocol: Option<String>,
+});
+
+impl ContainerInfo {
+    fn mesos_image(&self) -> Option<(&ImageName, bool)> {
+        let image = self.mesos.as_ref()?.image.as_ref()?;
+        Some((image.docker.as_ref()?, image.cached.unwrap_or(true)))
+    }
+
+    pub(crate) fn has_image(&self) -> bool {
+        self.docker.is_some() || self.mesos_image().is_some()
+    }
+
+    fn docker_mappings(&self) -> impl Iterator<Item = &DockerPortMapping> {
+        self.docker.iter().flat_map(|docker| &docker.port_mappings)
+    }
+
+    pub(crate) fn literal_host_ports(&self) -> BTreeSet<u16> {
+        let literal = self.docker_mappings().filter(|mapping| mapping.host_port_type != Some(PortType::FromOffer));
+        let others = self.network_infos.iter().flat_map(|network| &network.port_mappings).map(|mapping| mapping.host_port);
+        literal.map(|mapping| mapping.host_port).chain(others).collect()
+    }
+
+    pub(crate) fn validate(&self, num_ports: u16) -> Result<(), ApiError> {
+        let is_docker = self.r#type == Some(ContainerType::Docker);
+        ensure(is_docker == self.docker.is_some(), "containerInfo: the type DOCKER needs `docker`, and MESOS takes none")?;
+        ensure(!is_docker || self.mesos_image().is_none(), "containerInfo: the type DOCKER takes no `mesos`")?;
+        if let Some(docker) = &self.docker {
+            ensure(!docker.image.is_empty(), "containerInfo: docker needs an image")?;
+            let is_bridged = docker.network == Some(Network::Bridge);
+            ensure(is_bridged || docker.port_mappings.is_empty(), "containerInfo: portMappings need the network BRIDGE")?;
+        }
+        for mapping in self.docker_mappings() {
+            for (kind, port) in
+                [(mapping.host_port_type, mapping.host_port), (mapping.container_port_type, mapping.container_port)]
+            {
+                let is_index = kind == Some(PortType::FromOffer);
+                ensure(!is_index || port < num_ports, "portMappings: an index FROM_OFFER must be below numPorts")?;
+                ensure(is_index || port > 0, "portMappings: a LITERAL port must not be 0")?;
+            }
+        }
+        ensure(!self.literal_host_ports().contains(&0), "networkInfos: a hostPort must not be 0")?;
+        ensure(self.volumes.iter().all(|volume| !volume.container_path.is_empty()), "volumes: each needs a containerPath")
+    }
+
+    /// `ports` are the task's host ports.
+    pub(crate) fn to_mesos(&self, ports: &[u16]) -> mesos::ContainerInfo {
+        let mut info = match (&self.docker, self.mesos_image()) {
+            (Some(docker), _) => container::with_image(docker.image.clone(), docker.force_pull_image, None),
+            (None, Some((image, is_cached))) => container::with_image(image.name.clone(), !is_cached, None),
+            (None, None) => mesos::ContainerInfo::new(mesos::ContainerKind::Mesos),
+        };
+        let volume = |volume: &Volume| {
+            container::volume(&volume.container_path, volume.mode == Some(Mode::Ro), volume.host_path.clone(), None)
+        };
+        info.volumes = self.volumes.iter().map(volume).collect();
+        info.networks = self.network_infos.iter().map(NetworkInfo::to_mesos).collect();
+        let Some(docker) = &self.docker else { return info };
+
+        let network = match docker.network {
+            Some(Network::Bridge) => mesos::DockerNetwork::Bridge,
+            Some(Network::None) => mesos::DockerNetwork::None,
+            _ if self.network_infos.iter().any(|network| network.name.is_some()) => mesos::DockerNetwork::User,
+            _ => mesos::DockerNetwork::Host,
+        };
+        // Clients send the same parameters in both forms.
+        let mut parameters = Vec::from_iter(docker.docker_parameters.iter().map(Pair::to_tuple));
+        if parameters.is_empty() {
+            parameters.extend(docker.parameters.clone());
+        }
+        container::use_docker(&mut info, network, docker.privileged, parameters);
+        let resolve = |kind, port: u16| match kind {
+            Some(PortType::FromOffer) => ports.get(usize::from(port)).copied().unwrap_or_default(),
+            _ => port,
+        };
+        if let Some(info) = &mut info.docker {
+            info.port_mappings.extend(docker.port_mappings.iter().map(|mapping| mesos::PortMapping {
+                host_port: resolve(mapping.host_port_type, mapping.host_port),
+                container_port: resolve(mapping.container_port_type, mapping.container_port),
+                protocol: mapping.protocol.clone(),
+            }));
+        }
+        info
+    }
+}
+
+impl Pair {
+    pub(crate) fn to_tuple(&self) -> (String, String) {
+        (self.key.clone(), self.value.clone().unwrap_or_default())
+    }
+}
+
+impl NetworkInfo {
+    fn to_mesos(&self) -> mesos::NetworkInfo {
+        let mapping =
+            |PortMapping { host_port, container_port, protocol }| mesos::PortMapping { host_port, container_port, protocol };
+        mesos::NetworkInfo {
+            ip_addresses: Vec::new(),
+            name: self.name.clone(),
+            groups: self.groups.clone(),
+            labels: Labels::none(),
+            port_mappings: self.port_mappings.iter().cloned().map(mapping).collect(),
+        }
+    }
+}

@@ -1,0 +1,325 @@
+//! A deploy: how one version of a request runs, is checked, and takes over.
+
+use std::collections::BTreeMap;
+
+use mesos_framework::prelude::*;
+use mesos_protocol::task::Uri;
+use serde_json::Value;
+
+use super::{ContainerInfo, Millis, Request, RunNow, check_duration, check_id, ensure};
+
+const MAX_PORTS: u16 = 100;
+
+pub(crate) type Texts = BTreeMap<String, String>;
+
+names!(Protocol { Http, Https });
+names!(Method { Get, Post });
+names!(AcceptanceMode { None, Timed });
+
+object!(Deploy {
+    request_id: String,
+    id: String,
+    version: Option<String>,
+    timestamp: Option<Millis>,
+    metadata: Texts,
+    labels: Texts,
+    mesos_labels: Vec<Pair>,
+    /// These are keyed by the instance's number.
+    task_labels: BTreeMap<String, Texts>,
+    mesos_task_labels: BTreeMap<String, Vec<Pair>>,
+    task_env: BTreeMap<String, Texts>,
+    command: Option<String>,
+    arguments: Vec<String>,
+    shell: Option<bool>,
+    user: Option<String>,
+    env: Texts,
+    uris: Vec<Artifact>,
+    resources: Option<Resources>,
+    container_info: Option<ContainerInfo>,
+    /// With `executorData`, it names Singularity's executor, which is not needed.
+    custom_executor_cmd: Option<String>,
+    executor_data: Option<ExecutorData>,
+    run_immediately: Option<RunNow>,
+
+    healthcheck: Option<Healthcheck>,
+    deploy_health_timeout_seconds: Option<u32>,
+    consider_healthy_after_running_for_seconds: Option<u32>,
+    skip_healthchecks_on_deploy: Option<bool>,
+    healthcheck_uri: Option<String>,
+    healthcheck_protocol: Option<Protocol>,
+    healthcheck_port_index: Option<u16>,
+    healthcheck_interval_seconds: Option<u32>,
+    healthcheck_timeout_seconds: Option<u32>,
+    healthcheck_max_retries: Option<u32>,
+    healthcheck_max_total_timeout_seconds: Option<u32>,
+
+    canary_deploy_settings: Option<Canary>,
+    deploy_instance_count_per_step: Option<u32>,
+    deploy_step_wait_time_ms: Option<Millis>,
+    auto_advance_deploy_steps: Option<bool>,
+    max_task_retries: Option<u32>,
+
+    service_base_path: Option<String>,
+    load_balancer_groups: Vec<String>,
+    load_balancer_port_index: Option<u16>,
+    load_balancer_options: BTreeMap<String, Value>,
+    load_balancer_domains: Vec<String>,
+    load_balancer_additional_routes: Vec<String>,
+    load_balancer_template: Option<String>,
+    load_balancer_service_id_override: Option<String>,
+    load_balancer_upstream_group: Option<String>,
+});
+
+object!(Pair {
+    key: String,
+    value: Option<String>,
+});
+
+object!(Resources { cpus: f64, memory_mb: f64, disk_mb: f64, num_ports: u16 });
+
+object!(Artifact {
+    uri: String,
+    cache: Option<bool>,
+    executable: Option<bool>,
+    extract: Option<bool>,
+    output_file: Option<String>,
+});
+
+object!(ExecutorData {
+    cmd: String,
+    user: Option<String>,
+    extra_cmd_line_args: Vec<String>,
+    external_artifacts: Vec<ExternalArtifact>,
+    successful_exit_codes: Vec<i32>,
+    sig_kill_processes_after_millis: Option<Millis>,
+});
+
+object!(ExternalArtifact {
+    name: String,
+    filename: String,
+    url: String,
+    md5sum: Option<String>,
+    filesize: Option<u64>,
+});
+
+object!(Healthcheck {
+    uri: String,
+    port_index: Option<u16>,
+    port_number: Option<u16>,
+    protocol: Option<Protocol>,
+    method: Option<Method>,
+    startup_delay_seconds: Option<u32>,
+    startup_timeout_seconds: Option<u32>,
+    startup_interval_seconds: Option<u32>,
+    interval_seconds: Option<u32>,
+    response_timeout_seconds: Option<u32>,
+    max_retries: Option<u32>,
+    failure_status_codes: Vec<u16>,
+});
+
+object!(Canary {
+    enable_canary_deploy: Option<bool>,
+    instance_group_size: Option<u32>,
+    acceptance_mode: Option<AcceptanceMode>,
+    wait_millis_between_groups: Option<Millis>,
+    allowed_tasks_failures_per_group: Option<u32>,
+    canary_cycle_count: Option<u32>,
+});
+
+/// How a deploy proceeds, from either form of its settings.
+pub(crate) struct Steps {
+    /// The instances that a step adds.
+    pub(crate) size: u32,
+    /// After this many steps, the last one takes all remaining instances.
+    pub(crate) cycles: u32,
+    pub(crate) wait: Millis,
+    pub(crate) advances: bool,
+    pub(crate) allowed_failures: u32,
+}
+
+impl Resources {
+    pub(crate) const DEFAULT: Resources = Resources { cpus: 1.0, memory_mb: 64.0, disk_mb: 0.0, num_ports: 0 };
+
+    pub(crate) fn validate(&self) -> Result<(), ApiError> {
+        let are_positive = [self.cpus, self.memory_mb].iter().all(|amount| (0.001..=1e9).contains(amount));
+        ensure(
+            are_positive && (0.0..=1e12).contains(&self.disk_mb),
+            "resources: cpus and memoryMb must be above 0, and diskMb 0 or more",
+        )?;
+        ensure(self.num_ports <= MAX_PORTS, format!("resources: numPorts is at most {MAX_PORTS}"))
+    }
+}
+
+impl Artifact {
+    pub(crate) fn to_mesos(&self) -> Uri {
+        Uri {
+            value: self.uri.clone(),
+            executable: self.executable.unwrap_or(false),
+            extract: self.extract.unwrap_or(true),
+            cache: self.cache.unwrap_or(false),
+            output_file: self.output_file.clone(),
+        }
+    }
+}
+
+impl ExternalArtifact {
+    /// The fetcher checks the sum in the fragment. Only a file with a sum is known not to change, and so is cached.
+    pub(crate) fn to_mesos(&self) -> Uri {
+        let value = self.md5sum.as_ref().map_or(self.url.clone(), |sum| format!("{}#md5={sum}", self.url));
+        let output_file = Some(self.filename.clone()).filter(|name| !name.is_empty());
+        Uri { value, executable: false, extract: true, cache: self.md5sum.is_some(), output_file }
+    }
+
+    fn validate(&self) -> Result<(), ApiError> {
+        ensure(!self.url.is_empty(), "externalArtifacts: each needs a url")?;
+        let is_sum = |sum: &String| sum.len() == 32 && sum.bytes().all(|byte| byte.is_ascii_hexdigit());
+        ensure(self.md5sum.as_ref().is_none_or(is_sum), "externalArtifacts: md5sum must have 32 hexadecimal digits")?;
+        ensure(
+            self.filesize.is_none() || self.md5sum.is_some(),
+            "externalArtifacts: filesize is checked only through md5sum; add it",
+        )
+    }
+}
+
+pub(crate) fn check_variables(member: &str, variables: &Texts) -> Result<(), ApiError> {
+    ensure(
+        !variables.contains_key("STARTED_BY_USER"),
+        format!("{member}: STARTED_BY_USER is set by Singularity; remove it"),
+    )?;
+    let is_valid =
+        |(name, value): (&String, &String)| !name.is_empty() && !name.contains(['=', '\0']) && !value.contains('\0');
+    ensure(
+        variables.iter().all(is_valid),
+        format!("{member}: a name is empty or contains =, or a variable contains a zero byte"),
+    )
+}
+
+impl Deploy {
+    pub(crate) fn resources(&self) -> &Resources {
+        self.resources.as_ref().unwrap_or(&Resources::DEFAULT)
+    }
+
+    pub(crate) fn unix_user(&self) -> Option<&str> {
+        self.executor_data.as_ref().and_then(|data| data.user.as_deref()).or(self.user.as_deref())
+    }
+
+    pub(crate) fn steps(&self) -> Steps {
+        let none = Canary::default();
+        let canary = self.canary_deploy_settings.as_ref().unwrap_or(&none);
+        let allowed_failures = canary.allowed_tasks_failures_per_group.max(self.max_task_retries).unwrap_or(0);
+        let advances = self.auto_advance_deploy_steps.unwrap_or(true);
+        let wait = self.deploy_step_wait_time_ms.unwrap_or(0);
+        if let Some(size) = self.deploy_instance_count_per_step {
+            return Steps { size, cycles: u32::MAX, wait, advances, allowed_failures };
+        }
+        let is_timed = canary.acceptance_mode == Some(AcceptanceMode::Timed);
+        Steps {
+            size: if canary.enable_canary_deploy == Some(true) { canary.instance_group_size.unwrap_or(1) } else { u32::MAX },
+            cycles: canary.canary_cycle_count.unwrap_or(3),
+            wait: canary.wait_millis_between_groups.filter(|_| is_timed).unwrap_or(wait),
+            advances,
+            allowed_failures,
+        }
+    }
+
+    /// Names a setting with which the scheduler or a load balancer could be aimed at what is not the deploy's own.
+    pub(crate) fn privilege(&self) -> Option<&'static str> {
+        if self.healthcheck.as_ref().is_some_and(|check| check.port_number.is_some()) {
+            return Some("a health check with a portNumber");
+        }
+        let has_raw_options = self.load_balancer_options.keys().any(|key| !key.starts_with("HAPROXY_"));
+        let overrides = self.load_balancer_service_id_override.is_some() || self.load_balancer_template.is_some();
+        (has_raw_options || overrides).then_some("a template, options or a service id of the load balancer")
+    }
+
+    /// Checks it, and fills in `healthcheck` from the older members.
+    pub(crate) fn validate(&mut self, request: &Request) -> Result<(), ApiError> {
+        check_id("deploy id", &self.id, 50, "_.")?;
+        self.resources().validate()?;
+        self.validate_command()?;
+        check_variables("env", &self.env)?;
+        self.task_env.values().try_for_each(|variables| check_variables("taskEnv", variables))?;
+        let mut numbers = self.task_env.keys().chain(self.task_labels.keys()).chain(self.mesos_task_labels.keys());
+        ensure(
+            numbers.all(|key| key.parse::<u32>().is_ok()),
+            "the keys of taskEnv and taskLabels must be instance numbers",
+        )?;
+        if let Some(run) = &self.run_immediately {
+            ensure(!request.is_long_running(), "runImmediately: not for SERVICE or WORKER")?;
+            run.validate(self)?;
+        }
+        let steps = self.steps();
+        ensure(steps.size > 0, "a step of a deploy must have at least 1 instance")?;
+        check_duration("the wait between the steps of a deploy", Some(steps.wait))?;
+        self.validate_healthcheck()?;
+        ensure(self.healthcheck.is_none() || request.is_long_running(), "healthcheck: only for SERVICE and WORKER")?;
+        if request.is_load_balanced() {
+            let has_path = self.service_base_path.as_ref().is_some_and(|path| path.starts_with('/'));
+            ensure(has_path, "serviceBasePath: a load-balanced request needs one that starts with /")?;
+            ensure(!self.load_balancer_groups.is_empty(), "loadBalancerGroups: a load-balanced request needs at least one")?;
+            self.check_port_index("loadBalancerPortIndex", self.load_balancer_port_index)?;
+        }
+        Ok(())
+    }
+
+    fn validate_command(&self) -> Result<(), ApiError> {
+        if let Some(container) = &self.container_info {
+            container.validate(self.resources().num_ports)?;
+        }
+        ensure(self.uris.iter().all(|artifact| !artifact.uri.is_empty()), "uris: each needs a uri")?;
+        let has_image = self.container_info.as_ref().is_some_and(ContainerInfo::has_image);
+        let Some(data) = &self.executor_data else {
+            ensure(
+                self.custom_executor_cmd.is_none(),
+                "customExecutorCmd: custom executors are not supported; use command or executorData",
+            )?;
+            return ensure(
+                has_image || self.command.as_ref().is_some_and(|line| !line.is_empty()),
+                "a deploy needs a command, executorData or an image",
+            );
+        };
+        ensure(self.command.is_none() && !data.cmd.is_empty(), "executorData: it needs cmd, and replaces command")?;
+        ensure(data.successful_exit_codes.iter().all(|code| *code == 0), "successfulExitCodes: only 0 is supported")?;
+        check_duration("sigKillProcessesAfterMillis", data.sig_kill_processes_after_millis)?;
+        data.external_artifacts.iter().try_for_each(ExternalArtifact::validate)
+    }
+
+    fn validate_healthcheck(&mut self) -> Result<(), ApiError> {
+        if let (None, Some(uri)) = (&self.healthcheck, self.healthcheck_uri.clone()) {
+            self.healthcheck = Some(Healthcheck {
+                uri,
+                port_index: self.healthcheck_port_index,
+                protocol: self.healthcheck_protocol,
+                startup_timeout_seconds: self.healthcheck_max_total_timeout_seconds,
+                interval_seconds: self.healthcheck_interval_seconds,
+                response_timeout_seconds: self.healthcheck_timeout_seconds,
+                max_retries: self.healthcheck_max_retries,
+                ..Healthcheck::default()
+            });
+        }
+        let Some(check) = &self.healthcheck else { return Ok(()) };
+        ensure(!check.uri.is_empty(), "healthcheck: it needs a uri")?;
+        ensure(
+            check.port_index.is_none() || check.port_number.is_none(),
+            "healthcheck: set portIndex or portNumber, not both",
+        )?;
+        let seconds = [check.interval_seconds, check.startup_interval_seconds, check.response_timeout_seconds];
+        ensure(
+            seconds.iter().flatten().all(|n| (1..=3600).contains(n)),
+            "healthcheck: intervals and responseTimeoutSeconds must be 1 to 3600",
+        )?;
+        if check.port_number.is_some() { Ok(()) } else { self.check_port_index("healthcheck: portIndex", check.port_index) }
+    }
+
+    fn check_port_index(&self, member: &str, index: Option<u16>) -> Result<(), ApiError> {
+        let count = self.host_ports(self.resources()).len();
+        ensure(usize::from(index.unwrap_or(0)) < count, format!("{member}: the deploy has {count} ports; raise numPorts"))
+    }
+
+    /// The ports to ask for: `numPorts` times any, then the literal ones of the port mappings.
+    pub(crate) fn host_ports(&self, resources: &Resources) -> Vec<u16> {
+        let mut ports = vec![0; resources.num_ports.into()];
+        ports.extend(self.container_info.iter().flat_map(ContainerInfo::literal_host_ports));
+        ports
+    }
+}

@@ -1,0 +1,187 @@
+//! A request: what can be deployed, how many instances it has, when they run and where.
+
+use std::collections::BTreeMap;
+
+use mesos_framework::{
+    prelude::*,
+    schedule::{Cron, TimeZone, time_zone},
+};
+
+use super::{Millis, check_duration, check_id, ensure};
+
+pub(crate) const MAX_INSTANCES: u32 = 1000;
+const MAX_DEFINITION_BYTES: usize = 16 << 10;
+
+pub(crate) type Attributes = BTreeMap<String, String>;
+
+names!(RequestType { Service, Worker, Scheduled, OnDemand, RunOnce });
+names!(ScheduleType { Cron, Quartz });
+names!(AgentPlacement { Greedy, Optimistic, Separate, SeparateByDeploy, SeparateByRequest });
+
+object!(Request {
+    id: String,
+    request_type: Option<RequestType>,
+    owners: Vec<String>,
+    instances: Option<u32>,
+    max_scale: Option<u32>,
+    schedule: Option<String>,
+    quartz_schedule: Option<String>,
+    schedule_type: Option<ScheduleType>,
+    schedule_time_zone: Option<String>,
+    num_retries_on_failure: Option<u32>,
+    kill_old_non_long_running_tasks_after_millis: Option<Millis>,
+    task_execution_time_limit_millis: Option<Millis>,
+    wait_at_least_millis_after_task_finishes_for_reschedule: Option<Millis>,
+    rack_sensitive: Option<bool>,
+    rack_affinity: Vec<String>,
+    agent_placement: Option<AgentPlacement>,
+    required_agent_attributes: Attributes,
+    allowed_agent_attributes: Attributes,
+    /// The percentage of instances by attribute and value.
+    agent_attribute_minimums: BTreeMap<String, BTreeMap<String, u8>>,
+    load_balanced: Option<bool>,
+    skip_healthchecks: Option<bool>,
+    bounce_after_scale: Option<bool>,
+    allow_bounce_to_same_host: Option<bool>,
+    task_priority_level: Option<f64>,
+    required_role: Option<String>,
+    hide_even_number_across_racks_hint: Option<bool>,
+    data_center: Option<String>,
+    /// Before `requestType`, this told services from on-demand requests.
+    daemon: Option<bool>,
+});
+
+impl Request {
+    pub(crate) fn kind(&self) -> RequestType {
+        self.request_type.unwrap_or(RequestType::Service)
+    }
+
+    pub(crate) fn is_long_running(&self) -> bool {
+        matches!(self.kind(), RequestType::Service | RequestType::Worker)
+    }
+
+    pub(crate) fn is_load_balanced(&self) -> bool {
+        self.load_balanced == Some(true)
+    }
+
+    pub(crate) fn count(&self) -> u32 {
+        self.instances.unwrap_or(1)
+    }
+
+    pub(crate) fn priority(&self) -> i32 {
+        let default = match self.kind() {
+            RequestType::Service => 0.7,
+            RequestType::Worker => 0.5,
+            _ => 0.3,
+        };
+        (self.task_priority_level.unwrap_or(default) * 1000.0) as i32
+    }
+
+    /// `None` if it has no schedule. That must match a time after `since`.
+    pub(crate) fn cron(&self, since: Millis) -> Result<Option<Cron>, String> {
+        let Some(text) = self.schedule.as_ref().or(self.quartz_schedule.as_ref()) else { return Ok(None) };
+        let zone = match &self.schedule_time_zone {
+            Some(name) => time_zone(name).ok_or("scheduleTimeZone: use a name such as Europe/Berlin or GMT+8")?,
+            None => TimeZone::UTC,
+        };
+        let is_quartz = self.schedule.is_none() || self.schedule_type == Some(ScheduleType::Quartz);
+        let parse = if is_quartz { Cron::parse_quartz } else { Cron::parse };
+        parse(text, zone, since as i64).map(Some).map_err(|why| format!("schedule: {why}"))
+    }
+
+    /// Checks it, and fills in the members that follow from others.
+    pub(crate) fn validate(&mut self, now: Millis) -> Result<(), ApiError> {
+        check_id("id", &self.id, 100, "_-")?;
+        ensure(serde_json::json!(self).to_string().len() <= MAX_DEFINITION_BYTES, "a request has at most 16 KiB")?;
+        let implied = match self.daemon.take() {
+            _ if self.schedule.is_some() || self.quartz_schedule.is_some() => Some(RequestType::Scheduled),
+            Some(false) => Some(RequestType::OnDemand),
+            Some(true) => Some(RequestType::Service),
+            None => None,
+        };
+        self.request_type = self.request_type.or(implied);
+        ensure(self.request_type.is_some(), "requestType: write SERVICE, WORKER, SCHEDULED, ON_DEMAND or RUN_ONCE")?;
+        let limit = match self.kind() {
+            RequestType::Scheduled | RequestType::RunOnce => 1,
+            _ => self.max_scale.unwrap_or(MAX_INSTANCES).min(MAX_INSTANCES),
+        };
+        ensure(
+            (1..=limit).contains(&self.count()),
+            format!("instances: write 1 to {limit}; to run none, pause the request"),
+        )?;
+        ensure(
+            self.task_priority_level.is_none_or(|level| (0.0..=1.0).contains(&level)),
+            "taskPriorityLevel: write 0 to 1",
+        )?;
+        for (attribute, minimums) in &self.agent_attribute_minimums {
+            let sum: u32 = minimums.values().copied().map(u32::from).sum();
+            ensure(
+                sum <= 100,
+                format!("agentAttributeMinimums: the percentages of {attribute:.100} add up to more than 100"),
+            )?;
+        }
+        let attributes = self.required_agent_attributes.keys().chain(self.agent_attribute_minimums.keys());
+        ensure(!attributes.into_iter().any(String::is_empty), "the name of an agent attribute must not be empty")?;
+        self.validate_for_type()?;
+        self.validate_schedule(now)
+    }
+
+    fn validate_for_type(&self) -> Result<(), ApiError> {
+        let durations = [
+            ("killOldNonLongRunningTasksAfterMillis", self.kill_old_non_long_running_tasks_after_millis),
+            ("taskExecutionTimeLimitMillis", self.task_execution_time_limit_millis),
+        ];
+        for (member, duration) in durations {
+            check_duration(member, duration)?;
+            ensure(duration.is_none() || !self.is_long_running(), format!("{member}: not for SERVICE or WORKER"))?;
+        }
+        let wait = self.wait_at_least_millis_after_task_finishes_for_reschedule;
+        check_duration("waitAtLeastMillisAfterTaskFinishesForReschedule", wait)?;
+        if self.is_long_running() {
+            return ensure(self.num_retries_on_failure.unwrap_or(0) == 0, "numRetriesOnFailure: not for SERVICE or WORKER");
+        }
+        let is_separate = self.agent_placement > Some(AgentPlacement::Optimistic);
+        let may_overlap = self.kind() == RequestType::OnDemand && self.instances != Some(1);
+        let refused = [
+            ("loadBalanced", self.is_load_balanced()),
+            ("agentAttributeMinimums", !self.agent_attribute_minimums.is_empty()),
+            ("agentPlacement", is_separate && may_overlap),
+            ("rackSensitive", self.rack_sensitive == Some(true) && may_overlap),
+        ];
+        refused.iter().try_for_each(|(member, is_set)| ensure(!is_set, format!("{member}: only for SERVICE and WORKER")))
+    }
+
+    fn validate_schedule(&mut self, now: Millis) -> Result<(), ApiError> {
+        let has_schedule = self.cron(now).map_err(ApiError::bad_request)?.is_some();
+        let is_scheduled = self.kind() == RequestType::Scheduled;
+        ensure(has_schedule == is_scheduled, "schedule: a SCHEDULED request needs one, and the other types take none")?;
+        if let Some(schedule) = &self.schedule {
+            let is_quartz = self.schedule_type == Some(ScheduleType::Quartz);
+            self.quartz_schedule = if is_quartz { Some(schedule.clone()) } else { to_quartz(schedule) };
+        }
+        Ok(())
+    }
+}
+
+/// The same schedule in Quartz's form, for display. Quartz cannot combine a day of the month with a day of the week.
+pub(crate) fn to_quartz(cron: &str) -> Option<String> {
+    const DAYS: [&str; 8] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT", "SUN"];
+    let mut fields = Vec::from_iter(cron.split_whitespace());
+    if fields.len() == 5 {
+        fields.insert(0, "0");
+    }
+    let [second, minute, hour, day, month, weekday] = fields[..] else { return None };
+    let is_any = |field| matches!(field, "*" | "?");
+    if is_any(weekday) || weekday == "0-7" {
+        return Some(format!("{second} {minute} {hour} {} {month} ?", if is_any(day) { "*" } else { day }));
+    }
+    let (mut named, mut is_count) = (String::new(), false);
+    for c in weekday.chars() {
+        is_count = matches!(c, '/' | '#') || (is_count && c != ',');
+        match c.to_digit(8).filter(|_| !is_count) {
+            Some(number) => named += DAYS[number as usize],
+            None => named.push(c),
+        }
+    }
+    is_any(day).then(|| format!("{second} {minute} {hour} ? {month} {named}"))
+}
