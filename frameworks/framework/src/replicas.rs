@@ -20,6 +20,7 @@
 mod autoscale;
 mod launches;
 mod membership;
+mod order;
 mod policy;
 mod replica;
 mod rollout;
@@ -36,6 +37,7 @@ use mesos_protocol::status::TaskStatus;
 use self::rollout::Rollout;
 pub use self::{
     autoscale::Autoscaler,
+    order::Order,
     policy::{Policy, Target},
     replica::{Home, Replica, Run, Site},
 };
@@ -154,7 +156,10 @@ impl Replicas {
         self.finish_watches(target, step);
         self.remove_surplus(target, step);
         self.leave_agents(target, step);
-        self.update(target, step);
+        match &target.order {
+            Some(order) => self.update_in_order(target, order, step),
+            None => self.update(target, step),
+        }
         self.queue_launches(target, step);
         self.check_rollout(target, step);
         self.save(step);

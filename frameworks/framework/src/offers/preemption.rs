@@ -4,13 +4,55 @@ use std::time::Duration;
 
 use libprocess::time::secs;
 
-use super::{AgentOffers, Pool, plan::plan, queue::Cursor};
+use mesos_driver::placement::Location;
+use mesos_protocol::{ids::AgentId, offer::Offer};
+
+use super::{AgentOffers, Kind, Pool, plan::plan, queue::Cursor};
 use crate::{Step, tasks::Task};
 
 /// The number of demands that one round considers.
 const MAX_CANDIDATES: usize = 8;
 /// A demand that preemption does not help is left out for this long, so that those behind it get their turn.
 const RETRY_INTERVAL: Duration = secs(5);
+
+impl Step {
+    /// For a framework with its own rule of preemption: finds tasks on one agent, among those that `may_end`, whose resources
+    /// make one of an owner's queued tasks fit. The framework has to end them, and the owner then goes first in the queue.
+    ///
+    /// `free` are recent offers, whose resources count too. The search visits every task.
+    #[doc(hidden)]
+    pub fn preempt_for(
+        &mut self,
+        owner: &str,
+        free: impl IntoIterator<Item = Offer>,
+        may_end: impl Fn(&Task) -> bool,
+    ) -> Vec<Task> {
+        let Some(waiting) = self.queue.waiting.get(owner) else { return Vec::new() };
+        let spread = match &waiting.demand.replica {
+            Some(Kind::Launch { group }) => self.spreads.get(group),
+            _ => None,
+        };
+        let is_usable = |agent: &AgentId, location: &Location| {
+            let is_closed = self.queue.avoided.contains(agent, location) || self.maintenance.phase(agent).is_some();
+            let is_crowded = spread.is_some_and(|spread| {
+                spread.excludes(agent) || waiting.demand.violated_at(location, &spread.placed).is_some()
+            });
+            !is_closed && !is_crowded
+        };
+        let mut offers = AgentOffers::merge(free);
+        offers.retain(|offers| is_usable(&offers.offer().agent_id, &offers.location));
+        let is_eligible = |task: &Task| !task.is_killing && may_end(task) && is_usable(&task.agent, &task.location);
+        let found = plan(waiting, 1, offers.iter(), self.tasks.agents(), &self.tasks, is_eligible);
+        let ending = found.ending.iter().filter_map(|id| self.tasks.get(id));
+        let preempted = Vec::from_iter(ending.map(|task| Task { is_preempted: true, ..task.clone() }));
+        if !preempted.is_empty() {
+            self.queue.to_revive.insert(waiting.role.clone());
+            self.queue.promoted = Some(owner.to_owned());
+        }
+        preempted.iter().for_each(|task| self.tasks.insert(task.clone()));
+        preempted
+    }
+}
 
 /// Marks and returns the tasks to preempt for the first demand that would fit through them.
 pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {

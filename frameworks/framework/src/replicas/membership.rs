@@ -71,6 +71,9 @@ impl Replicas {
     pub(super) fn add_replicas(&mut self, target: &Target<'_>, step: &mut Step) {
         for index in 0..target.count {
             let Some(version) = target.version_of(index) else { continue };
+            if !self.replicas.contains_key(&index) && target.order.as_ref().is_some_and(|order| (order.covers)(index)) {
+                continue;
+            }
             let replica = self.replicas.entry(index).or_insert_with(|| Replica::new(version));
             if replica.is_leaving {
                 // The restart ends the attempt to leave, and joining undoes what that has done.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use libprocess::time::{mins, secs};
 use mesos_driver::placement::Constraint;
 
+use super::Order;
 use crate::offers::Demand;
 
 /// The state to work towards.
@@ -35,6 +36,9 @@ pub struct Target<'a> {
     pub constraints: Option<&'a dyn Fn(u32) -> Vec<Constraint>>,
     /// No task is launched before this time since the Unix epoch.
     pub launches_after: Duration,
+    /// Updates in strict order.
+    #[doc(hidden)]
+    pub order: Option<Order<'a>>,
 }
 
 impl<'a> Target<'a> {
@@ -53,6 +57,7 @@ impl<'a> Target<'a> {
             holds_switch: false,
             constraints: None,
             launches_after: Duration::ZERO,
+            order: None,
         }
     }
 

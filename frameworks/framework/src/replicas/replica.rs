@@ -235,6 +235,12 @@ impl Replica {
         self.version == version && self.run.as_ref().is_none_or(|run| run.version == version && !run.is_stale)
     }
 
+    /// Whether it belongs to the current batch of an update.
+    #[doc(hidden)]
+    pub fn is_updating(&self) -> bool {
+        self.is_updating
+    }
+
     /// Whether it has been ready, and is not being replaced.
     pub fn is_steady(&self) -> bool {
         !self.is_new && !self.is_updating && self.old.is_none()

@@ -1,6 +1,6 @@
 //! Replaces tasks in batches: for a new version, because they are stale, or because their agent is being drained.
 
-use std::{mem::swap, time::Duration};
+use std::{collections::BTreeSet, mem::swap, time::Duration};
 
 use libprocess::time::secs;
 use mesos_protocol::units::display_duration;
@@ -22,7 +22,10 @@ pub(super) struct Rollout {
     failures: u32,
     last_failure: Option<String>,
     /// Why it has stopped.
-    failure: Option<String>,
+    pub(super) failure: Option<String>,
+    /// The replicas that have failed in an ordered update.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) failed: BTreeSet<u32>,
     #[serde(skip)]
     progress_at: Option<Duration>,
     #[serde(skip)]
@@ -52,6 +55,9 @@ impl Replicas {
     pub(super) fn begin_rollout(&mut self, target: &Target<'_>, step: &mut Step) {
         if self.rollout.version != target.version {
             self.rollout = Rollout { version: target.version, is_active: true, ..Rollout::default() };
+            if target.order.is_some() {
+                self.clear_batch();
+            }
             self.save_rollout(step);
         }
     }
@@ -64,7 +70,7 @@ impl Replicas {
         }
     }
 
-    fn save_rollout(&self, step: &mut Step) {
+    pub(super) fn save_rollout(&self, step: &mut Step) {
         step.put(format!("{ROLLOUT_PREFIX}{}", self.group), &self.rollout);
     }
 
@@ -108,6 +114,10 @@ impl Replicas {
         for (index, replica) in self.replicas.range_mut(..target.count) {
             let Some(run) = replica.run.as_ref().filter(|run| replica.has_joined && run.is_up()) else { continue };
             if !replica.is_new && !replica.is_updating && replica.message.is_none() {
+                continue;
+            }
+            // After a rollback, the old task must not be stopped for the one that is no longer wanted.
+            if target.version_of(*index).is_some_and(|version| replica.can_restore(version, step)) {
                 continue;
             }
             let time = if replica.is_updating { watch } else { watch.min(STABLE_TIME) };
@@ -294,10 +304,14 @@ impl Replica {
         }
     }
 
+    fn can_restore(&self, version: u64, step: &Step) -> bool {
+        let Some(old) = &self.old else { return false };
+        old.version == version && !old.is_stale && !old.is_stopping && step.maintenance.phase(&old.site.agent).is_none()
+    }
+
     /// Calls a replacement off if the old task is what is wanted after all. Returns whether it did.
     fn restore_old(&mut self, version: u64, step: &mut Step) -> bool {
-        let Some(old) = &self.old else { return false };
-        if old.version != version || old.is_stale || old.is_stopping || step.maintenance.phase(&old.site.agent).is_some() {
+        if !self.can_restore(version, step) {
             return false;
         }
         swap(&mut self.run, &mut self.old);
