@@ -263,6 +263,9 @@ pub(crate) fn admit(flags: &DockerFlags, info: &ContainerInfo, order: &Order, pa
         (true, None) if order.spec.executor == ExecutorProgram::Batch => {
             refuse("the batch executor cannot use the container type DOCKER; use MESOS with a Docker image")
         }
+        (true, None) if order.spec.executor == ExecutorProgram::Thermos => {
+            refuse("the Thermos executor cannot use the container type DOCKER; use MESOS with a Docker image")
+        }
         (true, None) if !docker => {
             refuse("this agent runs no Docker containers; start it with --containerizers=docker,mesos")
         }

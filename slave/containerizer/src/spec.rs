@@ -42,4 +42,6 @@ pub enum ExecutorProgram {
     Custom(CommandInfo),
     /// The built-in executor for the items of a batch job. [`ContainerSpec::command`] has their user and environment.
     Batch,
+    /// The built-in executor for the processes of an Aurora task. [`ContainerSpec::command`] has their user and environment.
+    Thermos,
 }

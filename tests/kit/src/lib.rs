@@ -23,6 +23,7 @@ mod journal;
 mod ledger;
 mod machine;
 mod shop;
+mod thermos;
 
 pub use builder::Builder;
 pub use cluster::{Agent, Cluster, Running, TaskView};

@@ -25,6 +25,7 @@ use mesos_executors::{
     driver::{self, Driver, Event},
     group,
     runner::{self, Runner, Runners, ScriptedRunner, Started, TaskCommand, Write},
+    thermos,
 };
 use mesos_protocol::ids::{ContainerId, ExecutorId, FrameworkId, TaskId};
 use mesos_protocol::{
@@ -38,6 +39,7 @@ use crate::{
     batch::ScriptedItems,
     download::Download,
     ledger::{Ledger, Start},
+    thermos::ScriptedProcesses,
 };
 
 /// Ports of executors begin here.
@@ -237,7 +239,8 @@ impl Machine {
         let node = spec.start().await;
         node.sleep(node.random().duration(START_MAX)).await;
         let task = TaskId::new(config.executor_id.as_str()).map_err(|error| LaunchError(error.to_string()))?;
-        let program = self.program(&node, &config, &contents.executor, self.runner(&node, &config, &task, saved.clone()));
+        let program =
+            self.program(&node, &config, &task, &contents.executor, self.runner(&node, &config, &task, saved.clone()));
         let (checkpointed, ended, waiters) = (config.is_checkpointed(), Mutex::default(), Mutex::default());
         let process = Arc::new(Process {
             sim: sim.clone(),
@@ -270,6 +273,7 @@ impl Machine {
         &self,
         node: &Node,
         config: &ContainerConfig,
+        task: &TaskId,
         program: &ExecutorProgram,
         runner: Arc<dyn Runner>,
     ) -> Boxed<Exit> {
@@ -283,6 +287,11 @@ impl Machine {
                 let write = self.writer(config.framework_id.clone(), config.executor_id.clone());
                 let commands = Box::new(ScriptedItems::new(node.clone(), config.clone(), self.0.ledger.clone(), write));
                 Box::pin(async move { batch::run(&node, environment, commands).await })
+            }
+            ExecutorProgram::Thermos => {
+                let write = self.writer(config.framework_id.clone(), config.executor_id.clone());
+                let host = ScriptedProcesses::new(node.clone(), write, self.0.ledger.clone(), start_of(config, task));
+                Box::pin(async move { thermos::run(&node, environment, Box::new(host)).await })
             }
             ExecutorProgram::Custom(command) => {
                 match self.0.programs.lock().get(command.value.as_deref().unwrap_or_default()) {
@@ -316,15 +325,15 @@ impl Machine {
     fn runner(&self, node: &Node, config: &ContainerConfig, task: &TaskId, saved: SavedStatus) -> Arc<dyn Runner> {
         let write = self.writer(config.framework_id.clone(), ExecutorId::of_task(task));
         let scripted = ScriptedRunner::new(node.clone(), write);
-        let start = Start {
-            framework_id: config.framework_id.clone(),
-            task_id: task.clone(),
-            agent: config.agent,
-            at: Duration::ZERO,
-            ended: None,
-        };
+        let start = start_of(config, task);
         Arc::new(Counting { scripted, saved, ledger: self.0.ledger.clone(), start, clock: node.clock() })
     }
+}
+
+/// The ledger entry of a task, without its times.
+fn start_of(config: &ContainerConfig, task: &TaskId) -> Start {
+    let framework_id = config.framework_id.clone();
+    Start { framework_id, task_id: task.clone(), agent: config.agent, at: Duration::ZERO, ended: None }
 }
 
 struct GroupRunners(Machine, Node, ContainerConfig);
@@ -346,8 +355,7 @@ struct Counting {
 
 impl Runner for Counting {
     fn start(&self, command: TaskCommand) -> runner::Boxed<Result<Started, String>> {
-        let entry = self.ledger.began(Start { at: self.clock.now(), ..self.start.clone() });
-        let running = Ends { ledger: self.ledger.clone(), entry, clock: self.clock.clone() };
+        let running = Ends::begin(&self.ledger, &self.start, self.clock.clone());
         let started = self.scripted.start(command);
         Box::pin(async move {
             let Started { pid, ended } = started.await?;
@@ -395,10 +403,18 @@ impl Runner for Counting {
     }
 }
 
-struct Ends {
+/// Records the end of a task in the ledger when it is dropped.
+pub(crate) struct Ends {
     ledger: Ledger,
     entry: usize,
     clock: libprocess::Clock,
+}
+
+impl Ends {
+    pub(crate) fn begin(ledger: &Ledger, start: &Start, clock: libprocess::Clock) -> Ends {
+        let entry = ledger.began(Start { at: clock.now(), ..start.clone() });
+        Ends { ledger: ledger.clone(), entry, clock }
+    }
 }
 
 impl Drop for Ends {
