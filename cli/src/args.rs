@@ -320,6 +320,9 @@ pub(crate) struct LogsArgs {
     /// Print stderr instead of stdout.
     #[arg(long)]
     pub(crate) stderr: bool,
+    /// Read the agents' log archive even if the sandbox still exists. It also has the rotated output.
+    #[arg(long, conflicts_with = "follow")]
+    pub(crate) archived: bool,
 }
 
 /// Which journal.

@@ -21,6 +21,7 @@ mod executor_runs;
 mod executors;
 mod kill;
 mod launch_queue;
+mod manifests;
 mod operations;
 mod queries;
 mod recover;
@@ -52,7 +53,9 @@ use mesos_protocol::{
 };
 
 use crate::{
-    Config, checkpoint,
+    Config,
+    archive::Archive,
+    checkpoint,
     metrics::{Levels, Metrics},
     snapshot::{History, Query},
     state::State,
@@ -88,6 +91,8 @@ pub(crate) struct Args {
     /// What it says of itself, without an id.
     pub info: Arc<AgentInfo>,
     pub host: Host,
+    /// `None` without `--log_archive`.
+    pub archive: Option<Arc<Archive>>,
     /// Starts containers.
     pub containerizer: Pid<actors::Command>,
     /// Keeps updates.

@@ -2,6 +2,7 @@
 //!
 //! Each request runs as a future of that actor, which queries the agent for state and calls the containers' actors.
 
+mod archive;
 mod attach;
 mod authorization;
 mod container_access;
@@ -28,9 +29,11 @@ use libprocess::{
 use mesos_containerizer::{Boxed, host::Host};
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use crate::{
     agent::{self, Agent},
+    archive::Archive,
     snapshot::Query,
 };
 
@@ -49,10 +52,11 @@ enum Route {
     Read,
     Browse,
     Download,
+    Archive,
     Paths,
 }
 
-const ROUTES: [(&str, Route, &str); 10] = [
+const ROUTES: [(&str, Route, &str); 11] = [
     ("/state", Route::State, "frameworks, executors, tasks and resources"),
     ("/slave(1)/state", Route::State, "the same as /state"),
     ("/containers", Route::Containers, "containers and their usage; ?container_id= or ?framework_id=[&executor_id=]"),
@@ -62,6 +66,7 @@ const ROUTES: [(&str, Route, &str); 10] = [
     ("/files/read", Route::Read, "part of a file: ?path=&offset=&length=[&format=raw]; at most 64 KB"),
     ("/files/browse", Route::Browse, "the entries of a directory: ?path="),
     ("/files/download", Route::Download, "a whole file: ?path="),
+    ("/files/archive", Route::Archive, "a task's archived logs: ?task_id=[&framework_id=][&file=stdout]"),
     ("/files/debug", Route::Paths, "virtual paths and the files that they stand for"),
 ];
 
@@ -76,6 +81,8 @@ pub(crate) async fn start(args: &agent::Args, ctx: &mut Context<Agent>) -> Resul
         agent: ctx.me(),
         host: args.host.clone(),
         work_dir: args.work_dir.clone(),
+        archive: args.archive.clone(),
+        archive_readers: Arc::new(Semaphore::new(archive::READERS_MAX)),
         switch_user: args.config.flags.switch_user,
         heartbeat_interval: args.config.api.http_heartbeat_interval,
         usage: usage::Cache::default(),
@@ -96,6 +103,8 @@ struct Api {
     agent: Pid<agent::Message>,
     host: Host,
     work_dir: PathBuf,
+    archive: Option<Arc<Archive>>,
+    archive_readers: Arc<Semaphore>,
     switch_user: bool,
     heartbeat_interval: Duration,
     usage: usage::Cache,
@@ -122,6 +131,7 @@ impl Api {
         let response = match route {
             Route::Operator => return self.operator(request).await,
             Route::Download => return self.download(&request).await,
+            Route::Archive => return self.archived(&request).await,
             Route::State => self.state(&request).await?,
             Route::Containers => self.legacy_containers(&request).await?,
             Route::Statistics => self.statistics(&request).await?,
@@ -176,7 +186,7 @@ impl Actor for Server {
             ctx.route(path, Access::Read, help, to(route));
             api.node.alias_route(&format!("{path}.json"), path);
         }
-        for path in ["/files/read", "/files/browse", "/files/download"] {
+        for path in ["/files/read", "/files/browse", "/files/download", "/files/archive"] {
             api.node.admit_enrolled(path, Role::Framework);
         }
         mesos_http::daemon::serve_version(&api.node);

@@ -9,7 +9,7 @@ use clap::{ArgAction, ValueEnum};
 use mesos_containerizer::ContainerFlags;
 use mesos_protocol::units::parse_duration;
 
-use crate::Flags;
+use crate::{Flags, archive::ArchiveFlags};
 
 /// Configuration of an agent. Parse it with clap, or convert it from [`Flags`].
 #[derive(clap::Args, Clone, Debug)]
@@ -22,6 +22,8 @@ pub struct Config {
     pub(crate) recovery: RecoveryFlags,
     #[command(flatten)]
     pub(crate) gc: GcFlags,
+    #[command(flatten)]
+    pub(crate) archive: ArchiveFlags,
     /// Extra resources to offer as revocable, such as cpus:4. Only frameworks with REVOCABLE_RESOURCES get them.
     #[arg(long = "oversubscribed_resources", env = "MESOS_OVERSUBSCRIBED_RESOURCES", value_name = "RESOURCES",
           value_parser = crate::resources::oversubscribed)]
@@ -127,7 +129,7 @@ fn parse_fraction(text: &str) -> Result<f64, &'static str> {
     text.parse().ok().filter(|value| (0.0..=1.0).contains(value)).ok_or("expected a number from 0 to 1, such as 0.1")
 }
 
-fn parse_interval(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
     let interval = parse_duration(text).map_err(|error| error.to_string())?;
     if interval.is_zero() { Err("expected a positive duration, such as 1mins".into()) } else { Ok(interval) }
 }
@@ -148,6 +150,12 @@ impl Config {
         &self.containers
     }
 
+    /// Checks `--log_archive` and its flags, without contacting a server.
+    #[doc(hidden)]
+    pub fn check_log_archive(&self) -> Result<(), String> {
+        self.archive.target().map(drop)
+    }
+
     /// `--runtime_dir`, for [`ProcessLauncher::recoverable`](mesos_containerizer::ProcessLauncher::recoverable).
     pub fn runtime_dir(&self) -> Option<&Path> {
         self.recovery.runtime_dir.as_deref()
@@ -162,6 +170,7 @@ impl From<Flags> for Config {
             containers: defaults(),
             recovery: defaults(),
             gc: defaults(),
+            archive: defaults(),
             api: defaults(),
             oversubscribed_resources: None,
             domain: None,

@@ -23,6 +23,7 @@
 //! | What is stored, and when? | `checkpoint.rs`, `agent/commit.rs` |
 //! | Where are the values of secrets? | `agent/secrets.rs` |
 //! | What happens after a restart? | `agent/recover.rs` |
+//! | How are logs archived? | `archive.rs` |
 //! | What does the agent offer? | `resources.rs` |
 //! | What does an executor find in its environment? | `environment.rs` |
 //!
@@ -32,6 +33,7 @@
 
 mod agent;
 mod api;
+mod archive;
 mod checkpoint;
 mod config;
 mod credential;
@@ -98,6 +100,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
     let (master, work_dir) = flags.check().map_err(Exit::failed)?;
     let detector = Detector::new(&master).map_err(Exit::failed)?;
     let host = Host::open(launcher, &work_dir).await?;
+    let archive = archive::Archive::open(node, &config, &host, &work_dir).await?;
     let machine = host.system.machine().await?;
     let name = match flags.hostname_lookup {
         true => host.system.name_of(node.address().ip()).await.or(machine.hostname.clone()),
@@ -128,9 +131,22 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         let gc = gc::GarbageCollector { sandboxes: host.sandboxes.clone(), flags: config.gc };
         // Before the agent, whose recovery may wait for disk space.
         supervisor.child::<gc::GarbageCollector>("gc", gc).start().await?;
+        if let Some(archive) = archive.clone() {
+            archive.start(&supervisor).await?;
+        }
         let (config, boot_id) = (config.clone(), host.system.boot_id());
-        let args =
-            agent::Args { config, detector, work_dir, info, boot_id, host, containerizer, status_updates, checkpoint };
+        let args = agent::Args {
+            config,
+            detector,
+            work_dir,
+            info,
+            boot_id,
+            host,
+            containerizer,
+            status_updates,
+            checkpoint,
+            archive,
+        };
         supervisor.child::<agent::Agent>("agent", args).start().await
     };
     if let Err(why) = started.await {

@@ -20,6 +20,7 @@ use mesos_protocol::{
 
 use crate::{
     agent::Agent,
+    archive::manifest::Manifest,
     metrics::{Counted, Levels},
     ownership::Ownership,
     snapshot::{CompletedTasks, History},
@@ -175,6 +176,8 @@ pub(crate) struct Entry {
     pub(crate) kill_due: bool,
     /// The number of updates that the scheduler has not acknowledged.
     pub(crate) pending: usize,
+    /// What the log archive was told about it.
+    pub(crate) manifest: Option<Box<Manifest>>,
     /// Recent updates, for recognising duplicates.
     seen: VecDeque<UpdateUuid>,
     levels: Levels,
@@ -202,6 +205,7 @@ impl Entry {
             launch_due: true,
             kill_due: false,
             pending: 0,
+            manifest: None,
             seen: VecDeque::new(),
         }
     }

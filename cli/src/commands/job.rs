@@ -121,7 +121,7 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
             let task = list(&job.history()?, "runs").map(|run| text(run, "taskId")).find(|id| !id.is_empty());
             let task =
                 task.ok_or_else(|| Failure::new(format!("{} has not started yet; see `mesos job history`", job.name)))?;
-            let args = LogsArgs { remote: job.chronos.remote, task, framework: None, follow, stderr };
+            let args = LogsArgs { remote: job.chronos.remote, task, framework: None, follow, stderr, archived: false };
             on(&args.remote, async |cluster| logs::print(cluster, &args, as_json).await)
         }
     }

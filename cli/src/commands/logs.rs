@@ -1,16 +1,19 @@
 //! `mesos logs`, `mesos-cat` and `mesos-tail`: print or follow a file in a task's sandbox.
 
+mod archive;
+
 use std::{net::SocketAddr, sync::Arc, sync::mpsc, time::Duration};
 
-use libprocess::{Node, Pid, time::secs};
+use libprocess::{Node, Pid, http::Request, time::secs};
 use serde_json::{Value, json};
 
+use self::archive::{Archived, OwnAgent};
 use super::{tasks::is_over, text};
 use crate::{
     args::LogsArgs,
     failure::Failure,
     output::{self, GivenUp, Print, Printer, READER_GONE, Stream},
-    remote::{Remote, RemoteFlags, escaped},
+    remote::{ANSWER_MAX, Remote, RemoteFlags, escaped},
     tail::{self, Ended, Tail},
 };
 
@@ -30,10 +33,48 @@ pub(crate) struct FileArgs {
 }
 
 pub(super) async fn print(cluster: &Remote, args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
-    let task = find(cluster, &args.task, args.framework.as_deref()).await?;
     let stream = if args.stderr { Stream::Err } else { Stream::Out };
+    let Some(task) = known(cluster, &args.task, args.framework.as_deref()).await? else {
+        let mut query = vec![("task_id", args.task.clone())];
+        query.extend(args.framework.clone().map(|id| ("framework_id", id)));
+        let archived = archive::find(cluster, &query, OwnAgent::Unknown).await?.ok_or_else(|| unknown(&args.task))?;
+        return archived.print(cluster, stream, as_json).await;
+    };
+    if let Some(archived) = instead_of_sandbox(cluster, &task, args.archived).await? {
+        return archived.print(cluster, stream, as_json).await;
+    }
+    if args.archived {
+        return Err(Failure::new(format!("no log archive has the task {}; see the agents' --log_archive", args.task)));
+    }
     let file = locate(cluster, &task, stream.file()).await?;
     copy(cluster, &task, file, args.follow, as_json).await
+}
+
+/// The archived logs of a task that the master knows, if they are `wanted` or its sandbox is out of reach.
+async fn instead_of_sandbox(cluster: &Remote, task: &Value, wanted: bool) -> Result<Option<Archived>, Failure> {
+    let query = [("task_id", "id"), ("framework_id", "framework_id"), ("agent_id", "slave_id")];
+    let query = query.map(|(name, field)| (name, text(task, field)));
+    let Ok(agent) = text(task, "agent_address").parse() else {
+        return archive::find(cluster, &query, OwnAgent::Unknown).await;
+    };
+    if wanted {
+        return archive::find(cluster, &query, OwnAgent::At(agent)).await;
+    }
+    if !is_over(task) {
+        return Ok(None);
+    }
+    let sandbox = tail::path(&text(task, "framework_id"), &text(task, "executor_id"), "");
+    // Reading a directory fails, but with 404 only if it does not exist.
+    let probe = Request::get(&format!("/files/read?path={}", escaped(&sandbox)));
+    match cluster.node.fetch(agent, probe, ANSWER_MAX).await {
+        Ok(response) if response.status == 404 => archive::find(cluster, &query, OwnAgent::At(agent)).await,
+        Ok(_) => Ok(None),
+        // The agent may only be restarting, and then has more than an incomplete archive.
+        Err(_) => {
+            let found = archive::find(cluster, &query, OwnAgent::Unreachable(agent)).await;
+            Ok(found.ok().flatten().filter(Archived::is_complete))
+        }
+    }
 }
 
 /// `mesos-cat` and `mesos-tail`. Unlike a task's output, the file must already exist.
@@ -86,14 +127,21 @@ async fn copy(
 
 /// The task that is meant: a running one before those that are over, the newest of these.
 pub(super) async fn find(cluster: &Remote, id: &str, framework: Option<&str>) -> Result<Value, Failure> {
+    known(cluster, id, framework).await?.ok_or_else(|| unknown(id))
+}
+
+fn unknown(id: &str) -> Failure {
+    Failure::new(format!("there is no task {id}; `mesos tasks --all` lists the known tasks"))
+}
+
+async fn known(cluster: &Remote, id: &str, framework: Option<&str>) -> Result<Option<Value>, Failure> {
     cluster.await_task(id).await?;
     let mut query = vec![("task_id", id)];
     query.extend(framework.map(|id| ("framework_id", id)));
     let mut tasks = cluster.tasks(&query).await?;
     let running = tasks.iter().rposition(|task| !is_over(task));
     let at = running.or_else(|| tasks.len().checked_sub(1));
-    at.map(|at| tasks.swap_remove(at))
-        .ok_or_else(|| Failure::new(format!("there is no task {id}; `mesos tasks --all` lists the known tasks")))
+    Ok(at.map(|at| tasks.swap_remove(at)))
 }
 
 /// Watches the task, and tells the tail when nothing more can come. Ends early if the tail does.

@@ -84,18 +84,19 @@ impl Collector {
         }
     }
 
-    /// Removes old sandboxes. The first call also finds those of earlier agents. Blocks.
+    /// Removes old sandboxes. The first call also finds those of earlier agents. One that `is_held` stays pending. Blocks.
     pub(crate) fn collect(
         &self,
         max_age: impl FnOnce(f64) -> Duration,
         in_use: &dyn Fn(&Path) -> bool,
+        is_held: &dyn Fn(&Path) -> bool,
     ) -> io::Result<Collected> {
         let mut scanned = self.scanned.lock();
         let usage = paths::disk_usage(&self.root)?;
         let cutoff = SystemTime::now().checked_sub(max_age(usage)).unwrap_or(SystemTime::UNIX_EPOCH);
         let mut collected = Collected::default();
         let mut visit = |entry: Entry| {
-            if entry.0 <= cutoff && !in_use(&entry.1) {
+            if entry.0 <= cutoff && !in_use(&entry.1) && !is_held(&entry.1) {
                 // First, so that a crash leaves no link without a sandbox.
                 forget_role(&entry.1);
                 match paths::remove(&entry.1) {
@@ -177,15 +178,18 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path().canonicalize().unwrap();
         let collector = Collector::new(root.clone());
-        collector.collect(|_| HOUR, &|_| false).unwrap();
+        collector.collect(|_| HOUR, &|_| false, &|_| false).unwrap();
         for n in 0..10 {
             let path = root.join(format!("a/frameworks/f/executors/{n}/runs/c"));
             fs::create_dir_all(&path).unwrap();
             collector.schedule(&path);
         }
         assert_eq!(collector.garbage.lock().listed.len(), LISTED_MAX);
-        assert_eq!(collector.collect(|_| HOUR, &|_| false).unwrap(), Collected { removed: 0, failed: 0, pending: 10 });
-        let collected = collector.collect(|_| Duration::ZERO, &|_| false).unwrap();
+        assert_eq!(
+            collector.collect(|_| HOUR, &|_| false, &|_| false).unwrap(),
+            Collected { removed: 0, failed: 0, pending: 10 }
+        );
+        let collected = collector.collect(|_| Duration::ZERO, &|_| false, &|_| false).unwrap();
         assert_eq!(collected, Collected { removed: 10, failed: 0, pending: 0 });
         assert!(!root.join("a").exists());
     }
@@ -201,7 +205,7 @@ mod tests {
         File::open(&postdated).unwrap().set_modified(SystemTime::now() + HOUR).unwrap();
         let collector = Collector::new(root.clone());
         collector.schedule(&unfinished.join("runs/c"));
-        assert_eq!(collector.collect(|_| Duration::ZERO, &|_| false).unwrap().removed, 1);
+        assert_eq!(collector.collect(|_| Duration::ZERO, &|_| false, &|_| false).unwrap().removed, 1);
         assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
     }
 
@@ -221,10 +225,10 @@ mod tests {
         let collector = Collector::new(root.clone());
         collector.schedule(&released);
         collector.schedule(&root.join("live"));
-        let collected = collector.collect(|_| HOUR, &|path| path == live).unwrap();
+        let collected = collector.collect(|_| HOUR, &|path| path == live, &|_| false).unwrap();
         assert_eq!(collected, Collected { removed: 1, failed: 0, pending: 1 });
         assert!(!root.join("old").exists() && live.exists() && released.exists());
-        assert_eq!(collector.collect(|_| Duration::ZERO, &|_| false).unwrap().removed, 1);
+        assert_eq!(collector.collect(|_| Duration::ZERO, &|_| false, &|_| false).unwrap().removed, 1);
         assert!(live.exists() && !released.exists());
     }
 }

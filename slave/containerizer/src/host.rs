@@ -17,6 +17,7 @@ use crate::{
     control::{ContainerError, ContainerIo, ContainerLaunch, ContainerSummary, Privileges, Termination, Usage},
     files::{Chunk, Entry, FileError},
     launcher::{Boxed, Collected, LaunchError, Launcher, Machine, SandboxPath},
+    log_spool::LogSpool,
 };
 
 /// The subjects of one machine. Each method does what the [`Launcher`] method of the same purpose documents.
@@ -80,6 +81,10 @@ pub trait Sandboxes: Send + Sync {
     fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>>;
     fn role(&self, path: SandboxPath) -> Boxed<Result<(ContainerId, Option<Role>), FileError>>;
     fn collect_garbage(self: Arc<Self>, max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected>;
+    /// Makes new containers keep their logs in `directory` until they are archived: up to `backlog` bytes per stream.
+    fn spool_logs(&self, _directory: PathBuf, _backlog: u64) -> Boxed<Result<LogSpool, LaunchError>> {
+        Box::pin(async { Err(LaunchError("this launcher cannot archive logs; remove --log_archive".into())) })
+    }
 }
 
 /// The directories of persistent volumes.

@@ -42,6 +42,8 @@ mod isolator;
 pub mod launcher;
 mod lifecycle;
 mod log_limits;
+#[doc(hidden)]
+pub mod log_spool;
 mod machine;
 mod monitor;
 mod mounts;

@@ -15,7 +15,7 @@ use std::{
 use mesos_protocol::container::TtyInfo;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
-use crate::{dir::Dir, isolator::refuse, log_limits::Rotation, plan::Layout, record::cannot, sys};
+use crate::{dir::Dir, isolator::refuse, log_limits::Rotation, log_spool, plan::Plan, record::cannot, sys};
 
 /// The largest pipe that an unprivileged task can set up, so one [`Pipe::copy`] covers all earlier writes.
 const COPY_MAX: u64 = 1 << 20;
@@ -32,13 +32,15 @@ pub(crate) struct Pipe {
 impl Pipe {
     /// With `tty`, the pipe is a terminal.
     pub(crate) fn open(
-        layout: &Layout,
+        plan: &Plan,
         name: &'static str,
         tty: Option<TtyInfo>,
         rotation: Option<Rotation>,
     ) -> io::Result<Pipe> {
+        let layout = &plan.layout;
+        let spool = plan.log_spool.clone().map(|location| log_spool::Writer::new(location, name));
         let owner = layout.user.as_ref().map(|user| (user.uid, user.gid)).unzip();
-        let mut log = Log { sandbox: layout.sandbox.clone(), name, owner, rotation, file: None };
+        let mut log = Log { sandbox: layout.sandbox.clone(), name, owner, rotation, spool, file: None };
         log.file().map_err(cannot("create", &layout.sandbox.join(name)))?;
         let (reader, writer) = match tty {
             Some(tty) => open_terminal(tty)?,
@@ -91,6 +93,7 @@ struct Log {
     name: &'static str,
     owner: (Option<u32>, Option<u32>),
     rotation: Option<Rotation>,
+    spool: Option<log_spool::Writer>,
     file: Option<File>,
 }
 
@@ -110,12 +113,15 @@ impl Log {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         let Some(Rotation { size, kept }) = self.rotation else { return self.file()?.write(data) };
         match size.saturating_sub(self.file()?.metadata()?.len()) {
-            0 => self.rotate(kept).map(|()| 0),
+            0 => self.rotate(size, kept).map(|()| 0),
             free => self.file()?.write(&data[..data.len().min(free as usize)]),
         }
     }
 
-    fn rotate(&mut self, kept: u8) -> io::Result<()> {
+    fn rotate(&mut self, size: u64, kept: u8) -> io::Result<()> {
+        if let (Some(spool), Some(file)) = (&mut self.spool, &self.file) {
+            spool.keep(file, size);
+        }
         let sandbox = Dir::open(&self.sandbox)?;
         let path = |age: u8| sandbox.entry(if age == 0 { self.name.to_owned() } else { format!("{}.{age}", self.name) });
         for age in (0..=kept).rev() {
@@ -125,6 +131,9 @@ impl Log {
             }
         }
         self.file = None;
+        if let Some(spool) = &mut self.spool {
+            spool.advance();
+        }
         Ok(())
     }
 }

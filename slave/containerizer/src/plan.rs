@@ -19,6 +19,7 @@ use crate::{
     docker::DockerContainer,
     isolator::{capabilities::Capabilities, rlimits::Rlimit, seccomp::Filter},
     log_limits::LogLimits,
+    log_spool,
     mounts::Mount,
 };
 
@@ -183,6 +184,8 @@ pub(crate) struct Plan {
     pub(crate) network: Option<PathBuf>,
     pub(crate) hostname: Option<String>,
     pub(crate) logs: LogLimits,
+    /// Set if its logs are archived.
+    pub(crate) log_spool: Option<log_spool::Location>,
     /// The image's replacement for SIGTERM.
     pub(crate) stop_signal: Option<i32>,
     pub(crate) oom_score_adj: Option<u64>,

@@ -111,7 +111,11 @@ impl Preparation {
         layout.privileged = order.privileged || parent.is_some_and(|parent| parent.privileged);
         let parent = monitor.parent.as_ref().and_then(|parent| parent.executor());
         let survives_oom = order.spec.executor == ExecutorProgram::Batch;
-        let plan = Plan { layout, logs, parent, survives_oom, ..Plan::default() };
+        // No task has its output in any other container.
+        let runs_tasks = monitor.kind == Kind::Executor || order.graceful;
+        let log_spool = work_dir.log_spool.lock().clone().filter(|_| runs_tasks);
+        let log_spool = log_spool.map(|spool| spool.add_container(&monitor.id, &layout.sandbox)).transpose()?;
+        let plan = Plan { layout, logs, log_spool, parent, survives_oom, ..Plan::default() };
         Ok(Preparation {
             order,
             info,

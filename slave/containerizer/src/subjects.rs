@@ -12,6 +12,7 @@ use crate::{
     gpu::Gpus,
     host::{Host, Sandboxes, System, Volumes},
     launcher::{Boxed, Collected, LaunchError, Machine, SandboxPath},
+    log_spool::LogSpool,
     machine,
     process::{Shared, launch_error},
     record, sandbox,
@@ -114,6 +115,11 @@ impl Sandboxes for Files {
 
     fn role(&self, path: SandboxPath) -> Boxed<Result<(ContainerId, Option<Role>), FileError>> {
         access(move || sandbox::role(&path))
+    }
+
+    fn spool_logs(&self, directory: PathBuf, backlog: u64) -> Boxed<Result<LogSpool, LaunchError>> {
+        let work_dir = self.0.clone().ok_or_else(|| io::Error::other("the work directory is unusable"));
+        on_pool(move || LogSpool::open(work_dir?, &directory, backlog))
     }
 
     fn collect_garbage(self: Arc<Self>, max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected> {

@@ -138,8 +138,8 @@ fn open_streams(handover: &Handover, agent: &UnixStream) -> io::Result<(Vec<Pipe
     if layout.kind == Kind::Session {
         return Ok((Vec::new(), [init::receive(agent)?, init::receive(agent)?, init::receive(agent)?]));
     }
-    let stdout = Pipe::open(layout, "stdout", layout.tty, handover.plan.logs.stdout)?;
-    let stderr = Pipe::open(layout, "stderr", None, handover.plan.logs.stderr)?;
+    let stdout = Pipe::open(&handover.plan, "stdout", layout.tty, handover.plan.logs.stdout)?;
+    let stderr = Pipe::open(&handover.plan, "stderr", None, handover.plan.logs.stderr)?;
     let streams = match layout.tty {
         Some(_) => [stdout.writer()?, stdout.writer()?, stdout.writer()?],
         None => [File::open("/dev/null")?.into(), stdout.writer()?, stderr.writer()?],

@@ -25,6 +25,7 @@ use crate::{
     gc::Collector,
     group_service,
     launcher::{AGENTS, Boxed, Collected, LaunchError, Recovered, Sandbox},
+    log_spool,
     monitor::Monitor,
     network::Networks,
     order::Order,
@@ -59,6 +60,8 @@ pub(crate) struct WorkDir {
     runtime_dir: Option<PathBuf>,
     pub(crate) boot: String,
     gc: Collector,
+    /// Set if the agent archives logs.
+    pub(crate) log_spool: Mutex<Option<log_spool::Location>>,
     /// Exited containers whose sandbox is garbage already, although they are not released.
     retired: Mutex<BTreeSet<ContainerId>>,
     /// Exited containers whose cgroup or root file system could not be removed. Garbage collection tries again.
@@ -101,6 +104,7 @@ impl WorkDir {
             runtime_dir,
             boot: record::boot_id()?,
             gc,
+            log_spool: Mutex::default(),
             retired: Mutex::default(),
             leftovers: Mutex::default(),
             _lock: lock,
@@ -214,7 +218,11 @@ impl WorkDir {
         if self.networks.has_swept() {
             self.shared.reactor.spawn(self.clone().sweep_networks());
         }
-        self.gc.collect(max_age, &in_use)
+        let spool = self.log_spool.lock().clone();
+        let waiting = spool.map(|spool| spool.waiting_roots()).transpose()?.unwrap_or_default();
+        let has_waiting_logs =
+            |path: &Path| path.file_name().and_then(|id| id.to_str()).is_some_and(|id| waiting.contains(id));
+        self.gc.collect(max_age, &in_use, &has_waiting_logs)
     }
 
     /// Detaches the exited and unknown containers from their networks. Must run on the reactor.

@@ -87,6 +87,8 @@ impl Agent {
         if entry.take(&status) {
             tracing::info!(state = %status.state, detail = status.message, "task changed state");
             self.metrics.count_final(status.state);
+            let container_id = status.container_status.as_ref().and_then(|container| container.container_id.clone());
+            self.archive_manifest(key, container_id, ctx);
             self.enqueue(key, status, ctx);
         }
     }

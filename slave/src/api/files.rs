@@ -11,7 +11,7 @@ use std::{
 use futures_util::TryFutureExt;
 use libprocess::{
     Role,
-    http::{Request, Response, pipe},
+    http::{Reader, Request, Response, pipe},
     os::blocking,
 };
 use mesos_containerizer::{Chunk, FileError, READ_MAX, SandboxPath};
@@ -61,6 +61,15 @@ fn capped(length: Option<u64>) -> usize {
 
 pub(super) fn refusal(error: FileError) -> Response {
     Response::error(error.status(), &error.to_string())
+}
+
+/// The content type keeps browsers from rendering a task's HTML.
+pub(super) fn attachment(name: &str, size: u64, reader: Reader) -> Response {
+    let mut response = Response::stream("application/octet-stream", reader);
+    response.headers.insert("content-disposition".into(), format!("attachment; filename={name}"));
+    response.headers.insert("content-length".into(), size.to_string());
+    response.headers.insert("x-content-type-options".into(), "nosniff".into());
+    response
 }
 
 impl Api {
@@ -137,7 +146,7 @@ impl Api {
         Ok(response::ReadFile { size: Some(self.size(&source).await?), data: Some(data) })
     }
 
-    /// Sends the bytes that the file has now. The content type keeps browsers from rendering a task's HTML.
+    /// Sends the bytes that the file has now.
     pub(super) async fn download(self: &Arc<Self>, request: &Request) -> Result<Served, Response> {
         let path = request.query.get("path");
         let source = self.resolve(path, request).await?;
@@ -145,10 +154,7 @@ impl Api {
         let name = path.and_then(|path| path.trim_end_matches('/').rsplit('/').next()).unwrap_or_default();
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.+".contains(c), "_");
         let (writer, reader) = pipe();
-        let mut response = Response::stream("application/octet-stream", reader);
-        response.headers.insert("content-disposition".into(), format!("attachment; filename={name}"));
-        response.headers.insert("content-length".into(), size.to_string());
-        response.headers.insert("x-content-type-options".into(), "nosniff".into());
+        let response = attachment(&name, size, reader);
         let api = self.clone();
         let body = async move {
             let mut offset = 0;

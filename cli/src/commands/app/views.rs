@@ -105,6 +105,6 @@ pub(super) fn print_logs(app: &AppArgs, follow: bool, stderr: bool, as_json: boo
     if remote.select()?.masters.is_none() {
         remote.master = Some(text(&info["marathon_config"], "master"));
     }
-    let args = LogsArgs { remote, task, framework: None, follow, stderr };
+    let args = LogsArgs { remote, task, framework: None, follow, stderr, archived: false };
     on(&args.remote, async |cluster| logs::print(cluster, &args, as_json).await)
 }

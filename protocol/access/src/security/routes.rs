@@ -17,6 +17,7 @@ const PUBLIC_ON_MASTERS: &[&str] =
 const SELF_CHECKED: &[&str] = &[
     "/api/v1",
     "/files",
+    "/files/archive",
     "/files/browse",
     "/files/download",
     "/files/read",

@@ -1,0 +1,105 @@
+//! `mesos logs` from the agents' log archive.
+
+use std::{
+    io::{self, Write},
+    net::SocketAddr,
+    time::Duration,
+};
+
+use libprocess::{http::Request, time::secs};
+use serde_json::{Value, json};
+
+use crate::{
+    commands::{list, text},
+    failure::Failure,
+    output::{self, Stream},
+    remote::{Remote, all, escaped, parsed},
+};
+
+/// Agents that are asked at once, and in all. They need not share one archive.
+const AGENTS_AT_ONCE: usize = 16;
+const AGENTS_MAX: usize = 256;
+
+/// An agent has to ask its store.
+const LOOKUP_TIMEOUT: Duration = secs(15);
+
+/// One run of a task, in the archive of an agent.
+pub(super) struct Archived {
+    agent: SocketAddr,
+    summary: Value,
+}
+
+fn path(query: &[(&str, String)]) -> String {
+    let query: Vec<_> = query.iter().map(|(name, value)| format!("{name}={}", escaped(value))).collect();
+    format!("/files/archive?{}", query.join("&"))
+}
+
+/// What is known of the agent that ran a task.
+#[derive(Clone, Copy)]
+pub(super) enum OwnAgent {
+    Unknown,
+    At(SocketAddr),
+    Unreachable(SocketAddr),
+}
+
+/// Asks the task's own agent, and then the others. Fails if none has the task and one has refused or cannot read its store.
+pub(super) async fn find(cluster: &Remote, query: &[(&str, String)], own: OwnAgent) -> Result<Option<Archived>, Failure> {
+    let (first, excluded) = match own {
+        OwnAgent::Unknown => (None, None),
+        OwnAgent::At(agent) => (Some(agent), Some(agent)),
+        OwnAgent::Unreachable(agent) => (None, Some(agent)),
+    };
+    let agents = cluster.json(cluster.master, "/master/slaves").await?;
+    let others = list(&agents, "slaves").filter(|agent| agent["active"] != false);
+    let others = others.filter_map(|agent| text(agent, "agent_address").parse().ok());
+    let others: Vec<SocketAddr> = others.filter(|agent| Some(*agent) != excluded).take(AGENTS_MAX).collect();
+    let path = path(query);
+    let mut failure = None;
+    for batch in [first.as_slice()].into_iter().chain(others.chunks(AGENTS_AT_ONCE)) {
+        let replies = all(batch.iter().map(|agent| cluster.node.fetch(*agent, Request::get(&path), LOOKUP_TIMEOUT))).await;
+        let mut found = Vec::new();
+        for (&agent, reply) in batch.iter().zip(replies) {
+            let Some(response) = reply.ok().filter(|response| !matches!(response.status, 400 | 404)) else { continue };
+            match cluster.checked(agent, &path, Ok(response)).and_then(|response| parsed(agent, &path, &response)) {
+                Ok(summary) => found.push(Archived { agent, summary }),
+                Err(refusal) => failure = Some(refusal),
+            }
+        }
+        if let Some(newest) = found.into_iter().max_by_key(|run| run.summary["manifest"]["started"].as_u64()) {
+            return Ok(Some(newest));
+        }
+    }
+    failure.map_or(Ok(None), Err)
+}
+
+impl Archived {
+    pub(super) fn is_complete(&self) -> bool {
+        self.summary["complete"] == true
+    }
+
+    pub(super) async fn print(&self, cluster: &Remote, stream: Stream, as_json: bool) -> Result<(), Failure> {
+        let id = |name| (name, text(&self.summary["manifest"], name));
+        let path = path(&[id("task_id"), id("container_id"), ("file", stream.file().to_owned())]);
+        let reply = cluster.node.fetch_stream(self.agent, Request::get(&path), LOOKUP_TIMEOUT).await;
+        let reader = cluster.checked(self.agent, &path, reply)?.stream;
+        let reader = reader.ok_or_else(|| Failure::new(format!("{}{path} did not return a stream", self.agent)))?;
+        let mut whole = Vec::new();
+        while let Some(piece) = reader.read().await.map_err(Failure::new)? {
+            if as_json {
+                whole.extend(piece);
+            } else {
+                io::stdout().write_all(&piece).and_then(|()| io::stdout().flush()).map_err(output::gone)?;
+            }
+        }
+        if as_json {
+            output::json(&json!({ "path": path, "data": String::from_utf8_lossy(&whole) }))?;
+        }
+        if let Some(missing @ 1..) = self.summary["files"][stream.file()]["missing"].as_u64() {
+            eprintln!("mesos: {missing} bytes of this output are missing from the log archive");
+        }
+        if !self.is_complete() {
+            eprintln!("mesos: the log archive does not have the end of this output");
+        }
+        Ok(())
+    }
+}
