@@ -65,6 +65,7 @@ test("create a service, deploy it, and see a broken deploy roll back", async ({ 
   await checkLayout(page, "singularity-deploy-form");
   await click(page, "Start deploy");
   await expect(rows(page)).toHaveText([/healthy.*v1/]);
+  await expect(page.locator(".facts")).toContainText("Active deployv1");
   await follow(page, "Instance 1");
   await expect(row(page, /^200/)).toContainText(MARKUP);
   await checkLayout(page, "singularity-task");
@@ -124,6 +125,20 @@ test("scale, bounce, pause, edit and remove a worker", async ({ page, singularit
   const changes = ["deleted", "deleting", "updated", "unpaused", "paused", "bounced", "scaled", "created"];
   await expect(rows(page).locator("td:first-child")).toHaveText(changes);
   await checkLayout(page, "singularity-removed");
+});
+
+test("create and edit a scheduled request", async ({ page, singularity }) => {
+  await page.goto(`${singularity}/#/new`);
+  await field(page, "ID").fill("nightly");
+  // A value that the chosen type hides must not be sent.
+  await field(page, "Instances").fill("3");
+  await field(page, "Type").selectOption("SCHEDULED");
+  await field(page, "Schedule").fill("0 3 * * *");
+  await click(page, "Create request");
+  await follow(page, "Edit");
+  await field(page, "Schedule").fill("0 4 * * *");
+  await click(page, "Save request");
+  await expect(page.locator(".facts")).toContainText("0 4 * * *");
 });
 
 test("advance and cancel a deploy in steps", async ({ page, singularity }) => {

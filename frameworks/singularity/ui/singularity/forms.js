@@ -112,13 +112,18 @@ export const editForm = (id) => ({
   content: loaded(liveRequest(id), ({ request }) => requestEditor(request)),
 });
 
-/** A new deploy starts as a copy of the active one.
- * @param {Row} parent */
+/** A copy of a deploy, without its identity and its run. `healthcheck` has the values of the older flat members.
+ * @param {Row} deploy */
+function template(deploy) {
+  const isOwn = (/** @type {string} */ name) => /^(id|requestId|timestamp|runImmediately|healthcheck.+)$/.test(name);
+  return Object.fromEntries(Object.entries(deploy).filter(([name]) => !isOwn(name)));
+}
+
+/** @param {Row} parent */
 function deployEditor({ request, state, activeDeploy }) {
-  const previous = activeDeploy ?? { command: "", resources: { cpus: 0.1, memoryMb: 128 } };
   const paused = state === "PAUSED";
   return editor({
-    initial: { ...previous, id: "", requestId: undefined, timestamp: undefined },
+    initial: activeDeploy ? template(activeDeploy) : { command: "", resources: { cpus: 0.1, memoryMb: 128 } },
     sections: isLongRunning(request) ? [TASK_SECTION, ROLLOUT_SECTION] : [TASK_SECTION],
     toForm: unchanged,
     fromForm: unchanged,

@@ -5,7 +5,7 @@ import { NONE, number, words } from "../lib/format.js";
 import { icon } from "../lib/icons.js";
 import { href } from "../lib/router.js";
 import { pagedTable } from "../lib/table.js";
-import { button, empty, link, meter, mono, muted, stacked, tabs } from "../lib/widgets.js";
+import { bar, button, empty, link, mono, muted, stacked, tabs } from "../lib/widgets.js";
 import { changeMachine } from "./actions.js";
 import { deployLink, isLongRunning, listPath, requestHref, stateBadge, when } from "./common.js";
 
@@ -13,8 +13,9 @@ import { deployLink, isLongRunning, listPath, requestHref, stateBadge, when } fr
 
 /** @param {Row} row */
 function workload({ type, schedule, healthy, instances }) {
-  if (isLongRunning({ requestType: type })) return meter(healthy, instances, number);
-  return schedule ? mono(schedule) : muted(NONE);
+  if (!isLongRunning({ requestType: type })) return schedule ? mono(schedule) : muted(NONE);
+  const count = h("div", number(healthy), muted(` of ${number(instances)}`));
+  return h("div.meter", count, bar(instances, [[healthy, "good", `${number(healthy)} healthy`]]));
 }
 
 /** @param {Row} row */
@@ -62,7 +63,7 @@ function machines(kind) {
       { title: "State", sort: "state", cell: (one) => stateBadge(one.state) },
       { title: "Message", class: "text wide", cell: (one) => muted(one.message) },
       { title: "Since", sort: "since", class: "number wide", cell: (one) => when(one.since) },
-      { title: "", cell: (one) => h("div.tools", buttons(one)) },
+      { title: "", class: "wide", cell: (one) => h("div.tools", buttons(one)) },
     ],
   });
 }
