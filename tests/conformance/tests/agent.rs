@@ -9,6 +9,7 @@ mod executors;
 mod fetcher;
 mod hosts;
 mod images;
+mod log_archive;
 mod operator;
 mod recovery;
 

@@ -4,6 +4,7 @@ mod agents;
 mod callers;
 mod frameworks;
 mod https;
+mod log_archive;
 mod routes;
 mod views;
 

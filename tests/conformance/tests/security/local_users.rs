@@ -74,6 +74,21 @@ fn users_read_and_kill_only_their_own_tasks() {
 }
 
 #[test]
+fn users_read_only_their_own_archived_logs() {
+    let Some(room) = room() else { return };
+    let (_master, master) = room.master();
+    let port = ports::free().to_string();
+    let _agent = room.start(&["agent", "--master", &master, "--port", &port, "--work_dir=work", "--log_archive=."]);
+    let run = room.run(&["run", "--master", &master, "--user", "daemon", "echo s3cret"], SOON);
+    assert_eq!(run.status, 0, "{}", run.stderr);
+    let task = &room.json(&["tasks", "--all", "--master", &master]).unwrap()["tasks"][0];
+    let path = format!("/files/archive?file=stdout&task_id={}", task["id"].as_str().unwrap());
+    let read = |uid| get(&room, uid, &format!("127.0.0.1:{port}"), &path);
+    assert!(room.eventually(SOON, || read(DAEMON).1.contains("s3cret")), "{:?}", read(DAEMON));
+    assert_eq!([0, NOBODY, NO_ACCOUNT].map(|uid| read(uid).0), [200, 403, 403]);
+}
+
+#[test]
 fn all_routes_but_views_and_metrics_are_closed() {
     let Some(room) = room() else { return };
     let (_master, master) = room.master();
@@ -83,7 +98,7 @@ fn all_routes_but_views_and_metrics_are_closed() {
                 /containers /files/browse /files/read /health /help /master /master/frameworks /master/kill /master/masters \
                 /master/offers /master/redirect /master/slaves /master/state /master/tasks /metrics /metrics/snapshot /redirect \
                 /slave(1)/containers /slave(1)/state /state /system/stats.json /version \
-                /api/v1 /files/download /monitor/statistics \
+                /api/v1 /files/archive /files/download /monitor/statistics \
                 /api/v1/executor /master/maintenance/schedule /master/maintenance/status /master/quota \
                 /master/roles /master/trusted-frameworks /master/weights /master/why \
                 /inspect/watch /master/agent /master/ui /master/ui/sections /master/peer-frameworks /ui";

@@ -68,6 +68,7 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
             get("/download?path=/master/log"),
             get("/browse?path=/master"),
         ],
+        "/files/archive" => vec![get("?task_id=classified-task"), get("?task_id=classified-task&file=stdout")],
         "/files/browse" => vec![get(&format!("?path={sandbox}"))],
         "/files/read" | "/files/download" => vec![get(&format!("?path={sandbox}/stdout")), get("?path=/slave/log")],
         "/master/ui" => ["/tasks", "/frameworks", "/roles", "/map", "/maintenance"].map(get).into(),
@@ -191,8 +192,17 @@ fn every_route_as_anonymous_denied_and_allowed_caller() {
     let acls = acls();
     let site = Site::new(&[&acls, "--log_dir=logs", "--weights=classified-role=2"]);
     let resources = "--resources=cpus:1;mem:256;cpus(classified-role):1";
-    let (_agent, agent) = site.agent(&[&acls, "--credentials=credentials", "--credential=ops", "--log_dir=logs", resources]);
+    let (_agent, agent) = site.agent(&[
+        &acls,
+        "--credentials=credentials",
+        "--credential=ops",
+        "--log_dir=logs",
+        "--log_archive=.",
+        resources,
+    ]);
     let _task = site.task("classified-task", &["--role=classified-role"]);
+    let archived = Request::get("/files/archive?task_id=classified-task");
+    assert!(site.room.eventually(TIMEOUT, || site.http(&agent, Some("ops"), archived.clone()).0 == 200));
     let quota = json!({ "quota_configs": [{ "role": "classified-role", "limits": { "cpus": { "value": 9 } } }] });
     for setup in [call("UPDATE_QUOTA", quota), Request::post("/maintenance/schedule", &schedule())] {
         assert_eq!(site.http(&site.master, Some("ops"), setup), (200, String::new()));

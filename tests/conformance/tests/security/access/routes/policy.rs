@@ -124,7 +124,8 @@ fn daemon(site: &Site, words: &[&str]) -> (Program, String) {
 #[test]
 fn every_route_of_every_daemon_obeys_the_policy() {
     let site = Site::new(&["--log_dir=logs", "--weights=classified-role=2"]);
-    let (_agent, agent) = site.agent(&["--log_dir=logs", "--resources=cpus:1;mem:256;cpus(classified-role):1"]);
+    let (_agent, agent) =
+        site.agent(&["--log_dir=logs", "--log_archive=.", "--resources=cpus:1;mem:256;cpus(classified-role):1"]);
     let framework = |name| daemon(&site, &[name, "--http_port=0", "--hostname=127.0.0.1", "--mesos_role=classified-role"]);
     let [(_marathon, marathon), (_chronos, chronos)] = ["marathon", "chronos"].map(framework);
     let (_batch, batch) = daemon(&site, &["start", "batch", "--port=0", "--hostname=127.0.0.1"]);
@@ -176,6 +177,8 @@ fn every_route_of_every_daemon_obeys_the_policy() {
         site.await_status(daemon, "", "/flags", 401);
         site.await_status(daemon, "vic", "/metrics/snapshot", 200);
     }
+
+    site.await_status(&agent, "ada", "/files/archive?task_id=classified-task", 200);
 
     let json = |daemon: &str, path: &str| {
         let (status, body) = site.http(daemon, None, as_user("ada", Request::get(path)));

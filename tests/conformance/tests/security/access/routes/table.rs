@@ -123,6 +123,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/monitor/statistics", Listing("get_endpoints")),
     ("/containerizer/debug", Needs("get_endpoints")),
     ("/files/debug", Needs("get_endpoints")),
+    ("/files/archive", Needs("access_sandboxes")),
     ("/files/browse", Needs("access_sandboxes")),
     ("/files/download", Needs("access_sandboxes")),
     ("/files/read", Needs("access_sandboxes")),
