@@ -98,7 +98,9 @@ impl<T: Serialize + DeserializeOwned> History<T> {
         let mut expired = 0;
         while let Some((&oldest, record)) = self.records.first_key_value() {
             let age = Duration::from_millis(added_millis.saturating_sub(record.added_millis));
-            if self.bytes <= self.retention.bytes && (age <= self.retention.age || expired >= MAX_EXPIRED) {
+            // History gives way to the rest of the state, so that it cannot fill the namespace.
+            let is_too_large = self.bytes > self.retention.bytes || step.check_capacity(1).is_err();
+            if !is_too_large && (age <= self.retention.age || expired >= MAX_EXPIRED) {
                 break;
             }
             expired += 1;
@@ -165,5 +167,9 @@ mod tests {
         history.add("c", "5", "5".to_owned(), &mut step);
         assert_eq!(Vec::from_iter(history.all()), ["5"]);
         assert_eq!(Vec::from_iter(history.owners()), ["c"]);
+
+        step.stored_bytes += 56 << 20;
+        history.add("c", "6", "6".to_owned(), &mut step);
+        assert_eq!(history.all().count(), 0);
     }
 }
