@@ -208,7 +208,8 @@ impl Singularity {
             expiring.iter_mut().for_each(|change| {
                 change.duration_millis = change.duration_millis.map(|total| total.saturating_sub(elapsed))
             });
-            machines.set_state(kind, id, MachineState::Decommissioned, By::default(), expiring, step);
+            let by = machine.current.by.clone();
+            machines.set_state(kind, id, MachineState::Decommissioned, by, expiring, step);
         }
     }
 

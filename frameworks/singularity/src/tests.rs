@@ -165,24 +165,3 @@ fn format_1_opens_whole() {
     assert_eq!(rig.get("webhooks/summary")[0]["queueSize"], 1);
     assert_eq!(rig.0.killed, []);
 }
-
-#[test]
-fn make_fixture() {
-    let mut rig = Rig::new("");
-    let lb = json!({ "serviceBasePath": "/app", "loadBalancerGroups": ["external"] });
-    rig.service(json!({ "instances": 2, "loadBalanced": true }), lb.clone());
-    rig.0.advance(secs(3));
-    rig.act("PUT", "scale", json!({ "instances": 1, "durationMillis": 600000 }));
-    rig.0.advance(secs(3));
-    rig.reap();
-    rig.ok("POST", "agents/agent/a/freeze", Value::Null);
-    rig.deploy("v2", lb);
-    rig.launch("b");
-    rig.ok("POST", "webhooks", json!({ "uri": "http://localhost/", "type": "REQUEST" }));
-    rig.request(json!({ "id": "job", "requestType": "ON_DEMAND" }));
-    rig.deploy("v1", json!({ "requestId": "job" }));
-    rig.ok("POST", "requests/request/job/run", json!({ "runId": "first" }));
-    let lines =
-        Vec::from_iter(rig.0.stored().bytes("").map(|(k, v)| format!("  {}: {}", json!(k), String::from_utf8_lossy(v))));
-    std::fs::write("fixtures/state-1.json", format!("{{\n{}\n}}\n", lines.join(",\n"))).unwrap();
-}

@@ -55,6 +55,10 @@ fn failed_deploy_leaves_the_old_tasks() {
         let old = rig.service(json!({ "instances": 2 }), json!({}));
         rig.deploy("v2", members);
         let new = rig.start("a");
+        let check = health(&new[1]);
+        if rig.0.fetches.contains_key(&check) {
+            rig.respond(&check, 200, Value::Null);
+        }
         fault(&mut rig, &new[0]);
         let result = rig.result("v2");
         assert_eq!(json!([result["deployState"], result["deployFailures"][0]["reason"]]), json!([state, reason]));
