@@ -6,7 +6,7 @@ use std::{
 };
 
 use libprocess::{Address, Outbox, Pid};
-use mesos_containerizer::{ContainerConfig, Sandbox, actors::Client};
+use mesos_containerizer::{ContainerConfig, ExecutorProgram, Sandbox, actors::Client};
 use mesos_protocol::{
     container::ContainerStatus,
     executor::{ExecutorInfo, ExecutorKind},
@@ -460,9 +460,14 @@ impl State {
     }
 }
 
-/// Whether a framework has asked for the built-in batch executor. A command executor has no `run`, and its task's labels.
-pub(crate) fn is_batch_executor(info: &ExecutorInfo, run: Option<&RunId>) -> bool {
-    run.is_some() && info.command.is_some() && info.labels.get("mesos.executor") == Some("batch")
+/// The built-in executor that a framework has asked for with a label, and its `MESOS_EXECUTOR_TYPE`. A command executor has
+/// no `run`, and its task's labels.
+pub(crate) fn labelled_executor(info: &ExecutorInfo, run: Option<&RunId>) -> Option<(ExecutorProgram, &'static str)> {
+    match info.labels.get("mesos.executor").filter(|_| run.is_some() && info.command.is_some())? {
+        "batch" => Some((ExecutorProgram::Batch, "BATCH")),
+        "thermos" => Some((ExecutorProgram::Thermos, "THERMOS")),
+        _ => None,
+    }
 }
 
 impl Executor {
@@ -474,12 +479,12 @@ impl Executor {
         self.info.kind == Some(ExecutorKind::Default)
     }
 
-    pub(crate) fn is_batch(&self) -> bool {
-        is_batch_executor(&self.info, self.run.as_ref())
+    pub(crate) fn labelled_program(&self) -> Option<ExecutorProgram> {
+        labelled_executor(&self.info, self.run.as_ref()).map(|(program, _)| program)
     }
 
     pub(crate) fn is_custom(&self) -> bool {
-        self.run.is_some() && !self.is_default() && !self.is_batch()
+        self.run.is_some() && !self.is_default() && self.labelled_program().is_none()
     }
 
     pub(crate) fn phase(&self) -> Phase {

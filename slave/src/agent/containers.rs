@@ -20,7 +20,7 @@ use crate::{
     checkpoint::Event,
     credential,
     environment::{self, Whose},
-    state::{Phase, Verdict, is_batch_executor},
+    state::{Phase, Verdict, labelled_executor},
 };
 
 /// Messages to an executor that wait for room; launches and kills beyond that are sent later.
@@ -84,10 +84,10 @@ impl Agent {
         };
         let directory = sandbox.path();
         let agent = ctx.node().address();
-        let is_batch = is_batch_executor(&info, run.as_ref());
+        let labelled_type = labelled_executor(&info, run.as_ref()).map(|(_, name)| name);
         let executor_type = match info.kind {
             Some(ExecutorKind::Default) => Some("DEFAULT"),
-            _ => is_batch.then_some("BATCH"),
+            _ => labelled_type,
         };
         let mut environment = environment::of_executor(
             Whose {
@@ -107,7 +107,7 @@ impl Agent {
         if let Some(tokens) = &mesos_http::security::Security::of(&ctx.node()).executor_tokens
             && run.is_some()
             && info.command.is_some()
-            && !is_batch
+            && labelled_type.is_none()
         {
             let token = tokens.issue(framework_id, &executor_id, &container_id);
             environment.push(("MESOS_EXECUTOR_AUTHENTICATION_TOKEN".to_owned(), token));

@@ -82,11 +82,11 @@ pub(super) fn of_container(state: &State, container_id: &ContainerId) -> Option<
     let executor = framework.executors.get(executor_id)?;
     let mut spec = ContainerSpec::default();
     let info = executor.info_with_secrets();
-    match (&executor.run, info.command.clone()) {
-        (None, command) => spec.command = command,
-        (Some(_), command) if executor.is_batch() => (spec.executor, spec.command) = (ExecutorProgram::Batch, command),
-        (Some(_), Some(command)) => spec.executor = ExecutorProgram::Custom(command),
-        (Some(_), None) => spec.executor = ExecutorProgram::Default,
+    match (&executor.run, executor.labelled_program(), info.command.clone()) {
+        (None, _, command) => spec.command = command,
+        (Some(_), Some(program), command) => (spec.executor, spec.command) = (program, command),
+        (Some(_), None, Some(command)) => spec.executor = ExecutorProgram::Custom(command),
+        (Some(_), None, None) => spec.executor = ExecutorProgram::Default,
     }
     spec.uris = executor.info.command.as_ref().map(|command| command.uris.clone()).unwrap_or_default();
     spec.container = info.container.as_deref().cloned();

@@ -4,6 +4,7 @@ mod checks;
 mod custom;
 mod groups;
 mod secrets;
+mod thermos;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -12,6 +12,7 @@ mod images;
 mod log_archive;
 mod operator;
 mod recovery;
+mod thermos;
 
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration};
 

@@ -53,7 +53,7 @@ fn start_agent(site: &Site, engine: &Engine, flags: &str) -> Program {
     site.agent(&format!("{} {flags}", engine.agent_flags().join(" ")))
 }
 
-fn docker(change: impl FnOnce(&mut DockerInfo)) -> ContainerInfo {
+pub(super) fn docker(change: impl FnOnce(&mut DockerInfo)) -> ContainerInfo {
     let (network, port_mappings, privileged, parameters, force_pull_image, volume_driver) = Default::default();
     let mut info =
         DockerInfo { image: "app".into(), network, port_mappings, privileged, parameters, force_pull_image, volume_driver };
