@@ -41,7 +41,10 @@ with cluster:
 
     def refusal(settings):
         command = [*submit_command("refused", MASTER, settings), JOB]
-        result = subprocess.run(command, env={**cluster.env, **host}, capture_output=True, text=True, timeout=300)
+        try:
+            result = subprocess.run(command, env={**cluster.env, **host}, capture_output=True, text=True, timeout=300)
+        except subprocess.TimeoutExpired as timeout:
+            raise AssertionError(f"spark-submit did not exit:\n{timeout.stderr.decode()}") from None
         assert result.returncode != 0, result.stdout
         return result.stderr
 

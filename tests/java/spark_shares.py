@@ -31,12 +31,6 @@ def put(url, body):
     return urllib.request.urlopen(request).status
 
 
-def allocated_cpus():
-    """What the three roles use or hold as offers."""
-    roles = cluster.get("/roles")["roles"]
-    return sum(round(role["resources"].get("cpus", 0)) for role in roles if role["name"] in WEIGHTS)
-
-
 def running_by_role():
     running = Counter()
     for task in cluster.tasks():
@@ -44,35 +38,51 @@ def running_by_role():
     return +running
 
 
-with spark_cluster(agents=3, resources="cpus:2;mem:65536") as cluster:
+def fill(cpus):
+    """Also takes the memory, so that each CPU is freed with enough of it."""
+    resources = [f"--cpus={cpus}", f"--mem={cpus * 8192}"]
+    return cluster.spawn("filler", PROGRAM, "run", f"--master={MASTER}", *resources, "sleep 1000")
+
+
+def subscribed_roles():
+    return {role for each in cluster.state()["frameworks"] for role in each.get("roles") or [each["role"]]}
+
+
+# An offer counts towards a share, and a busy framework may hold one with the idle memory for seconds.
+only_cpus = ["--fair_sharing_excluded_resource_names=mem,disk"]
+with spark_cluster(agents=3, resources="cpus:2;mem:16384", master_flags=only_cpus) as cluster:
     put(f"http://{MASTER}/weights", [{"role": role, "weight": weight} for role, weight in WEIGHTS.items()])
     cluster.spawn("batch", PROGRAM, "start", "batch", f"--master={MASTER}", "--lease_ttl=2mins")
     cluster.spawn("marathon", PROGRAM, "start", "marathon", f"--master={MASTER}", "--mesos_role=web")
     run("mpicc.mpich", "-x", "c", "-", "-o", cluster.directory / "ranks", input=RANKS)
 
-    # Shares decide who gets free resources, and take none away. So other work fills the cluster until all three wait.
+    # Shares decide who gets free resources, and take none away. So other work fills the cluster at first.
     step("fill the cluster")
-    fillers = [cluster.spawn("filler", PROGRAM, "run", f"--master={MASTER}", "--cpus=1", "sleep 1000") for _ in range(6)]
+    whole_agent = fill(2)
+    wait_for("a full agent", lambda: running_by_role() == {"*": 2})
+    fillers = [fill(1) for _ in range(4)]
     wait_for("a full cluster", lambda: running_by_role() == {"*": 6})
 
     job = Job(cluster, "shares", MASTER, {"spark.mesos.role": "spark", "spark.cores.max": 6})
-    app = {"cmd": "sleep 1000", "cpus": 1, "mem": 32, "instances": 6, "role": "web"}
+    app = {"cmd": "sleep 1000", "cpus": 1, "mem": 32, "instances": 6, "role": "web", "portDefinitions": []}
     wait_for("Marathon", lambda: put("http://127.0.0.1:8080/v2/apps/web", app))
+    job.until("Spark and the service to wait", lambda: subscribed_roles() >= {"spark", "web"})
+
+    step("free one CPU at a time")
+    for freed, filler in enumerate(fillers, 1):
+        filler.send_signal(signal.SIGINT)
+        job.until("the CPU's new user", lambda freed=freed: running_by_role()["spark"] + running_by_role()["web"] == freed)
+    assert running_by_role() == {"spark": 3, "web": 1, "*": 2}, running_by_role()
+
+    # A gang holds a single CPU only for some seconds, so its CPUs are freed together.
+    step("free an agent while all three wait")
     wait_for("batch", lambda: cluster.mesos("batch", "list", "--json"))
     mpi_running = cluster.directory / "mpi.running"
     mpi_running.touch()
     mpi_flags = ["-n", "2", "--cpus=1", "--role=mpi", "--mpiexec=mpiexec.hydra"]
     mpi = cluster.spawn("mpi", PROGRAM, "mpi", *mpi_flags, cluster.directory / "ranks", mpi_running)
-
-    def subscribed_roles():
-        return {role for each in cluster.state()["frameworks"] for role in each.get("roles") or [each["role"]]}
-
-    job.until("all three to wait", lambda: subscribed_roles() >= set(WEIGHTS))
-
-    step("free one CPU at a time")
-    for freed, filler in enumerate(fillers, 1):
-        filler.send_signal(signal.SIGINT)
-        wait_for("the CPU's new user", lambda freed=freed: allocated_cpus() == freed, interval=0.1)
+    job.until("the MPI job to wait", lambda: "mpi" in subscribed_roles())
+    whole_agent.send_signal(signal.SIGINT)
     job.until(f"the shares {WEIGHTS}", lambda: running_by_role() == WEIGHTS)
     job.until("the MPI job's output", lambda: (cluster.directory / "mpi.log").read_text().count("2 ranks") == 2)
     job.wait_for_result()
@@ -81,7 +91,6 @@ with spark_cluster(agents=3, resources="cpus:2;mem:65536") as cluster:
     mpi_running.unlink()
     assert mpi.wait(timeout=120) == 0
     job.until("its CPUs to be used", lambda: running_by_role()["spark"] + running_by_role()["web"] == 6)
-    assert running_by_role()["spark"] > 3, running_by_role()
 
     step("Spark ends")
     job.finish()
