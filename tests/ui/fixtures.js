@@ -66,7 +66,7 @@ export async function confirm(page, button, confirmation) {
 export async function checkLayout(page, name) {
   const original = page.viewportSize();
   await page.setViewportSize({ width: 390, height: 800 });
-  expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(390);
+  await expect.poll(() => page.evaluate(() => document.documentElement.scrollWidth)).toBe(390);
   if (SCREENSHOTS) await capture(page, name);
   await page.setViewportSize(original);
 }
