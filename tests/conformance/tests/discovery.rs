@@ -3,3 +3,4 @@
 mod dns;
 mod haproxy;
 mod marathon;
+mod singularity;

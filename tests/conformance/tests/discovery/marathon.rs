@@ -17,7 +17,7 @@ use super::{dns, haproxy::start_lb};
 use crate::chronos::{RESOURCES, SOON, curl, follow, room};
 
 /// These tests use the default ports, in a network namespace of their own.
-fn isolated_room() -> Option<Room> {
+pub(super) fn isolated_room() -> Option<Room> {
     skip::needs_program("haproxy").and(skip::needs_program("python3"))?;
     room().filter(|_| docker::isolate())
 }
