@@ -55,7 +55,7 @@ enum Suite {
     Tasks,
     /// Batch jobs of short tasks, and ordinary tasks in few slots.
     Batch,
-    /// Stacks of services on emulated agents.
+    /// Stacks of services on emulated agents, and Singularity beside the original server.
     Platform,
     /// Spark beside its standalone cluster, and the memory of libmesos. Needs SPARK_HOME and a JDK.
     Spark,

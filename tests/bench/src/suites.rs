@@ -6,6 +6,7 @@ mod containers;
 mod durable;
 mod ha;
 mod http;
+mod isolation;
 mod machine;
 mod nomad;
 mod platform;
@@ -170,7 +171,8 @@ pub(crate) fn round(words: &[String]) -> Result<Vec<f64>, String> {
         .map_err(|error| format!("no runtime: {error}"))?;
     let numbers: Vec<u64> = words.iter().skip(1).filter_map(|word| word.parse().ok()).collect();
     let n = numbers.first().copied().unwrap_or(1);
-    if let Some(values) = ha::round(name, n).or_else(|| services::round(name, n)).or_else(|| scale::round(words)) {
+    let with_daemons = ha::round(name, n).or_else(|| services::round(name, n)).or_else(|| platform::round(name, n));
+    if let Some(values) = with_daemons.or_else(|| scale::round(words)) {
         return values;
     }
     runtime.block_on(async {

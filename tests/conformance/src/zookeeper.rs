@@ -4,7 +4,8 @@ use std::{fs, path::Path, process::Command};
 
 use crate::{Room, skip};
 
-const JAR: &str = "/usr/share/java/zookeeper.jar";
+/// The server and its class path.
+pub const JAR: &str = "/usr/share/java/zookeeper.jar";
 
 /// Whether ZooKeeper is installed. If not, the test is noted as skipped.
 pub fn is_installed() -> bool {

@@ -5,7 +5,10 @@ use std::{fs, path::Path, process::Command};
 
 use serde_json::{Value, json};
 
-use super::ha::daemons::{Outcome, Process};
+use super::{
+    ha::daemons::{Outcome, Process},
+    isolation,
+};
 
 const PROBES: &str = "env_aws,env_gce,env_azure,env_digitalocean,env_hetzner,consul,vault";
 
@@ -15,21 +18,7 @@ pub(super) fn measure(round: &str, rounds: u64) -> Outcome<Option<Vec<f64>>> {
         eprintln!("{round}: no comparison, because nomad is not on PATH");
         return Ok(None);
     }
-    let mut isolated = Command::new("unshare");
-    isolated.args(["--net", "--map-root-user"]).arg(std::env::current_exe()?);
-    let output = isolated.args(["ha", "--round", round, &rounds.to_string()]).output()?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).into());
-    }
-    Ok(Some(String::from_utf8(output.stdout)?.split_whitespace().map(str::parse).collect::<Result<_, _>>()?))
-}
-
-pub(super) fn require_isolation() -> Outcome<()> {
-    if fs::read_to_string("/proc/self/net/route")?.lines().count() > 1 {
-        return Err("this round must run in its own network namespace".into());
-    }
-    Command::new("ip").args(["link", "set", "lo", "up"]).status()?;
-    Ok(())
+    isolation::run(round, rounds).map(Some)
 }
 
 /// Starts Nomad on the HTTP port 4000 + `n`, with these further sections in its configuration.

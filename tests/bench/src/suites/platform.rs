@@ -1,5 +1,7 @@
 //! The services scheduler and a master as real processes, with emulated agents. The quick mode uses a tenth of each size.
 
+mod singularity;
+
 use std::{thread::sleep, time::Instant};
 
 use libprocess::{
@@ -11,6 +13,7 @@ use libprocess::{
 use mesos_conformance::{ports, processes};
 use serde_json::{Value, json};
 
+pub(super) use self::singularity::round;
 use super::{
     ha::daemons::{Cluster, Outcome, Process, wait_for, wait_within},
     services::{call, stub_agent},
@@ -21,6 +24,15 @@ const INSTANCES: usize = 50;
 const AGENTS_PER_SERVICE: usize = 20;
 
 pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
+    let mut figures = Vec::new();
+    if ["stack_rollout", "rack_repair", "instance_bytes"].iter().any(|name| name.starts_with(only)) {
+        figures.extend(stack_figures(quick, only)?);
+    }
+    figures.extend(singularity::figures(quick, only)?);
+    Ok(figures)
+}
+
+fn stack_figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     let (few, many) = if quick { (1, 10) } else { (10, 100) };
     let mut figures = Vec::new();
     let mut site = Site::start(many)?;
@@ -66,15 +78,13 @@ impl Site {
         let agents = services * AGENTS_PER_SERVICE;
         let racks = stub_agent::start(&cluster, agents, "cpus:4;mem:8192;ports:[31000-32000]")?;
         let site = Site { scheduler, racks, cluster, client: Client::start()?, port, services };
-        wait_within(secs(120), "the agents", || (site.master_metric("slaves_active") == Some(agents as f64)).then_some(()))?;
+        wait_within(secs(120), "the agents", || {
+            (site.cluster.master_metric("slaves_active") == Some(agents as f64)).then_some(())
+        })?;
         wait_for("the scheduler", || site.stacks().ok())?;
         // The new leader's search for unknown volumes has gone through the offers by then.
         sleep(secs(3));
         Ok(site)
-    }
-
-    fn master_metric(&self, name: &str) -> Option<f64> {
-        self.cluster.get(0, "/metrics/snapshot")?[format!("master/{name}")].as_f64()
     }
 
     fn resident(&self) -> f64 {

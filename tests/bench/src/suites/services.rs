@@ -80,7 +80,7 @@ fn measure(divisor: u64, only: &str) -> Outcome<Vec<Figure>> {
 }
 
 /// Waits until `count` instances have started, and returns their pids.
-fn started(file: &Path, count: u64) -> Outcome<Vec<i32>> {
+pub(super) fn started(file: &Path, count: u64) -> Outcome<Vec<i32>> {
     let begun = Instant::now();
     while begun.elapsed() < secs(300) {
         let pids: Vec<i32> =
@@ -125,15 +125,15 @@ pub(super) fn call(client: &Client, port: u16, method: &str, path: &str, body: &
     Ok(serde_json::from_slice(&response.body)?)
 }
 
-struct Marathon {
+pub(super) struct Marathon {
     process: Process,
-    cluster: Cluster,
+    pub(super) cluster: Cluster,
     client: Client,
     port: u16,
 }
 
 impl Marathon {
-    fn start() -> Outcome<Marathon> {
+    pub(super) fn start() -> Outcome<Marathon> {
         let (cluster, client, port) = (Cluster::start(1)?, Client::start()?, ports::free());
         let process = cluster.start_marathon(port)?;
         let info = || call(&client, port, "GET", "/v2/info", &Value::Null).ok();
@@ -153,9 +153,10 @@ impl Marathon {
     }
 
     /// Milliseconds from a request to the end of its deployment.
-    fn deploy(&self, apps: impl IntoIterator<Item = u64>, command: &str) -> Outcome<f64> {
+    pub(super) fn deploy(&self, apps: impl IntoIterator<Item = u64>, instances: u64, command: &str) -> Outcome<f64> {
         let begun = Instant::now();
-        let path = format!("/v2/deployments/{}", self.put(apps, 1, command)?["deploymentId"].as_str().unwrap_or_default());
+        let path =
+            format!("/v2/deployments/{}", self.put(apps, instances, command)?["deploymentId"].as_str().unwrap_or_default());
         while call(&self.client, self.port, "GET", &path, &Value::Null)?["state"] != "succeeded" {
             if begun.elapsed() > secs(120) {
                 return Err("a deployment did not finish".into());
@@ -167,10 +168,10 @@ impl Marathon {
 
     /// Adds apps with one instance each, and returns the median time of a rolling update of one.
     fn grow_and_update(&self, from: u64, to: u64) -> Outcome<f64> {
-        (from..to).step_by(100).try_for_each(|first| self.deploy(first..first + 100, "serve").map(drop))?;
+        (from..to).step_by(100).try_for_each(|first| self.deploy(first..first + 100, 1, "serve").map(drop))?;
         let update = |n| {
             sleep(millis(200));
-            self.deploy([n], "serve again")
+            self.deploy([n], 1, "serve again")
         };
         Ok(median((from..from + 21).map(update).collect::<Outcome<_>>()?))
     }

@@ -151,9 +151,19 @@ impl Cluster {
 
     /// The agent has resources for `slots` tasks of [`Cluster::run`].
     pub(crate) fn start_agent_with(&self, slots: u32) -> Outcome<Process> {
+        self.spawn_agent(slots, &[])
+    }
+
+    /// For isolated rounds: a user namespace with one user cannot switch users.
+    pub(crate) fn start_isolated_agent(&self) -> Outcome<Process> {
+        self.spawn_agent(1000, &["--no-switch_user"])
+    }
+
+    fn spawn_agent(&self, slots: u32, flags: &[&str]) -> Outcome<Process> {
         let port = format!("--port={}", self.agent_port);
         let resources = format!("--resources=cpus:{};mem:65536", f64::from(slots) / 10.0);
-        self.spawn("agent", &["--ip=127.0.0.1", &port, "--work_dir=agent", &resources, "--master", &self.list])
+        let common = ["--ip=127.0.0.1", &port, "--work_dir=agent", &resources, "--master", &self.list];
+        self.spawn("agent", &[&common, flags].concat())
     }
 
     pub(crate) fn start_marathon(&self, port: u16) -> Outcome<Process> {
@@ -196,6 +206,15 @@ impl Cluster {
     /// Waits until the agent is active at this master.
     pub(crate) fn wait_for_agent(&self, master: usize) -> Outcome<()> {
         wait_for("the agent", || (self.get(master, "/master/slaves")?["slaves"][0]["active"] == true).then_some(()))
+    }
+
+    pub(crate) fn agent_port(&self) -> u16 {
+        self.agent_port
+    }
+
+    /// A metric of the first master, without the prefix `master/`.
+    pub(crate) fn master_metric(&self, name: &str) -> Option<f64> {
+        self.get(0, "/metrics/snapshot")?[format!("master/{name}")].as_f64()
     }
 
     pub(crate) fn agent_metrics(&self) -> Option<Value> {

@@ -15,7 +15,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::daemons::{Outcome, Process, wait_for, wait_within};
-use crate::suites::{durable, nomad};
+use crate::suites::{durable, isolation, nomad};
 
 pub(super) const KILLED: &str = "nomad_failover";
 pub(super) const FROZEN: &str = "nomad_failover_silent";
@@ -30,7 +30,7 @@ struct Servers {
 
 impl Servers {
     fn start() -> Outcome<Servers> {
-        nomad::require_isolation()?;
+        isolation::require()?;
         let directory = durable::folder()?;
         let processes = (0..SERVERS).map(|n| start_server(directory.path(), n)).collect::<Outcome<_>>()?;
         Ok(Servers { processes, client: Client::start()?, directory })

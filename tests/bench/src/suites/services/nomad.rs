@@ -12,7 +12,7 @@ use super::{Scenario, call};
 use crate::suites::{
     durable,
     ha::daemons::{Outcome, wait_for},
-    nomad,
+    isolation, nomad,
 };
 
 /// Seconds until a batch job of `true` tasks is complete.
@@ -36,7 +36,7 @@ pub(super) fn run(scenario: Scenario, size: u64) -> Outcome<f64> {
 }
 
 fn run_job(kind: &str, scenario: Scenario, size: u64) -> Outcome<f64> {
-    nomad::require_isolation()?;
+    isolation::require()?;
     let (directory, client) = (durable::folder()?, Client::start()?);
     let get = |path| call(&client, 4000, "GET", path, &Value::Null).ok();
     let _server = nomad::start(directory.path(), 0, &[("server", json!({ "enabled": true, "bootstrap_expect": 1 }))])?;
