@@ -13,7 +13,6 @@ use thrift::protocol::{TMessageIdentifier, TMessageType};
 
 use crate::{
     Aurora,
-    hosts::Drain,
     job::update::Command,
     model::*,
     wire::{
@@ -130,7 +129,7 @@ impl Api<'_> {
             "addInstances" => with!(3: key: InstanceKey, 4: count: u32 => self.add_instances(&key, count)),
             "restartShards" => with!(5: job: JobKey, 3: instances: BTreeSet<u32> => self.restart(&job, &instances)),
             "killTasks" => {
-                with!(4: job: JobKey, 5: instances: BTreeSet<u32>, 6: message: String => self.kill(&job, &instances, &message))
+                with!(4: job: JobKey, 5: instances: BTreeSet<u32>, 6: note: String => self.kill(&job, &instances, &note))
             }
             "scheduleCronJob" => with!(1: job: JobConfiguration => self.schedule_cron_job(job, false)),
             "replaceCronTemplate" => with!(1: job: JobConfiguration => self.schedule_cron_job(job, true)),
@@ -157,10 +156,10 @@ impl Api<'_> {
             "maintenanceStatus" => with!(1: hosts: Hosts => self.maintenance_status(&hosts)),
             "startMaintenance" => with!(1: hosts: Hosts => self.start_maintenance(&hosts, None)),
             "drainHosts" => {
-                with!(1: hosts: Hosts => self.start_maintenance(&hosts, Some(Drain { default_policy: None, deadline_millis: 0 })))
+                with!(1: hosts: Hosts => self.sla_drain(&hosts, None, 0))
             }
             "slaDrainHosts" => {
-                with!(1: hosts: Hosts, 2: policy: Option<SlaPolicy>, 3: timeout: u64 => self.sla_drain(&hosts, policy, timeout))
+                with!(1: hosts: Hosts, 2: policy: Option<SlaPolicy>, 3: secs: u64 => self.sla_drain(&hosts, policy, secs))
             }
             "endMaintenance" => with!(1: hosts: Hosts => self.end_maintenance(&hosts)),
 

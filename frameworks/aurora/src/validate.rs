@@ -32,7 +32,10 @@ pub(crate) fn name(what: &str, name: &str) -> Result<(), String> {
 }
 
 pub(crate) fn message(message: &str) -> Result<(), String> {
-    require(message.len() <= MAX_MESSAGE_BYTES, format!("a message has at most {MAX_MESSAGE_BYTES} bytes"))
+    require(message.len() <= MAX_MESSAGE_BYTES, format!("a message has at most {MAX_MESSAGE_BYTES} bytes"))?;
+    // Their escapes could make an update's record too large for the store.
+    let has_control = message.contains(|c: char| c.is_control() && !"\n\r\t".contains(c));
+    require(!has_control, "a message must not have control characters other than line breaks and tabs")
 }
 
 fn size(what: &str, value: &impl serde::Serialize) -> Result<(), String> {

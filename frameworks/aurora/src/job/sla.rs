@@ -130,7 +130,8 @@ impl Job {
             self.sla.has_timer = true;
             step.wake_at(self.timer(TIMER), step.now() + RETRY_INTERVAL);
         }
-        let Some((instance, coordinator)) = self.sla.question.take().filter(|_| self.sla.asked.is_none()) else { return };
+        let question = self.sla.question.take().filter(|_| !step.is_fetching(&self.group));
+        let Some((instance, coordinator)) = question else { return };
         let Some(task) = self.tasks.get(&instance) else { return };
         let name = format!("{}/{instance}", self.state.key);
         let separator = if coordinator.coordinator_url.contains('?') { '&' } else { '?' };

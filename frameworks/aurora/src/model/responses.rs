@@ -42,7 +42,12 @@ structs! {
     RoleSummary { 1: role: String, 2: job_count: u32, 3: cron_job_count: u32 }
     JobSummaries { 1: summaries: BTreeSet<JobSummary> }
     JobSummary { 1: job: JobConfiguration, 2: stats: JobStats, 3: next_cron_run_ms: Option<u64> }
-    JobStats { 1: active_task_count: u32, 2: finished_task_count: u32, 3: failed_task_count: u32, 4: pending_task_count: u32 }
+    JobStats {
+        1: active_task_count: u32,
+        2: finished_task_count: u32,
+        3: failed_task_count: u32,
+        4: pending_task_count: u32,
+    }
     ConfigSummaryResult { 1: summary: ConfigSummary }
     ConfigSummary { 1: key: JobKey, 2: groups: BTreeSet<ConfigGroup> }
     ConfigGroup { 1: config: Arc<TaskConfig>, 3: instances: BTreeSet<Range> }

@@ -1,6 +1,6 @@
 //! The two protocols, and malformed requests.
 
-use proptest::{collection::vec, prelude::*, sample::Index, test_runner::RngSeed};
+use proptest::{collection::vec, prelude::*, sample::Index};
 
 use super::*;
 
@@ -94,8 +94,6 @@ fn oversized_response_is_refused() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() })]
-
     #[test]
     fn values_survive_both_protocols(text: String, priority: i32, eighths: i32, links: Vec<(String, String)>) {
         let mut config = TaskConfig { contact_email: Some(text), priority, ..rich_config() };

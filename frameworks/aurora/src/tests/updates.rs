@@ -129,6 +129,9 @@ fn pause_resume_roll_back_and_abort() {
     let mut rig = Rig::with_web(3);
     rig.update(request(1, 4, settings(1)));
     assert_refused(rig.control("resumeJobUpdate"), "the update is ROLLING_FORWARD");
+    let key = rig.details().update.summary.key;
+    assert_refused(rig.call("pauseJobUpdate", [field(1, key.clone()), field(3, "x".repeat(1025))]), "at most 1024 bytes");
+    assert_refused(rig.call("pauseJobUpdate", [field(1, key), field(3, "\0".to_owned())]), "control characters");
     rig.control("pauseJobUpdate").unwrap();
     rig.pass_batch();
     assert_eq!(rig.progress(), (RollForwardPaused, vec![1, 0, 0]));

@@ -15,8 +15,9 @@ import { JOBS, jobPath, stateBadge, updateHref, updateList } from "./common.js";
 
 /** @param {Row} task */
 function instanceCell({ id, instance, agent }) {
-  const target = (/** @type {string | undefined} */ tab) => (agent ? onMaster(href(["tasks", "-", id], { tab })) : undefined);
-  return stacked(link(target(undefined), `Instance ${instance}`), agent && link(target("files"), "Sandbox"));
+  /** @param {string} [tab] */
+  const target = (tab) => (agent ? onMaster(href(["tasks", "-", id], { tab })) : undefined);
+  return stacked(link(target(), `Instance ${instance}`), agent && link(target("files"), "Sandbox"));
 }
 
 /** @param {Row} task */
