@@ -189,6 +189,10 @@ impl Actor for Server {
         for path in ["/files/read", "/files/browse", "/files/download", "/files/archive"] {
             api.node.admit_enrolled(path, Role::Framework);
         }
+        // For frameworks that show sandboxes to their users. A holder of the key could take the role of an operator anyway.
+        for path in ["/files/read", "/files/browse"] {
+            api.node.admit_key_holders(path, Role::Framework);
+        }
         mesos_http::daemon::serve_version(&api.node);
         Ok(Server { api, requests: 0 })
     }

@@ -409,7 +409,8 @@ impl NodeCore {
             return Err(Response::error(403, "this endpoint requires TLS; use https://"));
         }
         let was_restricted = request.restricted_user().is_some();
-        if request.peer_principal().is_none() || self.http().enrolled.read().get(&path).copied() != request.role {
+        let admitted = if request.peer_principal().is_some() { &self.http().enrolled } else { &self.http().key_holders };
+        if request.role.is_none() || admitted.read().get(&path).copied() != request.role {
             self.admit(&mut request, target.access, unproved).await?;
         }
         request.headers.remove(UNTRUSTED);
@@ -629,6 +630,12 @@ impl Node {
     /// [`Request::peer_principal`].
     pub fn admit_enrolled(&self, path: &str, role: Role) {
         self.core.http().enrolled.write().insert(trimmed(path).to_owned(), role);
+    }
+
+    /// Like [`admit_enrolled`](Self::admit_enrolled), for the nodes of this role that hold the cluster key.
+    #[doc(hidden)]
+    pub fn admit_key_holders(&self, path: &str, role: Role) {
+        self.core.http().key_holders.write().insert(trimmed(path).to_owned(), role);
     }
 
     /// The path that a request for `path` has once aliases are resolved, or `None` if nothing serves it.

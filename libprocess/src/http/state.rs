@@ -22,6 +22,8 @@ pub(crate) struct State {
     pub(crate) aliases: RwLock<BTreeMap<String, String>>,
     /// Paths whose handlers authorise the enrolled nodes of a role.
     pub(crate) enrolled: RwLock<BTreeMap<String, crate::Role>>,
+    /// Paths that are open to the nodes of a role that hold the cluster key.
+    pub(crate) key_holders: RwLock<BTreeMap<String, crate::Role>>,
     pub(crate) flags: OnceLock<BTreeMap<String, String>>,
     pub(crate) guards: Guards,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
