@@ -11,8 +11,12 @@ use crate::{
     model::{Deploy, conflict, ensure},
 };
 
-/// Refuses the settings that only a balancer with Singularity's API can apply.
-pub(super) fn check(deploy: &Deploy) -> Result<(), ApiError> {
+/// Refuses the settings that `mesos lb` would not apply.
+pub(super) fn check(deploy: &Deploy, call: &Call<'_>) -> Result<(), ApiError> {
+    let has_own_route =
+        ["HAPROXY_0_PORT", "HAPROXY_0_VHOST"].iter().any(|key| deploy.load_balancer_options.contains_key(*key));
+    let advice = "loadBalancerDomains: in a cluster with users, `mesos lb` needs at least one";
+    ensure(has_own_route || !deploy.load_balancer_domains.is_empty() || !has_users(call), advice)?;
     let is_label = |(key, value): (&String, &Value)| key.starts_with("HAPROXY_") && value.is_string();
     ensure(
         deploy.load_balancer_options.iter().all(is_label),
@@ -26,6 +30,10 @@ pub(super) fn check(deploy: &Deploy) -> Result<(), ApiError> {
     others.iter().try_for_each(|(member, value)| ensure(value.is_none(), format!("{member}: it needs --load_balancer_uri")))
 }
 
+fn has_users(call: &Call<'_>) -> bool {
+    call.approver.for_principal(None).is_under_policy()
+}
+
 /// A partial list would make the load balancer drop the others, so the caller must see all roles.
 pub(super) fn apps(scheduler: &Singularity, call: &Call<'_>) -> Reply {
     call.approver.check_all(Action::ViewFrameworks)?;
@@ -34,8 +42,7 @@ pub(super) fn apps(scheduler: &Singularity, call: &Call<'_>) -> Reply {
         return Err(conflict("Singularity uses the balancer at --load_balancer_uri; remove that flag to use `mesos lb`"));
     }
     let apps = scheduler.entries.values().filter(|entry| !entry.record.balancer.service.is_null()).map(app);
-    let has_users = call.approver.for_principal(None).is_under_policy();
-    Ok(json!({ "apps": Vec::from_iter(apps), "policyEnforced": has_users }))
+    Ok(json!({ "apps": Vec::from_iter(apps), "policyEnforced": has_users(call) }))
 }
 
 fn app(entry: &Entry) -> Value {

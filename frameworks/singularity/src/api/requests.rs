@@ -186,7 +186,7 @@ fn deploy(scheduler: &mut Singularity, call: &Call<'_>, mut new: NewDeploy, step
     }
     new.deploy.validate(&entry.record.definition)?;
     if shared.config.load_balancer_uri.is_none() && entry.record.definition.is_load_balanced() {
-        super::balancer::check(&new.deploy)?;
+        super::balancer::check(&new.deploy, call)?;
     }
     entry.check_deploy(&new.deploy, None, call.approver)?;
     if let Some(run) = &new.deploy.run_immediately {

@@ -10,12 +10,7 @@ fn offer(rig: &mut Rig, agents: &[(&str, &str)]) -> String {
     let one = |(id, attribute): &(&str, &str)| {
         let (offer_id, framework) = (OfferId::new(*id).unwrap(), FrameworkId::new("framework").unwrap());
         let offer = Offer::of(offer_id, framework, AgentId::new(*id).unwrap(), PLENTY.parse().unwrap());
-        Offer {
-            hostname: (*id).into(),
-            attributes: attribute.parse().unwrap(),
-            role: Role::any(),
-            ..offer
-        }
+        Offer { hostname: (*id).into(), attributes: attribute.parse().unwrap(), role: Role::any(), ..offer }
     };
     let tasks = rig.0.offers(agents.iter().map(one).collect());
     tasks.iter().for_each(|task| rig.0.update(&task.task_id, TaskState::Running));
