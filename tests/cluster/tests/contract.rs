@@ -1,5 +1,6 @@
 //! Every framework keeps the contract, and the contract finds injected bugs.
 
+mod aurora;
 mod bugs;
 #[allow(dead_code, reason = "the example's main")]
 #[path = "../../../frameworks/framework/examples/queue.rs"]
@@ -156,6 +157,61 @@ fn stateless_service_keeps_the_contract() {
 #[test]
 fn stateful_service_keeps_the_contract() {
     contract::check(&Stacks(json!({"stateful": true})));
+}
+
+/// Each piece is a request of this type.
+struct SingularityRequests(&'static str);
+
+impl Subject for SingularityRequests {
+    async fn start(&self, node: &Node, masters: &str) -> Result<Pid, Exit> {
+        mesos_framework::start::<mesos_singularity::Singularity>(node, masters, Settings::default(), Default::default())
+            .await
+    }
+
+    fn declare(&self, n: usize) -> Option<Request> {
+        let mut request = json!({"id": format!("request-{n}"), "requestType": self.0});
+        request[if self.0 == "WORKER" { "instances" } else { "numRetriesOnFailure" }] = 2.into();
+        Some(Request::post("/singularity/api/requests", &request))
+    }
+
+    /// The deploy is pending, or its id has been used.
+    fn is_repetition(&self, status: u16) -> bool {
+        status == 409 || status == 400
+    }
+
+    fn submit(&self, n: usize, command: &str) -> Request {
+        let deploy = json!({
+            "requestId": format!("request-{n}"),
+            "id": "v1",
+            "command": if self.0 == "WORKER" { "sleep 999999" } else { command },
+            "resources": {"cpus": 0.2, "memoryMb": 32},
+            "deployHealthTimeoutSeconds": 3600,
+        });
+        Request::post("/singularity/api/deploys", &json!({"deploy": deploy}))
+    }
+
+    fn show(&self, n: usize, _receipt: &Value) -> Request {
+        Request::get(&format!("/singularity/api/requests/request/request-{n}"))
+    }
+
+    fn is_done(&self, shown: &Value) -> bool {
+        let is_up = shown["activeDeploy"].is_object() && shown["taskIds"]["healthy"][1].is_object();
+        is_up || shown["state"] == "FINISHED"
+    }
+
+    fn cancel(&self, n: usize, receipt: &Value) -> Request {
+        with_method("DELETE", self.show(n, receipt))
+    }
+}
+
+#[test]
+fn singularity_worker_keeps_the_contract() {
+    contract::check(&SingularityRequests("WORKER"));
+}
+
+#[test]
+fn singularity_run_keeps_the_contract() {
+    contract::check(&SingularityRequests("RUN_ONCE"));
 }
 
 #[test]

@@ -41,6 +41,16 @@ pub trait Subject {
     /// Starts an instance on `node`. `masters` has the syntax of `--master`.
     fn start(&self, node: &Node, masters: &str) -> impl Future<Output = Result<Pid, Exit>>;
 
+    /// A request that has to precede the submission of piece `n`, and may be repeated.
+    fn declare(&self, _n: usize) -> Option<Request> {
+        None
+    }
+
+    /// Whether a repeated submission may be refused with this status.
+    fn is_repetition(&self, status: u16) -> bool {
+        status == 409
+    }
+
     /// The request that submits piece `n`, which runs `command`.
     ///
     /// Repeating it must not create a second piece, so derive a name or token from `n`. A repetition may get status 409.

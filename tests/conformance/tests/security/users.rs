@@ -2,6 +2,7 @@
 
 mod batch;
 mod services;
+mod singularity;
 
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
@@ -88,8 +89,12 @@ impl Site {
 
     /// Calls Chronos with a user's password. `call` is a method and a path.
     fn http(&self, user: &str, call: &str, body: &Value) -> (u16, String) {
+        self.http_below(&format!("{}/v1/scheduler", self.chronos), user, call, body)
+    }
+
+    fn http_below(&self, base: &str, user: &str, call: &str, body: &Value) -> (u16, String) {
         let (method, path) = call.split_once(' ').unwrap();
-        let (login, url) = (format!("{user}:{PASSWORD}"), format!("http://{}/v1/scheduler/{path}", self.chronos));
+        let (login, url) = (format!("{user}:{PASSWORD}"), format!("http://{base}/{path}"));
         let body = body.to_string();
         let mut options = vec!["-qsS", "--noproxy", "*", "-w", "\n%{http_code}", "-u", &login, "-X", method, &url];
         if method != "GET" {

@@ -53,8 +53,12 @@ impl<S: Subject> Client<'_, S> {
     pub(super) async fn submit_all(&self) -> Vec<Value> {
         let mut receipts = Vec::new();
         for (n, command) in COMMANDS.into_iter().enumerate() {
+            if let Some(declaration) = self.subject.declare(n) {
+                let Answer { status, body, .. } = self.call(|| declaration.clone()).await;
+                assert!((200..300).contains(&status), "the declaration of piece {n} was refused: {status} {body}");
+            }
             let Answer { status, body, was_repeated } = self.call(|| self.subject.submit(n, command)).await;
-            let is_accepted = (200..300).contains(&status) || (status == 409 && was_repeated);
+            let is_accepted = (200..300).contains(&status) || (self.subject.is_repetition(status) && was_repeated);
             assert!(is_accepted, "the submission of piece {n} was refused: {status} {body}");
             self.observed.lock().on_response();
             receipts.push(body);

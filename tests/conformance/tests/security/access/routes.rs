@@ -1,5 +1,6 @@
 //! Asks every route that the daemons list, and every call of their APIs, as an anonymous, a denied and an allowed caller.
 
+mod aurora;
 mod policy;
 mod table;
 
@@ -108,6 +109,20 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
             vec![get(""), scale]
         }
         "/v1/ui" => ["/stacks", "/instances"].map(get).into(),
+        "/singularity/api/requests" => {
+            let scale = json!({ "id": "classified-request", "requestType": "WORKER", "instances": 2 });
+            vec![get(""), get("/ids"), post(scale)]
+        }
+        "/singularity/api/deploys" => {
+            let target = json!({ "requestId": "classified-request", "deployId": "v1", "targetActiveInstances": 1 });
+            vec![get("/pending"), Request::post(&format!("{route}/update"), &target)]
+        }
+        "/singularity/api/tasks" => vec![get("/scheduled")],
+        "/singularity/api/history" => vec![get("/requests/search")],
+        "/singularity/api/agents" | "/singularity/api/racks" => {
+            vec![get(""), Request::post(&format!("{route}/rack/unknown/freeze"), &json!({}))]
+        }
+        "/singularity/ui-api" => vec![get("/requests")],
         "/v1/repositories" => {
             let change = Request::post("/v1/repositories/extra", &json!({ "origin": "here", "files": {} }));
             vec![get(""), Request { method: "PUT".into(), ..change.clone() }, Request { method: "DELETE".into(), ..change }]

@@ -96,8 +96,10 @@ impl Probe<'_> {
         // An agent has no password.
         let http = (caller != Caller::AgentIdentity).then(|| ("HTTP", self.over_http(user)));
         let quic = node.map(|node| ("QUIC", self.over_quic(node)));
-        let is_framework = ["marathon", "chronos", "batch", "services"].contains(&kind);
-        let outcomes = http.into_iter().chain(quic);
+        let is_framework = ["marathon", "chronos", "batch", "services", "aurora", "singularity"].contains(&kind);
+        let outcomes = http.into_iter().chain(quic).map(|(transport, outcome)| {
+            (transport, Outcome { status: aurora::status_of(&outcome.body).or(outcome.status), ..outcome })
+        });
         let wrong = outcomes.filter(|(transport, outcome)| !outcome.obeys(rule, caller, *transport == "QUIC", is_framework));
         let describe = |(transport, Outcome { status, body }): (&str, Outcome)| {
             let body = &body[body.floor_char_boundary(body.find(HIDDEN).unwrap_or(0).saturating_sub(100))..];
@@ -130,6 +132,14 @@ fn every_route_of_every_daemon_obeys_the_policy() {
     let [(_marathon, marathon), (_chronos, chronos)] = ["marathon", "chronos"].map(framework);
     let (_batch, batch) = daemon(&site, &["start", "batch", "--port=0", "--hostname=127.0.0.1"]);
     let (_services, services) = daemon(&site, &["start", "services", "--port=0", "--hostname=127.0.0.1"]);
+    let singularity_flags = ["--port=0", "--hostname=127.0.0.1", "--role=classified-role"];
+    let (_singularity, singularity) = daemon(&site, &[&["start", "singularity"], &singularity_flags[..]].concat());
+    // It fits no agent, so it stays pending.
+    let deploy = json!({
+        "requestId": "classified-request", "id": "v1", "command": "true", "resources": { "cpus": 64, "memoryMb": 1 },
+        "deployHealthTimeoutSeconds": 86400,
+    });
+    let (_aurora, aurora) = daemon(&site, &["start", "aurora", "--port=0", "--hostname=127.0.0.1"]);
     let lb_flags = ["--group=*", "--haproxy-config=haproxy.cfg", "--skip-validation", "--command=true"];
     let (_lb, lb) = daemon(&site, &[&["lb", "--marathon", &marathon], &lb_flags[..]].concat());
     let [port, resolver] = [format!("--port={}", ports::free()), format!("--resolvers=127.0.0.1:{}", ports::free())];
@@ -144,9 +154,18 @@ fn every_route_of_every_daemon_obeys_the_policy() {
         (&chronos, Request::post("/scheduler/iso8601", &job)),
         (&batch, Request::post("/v1/jobs", &batch_job())),
         (&services, Request::post("/v1/stacks", &stack())),
+        (
+            &singularity,
+            Request::post("/singularity/api/requests", &json!({ "id": "classified-request", "requestType": "WORKER" })),
+        ),
+        (&singularity, Request::post("/singularity/api/deploys", &json!({ "deploy": deploy }))),
     ] {
         let (status, body) = site.http(daemon, None, setup);
         assert!(status < 300, "{status} {body}");
+    }
+    for setup in aurora::setup() {
+        let (_, body) = site.http(&aurora, None, setup);
+        assert_eq!(aurora::status_of(&body), Some(200), "{body}");
     }
 
     let administrator = [json!({ "level": "administrator" })];
@@ -169,6 +188,8 @@ fn every_route_of_every_daemon_obeys_the_policy() {
         ("chronos", &chronos),
         ("batch", &batch),
         ("services", &services),
+        ("singularity", &singularity),
+        ("aurora", &aurora),
         ("lb", &lb),
         ("dns", &dns),
         ("master", &site.master),
@@ -192,8 +213,19 @@ fn every_route_of_every_daemon_obeys_the_policy() {
     let sandbox = state["frameworks"][0]["executors"][0]["directory"].as_str().unwrap();
     let mut wrong = Vec::new();
     for (kind, daemon) in daemons {
-        for (name, request) in requests(&json(daemon, "/help?format=json"), sandbox) {
-            let Ok(rule) = Rule::of(&request.method, &name).map_err(|undeclared| wrong.push(undeclared)) else { continue };
+        let mut listed = json(daemon, "/help?format=json");
+        let own = if kind == "aurora" { aurora::take_requests(&mut listed) } else { Vec::new() };
+        let mut probes = Vec::from_iter(
+            own.into_iter()
+                .map(|(rule, request)| (format!("{:.40}", String::from_utf8_lossy(&request.body)), rule, request)),
+        );
+        for (name, request) in requests(&listed, sandbox) {
+            match Rule::of(&request.method, &name) {
+                Ok(rule) => probes.push((name, rule, request)),
+                Err(undeclared) => wrong.push(undeclared),
+            }
+        }
+        for (name, rule, request) in probes {
             let probe = Probe { site: &site, kind, daemon, name: &name, request: &request, rule };
             let mut callers: Vec<_> = CALLERS.into_iter().zip(&nodes).collect();
             // The administrator's requests change things, so they come last.
