@@ -34,9 +34,9 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
     let _lock = args.work_dir.as_deref().map(|directory| claim(directory, &args)).transpose()?;
     signals::hold_back()?;
     // Other clusters keep the ports that their volumes were reserved with, and the environment of a real agent.
-    let has_services = args.frameworks.ports.iter().any(|(kind, _)| kind.name == "services");
+    let has = |name| args.frameworks.ports.iter().any(|(kind, _)| kind.name == name);
     let mut agent = args.daemons.agent.clone();
-    if has_services {
+    if has("services") {
         share_programs(agent.flags_mut().executor_environment_variables.get_or_insert_default());
     }
     let plan = Plan {
@@ -48,7 +48,7 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
         containers: args.daemons.agent.containers().clone(),
         masters: args.masters,
         agents: args.agents,
-        splits_ports: has_services && args.agents > 1,
+        splits_ports: ["services", "singularity", "aurora"].into_iter().any(has) && args.agents > 1,
         loopback: args.loopback,
         work_dir: args.work_dir.clone(),
     };

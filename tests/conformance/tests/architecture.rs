@@ -6,7 +6,7 @@ use mesos_conformance::source;
 use mesos_conformance::workspace::{self, Package};
 
 /// Which folder may use which others of ours; a folder that is not here has no room in the drawing.
-const EDGES: [(&str, &[&str]); 25] = [
+const EDGES: [(&str, &[&str]); 27] = [
     ("libprocess/wire", &[]),
     ("libprocess", &["libprocess/wire"]),
     ("libprocess/raft", &["libprocess"]),
@@ -52,6 +52,8 @@ const EDGES: [(&str, &[&str]); 25] = [
         "frameworks/services",
         &["frameworks/framework", "frameworks/driver", "executors", "slave/fetcher", "protocol", "libprocess"],
     ),
+    ("frameworks/singularity", &["frameworks/framework", "frameworks/driver", "protocol", "libprocess"]),
+    ("frameworks/aurora", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
     (
         "frameworks/libmesos",
         &["frameworks/driver", "executors", "protocol/detector", "protocol/v1", "protocol", "libprocess"],
@@ -84,6 +86,8 @@ const EVERYTHING: &[&str] = &[
     "frameworks/batch",
     "frameworks/chronos",
     "frameworks/services",
+    "frameworks/singularity",
+    "frameworks/aurora",
     "frameworks/discovery",
     "slave/images",
     "slave/fetcher",
