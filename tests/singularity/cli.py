@@ -98,7 +98,8 @@ with Cluster(agents=2, services=False) as cluster:
     for server in ThreadingHTTPServer(("127.0.0.1", 8000), Web), socketserver.ThreadingTCPServer(("127.0.0.1", 2525), Smtp):
         server.daemon_threads = True
         threading.Thread(target=server.serve_forever, daemon=True).start()
-    flags = ["--load_balancer_uri=http://127.0.0.1:8000/balancer", "--mail_server=127.0.0.1:2525", "--mail_from=s@example.org"]
+    flags = ["--load_balancer_uri=http://127.0.0.1:8000/balancer"]
+    flags += ["--mail_server=127.0.0.1:2525", "--mail_from=s@example.org"]
     flags += ["--cooldown_failures=2", "--cooldown_delay=2secs", "--pause_after_cooldowns=1", "--lease_ttl=2mins"]
     cluster.spawn("singularity", PROGRAM, "start", "singularity", f"--master={MASTER}", *flags)
     wait_for("Singularity", lambda: get_json(f"{HOST}/api/state"))

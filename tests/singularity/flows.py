@@ -1,4 +1,7 @@
-"""Runs Flows.java against two instances of Singularity and four agents in two racks. It asks this script to act on the cluster."""
+"""Runs Flows.java against two instances of Singularity and four agents in two racks.
+
+The program asks this script to act on the cluster.
+"""
 
 import os
 import signal
