@@ -62,7 +62,7 @@ fn requests_belong_to_roles() {
     });
     expect("bob", "POST deploys", json!({ "deploy": every_host }), 400, "loadBalancerDomains");
 
-    // Whoever takes the id over does not inherit the history.
+    // A request of another role that reuses the id does not show the earlier request's history.
     expect("bob", "DELETE requests/request/job", Value::Null, 200, "job");
     expect("eve", "POST requests", request, 200, "ACTIVE");
     for call in ["GET history/request/job/tasks", "GET history/request/job/deploys", "GET history/tasks"] {
