@@ -414,8 +414,8 @@ impl Builder {
                 let identity = Identity::new(core, trust.clone(), stored, self.identity, valid);
                 core.identity.get_or_init(|| identity.clone());
                 let io_threads = self.io_threads.unwrap_or(1);
-                let idle_timeout = self.settings.interval_role.idle_timeout();
-                let carrier = Quic::start(threads, io_threads, idle_timeout, core, udp, identity.configure(&trust)?).await?;
+                let role = self.settings.interval_role;
+                let carrier = Quic::start(threads, io_threads, role, core, udp, identity.configure(&trust)?).await?;
                 identity.join(carrier.clone(), self.role != Role::Operator).await?;
                 let network = Network::start(core, carrier.clone(), self.settings);
                 identity.refresh(core, &network);

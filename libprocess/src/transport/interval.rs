@@ -10,7 +10,8 @@
 //! no change can make a live peer look silent. All other pairs of nodes, and older releases, keep their configured interval.
 //!
 //! While a master stretches its interval, a link on which neither side monitors the other is *dormant*. Such links are those
-//! of standby masters. Their heartbeats are rare, and any write asks for a reply, so that a dead link is noticed when used.
+//! of standby masters. Their heartbeats are rare, and a write after 20 s of silence asks for a reply, so that a dead link
+//! is noticed when it is used.
 
 use std::{
     sync::{

@@ -2,21 +2,21 @@
 //!
 //! A link is a connection with two bidirectional streams, whose first byte names the lane. The first thread receives all
 //! datagrams. A connection's encryption, timers, readers and writer share one thread, so a burst crosses threads once.
-//! Datagrams have 1,452 bytes, or 6,500 on loopback, where a batch of ten still fits the UDP size limit. Other settings are
-//! quinn's defaults, apart from the [idle timeout](super::interval::IntervalRole::idle_timeout).
 
 #![allow(
     clippy::disallowed_methods,
     reason = "this is the edge to the machine's clock and to the threads of the I/O runtime"
 )]
 
+mod ack_delay;
+pub(super) mod config;
 pub(crate) mod enrolment;
 
 use std::{
     future::{Future, poll_fn},
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     io,
-    net::{IpAddr, SocketAddr, UdpSocket},
+    net::{SocketAddr, UdpSocket},
     pin::pin,
     sync::{
         Arc,
@@ -29,9 +29,8 @@ use std::{
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use quinn::{
-    ClientConfig, Connection, ConnectionError, Endpoint, EndpointConfig, Incoming, MtuDiscoveryConfig, ReadError,
-    RecvStream, Runtime, SendStream, ServerConfig, TransportConfig, VarInt, WriteError,
-    crypto::rustls::{QuicClientConfig, QuicServerConfig},
+    Connection, ConnectionError, Endpoint, EndpointConfig, Incoming, ReadError, RecvStream, Runtime, SendStream,
+    ServerConfig, VarInt, WriteError,
 };
 use rustls::pki_types::CertificateDer;
 use tokio::{
@@ -41,24 +40,25 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
+use self::config::{Kind, MTU, QuicConfigs, cannot_configure};
 use super::{
     Boxed,
     carrier::{Broken, Carrier, DialError, Lane, Link, PeerIdentity, Probe, Watched},
     connections::LinkStats,
-    socket::CountingSocket,
+    interval::IntervalRole,
+    socket::{
+        NodeSocket,
+        queues::{Preference, ReceiveQueues},
+    },
     tls::{Configs, IdentityReader, SERVER_NAME},
 };
 use crate::{
     engine::{Worker, threads::Threads},
-    node::NodeCore,
+    node::{NodeCore, role::Role},
     os::limits,
 };
 
-/// The datagram payload size on any path, and on loopback.
-pub(super) const MTU: (u16, u16) = (1452, 6500);
-
-/// With this many connections, further ones are spread over all threads, which costs each datagram a handover. They also
-/// get small datagrams on loopback, because a connection keeps a send buffer for ten of them.
+/// With this many connections, further ones are spread over all threads, which costs each datagram a handover.
 const MANY_CONNECTIONS: usize = 64;
 
 /// The handshake timeout.
@@ -91,28 +91,11 @@ pub(crate) struct Quic {
     /// The first one runs the endpoint.
     workers: Arc<[Arc<Worker>]>,
     endpoint: Endpoint,
-    shown: Arc<Mutex<Arc<TlsConfigs>>>,
-    idle_timeout: Duration,
+    shown: Arc<Mutex<Arc<QuicConfigs>>>,
+    role: IntervalRole,
     reader: IdentityReader,
+    queues: Arc<ReceiveQueues>,
     accepted: Arc<tokio::sync::Mutex<mpsc::Receiver<Arc<dyn Link>>>>,
-}
-
-fn transport(mtu: u16, idle_timeout: Duration) -> Arc<TransportConfig> {
-    let mut config = TransportConfig::default();
-    let mut discovery = MtuDiscoveryConfig::default();
-    discovery.upper_bound(mtu);
-    config
-        .max_idle_timeout(idle_timeout.try_into().ok())
-        .initial_mtu(mtu)
-        .mtu_discovery_config(Some(discovery))
-        .max_concurrent_bidi_streams(VarInt::from_u32(2))
-        .max_concurrent_uni_streams(VarInt::from_u32(0))
-        .datagram_receive_buffer_size(None);
-    Arc::new(config)
-}
-
-fn on_loopback(ip: IpAddr) -> bool {
-    ip.to_canonical().is_loopback()
 }
 
 /// The worker for a new connection or peer. Both get the same one, except around [`MANY_CONNECTIONS`] and behind NAT.
@@ -124,31 +107,31 @@ fn worker_for<'a>(workers: &'a [Arc<Worker>], endpoint: &Endpoint, node: SocketA
     &workers[hash as usize % workers.len()]
 }
 
-fn crypto(error: impl std::fmt::Display) -> io::Error {
-    io::Error::other(format!("cannot configure TLS for QUIC: {error}"))
-}
-
 impl Quic {
     /// Starts the endpoint of a node on new threads.
     pub(crate) async fn start(
         threads: &Arc<Threads>,
         io_threads: usize,
-        idle_timeout: Duration,
+        role: IntervalRole,
         core: &Arc<NodeCore>,
         socket: UdpSocket,
         configs: Configs,
     ) -> io::Result<Arc<Quic>> {
         let Configs { server, client, reader } = configs;
-        let shown = TlsConfigs::new(server, client, idle_timeout)?;
+        let shown = QuicConfigs::new(server, client, role)?;
         let workers = (0..io_threads.max(1)).map(|_| threads.io_thread()).collect::<io::Result<Arc<[_]>>>()?;
         let strays = Arc::new(AtomicU64::new(0));
         let counted = strays.clone();
         core.metrics.pull("transport/stray_datagrams", move || counted.load(Ordering::Relaxed) as f64);
+        let queues = Arc::<ReceiveQueues>::default();
+        let counted = queues.clone();
+        core.metrics.pull("transport/dropped_datagrams", move || counted.dropped() as f64);
         let (started, endpoint) = oneshot::channel();
         let (links, accepted) = mpsc::channel(ACCEPTED_MAX);
         let listener = Listener {
             shown: Arc::new(Mutex::new(Arc::new(shown))),
             reader: reader.clone(),
+            queues: queues.clone(),
             links,
             half_open: Arc::default(),
             core: Arc::downgrade(core),
@@ -158,8 +141,8 @@ impl Quic {
         let shown = listener.shown.clone();
         threads.spawn_local(&workers[0], move || {
             Box::pin(async move {
-                let server = listener.shown.lock().servers[0].clone();
-                let endpoint = open(socket, strays, &server);
+                let server = listener.shown.lock().server(Kind::Remote);
+                let endpoint = open(socket, strays, listener.queues.clone(), &server);
                 let opened = endpoint.as_ref().ok().cloned();
                 let _ = started.send(endpoint);
                 if let Some(endpoint) = opened {
@@ -172,53 +155,31 @@ impl Quic {
             workers,
             endpoint,
             shown,
-            idle_timeout,
+            role,
             reader,
+            queues,
             accepted: Arc::new(tokio::sync::Mutex::new(accepted)),
         }))
     }
 
     /// Replaces the TLS configuration for new connections. Existing ones are unaffected.
     pub(crate) fn show(&self, configs: Configs) -> io::Result<()> {
-        let shown = Arc::new(TlsConfigs::new(configs.server, configs.client, self.idle_timeout)?);
+        let shown = Arc::new(QuicConfigs::new(configs.server, configs.client, self.role)?);
         *self.shown.lock() = shown;
         Ok(())
     }
-
-    fn client(&self, node: SocketAddr) -> ClientConfig {
-        self.shown.lock().clients[usize::from(on_loopback(node.ip()))].clone()
-    }
 }
 
-/// A node's server and client configurations, each for remote hosts and for loopback.
-struct TlsConfigs {
-    servers: [Arc<ServerConfig>; 2],
-    clients: [ClientConfig; 2],
-}
-
-impl TlsConfigs {
-    fn new(server: rustls::ServerConfig, client: rustls::ClientConfig, idle_timeout: Duration) -> io::Result<TlsConfigs> {
-        let client: Arc<QuicClientConfig> = Arc::new(client.try_into().map_err(crypto)?);
-        let server: Arc<QuicServerConfig> = Arc::new(server.try_into().map_err(crypto)?);
-        let clients = [MTU.0, MTU.1].map(|mtu| {
-            let mut config = ClientConfig::new(client.clone());
-            config.transport_config(transport(mtu, idle_timeout));
-            config
-        });
-        let servers = [MTU.0, MTU.1].map(|mtu| {
-            let mut config = ServerConfig::with_crypto(server.clone());
-            config.transport_config(transport(mtu, idle_timeout));
-            Arc::new(config)
-        });
-        Ok(TlsConfigs { servers, clients })
-    }
-}
-
-fn open(socket: UdpSocket, strays: Arc<AtomicU64>, server: &Arc<ServerConfig>) -> io::Result<Endpoint> {
+fn open(
+    socket: UdpSocket,
+    strays: Arc<AtomicU64>,
+    queues: Arc<ReceiveQueues>,
+    server: &Arc<ServerConfig>,
+) -> io::Result<Endpoint> {
     let runtime = Arc::new(quinn::TokioRuntime);
-    let socket = Arc::new(CountingSocket::new(runtime.wrap_udp_socket(socket)?, strays));
+    let socket = Arc::new(NodeSocket::new(runtime.wrap_udp_socket(socket)?, strays, queues));
     let mut config = EndpointConfig::default();
-    config.max_udp_payload_size(MTU.1).map_err(crypto)?;
+    config.max_udp_payload_size(MTU.1).map_err(cannot_configure)?;
     // With greasing, half of all packets would lack the fixed bit that distinguishes them from stray datagrams.
     config.grease_quic_bit(false);
     Endpoint::new_with_abstract_socket(config, Some((**server).clone()), socket, runtime)
@@ -227,8 +188,9 @@ fn open(socket: UdpSocket, strays: Arc<AtomicU64>, server: &Arc<ServerConfig>) -
 /// Accepts incoming connections.
 #[derive(Clone)]
 struct Listener {
-    shown: Arc<Mutex<Arc<TlsConfigs>>>,
+    shown: Arc<Mutex<Arc<QuicConfigs>>>,
     reader: IdentityReader,
+    queues: Arc<ReceiveQueues>,
     links: mpsc::Sender<Arc<dyn Link>>,
     half_open: Arc<AtomicUsize>,
     core: std::sync::Weak<NodeCore>,
@@ -248,17 +210,20 @@ impl Listener {
             } else {
                 self.half_open.fetch_add(1, Ordering::Relaxed);
                 let (listener, from) = (self.clone(), incoming.remote_address());
-                let large_datagrams = on_loopback(from.ip()) && endpoint.open_connections() < MANY_CONNECTIONS;
+                let kind = Kind::accepted(from, endpoint.open_connections());
+                if kind == Kind::Crowded {
+                    self.queues.enable();
+                }
                 // A connection is driven by the thread that accepts it.
                 let worker = worker_for(&self.workers, &endpoint, from);
-                self.threads.spawn_local(worker, move || Box::pin(listener.admit(incoming, large_datagrams)));
+                self.threads.spawn_local(worker, move || Box::pin(listener.admit(incoming, kind)));
             }
         }
     }
 
-    async fn admit(self, incoming: Incoming, large_datagrams: bool) {
+    async fn admit(self, incoming: Incoming, kind: Kind) {
         let from = incoming.remote_address();
-        match timeout(HANDSHAKE, self.greet(incoming, large_datagrams)).await {
+        match timeout(HANDSHAKE, self.greet(incoming, kind)).await {
             Ok(Ok(None)) => {}
             Ok(Ok(Some(link))) => {
                 if let Err(refused) = self.links.try_send(link) {
@@ -278,9 +243,9 @@ impl Listener {
     }
 
     /// Returns `None` after serving an enrolment.
-    async fn greet(&self, incoming: Incoming, large_datagrams: bool) -> Result<Option<Arc<dyn Link>>, String> {
+    async fn greet(&self, incoming: Incoming, kind: Kind) -> Result<Option<Arc<dyn Link>>, String> {
         let from = incoming.remote_address();
-        let server = self.shown.lock().servers[usize::from(large_datagrams)].clone();
+        let server = self.shown.lock().server(kind);
         let connecting = incoming.accept_with(server).map_err(|error| broken(&error).why)?;
         let connection = connecting.await.map_err(|error| broken(&error).why)?;
         if enrolment::is_enrolment(&connection) {
@@ -308,7 +273,7 @@ impl Listener {
             }
         }
         let [Some(control), Some(bulk)] = lanes else { return Err("peer opened too few streams".to_owned()) };
-        Ok(Some(QuicLink::over(connection, proof, control, bulk)))
+        Ok(Some(QuicLink::over(connection, proof, control, bulk, &self.queues)))
     }
 }
 
@@ -325,7 +290,11 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-async fn connect(connecting: quinn::Connecting, reader: IdentityReader) -> Result<Arc<dyn Link>, DialError> {
+async fn connect(
+    connecting: quinn::Connecting,
+    reader: IdentityReader,
+    queues: Arc<ReceiveQueues>,
+) -> Result<Arc<dyn Link>, DialError> {
     let failed = |error: ConnectionError| {
         let broken = broken(&error);
         if broken.denied { DialError::Denied(broken.why) } else { DialError::Unreachable(broken.why) }
@@ -344,7 +313,7 @@ async fn connect(connecting: quinn::Connecting, reader: IdentityReader) -> Resul
         lanes.push((send, receive));
     }
     match <[_; 2]>::try_from(lanes) {
-        Ok([control, bulk]) => Ok(QuicLink::over(connection, proof, control, bulk)),
+        Ok([control, bulk]) => Ok(QuicLink::over(connection, proof, control, bulk, &queues)),
         Err(_) => unreachable!("one stream was opened per lane"),
     }
 }
@@ -359,7 +328,8 @@ impl Carrier for Quic {
     }
 
     fn dial(&self, node: SocketAddr) -> Boxed<Result<Arc<dyn Link>, DialError>> {
-        let (endpoint, client, reader) = (self.endpoint.clone(), self.client(node), self.reader.clone());
+        let (endpoint, client) = (self.endpoint.clone(), self.shown.lock().client(node));
+        let (reader, queues) = (self.reader.clone(), self.queues.clone());
         Box::pin(async move {
             let connecting = endpoint.connect_with(client, node, SERVER_NAME);
             let connecting = connecting.map_err(|error| DialError::Unreachable(error.to_string()))?;
@@ -390,7 +360,7 @@ impl Carrier for Quic {
                 sleep(HANDSHAKE).await;
                 DialError::Unreachable("timed out".to_owned())
             };
-            either(connect(connecting, reader), either(refused, late).map(Err)).await
+            either(connect(connecting, reader, queues), either(refused, late).map(Err)).await
         })
     }
 
@@ -466,6 +436,7 @@ struct QuicLink {
     /// Indexed by lane. Each half is polled by one job, so the locks are uncontended.
     send: [Mutex<SendStream>; 2],
     receive: [Mutex<RecvStream>; 2],
+    _preference: Option<Preference>,
 }
 
 impl QuicLink {
@@ -474,11 +445,14 @@ impl QuicLink {
         proof: PeerIdentity,
         control: (SendStream, RecvStream),
         bulk: (SendStream, RecvStream),
+        queues: &Arc<ReceiveQueues>,
     ) -> Arc<dyn Link> {
         // Prioritise heartbeats and replies over messages. This fails only on a closed stream, which is detected later.
         let _ = control.0.set_priority(1);
         let (send, receive) = ([control.0, bulk.0].map(Mutex::new), [control.1, bulk.1].map(Mutex::new));
-        Arc::new(QuicLink { connection, proof, send, receive })
+        let is_preferred = matches!(proof.role, Role::Master | Role::Framework | Role::Operator);
+        let _preference = is_preferred.then(|| queues.prefer(connection.remote_address()));
+        Arc::new(QuicLink { connection, proof, send, receive, _preference })
     }
 }
 

@@ -112,7 +112,8 @@ impl Connecting {
 
 #[derive(Default)]
 pub(crate) struct Relations {
-    watching: BTreeMap<u64, Watching>,
+    /// Boxed, because most peers have one and a B-tree node has space for eleven.
+    watching: BTreeMap<u64, Box<Watching>>,
     /// The size of `watching` that triggers the next sweep.
     watching_many: usize,
     /// Keys of actors' watches, by remote and local actor name.
@@ -153,13 +154,13 @@ impl Relations {
         if let Some(pair) = watching.pair() {
             self.pairs.entry(pair).or_default().push(key);
         }
-        self.watching.insert(key, watching);
+        self.watching.insert(key, Box::new(watching));
         frames
     }
 
     /// Removes a watch.
     pub(crate) fn take(&mut self, key: u64) -> Option<Watching> {
-        let watching = self.watching.remove(&key)?;
+        let watching = *self.watching.remove(&key)?;
         if let Some(pair) = watching.pair()
             && let Entry::Occupied(mut keys) = self.pairs.entry(pair)
         {
@@ -173,7 +174,7 @@ impl Relations {
 
     /// Removes all watches of a lost peer, and returns those to notify.
     pub(crate) fn lose(&mut self) -> Vec<Watching> {
-        let watching = std::mem::take(&mut self.watching).into_values();
+        let watching = std::mem::take(&mut self.watching).into_values().map(|watching| *watching);
         let (known, unknown): (Vec<_>, Vec<_>) = watching.partition(|watching| watching.target.life.is_some());
         // Known incarnations first, so that an actor that linked both to an incarnation and by name learns the incarnation.
         known.into_iter().chain(unknown).filter(|watching| watching.watcher.learns_of(&watching.target)).collect()
@@ -181,7 +182,7 @@ impl Relations {
 
     /// All watches.
     pub(crate) fn into_watching(self) -> impl Iterator<Item = (u64, Watching)> {
-        self.watching.into_iter()
+        self.watching.into_iter().map(|(key, watching)| (key, *watching))
     }
 
     /// Removes abandoned watches, and returns their keys. Sweeping after each 25% of growth has a constant amortised cost,
@@ -211,7 +212,7 @@ impl Relations {
             is_open && watching.is_by(slot, counter, Relation::Link)
         };
         let keys = self.between(&target.name, &slot.head().name);
-        target.life.is_none() && keys.iter().any(|key| self.watching.get(key).is_some_and(is_asked))
+        target.life.is_none() && keys.iter().any(|key| self.watching.get(key).is_some_and(|watching| is_asked(watching)))
     }
 
     /// Removes an actor's watches on a target, and returns their keys.
@@ -226,7 +227,7 @@ impl Relations {
             watching.is_by(slot, counter, relation) && (relation != Relation::Link || watching.is_taken_back(target.life))
         };
         let mut keys = self.between(&target.name, &slot.head().name);
-        keys.retain(|key| self.watching.get_mut(key).is_some_and(is_meant));
+        keys.retain(|key| self.watching.get_mut(key).is_some_and(|watching| is_meant(watching)));
         keys.iter().for_each(|key| drop(self.take(*key)));
         keys
     }
@@ -240,7 +241,7 @@ impl Relations {
         };
         let is_link = |watching: &Watching| watching.target.life == Some(from_life) && is_of(&watching.watcher);
         let mut keys = self.between(&from.into(), &to.into());
-        keys.retain(|key| self.watching.get(key).is_some_and(is_link));
+        keys.retain(|key| self.watching.get(key).is_some_and(|watching| is_link(watching)));
         keys
     }
 

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   poll_write ──▶ pipe of a lane: pieces, each with its time of arrival ──▶ poll_read
-//!   cut: pieces stall (as when packets are lost and sent again); a stall longer than IDLE_MAX breaks the link
+//!   cut: pieces stall (as when packets are lost and sent again); a stall beyond the idle timeout breaks the link
 //!   power cut: as a cut, until the node is back;  killed process: its machine closes everything at once
 //! ```
 //!
@@ -28,15 +28,13 @@ use self::cable::{Cable, End};
 use super::{
     Boxed,
     carrier::{Carrier, DialError, Link, PeerIdentity, Watched},
+    interval::IntervalRole,
 };
 use crate::{
     engine::{Job, Rng, Worker, sim::World},
     node::role::Role,
     testing::Faults,
 };
-
-/// A link's idle timeout.
-const IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// A dial that gets no reply gives up after this time.
 const DIAL_MAX: Duration = Duration::from_secs(3);
@@ -55,6 +53,7 @@ struct State {
     rng: Rng,
     latency: RangeInclusive<Duration>,
     stations: BTreeMap<SocketAddr, Station>,
+    interval_roles: BTreeMap<SocketAddr, IntervalRole>,
     links: BTreeMap<u64, Weak<Cable>>,
     next_link: u64,
     /// Partitioned pairs, lower address first, with each partition's id.
@@ -83,6 +82,7 @@ impl SimNet {
             rng: world.rng("network"),
             latency: crate::testing::Network::DELAY,
             stations: BTreeMap::new(),
+            interval_roles: BTreeMap::new(),
             links: BTreeMap::new(),
             next_link: 0,
             cut: BTreeMap::new(),
@@ -96,7 +96,9 @@ impl SimNet {
     pub(crate) fn station(self: &Arc<Self>, address: SocketAddr, role: Role, worker: &Arc<Worker>) -> Arc<SimCarrier> {
         let carrier =
             Arc::new(SimCarrier { net: self.clone(), address, role, worker: worker.clone(), incoming: Arc::default() });
-        self.state.lock().stations.insert(address, Station::Up(carrier.clone()));
+        let mut state = self.state.lock();
+        state.stations.insert(address, Station::Up(carrier.clone()));
+        state.interval_roles.insert(address, IntervalRole::of(role));
         carrier
     }
 
@@ -126,9 +128,9 @@ impl SimNet {
         };
         self.faults.note("cuts");
         self.world.trace.event(&format!("cut {a} {b}"));
-        let net = self.clone();
+        let (net, timeout) = (self.clone(), self.idle_timeout(a, b));
         Job::start(&self.worker, async move {
-            net.world.sleep(IDLE_MAX).await;
+            net.world.sleep(timeout).await;
             // If the partition was healed and cut again, the new one has its own timeout.
             let lasts = net.state.lock().cut.get(&pair(a, b)) == Some(&number);
             if lasts {
@@ -199,13 +201,21 @@ impl SimNet {
     /// Powers off a host. Its links stall, and peers are not notified.
     pub(crate) fn power_cut(self: &Arc<Self>, node: SocketAddr) {
         self.gone(node, Station::Off);
-        let links = self.links_of(|link| link.a == node || link.b == node);
-        links.iter().for_each(|link| link.stall());
-        let net = self.clone();
-        Job::start(&self.worker, async move {
-            net.world.sleep(IDLE_MAX).await;
-            links.iter().for_each(|link| link.cut_off("idle timeout"));
-        });
+        for link in self.links_of(|link| link.a == node || link.b == node) {
+            link.stall();
+            let (world, timeout) = (self.world.clone(), self.idle_timeout(link.a, link.b));
+            Job::start(&self.worker, async move {
+                world.sleep(timeout).await;
+                link.cut_off("idle timeout");
+            });
+        }
+    }
+
+    /// The shorter of the two nodes' idle timeouts, as in QUIC.
+    fn idle_timeout(&self, a: SocketAddr, b: SocketAddr) -> Duration {
+        let state = self.state.lock();
+        let timeout_of = |node| state.interval_roles.get(&node).copied().unwrap_or_default().idle_timeout();
+        timeout_of(a).min(timeout_of(b))
     }
 
     fn gone(&self, node: SocketAddr, left: Station) {

@@ -82,7 +82,8 @@ pub(super) struct Out {
     /// Unacknowledged fragmented messages: the number of the frame after each, its channel and its size.
     pub(super) cut_up: VecDeque<(u64, (u32, usize))>,
     pub(super) channels: Vec<Channel>,
-    pub(super) index: BTreeMap<Key, usize>,
+    /// Boxed, because most peers have few channels and a B-tree node has space for eleven.
+    pub(super) index: BTreeMap<Box<Key>, usize>,
     pub(super) channels_from: u32,
     pub(super) retired: Vec<Retired>,
     pub(super) credits: BTreeMap<Name, Known>,
@@ -160,7 +161,7 @@ impl Out {
         let at = self.channels.len();
         channel.open(self.channels_from + at as u32, &mut self.bulk);
         self.channels.push(channel);
-        self.index.insert(key, at);
+        self.index.insert(Box::new(key), at);
         self.last = at;
         at
     }

@@ -92,7 +92,7 @@ fn what_is_sent_during_a_short_cut_arrives_after_it_and_a_long_one_breaks_the_li
         net.cut(at(1), at(2));
         let broken = read(&there, Lane::Bulk, 1).await.unwrap_err();
         assert!(broken.why.contains("idle timeout") && !broken.denied, "{broken}");
-        assert_eq!(sim.clock().now(), begun + secs(12) + IDLE_MAX);
+        assert_eq!(sim.clock().now(), begun + secs(12) + IntervalRole::Follows.idle_timeout());
         assert!(write(&here, Lane::Bulk, b"x").await.is_err());
     });
     report.faults.expect_some();
