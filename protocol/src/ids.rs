@@ -79,12 +79,19 @@ pub fn check_id(what: &'static str, text: &str) -> Result<(), InvalidId> {
         IdRule::DotName
     } else if text.len() > ID_LENGTH_MAX {
         IdRule::TooLong(ID_LENGTH_MAX)
+    } else if text.bytes().fold(true, |is_plain, byte| is_plain & is_plain_byte(byte)) {
+        // Nearly all ids end here. Without an early exit, the loop checks many bytes per instruction.
+        return Ok(());
     } else if let Some(c) = text.chars().find(|&c| c.is_control() || c == '/' || c == '\\') {
         IdRule::Forbidden(c)
     } else {
         return Ok(());
     };
     Err(InvalidId::new(what, text, rule))
+}
+
+fn is_plain_byte(byte: u8) -> bool {
+    matches!(byte, b' '..=b'~') & (byte != b'/') & (byte != b'\\')
 }
 
 fn check_container_id(what: &'static str, text: &str) -> Result<(), InvalidId> {

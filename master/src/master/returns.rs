@@ -15,6 +15,7 @@ use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::status::{Reason, TaskState};
 use mesos_protocol::task::Task;
 
+use super::tasks::share_status_ids;
 use super::{Effect, Master, Moment, Timer, Waiting, given};
 use crate::allocator::Fact;
 use crate::registrar::registry::Change;
@@ -166,21 +167,23 @@ impl Master {
         let unreachable_tasks = self.state.forget_unreachable(&id);
         let changed = self.take_description(&id, &from, info, version);
         self.appear(&id, from);
-        let reported: BTreeSet<TaskKey> =
-            tasks.iter().map(|task| (task.framework_id.clone(), task.task_id.clone())).collect();
+        // After a failover the agent is unknown, so there are no earlier tasks to compare with.
+        let reported: Option<BTreeSet<TaskKey>> =
+            was_known.then(|| tasks.iter().map(|task| (task.framework_id.clone(), task.task_id.clone())).collect());
         let mut ends = Vec::new();
         let mut holds_more = self.adopt_executors(&id, executors);
-        for task in tasks {
+        for mut task in tasks {
+            self.share_ids(&id, &mut task);
             let key = (task.framework_id.clone(), task.task_id.clone());
-            let held = self.holds(&id, &key);
+            let was_free = was_known && !self.holds(&id, &key);
             if let Fate::Ends = self.settle(&id, task, was_unreachable) {
                 ends.push(key.clone());
             }
-            holds_more |= !held && self.holds(&id, &key);
+            holds_more |= was_free && self.holds(&id, &key);
         }
         let loss = (TaskState::Gone, Reason::AgentReregistered, "its agent returned without it");
         self.lose_unreachable_tasks(&id, unreachable_tasks, loss);
-        let reconcile = self.unreported(&id, &reported);
+        let reconcile = reported.map_or_else(Vec::new, |reported| self.unreported(&id, &reported));
         match was_known {
             // The allocator cannot be told that an agent it knows uses more than it said.
             true if holds_more => {
@@ -199,6 +202,19 @@ impl Master {
         self.on_agent_admitted(&id);
         self.reconcile_executors(&id, u64::MAX);
         self.start_pinging(&id);
+    }
+
+    /// Replaces the ids of a reported task with equal ones that the master holds anyway.
+    fn share_ids(&self, agent: &AgentId, task: &mut Task) {
+        if task.agent_id == *agent {
+            task.agent_id = agent.clone();
+        }
+        if let Some((id, _)) = self.state.frameworks.get_key_value(&task.framework_id) {
+            task.framework_id = id.clone();
+        }
+        let mut statuses = std::mem::take(&mut task.statuses);
+        statuses.iter_mut().for_each(|status| share_status_ids(status, task));
+        task.statuses = statuses;
     }
 
     /// Adds frameworks known only from agents' reports, as disconnected.

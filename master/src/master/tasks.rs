@@ -315,7 +315,19 @@ fn is_late(active: &Active, status: &TaskStatus) -> bool {
 pub(super) fn remember(task: &mut Task, status: &TaskStatus) {
     let mut status = status.clone();
     status.data = None;
-    // A master holds millions of statuses, so equal ids share their memory.
+    share_status_ids(&mut status, task);
+    let full = task.statuses.len() >= HISTORY_MAX;
+    match task.statuses.last_mut() {
+        Some(last) if full || last.state == status.state => *last = status,
+        _ => {
+            task.statuses.reserve_exact(1);
+            task.statuses.push(status);
+        }
+    }
+}
+
+/// A master holds millions of statuses, so equal ids share their memory.
+pub(super) fn share_status_ids(status: &mut TaskStatus, task: &Task) {
     if status.task_id == task.task_id {
         status.task_id = task.task_id.clone();
     }
@@ -324,14 +336,6 @@ pub(super) fn remember(task: &mut Task, status: &TaskStatus) {
     let earlier = task.statuses.last().and_then(|last| last.container_status.as_ref());
     if let Some((container, earlier)) = status.container_status.as_mut().zip(earlier) {
         share(&mut container.container_id, earlier.container_id.as_ref());
-    }
-    let full = task.statuses.len() >= HISTORY_MAX;
-    match task.statuses.last_mut() {
-        Some(last) if full || last.state == status.state => *last = status,
-        _ => {
-            task.statuses.reserve_exact(1);
-            task.statuses.push(status);
-        }
     }
 }
 

@@ -59,3 +59,14 @@ fn limits_count_bytes() {
     assert_eq!(TaskId::new("ä".repeat(128)).unwrap_err().rule, IdRule::TooLong(255));
     assert_eq!(ContainerId::new("ä".repeat(122)).unwrap_err().rule, IdRule::TooLong(242));
 }
+
+#[test]
+fn each_character_is_checked_in_short_and_long_ids() {
+    for c in '\0'..='\u{17f}' {
+        let rule = (c.is_control() || c == '/' || c == '\\').then_some(IdRule::Forbidden(c));
+        for padding in [1, 40] {
+            let text = format!("{0}{c}{0}", "x".repeat(padding));
+            assert_eq!(check_id("id", &text).err().map(|error| error.rule), rule, "{text:?}");
+        }
+    }
+}
