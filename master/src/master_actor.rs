@@ -270,7 +270,7 @@ impl Actor for Leader {
             return Ok(());
         };
         if message.is_reregistration() {
-            self.invite(1, ctx);
+            self.invite_next(ctx);
         }
         match message {
             Message::WithCredential(..) | Message::RateLimitDue(_) => {}

@@ -15,7 +15,7 @@ use super::{Leader, Message};
 /// The most invited agents whose reregistration has not been handled.
 const WINDOW: usize = 128;
 
-/// An agent may never respond, so half of the window is written off at this interval.
+/// An agent may never respond, so half of the window is written off after this long without a response.
 const WRITE_OFF_INTERVAL: Duration = millis(100);
 
 const TIMER: Key = Key("invitations");
@@ -24,6 +24,8 @@ const TIMER: Key = Key("invitations");
 pub(super) struct Invitations {
     uninvited: Vec<SocketAddr>,
     outstanding: usize,
+    /// Whether an agent has responded since the timer was set.
+    has_progressed: bool,
 }
 
 impl Leader {
@@ -34,7 +36,7 @@ impl Leader {
 
     pub(super) fn on_invitations_due(&mut self, ctx: &mut Context<Self>) {
         // The responses may be waiting in the mailbox.
-        if ctx.waiting() < WINDOW {
+        if !std::mem::take(&mut self.invitations.has_progressed) && ctx.waiting() < WINDOW {
             self.invite(WINDOW / 2, ctx);
         }
         if !self.invitations.uninvited.is_empty() {
@@ -42,9 +44,14 @@ impl Leader {
         }
     }
 
+    pub(super) fn invite_next(&mut self, ctx: &Context<Self>) {
+        self.invitations.has_progressed = true;
+        self.invite(1, ctx);
+    }
+
     /// Sends invitations in place of `settled` earlier ones.
-    pub(super) fn invite(&mut self, settled: usize, ctx: &Context<Self>) {
-        let Invitations { uninvited, outstanding } = &mut self.invitations;
+    fn invite(&mut self, settled: usize, ctx: &Context<Self>) {
+        let Invitations { uninvited, outstanding, .. } = &mut self.invitations;
         *outstanding = outstanding.saturating_sub(settled);
         while *outstanding < WINDOW
             && let Some(node) = uninvited.pop()

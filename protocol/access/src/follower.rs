@@ -138,6 +138,8 @@ impl Actor for Follower {
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
             Message::SearchDue => ctx.pipe(search(ctx.node(), self.args.detector.clone()), Message::Found),
+            // The agent has reported a leader during the search.
+            Message::Found(_) if self.leader.is_some() => {}
             Message::Found(Search::Leader(leader)) => {
                 self.leader = Some(leader);
                 self.watch(ctx);
@@ -164,6 +166,7 @@ impl Actor for Follower {
                 }
                 Err(error) => {
                     tracing::error!(%error, "cannot read the masters' access policy; keeping the last one; upgrade this node");
+                    self.leader = None;
                     ctx.after(UPGRADE_DELAY, RETRY, Message::SearchDue);
                 }
             },
@@ -215,6 +218,8 @@ impl Follower {
         self.leader = None;
         let delay = self.retry_delay + ctx.random().duration(self.retry_delay);
         self.retry_delay = RETRY_DELAY.min(2 * self.retry_delay);
+        // In a large cluster, the agent reports the new leader. A node without a policy cannot wait for that.
+        let delay = if self.known.is_some() { delay.max(self.args.detector.search_delay(&ctx.random())) } else { delay };
         ctx.on_own_time(|ctx| ctx.after(delay, RETRY, Message::SearchDue));
     }
 

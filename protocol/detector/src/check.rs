@@ -17,8 +17,9 @@ const INTERVAL_MAX: Duration = secs(32);
 
 /// Decides when a registered agent searches for the leader again. Start a new one with each registration.
 ///
-/// A search is due when the leader has missed a heartbeat; its monitor would take much longer to fire. It is also due while a
-/// master is not connected, because a search connects to all of them, and a new leader can invite only connected agents.
+/// A search is due when the leader has missed a heartbeat; its monitor would take much longer to fire. In a large cluster, the
+/// agent waits for an invitation instead. A search is also due while a master is not connected, because it connects to all of
+/// them, and a new leader can invite only connected agents.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct LeaderCheck {
@@ -37,6 +38,10 @@ impl LeaderCheck {
         let masters = node.announced_heartbeats();
         let announced = masters.iter().find(|(master, _)| *master == leader).map(|(_, interval)| *interval);
         let interval = announced.or(node.heartbeat()).unwrap_or_default().clamp(secs(1), INTERVAL_MAX);
+        let is_stretched = announced > Some(secs(1).max(node.heartbeat().unwrap_or_default()));
+        if announced.is_some() {
+            detector.memory.lock().stretched_interval = if is_stretched { interval } else { Duration::ZERO };
+        }
 
         let now = node.clock().now();
         let standbys_due = self.standbys_due.get_or_insert(now + STANDBY_DELAY * interval);
@@ -45,6 +50,6 @@ impl LeaderCheck {
             *standbys_due = now + STANDBY_RETRY;
         }
         // A live leader sends at least one heartbeat between two checks.
-        (is_silent || lacks_standby, interval + interval / 5)
+        (is_silent && !is_stretched || lacks_standby, interval + interval / 5)
     }
 }

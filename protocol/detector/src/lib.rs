@@ -18,7 +18,7 @@ use std::{
 };
 
 use futures_util::future::{self, BoxFuture, FutureExt, Shared};
-use libprocess::{AskError, Node, os::blocking, time::millis};
+use libprocess::{AskError, Node, Random, os::blocking, time::millis};
 use parking_lot::Mutex;
 
 pub use check::LeaderCheck;
@@ -119,6 +119,8 @@ struct Memory {
     lookups: BTreeMap<Endpoint, Shared<Lookup>>,
     /// Rotates the choice among several standalone masters.
     turn: usize,
+    /// The leader's heartbeat interval, if the size of the cluster has stretched it. Otherwise zero.
+    stretched_interval: Duration,
 }
 
 impl Detector {
@@ -156,7 +158,21 @@ impl Detector {
     /// # Errors
     /// As for [`find`](Self::find).
     pub async fn find_polling(&self, node: &Node, interval: Duration) -> Result<SocketAddr, Error> {
+        let interval = interval.max(self.memory.lock().stretched_interval);
         Round::new(self, node, interval).run().await
+    }
+
+    /// The least time that an agent should wait before a search, once a [`LeaderCheck`] has found its cluster to be large.
+    /// Otherwise zero.
+    ///
+    /// All agents lose their leader together, and its successor invites them at its own pace. This delay gives it a head
+    /// start, and keeps the searches to half the rate of the heartbeats.
+    #[doc(hidden)]
+    pub fn search_delay(&self, random: &Random) -> Duration {
+        match self.memory.lock().stretched_interval {
+            Duration::ZERO => Duration::ZERO,
+            interval => interval / 2 + random.duration(2 * interval),
+        }
     }
 
     /// The members of the group as `host:port`, as the masters last reported them.

@@ -107,8 +107,11 @@ impl Agent {
         let sent = self.attempts.sent;
         // A request that was just sent gets time for its reply, because a busy master would handle the retry too.
         let jitter = |most: Duration| if sent == 0 { random.duration(most) } else { most / 2 + random.duration(most / 2) };
-        let wait = wait_before(sent, factor, jitter);
-        ctx.after(wait, REGISTER, Message::Register);
+        self.search_after(wait_before(sent, factor, jitter), ctx);
+    }
+
+    fn search_after(&self, delay: Duration, ctx: &mut Context<Self>) {
+        ctx.after(delay.max(self.args.detector.search_delay(&ctx.random())), REGISTER, Message::Register);
     }
 
     /// The configured master, or the last known leader of a group.
@@ -126,10 +129,9 @@ impl Agent {
     }
 
     pub(super) fn check_leader(&mut self, mut check: LeaderCheck, ctx: &mut Context<Self>) {
-        let has_group = self.args.detector.members().len() > 1;
-        let Some(leader) = self.leader.filter(|_| self.phase == Phase::Running && has_group) else { return };
+        let Some(leader) = self.leader.filter(|_| self.phase == Phase::Running) else { return };
         let (is_search_due, next) = check.run(&ctx.node(), &self.args.detector, leader);
-        if is_search_due {
+        if is_search_due && self.args.detector.members().len() > 1 {
             self.search(ctx);
         }
         ctx.after(next, Key("leader"), Message::CheckLeader(check));
@@ -170,13 +172,13 @@ impl Agent {
                     tracing::warn!("cannot register yet, still trying: {error}");
                 }
                 let delay = SEARCH_DELAY.start + ctx.random().duration(SEARCH_DELAY.end - SEARCH_DELAY.start);
-                ctx.after(delay, REGISTER, Message::Register);
+                self.search_after(delay, ctx);
             }
         }
     }
 
     fn register_with(&mut self, address: SocketAddr, ctx: &mut Context<Self>) {
-        if self.leader.is_some_and(|former| former != address) {
+        if self.leader.is_some() {
             mesos_access::follower::leader_changed(&ctx.node(), address);
         }
         if self.leader.replace(address) != Some(address) {
@@ -371,6 +373,11 @@ impl Agent {
             if !connected || other {
                 self.disconnect("the master considers this agent disconnected", ctx);
             }
+        }
+        // A master that pings is the leader, and sends no invitation to an agent that it knows.
+        let is_waiting = self.phase == Phase::Disconnected && self.attempts.sent == 0;
+        if is_waiting && !self.args.detector.search_delay(&ctx.random()).is_zero() {
+            self.register_with(from.address().node, ctx);
         }
     }
 

@@ -1,8 +1,13 @@
 //! Masters that have stretched their agents' heartbeats as far as for tens of thousands of agents.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
 use libprocess::{
     Address, Node,
-    testing::{Sim, seeds, simulate},
+    testing::{Sim, Verdict, seeds, simulate},
     time::secs,
 };
 use mesos_kit::{Cluster, Order};
@@ -36,6 +41,13 @@ fn successor(cluster: &Cluster, former: usize) -> Option<&Node> {
 
 fn active_agents(cluster: &Cluster, former: usize) -> usize {
     successor(cluster, former).unwrap().metrics().snapshot()["master/slaves_active"] as usize
+}
+
+/// The master from which the first agent gets the access policy.
+async fn policy_source(cluster: &Cluster) -> String {
+    let node = &cluster.agent(0).node;
+    let follower = node.untyped(&Address::new("access", node.address()));
+    node.inspect(&follower, secs(1)).await.unwrap().0["leader"].as_str().unwrap_or_default().to_owned()
 }
 
 /// Cuts the leader's power, and expects all agents at its successor before any has missed a heartbeat.
@@ -81,8 +93,61 @@ fn agent_without_an_invitation_finds_the_leader_itself() {
         sim.clock().advance(secs(140)).await;
         assert_eq!(active_agents(&cluster, former), AGENTS - 1);
         sim.network().heal();
-        sim.clock().advance(secs(15)).await;
+        // The longest delay after a search that has just failed.
+        sim.clock().advance(secs(90)).await;
         assert_eq!(active_agents(&cluster, former), AGENTS);
+    });
+    report.faults.expect_some();
+}
+
+#[test]
+fn agents_rarely_search_while_no_master_leads() {
+    let report = simulate(seeds(10).quick(2), async |sim| {
+        let mut cluster = start(&sim).await;
+        cluster.install_gates();
+        cluster.kill_agent(0);
+        cluster.restart_agent(0).await;
+        await_connections(&cluster).await;
+        sim.clock().advance(secs(40)).await;
+
+        let (masters, requests) = (cluster.masters(), Arc::new(AtomicUsize::new(0)));
+        let (counted, agents) = (requests.clone(), Vec::from_iter(cluster.agents().iter().map(|it| it.node.address())));
+        sim.network().filter(move |passing| {
+            let is_search = &*passing.to.name == "leadership" && agents.contains(&passing.from_node);
+            counted.fetch_add(usize::from(is_search), Ordering::Relaxed);
+            Verdict::Pass
+        });
+        for (one, other) in [(0, 1), (0, 2), (1, 2)] {
+            sim.network().cut_between(&masters[one], &masters[other]);
+        }
+        sim.clock().advance(secs(96)).await;
+        // Each agent and the one follower of the policy ask three masters, at most once in 16 s.
+        let requests = requests.load(Ordering::Relaxed);
+        assert!((AGENTS * 3..=(AGENTS + 1) * 3 * 6).contains(&requests), "{requests} requests");
+
+        sim.network().heal();
+        cluster.until("a master leads", async |cluster| successor(cluster, usize::MAX).is_some()).await;
+        sim.clock().advance(secs(3)).await;
+        assert_eq!(active_agents(&cluster, usize::MAX), AGENTS);
+        assert_eq!(policy_source(&cluster).await, successor(&cluster, usize::MAX).unwrap().address().to_string());
+    });
+    report.faults.expect_some();
+}
+
+#[test]
+fn disconnected_agent_returns_with_the_next_ping() {
+    let report = simulate(seeds(10).quick(2), async |sim| {
+        let cluster = start(&sim).await;
+        sim.clock().advance(secs(40)).await;
+        let (agent, leader) = (cluster.agent(0).node.address(), &cluster.masters()[cluster.leader().await.unwrap()]);
+        // The agent misses five pings and gives up, and the leader is about to.
+        sim.network().filter(move |passing| if passing.to.node == agent { Verdict::Drop } else { Verdict::Pass });
+        let is_registered = || cluster.agent(0).node.metrics().snapshot()["slave/registered"] == 1.0;
+        cluster.until("the agent is disconnected", async |_| !is_registered()).await;
+        sim.network().no_filters();
+        sim.clock().advance(secs(16)).await;
+        assert!(is_registered());
+        assert_eq!(leader.metrics().snapshot()["master/slave_reregistrations"], 1.0);
     });
     report.faults.expect_some();
 }
@@ -115,10 +180,7 @@ fn access_policy_follows_the_new_leader_at_once() {
         sim.clock().advance(secs(5)).await;
 
         let former = fail_over(&sim, &cluster).await;
-        let node = &cluster.agent(0).node;
-        let follower = node.untyped(&Address::new("access", node.address()));
-        let leader = successor(&cluster, former).unwrap().address();
-        assert_eq!(node.inspect(&follower, secs(1)).await.unwrap().0["leader"], leader.to_string());
+        assert_eq!(policy_source(&cluster).await, successor(&cluster, former).unwrap().address().to_string());
     });
     report.faults.expect_some();
 }

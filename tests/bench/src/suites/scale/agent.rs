@@ -5,6 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,
     sync::Arc,
+    time::Duration,
 };
 
 use libprocess::prelude::*;
@@ -143,7 +144,11 @@ impl Agent {
     fn retry_later(&self, ctx: &mut Context<Self>) {
         let most = secs(1 << self.attempts.min(6)).min(secs(60));
         let least = if self.attempts == 0 { secs(0) } else { most / 2 };
-        ctx.after(least + ctx.random().duration(most - least), REGISTER, Message::Search);
+        self.search_after(least + ctx.random().duration(most - least), ctx);
+    }
+
+    fn search_after(&self, delay: Duration, ctx: &mut Context<Self>) {
+        ctx.after(delay.max(self.shared.detector.search_delay(&ctx.random())), REGISTER, Message::Search);
     }
 
     fn leader_node(&self) -> Option<SocketAddr> {
@@ -188,7 +193,7 @@ impl Agent {
             return;
         }
         let Some(address) = found else {
-            return ctx.after(millis(200) + ctx.random().duration(millis(400)), REGISTER, Message::Search);
+            return self.search_after(millis(200) + ctx.random().duration(millis(400)), ctx);
         };
         self.leader = Some(ctx.node().pid(&Address::new("master", address)));
         self.attempts += 1;
