@@ -114,6 +114,10 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     if wanted(&["separate_"]) {
         figures.extend(separate(sizes)?);
     }
+    if wanted(&["burst_separate"]) {
+        let agents = sizes.separate[1];
+        figures.push(Figure::new("burst_separate", Site::start(agents, agents, sizes.frameworks)?.overload()?, "s"));
+    }
     figures.retain(|figure| figure.name.starts_with(only));
     Ok(figures)
 }
@@ -158,13 +162,9 @@ fn with_policy(sizes: Sizes) -> Outcome<Figure> {
 
 /// Every agent has its own node, and a connection to each master.
 fn separate(sizes: Sizes) -> Outcome<Vec<Figure>> {
-    let ([few, many], start) = (sizes.separate, |agents, nodes| Site::start(agents, nodes, sizes.frameworks));
-    let shared = Point::measure(&mut start(many, SHARED_NODES)?, many, sizes)?;
-    let small = Point::measure(&mut start(few, few)?, few, sizes)?;
-    let mut site = start(many, many)?;
-    let points = [small, Point::measure(&mut site, many, sizes)?];
-    let overload = site.overload()?;
-    drop(site);
+    let measure = |agents, nodes| Point::measure(&mut Site::start(agents, nodes, sizes.frameworks)?, agents, sizes);
+    let points: Vec<Point> = sizes.separate.into_iter().map(|agents| measure(agents, agents)).collect::<Outcome<_>>()?;
+    let shared = measure(sizes.separate[1], SHARED_NODES)?;
     let figure = |name, unit, value: fn(&Point) -> f64| Figure {
         growth: points.iter().map(|point| (point.agents, value(point))).collect(),
         ..Figure::new(name, value(&points[1]), unit)
@@ -182,7 +182,6 @@ fn separate(sizes: Sizes) -> Outcome<Vec<Figure>> {
         compared("separate_latency", "ms", |point| point.paced.p99_ms),
         compared("separate_launch", "µs", |point| point.full.micros_per_task()).goal(Goal::WithinPeer(2.0)),
         compared("separate_reregister", "s", |point| point.failover).goal(Goal::WithinPeer(2.0)),
-        Figure::new("separate_overload", overload, "s"),
     ])
 }
 
