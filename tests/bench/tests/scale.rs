@@ -13,6 +13,7 @@ fn figure(name: &str) -> f64 {
 #[test]
 fn all_tasks_are_replaced_after_exiting_at_once() {
     assert!(figure("overload") > 0.0);
+    assert!(figure("burst_separate") > 0.0);
 }
 
 #[test]
