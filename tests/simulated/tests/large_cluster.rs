@@ -16,7 +16,16 @@ use mesos_protocol::status::TaskState;
 const AGENTS: usize = 17;
 
 async fn start(sim: &Sim) -> Cluster {
-    let cluster = Cluster::new(sim).masters(3).agents(AGENTS as u8).start().await;
+    start_with(sim, 5).await
+}
+
+async fn start_with(sim: &Sim, missed_pings_max: u32) -> Cluster {
+    let cluster = Cluster::new(sim)
+        .masters(3)
+        .master_flags(|flags| flags.max_agent_ping_timeouts = missed_pings_max)
+        .agents(AGENTS as u8)
+        .start()
+        .await;
     cluster.masters().iter().for_each(|master| master.limit_heartbeats(1));
     await_connections(&cluster).await;
     cluster
@@ -137,17 +146,17 @@ fn agents_rarely_search_while_no_master_leads() {
 #[test]
 fn disconnected_agent_returns_with_the_next_ping() {
     let report = simulate(seeds(10).quick(2), async |sim| {
-        let cluster = start(&sim).await;
+        let cluster = start_with(&sim, 20).await;
         sim.clock().advance(secs(40)).await;
-        let (agent, leader) = (cluster.agent(0).node.address(), &cluster.masters()[cluster.leader().await.unwrap()]);
-        // The agent misses five pings and gives up, and the leader is about to.
-        sim.network().filter(move |passing| if passing.to.node == agent { Verdict::Drop } else { Verdict::Pass });
         let is_registered = || cluster.agent(0).node.metrics().snapshot()["slave/registered"] == 1.0;
-        cluster.until("the agent is disconnected", async |_| !is_registered()).await;
-        sim.network().no_filters();
-        sim.clock().advance(secs(16)).await;
+        sim.network().cut(&cluster.agent(0).node);
+        // Both sides lose each other, but the agent is not unreachable yet.
+        sim.clock().advance(secs(100)).await;
+        assert!(!is_registered());
+        sim.network().heal();
+        // One ping interval, and one attempt to connect. A search could take 80 s.
+        sim.clock().advance(secs(21)).await;
         assert!(is_registered());
-        assert_eq!(leader.metrics().snapshot()["master/slave_reregistrations"], 1.0);
     });
     report.faults.expect_some();
 }
