@@ -1,5 +1,7 @@
 //! Drives both ends of a connection by hand, without sockets or waiting.
 
+#![allow(clippy::disallowed_methods, reason = "QUIC needs a real instant to count from")]
+
 use std::time::{Duration, Instant};
 
 use quinn_proto::{Connection, ConnectionHandle, DatagramEvent, Dir, Endpoint};
