@@ -432,7 +432,9 @@ fn cores_run_in_parallel() -> bool {
 }
 
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().event_interval(61).build()
+    // Tasks that another thread woke take turns with the local ones. By default they get one turn in 31, and a master that has
+    // much to send would read the datagrams of its agents last.
+    tokio::runtime::Builder::new_current_thread().enable_all().event_interval(61).global_queue_interval(2).build()
 }
 
 impl Engine for Threads {

@@ -281,7 +281,7 @@ impl Builder {
         self
     }
 
-    /// Sets the number of threads that serve QUIC connections. Default: one, and for a master one per two cores, at most 8.
+    /// Sets the number of threads that serve QUIC connections. Default: one, and for a master one more per two cores, up to 8.
     #[doc(hidden)]
     pub fn io_threads(mut self, threads: usize) -> Self {
         self.io_threads = Some(threads);
@@ -367,7 +367,7 @@ impl Builder {
             let purpose = if role == Role::Anyone { self.role } else { role };
             self.settings.interval_role = IntervalRole::of(purpose);
             if purpose == Role::Master {
-                self.io_threads.get_or_insert((cores() / 2).min(IO_THREADS_MAX));
+                self.io_threads.get_or_insert((1 + cores() / 2).min(IO_THREADS_MAX));
             }
             let threads = match self.minimal {
                 true => Threads::start_minimal(self.shared_thread.take())?,
@@ -390,7 +390,7 @@ impl Builder {
             core.http().settings.get_or_init(|| self.http.clone());
             let node = Node::from_core(core.clone());
             let opened = match self.prepare.take().map_or(Ok(()), |prepare| prepare(&node)) {
-                Ok(()) => self.open(&node, &threads, sockets).await,
+                Ok(()) => self.open(&node, purpose, &threads, sockets).await,
                 Err(why) => Err(io::Error::new(io::ErrorKind::InvalidInput, why)),
             };
             if opened.is_err() {
@@ -403,6 +403,7 @@ impl Builder {
     async fn open(
         self,
         node: &Node,
+        purpose: Role,
         threads: &Arc<Threads>,
         sockets: Option<(Bound, Trust, Option<Stored>)>,
     ) -> io::Result<()> {
@@ -414,8 +415,7 @@ impl Builder {
                 let identity = Identity::new(core, trust.clone(), stored, self.identity, valid);
                 core.identity.get_or_init(|| identity.clone());
                 let io_threads = self.io_threads.unwrap_or(1);
-                let role = self.settings.interval_role;
-                let carrier = Quic::start(threads, io_threads, role, core, udp, identity.configure(&trust)?).await?;
+                let carrier = Quic::start(threads, io_threads, purpose, core, udp, identity.configure(&trust)?).await?;
                 identity.join(carrier.clone(), self.role != Role::Operator).await?;
                 let network = Network::start(core, carrier.clone(), self.settings);
                 identity.refresh(core, &network);

@@ -90,6 +90,8 @@ pub(crate) enum DialError {
     Refused,
     /// No reply in time. The node may still be running.
     Unreachable(String),
+    /// One side has too many pending handshakes.
+    Busy,
     /// One side rejected the other.
     Denied(String),
     /// The peer has ended the association that this node tried to resume.
@@ -121,6 +123,10 @@ pub(crate) enum Probe {
 pub(crate) trait Link: Send + Sync + 'static {
     /// The peer's authenticated identity.
     fn proof(&self) -> &PeerIdentity;
+    /// The worker that the carrier chose for an accepted link. A new peer's jobs run there too.
+    fn worker(&self) -> Option<Arc<Worker>> {
+        None
+    }
     /// Appends at least one and at most `most` bytes to `into`.
     fn poll_read(&self, lane: Lane, cx: &mut Context<'_>, into: &mut Vec<u8>, most: usize) -> Poll<Result<(), Broken>>;
     /// Writes a prefix of the non-empty `bytes`, and returns its length. Written bytes can still be lost if the link breaks.
@@ -135,12 +141,8 @@ pub(crate) trait Link: Send + Sync + 'static {
 
 /// Dials and accepts links.
 pub(crate) trait Carrier: Send + Sync + 'static {
-    /// The worker that accepts links.
+    /// The worker that accepts links, and runs the jobs of the peers that this node dials first.
     fn worker(&self) -> &Arc<Worker>;
-    /// The worker for a new peer's jobs.
-    fn worker_for(&self, _node: SocketAddr) -> &Arc<Worker> {
-        self.worker()
-    }
     /// A new link to the node at that address.
     fn dial(&self, node: SocketAddr) -> Boxed<Result<Arc<dyn Link>, DialError>>;
     /// The next link that another node dialled; `None` once the carrier is shut down.

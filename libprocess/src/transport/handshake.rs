@@ -16,7 +16,10 @@ use super::{
     peer::Peer,
     session::READ,
 };
-use crate::{engine::Job, node::NodeCore};
+use crate::{
+    engine::{Job, Worker},
+    node::NodeCore,
+};
 
 /// Timeout for the exchange of hellos.
 const HELLO: Duration = Duration::from_secs(5);
@@ -141,6 +144,11 @@ pub(super) async fn greet(
     }
 }
 
+/// The peer's worker, unless that is the one that accepts links.
+fn secondary_worker(peer: &Peer, network: &Network) -> Option<Arc<Worker>> {
+    peer.worker().filter(|worker| !Arc::ptr_eq(worker, network.carrier.worker()))
+}
+
 /// Establishes a link to the peer, or fails within `most`.
 pub(crate) async fn dial(
     peer: &Arc<Peer>,
@@ -148,6 +156,8 @@ pub(crate) async fn dial(
     network: &Arc<Network>,
     most: Duration,
 ) -> Result<(), DialError> {
+    let permit = secondary_worker(peer, network).map(|_| network.secondary_dials.try_acquire());
+    let _permit = permit.transpose().map_err(|_| DialError::Busy)?;
     peer.dialling(Some(core.clock.now()));
     let greeted = within(core, most, greet(peer, core, network, Purpose::Carry)).await;
     let greeted = greeted.unwrap_or_else(|| Err(DialError::Unreachable("timed out".to_owned())));
@@ -226,7 +236,7 @@ pub(crate) async fn accept(network: Arc<Network>, link: Arc<dyn Link>) {
     };
     match answer(&network, &core, &link, &theirs) {
         Ok(Some(peer)) => {
-            let elsewhere = peer.worker().filter(|worker| !Arc::ptr_eq(worker, network.carrier.worker()));
+            let elsewhere = secondary_worker(&peer, &network);
             let adopted = offer_link(network, core, peer, link, decoder, theirs);
             let Some(worker) = elsewhere else { return adopted.await };
             let (done, finished) = Reply::pair();
@@ -306,7 +316,7 @@ fn answer(
     if theirs.to != core.address() {
         return Err(Goodbye::Renamed);
     }
-    let peer = network.peer_as(core, theirs.node, link.proof().role).ok_or(Goodbye::Full)?;
+    let peer = network.peer_of(core, theirs.node, &**link).ok_or(Goodbye::Full)?;
     if !peer.may_be(link.proof().role) {
         core.refusals.note(theirs.node, IN_ITS_PLACE);
         return Err(Goodbye::Identity);

@@ -13,10 +13,11 @@ use std::{
 
 use libprocess_wire::{Address, AskError, Path, Reply, Token};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::{
     Boxed, Transport,
-    carrier::{Carrier, Filter},
+    carrier::{Carrier, Filter, Link},
     credit::Budget,
     frame::{NAME_MAX, VERSIONS},
     handshake,
@@ -31,7 +32,7 @@ use crate::{
         Exit, Relation,
         lifecycle::{Watcher, watch},
     },
-    engine::Job,
+    engine::{Job, Worker},
     mailbox::AnySlot,
     node::{NodeCore, nowhere, role::Role, tell_of_nobody},
 };
@@ -44,6 +45,10 @@ const PEERS_MANY: usize = 1 << 10;
 
 /// Maximum number of pending handshakes.
 const GREETING_MAX: usize = 256;
+
+/// The most peers on secondary workers that are dialled at a time. A master that has lost thousands of agents would otherwise
+/// start so many handshakes that all time out.
+pub(super) const SECONDARY_DIALS_MAX: usize = 128;
 
 /// Timeout for flushing messages to peers at shutdown.
 const FLUSH: Duration = Duration::from_secs(2);
@@ -95,6 +100,8 @@ pub(crate) struct Network {
     found: Mutex<BTreeMap<SocketAddr, SocketAddr>>,
     keys: AtomicU64,
     greeting: AtomicUsize,
+    /// See [`SECONDARY_DIALS_MAX`].
+    pub(super) secondary_dials: Semaphore,
     down: AtomicBool,
     /// Admission control for oversized messages.
     pub(crate) oversized: Oversized,
@@ -120,6 +127,7 @@ impl Network {
             found: Mutex::default(),
             keys: AtomicU64::new(0),
             greeting: AtomicUsize::new(0),
+            secondary_dials: Semaphore::new(SECONDARY_DIALS_MAX),
             down: AtomicBool::new(false),
             oversized: Oversized::default(),
             renewing: Mutex::default(),
@@ -185,6 +193,10 @@ impl Network {
 
     /// Finds or creates the peer with that id. Returns `None` at the peer limit.
     pub(crate) fn peer(self: &Arc<Self>, core: &Arc<NodeCore>, node: SocketAddr) -> Option<Arc<Peer>> {
+        self.peer_on(core, node, self.carrier.worker())
+    }
+
+    fn peer_on(self: &Arc<Self>, core: &Arc<NodeCore>, node: SocketAddr, worker: &Arc<Worker>) -> Option<Arc<Peer>> {
         let mut peers = self.peers.lock();
         if let Some(peer) = peers.get(&node) {
             return Some(peer.clone());
@@ -197,7 +209,7 @@ impl Network {
             let unused: Vec<SocketAddr> = peers.iter().filter(|(_, peer)| is_unused(peer)).map(|(id, _)| *id).collect();
             idle.extend(unused.into_iter().filter_map(|id| peers.remove(&id)));
         }
-        let peer = (peers.len() < PEERS_MAX).then(|| Peer::start(self, core, node));
+        let peer = (peers.len() < PEERS_MAX).then(|| Peer::start(self, core, node, worker));
         if let Some(peer) = &peer {
             peers.insert(node, peer.clone());
         }
@@ -206,9 +218,10 @@ impl Network {
         peer
     }
 
-    /// Like [`Network::peer`], for a node authenticated with this role. An unused entry that conflicts with the role is
-    /// replaced, because ports are reused.
-    pub(crate) fn peer_as(self: &Arc<Self>, core: &Arc<NodeCore>, node: SocketAddr, role: Role) -> Option<Arc<Peer>> {
+    /// Like [`Network::peer`], for the node of an accepted link. An unused entry that conflicts with its role is replaced,
+    /// because ports are reused.
+    pub(crate) fn peer_of(self: &Arc<Self>, core: &Arc<NodeCore>, node: SocketAddr, link: &dyn Link) -> Option<Arc<Peer>> {
+        let role = link.proof().role;
         let mut peers = self.peers.lock();
         let is_former = peers.get(&node).is_some_and(|peer| !peer.may_be(role) && is_unused(peer));
         let former = if is_former { peers.remove(&node) } else { None };
@@ -216,7 +229,7 @@ impl Network {
         if let Some(former) = former {
             former.end(core);
         }
-        self.peer(core, node)
+        self.peer_on(core, node, link.worker().as_ref().unwrap_or(self.carrier.worker()))
     }
 
     /// Asks the agent to renew this executor's certificate.

@@ -130,9 +130,13 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    pub(crate) fn start(network: &Arc<Network>, core: &Arc<NodeCore>, address: SocketAddr) -> Arc<Peer> {
+    pub(crate) fn start(
+        network: &Arc<Network>,
+        core: &Arc<NodeCore>,
+        address: SocketAddr,
+        worker: &Arc<Worker>,
+    ) -> Arc<Peer> {
         let state = State { mine: core.engine.random().max(1), ..State::default() };
-        let worker = network.carrier.worker_for(address);
         let peer = Arc::new(Peer {
             address,
             network: Arc::downgrade(network),

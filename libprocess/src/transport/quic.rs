@@ -11,16 +11,16 @@
 mod ack_delay;
 pub(super) mod config;
 pub(crate) mod enrolment;
+mod listener;
 
 use std::{
     future::{Future, poll_fn},
-    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     io,
     net::{SocketAddr, UdpSocket},
     pin::pin,
     sync::{
-        Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
     time::Duration,
@@ -29,8 +29,8 @@ use std::{
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use quinn::{
-    Connection, ConnectionError, Endpoint, EndpointConfig, Incoming, ReadError, RecvStream, Runtime, SendStream,
-    ServerConfig, VarInt, WriteError,
+    Connection, ConnectionError, Endpoint, EndpointConfig, ReadError, RecvStream, Runtime, SendStream, ServerConfig,
+    TransportErrorCode, VarInt, WriteError,
 };
 use rustls::pki_types::CertificateDer;
 use tokio::{
@@ -40,16 +40,15 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use self::config::{Kind, MTU, QuicConfigs, cannot_configure};
+use self::{
+    config::{Kind, MTU, QuicConfigs, cannot_configure},
+    listener::Listener,
+};
 use super::{
     Boxed,
     carrier::{Broken, Carrier, DialError, Lane, Link, PeerIdentity, Probe, Watched},
     connections::LinkStats,
-    interval::IntervalRole,
-    socket::{
-        NodeSocket,
-        queues::{Preference, ReceiveQueues},
-    },
+    socket::CountingSocket,
     tls::{Configs, IdentityReader, SERVER_NAME},
 };
 use crate::{
@@ -57,9 +56,6 @@ use crate::{
     node::{NodeCore, role::Role},
     os::limits,
 };
-
-/// With this many connections, further ones are spread over all threads, which costs each datagram a handover.
-const MANY_CONNECTIONS: usize = 64;
 
 /// The handshake timeout.
 const HANDSHAKE: Duration = Duration::from_secs(5);
@@ -73,9 +69,6 @@ const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// How long an accepted TCP probe waits for QUIC before it is repeated. The time triples with each probe, so that many
 /// dialling nodes do not overwhelm a peer that is merely slow.
 const ASK_AGAIN_MAX: Duration = Duration::from_millis(100);
-
-/// The numbers of pending handshakes at which address validation starts, and at which new ones are refused.
-const HALF_OPEN: (usize, usize) = (32, 512);
 
 /// Capacity of the accept queue.
 const ACCEPTED_MAX: usize = 256;
@@ -92,19 +85,9 @@ pub(crate) struct Quic {
     workers: Arc<[Arc<Worker>]>,
     endpoint: Endpoint,
     shown: Arc<Mutex<Arc<QuicConfigs>>>,
-    role: IntervalRole,
+    role: Role,
     reader: IdentityReader,
-    queues: Arc<ReceiveQueues>,
     accepted: Arc<tokio::sync::Mutex<mpsc::Receiver<Arc<dyn Link>>>>,
-}
-
-/// The worker for a new connection or peer. Both get the same one, except around [`MANY_CONNECTIONS`] and behind NAT.
-fn worker_for<'a>(workers: &'a [Arc<Worker>], endpoint: &Endpoint, node: SocketAddr) -> &'a Arc<Worker> {
-    if workers.len() == 1 || endpoint.open_connections() < MANY_CONNECTIONS {
-        return &workers[0];
-    }
-    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(canonical(node));
-    &workers[hash as usize % workers.len()]
 }
 
 impl Quic {
@@ -112,7 +95,7 @@ impl Quic {
     pub(crate) async fn start(
         threads: &Arc<Threads>,
         io_threads: usize,
-        role: IntervalRole,
+        role: Role,
         core: &Arc<NodeCore>,
         socket: UdpSocket,
         configs: Configs,
@@ -123,26 +106,22 @@ impl Quic {
         let strays = Arc::new(AtomicU64::new(0));
         let counted = strays.clone();
         core.metrics.pull("transport/stray_datagrams", move || counted.load(Ordering::Relaxed) as f64);
-        let queues = Arc::<ReceiveQueues>::default();
-        let counted = queues.clone();
-        core.metrics.pull("transport/dropped_datagrams", move || counted.dropped() as f64);
         let (started, endpoint) = oneshot::channel();
         let (links, accepted) = mpsc::channel(ACCEPTED_MAX);
-        let listener = Listener {
+        let listener = Arc::new(Listener {
             shown: Arc::new(Mutex::new(Arc::new(shown))),
             reader: reader.clone(),
-            queues: queues.clone(),
             links,
-            half_open: Arc::default(),
+            pending: Default::default(),
             core: Arc::downgrade(core),
             threads: threads.clone(),
             workers: workers.clone(),
-        };
+        });
         let shown = listener.shown.clone();
         threads.spawn_local(&workers[0], move || {
             Box::pin(async move {
                 let server = listener.shown.lock().server(Kind::Remote);
-                let endpoint = open(socket, strays, listener.queues.clone(), &server);
+                let endpoint = open(socket, strays, &server);
                 let opened = endpoint.as_ref().ok().cloned();
                 let _ = started.send(endpoint);
                 if let Some(endpoint) = opened {
@@ -151,15 +130,7 @@ impl Quic {
             })
         });
         let endpoint = endpoint.await.map_err(|_| io::Error::other("cannot start the QUIC thread"))??;
-        Ok(Arc::new(Quic {
-            workers,
-            endpoint,
-            shown,
-            role,
-            reader,
-            queues,
-            accepted: Arc::new(tokio::sync::Mutex::new(accepted)),
-        }))
+        Ok(Arc::new(Quic { workers, endpoint, shown, role, reader, accepted: Arc::new(tokio::sync::Mutex::new(accepted)) }))
     }
 
     /// Replaces the TLS configuration for new connections. Existing ones are unaffected.
@@ -170,111 +141,14 @@ impl Quic {
     }
 }
 
-fn open(
-    socket: UdpSocket,
-    strays: Arc<AtomicU64>,
-    queues: Arc<ReceiveQueues>,
-    server: &Arc<ServerConfig>,
-) -> io::Result<Endpoint> {
+fn open(socket: UdpSocket, strays: Arc<AtomicU64>, server: &Arc<ServerConfig>) -> io::Result<Endpoint> {
     let runtime = Arc::new(quinn::TokioRuntime);
-    let socket = Arc::new(NodeSocket::new(runtime.wrap_udp_socket(socket)?, strays, queues));
+    let socket = Arc::new(CountingSocket::new(runtime.wrap_udp_socket(socket)?, strays));
     let mut config = EndpointConfig::default();
     config.max_udp_payload_size(MTU.1).map_err(cannot_configure)?;
     // With greasing, half of all packets would lack the fixed bit that distinguishes them from stray datagrams.
     config.grease_quic_bit(false);
     Endpoint::new_with_abstract_socket(config, Some((**server).clone()), socket, runtime)
-}
-
-/// Accepts incoming connections.
-#[derive(Clone)]
-struct Listener {
-    shown: Arc<Mutex<Arc<QuicConfigs>>>,
-    reader: IdentityReader,
-    queues: Arc<ReceiveQueues>,
-    links: mpsc::Sender<Arc<dyn Link>>,
-    half_open: Arc<AtomicUsize>,
-    core: std::sync::Weak<NodeCore>,
-    threads: Arc<Threads>,
-    workers: Arc<[Arc<Worker>]>,
-}
-
-impl Listener {
-    async fn serve(self, endpoint: Endpoint) {
-        while let Some(incoming) = endpoint.accept().await {
-            let half_open = self.half_open.load(Ordering::Relaxed);
-            if half_open >= HALF_OPEN.1 {
-                incoming.refuse();
-            } else if half_open >= HALF_OPEN.0 && !incoming.remote_address_validated() && incoming.may_retry() {
-                // Cannot fail: the condition above checked that a retry is allowed.
-                let _ = incoming.retry();
-            } else {
-                self.half_open.fetch_add(1, Ordering::Relaxed);
-                let (listener, from) = (self.clone(), incoming.remote_address());
-                let kind = Kind::accepted(from, endpoint.open_connections());
-                if kind == Kind::Crowded {
-                    self.queues.enable();
-                }
-                // A connection is driven by the thread that accepts it.
-                let worker = worker_for(&self.workers, &endpoint, from);
-                self.threads.spawn_local(worker, move || Box::pin(listener.admit(incoming, kind)));
-            }
-        }
-    }
-
-    async fn admit(self, incoming: Incoming, kind: Kind) {
-        let from = incoming.remote_address();
-        match timeout(HANDSHAKE, self.greet(incoming, kind)).await {
-            Ok(Ok(None)) => {}
-            Ok(Ok(Some(link))) => {
-                if let Err(refused) = self.links.try_send(link) {
-                    refused.into_inner().close("the accept queue is full");
-                }
-            }
-            Ok(Err(why)) => self.refused(from, &why),
-            Err(_) => self.refused(from, "handshake timed out"),
-        }
-        self.half_open.fetch_sub(1, Ordering::Relaxed);
-    }
-
-    fn refused(&self, from: SocketAddr, why: &str) {
-        if let Some(core) = self.core.upgrade() {
-            core.refusals.note(from, why);
-        }
-    }
-
-    /// Returns `None` after serving an enrolment.
-    async fn greet(&self, incoming: Incoming, kind: Kind) -> Result<Option<Arc<dyn Link>>, String> {
-        let from = incoming.remote_address();
-        let server = self.shown.lock().server(kind);
-        let connecting = incoming.accept_with(server).map_err(|error| broken(&error).why)?;
-        let connection = connecting.await.map_err(|error| broken(&error).why)?;
-        if enrolment::is_enrolment(&connection) {
-            enrolment::serve(self.core.upgrade(), &connection, from).await;
-            return Ok(None);
-        }
-        let proof = match read_identity(&self.reader, &connection) {
-            Ok(proof) => proof,
-            Err(why) => {
-                connection.close(VarInt::from_u32(1), why.as_bytes());
-                return Err(why);
-            }
-        };
-        let mut lanes: [Option<(SendStream, RecvStream)>; 2] = [None, None];
-        while lanes.iter().any(Option::is_none) {
-            let (send, mut receive) = connection.accept_bi().await.map_err(|error| broken(&error).why)?;
-            let mut lane = [0];
-            receive.read_exact(&mut lane).await.map_err(|_| "stream closed before its lane header".to_owned())?;
-            match lanes.get_mut(usize::from(lane[0])) {
-                Some(free) if free.is_none() => *free = Some((send, receive)),
-                _ => {
-                    connection.close(VarInt::from_u32(1), b"unknown lane in stream header");
-                    return Err("unknown lane in stream header".to_owned());
-                }
-            }
-        }
-        let [Some(control), Some(bulk)] = lanes else { return Err("peer opened too few streams".to_owned()) };
-        Ok(Some(QuicLink::over(connection, proof, control, bulk, &self.queues)))
-    }
 }
 
 /// The identity in the peer's certificate.
@@ -290,31 +164,33 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-async fn connect(
-    connecting: quinn::Connecting,
-    reader: IdentityReader,
-    queues: Arc<ReceiveQueues>,
-) -> Result<Arc<dyn Link>, DialError> {
-    let failed = |error: ConnectionError| {
-        let broken = broken(&error);
-        if broken.denied { DialError::Denied(broken.why) } else { DialError::Unreachable(broken.why) }
-    };
-    let connection = connecting.await.map_err(failed)?;
+async fn connect(connecting: quinn::Connecting, reader: IdentityReader) -> Result<Arc<dyn Link>, DialError> {
+    let connection = connecting.await.map_err(dial_error)?;
     let proof = read_identity(&reader, &connection).map_err(|why| {
         connection.close(VarInt::from_u32(1), why.as_bytes());
         DialError::Denied(why)
     })?;
     let mut lanes = Vec::new();
     for lane in [Lane::Control, Lane::Bulk] {
-        let (mut send, receive) = connection.open_bi().await.map_err(failed)?;
+        let (mut send, receive) = connection.open_bi().await.map_err(dial_error)?;
         // The peer sees a stream only once data is sent on it.
         let said = send.write_all(&[lane as u8]).await;
         said.map_err(|error| DialError::Unreachable(written(&error).why))?;
         lanes.push((send, receive));
     }
     match <[_; 2]>::try_from(lanes) {
-        Ok([control, bulk]) => Ok(QuicLink::over(connection, proof, control, bulk, &queues)),
+        Ok([control, bulk]) => Ok(QuicLink::over(connection, proof, control, bulk, Weak::new())),
         Err(_) => unreachable!("one stream was opened per lane"),
+    }
+}
+
+fn dial_error(error: ConnectionError) -> DialError {
+    match (&error, broken(&error)) {
+        (ConnectionError::ConnectionClosed(frame), _) if frame.error_code == TransportErrorCode::CONNECTION_REFUSED => {
+            DialError::Busy
+        }
+        (_, Broken { why, denied: true }) => DialError::Denied(why),
+        (_, Broken { why, denied: false }) => DialError::Unreachable(why),
     }
 }
 
@@ -323,13 +199,9 @@ impl Carrier for Quic {
         &self.workers[0]
     }
 
-    fn worker_for(&self, node: SocketAddr) -> &Arc<Worker> {
-        worker_for(&self.workers, &self.endpoint, node)
-    }
-
     fn dial(&self, node: SocketAddr) -> Boxed<Result<Arc<dyn Link>, DialError>> {
         let (endpoint, client) = (self.endpoint.clone(), self.shown.lock().client(node));
-        let (reader, queues) = (self.reader.clone(), self.queues.clone());
+        let reader = self.reader.clone();
         Box::pin(async move {
             let connecting = endpoint.connect_with(client, node, SERVER_NAME);
             let connecting = connecting.map_err(|error| DialError::Unreachable(error.to_string()))?;
@@ -360,7 +232,7 @@ impl Carrier for Quic {
                 sleep(HANDSHAKE).await;
                 DialError::Unreachable("timed out".to_owned())
             };
-            either(connect(connecting, reader, queues), either(refused, late).map(Err)).await
+            either(connect(connecting, reader), either(refused, late).map(Err)).await
         })
     }
 
@@ -436,7 +308,8 @@ struct QuicLink {
     /// Indexed by lane. Each half is polled by one job, so the locks are uncontended.
     send: [Mutex<SendStream>; 2],
     receive: [Mutex<RecvStream>; 2],
-    _preference: Option<Preference>,
+    /// The thread that drives an accepted connection.
+    worker: Weak<Worker>,
 }
 
 impl QuicLink {
@@ -445,14 +318,12 @@ impl QuicLink {
         proof: PeerIdentity,
         control: (SendStream, RecvStream),
         bulk: (SendStream, RecvStream),
-        queues: &Arc<ReceiveQueues>,
+        worker: Weak<Worker>,
     ) -> Arc<dyn Link> {
         // Prioritise heartbeats and replies over messages. This fails only on a closed stream, which is detected later.
         let _ = control.0.set_priority(1);
         let (send, receive) = ([control.0, bulk.0].map(Mutex::new), [control.1, bulk.1].map(Mutex::new));
-        let is_preferred = matches!(proof.role, Role::Master | Role::Framework | Role::Operator);
-        let _preference = is_preferred.then(|| queues.prefer(connection.remote_address()));
-        Arc::new(QuicLink { connection, proof, send, receive, _preference })
+        Arc::new(QuicLink { connection, proof, send, receive, worker })
     }
 }
 
@@ -462,7 +333,7 @@ const NO_COMMON_PROTOCOL: u64 = 120;
 
 fn alert(error: &ConnectionError) -> Option<u64> {
     // TLS alerts travel as 0x100 plus their number.
-    let alert = |code: quinn::TransportErrorCode| u64::from(code).checked_sub(0x100).filter(|alert| *alert <= 0xff);
+    let alert = |code: TransportErrorCode| u64::from(code).checked_sub(0x100).filter(|alert| *alert <= 0xff);
     match error {
         ConnectionError::TransportError(error) => alert(error.code),
         ConnectionError::ConnectionClosed(frame) => alert(frame.error_code),
@@ -507,6 +378,10 @@ fn read(error: &ReadError) -> Broken {
 impl Link for QuicLink {
     fn proof(&self) -> &PeerIdentity {
         &self.proof
+    }
+
+    fn worker(&self) -> Option<Arc<Worker>> {
+        self.worker.upgrade()
     }
 
     fn poll_read(&self, lane: Lane, cx: &mut Context<'_>, into: &mut Vec<u8>, most: usize) -> Poll<Result<(), Broken>> {

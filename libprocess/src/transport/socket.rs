@@ -1,9 +1,6 @@
-//! A UDP socket wrapper that counts non-QUIC datagrams, and reorders a backlog.
-
-pub(super) mod queues;
+//! A UDP socket wrapper that counts non-QUIC datagrams.
 
 use std::{
-    fmt,
     io::{self, IoSliceMut},
     net::SocketAddr,
     pin::Pin,
@@ -19,8 +16,6 @@ use quinn::{
     udp::{RecvMeta, Transmit},
 };
 
-use self::queues::ReceiveQueues;
-
 /// The minimum size of a packet, including its authentication tag.
 const SHORTEST: usize = 21;
 
@@ -34,41 +29,19 @@ const LONG: u8 = 0x80;
 /// touched only in rare bursts and then stay resident.
 const BUFFERS: usize = 8;
 
-/// The most reads from the socket into the queues, before some datagrams are handled.
-const READS_MAX: usize = 64;
-
 /// The kernel coalesces at most 64 KB of datagrams. QUIC sizes each receive buffer for this many of the largest.
 const SEGMENTS_MAX: usize = (64usize << 10).div_ceil(super::quic::config::MTU.1 as usize);
 
-pub(crate) struct NodeSocket {
+/// A socket that counts non-QUIC datagrams.
+#[derive(Debug)]
+pub(crate) struct CountingSocket {
     inner: Arc<dyn AsyncUdpSocket>,
     strays: Arc<AtomicU64>,
-    queues: Arc<ReceiveQueues>,
 }
 
-impl fmt::Debug for NodeSocket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.inner.fmt(f)
-    }
-}
-
-impl NodeSocket {
-    pub(crate) fn new(inner: Arc<dyn AsyncUdpSocket>, strays: Arc<AtomicU64>, queues: Arc<ReceiveQueues>) -> NodeSocket {
-        NodeSocket { inner, strays, queues }
-    }
-
-    fn read(&self, cx: &mut Context<'_>, bufs: &mut [IoSliceMut<'_>], meta: &mut [RecvMeta]) -> Poll<io::Result<usize>> {
-        let received = self.inner.poll_recv(cx, bufs, meta);
-        if let Poll::Ready(Ok(n)) = &received {
-            let datagrams = bufs.iter().zip(meta.iter()).take(*n);
-            let strays: usize = datagrams
-                .map(|(buf, meta)| buf[..meta.len].chunks(meta.stride.max(1)).filter(|datagram| is_stray(datagram)).count())
-                .sum();
-            if strays > 0 {
-                self.strays.fetch_add(strays as u64, Ordering::Relaxed);
-            }
-        }
-        received
+impl CountingSocket {
+    pub(crate) fn new(inner: Arc<dyn AsyncUdpSocket>, strays: Arc<AtomicU64>) -> CountingSocket {
+        CountingSocket { inner, strays }
     }
 }
 
@@ -80,7 +53,7 @@ fn is_stray(datagram: &[u8]) -> bool {
     datagram.len() < SHORTEST || first & FIXED == 0 || foreign
 }
 
-impl AsyncUdpSocket for NodeSocket {
+impl AsyncUdpSocket for CountingSocket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
         self.inner.clone().create_io_poller()
     }
@@ -96,19 +69,17 @@ impl AsyncUdpSocket for NodeSocket {
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
         let buffers = bufs.len().min(BUFFERS);
-        let (bufs, meta) = (&mut bufs[..buffers], &mut meta[..buffers]);
-        if !self.queues.is_enabled() {
-            return self.read(cx, bufs, meta);
+        let received = self.inner.poll_recv(cx, &mut bufs[..buffers], &mut meta[..buffers]);
+        if let Poll::Ready(Ok(n)) = &received {
+            let datagrams = bufs.iter().zip(meta.iter()).take(*n);
+            let strays: usize = datagrams
+                .map(|(buf, meta)| buf[..meta.len].chunks(meta.stride.max(1)).filter(|datagram| is_stray(datagram)).count())
+                .sum();
+            if strays > 0 {
+                self.strays.fetch_add(strays as u64, Ordering::Relaxed);
+            }
         }
-        for _ in 0..READS_MAX {
-            let Poll::Ready(received) = self.read(cx, bufs, meta)? else { break };
-            self.queues.push(bufs, &meta[..received]);
-        }
-        // With empty queues, the last read was pending and has registered the waker.
-        match self.queues.pop(bufs, meta) {
-            0 => Poll::Pending,
-            filled => Poll::Ready(Ok(filled)),
-        }
+        received
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

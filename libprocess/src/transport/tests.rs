@@ -16,6 +16,7 @@ mod noise;
 mod resume;
 mod scenarios;
 mod shutdown;
+mod threads;
 
 use std::{
     io::Write as _,

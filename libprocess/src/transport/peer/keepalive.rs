@@ -3,13 +3,21 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    super::{carrier::DialError, handshake, network::Network},
+    super::{carrier::DialError, handshake, interval::IntervalRole, network::Network},
     Loss, Peer,
 };
 use crate::node::NodeCore;
 
 /// The initial and maximum backoff between dial attempts.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
+/// The maximum backoff of a master or an agent while handshakes are at their limit. Thousands may be waiting.
+const BUSY_PAUSE_MAX: Duration = Duration::from_secs(8);
+
+fn next_pause(pause: Duration, error: &DialError, role: IntervalRole) -> Duration {
+    let longest = if *error == DialError::Busy && role != IntervalRole::Fixed { BUSY_PAUSE_MAX } else { PAUSES.1 };
+    (pause * 2).min(longest)
+}
 
 enum Step {
     End,
@@ -87,17 +95,31 @@ pub(super) async fn keep(peer: Arc<Peer>) {
                     peer.lost(&core, Loss::Denied);
                 }
                 Err(DialError::Renewed) => peer.lost(&core, Loss::Renewed),
-                Err(DialError::Unreachable(why)) => {
-                    tracing::debug!(peer = %peer.address, %why, "cannot reach peer");
+                Err(error @ (DialError::Unreachable(_) | DialError::Busy)) => {
+                    tracing::debug!(peer = %peer.address, ?error, "cannot reach peer");
                     // Jitter of half the pause, so that nodes do not reconnect in step.
                     let spread = (pause / 2).mul_f64((core.engine.random() >> 11) as f64 / (1u64 << 53) as f64);
                     // Never wait beyond the loss timeout.
                     let at = (begun + left).min(core.clock.now() + pause / 2 + spread);
-                    pause = (pause * 2).min(PAUSES.1);
+                    pause = next_pause(pause, &error, network.settings.interval_role);
                     drop(network);
                     peer.notify.wait_until(&core, at).await;
                 }
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_masters_and_agents_back_off_further_from_a_busy_peer() {
+        let longest = |error, role| (0..12).fold(PAUSES.0, |pause, _| next_pause(pause, &error, role)).as_secs();
+        assert_eq!(longest(DialError::Busy, IntervalRole::Follows), 8);
+        assert_eq!(longest(DialError::Busy, IntervalRole::Chooses), 8);
+        assert_eq!(longest(DialError::Busy, IntervalRole::Fixed), 2);
+        assert_eq!(longest(DialError::Unreachable("timed out".into()), IntervalRole::Follows), 2);
     }
 }

@@ -3,21 +3,44 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use quinn::{
-    ClientConfig, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
+    ClientConfig, ConnectionId, ConnectionIdGenerator, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
+use quinn_proto::RandomConnectionIdGenerator;
 
 use super::ack_delay::LongAckDelay;
-use crate::transport::interval::IntervalRole;
+use crate::{node::role::Role, transport::interval::IntervalRole};
 
 /// The datagram payload size on any path, and on loopback, where a batch of ten still fits the UDP size limit.
 pub(in crate::transport) const MTU: (u16, u16) = (1452, 6500);
 
-/// With this many connections, further ones get small datagrams on loopback too.
-const LARGE_DATAGRAMS_BELOW: usize = 64;
+/// With this many connections, further ones get small datagrams on loopback too, and may get another thread.
+pub(super) const FEW_CONNECTIONS: usize = 64;
 
 /// With this many connections, further ones are [`Kind::Crowded`]. Tests get there with fewer nodes.
 const CROWDED_FROM: usize = if cfg!(test) { 96 } else { 1024 };
+
+/// The length of the first connection id of a client with [`Priority::High`]. quinn's default is 20.
+const HIGH_PRIORITY_ID_LEN: usize = 16;
+
+/// How a client asks to be scheduled. A server needs it before the handshake has shown the client's role, so it is not
+/// authenticated, and grants no access.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Priority {
+    /// Agents and executors, of which there may be thousands, and all nodes of older releases.
+    Normal,
+    High,
+}
+
+impl Priority {
+    fn of(role: Role) -> Priority {
+        if matches!(role, Role::Agent | Role::Executor) { Priority::Normal } else { Priority::High }
+    }
+
+    pub(super) fn requested(first_id: &ConnectionId) -> Priority {
+        if first_id.len() == HIGH_PRIORITY_ID_LEN { Priority::High } else { Priority::Normal }
+    }
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
@@ -30,11 +53,11 @@ pub(super) enum Kind {
 
 impl Kind {
     /// The kind of a connection that is accepted beside `open` others.
-    pub(super) fn accepted(from: SocketAddr, open: usize) -> Kind {
-        match open {
-            ..LARGE_DATAGRAMS_BELOW => Kind::dialled(from),
-            LARGE_DATAGRAMS_BELOW..CROWDED_FROM => Kind::Remote,
-            _ => Kind::Crowded,
+    pub(super) fn accepted(from: SocketAddr, priority: Priority, open: usize) -> Kind {
+        match (open, priority) {
+            (..FEW_CONNECTIONS, _) => Kind::dialled(from),
+            (CROWDED_FROM.., Priority::Normal) => Kind::Crowded,
+            _ => Kind::Remote,
         }
     }
 
@@ -42,13 +65,13 @@ impl Kind {
         if to.ip().to_canonical().is_loopback() { Kind::Loopback } else { Kind::Remote }
     }
 
-    fn transport(self, role: IntervalRole) -> Arc<TransportConfig> {
+    fn transport(self, role: Role) -> Arc<TransportConfig> {
         let mtu = if self == Kind::Loopback { MTU.1 } else { MTU.0 };
         let mut config = TransportConfig::default();
         let mut discovery = MtuDiscoveryConfig::default();
         discovery.upper_bound(mtu);
         config
-            .max_idle_timeout(role.idle_timeout().try_into().ok())
+            .max_idle_timeout(IntervalRole::of(role).idle_timeout().try_into().ok())
             .initial_mtu(mtu)
             .mtu_discovery_config(Some(discovery))
             .enable_segmentation_offload(self != Kind::Crowded)
@@ -66,16 +89,16 @@ pub(super) struct QuicConfigs {
 }
 
 impl QuicConfigs {
-    pub(super) fn new(
-        server: rustls::ServerConfig,
-        client: rustls::ClientConfig,
-        role: IntervalRole,
-    ) -> io::Result<QuicConfigs> {
+    pub(super) fn new(server: rustls::ServerConfig, client: rustls::ClientConfig, role: Role) -> io::Result<QuicConfigs> {
         let client: Arc<QuicClientConfig> = Arc::new(client.try_into().map_err(cannot_configure)?);
         let server: Arc<QuicServerConfig> = Arc::new(server.try_into().map_err(cannot_configure)?);
         let clients = [Kind::Remote, Kind::Loopback].map(|kind| {
             let mut config = ClientConfig::new(client.clone());
             config.transport_config(kind.transport(role));
+            if Priority::of(role) == Priority::High {
+                let first_id = || RandomConnectionIdGenerator::new(HIGH_PRIORITY_ID_LEN).generate_cid();
+                config.initial_dst_cid_provider(Arc::new(first_id));
+            }
             config
         });
         let servers = [Kind::Remote, Kind::Loopback, Kind::Crowded].map(|kind| {

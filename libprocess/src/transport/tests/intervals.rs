@@ -1,4 +1,4 @@
-//! A master with many agents: stretched heartbeats, and connections on several threads.
+//! A master with many agents: stretched heartbeats.
 
 use std::collections::BTreeSet;
 
@@ -170,31 +170,4 @@ async fn released_agent_keeps_the_configured_interval() {
     assert!(released.is_linked() && !released.is_stretched());
     assert_eq!((released.announced_interval(), intervals(&agents[0])), (None, vec![]));
     end(&agents.iter().chain([&master]).collect::<Vec<_>>()).await;
-}
-
-#[tokio::test]
-async fn many_connections_are_spread_over_the_io_threads() {
-    let (key, thread) = (ClusterKey::generate(), SharedThread::start().unwrap());
-    let builder = |role| Node::builder().bind("127.0.0.1:0").key(key.clone()).role(role).node_lost_after(mins(1));
-    let master = builder(Role::Master).threads(2).io_threads(3).start().await.unwrap();
-    master.spawn::<Notebook>("notebook", ()).await.unwrap();
-    let mut agents = Vec::new();
-    for n in 0..120 {
-        let agent = builder(Role::Agent).shared_thread(&thread).start().await.unwrap();
-        // Either side may dial.
-        let mut pids = Vec::new();
-        if n % 2 == 0 {
-            pids.push(notebook(&agent, &master).await);
-        }
-        pids.push(agent.connect::<Word>(at("notebook", &master)).await.unwrap());
-        agents.push((agent, pids));
-    }
-    let workers: BTreeSet<u32> = peers(&master.core).iter().map(|peer| peer.worker().unwrap().index).collect();
-    assert_eq!(workers.len(), 3);
-
-    master.core.transport().unwrap().break_links();
-    for pid in agents.iter().flat_map(|(_, pids)| pids) {
-        assert_eq!(pid.ask(|reply| Word::Echo { text: "again".into(), reply }, mins(1)).await.unwrap(), "again");
-    }
-    end(&agents.iter().map(|(agent, _)| agent).chain([&master]).collect::<Vec<_>>()).await;
 }

@@ -27,7 +27,7 @@ impl End {
     fn new(address: &str, role: Role) -> End {
         let address = address.parse().unwrap();
         let (tls, _) = tls::configs(&Trust::Nobody, None, role, address, Duration::ZERO, tls::VALID).unwrap();
-        let configs = QuicConfigs::new(tls.server, tls.client, IntervalRole::of(role)).unwrap();
+        let configs = QuicConfigs::new(tls.server, tls.client, role).unwrap();
         let endpoint = Endpoint::new(Arc::default(), Some(configs.server(Kind::Remote)), true, None);
         End { address, configs, endpoint, connection: None }
     }
@@ -93,8 +93,10 @@ fn crowded_connection_sends_no_batches() {
 
 #[test]
 fn kind_follows_the_number_of_connections() {
-    let kinds =
-        |from: &str| [0, 63, 64, CROWDED_FROM - 1, CROWDED_FROM].map(|open| Kind::accepted(from.parse().unwrap(), open));
+    let kinds = |from: &str| {
+        [0, 63, 64, CROWDED_FROM - 1, CROWDED_FROM].map(|open| Kind::accepted(from.parse().unwrap(), Priority::Normal, open))
+    };
+    assert_eq!(Kind::accepted("10.0.0.1:1".parse().unwrap(), Priority::High, CROWDED_FROM), Kind::Remote);
     assert_eq!(kinds("127.0.0.1:1"), [Kind::Loopback, Kind::Loopback, Kind::Remote, Kind::Remote, Kind::Crowded]);
     assert_eq!(kinds("10.0.0.1:1"), [Kind::Remote, Kind::Remote, Kind::Remote, Kind::Remote, Kind::Crowded]);
 }
