@@ -69,8 +69,9 @@ impl Master {
             let from = if now - due < interval / 2 { due } else { now };
             agent.ping_slot = (from.saturating_add(interval), number);
             self.pings.due.insert(agent.ping_slot, id.clone());
-            agent.skips_ping = is_thinned && !agent.skips_ping && agent.connected && agent.unanswered_pings == 0;
-            if agent.skips_ping {
+            // Half of the agents in each interval, so that the load stays even.
+            let may_skip = (due.as_nanos() / interval.as_nanos().max(1) + u128::from(number)).is_multiple_of(2);
+            if is_thinned && may_skip && agent.connected && agent.unanswered_pings == 0 {
                 // It counts as missed, so that a dead agent is unreachable no later than in a small cluster.
                 agent.unanswered_pings = 1;
                 continue;

@@ -46,8 +46,6 @@ pub(crate) struct Agent {
     pub(crate) ping_slot: PingSlot,
     /// Periodic pings since its last pong.
     pub(crate) unanswered_pings: u32,
-    /// Its last periodic ping was left out.
-    pub(crate) skips_ping: bool,
     /// The number of the fact that added the agent to the allocator. Earlier allocations are stale.
     pub(crate) fed_at: u64,
     /// Tasks that are active from their frameworks' point of view.
@@ -104,7 +102,6 @@ impl Agent {
             pings: 0,
             ping_slot: PingSlot::default(),
             unanswered_pings: 0,
-            skips_ping: false,
             fed_at: 0,
             tasks: BTreeSet::new(),
             ghosts: BTreeMap::new(),

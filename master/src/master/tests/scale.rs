@@ -60,7 +60,9 @@ fn largest_clusters_ping_half_as_often_and_give_up_in_time() {
     for round in 1..=6 {
         assert!(world.master.waiting.is_empty(), "round {round}");
         live.iter().for_each(|id| world.master.heard_of(id));
-        for id in ping_for(&mut world.master, 15).into_values().flatten() {
+        let pinged = Vec::from_iter(ping_for(&mut world.master, 15).into_values().flatten());
+        assert!((8000..8400).contains(&pinged.len()), "round {round} has {} pings", pinged.len());
+        for id in pinged {
             *pings.entry(id).or_default() += 1;
         }
     }
