@@ -22,7 +22,7 @@ use crate::{
     rounds,
 };
 use fleet::Load;
-use site::{Sample, Site};
+use site::{NODES_PER_FLEET, Sample, Site};
 
 const TASKS_PER_AGENT: usize = 10;
 
@@ -31,6 +31,9 @@ const SHARED_NODES: usize = 8;
 
 /// Names the `mesos-bench` of release 0.2.0, with its `mesos` beside it.
 const RELEASED: &str = "MESOS_BENCH_RELEASED";
+
+/// Replaces the 30,000 agents with a connection each, on a machine that is too small for them.
+const SEPARATE_AGENTS: &str = "MESOS_BENCH_SEPARATE_AGENTS";
 
 pub(super) fn round(words: &[String]) -> Option<Result<Vec<f64>, String>> {
     let (_, words) = words.split_first().filter(|(name, _)| *name == fleet::ROUND)?;
@@ -48,8 +51,10 @@ struct Sizes {
     /// Pairs of clusters for `launch_with_policy`.
     rounds: usize,
     launches_per_s: f64,
-    /// The length of a sample. An idle one should cover the ping interval.
+    /// The length of a sample.
     time: Duration,
+    /// The same without load. It should be a multiple of 30 s, in which the largest clusters ping each agent once.
+    idle_time: Duration,
 }
 
 /// All measurements of one cluster.
@@ -66,7 +71,7 @@ struct Point {
 
 impl Point {
     fn measure(site: &mut Site, agents: usize, sizes: Sizes) -> Outcome<Point> {
-        let idle = site.sample(Load::None, sizes.time)?;
+        let idle = site.sample(Load::None, sizes.idle_time)?;
         let paced = site.sample(Load::Paced(sizes.launches_per_s), sizes.time)?;
         let full = site.full_speed(sizes.time)?;
         let (megabytes, standby_megabytes) = (site.leader_megabytes(), site.standby_megabytes());
@@ -78,7 +83,7 @@ impl Point {
 }
 
 pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
-    let sizes = match quick {
+    let mut sizes = match quick {
         true => Sizes {
             agents: [16, 32, 64],
             separate: [12, 24],
@@ -87,6 +92,7 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
             rounds: 1,
             launches_per_s: 50.0,
             time: secs(1),
+            idle_time: secs(1),
         },
         false => Sizes {
             agents: [5000, 50_000, 100_000],
@@ -96,8 +102,13 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
             rounds: 3,
             launches_per_s: 1000.0,
             time: secs(15),
+            idle_time: secs(60),
         },
     };
+    if let Ok(agents) = std::env::var(SEPARATE_AGENTS) {
+        let agents = agents.parse().ok().filter(|agents: &usize| *agents > 0 && agents.is_multiple_of(NODES_PER_FLEET));
+        sizes.separate[1] = agents.ok_or_else(|| format!("{SEPARATE_AGENTS} must be a multiple of {NODES_PER_FLEET}"))?;
+    }
     let wanted = |prefixes: &[&str]| prefixes.iter().any(|prefix| super::may_select(only, prefix));
     let mut figures = Vec::new();
     if wanted(&["launch_growth", "launch_latency_growth", "launch_rate", "master_", "reregister_"]) {

@@ -21,7 +21,7 @@ use super::{
 use crate::suites::ha::daemons::{Cluster, Outcome, cpu_seconds, wait_for};
 
 /// Each node has two sockets, and the process needs a hard limit of 16,384 open files.
-const NODES_PER_FLEET: usize = 5000;
+pub(super) const NODES_PER_FLEET: usize = 5000;
 
 /// Tasks that are being replaced at once when the masters run at full speed.
 const WINDOW: usize = 500;
