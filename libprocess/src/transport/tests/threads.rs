@@ -14,24 +14,24 @@ use crate::{
 /// Enough for the last ones to be crowded.
 const AGENTS: usize = 120;
 
-struct Crowd {
+struct Cluster {
     key: ClusterKey,
     thread: SharedThread,
     nodes: Vec<Node>,
 }
 
-impl Crowd {
+impl Cluster {
     /// Returns the master, and each agent's PID of its notebook.
-    async fn start(io_threads: usize) -> (Crowd, Node, Vec<Pid<Word>>) {
-        let mut crowd = Crowd { key: ClusterKey::generate(), thread: SharedThread::start().unwrap(), nodes: Vec::new() };
-        let master = crowd.builder(Role::Master).threads(2).io_threads(io_threads).start().await.unwrap();
+    async fn start(io_threads: usize) -> (Cluster, Node, Vec<Pid<Word>>) {
+        let mut cluster = Cluster { key: ClusterKey::generate(), thread: SharedThread::start().unwrap(), nodes: Vec::new() };
+        let master = cluster.builder(Role::Master).threads(2).io_threads(io_threads).start().await.unwrap();
         master.spawn::<Notebook>("notebook", ()).await.unwrap();
-        crowd.nodes.push(master.clone());
+        cluster.nodes.push(master.clone());
         let mut pids = Vec::new();
         for _ in 0..AGENTS {
-            pids.push(crowd.join(Role::Agent).await);
+            pids.push(cluster.join(Role::Agent).await);
         }
-        (crowd, master, pids)
+        (cluster, master, pids)
     }
 
     fn builder(&self, role: Role) -> crate::Builder {
@@ -73,7 +73,7 @@ async fn echo(pid: &Pid<Word>) {
 
 #[tokio::test]
 async fn agents_are_spread_over_the_io_threads() {
-    let (crowd, master, pids) = Crowd::start(3).await;
+    let (cluster, master, pids) = Cluster::start(3).await;
     let workers: BTreeSet<u32> = peers(&master.core).iter().map(|peer| peer.worker().unwrap().index).collect();
     assert_eq!(workers.len(), 3);
 
@@ -81,16 +81,16 @@ async fn agents_are_spread_over_the_io_threads() {
     for pid in &pids {
         echo(pid).await;
     }
-    crowd.end().await;
+    cluster.end().await;
 }
 
 #[tokio::test]
 async fn masters_and_frameworks_are_served_while_the_thread_of_the_agents_is_stuck() {
-    let (mut crowd, master, pids) = Crowd::start(2).await;
-    let release = block(&crowd.last_peer().worker().unwrap()).await;
+    let (mut cluster, master, pids) = Cluster::start(2).await;
+    let release = block(&cluster.last_peer().worker().unwrap()).await;
 
     // The agents' handshakes pile up until they reach their limit.
-    let carrier = crowd.nodes[AGENTS].core.transport().unwrap().carrier();
+    let carrier = cluster.nodes[AGENTS].core.transport().unwrap().carrier();
     let (full, is_full) = Reply::pair();
     let (dialler, address) = (carrier.clone(), master.address());
     Job::start(carrier.worker(), async move {
@@ -104,19 +104,19 @@ async fn masters_and_frameworks_are_served_while_the_thread_of_the_agents_is_stu
     is_full.await.expect("no handshake was refused");
 
     for role in [Role::Master, Role::Framework, Role::Operator] {
-        echo(&crowd.join(role).await).await;
+        echo(&cluster.join(role).await).await;
     }
     drop(release);
     echo(&pids[AGENTS - 1]).await;
-    crowd.end().await;
+    cluster.end().await;
 }
 
 #[tokio::test]
 async fn master_dials_a_limited_number_of_agents_at_a_time() {
-    let (mut crowd, master, _pids) = Crowd::start(2).await;
-    let agent = crowd.last_peer();
-    let _pid = crowd.join(Role::Framework).await;
-    let (framework, network) = (crowd.last_peer(), agent.network().unwrap());
+    let (mut cluster, master, _pids) = Cluster::start(2).await;
+    let agent = cluster.last_peer();
+    let _pid = cluster.join(Role::Framework).await;
+    let (framework, network) = (cluster.last_peer(), agent.network().unwrap());
     let dial = |peer: &Arc<Peer>| {
         let (reply, dialled) = Reply::pair();
         let (worker, peer, core, network) = (peer.worker().unwrap(), peer.clone(), master.core.clone(), network.clone());
@@ -129,5 +129,5 @@ async fn master_dials_a_limited_number_of_agents_at_a_time() {
     assert_eq!(dial(&framework).await.unwrap(), Ok(()));
     drop(others);
     assert_eq!(dial(&agent).await.unwrap(), Ok(()));
-    crowd.end().await;
+    cluster.end().await;
 }
