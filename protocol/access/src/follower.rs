@@ -219,7 +219,8 @@ impl Follower {
         let delay = self.retry_delay + ctx.random().duration(self.retry_delay);
         self.retry_delay = RETRY_DELAY.min(2 * self.retry_delay);
         // In a large cluster, the agent reports the new leader. A node without a policy cannot wait for that.
-        let delay = if self.known.is_some() { delay.max(self.args.detector.search_delay(&ctx.random())) } else { delay };
+        let least = self.known.map(|_| self.args.detector.search_delay(&ctx.node(), &ctx.random()));
+        let delay = delay.max(least.unwrap_or_default());
         ctx.on_own_time(|ctx| ctx.after(delay, RETRY, Message::SearchDue));
     }
 

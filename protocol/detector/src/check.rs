@@ -6,14 +6,19 @@ use libprocess::{Node, time::secs};
 
 use crate::Detector;
 
-/// Time between two attempts to connect to the standby masters.
+/// The least time between two attempts to connect to the standby masters.
 const STANDBY_RETRY: Duration = secs(60);
 
-/// The first attempt waits this many heartbeat intervals, so that it does not add to the load of a failover.
+/// Each attempt waits this many heartbeat intervals, so that it does not add to the load of a failover.
 const STANDBY_DELAY: u32 = 3;
 
 /// A leader's longest heartbeat interval. Just after a registration, the longer one of a standby may still be in effect.
 const INTERVAL_MAX: Duration = secs(32);
+
+/// Whether an agent of a large cluster is connected to a master other than its leader.
+pub(crate) fn has_standby(node: &Node) -> bool {
+    node.announced_heartbeats().iter().any(|(_, interval)| *interval > INTERVAL_MAX)
+}
 
 /// Decides when a registered agent searches for the leader again. Start a new one with each registration.
 ///
@@ -47,7 +52,7 @@ impl LeaderCheck {
         let standbys_due = self.standbys_due.get_or_insert(now + STANDBY_DELAY * interval);
         let lacks_standby = now >= *standbys_due && masters.len() < detector.members().len();
         if lacks_standby {
-            *standbys_due = now + STANDBY_RETRY;
+            *standbys_due = now + STANDBY_RETRY.max(STANDBY_DELAY * interval);
         }
         // A live leader sends at least one heartbeat between two checks.
         (is_silent && !is_stretched || lacks_standby, interval + interval / 5)

@@ -166,12 +166,17 @@ impl Detector {
     /// Otherwise zero.
     ///
     /// All agents lose their leader together, and its successor invites them at its own pace. This delay gives it a head
-    /// start, and keeps the searches to half the rate of the heartbeats.
+    /// start, and keeps the searches to half the rate of the heartbeats. An agent that is still connected to a standby can
+    /// expect that invitation, so it waits longer: searches would slow down a failover that is already late.
     #[doc(hidden)]
-    pub fn search_delay(&self, random: &Random) -> Duration {
-        match self.memory.lock().stretched_interval {
-            Duration::ZERO => Duration::ZERO,
-            interval => interval / 2 + random.duration(2 * interval),
+    pub fn search_delay(&self, node: &Node, random: &Random) -> Duration {
+        let interval = self.memory.lock().stretched_interval;
+        if interval.is_zero() {
+            Duration::ZERO
+        } else if check::has_standby(node) {
+            2 * interval + random.duration(4 * interval)
+        } else {
+            interval / 2 + random.duration(2 * interval)
         }
     }
 

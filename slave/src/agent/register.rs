@@ -111,7 +111,7 @@ impl Agent {
     }
 
     fn search_after(&self, delay: Duration, ctx: &mut Context<Self>) {
-        ctx.after(delay.max(self.args.detector.search_delay(&ctx.random())), REGISTER, Message::Register);
+        ctx.after(delay.max(self.args.detector.search_delay(&ctx.node(), &ctx.random())), REGISTER, Message::Register);
     }
 
     /// The configured master, or the last known leader of a group.
@@ -376,7 +376,7 @@ impl Agent {
         }
         // A master that pings is the leader, and sends no invitation to an agent that it knows.
         let is_waiting = self.phase == Phase::Disconnected && self.attempts.sent == 0;
-        if is_waiting && !self.args.detector.search_delay(&ctx.random()).is_zero() {
+        if is_waiting && !self.args.detector.search_delay(&ctx.node(), &ctx.random()).is_zero() {
             self.register_with(from.address().node, ctx);
         }
     }

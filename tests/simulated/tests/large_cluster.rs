@@ -103,7 +103,7 @@ fn agent_without_an_invitation_finds_the_leader_itself() {
         assert_eq!(active_agents(&cluster, former), AGENTS - 1);
         sim.network().heal();
         // The longest delay after a search that has just failed.
-        sim.clock().advance(secs(90)).await;
+        sim.clock().advance(secs(200)).await;
         assert_eq!(active_agents(&cluster, former), AGENTS);
     });
     report.faults.expect_some();
@@ -129,10 +129,12 @@ fn agents_rarely_search_while_no_master_leads() {
         for (one, other) in [(0, 1), (0, 2), (1, 2)] {
             sim.network().cut_between(&masters[one], &masters[other]);
         }
-        sim.clock().advance(secs(96)).await;
-        // Each agent and the one follower of the policy ask three masters, at most once in 16 s.
+        sim.clock().advance(secs(64)).await;
+        assert_eq!(requests.load(Ordering::Relaxed), 0, "agents that are connected to a standby wait for an invitation");
+        sim.clock().advance(secs(160)).await;
+        // Each agent and the one follower of the policy ask three masters, at most once in 64 s.
         let requests = requests.load(Ordering::Relaxed);
-        assert!((AGENTS * 3..=(AGENTS + 1) * 3 * 6).contains(&requests), "{requests} requests");
+        assert!((AGENTS * 3..=(AGENTS + 1) * 3 * 3).contains(&requests), "{requests} requests");
 
         sim.network().heal();
         cluster.until("a master leads", async |cluster| successor(cluster, usize::MAX).is_some()).await;
@@ -154,7 +156,7 @@ fn disconnected_agent_returns_with_the_next_ping() {
         sim.clock().advance(secs(100)).await;
         assert!(!is_registered());
         sim.network().heal();
-        // One ping interval, and one attempt to connect. A search could take 80 s.
+        // One ping interval, and one attempt to connect. A search could take minutes.
         sim.clock().advance(secs(21)).await;
         assert!(is_registered());
     });

@@ -148,7 +148,7 @@ impl Agent {
     }
 
     fn search_after(&self, delay: Duration, ctx: &mut Context<Self>) {
-        ctx.after(delay.max(self.shared.detector.search_delay(&ctx.random())), REGISTER, Message::Search);
+        ctx.after(delay.max(self.shared.detector.search_delay(&ctx.node(), &ctx.random())), REGISTER, Message::Search);
     }
 
     fn leader_node(&self) -> Option<SocketAddr> {
