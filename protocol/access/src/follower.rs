@@ -2,6 +2,9 @@
 //!
 //! It has one request waiting at the leader, which replies when the policy changes. Without a leader, the last policy stays.
 
+#[cfg(test)]
+mod tests;
+
 use std::{
     io,
     net::SocketAddr,
@@ -145,7 +148,7 @@ impl Actor for Follower {
                 self.watch(ctx);
             }
             Message::Found(Search::OlderRelease) => {
-                // A known policy stays: the actor of a current master may just be restarting.
+                // A known policy stays: the masters may be in the middle of an upgrade.
                 if !self.args.security.has_policy() {
                     self.args.security.set_policy(Policy::default());
                 }
@@ -195,11 +198,26 @@ impl Actor for Follower {
 
 async fn search(node: Node, detector: Detector) -> Search {
     let Ok(leader) = detector.find_polling(&node, RETRY_DELAY).await else { return Search::Failed };
-    match node.connect(Address::new(ACTOR, leader).to_string()).await {
+    match connect(&node, ACTOR, leader).await {
         Ok(actor) => Search::Leader(actor),
-        Err(ConnectError::Failed { cause: AskError::NoSuchActor, .. }) => Search::OlderRelease,
+        Err(AskError::NoSuchActor) if runs_older_release(&node, leader).await => Search::OlderRelease,
         Err(_) => Search::Failed,
     }
+}
+
+/// A current master also lacks the actor `access` while it starts, but it starts that actor before `master`. If it were taken
+/// for an older release, this node would serve callers without a policy.
+async fn runs_older_release(node: &Node, leader: SocketAddr) -> bool {
+    // `master` speaks another protocol.
+    let has_started = matches!(connect(node, "master", leader).await, Err(AskError::NotUnderstood));
+    has_started && matches!(connect(node, ACTOR, leader).await, Err(AskError::NoSuchActor))
+}
+
+async fn connect(node: &Node, actor: &'static str, master: SocketAddr) -> Result<Pid<Request>, AskError> {
+    node.connect(Address::new(actor, master).to_string()).await.map_err(|error| match error {
+        ConnectError::Failed { cause, .. } => cause,
+        _ => AskError::ConnectionLost,
+    })
 }
 
 impl Follower {
