@@ -80,6 +80,12 @@ pub trait Runner: Send + Sync + 'static {
     /// Completes each status update of the task, for example with its container's addresses or the limit that it exceeded.
     fn annotate(&self, _status: &mut TaskStatus) {}
 
+    /// Whether the task's first process may have exited, although [`Started::ended`] is not ready yet.
+    #[doc(hidden)]
+    fn may_have_exited(&self) -> Boxed<bool> {
+        Box::pin(async { false })
+    }
+
     /// Runs a check's command where the task runs. The future is dropped on a timeout, which must kill the command.
     ///
     /// # Errors

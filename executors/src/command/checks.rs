@@ -210,10 +210,14 @@ impl Executor {
             }
         };
         let outcome = Arc::new(OnceLock::new());
-        let slot = outcome.clone();
+        let (slot, task_runner) = (outcome.clone(), self.runner.clone());
         let (finished, abort) = abortable(async move {
             node.sleep(delay.clamp(INTERVAL_MIN, FOREVER)).await;
-            let outcome = Outcome::within(&node, timeout, run).await;
+            let mut outcome = Outcome::within(&node, timeout, run).await;
+            // A probe fails once its task has exited. That must not turn the exit into a kill.
+            if outcome.failure().is_some() && task_runner.may_have_exited().await {
+                outcome = Outcome::Skipped;
+            }
             slot.get_or_init(|| outcome);
         });
         ctx.pipe(finished, |_| Message::Done);

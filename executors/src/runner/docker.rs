@@ -303,6 +303,11 @@ impl Runner for DockerRunner {
         }
     }
 
+    fn may_have_exited(&self) -> Boxed<bool> {
+        let has_exited = self.process().is_some_and(|process| !is_alive(process));
+        Box::pin(async move { has_exited })
+    }
+
     fn check_command(&self, TaskCommand { command, environment, .. }: TaskCommand) -> Boxed<io::Result<ExitStatus>> {
         if self.state.lock().is_engine_down {
             // The check is skipped, because its failure would say nothing about the task.

@@ -227,20 +227,27 @@ impl Runner for NestedRunner {
         }
     }
 
+    /// Only the agent knows. An agent of release 0.2.0 refuses the call, as if the container were running.
+    fn may_have_exited(&self) -> Boxed<bool> {
+        let reply = call_once(self.0.id.to_string(), json!("ConfirmExit"));
+        Box::pin(async move { !matches!(reply.await, Ok(Err(_))) })
+    }
+
     /// The check inherits the task's user and environment from the container.
     fn check_command(&self, check: TaskCommand) -> Boxed<io::Result<ExitStatus>> {
         let id = format!("{}.check-{}", self.0.id, self.0.checks.fetch_add(1, Ordering::Relaxed));
-        let action = json!({ "Check": CommandInfo { user: None, uris: Vec::new(), ..check.command } });
-        Box::pin(async move {
-            // The task is not to blame for a restart of the agent.
-            let interrupted = |cause: String| io::Error::new(io::ErrorKind::Interrupted, cause);
-            let sent = on_thread(move || send(&id, &action).map_err(|error| error.to_string())).await;
-            let socket = sent.map_err(interrupted)?;
-            let _guard = CloseOnDrop(socket.try_clone()?);
-            let reply = on_thread(move || receive(&socket).map_err(|error| error.to_string())).await.map_err(interrupted)?;
-            reply.and_then(|termination| termination.status()).map_err(io::Error::other)
-        })
+        let reply = call_once(id, json!({ "Check": CommandInfo { user: None, uris: Vec::new(), ..check.command } }));
+        Box::pin(async move { reply.await?.and_then(|termination| termination.status()).map_err(io::Error::other) })
     }
+}
+
+/// Fails with [`io::ErrorKind::Interrupted`] while the agent restarts, because the task is not to blame for that.
+async fn call_once(id: String, action: Value) -> io::Result<Result<Termination, String>> {
+    let interrupted = |cause: String| io::Error::new(io::ErrorKind::Interrupted, cause);
+    let sent = on_thread(move || send(&id, &action).map_err(|error| error.to_string())).await;
+    let socket = sent.map_err(interrupted)?;
+    let _guard = CloseOnDrop(socket.try_clone()?);
+    on_thread(move || receive(&socket).map_err(|error| error.to_string())).await.map_err(interrupted)
 }
 
 /// Makes the agent kill a check that has timed out.

@@ -54,6 +54,8 @@ enum Action {
     Check(CommandInfo),
     /// Deletes the sandbox of a container that has exited.
     Remove,
+    /// Fails if the container's first process still runs.
+    ConfirmExit,
 }
 
 /// Starts the service, unless it runs already.
@@ -107,6 +109,8 @@ async fn handle(client: &Client, Call { id, action }: Call, socket: &mut UnixStr
             };
         }
         Action::Remove => client.remove(&id).await?,
+        Action::ConfirmExit if client.has_exited(&id) => {}
+        Action::ConfirmExit => return Err(ContainerError::Failed(format!("container {id} is running"))),
         Action::Wait => return client.wait(&id).await,
         Action::Signal(signal) => client.signal(&id, signal).await?,
         Action::Check(command) => {

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use libprocess::{os::process::Signal, prelude::*};
+use libprocess::{
+    os::process::{ProcessHandle, Signal},
+    prelude::*,
+};
 use mesos_protocol::{
     container::{Image, NetworkInfo},
     ids::ContainerId,
@@ -13,7 +16,7 @@ use super::{
     Command,
     container::Call,
     containerizer::Inner,
-    table::{Entry, Table},
+    table::{Entry, Phase, Table},
 };
 use crate::{
     container::Launched,
@@ -112,6 +115,13 @@ impl Client {
 
     pub(crate) fn admit(&self, order: Box<Order>) -> Result<(), ContainerError> {
         self.table.admit(order, &self.runtime)
+    }
+
+    /// Whether its first process has exited, even if its actor has not been told yet.
+    pub(crate) fn has_exited(&self, id: &ContainerId) -> bool {
+        let Ok(entry) = self.table.get(id) else { return true };
+        let is_gone = |process| matches!(ProcessHandle::open(process), Ok(None));
+        entry.state.phase >= Phase::Ending || entry.instance.process().is_some_and(is_gone)
     }
 
     /// Waits until an admitted container runs.

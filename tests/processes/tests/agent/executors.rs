@@ -129,6 +129,35 @@ fn task_groups_survive_an_agent_restart() {
 }
 
 #[test]
+fn a_failed_probe_does_not_kill_a_task_that_has_exited() {
+    let site = Site::new(&[]);
+    let agent = site.agent("");
+    let exit_file = site.room.path("exit");
+    let has_exited = exit_file.clone();
+    let server = MockServer::start(move |request| {
+        request.reply(if has_exited.exists() { "503 Service Unavailable" } else { "200 OK" }, "");
+    });
+    let port = server.address.rsplit(':').next().unwrap().parse().unwrap();
+    let script = format!("echo $$; until [ -e {} ]; do sleep 0.1; done", exit_file.display());
+    let task = TaskInfo::command(script).id("web".parse().unwrap()).cpus(0.1).mem(MiB(32));
+    let pod = ExecutorInfo { kind: Some(ExecutorKind::Default), ..executor("pod") };
+    site.log.lock().groups.push((pod, vec![task.health_check(get("http", port, "/health"))]));
+    becomes_healthy(&site, "web");
+    let stdout = || site.file("pod", "tasks/web/stdout");
+    site.until("the task prints a pid", || stdout().contains('\n'));
+
+    // Without an agent, the executor cannot learn of the exit.
+    stop(agent, Signal::SIGKILL);
+    fs::write(exit_file, "").unwrap();
+    site.until("the task exits", || !runs(stdout().trim().parse().unwrap()));
+    let earlier = server.requests("/health");
+    site.until("the probes continue", || server.requests("/health") >= earlier + 2);
+    let _agent = site.agent("");
+    assert_eq!(site.end("web").state, TaskState::Finished);
+    assert!(site.updates("web").iter().all(|status| status.healthy != Some(false)));
+}
+
+#[test]
 fn the_example_executor_runs_as_its_user_across_an_agent_restart() {
     let Some(site) = skip::needs_program("curl").filter(|_| skip::needs_root()).map(|_| Site::new(&[])) else { return };
     let example = Path::new(&site.room.mesos()).with_file_name("examples/words");
