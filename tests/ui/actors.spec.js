@@ -70,9 +70,12 @@ test("follow the message graph to an actor's load and monitors", async ({ page, 
   await expect(page.locator(".flow path", { hasText: /→ master: \d+ message/ }).first()).toBeAttached();
   await click(page, "Pause");
   await expect(page.getByText("paused")).toBeVisible();
-  await checkLayout(page, "actor-graph");
   await click(page, "Resume");
   await expect(page.getByText("tracing")).toBeVisible();
+  // While the graph grows, a new receiver can move the link between aiming and clicking.
+  await click(page, "Pause");
+  await expect(page.getByText("paused")).toBeVisible();
+  await checkLayout(page, "actor-graph");
   await follow(page.getByRole("list", { name: "Receivers" }), "master");
   await follow(page, "Links and monitors");
   await expect(rows(page).filter({ hasText: `monitorsagent${agent.agent_address}` })).toHaveCount(1);
