@@ -65,8 +65,12 @@ fn manual_works_and_local_keeps_its_state() {
 }
 
 /// Answers with its version, and dies at once on SIGTERM.
+///
+/// Its start takes longer than the second that HAProxy may wait before a retry. Otherwise Marathon could replace the last
+/// instance that a waiting request knows.
 const SERVER: &str = r#"
-import os, socket
+import os, socket, time
+time.sleep(2)
 listener = socket.create_server(("127.0.0.1", int(os.environ["PORT0"])))
 while True:
     try:
