@@ -212,7 +212,7 @@ impl Waiting<'_> {
 
     /// It has been due for 30 s.
     pub(crate) fn is_late(&self, step: &Step) -> bool {
-        self.next_run_at + 30_000 < now(step)
+        now(step).saturating_sub(self.next_run_at) > 30_000
     }
 }
 

@@ -185,7 +185,7 @@ fn deploy(scheduler: &mut Singularity, call: &Call<'_>, mut new: NewDeploy, step
     if new.deploy.id.is_empty() {
         new.deploy.id = step.new_id().replace('-', "_");
     }
-    new.deploy.validate(&entry.record.definition)?;
+    new.deploy.validate(&entry.record.definition, now(step))?;
     ensure(
         !new.deploy.has_checks() || shared.config.acceptance_hook.is_some(),
         "acceptanceMode: CHECKS needs Singularity to run with --acceptance_hook",

@@ -12,7 +12,6 @@ use crate::{
 
 /// The runs of one request that wait or are active.
 const MAX_RUNS: usize = 1000;
-const MAX_DELAY: Millis = 30 * 24 * 3600 * 1000;
 
 names!(PendingType { Immediate, Oneoff, NewDeploy, Retry, TaskDone });
 
@@ -44,8 +43,8 @@ impl Entry {
     ) -> Result<u64, ApiError> {
         let kind = self.record.definition.kind();
         ensure(!self.record.definition.is_long_running(), format!("a {kind} always runs; bounce it to restart it"))?;
-        body.validate(self.active_deploy().ok_or_else(|| conflict("the request has no deploy; deploy it first"))?)?;
-        ensure(body.run_at.is_none_or(|time| time <= now(step) + MAX_DELAY), "runAt: at most 30 days ahead")?;
+        let deploy = self.active_deploy().ok_or_else(|| conflict("the request has no deploy; deploy it first"))?;
+        body.validate(deploy, now(step))?;
         if self.record.state == State::Paused {
             return Err(conflict("the request is paused; unpause it first"));
         }

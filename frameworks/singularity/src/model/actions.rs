@@ -5,6 +5,7 @@ use mesos_framework::prelude::*;
 use super::{Artifact, Attributes, Deploy, Millis, Request, Resources, Texts, check_id, check_variables, ensure};
 
 const MAX_RUN_BYTES: usize = 32 << 10;
+const MAX_DELAY: Millis = 30 * 24 * 3600 * 1000;
 
 names!(MachineState { MissingOnStartup, Active, StartingDecommission, Decommissioning, Decommissioned, Dead, Frozen });
 
@@ -75,8 +76,9 @@ impl Action {
 }
 
 impl RunNow {
-    pub(crate) fn validate(&self, deploy: &Deploy) -> Result<(), ApiError> {
+    pub(crate) fn validate(&self, deploy: &Deploy, now: Millis) -> Result<(), ApiError> {
         ensure(serde_json::json!(self).to_string().len() <= MAX_RUN_BYTES, "a run has at most 32 KiB")?;
+        ensure(self.run_at.is_none_or(|time| time <= now + MAX_DELAY), "runAt: at most 30 days ahead")?;
         self.run_id.iter().try_for_each(|id| check_id("runId", id, 100, "_-.:@"))?;
         if let Some(resources) = &self.resources {
             resources.validate()?;

@@ -242,7 +242,7 @@ impl Deploy {
     }
 
     /// Checks it, and fills in `healthcheck` from the older members.
-    pub(crate) fn validate(&mut self, request: &Request) -> Result<(), ApiError> {
+    pub(crate) fn validate(&mut self, request: &Request, now: Millis) -> Result<(), ApiError> {
         check_id("deploy id", &self.id, 50, "_.")?;
         self.resources().validate()?;
         self.validate_command()?;
@@ -255,7 +255,7 @@ impl Deploy {
         )?;
         if let Some(run) = &self.run_immediately {
             ensure(!request.is_long_running(), "runImmediately: not for SERVICE or WORKER")?;
-            run.validate(self)?;
+            run.validate(self, now)?;
         }
         let steps = self.steps();
         ensure(steps.size > 0, "a step of a deploy must have at least 1 instance")?;

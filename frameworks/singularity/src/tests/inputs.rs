@@ -39,7 +39,10 @@ fn deep_nesting_is_refused() {
     assert_eq!(Rig::new("").0.request(&request, &Default::default()).status, 400);
 }
 
-fn calls() -> Vec<(&'static str, &'static str, Value)> {
+/// A method, a path and a body.
+type ApiCall = (&'static str, &'static str, Value);
+
+fn calls() -> Vec<ApiCall> {
     let container = json!({ "type": "DOCKER", "docker": { "image": "a", "network": "BRIDGE", "portMappings": [{ "containerPort": 1, "hostPortType": "FROM_OFFER", "hostPort": 0 }] } });
     let members = json!({
         "containerInfo": container, "healthcheck": { "uri": "/", "portIndex": 0, "startupDelaySeconds": 0, "maxRetries": 1 },
@@ -85,6 +88,41 @@ fn leaves<'a>(value: &'a mut Value, found: &mut Vec<&'a mut Value>) {
     }
 }
 
+fn leaves_of(calls: &mut [ApiCall]) -> Vec<&mut Value> {
+    let mut found = Vec::new();
+    calls.iter_mut().for_each(|(_, _, body)| leaves(body, &mut found));
+    found
+}
+
+/// The bits of `fates` choose the agents, the tasks that fail, and the time between the calls.
+fn assert_no_server_error(calls: Vec<ApiCall>, fates: u64) {
+    let mut rig = Rig::new("");
+    for (number, (method, path, body)) in calls.into_iter().enumerate() {
+        let (status, response) = rig.call(method, path, body);
+        assert!(status < 500, "{method} {path}: {status} {response}");
+        let fate = fates >> (3 * number);
+        let tasks = rig.start(if fate & 1 == 0 { "a" } else { "b" });
+        if let Some(task) = tasks.first().filter(|_| fate & 6 == 0) {
+            rig.0.update(task, TaskState::Failed);
+        }
+        rig.reap();
+        rig.0.advance(secs(fate % 7 * 20));
+        rig.0.fail_over();
+        rig.get("state");
+    }
+}
+
+#[test]
+fn largest_numbers_cause_no_overflow() {
+    for (position, _) in leaves_of(&mut calls()).iter().enumerate().filter(|(_, leaf)| leaf.is_number()) {
+        for largest in [u32::MAX.into(), u64::MAX] {
+            let mut calls = calls();
+            *leaves_of(&mut calls)[position] = largest.into();
+            assert_no_server_error(calls, u64::MAX);
+        }
+    }
+}
+
 fn odd_value() -> impl Strategy<Value = Value> {
     let fixed = json!([null, true, false, 0, 1, -1, 65535, u32::MAX, u64::MAX, 1e300, "", "app", "job", [], {}, [[1]]]);
     prop_oneof![4 => prop::sample::select(fixed.as_array().unwrap().clone()), 1 => ".{0,12}".prop_map(Value::from)]
@@ -97,23 +135,9 @@ proptest! {
     fn mutated_requests_cause_no_panic(mutations in prop::collection::vec((any::<prop::sample::Index>(), odd_value()), 1..5), fates: u64) {
         let mut calls = calls();
         for (position, value) in mutations {
-            let mut all = Vec::new();
-            calls.iter_mut().for_each(|(_, _, body)| leaves(body, &mut all));
-            **position.get_mut(&mut all) = value;
+            **position.get_mut(&mut leaves_of(&mut calls)) = value;
         }
-        let mut rig = Rig::new("");
-        for (number, (method, path, body)) in calls.into_iter().enumerate() {
-            prop_assert!(rig.call(method, path, body).0 < 500);
-            let fate = fates >> (3 * number);
-            let tasks = rig.start(if fate & 1 == 0 { "a" } else { "b" });
-            if let Some(task) = tasks.first().filter(|_| fate & 6 == 0) {
-                rig.0.update(task, TaskState::Failed);
-            }
-            rig.reap();
-            rig.0.advance(secs(fate % 7 * 20));
-            rig.0.fail_over();
-            rig.get("state");
-        }
+        assert_no_server_error(calls, fates);
     }
 
     #[test]

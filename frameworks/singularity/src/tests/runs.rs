@@ -57,6 +57,21 @@ fn on_demand_runs_obey_their_limits() {
 }
 
 #[test]
+fn run_is_at_most_30_days_ahead() {
+    let mut rig = Rig::new("");
+    rig.request(json!({ "requestType": "ON_DEMAND" }));
+    let limit = 1_767_225_600_000_u64 + 30 * 24 * 3600 * 1000;
+    rig.deploy("v1", json!({ "runImmediately": { "runAt": limit } }));
+    let run = json!({ "runAt": limit + 1 });
+    let deploy_with_run = json!({ "deploy": deploy("v2", json!({ "runImmediately": run })) });
+    for (path, body) in [("requests/request/app/run", run), ("deploys", deploy_with_run)] {
+        let (status, message) = rig.call("POST", path, body);
+        assert!(status == 400 && message.as_str().unwrap().contains("30 days"), "{path}: {status} {message}");
+    }
+    assert_eq!(rig.get("tasks/scheduled/ids")[0]["nextRunAt"], limit);
+}
+
+#[test]
 fn arguments_stay_text_and_later_variables_win() {
     let mut rig = Rig::new("");
     rig.request(json!({ "requestType": "ON_DEMAND" }));
