@@ -18,7 +18,7 @@ use libprocess::{
     http::{Reader, Request},
     time::secs,
 };
-use mesos_access::{Approver, Caller, acl::Action, policy::Grant, security::Security};
+use mesos_access::{Approver, Caller, acl::Action, policy::Grant, security::awaits_policy};
 use mesos_detector::Detector;
 use reqwest::{Client, Url};
 use serde_json::Value;
@@ -198,7 +198,7 @@ impl Upstream {
 /// The masters would give a member only the tasks of its roles.
 fn require_viewer(node: &Node) -> Result<(), Exit> {
     let Some(principal) = node.principal() else { return Ok(()) };
-    if node.gate::<Security>().is_some_and(|gate| !gate.has_policy()) {
+    if awaits_policy(node) {
         return Err(Exit::failed("the masters have not sent the access policy yet"));
     }
     let approver = Approver::on(node).for_caller(&Caller::new(Some(&principal), false));

@@ -14,7 +14,10 @@ use libprocess::{
     prelude::*,
     router::Routing,
 };
-use mesos_access::security::Security;
+use mesos_access::{
+    Caller,
+    security::{Security, awaits_policy},
+};
 
 use self::{calls::Service, handler::Handler};
 use crate::{Error, keys::Keys, membership, messages::ToBackend, protocol::ROUTE};
@@ -105,6 +108,10 @@ enum Message {
     StopAccepting(Reply<()>),
 }
 
+fn no_policy() -> Error {
+    Error::unavailable("this API node has not received the access policy; check that the Mesos masters are reachable")
+}
+
 impl Actor for Api {
     type Args = Args;
     type Message = Message;
@@ -118,9 +125,12 @@ impl Actor for Api {
         // The handlers check the grants of each topic.
         Security::of(&ctx.node()).trust_handler(ROUTE);
         ctx.route(ROUTE, Access::Write, "allocate, read, write, acknowledge and dispose.", Message::Call);
-        ctx.route("/events/ready", Access::Open, "Succeeds while this node has a back end.", |_, reply| {
-            Message::Ready(reply)
-        });
+        ctx.route(
+            "/events/ready",
+            Access::Open,
+            "Succeeds while this node has a back end and the access policy.",
+            |_, reply| Message::Ready(reply),
+        );
         ctx.route("/events/openapi.json", Access::Open, "Describes the API.", |_, reply| Message::Describe(reply));
         ctx.join_shutdown(Phase::StopAccepting, Message::StopAccepting);
         ctx.after(secs(1), Key("file"), Message::ReadFile);
@@ -132,6 +142,9 @@ impl Actor for Api {
             Message::Call(_, reply) | Message::Ready(reply) if self.is_stopping => {
                 reply.send(Error::unavailable("this API node is shutting down").into());
             }
+            Message::Call(request, reply) if awaits_policy(&ctx.node()) && !Caller::of(&request).holds_key() => {
+                reply.send(no_policy().into());
+            }
             Message::Call(request, reply) => {
                 if let Err(refused) = self.handlers.pid().tell(handler::Message::Call(request, reply))
                     && let handler::Message::Call(_, reply) = refused.into_inner()
@@ -140,6 +153,7 @@ impl Actor for Api {
                 }
             }
             Message::Ready(reply) if self.args.service.backends.is_empty() => reply.send(calls::no_backend().into()),
+            Message::Ready(reply) if awaits_policy(&ctx.node()) => reply.send(no_policy().into()),
             Message::Ready(reply) => reply.send(Response::text("ready")),
             Message::Describe(reply) => reply.send(Response::json(&openapi::description())),
             Message::ReadFile => {

@@ -11,6 +11,7 @@ use libprocess::{
     prelude::*,
     testing::{Sim, seeds, simulate},
 };
+use mesos_access::security::Security;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -274,5 +275,22 @@ fn key_is_rotated_and_a_missing_one_skips_nothing() {
         assert_eq!(batch["events"].as_array().unwrap().len(), 1);
         let (status, error) = rig.call("read", json!({ "cookie": batch["cookie"] })).await;
         assert!(status == 422 && error["message"].as_str().unwrap().contains("record 1 of orders-0 needs a key"), "{error}");
+    });
+}
+
+#[test]
+fn only_key_holders_are_served_before_the_policy() {
+    simulate(seeds(1), async |sim| {
+        let rig = Rig::start(&sim).await;
+        let node = &rig.apis[0];
+        node.set_gate(Security::for_client());
+        let allocate = || Request::post("/events/v1/allocate", &json!({ "topic": "orders", "mode": "write" }));
+        assert_eq!(node.serve(allocate()).await.status, 503);
+        assert_eq!(node.serve(Request::get("/events/ready")).await.status, 503);
+        rig.allocate("write").await;
+
+        Security::of(node).set_policy(Default::default());
+        assert_eq!(node.serve(allocate()).await.status, 200);
+        assert_eq!(node.serve(Request::get("/events/ready")).await.status, 200);
     });
 }

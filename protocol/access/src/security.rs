@@ -239,6 +239,12 @@ impl Gate for Security {
     }
 }
 
+/// Whether a node has a gate, but no policy yet. Until it arrives, an [`Approver`] takes every caller as unrestricted.
+#[doc(hidden)]
+pub fn awaits_policy(node: &Node) -> bool {
+    node.gate::<Security>().is_some_and(|gate| !gate.has_policy())
+}
+
 /// Logs a change with the caller that asked for it.
 pub fn audit(request: &Request, action: &str, object: impl std::fmt::Display) {
     let (caller, uid) = (request.asked_by(), request.socket_owner());

@@ -1,16 +1,19 @@
 //! The driver's leader election, request forwarding and deferred acknowledgements.
 
+use futures_util::future::join;
 use libprocess::{
     Node,
     http::{Request, Response, Writer, pipe},
     testing::{seeds, simulate},
 };
+use mesos_access::security::Security;
 use mesos_driver::{
     Flags,
     leader::{Election, HttpCall, Leadership},
     prelude::*,
 };
 use mesos_kit::Cluster;
+use serde_json::json;
 
 /// Answers with a stream that names its node and the caller, and stays open. A DELETE makes it abdicate.
 struct Streamer(Vec<Writer>);
@@ -63,6 +66,36 @@ fn followers_forward_streams_and_take_over() {
         assert_eq!(nodes[1].serve(Request::get("/api")).await.status, 503);
         assert_eq!(nodes[1].serve(Request::get("/ping")).await.body, b"pong");
     });
+}
+
+#[test]
+fn request_before_the_policy_obeys_it() {
+    for (has_users, early_status, later_status) in [(false, 200, 200), (true, 503, 401)] {
+        simulate(seeds(20).quick(2), async move |sim| {
+            let cluster = Cluster::new(&sim).start().await;
+            if has_users {
+                let operator = sim.node("10.0.8.1:1").role(libprocess::Role::Operator).start().await;
+                let user = json!({ "name": "admin", "grants": [{ "level": "administrator" }] });
+                let request = Request::post("/master/users/add", &user);
+                assert_eq!(operator.fetch(cluster.master().address(), request, secs(30)).await.unwrap().status, 200);
+            }
+            // The first becomes the leader, and the second follows it.
+            for address in ["10.0.2.1:80", "10.0.2.2:80"] {
+                let node = sim.node(address).role(libprocess::Role::Framework).start().await;
+                node.set_gate(Security::for_client());
+                sim.network().cut(&node);
+                mesos_driver::join(&node, Flags::of_master(cluster.master_list())).await.unwrap();
+                Election::new("streamer", "test").route("/api", "Streams.").start::<Streamer, _>(&node, ()).await.unwrap();
+                let reconnect = async {
+                    sim.clock().advance(secs(1)).await;
+                    sim.network().heal();
+                };
+                let (early, ()) = join(node.serve(Request::post("/api", &())), reconnect).await;
+                assert_eq!(early.status, early_status, "{address}");
+                assert_eq!(node.serve(Request::post("/api", &())).await.status, later_status, "{address}");
+            }
+        });
+    }
 }
 
 /// Runs one task, and acknowledges only every second delivery.

@@ -1,13 +1,13 @@
 //! The actor that competes for the lease, supervises the leading actor and routes requests to it.
 
-use std::{collections::VecDeque, net::SocketAddr, time::Duration};
+use std::{collections::VecDeque, iter, net::SocketAddr, time::Duration};
 
 use libprocess::{
-    Actor, Context, Exit, ExitNotice, Inspection, Key, Pid, SpawnError,
+    Actor, Context, Exit, ExitNotice, Inspection, Key, Node, Pid, SpawnError,
     http::Access,
     time::{millis, secs},
 };
-use mesos_access::security::Security;
+use mesos_access::security::{Security, awaits_policy};
 use serde_json::json;
 
 use super::{Election, HttpCall, Leadership, proxy, sections};
@@ -46,14 +46,39 @@ enum State<M: 'static> {
     Leading { lease: Lease, actor: Pid<M> },
 }
 
+/// The node that admitted a request.
+enum Source {
+    ThisNode { by_role: bool },
+    OtherNode,
+}
+
+/// A request that waits for a leader, or for the access policy.
+struct Waiting {
+    call: HttpCall,
+    source: Source,
+    deadline: Duration,
+}
+
+impl Waiting {
+    /// Returns the call, or refuses it if the current policy does not allow it.
+    fn authorized(self, node: &Node) -> Option<HttpCall> {
+        if let Source::ThisNode { by_role } = self.source
+            && let Err(refusal) = proxy::check_policy(node, &self.call.request, by_role)
+        {
+            self.call.reply.send(refusal);
+            return None;
+        }
+        Some(self.call)
+    }
+}
+
 pub(super) struct Candidate<A: Actor, C> {
     election: Election,
     store: Store,
     config: C,
     state: State<A::Message>,
     restarts: Backoff,
-    /// Requests that wait for a leader, with their deadlines.
-    waiting: VecDeque<(Duration, HttpCall)>,
+    waiting: VecDeque<Waiting>,
 }
 
 impl<A, C> Actor for Candidate<A, C>
@@ -104,14 +129,15 @@ where
             Message::Request(call) => self.admit(call, false, ctx).await,
             Message::ByRole(call) => self.admit(call, true, ctx).await,
             Message::Forwarded(mut call) => match proxy::unwrap(&ctx.node(), &mut call.request) {
-                Ok(()) if matches!(self.state, State::Leading { .. }) => self.enqueue(call, ctx),
+                Ok(()) if matches!(self.state, State::Leading { .. }) => self.enqueue(call, Source::OtherNode, ctx),
                 Ok(()) => call.reply.send(proxy::error(503, "the leader is changing; retry shortly")),
                 Err(refusal) => call.reply.send(refusal),
             },
             Message::Ping(call) => call.reply.send(proxy::pong(&call.request)),
             Message::Sections(call) => sections::serve(&ctx.node(), call),
             Message::ExpireWaiting => {
-                while let Some((_, call)) = self.waiting.pop_front_if(|(deadline, _)| *deadline <= ctx.clock().now()) {
+                while let Some(Waiting { call, .. }) = self.waiting.pop_front_if(|first| first.deadline <= ctx.clock().now())
+                {
                     call.reply.send(proxy::error(503, "no leader is elected; check that the Mesos masters are reachable"));
                 }
             }
@@ -214,26 +240,28 @@ where
 
     async fn admit(&mut self, mut call: HttpCall, by_role: bool, ctx: &mut Context<Self>) {
         match proxy::authorize(&ctx.node(), &mut call.request, by_role).await {
-            Ok(()) => self.enqueue(call, ctx),
+            Ok(()) => self.enqueue(call, Source::ThisNode { by_role }, ctx),
             Err(refusal) => call.reply.send(refusal),
         }
     }
 
-    fn enqueue(&mut self, call: HttpCall, ctx: &Context<Self>) {
+    fn enqueue(&mut self, call: HttpCall, source: Source, ctx: &Context<Self>) {
         if self.waiting.len() >= MAX_WAITING {
             return call.reply.send(proxy::error(503, "too many requests are waiting for a leader; retry later"));
         }
-        self.waiting.push_back((ctx.clock().now() + MAX_WAIT, call));
+        self.waiting.push_back(Waiting { call, source, deadline: ctx.clock().now() + MAX_WAIT });
     }
 
     fn dispatch(&mut self, ctx: &Context<Self>) {
         let node = ctx.node();
+        if awaits_policy(&node) {
+            return;
+        }
+        let calls = iter::from_fn(|| self.waiting.pop_front()).filter_map(|waiting| waiting.authorized(&node));
         match &self.state {
             State::NoLeader => {}
-            State::Following(leader) => self.waiting.drain(..).for_each(|(_, call)| proxy::forward(&node, *leader, call)),
-            // Until the policy arrives, the leading actor would take every caller as unrestricted.
-            State::Leading { .. } if node.gate::<Security>().is_some_and(|gate| !gate.has_policy()) => {}
-            State::Leading { actor, .. } => self.waiting.drain(..).for_each(|(_, call)| proxy::deliver(&node, actor, call)),
+            State::Following(leader) => calls.for_each(|call| proxy::forward(&node, *leader, call)),
+            State::Leading { actor, .. } => calls.for_each(|call| proxy::deliver(&node, actor, call)),
         }
     }
 }

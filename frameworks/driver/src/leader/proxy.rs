@@ -7,7 +7,7 @@ use libprocess::{
     http::{Principal, Request, Response},
     time::secs,
 };
-use mesos_access::{Approver, Caller, acl::Action};
+use mesos_access::{Approver, Caller, acl::Action, security::Security};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -48,19 +48,34 @@ pub(super) fn pong(request: &Request) -> Response {
 }
 
 pub(super) async fn authorize(node: &Node, request: &mut Request, by_role: bool) -> Result<(), Response> {
-    let require = |request: &Request, action| match by_role {
-        true => Ok(()),
-        false => Approver::of(node, request).check_all(action).map_err(|denied| error(403, &denied.to_string())),
-    };
-    if matches!(request.method.as_str(), "GET" | "HEAD") {
-        return require(request, Action::ViewFrameworks).and_then(|()| require(request, Action::ViewTasks));
+    if is_read(request) {
+        return check_policy(node, request, by_role);
     }
     node.require_write(request).await?;
-    require(request, Action::Administer)?;
+    check_policy(node, request, by_role)?;
     request.restricted_user().map_or(Ok(()), |user| Err(user.refuse(&format!("{} {}", request.method, request.path))))?;
     let (principal, uid) = (request.peer_principal(), request.socket_owner());
     tracing::info!(target: "audit", caller = request.asked_by(), principal, uid, method = request.method, path = request.path, "API call");
     Ok(())
+}
+
+fn is_read(request: &Request) -> bool {
+    matches!(request.method.as_str(), "GET" | "HEAD")
+}
+
+/// Checks a request against the current policy, which may have arrived or changed since it passed the node's gate.
+pub(super) fn check_policy(node: &Node, request: &Request, by_role: bool) -> Result<(), Response> {
+    // Without users, the gate has not looked at the caller's password, so a 401 or 403 could be wrong.
+    if request.role.is_none() && request.principal.is_none() && Security::of(node).policy().enforced {
+        return Err(error(503, "this node received the access policy after the request; send the request again"));
+    }
+    if by_role {
+        return Ok(());
+    }
+    let required: &[Action] =
+        if is_read(request) { &[Action::ViewFrameworks, Action::ViewTasks] } else { &[Action::Administer] };
+    let approver = Approver::of(node, request);
+    required.iter().try_for_each(|action| approver.check_all(*action)).map_err(|denied| error(403, &denied.to_string()))
 }
 
 /// Hands a request to the leading actor on this node.

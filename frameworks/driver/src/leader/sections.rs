@@ -1,7 +1,7 @@
 //! The frameworks that announce a section of the web UI. A framework's page cannot ask a master, which is another origin.
 
 use libprocess::{Exit, Node, http::Response, time::secs};
-use mesos_access::{Approver, security::Security};
+use mesos_access::{Approver, security::awaits_policy};
 use mesos_protocol::{framework::FrameworkInfo, roles::Role};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -38,8 +38,7 @@ pub(super) fn serve(node: &Node, HttpCall { request, reply }: HttpCall) {
 }
 
 async fn fetch(node: &Node) -> Result<Vec<Section>, Exit> {
-    // Until the policy arrives, every caller counts as unrestricted.
-    if node.gate::<Security>().is_some_and(|gate| !gate.has_policy()) {
+    if awaits_policy(node) {
         return Err(Exit::failed("the masters have not sent the access policy yet"));
     }
     cluster::read_master(node, "/master/ui/sections", secs(2)).await
