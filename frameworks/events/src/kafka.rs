@@ -79,7 +79,8 @@ impl Kafka {
         Ok(Connection(cell))
     }
 
-    /// The client would wait for ever for a host that has vanished, so a timeout replaces all connections.
+    /// The client would wait for ever for a host that has vanished, so a timeout replaces all connections. So does a wrong
+    /// leader: the client keeps its cached metadata if the former leader accepts connections again.
     async fn call<T>(&self, request: impl Future<Output = Result<T, KafkaError>>) -> Result<T, Error> {
         let used = self.connections.lock().clone();
         let why = match tokio::time::timeout(TIMEOUT, request).await {
@@ -88,16 +89,27 @@ impl Kafka {
                 let advice = "Kafka may have deleted old events; allocate a new session";
                 return Err(Error::new(410, format!("the partition does not have this position; {advice}")));
             }
-            Ok(Err(error)) => root_cause(error),
-            Err(_) => {
-                let mut current = self.connections.lock();
-                if Arc::ptr_eq(&current, &used) {
-                    *current = Arc::default();
+            Ok(Err(error)) => {
+                let cause = root_cause(error);
+                if cause.contains(&ProtocolError::NotLeaderOrFollower.to_string()) {
+                    self.replace_connections(&used);
                 }
+                cause
+            }
+            Err(_) => {
+                self.replace_connections(&used);
                 format!("no response within {TIMEOUT:?}")
             }
         };
         Err(Error::unavailable(format!("Kafka at {} has failed: {why:.500}", self.brokers.join(","))))
+    }
+
+    /// Does nothing if another call has replaced `used` already.
+    fn replace_connections(&self, used: &Arc<Connections>) {
+        let mut current = self.connections.lock();
+        if Arc::ptr_eq(&current, used) {
+            *current = Arc::default();
+        }
     }
 }
 
@@ -170,5 +182,28 @@ impl Log for Kafka {
         let connection = self.connection(partition, Purpose::Watch).await?;
         let (_, end) = self.call(connection.fetch_records(end as i64, 1..2, WATCH_MILLIS)).await?;
         Ok(end as u64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rskafka::client::error::RequestContext;
+
+    use super::*;
+
+    #[test]
+    fn wrong_leader_replaces_the_client() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        for (protocol_error, is_kept) in
+            [(ProtocolError::NotLeaderOrFollower, false), (ProtocolError::NotEnoughReplicas, true)]
+        {
+            let kafka = Kafka::new(Vec::new());
+            let before = kafka.connections.lock().clone();
+            let request = RequestContext::Partition("orders".into(), 0);
+            let error =
+                KafkaError::ServerError { protocol_error, error_message: None, request, response: None, is_virtual: true };
+            assert_eq!(runtime.block_on(kafka.call::<()>(async { Err(error) })).unwrap_err().status, 503);
+            assert_eq!(Arc::ptr_eq(&before, &kafka.connections.lock()), is_kept);
+        }
     }
 }
