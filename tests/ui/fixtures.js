@@ -17,6 +17,12 @@ export async function useCheckout(context) {
   });
 }
 
+/** Chromium may fetch a page's icon after the tab has moved to another origin, whose policy then blocks it. */
+function isIconOfEarlierPage(message) {
+  const icon = /'(http\S+\/ui\/icon\.svg)'.* Content Security Policy/.exec(message.text())?.[1];
+  return icon !== undefined && !message.location().url.startsWith(`${new URL(icon).origin}/`);
+}
+
 export const test = base.extend({
   /** Files share one cluster, unless they set this to a value of their own, which makes Playwright start a new worker. */
   clusterGroup: ["shared", { scope: "worker", option: true }],
@@ -40,10 +46,11 @@ export const test = base.extend({
     async ({ context, page }, use) => {
       const [errors, expected] = [[], []];
       await useCheckout(context);
-      page.on(
-        "console",
-        (message) => message.type() === "error" && errors.push(`${message.text()} (${message.location().url})`),
-      );
+      page.on("console", (message) => {
+        if (message.type() === "error" && !isIconOfEarlierPage(message)) {
+          errors.push(`${message.text()} (${message.location().url})`);
+        }
+      });
       page.on("pageerror", (error) => errors.push(error.stack));
       await use(expected);
       expect(errors.filter((error) => !expected.some((pattern) => pattern.test(error)))).toEqual([]);
