@@ -14,10 +14,15 @@ import { promisify } from "node:util";
 export const REPOSITORY = fileURLToPath(new URL("../..", import.meta.url));
 const MESOS = process.env.CONFORMANCE_PROGRAM ?? join(REPOSITORY, "target/debug/mesos");
 
+/** A daemon binds its port some time after it was chosen, so no port is tried twice. */
+const triedPorts = new Set();
+
 /** A port that is free for TCP and UDP, below the range that the kernel picks from. */
 async function freePort() {
   for (;;) {
     const port = 10_000 + Math.floor(Math.random() * 9000);
+    if (triedPorts.has(port)) continue;
+    triedPorts.add(port);
     const [tcp, udp] = [createServer().listen(port, "127.0.0.1"), createSocket("udp4").bind(port, "127.0.0.1")];
     const bound = await Promise.allSettled([once(tcp, "listening"), once(udp, "listening")]);
     await Promise.all([tcp, udp].map((socket) => new Promise((closed) => socket.close(closed))));
