@@ -3,13 +3,18 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use libprocess::os::blocking::wait;
-use mesos_conformance::{Room, binary, docker, http, ports, workspace};
+use mesos_conformance::{Room, binary, docker, ports, workspace};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::masters::{Site, TIMEOUT};
+
+const MASTER: &str = "127.0.0.1:5050";
+const AGENT: &str = "127.0.0.1:5051";
 
 fn fixture(name: &str) -> PathBuf {
     workspace::root().join("tests/fixtures").join(name)
@@ -63,6 +68,61 @@ fn master_log_1_and_backup_2_open() {
     }
 }
 
+/// Unpacks a release's `cluster.tar.gz`. The files name the default ports, so the test runs again in a network namespace,
+/// and gets the directory only there.
+fn unpack_cluster(release: &str, from_backup: bool) -> Option<Room> {
+    if !docker::isolate() {
+        return None;
+    }
+    let room = Room::new(binary::mesos());
+    let archive = fs::File::open(fixture(release).join("cluster.tar.gz")).unwrap();
+    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(room.path("")).unwrap();
+    if from_backup {
+        fs::remove_dir_all(room.path("master")).unwrap();
+        assert_eq!(room.run(&["registry", "restore", "backup", "--work_dir=master"], TIMEOUT).status, 0);
+    }
+    Some(room)
+}
+
+/// Repeats a GET request until it succeeds with JSON that satisfies `holds`, and returns that.
+fn poll(room: &Room, curl_flags: &[&str], address: &str, path: &str, holds: &dyn Fn(&Value) -> bool) -> Value {
+    let deadline = Instant::now() + 2 * TIMEOUT;
+    loop {
+        let mut curl = room.command_at("curl", &["-fsS", "--noproxy", "*", &format!("http://{address}{path}")]);
+        curl.args(curl_flags);
+        let ended = room.launch(curl).wait(TIMEOUT);
+        if ended.status == 0 {
+            let body: Value = serde_json::from_str(&ended.stdout).unwrap();
+            if holds(&body) {
+                return body;
+            }
+        }
+        assert!(Instant::now() < deadline, "{path}: {}{}", ended.stdout, ended.stderr);
+        thread::sleep(Duration::from_millis(200));
+    }
+}
+
+/// The ids of the running tasks in a response of `/master/tasks`.
+fn running(tasks: &Value) -> Vec<String> {
+    let tasks = tasks["tasks"].as_array().unwrap().iter().filter(|task| task["state"] == "TASK_RUNNING");
+    tasks.map(|task| task["id"].as_str().unwrap().to_owned()).collect()
+}
+
+/// The value at a JSON pointer in each element of an array.
+fn column(array: &Value, pointer: &str) -> Value {
+    array.as_array().unwrap().iter().map(|element| element.pointer(pointer).cloned().unwrap_or_default()).collect()
+}
+
+/// Waits for the contents of `rows` on a task's volume. It is read through the sandbox, wherever the agent keeps the volume.
+fn assert_rows(room: &Room, agent_state: &Value, task: &str, expected: &str) {
+    let frameworks = agent_state["frameworks"].as_array().unwrap();
+    let executors = frameworks.iter().flat_map(|framework| framework["executors"].as_array());
+    let executor = executors.flatten().find(|executor| executor["id"] == task).unwrap();
+    let rows = Path::new(executor["directory"].as_str().unwrap()).join("data/rows");
+    let read_rows = || fs::read_to_string(&rows).unwrap_or_default();
+    assert!(room.eventually(TIMEOUT, || read_rows() == expected), "{} holds {:?}", rows.display(), read_rows());
+}
+
 #[test]
 fn cluster_of_0_2_0_opens() {
     open_cluster_of_0_2_0(false);
@@ -75,23 +135,12 @@ fn backup_of_0_2_0_opens() {
 
 /// Starts all daemons on the files that `0.2.0/README.md` describes. To the agent, this is a reboot.
 fn open_cluster_of_0_2_0(from_backup: bool) {
-    const MASTER: &str = "127.0.0.1:5050";
     const MARATHON: &str = "127.0.0.1:8080";
     const CHRONOS: &str = "127.0.0.1:4400";
     const AGENT_ID: &str = "ea592101-fbdc-4d36-9ae1-29bbbc15cfb1-S0";
     const DB_INSTANCE: &str = "shop_db.instance-9cf3263b-c602-4627-a9c8-ede47c58e589";
 
-    // The files name the default ports.
-    let Some(mesos) = docker::isolate().then(binary::mesos) else {
-        return;
-    };
-    let room = Room::new(mesos);
-    let archive = fs::File::open(fixture("0.2.0/cluster.tar.gz")).unwrap();
-    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(room.path("")).unwrap();
-    if from_backup {
-        fs::remove_dir_all(room.path("master")).unwrap();
-        assert_eq!(room.run(&["registry", "restore", "backup", "--work_dir=master"], TIMEOUT).status, 0);
-    }
+    let Some(room) = unpack_cluster("0.2.0", from_backup) else { return };
     let agent_dir = format!("--work_dir={}", room.path("agent").display());
     let resources = "--resources=cpus:4;mem:2048;disk:1000";
     let _daemons = [
@@ -100,37 +149,18 @@ fn open_cluster_of_0_2_0(from_backup: bool) {
         room.start(&["marathon", "--master", MASTER, "--mesos_role", "db"]),
         room.start(&["chronos", "--master", MASTER]),
     ];
-    let until = |address: &str, path: &str, holds: &dyn Fn(&Value) -> bool| {
-        let mut last = Value::Null;
-        let held = room.eventually(2 * TIMEOUT, || {
-            let Some(answer) = http::get(address, path, TIMEOUT).ok().filter(|answer| answer.status == 200) else {
-                return false;
-            };
-            last = serde_json::from_str(&answer.body).unwrap();
-            holds(&last)
-        });
-        assert!(held, "{path}: {last:#}");
-        last
-    };
+    let until = |address: &str, path: &str, holds: &dyn Fn(&Value) -> bool| poll(&room, &[], address, path, holds);
     let get = |address: &str, path: &str| until(address, path, &|_| true);
 
     // Every task of the fixture has ended, so those that the master shows as running are new.
-    let running = |tasks: &Value| -> Vec<String> {
-        let tasks = tasks["tasks"].as_array().unwrap().iter().filter(|task| task["state"] == "TASK_RUNNING");
-        tasks.map(|task| task["id"].as_str().unwrap().to_owned()).collect()
-    };
     let tasks = running(&until(MASTER, "/master/tasks", &|tasks| running(tasks).len() == 4));
     let count = |prefix: &str| tasks.iter().filter(|id| id.starts_with(prefix)).count();
     assert_eq!([DB_INSTANCE, "shop_web.", "pair."].map(count), [1, 2, 1], "{tasks:?}");
 
-    // Each start of /shop/db appends a line. It is read through the sandbox, wherever the agent keeps the volume.
+    // Each start of /shop/db appends a line.
     let db = tasks.iter().find(|id| id.starts_with(DB_INSTANCE)).unwrap();
-    let agent = get("127.0.0.1:5051", "/state");
-    let executors = agent["frameworks"].as_array().unwrap().iter().flat_map(|framework| framework["executors"].as_array());
-    let executor = executors.flatten().find(|executor| executor["id"] == *db).unwrap();
-    let rows = Path::new(executor["directory"].as_str().unwrap()).join("data/rows");
-    let read_rows = || fs::read_to_string(&rows).unwrap_or_default();
-    assert!(room.eventually(TIMEOUT, || read_rows() == "row\nrow\n"), "{} holds {:?}", rows.display(), read_rows());
+    let agent = get(AGENT, "/state");
+    assert_rows(&room, &agent, db, "row\nrow\n");
     assert_eq!((&agent["id"], &agent["attributes"]["rack"]), (&json!(AGENT_ID), &json!("r1")));
 
     let state = get(MASTER, "/master/state");
@@ -167,6 +197,90 @@ fn open_cluster_of_0_2_0(from_backup: bool) {
 }
 
 #[test]
+fn cluster_of_0_3_0_opens() {
+    open_cluster_of_0_3_0(false);
+}
+
+#[test]
+fn backup_of_0_3_0_opens() {
+    open_cluster_of_0_3_0(true);
+}
+
+/// Starts all daemons on the files that `0.3.0/README.md` describes. To the agent, this is a reboot.
+fn open_cluster_of_0_3_0(from_backup: bool) {
+    const BATCH: &str = "127.0.0.1:7070";
+    const SERVICES: &str = "127.0.0.1:7080";
+    const SINGULARITY: &str = "127.0.0.1:7099/singularity/api";
+    const KEY: &str = "--cluster-key=key";
+    const AGENT_ID: &str = "edab0833-4c82-4c3c-82c4-09f8f2956525-S0";
+    const OLD_WORKER: &str = "worker-one-1798637058245-1-node1-DEFAULT";
+
+    let Some(room) = unpack_cluster("0.3.0", from_backup) else { return };
+    let agent_dir = format!("--work_dir={}", room.path("agent").display());
+    let resources = "--resources=cpus:4;mem:2048;disk:1000";
+    let _agent = room.start(&["agent", KEY, "--master", MASTER, &agent_dir, "--hostname=node1", resources]);
+    // No master runs yet, so this refusal comes from the agent's stored policy.
+    crate::deploy::until(&room, &format!("curl -s --noproxy '*' {AGENT}/state | grep 'user name and password'"));
+    let _daemons = [
+        room.start(&["master", KEY, "--work_dir=master"]),
+        room.start(&["start", "services", KEY, "--master", MASTER]),
+        room.start(&["start", "batch", KEY, "--master", MASTER]),
+        // By default, the history would expire two weeks after the fixture was written.
+        room.start(&["start", "singularity", KEY, "--master", MASTER, "--history_age=10000days"]),
+    ];
+    let until = |address: &str, path: &str, holds: &dyn Fn(&Value) -> bool| {
+        poll(&room, &["-u", "admin:sample-password"], address, path, holds)
+    };
+    let get = |address: &str, path: &str| until(address, path, &|_| true);
+
+    // The agent reports the two tasks in its journal as gone, and the frameworks replace them.
+    let tasks = until(MASTER, "/master/tasks", &|tasks| running(tasks).len() == 2 && tasks["tasks"][3].is_object());
+    for id in ["shop-db-0.e8cfbaa07f70-5", OLD_WORKER] {
+        let old = tasks["tasks"].as_array().unwrap().iter().find(|task| task["id"] == id);
+        assert_eq!(old.unwrap()["state"], "TASK_GONE");
+    }
+    // The third line needs the volume, the stack's stored option and the decrypted secret.
+    let db = running(&tasks).into_iter().find(|id| id.starts_with("shop-db-0.")).unwrap();
+    let agent = get(AGENT, "/state");
+    assert_eq!(agent["id"], AGENT_ID);
+    assert_rows(&room, &agent, &db, "hello Zürich\nsalut Zürich\nsalut Zürich\n");
+
+    assert_eq!(get(MASTER, "/master/state")["cluster_id"], "076a50a7-60b5-4571-a821-5e6413655f95");
+    assert_eq!(column(&get(MASTER, "/master/secrets")["secrets"], "/name"), json!(["services/city"]));
+    assert_eq!(column(&get(MASTER, "/master/users")["users"], "/name"), json!(["admin", "member"]));
+    let member = poll(&room, &["-u", "member:sample-password"], MASTER, "/master/auth/whoami", &|_| true);
+    assert_eq!(member["user"]["grants"], json!([{ "level": "member", "role": "eng", "run_as": ["nobody"] }]));
+    let ids = json!([0, 1, 2].map(|n| format!("ad921cc1-a8a1-8151-b20d-2cbd388ae9d8-000{n}")));
+    until(MASTER, "/master/frameworks", &|all| column(&all["frameworks"], "/id") == ids);
+
+    let shop = until(SERVICES, "/v1/stacks/shop", &|shop| shop["services"][0]["instances"][0]["task"] == db);
+    assert_eq!(shop["revision"], 2);
+    assert_eq!(column(&shop["revisions"], "/created"), json!([1_798_637_048, 1_798_637_052]));
+    let volumes = until(SERVICES, "/v1/volumes", &|all| all["volumes"][0]["state"] == "used");
+    assert_eq!(column(&volumes["volumes"], "/id"), json!(["shop.db.0.e8cfbaa07f70-2"]));
+
+    let jobs = get(BATCH, "/v1/jobs");
+    assert_eq!(column(&jobs["jobs"], "/name"), json!(["huge", "lines"]));
+    assert_eq!(column(&jobs["jobs"], "/state"), json!(["queued", "failed"]));
+    let lines = get(BATCH, "/v1/jobs/1/tasks");
+    assert_eq!(column(&lines["tasks"], "/line"), json!(["a", "b", "c"]));
+    assert_eq!(column(&lines["tasks"], "/exit_code"), json!([0, 1, 0]));
+    assert_eq!(lines["tasks"][1]["sandbox"]["executor_id"], "1.d046c65ef969-2");
+
+    let worker = get(SINGULARITY, "/requests/request/worker");
+    assert_eq!(worker["state"], "ACTIVE");
+    assert_eq!(worker["activeDeploy"]["id"], "one");
+    assert_eq!(worker["activeDeploy"]["command"], "sleep 6000");
+    let history = |kind: &str| get(SINGULARITY, &format!("/history/request/worker/{kind}"));
+    assert_eq!(column(&history("requests"), "/eventType"), json!(["CREATED"]));
+    assert_eq!(column(&history("deploys"), "/deployResult/deployState"), json!(["SUCCEEDED"]));
+    assert_eq!(column(&history("tasks"), "/taskId/id"), json!([OLD_WORKER]));
+    for path in ["/agents", "/racks"] {
+        assert_eq!(column(&get(SINGULARITY, path), "/firstSeenAt"), json!([1_798_637_058_245_u64]));
+    }
+}
+
+#[test]
 fn released_journal_opens() {
     let site = Site::new();
     copy("0.1.0/key_value", &site.room.path("store"));
@@ -182,7 +296,8 @@ fn released_journal_opens() {
 /// The build compiles the examples. This keeps their code, apart from comment lines, as it was released.
 #[test]
 fn released_examples_are_unchanged() {
-    for line in fs::read_to_string(fixture("0.1.0/examples.sha256")).unwrap().lines() {
+    let lists = ["0.1.0", "0.3.0"].map(|release| fs::read_to_string(fixture(release).join("examples.sha256")).unwrap());
+    for line in lists.iter().flat_map(|list| list.lines()) {
         let (expected, path) = line.split_once(' ').unwrap();
         let source = fs::read_to_string(workspace::root().join(path)).unwrap();
         let code: String = source.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("//")).collect();

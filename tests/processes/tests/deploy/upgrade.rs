@@ -4,6 +4,7 @@ use std::{fs, path::PathBuf};
 
 use mesos_conformance::{Program, Room, ports, workspace};
 use nix::sys::signal::Signal;
+use serde_json::json;
 
 use super::{SOON, is_full_run, shell, until};
 
@@ -132,11 +133,21 @@ fn agent_of_0_2_0_refuses_secrets() {
     assert!(ended.status == 125 && ended.stderr.contains("upgrade the agent"), "{ended:?}");
 }
 
-/// A rolling upgrade: one master at a time, then the agent under its running tasks, then Marathon and Chronos.
-/// Users can be added once no old master remains.
 #[test]
 fn from_0_2_0() {
-    let Some(site) = &Site::new("0.2.0") else { return };
+    rolling_upgrade("0.2.0");
+}
+
+#[test]
+fn from_0_3_0() {
+    rolling_upgrade("0.3.0");
+}
+
+/// A rolling upgrade: one master at a time, then the agent under its running tasks, then Marathon and Chronos.
+/// Users can be added once no master of 0.2.0 remains.
+fn rolling_upgrade(release: &str) {
+    let Some(site) = &Site::new(release) else { return };
+    let predates_users = release == "0.2.0";
     let Site { old, new, room, .. } = site;
     let list = &site.masters();
     let [marathon_port, chronos_port] = [(); 2].map(|()| ports::free());
@@ -156,11 +167,11 @@ fn from_0_2_0() {
     site.assert_old_clients_work(list);
     let id = site.cluster_id();
     let task = site.start_long_task(list);
-    let web = serde_json::json!({ "id": "web", "cpus": 0.1, "mem": 32, "cmd": site.long_command("web-starts") });
+    let web = json!({ "id": "web", "cpus": 0.1, "mem": 32, "cmd": site.long_command("web-starts") });
     fs::write(room.path("web.json"), web.to_string()).unwrap();
     app("deploy web.json");
     let touch = format!("touch {}", room.path("reported").display());
-    let report = serde_json::json!({ "name": "report", "schedule": "R0//P1D", "disk": 0, "command": touch });
+    let report = json!({ "name": "report", "schedule": "R0//P1D", "disk": 0, "command": touch });
     fs::write(room.path("report.json"), report.to_string()).unwrap();
     job("add report.json");
 
@@ -171,7 +182,7 @@ fn from_0_2_0() {
         new_masters.push(master(new, n));
         until(room, &format!("{new} masters transfer {} --master {list}", site.address(n)));
         site.assert_old_clients_work(list);
-        if n < 2 {
+        if predates_users && n < 2 {
             let refusal = site.add_user(n);
             assert!(refusal.contains("runs an older release"), "{refusal}");
         }
@@ -203,8 +214,70 @@ fn from_0_2_0() {
     until(room, "[ $(wc -l <web-starts) -ge 3 ]");
     app("remove web");
 
-    let _late = site.daemon(old, 4, &["master", "--masters", list]);
-    let add = format!("{new} masters add {} --master {list} 2>&1", site.address(4));
-    until(room, &format!("{{ {add} || true; }} | grep 'runs an older release'"));
+    if predates_users {
+        let _late = site.daemon(old, 4, &["master", "--masters", list]);
+        let add = format!("{new} masters add {} --master {list} 2>&1", site.address(4));
+        until(room, &format!("{{ {add} || true; }} | grep 'runs an older release'"));
+    }
     site.finish_long_task(task);
+}
+
+/// Upgrades a cluster that has a user and a secret, under the running tasks of services, batch and Singularity.
+#[test]
+fn frameworks_and_users_of_0_3_0() {
+    let Some(site) = &Site::new("0.3.0") else { return };
+    let Site { old, new, room, .. } = site;
+    let master = &site.address(0);
+    let [services_port, batch_port, singularity_port] = [(); 3].map(|()| ports::free());
+    let agent =
+        |program| site.daemon(program, 3, &["agent", "--master", master, "--resources=cpus:4;mem:2048", "--keep_tasks"]);
+    let frameworks = |program| {
+        [("services", services_port), ("batch", batch_port), ("singularity", singularity_port)]
+            .map(|(name, port)| site.launch(program, &["start", name, "--master", master, &format!("--port={port}")]))
+    };
+    let client = |words: &str| until(room, &format!("{old} {words} --master {master}"));
+    let singularity = |path: &str, body: serde_json::Value| {
+        let curl = "curl -fsS --noproxy '*' -u 'ada:long enough' -H 'Content-Type: application/json'";
+        until(room, &format!("{curl} -d '{body}' 127.0.0.1:{singularity_port}/singularity/api/{path}"))
+    };
+
+    let old_master = site.daemon(old, 0, &["master"]);
+    let old_agent = agent(old);
+    let old_frameworks = frameworks(old);
+    fs::write(room.path("city"), "Bern").unwrap();
+    client("secret put services/city --file city");
+    let added = site.add_user(0);
+    assert!(added.contains(r#""enforced":true"#), "{added}");
+
+    // The secret is part of the file's name.
+    let web = json!({ "mem": 32, "secrets": { "CITY": "services/city" }, "command": site.long_command("web-$CITY") });
+    fs::write(room.path("shop.json"), json!({ "name": "shop", "services": { "web": web } }).to_string()).unwrap();
+    client("service up shop.json --wait");
+    until(room, &format!("{old} batch submit --master {master} --name long '{}'", site.long_command("job")));
+    singularity("requests", json!({ "id": "worker", "requestType": "WORKER", "instances": 1 }));
+    let resources = json!({ "cpus": 0.1, "memoryMb": 32 });
+    let deploy =
+        json!({ "requestId": "worker", "id": "one", "resources": resources, "command": site.long_command("worker") });
+    singularity("deploys", json!({ "deploy": deploy }));
+    until(room, "cat web-Bern job worker");
+
+    stop(old_master);
+    let _new_master = site.daemon(new, 0, &["master"]);
+    site.assert_old_clients_work(master);
+    stop(old_agent);
+    let _new_agent = agent(new);
+    site.assert_old_clients_work(master);
+    old_frameworks.into_iter().for_each(stop);
+    let _new_frameworks = frameworks(new);
+
+    client("service scale shop 2");
+    singularity("requests", json!({ "id": "worker", "requestType": "WORKER", "instances": 2 }));
+    for starts in ["web-Bern", "worker"] {
+        until(room, &format!("[ $(wc -l <{starts}) -ge 2 ]"));
+        // The first instance was never replaced.
+        assert_eq!(shell(room, &format!("kill -0 $(head -1 {starts}); wc -l <{starts}")), "2\n");
+    }
+    fs::write(room.path("finish"), "").unwrap();
+    client("batch wait long");
+    assert_eq!(shell(room, "wc -l <job"), "1\n");
 }
