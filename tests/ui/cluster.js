@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { mkdtempSync, openSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
@@ -46,9 +46,18 @@ export async function call(method, url, body, headers) {
 
 export const eventually = (check) => expect(check).toPass({ timeout: 60_000, intervals: [200] });
 
+/** Starts the script that kills the processes of a directory when its input closes, even if this process is killed. */
+function startReaper(directory) {
+  const script = join(REPOSITORY, "tests/processes/src/reaper.sh");
+  const reaper = spawn("/bin/sh", [script], { detached: true, stdio: ["pipe", "ignore", "ignore"] });
+  reaper.stdin.write(`${basename(directory)}\n${directory}\n`);
+  return reaper;
+}
+
 export class Cluster {
   directory = mkdtempSync(join(tmpdir(), "mesos-ui-"));
   env = { PATH: process.env.PATH, HOME: this.directory, MESOS_CLUSTER_KEY: join(this.directory, "key") };
+  reaper = startReaper(this.directory);
   processes = [];
   /** Processes by URL. */
   masters = new Map();
@@ -166,6 +175,8 @@ export class Cluster {
   async stop() {
     for (const { child } of this.processes) child.kill(child.spawnargs[1] === "agent" ? "SIGTERM" : "SIGKILL");
     await Promise.all(this.processes.map(({ exited }) => exited));
+    this.reaper.stdin.end();
+    await once(this.reaper, "exit");
     rmSync(this.directory, { recursive: true, force: true });
   }
 }

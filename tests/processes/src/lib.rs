@@ -17,6 +17,7 @@ pub mod mock_server;
 pub mod ports;
 pub mod processes;
 pub mod program;
+mod reaper;
 pub mod registry;
 pub mod room;
 pub mod skip;

@@ -14,13 +14,16 @@ use tempfile::TempDir;
 
 use crate::binary::Mesos;
 use crate::processes::{self, Process};
+use crate::reaper::Reaper;
 use crate::{Program, ports};
 
 static ROOMS: AtomicU64 = AtomicU64::new(1);
 
-/// A test's isolated environment. Dropping it kills everything started in it, also during a panic.
+/// A test's isolated environment. Everything started in it is killed when it is dropped, or when the test is killed.
 #[derive(Debug)]
 pub struct Room {
+    /// First, so that the processes end before their directory is removed.
+    _reaper: Reaper,
     folder: TempDir,
     tag: String,
     mesos: PathBuf,
@@ -44,7 +47,8 @@ impl Room {
         for name in ["etc", "home", "tmp"] {
             fs::create_dir(folder.path().join(name)).unwrap_or_else(|error| panic!("no folder {name}: {error}"));
         }
-        Room { folder, tag, mesos: mesos.path.clone() }
+        let reaper = Reaper::start(&tag, folder.path()).unwrap_or_else(|error| panic!("cannot start the reaper: {error}"));
+        Room { _reaper: reaper, folder, tag, mesos: mesos.path.clone() }
     }
 
     /// A path in the test's directory.
@@ -254,18 +258,4 @@ pub fn length(value: &serde_json::Value) -> usize {
 fn list(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
-}
-
-impl Drop for Room {
-    fn drop(&mut self) {
-        // A process may fork before it is killed, so repeat until none is found.
-        for _ in 0..50 {
-            let left = self.processes();
-            if left.is_empty() {
-                break;
-            }
-            left.iter().for_each(Process::kill);
-            thread::sleep(Duration::from_millis(20));
-        }
-    }
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use mesos_conformance::binary::Mesos;
 use mesos_conformance::{Room, http, ports, processes};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 
 /// An environment that runs the shell, to test the harness without `mesos`.
 fn shell() -> Room {
@@ -26,6 +28,32 @@ fn nothing_outlives_a_room_even_if_the_test_panics() {
     }));
     assert!(failed.is_err());
     assert_eq!(processes::of(&tag, Path::new("/does/not/exist")), []);
+}
+
+#[test]
+fn killed_test_leaves_no_daemon() {
+    const VICTIM: &str = "CONFORMANCE_VICTIM";
+    let timeout = Duration::from_secs(60);
+    let room = shell();
+    if std::env::var_os(VICTIM).is_some() {
+        // The last one can be recognised only by its parent.
+        let daemons = room.start(&["-c", "setsid sleep 101 & (sleep 102 &); (cd / && exec env -i sleep 103) & wait"]);
+        daemons.wait(timeout);
+        return;
+    }
+    let words = ["harness::killed_test_leaves_no_daemon", "--exact"];
+    let mut command = room.command_at(std::env::current_exe().unwrap(), &words);
+    command.env(VICTIM, "1");
+    let mut victim = room.launch(command);
+    let mut daemons = Vec::new();
+    victim.wait_until("its daemons run", timeout, |victim| {
+        daemons = [room.processes(), processes::descendants(victim.pid())].concat();
+        ["sleep 101", "sleep 102", "sleep 103"].iter().all(|line| daemons.iter().any(|daemon| daemon.command == *line))
+    });
+
+    killpg(Pid::from_raw(victim.pid()), Signal::SIGKILL).unwrap();
+    let are_gone = || daemons.iter().all(|daemon| daemon.resident() == 0);
+    assert!(room.eventually(timeout, are_gone), "{daemons:#?}");
 }
 
 #[test]
