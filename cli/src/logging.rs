@@ -29,6 +29,10 @@ pub(crate) fn start(cli: &Cli) -> Result<(), String> {
         _ => (&LogFlags::default(), "mesos", COMMAND_FILTER),
     };
     flags.start(&cli.common, program, filter)?;
+    let is_daemon = program != "mesos";
+    if cfg!(unoptimised) && is_daemon {
+        tracing::warn!("this build is not optimised; for real workloads, use `cargo build --release` or a package");
+    }
     cli.config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Tunes the memory allocator: page size, and returning free memory to the OS.
 //!
-//! It is a crate of its own so that release builds optimise it. Its interface is internal to `mesos` and `mesos-bench`.
+//! Its interface is internal to `mesos` and `mesos-bench`.
 
 // The allocator's own functions.
 #![allow(unsafe_code)]

@@ -12,7 +12,6 @@ use tracing_subscriber::{
     fmt::MakeWriter,
     layer::{Context, Filter, SubscriberExt},
     registry::LookupSpan,
-    util::SubscriberInitExt,
 };
 
 pub use tee::to_stderr_and;
@@ -60,7 +59,8 @@ fn install(level: &Level, json: bool, colours: bool, writer: impl for<'a> MakeWr
         true => log.json().with_filter(Raised(filter)).boxed(),
         false => log.with_ansi(colours).with_target(false).with_filter(Raised(filter)).boxed(),
     };
-    drop(tracing_subscriber::registry().with(log).try_init());
+    // Not `try_init`, which may also forward what libraries write to the `log` crate.
+    drop(tracing::subscriber::set_global_default(tracing_subscriber::registry().with(log)));
 }
 
 /// Waits up to 500 ms for buffered log lines to be written.
@@ -173,7 +173,8 @@ mod tests {
         let writer = kept.clone();
         let log = tracing_subscriber::fmt::layer().with_writer(move || writer.clone()).with_ansi(false);
         // For all threads of this process: actors run on their own.
-        tracing_subscriber::registry().with(log.with_filter(Raised(EnvFilter::new("warn")))).init();
+        let subscriber = tracing_subscriber::registry().with(log.with_filter(Raised(EnvFilter::new("warn"))));
+        tracing::subscriber::set_global_default(subscriber).unwrap();
         libprocess::os::blocking::wait(async {
             let node = Node::builder().threads(1).start().await.unwrap();
             let (loud, quiet) =

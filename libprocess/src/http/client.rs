@@ -3,10 +3,11 @@
 //! It runs concurrent requests over pooled connections on its own thread, which exits with the last clone. Between nodes,
 //! use [`Node::fetch`](crate::Node::fetch).
 
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{collections::BTreeMap, error::Error, io, sync::Arc, time::Duration};
 
-use awc::http::{Method, StatusCode, Uri};
+use actix_http::Uri;
 use libprocess_wire::Reply;
+use reqwest::{Method, redirect::Policy};
 use tokio::sync::mpsc;
 
 use super::{Request, Response};
@@ -39,12 +40,11 @@ impl Client {
     ///
     /// # Errors
     /// Its thread cannot be started.
-    #[inline] // awc is large, and so it is compiled only in the crates that start a client
     pub fn start() -> io::Result<Client> {
+        let client = plain_client()?;
         let (sender, mut calls) = mpsc::channel::<Call>(WAITING_MAX);
         std::thread::Builder::new().name("libprocess-fetch".into()).spawn(move || {
             actix_rt::System::new().block_on(async move {
-                let client = awc::Client::builder().disable_redirects().disable_timeout().finish();
                 while let Some(Call { url, request, timeout, reply }) = calls.recv().await {
                     let client = client.clone();
                     actix_rt::spawn(async move {
@@ -97,21 +97,50 @@ fn target(request: &Request) -> String {
     format!("{}{mark}{}", path.join("/"), query.join("&"))
 }
 
-async fn answer(client: &awc::Client, url: &str, request: Request) -> Result<Response, String> {
+fn plain_client() -> io::Result<reqwest::Client> {
+    // reqwest needs TLS settings even for plain HTTP. Its default would need a crypto provider for the whole process.
+    let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .with_root_certificates(rustls::RootCertStore::empty())
+        .with_no_client_auth();
+    let builder = reqwest::Client::builder().tls_backend_preconfigured(tls).http1_only().no_proxy().redirect(Policy::none());
+    builder.build().map_err(io::Error::other)
+}
+
+/// reqwest's own message says only that a request failed.
+fn root_cause(mut error: &dyn Error) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
+}
+
+async fn answer(client: &reqwest::Client, url: &str, request: Request) -> Result<Response, String> {
     let method =
         Method::from_bytes(request.method.as_bytes()).map_err(|_| format!("invalid HTTP method {:?}", request.method))?;
-    let mut asked = client.request(method, url);
+    let mut outgoing = client.request(method, url).header("content-length", request.body.len());
     for (name, value) in request.headers {
-        asked = asked.insert_header((name, value));
+        // The body decides the framing.
+        if !name.eq_ignore_ascii_case("content-length") && !name.eq_ignore_ascii_case("transfer-encoding") {
+            outgoing = outgoing.header(name, value);
+        }
     }
-    let mut response = asked.send_body(request.body).await.map_err(|error| format!("{url} did not answer: {error}"))?;
-    let body = response.body().limit(BODY_MAX).await.map_err(|error| format!("incomplete response from {url}: {error}"))?;
+    let sent = outgoing.body(request.body).send().await;
+    let mut response = sent.map_err(|error| format!("{url} did not answer: {}", root_cause(&error)))?;
+    let incomplete = |error: reqwest::Error| format!("incomplete response from {url}: {}", root_cause(&error));
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(incomplete)? {
+        if body.len() + chunk.len() > BODY_MAX {
+            return Err(format!("incomplete response from {url}: the body exceeds the limit of {} MB", BODY_MAX >> 20));
+        }
+        body.extend_from_slice(&chunk);
+    }
     let headers: BTreeMap<String, String> = response
         .headers()
         .iter()
         .filter_map(|(name, value)| Some((name.as_str().to_owned(), value.to_str().ok()?.to_owned())))
         .collect();
     let content_type = headers.get("content-type").cloned().unwrap_or_default();
-    let status = StatusCode::as_u16(&response.status());
-    Ok(Response { status, content_type, headers, body: body.to_vec(), stream: None })
+    Ok(Response { status: response.status().as_u16(), content_type, headers, body, stream: None })
 }

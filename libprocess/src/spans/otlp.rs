@@ -64,7 +64,6 @@ impl OtlpHttp {
     ///
     /// # Errors
     /// The URL is invalid or uses HTTPS. Reach an HTTPS collector through a local one.
-    #[inline] // for the same reason as `Client::start`
     pub fn new(service: &str, collector: &str) -> Result<OtlpHttp, String> {
         let client = Client::start().map_err(|error| format!("cannot start the span exporter's thread: {error}"))?;
         let collector = collector.trim_end_matches('/').to_owned();

@@ -97,9 +97,6 @@ fn main() -> ExitCode {
             }
         };
     }
-    if std::env::current_exe().is_ok_and(|program| program.ends_with("release/mesos-bench")) {
-        eprintln!("note: --release leaves the master and the frameworks unoptimised; use --profile dist to measure them");
-    }
     match suites::run(arguments.suite, arguments.quick, &arguments.only) {
         Ok(figures) => {
             let status = report(&figures, &arguments);

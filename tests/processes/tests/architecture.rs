@@ -1,6 +1,8 @@
 //! Dependencies point one way, and each big library is named in one place.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
 use mesos_conformance::source;
 use mesos_conformance::workspace::{self, Package};
@@ -58,7 +60,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("frameworks/myriad", &["frameworks/framework", "frameworks/driver", "protocol", "libprocess"]),
     (
         "frameworks/libmesos",
-        &["frameworks/driver", "executors", "protocol/detector", "protocol/v1", "protocol", "libprocess"],
+        &["cli/features", "frameworks/driver", "executors", "protocol/detector", "protocol/v1", "protocol", "libprocess"],
     ),
     ("frameworks/chronos", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("protocol/http", &["protocol/access", "protocol/v1", "protocol", "libprocess"]),
@@ -66,6 +68,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("slave/images", &["slave/fetcher", "protocol", "libprocess"]),
     ("frameworks/discovery", &["frameworks/driver", "protocol/access", "protocol/detector", "protocol", "libprocess"]),
     ("frameworks/events", &["frameworks/framework", "frameworks/driver", "protocol/access", "protocol", "libprocess"]),
+    ("cli/features", &[]),
     ("cli/memory", &["libprocess"]),
     ("cli", EVERYTHING),
 ];
@@ -99,6 +102,7 @@ const EVERYTHING: &[&str] = &[
     "slave/fetcher",
     "protocol/http",
     "protocol/access",
+    "cli/features",
     "cli/memory",
 ];
 
@@ -230,15 +234,32 @@ fn each_big_library_is_named_in_one_place() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// `dist` inherits the package entries of `release`, so a lower level there would slow down the packages too.
+/// The packages that a build compiles, each with its version and features.
+fn compiled_packages(selection: &str, edges: &str) -> BTreeSet<String> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["tree", "--locked", "--prefix=none", "--format={p} {f}", selection, "--edges", edges]);
+    let output = cargo.current_dir(workspace::root()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
 #[test]
-fn release_profile_only_raises_optimisation() {
-    let manifest = fs::read_to_string(workspace::root().join("Cargo.toml")).unwrap();
-    let sections = manifest.split("\n[").filter(|section| section.starts_with("profile.release.package"));
-    let levels: Vec<&str> = sections.flat_map(str::lines).filter(|line| line.contains("opt-level")).collect();
-    assert!(!levels.is_empty());
-    for line in levels {
-        assert!(line.contains("opt-level = 3"), "Cargo.toml: {line}");
+fn builds_share_their_libraries() {
+    // A library can have other features in a procedural macro than in the program.
+    for edges in ["normal,build", "normal,no-proc-macro"] {
+        let tested = compiled_packages("--workspace", &format!("{edges},dev"));
+        for selection in ["--package=mesos-cli", "--package=libmesos"] {
+            let built = compiled_packages(selection, edges);
+            assert!(built.len() > 100, "{built:?}");
+            let different = Vec::from_iter(built.difference(&tested));
+            let name = |line: &str| line.split(' ').next().map(str::to_owned);
+            let wanted = tested.iter().filter(|line| different.iter().any(|other| name(other) == name(line)));
+            assert!(
+                different.is_empty(),
+                "{selection} compiles {different:#?}, but the tests {:#?}; add the features to cli/features/Cargo.toml",
+                Vec::from_iter(wanted)
+            );
+        }
     }
 }
 

@@ -162,8 +162,7 @@ fn blocks(readme: &str) -> Vec<String> {
             _ => {}
         }
     }
-    blocks
-        .retain(|block| block.lines().any(|line| line.starts_with("mesos ") || line.starts_with("cargo run --release -- ")));
+    blocks.retain(|block| block.lines().any(|line| line.starts_with("mesos ") || line.starts_with("cargo run -- ")));
     blocks
 }
 
@@ -198,7 +197,7 @@ fn commands_of_the_readme_work_as_typed() {
         command.env("PATH", &path);
         if port != 5050 {
             command.env("MESOS_PORT", port.to_string());
-            if !block.contains(" run --release -- run ") {
+            if !block.contains(" run -- run ") {
                 command.env("MESOS_MASTER", &address);
             }
         }

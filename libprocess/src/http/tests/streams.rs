@@ -280,15 +280,34 @@ async fn the_writer_of_a_silent_stream_learns_that_its_client_has_gone() {
     assert_eq!(crate::node::within(&node.core, secs(20), gone).await, Ok(()));
 }
 
-#[tokio::test]
-async fn the_time_out_of_a_client_holds_for_a_body_that_stalls() {
+/// Starts a server that answers one request with these bytes and keeps the connection open. Returns its URL.
+fn answer_once(response: Vec<u8>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
-        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nsome").unwrap();
+        stream.read_exact(&mut [0])?;
+        stream.write_all(&response)?;
         stream.read_to_end(&mut Vec::new())
     });
+    server
+}
+
+#[tokio::test]
+async fn client_limits_the_body_and_follows_no_redirect() {
+    let client = Client::start().unwrap();
+    let server = answer_once(b"HTTP/1.1 302 Found\r\nlocation: /other\r\ncontent-length: 2\r\n\r\nhi".to_vec());
+    let response = client.send(&server, Request::get("/"), secs(60)).await.unwrap();
+    assert_eq!((response.status, response.body.as_slice()), (302, &b"hi"[..]));
+
+    let server = answer_once([b"HTTP/1.1 200 OK\r\n\r\n".to_vec(), vec![0; 5 << 20]].concat());
+    let error = client.send(&server, Request::get("/"), secs(60)).await.unwrap_err();
+    assert!(error.contains("limit of 4 MB"), "{error}");
+}
+
+#[tokio::test]
+async fn the_time_out_of_a_client_holds_for_a_body_that_stalls() {
+    let server = answer_once(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nsome".to_vec());
     let answer = Client::start().unwrap().send(&server, Request::get("/"), millis(300)).await;
     assert_eq!(answer, Err(format!("{server}/ did not answer within 300ms")));
 }
