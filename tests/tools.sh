@@ -100,7 +100,7 @@ need_node() {
 }
 
 need_browser() {
-    need_debian node=nodejs npm=npm chromium=chromium
+    need_debian node=nodejs npm=npm chromium-headless-shell=chromium-headless-shell
 }
 
 # The outside programs that the Rust tests start.

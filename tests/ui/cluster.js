@@ -14,13 +14,19 @@ import { promisify } from "node:util";
 export const REPOSITORY = fileURLToPath(new URL("../..", import.meta.url));
 const MESOS = process.env.CONFORMANCE_PROGRAM ?? join(REPOSITORY, "target/debug/mesos");
 
-/** A daemon binds its port some time after it was chosen, so no port is tried twice. */
+/** A daemon binds its port some time after it was chosen, so each worker has its own range, and tries no port twice. */
+const PORTS_PER_WORKER = 1000;
+const FIRST_PORT = 10_000 + PORTS_PER_WORKER * Number(process.env.TEST_PARALLEL_INDEX ?? 0);
 const triedPorts = new Set();
+
+/** The ports that agents offer. The tasks of all workers' clusters share one host. */
+const FIRST_TASK_PORT = FIRST_PORT + 10_000;
+const RESOURCES = `cpus:4;mem:4096;disk:20480;ports:[${FIRST_TASK_PORT}-${FIRST_TASK_PORT + PORTS_PER_WORKER - 1}]`;
 
 /** A port that is free for TCP and UDP, below the range that the kernel picks from. */
 async function freePort() {
   for (;;) {
-    const port = 10_000 + Math.floor(Math.random() * 9000);
+    const port = FIRST_PORT + Math.floor(Math.random() * PORTS_PER_WORKER);
     if (triedPorts.has(port)) continue;
     triedPorts.add(port);
     const [tcp, udp] = [createServer().listen(port, "127.0.0.1"), createSocket("udp4").bind(port, "127.0.0.1")];
@@ -96,7 +102,7 @@ export class Cluster {
   }
 
   async agent(hostname, ...flags) {
-    const common = [`--master=${this.masterList}`, `--hostname=${hostname}`, "--resources=cpus:4;mem:4096;disk:20480"];
+    const common = [`--master=${this.masterList}`, `--hostname=${hostname}`, `--resources=${RESOURCES}`];
     this.spawn("agent", ...common, ...flags, ...this.ownFlags(await freePort()));
   }
 

@@ -1,10 +1,14 @@
 import { defineConfig } from "@playwright/test";
+import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-// All tests share one cluster, so they run one at a time.
+// The full browser needs much more CPU time, because it opens a window for each test.
+const BROWSERS = ["/usr/bin/chromium-headless-shell", "/usr/bin/chromium"];
+
 export default defineConfig({
-  workers: 1,
+  // Each worker has its own cluster, and runs one test at a time.
+  workers: 2,
   timeout: 120_000,
   expect: { timeout: 30_000 },
   reporter: "list",
@@ -12,6 +16,6 @@ export default defineConfig({
   use: {
     actionTimeout: 30_000,
     viewport: { width: 1360, height: 860 },
-    launchOptions: { executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium" },
+    launchOptions: { executablePath: process.env.CHROMIUM ?? BROWSERS.find(existsSync) },
   },
 });
