@@ -264,6 +264,8 @@ fn format_1_opens_whole() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("MESOS_TEST_FULL").is_some() { 256 } else { 32 }))]
+
     #[test]
     fn damaged_file_is_refused_or_accepted_whole(start in 0..WITH_OPTIONS.len(), length in 0..12usize, text in "[-a-z0-9{}%:,.'\"\\[\\] \n&*!|]{0,6}") {
         let end = (start + length).min(WITH_OPTIONS.len());

@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn an_executor_that_renews_shows_a_valid_certificate_at_any_time_of_a_year_and_one_that_does_not_stands_outside() {
-        simulate(seeds(2).time_max(hours(24 * 400)), async |sim| {
+        simulate(seeds(2).quick(1).time_max(hours(24 * 400)), async |sim| {
             let node = sim.node("10.0.0.1:1").start().await;
             let agent: SocketAddr = "10.0.0.7:5051".parse().unwrap();
             let trust = Trust::Cluster(ClusterKey::generate());

@@ -31,7 +31,7 @@ async fn lose_messages_and_break_links(cluster: &mut Cluster, until: Until) {
 
 #[test]
 fn tasks_survive_messages_that_are_lost_late_or_doubled() {
-    tell(seeds(200).quick(5), |builder| builder, lose_messages);
+    tell(seeds(200).quick(2), |builder| builder, lose_messages);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Dependencies point one way, and each big library is named in one place.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::process::Command;
 
@@ -197,17 +197,19 @@ fn wrong_edges(packages: &[Package]) -> Vec<String> {
 
 /// What is wrong in one source file, given by its path below the workspace.
 fn wrong_names(path: &str, text: &str) -> Vec<String> {
+    let mut forbidden = BTreeMap::new();
+    for single in SINGLES.iter().filter(|single| !single.sources.iter().any(|place| path.starts_with(place))) {
+        forbidden.extend(single.crates.iter().map(|name| (name.replace('-', "_"), single)));
+    }
+    // Splitting a file into identifiers is slow, and most files have none of the names.
+    if !forbidden.keys().any(|name| text.contains(name)) {
+        return Vec::new();
+    }
     let mut wrong = Vec::new();
     for (line, name) in source::identifiers(text) {
-        for single in &SINGLES {
-            let is_named = single.crates.iter().any(|krate| krate.replace('-', "_") == name);
-            if is_named && !single.sources.iter().any(|place| path.starts_with(place)) {
-                let shown = text.lines().nth(line - 1).unwrap_or_default().trim();
-                wrong.push(format!(
-                    "{path}:{line}: {shown} — {name} may be named in {:?} only: {}",
-                    single.sources, single.why
-                ));
-            }
+        if let Some(Single { sources, why, .. }) = forbidden.get(&name) {
+            let shown = text.lines().nth(line - 1).unwrap_or_default().trim();
+            wrong.push(format!("{path}:{line}: {shown} — {name} may be named in {sources:?} only: {why}"));
         }
     }
     wrong

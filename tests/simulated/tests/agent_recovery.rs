@@ -93,7 +93,7 @@ fn restart_keeps_tasks_and_delivers_what_happened_meanwhile() {
 fn crash_at_every_journal_write() {
     for step in 1.. {
         let crashed = Cell::new(false);
-        simulate(some_seeds(2), async |sim| {
+        simulate(seeds(40).quick(1), async |sim| {
             let mut scene = Scene::running(&sim, checkpointing(), &[]).await;
             let work = async {
                 scene.shop.order([Order::of("sleep 2; exit 3"), Order::of("true")]).await;

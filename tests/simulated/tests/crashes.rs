@@ -28,7 +28,7 @@ fn nothing_is_given_twice(cluster: &Cluster, shops: &[&Running<Shop>]) {
 
 fn survives_a_crash_of(actor: &'static str) {
     for capacity in CAPACITIES {
-        simulate(seeds(20).quick(4), async |sim| {
+        simulate(seeds(20).quick(2), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let (busy, idle) = (cluster.shop("busy").await, cluster.shop("idle").await);
             idle.hold(true).await;

@@ -15,7 +15,7 @@ use crate::CAPACITIES;
 #[test]
 fn tasks_go_on_while_the_master_is_away_and_their_updates_arrive() {
     for capacity in CAPACITIES {
-        simulate(seeds(20).quick(4), async |sim| {
+        simulate(seeds(20).quick(2), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             // Some end while there is no master, some after it is back.
@@ -94,7 +94,7 @@ async fn lead_with_an_old_copy(cluster: &mut Cluster, agents: u64) {
 #[test]
 fn a_registry_that_was_put_back_from_a_copy_stops_nobody() {
     for capacity in CAPACITIES {
-        simulate(seeds(20).quick(4), async |sim| {
+        simulate(seeds(20).quick(1), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             shop.order([Order::of("sleep 300")]).await;

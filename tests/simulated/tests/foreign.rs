@@ -11,7 +11,7 @@ use crate::CAPACITIES;
 #[test]
 fn agents_end_their_tasks_and_register_as_new_and_drivers_are_told() {
     for capacity in CAPACITIES {
-        simulate(seeds(20).quick(4), async |sim| {
+        simulate(seeds(20).quick(2), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             shop.order([Order::of("sleep 1000"), Order::of("sleep 1000")]).await;

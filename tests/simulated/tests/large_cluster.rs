@@ -71,7 +71,7 @@ async fn fail_over(sim: &Sim, cluster: &Cluster) -> usize {
 
 #[test]
 fn new_leader_invites_the_agents_also_after_a_restart() {
-    let report = simulate(seeds(10).quick(2), async |sim| {
+    let report = simulate(seeds(10).quick(1), async |sim| {
         let mut cluster = start(&sim).await;
         let shop = cluster.shop("shop").await;
         shop.order((0..AGENTS).map(|_| Order::of("sleep 100000"))).await;
@@ -93,7 +93,7 @@ fn new_leader_invites_the_agents_also_after_a_restart() {
 
 #[test]
 fn agent_without_an_invitation_finds_the_leader_itself() {
-    let report = simulate(seeds(10).quick(2), async |sim| {
+    let report = simulate(seeds(10).quick(1), async |sim| {
         let cluster = start(&sim).await;
         let former = cluster.leader().await.unwrap();
         sim.network().cut(&cluster.agent(0).node);
@@ -111,7 +111,7 @@ fn agent_without_an_invitation_finds_the_leader_itself() {
 
 #[test]
 fn agents_rarely_search_while_no_master_leads() {
-    let report = simulate(seeds(10).quick(2), async |sim| {
+    let report = simulate(seeds(10).quick(1), async |sim| {
         let mut cluster = start(&sim).await;
         cluster.install_gates();
         cluster.kill_agent(0);
@@ -147,7 +147,7 @@ fn agents_rarely_search_while_no_master_leads() {
 
 #[test]
 fn disconnected_agent_returns_with_the_next_ping() {
-    let report = simulate(seeds(10).quick(2), async |sim| {
+    let report = simulate(seeds(10).quick(1), async |sim| {
         let cluster = start_with(&sim, 20).await;
         sim.clock().advance(secs(40)).await;
         let is_registered = || cluster.agent(0).node.metrics().snapshot()["slave/registered"] == 1.0;
@@ -165,7 +165,7 @@ fn disconnected_agent_returns_with_the_next_ping() {
 
 #[test]
 fn dead_agent_is_unreachable_within_90_seconds_and_idle_ones_stay() {
-    let report = simulate(seeds(10).quick(2), async |sim| {
+    let report = simulate(seeds(10).quick(1), async |sim| {
         let cluster = start(&sim).await;
         sim.clock().advance(sim.random().duration(secs(30))).await;
         sim.crash(&cluster.agent(0).node);

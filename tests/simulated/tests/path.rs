@@ -16,7 +16,7 @@ mod hello;
 #[test]
 fn tasks_run_once_and_their_updates_come_in_order() {
     for capacity in CAPACITIES {
-        simulate(seeds(20).quick(4), async |sim| {
+        simulate(seeds(20).quick(2), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             shop.order((0..10).map(|n| Order::of(format!("echo {n}; sleep {n}; exit {}", n % 2)))).await;

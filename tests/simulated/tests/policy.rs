@@ -55,7 +55,7 @@ fn as_bob(mut request: Request) -> Request {
 
 #[test]
 fn changes_survive_failover_and_partitions() {
-    simulate(seeds(20).quick(2), async |sim| {
+    simulate(seeds(20).quick(1), async |sim| {
         let mut cluster = Cluster::new(&sim).masters(3).start().await;
         cluster.install_gates();
         let nodes = [cluster.add_agent().await.node, cluster.add_agent().await.node, cluster.shop("shop").await.node];

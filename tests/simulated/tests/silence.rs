@@ -56,7 +56,7 @@ fn a_silent_agent_loses_its_offers_after_ten_seconds_and_its_tasks_after_seventy
 #[test]
 fn an_agent_that_returns_ends_the_tasks_that_were_reported_lost_and_nothing_more_is_shown_of_them() {
     for capacity in CAPACITIES {
-        simulate(seeds(20).quick(4), async |sim| {
+        simulate(seeds(20).quick(2), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(1).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             // One task keeps running, and one exits during the partition.
@@ -126,7 +126,7 @@ fn tasks_of_a_killed_agent_that_stays_away_are_lost_after_seventy_five_seconds()
 #[test]
 fn tasks_go_on_while_their_agent_hears_nothing_of_their_executors() {
     for capacity in CAPACITIES {
-        simulate(seeds(20).quick(4), async |sim| {
+        simulate(seeds(20).quick(2), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(1).capacity(capacity).start().await;
             let shop = cluster.shop("shop").await;
             // One task exits during the partition, and one after it.

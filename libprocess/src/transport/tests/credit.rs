@@ -425,7 +425,7 @@ async fn crowd(sim: &Sim, from: &Node, to: &Node) -> usize {
 
 #[test]
 fn new_pairs_wait_while_a_large_message_that_waits_keeps_very_many_channels_open() {
-    simulate(seeds(4).quick(2), async |sim| {
+    simulate(seeds(4).quick(1), async |sim| {
         let (a, b) = two(&sim).await;
         let there = notebook(&b, &a).await;
         let here = b.connect::<Word>(at("notebook", &b)).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::join_all, stream};
 
 use super::*;
 use crate::{
@@ -51,7 +51,9 @@ impl Cluster {
     }
 
     async fn end(self) {
-        end(&self.nodes.iter().rev().collect::<Vec<_>>()).await;
+        let (master, others) = self.nodes.split_first().unwrap();
+        join_all(others.iter().map(|node| node.shut_down(Duration::from_secs(1)))).await;
+        end(&[master]).await;
     }
 }
 

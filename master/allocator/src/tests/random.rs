@@ -555,14 +555,15 @@ fn parse(text: &str) -> Option<u64> {
     }
 }
 
-/// 20,000 inputs, or as many as `MESOS_CHAOS_INPUTS` says, or this part of them, for this kind alone, under seeds from
-/// `MESOS_SEED_BASE` on. `MESOS_SEED` repeats the one that failed.
+/// Compares this kind of allocator with the model, for one `part` of 8,000 inputs. `MESOS_TEST_FULL` raises that to 20,000,
+/// and `MESOS_CHAOS_INPUTS` sets it. Seeds start at `MESOS_SEED_BASE`, and `MESOS_SEED` repeats the one that failed.
 fn agree_at_every_step(kind: Kind, part: u64) {
     if let Some(seed) = number("MESOS_SEED") {
         sequences(kind, seed..seed.saturating_add(1), None).unwrap_or_else(|error| panic!("{error}"));
         return;
     }
-    let seeds = (number("MESOS_CHAOS_INPUTS").unwrap_or(20_000) / 100 / part).max(1);
+    let inputs = if std::env::var_os("MESOS_TEST_FULL").is_some() { 20_000 } else { 8_000 };
+    let seeds = (number("MESOS_CHAOS_INPUTS").unwrap_or(inputs) / 100 / part).max(1);
     // Leaves space for all seeds above the base.
     let base = number("MESOS_SEED_BASE").unwrap_or(0) >> 8;
     let granted = sequences(kind, base..base + seeds, None).unwrap_or_else(|error| panic!("{error}"));

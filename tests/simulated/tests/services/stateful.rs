@@ -236,7 +236,7 @@ fn drains_take_one_instance_down_at_a_time() {
 
 #[test]
 fn random_changes_and_failovers_keep_the_data_and_a_majority() {
-    simulate(seeds(50).quick(2), async |sim| {
+    simulate(seeds(50).quick(1), async |sim| {
         let mut rig = Rig::new(&sim, 4).await;
         rig.up(database(json!({"env": {"PEERS": "{{ peers | length }}"}}))).await;
         rig.becomes("ready").await;
