@@ -14,6 +14,7 @@ pub mod docker;
 pub mod http;
 pub mod image;
 pub mod mock_server;
+mod polling;
 pub mod ports;
 pub mod processes;
 pub mod program;

@@ -11,6 +11,8 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use parking_lot::Mutex;
 
+use crate::polling;
+
 /// How a program ended and what it printed.
 #[derive(Debug)]
 pub struct Ended {
@@ -106,7 +108,11 @@ impl Program {
     /// If it does not, with `what` and all that was printed.
     pub fn wait_until(&mut self, what: &str, limit: Duration, mut holds: impl FnMut(&mut Program) -> bool) {
         let deadline = Instant::now() + limit;
-        while !holds(self) {
+        loop {
+            let check_began = Instant::now();
+            if holds(self) {
+                return;
+            }
             // The last output of a program that has ended may still be in its pipes.
             let is_over = !self.runs() && self.readers.iter().all(thread::JoinHandle::is_finished);
             if Instant::now() > deadline || is_over && !holds(self) {
@@ -118,7 +124,7 @@ impl Program {
                     tail(&self.stderr())
                 );
             }
-            thread::sleep(Duration::from_millis(5));
+            polling::pause(check_began, Duration::from_millis(5));
         }
     }
 

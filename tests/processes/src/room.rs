@@ -6,7 +6,6 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{SigHandler, Signal, signal};
@@ -15,7 +14,7 @@ use tempfile::TempDir;
 use crate::binary::Mesos;
 use crate::processes::{self, Process};
 use crate::reaper::Reaper;
-use crate::{Program, ports};
+use crate::{Program, polling, ports};
 
 static ROOMS: AtomicU64 = AtomicU64::new(1);
 
@@ -208,13 +207,14 @@ impl Room {
     pub fn eventually(&self, limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
         let deadline = Instant::now() + limit;
         loop {
+            let check_began = Instant::now();
             if holds() {
                 return true;
             }
             if Instant::now() > deadline {
                 return false;
             }
-            thread::sleep(Duration::from_millis(20));
+            polling::pause(check_began, Duration::from_millis(20));
         }
     }
 
