@@ -20,8 +20,8 @@ chaos *args:
 
 # Figures beside the peers': runtime, remote, durable, sim, soak, tasks, ha, allocator or v1.
 bench suite="runtime":
-    cargo build --profile dist
-    cargo run --profile dist -p mesos-bench -- {{suite}} --check
+    cargo build --release
+    cargo run --release -p mesos-bench -- {{suite}} --check
 
 # The program itself: just run local --agents 3.
 run *args:
