@@ -646,7 +646,7 @@ fn the_random_steps_reach_offers_tasks_losses_and_crashes() {
         proptest::test_runner::TestRng::deterministic_rng(proptest::test_runner::RngAlgorithm::ChaCha),
     );
     let (mut offers, mut ended, mut ghosts) = (0, BTreeMap::<TaskState, usize>::new(), 0);
-    for _ in 0..40 {
+    for _ in 0..100 {
         let steps = prop::collection::vec(step(), 250).new_tree(&mut runner).unwrap().current();
         let mut world = World::new();
         for step in steps {
@@ -656,9 +656,9 @@ fn the_random_steps_reach_offers_tasks_losses_and_crashes() {
         offers += world.master.offers_made;
         world.ended.into_values().for_each(|state| *ended.entry(state).or_default() += 1);
     }
-    assert!(offers > 400 && ghosts > 10, "{offers} offers, {ghosts} ghosts");
+    assert!(offers > 1000 && ghosts > 10, "{offers} offers, {ghosts} ghosts");
     for state in [TaskState::Finished, TaskState::Lost, TaskState::Error] {
-        assert!(ended.get(&state).is_some_and(|count| *count > 8), "{offers} offers, {ended:?}");
+        assert!(ended.get(&state).is_some_and(|count| *count > 20), "{offers} offers, {ended:?}");
     }
 }
 

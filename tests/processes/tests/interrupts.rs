@@ -8,6 +8,7 @@ use mesos_conformance::{Program, Room, processes};
 const SOON: Duration = Duration::from_secs(30);
 /// The moments lie between the start of the program and the end of the others' tasks.
 const LATEST_MS: u64 = 1_500;
+const SEEDS: u64 = 8;
 
 /// A seeded random number generator.
 struct Chance(u64);
@@ -46,8 +47,7 @@ fn tag(room: &Room, seed: u64, number: u64) -> String {
 fn ctrl_c_at_any_moment_ends_one_of_five_and_leaves_the_others_alone() {
     let room = Room::default();
     let (local, address) = room.local(3, &[]);
-    let seeds = if std::env::var_os("MESOS_TEST_FULL").is_some() { 8 } else { 3 };
-    for seed in 0..seeds {
+    for seed in 0..SEEDS {
         let mut chance = Chance::of(seed);
         let (victim, stubborn) = (chance.below(5), chance.below(3) == 0);
         let moment = Duration::from_millis(chance.below(LATEST_MS));
