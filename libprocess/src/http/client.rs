@@ -3,11 +3,15 @@
 //! It runs concurrent requests over pooled connections on its own thread, which exits with the last clone. Between nodes,
 //! use [`Node::fetch`](crate::Node::fetch).
 
-use std::{collections::BTreeMap, error::Error, io, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, error::Error, io, time::Duration};
 
-use actix_http::Uri;
+use http_body_util::{BodyExt, Full};
+use hyper::{Method, Uri, body::Bytes};
+use hyper_util::{
+    client::legacy::connect::HttpConnector,
+    rt::{TokioExecutor, TokioTimer},
+};
 use libprocess_wire::Reply;
-use reqwest::{Method, redirect::Policy};
 use tokio::sync::mpsc;
 
 use super::{Request, Response};
@@ -17,6 +21,9 @@ const WAITING_MAX: usize = 64;
 
 /// Size limit for a response body.
 const BODY_MAX: usize = 4 << 20;
+
+/// This is the client under reqwest, which itself would resolve the segments `.` and `..` and so request another path.
+type Pool = hyper_util::client::legacy::Client<HttpConnector, Full<Bytes>>;
 
 struct Call {
     url: String,
@@ -41,18 +48,18 @@ impl Client {
     /// # Errors
     /// Its thread cannot be started.
     pub fn start() -> io::Result<Client> {
-        let client = plain_client()?;
+        let pool = pool();
         let (sender, mut calls) = mpsc::channel::<Call>(WAITING_MAX);
         std::thread::Builder::new().name("libprocess-fetch".into()).spawn(move || {
             actix_rt::System::new().block_on(async move {
                 while let Some(Call { url, request, timeout, reply }) = calls.recv().await {
-                    let client = client.clone();
+                    let pool = pool.clone();
                     actix_rt::spawn(async move {
                         #[allow(
                             clippy::disallowed_methods,
                             reason = "this thread belongs to no node, and has no other clock"
                         )]
-                        let answered = actix_rt::time::timeout(timeout, answer(&client, &url, request)).await;
+                        let answered = actix_rt::time::timeout(timeout, answer(&pool, &url, request)).await;
                         reply.send(answered.unwrap_or_else(|_| Err(format!("{url} did not answer within {timeout:?}"))));
                     });
                 }
@@ -97,18 +104,13 @@ fn target(request: &Request) -> String {
     format!("{}{mark}{}", path.join("/"), query.join("&"))
 }
 
-fn plain_client() -> io::Result<reqwest::Client> {
-    // reqwest needs TLS settings even for plain HTTP. Its default would need a crypto provider for the whole process.
-    let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?
-        .with_root_certificates(rustls::RootCertStore::empty())
-        .with_no_client_auth();
-    let builder = reqwest::Client::builder().tls_backend_preconfigured(tls).http1_only().no_proxy().redirect(Policy::none());
-    builder.build().map_err(io::Error::other)
+fn pool() -> Pool {
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    hyper_util::client::legacy::Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector)
 }
 
-/// reqwest's own message says only that a request failed.
+/// hyper's own message says only that a request failed.
 fn root_cause(mut error: &dyn Error) -> String {
     while let Some(source) = error.source() {
         error = source;
@@ -116,25 +118,27 @@ fn root_cause(mut error: &dyn Error) -> String {
     error.to_string()
 }
 
-async fn answer(client: &reqwest::Client, url: &str, request: Request) -> Result<Response, String> {
+async fn answer(pool: &Pool, url: &str, request: Request) -> Result<Response, String> {
     let method =
         Method::from_bytes(request.method.as_bytes()).map_err(|_| format!("invalid HTTP method {:?}", request.method))?;
-    let mut outgoing = client.request(method, url).header("content-length", request.body.len());
+    let mut outgoing = hyper::Request::builder().method(method).uri(url).header("content-length", request.body.len());
     for (name, value) in request.headers {
         // The body decides the framing.
         if !name.eq_ignore_ascii_case("content-length") && !name.eq_ignore_ascii_case("transfer-encoding") {
             outgoing = outgoing.header(name, value);
         }
     }
-    let sent = outgoing.body(request.body).send().await;
+    let outgoing = outgoing.body(Full::from(request.body)).map_err(|error| format!("invalid request to {url}: {error}"))?;
+    let sent = pool.request(outgoing).await;
     let mut response = sent.map_err(|error| format!("{url} did not answer: {}", root_cause(&error)))?;
-    let incomplete = |error: reqwest::Error| format!("incomplete response from {url}: {}", root_cause(&error));
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(incomplete)? {
+    while let Some(frame) = response.frame().await {
+        let frame = frame.map_err(|error| format!("incomplete response from {url}: {}", root_cause(&error)))?;
+        let Some(chunk) = frame.data_ref() else { continue };
         if body.len() + chunk.len() > BODY_MAX {
             return Err(format!("incomplete response from {url}: the body exceeds the limit of {} MB", BODY_MAX >> 20));
         }
-        body.extend_from_slice(&chunk);
+        body.extend_from_slice(chunk);
     }
     let headers: BTreeMap<String, String> = response
         .headers()

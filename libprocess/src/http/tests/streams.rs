@@ -311,3 +311,19 @@ async fn the_time_out_of_a_client_holds_for_a_body_that_stalls() {
     let answer = Client::start().unwrap().send(&server, Request::get("/"), millis(300)).await;
     assert_eq!(answer, Err(format!("{server}/ did not answer within 300ms")));
 }
+
+#[tokio::test]
+async fn client_sends_dot_segments_unchanged() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}/base", listener.local_addr().unwrap());
+    let request_line = std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        let lines = std::io::BufRead::lines(std::io::BufReader::new(&stream)).map(Result::unwrap);
+        let mut head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+        head.remove(0)
+    });
+    let response = Client::start().unwrap().send(&server, Request::get("/../a/./b"), secs(60)).await.unwrap();
+    assert_eq!(response.status, 204);
+    assert_eq!(request_line.join().unwrap(), "GET /base/../a/./b HTTP/1.1");
+}
