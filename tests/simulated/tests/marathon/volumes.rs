@@ -43,6 +43,21 @@ impl Marathon {
         self.stable(count).await
     }
 
+    /// Scales up. A new instance may be placed on a host that has just gone for good. Marathon cannot know that it holds no
+    /// data, and waits until the operator destroys it.
+    async fn grow(&self, count: usize, existing: &Instances) -> Instances {
+        self.begin("PUT", "apps/db", json!({ "instances": count })).await;
+        let stranded = |why: &Value| {
+            let tasks = why["tasks"].as_array().unwrap().iter().filter(|task| task["state"] == "TASK_UNREACHABLE");
+            tasks.map(|task| instance_of(&text(&task["id"]))).find(|instance| !existing.contains(instance))
+        };
+        let why = self.until("why/db", |why| why["deployment"].is_null() || stranded(why).is_some()).await;
+        if let Some(instance) = stranded(&why) {
+            assert_eq!(self.call("DELETE", &format!("volumes/{instance}"), Value::Null).await.0, 202);
+        }
+        self.stable(count).await
+    }
+
     /// Waits until `/v2/volumes` lists this many instances in a state, and returns them.
     async fn listed(&self, state: &str, count: usize) -> Instances {
         let select = |all: &Value| -> Instances {
@@ -212,7 +227,7 @@ fn volumes_survive_any_mix_of_operations() {
                     model.larger.push(std::mem::replace(&mut model.running, smaller));
                 }
                 0 | 1 => {
-                    let larger = m.scale(count + 1).await;
+                    let larger = m.grow(count + 1, &existing).await;
                     match model.larger.pop() {
                         Some(before) => assert_eq!(larger, before),
                         None => assert!(larger.is_superset(&model.running) && (&larger - &existing).len() == 1),
