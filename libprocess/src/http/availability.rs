@@ -35,28 +35,33 @@ impl Availability {
     }
 }
 
+fn retry_later(cause: &str) -> Response {
+    Response::error(503, &format!("{cause}; retry later"))
+}
+
 impl NodeCore {
+    /// The 503 of a daemon that has not added all its routes yet.
+    pub(crate) fn while_starting(&self) -> Option<Response> {
+        let is_starting = self.settings().is_daemon && !self.http().availability.ready.load(Ordering::Acquire);
+        is_starting.then(|| retry_later("the node is starting"))
+    }
+
     /// The 503 that replaces a 404 for `path`, if any. `matched` is the length of the route that took the request, or 0.
     pub(super) fn unavailable(&self, path: &str, matched: usize) -> Option<Response> {
         if !self.settings().is_daemon {
             return None;
         }
-        let availability = &self.http().availability;
-        let cause = if self.ending.has_begun() {
-            "the node is shutting down"
-        } else if !availability.ready.load(Ordering::Acquire) {
-            "the node is starting"
-        } else if availability.is_closed(path, matched) {
-            "the actor that serves this path is restarting"
-        } else {
-            return None;
-        };
-        Some(Response::error(503, &format!("{cause}; retry later")))
+        if self.ending.has_begun() {
+            return Some(retry_later("the node is shutting down"));
+        }
+        let is_closed = || self.http().availability.is_closed(path, matched);
+        self.while_starting().or_else(|| is_closed().then(|| retry_later("the actor that serves this path is restarting")))
     }
 }
 
 impl Node {
-    /// Declares that a [daemon](crate::Builder::daemon) has added its routes, so that unknown paths get 404 from now on.
+    /// Declares that a [daemon](crate::Builder::daemon) has added its routes. From now on, `/health` succeeds and unknown
+    /// paths get 404.
     pub fn set_ready(&self) {
         self.core.http().availability.ready.store(true, Ordering::Release);
     }

@@ -76,6 +76,22 @@ fn daemons_answer_503_while_they_start_and_stop() {
 }
 
 #[test]
+fn routes_serve_once_health_succeeds() {
+    let room = Room::default();
+    for round in 0..3 {
+        let address = format!("127.0.0.1:{}", ports::free());
+        let port = address.replace("127.0.0.1:", "--port=");
+        let mut master = room.start(&["master", &port, &format!("--work_dir=m{round}")]);
+        let status = |path| http::get(&address, path, SOON).map_or(0, |answer| answer.status);
+        while status("/health") != 200 {
+            assert!(master.runs(), "{}", master.stderr());
+        }
+        // The scheduler API takes only POST.
+        assert_eq!(["/api/v1/scheduler", "/", "/state"].map(status), [405, 200, 200]);
+    }
+}
+
+#[test]
 fn routes_of_a_restarting_actor_answer_503() {
     let room = Room::default();
     let (_master, address) = room.master();
