@@ -169,6 +169,9 @@ const SOCKET_OWNER: &str = ":uid";
 /// Carries the principal in a QUIC caller's certificate. The receiving node overwrites what the caller sent.
 const PEER_PRINCIPAL: &str = ":peer-principal";
 
+/// Marks a QUIC caller whose certificate is from a login. Only the caller itself loses by setting it.
+const PEER_LOGIN: &str = ":peer-login";
+
 /// Carries the principal for which a master relays a request.
 const ON_BEHALF_OF: &str = ":on-behalf-of";
 
@@ -225,6 +228,12 @@ impl Request {
     /// The principal in the certificate of a caller over QUIC. `None` for holders of the cluster key and over plain HTTP.
     pub fn peer_principal(&self) -> Option<&str> {
         self.headers.get(PEER_PRINCIPAL).filter(|_| self.role.is_some()).map(String::as_str)
+    }
+
+    /// Whether the caller has its certificate from a login.
+    #[doc(hidden)]
+    pub fn is_from_login(&self) -> bool {
+        self.headers.contains_key(PEER_LOGIN)
     }
 
     /// Describes the caller's identity and address, for logs.

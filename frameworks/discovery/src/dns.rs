@@ -24,6 +24,7 @@ pub use config::{Config, Flags};
 /// Starts the server on a node with the operator role, and returns its supervisor. The node serves the HTTP API.
 pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
     let (detector, config, zone) = (Detector::new(&config.masters())?, Arc::new(config), watch::Sender::new(None));
+    mesos_access::security::Security::of(node).wait_for_policy();
     mesos_access::follower::start(node, detector.clone(), None).await?;
     let mut supervisor = node.supervisor("dns").strategy(Strategy::RestForOne);
     if config.dnson {

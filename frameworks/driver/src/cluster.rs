@@ -61,6 +61,7 @@ pub async fn join(node: &Node, mut flags: Flags) -> Result<(), Exit> {
     if !node.cluster_key_ids().is_empty() {
         node.set_gate(Security::for_client());
     }
+    Security::of(node).wait_for_policy();
     mesos_access::follower::start(node, detector, None).await?;
     Ok(())
 }

@@ -25,6 +25,6 @@ pub(crate) fn is_trusted(node: &Node, sender: &Sender) -> bool {
 
 fn is_trusted_by(security: &Arc<Security>, approver: &Approver, sender: &Sender) -> bool {
     let caller = Caller::of_sender(sender, sender.principal());
-    caller.holds_key()
-        || sender.role == Role::Framework && security.has_policy() && approver.for_caller(&caller).serves_all_roles()
+    let is_known = || security.has_policy() && security.authenticate(sender, None).is_ok();
+    caller.holds_key() || sender.role == Role::Framework && is_known() && approver.for_caller(&caller).serves_all_roles()
 }

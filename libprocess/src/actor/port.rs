@@ -51,6 +51,12 @@ impl Sender {
         Some(&self.certificate.as_ref()?.claims.as_ref()?.principal)
     }
 
+    /// Whether the sending node has its certificate from a login.
+    #[doc(hidden)]
+    pub fn is_login(&self) -> bool {
+        self.certificate.as_ref().and_then(|certificate| certificate.claims.as_ref()).is_some_and(|claims| claims.is_login)
+    }
+
     /// Identifies an enrolled node's own key. Unlike the principal, it differs between nodes that share a join token.
     pub fn key_id(&self) -> Option<&str> {
         self.principal().and(Some(self.certificate.as_ref()?.key_id.as_str()))

@@ -8,7 +8,9 @@ use std::{future::poll_fn, net::SocketAddr, sync::Arc, task::Poll, time::Duratio
 use libprocess_wire::{Address, AskError, Pid, Reply};
 use serde::{Deserialize, Serialize};
 
-use super::{ON_BEHALF_OF, PEER_PRINCIPAL, Principal, Reader, Request, Response, Writer, pipe, routes::AnonymousAccess};
+use super::{
+    ON_BEHALF_OF, PEER_LOGIN, PEER_PRINCIPAL, Principal, Reader, Request, Response, Writer, pipe, routes::AnonymousAccess,
+};
 use crate::{
     Wire,
     actor::{Actor, Exit, ExitNotice, Relation, context::Context, port::Sender},
@@ -128,6 +130,7 @@ impl Actor for Fetcher {
 fn with_identity(core: &NodeCore, mut request: Request, sender: &Sender) -> (Request, AnonymousAccess) {
     request.headers.remove(PEER_PRINCIPAL);
     request.headers.extend(sender.principal().map(|principal| (PEER_PRINCIPAL.to_owned(), principal.to_owned())));
+    request.headers.extend(sender.is_login().then(|| (PEER_LOGIN.to_owned(), String::new())));
     let role = Some(sender.role);
     let asker = sender.address.map(|address| address.to_string());
     // An --insecure network authenticates no peer, so every peer has full access.

@@ -19,6 +19,12 @@ pub trait Gate: Any + Send + Sync {
     /// The response for the caller.
     fn authorize(&self, node: &Node, route: &str, access: Access, request: &mut Request) -> Result<(), Response>;
 
+    /// Holds a request back until the gate can decide on it, or refuses it.
+    #[doc(hidden)]
+    fn delay(&self, _node: &Node, _route: &str, _request: &Request) -> Option<Deciding<Result<(), Response>>> {
+        None
+    }
+
     /// Authenticates an HTTP request to a read or write route, or refuses it. With `None`, the authenticators decide.
     fn identify_caller(&self, _node: &Node, _request: &Request) -> Option<Deciding<Result<Principal, Response>>> {
         None

@@ -410,6 +410,10 @@ impl NodeCore {
         if request.headers.contains_key(super::tls::PLAINTEXT) && target.access != Access::Open {
             return Err(Response::error(403, "this endpoint requires TLS; use https://"));
         }
+        let gate = self.http().gate.get().filter(|_| target.access != Access::Open);
+        if let Some(delay) = gate.and_then(|gate| gate.delay(&Node::from_core(self.clone()), &path, &request)) {
+            delay.await?;
+        }
         let was_restricted = request.restricted_user().is_some();
         let admitted = if request.peer_principal().is_some() { &self.http().enrolled } else { &self.http().key_holders };
         if request.role.is_none() || admitted.read().get(&path).copied() != request.role {

@@ -161,7 +161,8 @@ impl Identity {
         // known revocation, whose time came from another master's clock.
         let now = core.clock.since_epoch();
         let revoked = self.admission.lock().revoked.get(name).map_or(0, |time| time + 1);
-        let claims = Claims { principal: name.to_owned(), token_issued: revoked.max(now.as_millis() as u64), address: None };
+        let token_issued = revoked.max(now.as_millis() as u64);
+        let claims = Claims { principal: name.to_owned(), token_issued, address: None, is_login: true };
         check(Node::from_core(core), credential, source).await?;
         JoinToken::with_claims(&key, role, claims, now, LOGIN_LIFETIME).map_err(unavailable)
     }

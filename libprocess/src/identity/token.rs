@@ -75,7 +75,8 @@ impl JoinToken {
         }
         #[allow(clippy::disallowed_methods, reason = "a token is created without a node")]
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_err(io::Error::other)?;
-        let claims = Claims { principal: principal.to_owned(), token_issued: now.as_millis() as u64, address };
+        let claims =
+            Claims { principal: principal.to_owned(), token_issued: now.as_millis() as u64, address, is_login: false };
         JoinToken::with_claims(key, role, claims, now, lifetime)
     }
 

@@ -11,7 +11,7 @@ use libprocess::{
     Node,
     http::{Request, Response},
 };
-use mesos_protocol::roles::Role;
+use mesos_protocol::{roles::Role, task::DRAIN_LABEL};
 
 use crate::{
     Caller, Workload,
@@ -312,6 +312,16 @@ impl Approver {
             None => self.check_all(Action::RegisterFrameworks)?,
         }
         self.check_run_as(workload)
+    }
+
+    /// For a framework's API: checks the keys of the labels that a caller wants on its tasks.
+    #[doc(hidden)]
+    pub fn check_labels<'a>(&self, mut keys: impl Iterator<Item = &'a str>) -> Result<(), Denied> {
+        if !keys.any(|key| key == DRAIN_LABEL) {
+            return Ok(());
+        }
+        self.check_all(Action::DrainAgents)
+            .map_err(|denied| Denied(format!("remove the label {DRAIN_LABEL}, which holds up drains: {denied}")))
     }
 
     /// For a framework's API: whether listings show a workload.

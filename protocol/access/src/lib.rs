@@ -19,6 +19,8 @@ pub mod passwords;
 pub mod policy;
 pub mod secrets;
 pub mod security;
+#[doc(hidden)]
+pub mod shares;
 mod workload;
 
 pub use approver::{Approver, Denied};

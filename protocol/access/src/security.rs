@@ -2,6 +2,7 @@
 
 mod current;
 mod executors;
+mod first_policy;
 mod identify;
 mod rate_limits;
 mod routes;
@@ -9,6 +10,7 @@ mod routes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt;
 use libprocess::http::{
@@ -66,6 +68,8 @@ pub struct Security {
     pub(crate) logins: Logins,
     /// Routes from [`Security::trust_handler`].
     pub(crate) trusted_routes: RwLock<BTreeSet<String>>,
+    pub(crate) waits_for_policy: AtomicBool,
+    pub(crate) requires_users: AtomicBool,
 }
 
 impl Security {
@@ -89,6 +93,36 @@ impl Security {
         self.current.set(policy);
     }
 
+    /// Makes requests wait for the first policy, on a node that stores none.
+    #[doc(hidden)]
+    pub fn wait_for_policy(&self) {
+        self.waits_for_policy.store(true, Ordering::Relaxed);
+    }
+
+    /// Declares that this master's cluster was created with users.
+    #[doc(hidden)]
+    pub fn require_users(&self) {
+        self.requires_users.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`require_users`](Self::require_users) was called.
+    #[doc(hidden)]
+    pub fn requires_users(&self) -> bool {
+        self.requires_users.load(Ordering::Relaxed)
+    }
+
+    /// Without users, every caller is unrestricted. A login must not gain that because its user was lost.
+    fn check_login(&self, is_login: bool) -> Result<(), String> {
+        match is_login && !self.policy().enforced {
+            true => {
+                Err("this login has no rights, because the cluster has no users; an administrator can restore a backup of \
+                         the registry, or run `mesos user add` on a master"
+                    .to_owned())
+            }
+            false => Ok(()),
+        }
+    }
+
     /// Declares that a route's handler consults an [`Approver`]. Other routes of a framework need the action `administer`.
     pub fn trust_handler(&self, route: &str) {
         self.trusted_routes.write().insert(route.trim_end_matches('/').to_owned());
@@ -102,8 +136,9 @@ impl Security {
     /// The principal of a message's sender: that of its certificate, or else of its credential.
     ///
     /// # Errors
-    /// The credential is wrong.
+    /// The credential is wrong, or the sender has a login and the cluster has no users.
     pub fn authenticate(&self, sender: &Sender, proof: Option<&str>) -> Result<Option<String>, String> {
+        self.check_login(sender.is_login())?;
         self.peer_principal(sender.principal(), proof, sender.role, sender.address)
     }
 
@@ -216,12 +251,17 @@ impl Gate for Security {
             return Err(Response::error(405, "through the master, this endpoint requires POST"));
         }
         if caller.is_admitted_by_masters() && request.role != Some(Role::Executor) && !self.has_policy() {
-            return Err(Response::error(503, "this node has not received the access policy from a master; retry later"));
+            return Err(first_policy::missing());
         }
+        self.check_login(request.is_from_login()).map_err(|why| Response::error(403, &why))?;
         routes::check(self, &Approver::new(node.gate(), &caller), route, request).map_err(|denied| {
             tracing::info!(target: "audit", caller = request.asked_by(), path = ?request.path, "denied");
             self.challenge(denied.into(), request)
         })
+    }
+
+    fn delay(&self, node: &Node, route: &str, request: &Request) -> Option<Deciding<Result<(), Response>>> {
+        first_policy::wait(self, node, route, request)
     }
 
     fn identify_caller(&self, node: &Node, request: &Request) -> Option<Deciding<Result<Principal, Response>>> {

@@ -9,6 +9,7 @@ use x509_parser::{extensions::GeneralName, time::ASN1Time};
 const PRINCIPAL: &str = "libprocess:principal:";
 const TOKEN_ISSUED: &str = "libprocess:token-issued:";
 const ADDRESS: &str = "libprocess:address:";
+const LOGIN: &str = "libprocess:login";
 /// The id of the cluster key that signed.
 pub(super) const ISSUER: &str = "libprocess:issuer:";
 /// In an executor's certificate, the digest of its agent's public key.
@@ -22,12 +23,15 @@ pub(crate) struct Claims {
     pub(crate) token_issued: u64,
     /// The only IP address that the node may advertise. Without it, a node gets the address that it sends from.
     pub(crate) address: Option<IpAddr>,
+    /// Whether the token was exchanged for a password. Masters of 0.3.0 do not record this.
+    pub(crate) is_login: bool,
 }
 
 impl Claims {
     pub(super) fn uris(&self) -> Vec<String> {
         let always = [format!("{PRINCIPAL}{}", self.principal), format!("{TOKEN_ISSUED}{}", self.token_issued)];
-        always.into_iter().chain(self.address.map(|address| format!("{ADDRESS}{address}"))).collect()
+        let address = self.address.map(|address| format!("{ADDRESS}{address}"));
+        always.into_iter().chain(address).chain(self.is_login.then(|| LOGIN.to_owned())).collect()
     }
 }
 
@@ -62,6 +66,7 @@ impl Certificate {
                 principal,
                 token_issued: uri(TOKEN_ISSUED)?.parse().ok()?,
                 address: uri(ADDRESS).map(|address| address.parse()).transpose().ok()?,
+                is_login: uri(LOGIN).is_some(),
             }),
             None => None,
         };

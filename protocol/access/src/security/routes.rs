@@ -58,13 +58,17 @@ pub(super) fn unprefixed(path: &str) -> &str {
     path.strip_prefix("/slave(1)").unwrap_or(path)
 }
 
+pub(super) fn is_public(route: &str) -> bool {
+    PUBLIC.contains(&route)
+}
+
 pub(super) fn check(security: &Security, approver: &Approver, route: &str, request: &Request) -> Result<(), Denied> {
     match unprefixed(route) {
         "/flags" => approver.check_all(Action::ViewFlags),
         "/logging/toggle" if request.headers.contains_key(SET_LOGGING_LEVEL) => approver.check_all(Action::SetLogLevel),
         "/logging/toggle" => approver.check(Action::GetEndpoints, "/logging/toggle"),
         "/metrics" | "/metrics/snapshot" => approver.check(Action::GetEndpoints, "/metrics/snapshot"),
-        path if PUBLIC.contains(&path) => Ok(()),
+        path if is_public(path) => Ok(()),
         path if security.trusted_routes.read().contains(path) => require_any_grant(approver, request),
         path if security.daemon == Daemon::MasterOrAgent => check_master_or_agent(security, approver, path, request),
         _ => approver.check_all(Action::Administer),

@@ -237,6 +237,26 @@ fn login_verifies_the_master_and_ends_with_the_password() {
 }
 
 #[test]
+fn login_has_no_rights_once_the_users_are_lost() {
+    let room = room();
+    let mut cluster = Cluster::start(&room, "a", ports::free());
+    ok(room.run(&["registry", "backup", "backup", "--master", &cluster.address, &cluster.key], SOON));
+    cluster = cluster.with_administrator();
+    ok(cluster.log_in("ada", &[]));
+    ok(room.run(&["tasks"], SOON));
+
+    cluster.masters.clear();
+    ok(room.run(&["registry", "restore", "backup", "--work_dir=restored"], SOON));
+    let port = cluster.address.replace("127.0.0.1:", "--port=");
+    let mut master = room.start(&["master", &cluster.key, &port, "--work_dir=restored"]);
+    master.wait_for("master at", SOON);
+    for command in [&["tasks"][..], &["run", "true"], &["user", "add", "ada", "--administrator", "--no-password"]] {
+        assert_fails(&room.run(command, SOON), "this login has no rights");
+    }
+    ok(room.run(&["tasks", "--master", &cluster.address, &cluster.token("operator")], SOON));
+}
+
+#[test]
 fn context_outlives_the_master_of_its_login() {
     let (room, ports) = (room(), [(); 3].map(|()| ports::free()));
     let mut cluster = Cluster::with_masters(&room, "a", &ports).with_administrator();
