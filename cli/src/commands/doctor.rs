@@ -2,6 +2,7 @@
 
 mod actors;
 mod capacity;
+mod certificates;
 mod host;
 mod network;
 
@@ -85,6 +86,7 @@ pub(super) fn run(args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
             Err(error) => findings.push(Finding::error("configuration", format!("the {daemon} would not start: {error}"))),
             Ok(cli) => {
                 let flags = cli.config.values();
+                findings.extend(certificates::check(daemon, &flags));
                 work_dirs.extend(flags.get("work_dir").map(PathBuf::from));
                 if let Command::Config(ConfigCommand::Agent(configured)) = cli.command {
                     agents_master.clone_from(&configured.agent.flags().master);

@@ -9,12 +9,15 @@ use std::{
 };
 
 use actix_rt::net::TcpStream;
+use parking_lot::RwLock;
 use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
+
+use crate::Node;
 
 /// The first byte of a TLS handshake. No HTTP method starts with it.
 const HANDSHAKE_RECORD: u8 = 0x16;
@@ -29,7 +32,7 @@ pub(super) const PLAINTEXT: &str = ":plaintext";
 /// Plain HTTP then reaches only [`Access::Open`](super::Access::Open) routes.
 #[derive(Clone)]
 pub struct Https {
-    config: Arc<ServerConfig>,
+    config: Arc<RwLock<Arc<ServerConfig>>>,
     pub(super) allows_plaintext: bool,
     pub(super) second_port: Option<u16>,
 }
@@ -59,7 +62,7 @@ impl Https {
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
             .map_err(|error| format!("the key cannot be used with the certificate: {error}"))?;
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
-        Ok(Https { config: Arc::new(config), allows_plaintext: false, second_port: None })
+        Ok(Https { config: Arc::new(RwLock::new(Arc::new(config))), allows_plaintext: false, second_port: None })
     }
 
     /// Keeps serving all routes over plain HTTP too.
@@ -72,6 +75,17 @@ impl Https {
     #[must_use]
     pub fn second_port(self, port: u16) -> Https {
         Https { second_port: Some(port), ..self }
+    }
+}
+
+impl Node {
+    /// Serves new connections with the certificate and key of `renewed`, if the node serves HTTPS.
+    #[doc(hidden)]
+    pub fn replace_https_certificate(&self, renewed: &Https) {
+        let config = renewed.config.read().clone();
+        if let Some(https) = &self.core.settings().https {
+            *https.config.write() = config;
+        }
     }
 }
 
@@ -93,7 +107,8 @@ impl Stream {
             }
             // A response is several TLS records, and Nagle's algorithm would delay the last.
             tcp.set_nodelay(true)?;
-            TlsAcceptor::from(https.config).accept(tcp).await.map(|tls| Stream::Tls(Box::new(tls)))
+            let config = https.config.read().clone();
+            TlsAcceptor::from(config).accept(tcp).await.map(|tls| Stream::Tls(Box::new(tls)))
         };
         #[allow(clippy::disallowed_methods, reason = "the HTTP server's thread has no node clock")]
         let limited = actix_rt::time::timeout(HANDSHAKE_TIMEOUT, handshake);

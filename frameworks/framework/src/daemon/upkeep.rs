@@ -10,7 +10,7 @@ use std::{
 use clap::Args;
 use libprocess::{
     Actor, Context, Exit, Key, Node, Role,
-    http::Request,
+    http::{Https, Request},
     time::{hours, millis, mins, secs},
 };
 use mesos_detector::Detector;
@@ -19,15 +19,13 @@ use serde_json::json;
 use super::{
     config::values::read_value,
     files,
-    issuer::{self, CERTIFICATE_LIFETIME, CLUSTER_AUTHORITY, HostCertificate, dns_name},
+    issuer::{self, CLUSTER_AUTHORITY, HostCertificate, dns_name},
 };
 
 const ROUND: Key = Key("round");
 /// The delay between rounds doubles from this value, so that a daemon that has just started catches up soon.
 const FIRST_DELAY: Duration = millis(250);
 const RENEWAL_INTERVAL: Duration = hours(24);
-/// The time before the expiry of the served certificate from which the daemon asks for a restart.
-const EXPIRY_WARNING: Duration = hours(90 * 24);
 /// Longer than the 30 s after which the leader gives up on a request.
 const ADD_TIMEOUT: Duration = secs(35);
 
@@ -64,7 +62,6 @@ enum Message {
 struct Upkeep {
     files: Files,
     delay: Duration,
-    started: Duration,
     next_renewal: Duration,
     /// A rotation of the cluster key makes a renewal due.
     stored_key_id: Option<String>,
@@ -79,7 +76,7 @@ impl Actor for Upkeep {
     async fn start(files: Files, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let now = ctx.clock().now();
         ctx.after(FIRST_DELAY, ROUND, Message::RoundDue);
-        Ok(Upkeep { files, delay: FIRST_DELAY, started: now, next_renewal: now, stored_key_id: None, last_error: None })
+        Ok(Upkeep { files, delay: FIRST_DELAY, next_renewal: now, stored_key_id: None, last_error: None })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -107,9 +104,6 @@ impl Upkeep {
         if let Ok(Some(key_id)) = &outcome {
             self.stored_key_id = Some(key_id.clone());
             self.next_renewal = now + RENEWAL_INTERVAL;
-            if now + EXPIRY_WARNING > self.started + CERTIFICATE_LIFETIME {
-                tracing::warn!("the HTTPS certificate in use expires soon; restart this daemon to load the renewed one");
-            }
         }
         let error = outcome.err();
         if let Some(error) = error.as_ref().filter(|_| error != self.last_error) {
@@ -160,6 +154,10 @@ async fn update_masters(node: &Node, file: PathBuf) -> Result<Option<SocketAddr>
 async fn renew(node: &Node, leader: SocketAddr, file: PathBuf) -> Result<String, String> {
     let renewed = issuer::request_certificate(node, leader, dns_name(node.flags().get("hostname"))).await;
     let HostCertificate { pem, trust } = renewed.map_err(|why| format!("cannot renew the HTTPS certificate: {why}"))?;
+    // A keystore takes precedence over the cluster's certificate.
+    if !node.flags().contains_key("ssl_keystore_path") {
+        node.replace_https_certificate(&Https::from_pem(&pem, &pem)?);
+    }
     offload(node, move || {
         files::write_secret(&file, &pem)?;
         files::write_public(&file.with_file_name(CLUSTER_AUTHORITY), &format!("{}\n", trust.cluster_authority))?;
