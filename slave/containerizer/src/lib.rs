@@ -89,6 +89,8 @@ pub use launcher::{
 };
 #[doc(hidden)]
 pub use order::Order;
+#[doc(hidden)]
+pub use order::Restrictions;
 pub use process::ProcessLauncher;
 #[doc(hidden)]
 pub use runtime::Outcome;

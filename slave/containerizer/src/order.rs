@@ -22,6 +22,17 @@ pub struct Order {
     pub(crate) privileged: bool,
     /// The caller may never release it. It stays only if it has exceeded a limit.
     pub(crate) release_at_exit: bool,
+    pub(crate) restrictions: Restrictions,
+}
+
+/// What the cluster's access policy asks of an executor's container.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Restrictions {
+    /// Its user must not have uid 0.
+    pub forbids_root: bool,
+    /// It must not be able to read the persistent volumes of other roles.
+    pub separates_roles: bool,
 }
 
 impl Order {
@@ -36,7 +47,15 @@ impl Order {
             graceful: false,
             privileged: false,
             release_at_exit: false,
+            restrictions: Restrictions::default(),
         })
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restricted(mut self: Box<Order>, restrictions: Restrictions) -> Box<Order> {
+        self.restrictions = restrictions;
+        self
     }
 
     /// A nested or standalone container.
@@ -51,7 +70,17 @@ impl Order {
         let uris = command.uris.clone();
         let executor = ExecutorProgram::Custom(command);
         let spec = ContainerSpec { executor, uris, container, resources, limits, ..ContainerSpec::default() };
-        Box::new(Order { id, kind, spec, executor: None, user, graceful: false, privileged, release_at_exit: false })
+        Box::new(Order {
+            id,
+            kind,
+            spec,
+            executor: None,
+            user,
+            graceful: false,
+            privileged,
+            release_at_exit: false,
+            restrictions: Restrictions::default(),
+        })
     }
 
     pub(crate) fn command_info(&self) -> Option<&CommandInfo> {

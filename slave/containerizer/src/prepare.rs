@@ -33,6 +33,7 @@ use crate::{
     process::CONTAINER_ID,
     record::{self, Line},
     spec::ExecutorProgram,
+    volumes,
 };
 
 pub(crate) const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -107,6 +108,15 @@ impl Preparation {
             shared.isolation.admit(&info)?;
         }
         let user = account(&order, parent)?;
+        if let Some(root) = user.as_ref().filter(|user| user.uid == 0 && order.restrictions.forbids_root) {
+            let name = &root.name;
+            return refuse(format!(
+                "user {name} has uid 0, and the masters run with --no-root_submissions; name another user"
+            ));
+        }
+        if order.restrictions.separates_roles {
+            volumes::access::restrict_all(&work_dir.path)?;
+        }
         let mut layout = Layout { kind: monitor.kind, user, tty: info.tty, allocation, ..Layout::default() };
         let logs = LogLimits::new(&shared.flags, order.command_info())?;
         if monitor.parent.is_some() && parent.is_none() {

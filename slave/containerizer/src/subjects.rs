@@ -16,7 +16,7 @@ use crate::{
     machine,
     process::{Shared, launch_error},
     record, sandbox,
-    volumes::{identity, trash},
+    volumes::{access, identity, trash},
     work_dir::WorkDir,
 };
 
@@ -147,7 +147,8 @@ impl Volumes for WorkDir {
         let (work_dir, directory) = (self.path.clone(), self.path.join(directory));
         on_pool(move || {
             trash::vacate(&work_dir, &directory)?;
-            identity::forget(&work_dir, &directory)
+            identity::forget(&work_dir, &directory)?;
+            access::restrict(&work_dir, &directory, None)
         })
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libprocess::{Outbox, prelude::*, wire::Answer};
 use mesos_containerizer::{
-    ContainerConfig, Credential, Ended, LaunchError, Order, Sandbox, actors::Command, container::Launched,
+    ContainerConfig, Credential, Ended, LaunchError, Order, Restrictions, Sandbox, actors::Command, container::Launched,
 };
 use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},
@@ -142,7 +142,10 @@ impl Agent {
         }
         let (launched, runs) = Reply::pair();
         let (ended, over) = Reply::pair();
-        self.containerizer.post(Command::launch(Order::executor(config, spec), launched, ended), ctx);
+        let policy = mesos_access::security::Security::of(&ctx.node()).policy();
+        let restrictions = Restrictions { forbids_root: policy.forbids_root, separates_roles: policy.enforced };
+        self.containerizer
+            .post(Command::launch(Order::executor(config, spec).restricted(restrictions), launched, ended), ctx);
         if executor.destroying {
             self.containerizer.post(Command::destroy(container_id.clone()), ctx);
         }

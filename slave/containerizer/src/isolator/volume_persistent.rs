@@ -22,7 +22,7 @@ use crate::{
     plan::{Allocation, Kind, Layout, Namespace, Plan, bytes},
     record::cannot,
     sys,
-    volumes::identity,
+    volumes::{access, identity},
 };
 
 pub(crate) struct PersistentVolume {
@@ -64,10 +64,10 @@ impl PersistentVolume {
     pub(crate) fn assign(&self, layout: &Layout) -> io::Result<()> {
         identity::verify(&self.work_dir, &self.source)?;
         let owner = fs::metadata(&self.source).map_err(cannot("open the persistent volume", &self.source))?.uid();
-        let Some(user) = layout.user.as_ref().filter(|user| user.uid != 0 && (!self.shared || owner == 0)) else {
-            return Ok(());
-        };
-        chown(&self.source, Some(user.uid), Some(user.gid)).map_err(cannot("change the owner of", &self.source))
+        if let Some(user) = layout.user.as_ref().filter(|user| user.uid != 0 && (!self.shared || owner == 0)) {
+            chown(&self.source, Some(user.uid), Some(user.gid)).map_err(cannot("change the owner of", &self.source))?;
+        }
+        access::restrict(&self.work_dir, &self.source, layout.user.as_ref().map(|user| user.uid))
     }
 }
 

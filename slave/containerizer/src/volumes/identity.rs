@@ -129,6 +129,11 @@ pub(crate) fn verify(work_dir: &Path, directory: &Path) -> io::Result<()> {
     save(work_dir, &stored)
 }
 
+/// The directories of all volumes that have been used.
+pub(super) fn directories(work_dir: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(load(work_dir)?.volumes.into_keys().map(|directory| work_dir.join(directory)).collect())
+}
+
 /// Forgets the directory of a volume that is destroyed, or about to be created.
 pub(crate) fn forget(work_dir: &Path, directory: &Path) -> io::Result<()> {
     let _lock = LOCK.lock();

@@ -6,7 +6,7 @@
 
 use std::{
     fs, io,
-    os::unix::fs::symlink,
+    os::unix::fs::{DirBuilderExt, symlink},
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -67,7 +67,7 @@ fn move_aside(work_dir: &Path, directory: &Path, is_mount: bool) -> io::Result<P
         trash.join(time.to_string())
     };
     // This fails rather than follow a link that a task has left under the same name.
-    fs::create_dir(&kept)?;
+    fs::DirBuilder::new().mode(0o700).create(&kept)?;
     if !entry.exists() {
         symlink(&kept, &entry)?;
     }
@@ -106,6 +106,11 @@ fn entries(work_dir: &Path) -> io::Result<Vec<Entry>> {
     }
     entries.sort_by_key(|entry| entry.destroyed);
     Ok(entries)
+}
+
+/// The directories that hold the data of destroyed volumes.
+pub(super) fn directories(work_dir: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(entries(work_dir)?.into_iter().map(|entry| entry.data).collect())
 }
 
 /// Deletes what is kept inside `directory`. A new volume on a MOUNT disk takes the whole disk.

@@ -283,6 +283,22 @@ fn no_root_submissions_holds_on_agents() {
 }
 
 #[test]
+fn no_root_submissions_refuses_another_name_for_uid_0() {
+    if !mesos_conformance::docker::isolate() {
+        return;
+    }
+    let Some(site) = site(&["--no-root_submissions"]) else { return };
+    // Only the test's mount namespace sees the account.
+    crate::deploy::shell(
+        &site.room,
+        "(cat /etc/passwd; echo toor:x:0:0::/:/bin/sh) >passwd; mount --bind passwd /etc/passwd",
+    );
+    let _agent = start_agent_at(&site, &format!("127.0.0.1:{}", ports::free()));
+    assert!(site.room.eventually(TIMEOUT, || site.room.path("work/access-policy.json").exists()));
+    launch_in_eng(&site, task("web", "toor", "true"), "user toor has uid 0");
+}
+
+#[test]
 fn no_root_submissions_stops_a_root_agent_that_does_not_switch_users() {
     let Some(site) = site(&["--no-root_submissions"]) else { return };
     let (_agent, agent) = site.agent(&["--no-switch_user", RESOURCES]);

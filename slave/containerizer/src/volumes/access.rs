@@ -1,0 +1,117 @@
+//! Keeps the tasks of one role out of the volumes of another, once the cluster has users.
+//!
+//! A role's directory admits only the Unix users whose tasks have had one of its volumes, through a POSIX ACL. The volumes
+//! themselves keep their modes, so a container that mounts one can use it with several users.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, Permissions},
+    io,
+    os::unix::fs::{MetadataExt, PermissionsExt},
+    path::{Path, PathBuf},
+};
+
+use parking_lot::Mutex;
+
+use super::{identity, trash};
+use crate::record::cannot;
+
+const ROLES: &str = "volumes/roles";
+/// This mode of [`ROLES`] in the work directory records that the volumes are restricted.
+const RESTRICTED: u32 = 0o711;
+
+/// The kernel's encoding of an ACL: a version, and entries of a tag, permissions and an id. See acl(5).
+const ACL: &str = "system.posix_acl_access";
+const ACL_VERSION: u32 = 2;
+const OWNER: u16 = 0x01;
+const USER: u16 = 0x02;
+const GROUP: u16 = 0x04;
+const MASK: u16 = 0x10;
+const OTHERS: u16 = 0x20;
+const NO_ID: u32 = u32::MAX;
+const SEARCH: u16 = 1;
+
+/// Held from reading an ACL until it is written.
+static LOCK: Mutex<()> = Mutex::new(());
+
+fn is_restricted(work_dir: &Path) -> bool {
+    fs::metadata(work_dir.join(ROLES)).is_ok_and(|roles| roles.mode() & 0o777 == RESTRICTED)
+}
+
+/// Restricts the existing volumes, unless that has been done. From then on, [`restrict`] has an effect.
+pub(crate) fn restrict_all(work_dir: &Path) -> io::Result<()> {
+    if is_restricted(work_dir) {
+        return Ok(());
+    }
+    let roles = work_dir.join(ROLES);
+    crate::sandbox::create_dirs(&roles).map_err(cannot("create", &roles))?;
+    let mut volumes = BTreeSet::from_iter(identity::directories(work_dir)?);
+    volumes.extend(children(&roles).flat_map(|role| children(&role)));
+    let outcomes = volumes.iter().map(|volume| close(volume, None));
+    let destroyed = trash::directories(work_dir)?;
+    for outcome in outcomes.chain(destroyed.iter().map(|data| remove_permissions(data, 0o077))) {
+        // One failed disk must not stop all tasks. A task that uses the volume gets the error.
+        if let Some(error) = outcome.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+            tracing::warn!(%error, "a volume may be readable by the tasks of other roles");
+        }
+    }
+    fs::set_permissions(&roles, Permissions::from_mode(RESTRICTED)).map_err(cannot("change the mode of", &roles))
+}
+
+/// Restricts one volume if the others are, and admits `user` to it.
+pub(crate) fn restrict(work_dir: &Path, volume: &Path, user: Option<u32>) -> io::Result<()> {
+    if is_restricted(work_dir) { close(volume, user) } else { Ok(()) }
+}
+
+fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn close(volume: &Path, user: Option<u32>) -> io::Result<()> {
+    let owner = fs::metadata(volume).map_err(cannot("open the persistent volume", volume))?.uid();
+    if let Some(role) = volume.parent().filter(|role| role.parent().is_some_and(|roles| roles.ends_with(ROLES))) {
+        match admit(role, [owner].into_iter().chain(user)) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+            outcome => return outcome.map_err(cannot("restrict the access to", role)),
+        }
+    }
+    // This is a MOUNT disk, or its file system has no ACLs.
+    match user {
+        // The second user of a shared volume.
+        Some(user) if user != owner && user != 0 => update_mode(volume, |mode| mode | 0o005),
+        // Root may hand parts of the volume to other users, who must be able to reach them.
+        _ if owner == 0 || user == Some(0) => remove_permissions(volume, 0o006),
+        _ => remove_permissions(volume, 0o007),
+    }
+}
+
+fn remove_permissions(path: &Path, permissions: u32) -> io::Result<()> {
+    update_mode(path, |mode| mode & !permissions)
+}
+
+fn update_mode(path: &Path, update: impl FnOnce(u32) -> u32) -> io::Result<()> {
+    let mode = fs::metadata(path).map_err(cannot("open", path))?.mode() & 0o7777;
+    match update(mode) {
+        updated if updated == mode => Ok(()),
+        updated => fs::set_permissions(path, Permissions::from_mode(updated)).map_err(cannot("change the mode of", path)),
+    }
+}
+
+/// Lets these users, and those that were admitted before, search a directory. Only its owner can do more.
+fn admit(directory: &Path, users: impl Iterator<Item = u32>) -> io::Result<()> {
+    let _lock = LOCK.lock();
+    let current = xattr::get(directory, ACL)?.unwrap_or_default();
+    let (entries, _) = current.get(size_of_val(&ACL_VERSION)..).unwrap_or_default().as_chunks::<8>();
+    let admitted = entries.iter().filter(|entry| entry.starts_with(&USER.to_le_bytes()));
+    let admitted = admitted.filter_map(|entry| entry.last_chunk().copied().map(u32::from_le_bytes));
+    // The kernel wants the entries in this order, and the users sorted.
+    let users: BTreeSet<u32> = admitted.chain(users).collect();
+    let mut entries = vec![(OWNER, 0o7, NO_ID)];
+    entries.extend(users.into_iter().map(|user| (USER, SEARCH, user)));
+    entries.extend([(GROUP, 0, NO_ID), (MASK, SEARCH, NO_ID), (OTHERS, 0, NO_ID)]);
+    let mut updated = ACL_VERSION.to_le_bytes().to_vec();
+    for (tag, permissions, id) in entries {
+        updated.extend([&tag.to_le_bytes()[..], &permissions.to_le_bytes(), &id.to_le_bytes()].concat());
+    }
+    if updated == current { Ok(()) } else { xattr::set(directory, ACL, &updated) }
+}
