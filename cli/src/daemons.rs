@@ -31,7 +31,7 @@ pub(crate) fn master(args: MasterArgs, shown: ShownFlags, as_json: bool) -> Resu
     live(as_json, "master", None, async {
         let node =
             args.bind.start(Role::Master, mesos_driver::MASTER_PORT, shown, DaemonSecurity::Master(args.security)).await?;
-        let control = mesos_master::start_with(&node, args.master).await?;
+        let control = mesos_master::start_with(&node, args.master.initialised(args.issuer.has_authority())).await?;
         args.issuer.start(&control).await?;
         Ok((node, control))
     })
@@ -93,6 +93,20 @@ pub(crate) fn lock_master_dir(folder: &Path, remedy: &str) -> Result<FolderLock,
     lock.ok_or_else(|| {
         let folder = folder.display();
         Failure::new(format!("another master is using {folder}; {remedy}"))
+    })
+}
+
+/// Runs `work` while no master can use the directory.
+pub(crate) fn with_master_stopped<T>(
+    work_dir: &Path,
+    work: impl AsyncFnOnce(&Node) -> Result<T, Exit>,
+) -> Result<T, Failure> {
+    let _lock = lock_master_dir(work_dir, "stop it first")?;
+    blocking::wait(async {
+        let node = Node::builder().start().await.map_err(Failure::new)?;
+        let outcome = work(&node).await;
+        node.shut_down(SHUTDOWN_TIMEOUT).await;
+        Ok(outcome?)
     })
 }
 

@@ -15,13 +15,18 @@ pub(crate) mod join;
 mod start;
 mod token;
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt, path::Path};
 
 use libprocess::Role;
 
 pub(crate) use commands::{JoinCommandsArgs, print_join_commands};
 
 use crate::frameworks::{BUILT_IN, BuiltIn};
+
+/// The flags that this host's master would start with, without the defaults.
+pub(crate) fn master_settings(config_root: &Path) -> Result<BTreeMap<String, String>, String> {
+    host::configured(config_root, Daemon::Master)
+}
 
 /// What a host can be set up for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

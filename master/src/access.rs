@@ -95,10 +95,10 @@ pub(crate) fn enforce(node: &Node, replica: &Replica) -> u64 {
     // No entry is applied during the read, so an older policy cannot overwrite a newer one.
     replica.read(|state| {
         let users = &state.access.users;
-        let mut policy = Policy::default();
-        policy.enforced = !users.is_empty();
+        let (security, mut policy) = (Security::of(node), Policy::default());
+        policy.enforced = users.are_enforced(security.requires_users());
         policy.users = users.changed_since(0);
-        Security::of(node).set_policy(policy);
+        security.set_policy(policy);
         users.edits()
     })
 }
@@ -120,7 +120,7 @@ impl Actor for Server {
             ctx.route(path, access, help, move |request, reply| Message::Http(handler, request, reply));
         }
         ctx.every(secs(1), Key("refresh"), || Message::RefreshDue);
-        let publisher = Publisher::new(Security::of(&node).acls.clone(), root_submissions);
+        let publisher = Publisher::new(&Security::of(&node), root_submissions);
         let vault = secrets::Vault::new(node.clone(), replica.clone());
         let services = Services { node, replica, passwords, vault };
         Ok(Server { services, publisher, enforcing_agents, enforced, running: 0 })

@@ -17,6 +17,9 @@ use crate::{Flags, zookeeper};
 use backups::BackupFlags;
 pub(crate) use policy::PolicyFlags;
 
+const MISSING_STATE: &str = "this master has no state, and no master that answers has any; start a master that has its work \
+    directory, or stop this one and run `mesos registry restore FILE`, or `mesos cluster init --new-cluster` to give the state up";
+
 /// Configuration of a master. Its address and keys belong to its node.
 #[derive(clap::Args, Clone, Debug)]
 #[command(rename_all = "snake_case")]
@@ -79,6 +82,15 @@ impl Config {
     #[must_use]
     pub fn masters(self, list: impl Into<String>) -> Config {
         Config { masters: Some(list.into()), ..self }
+    }
+
+    /// Declares that `mesos cluster init` has created the cluster. The master then never starts an empty one, enforces the
+    /// access policy even if it finds no users, and leaves the tasks of another cluster's agents running.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn initialised(mut self, is_initialised: bool) -> Config {
+        self.policy.is_initialised = is_initialised;
+        self
     }
 
     /// The settings that do not concern the group.
@@ -180,6 +192,7 @@ impl Config {
     pub(crate) fn raft(&self) -> libprocess_raft::Config {
         let raft = libprocess_raft::Config::new().roles(&[Role::Master]).peers(self.peers().unwrap_or_default());
         let raft = if self.discovers_peers() { raft.discover_peers() } else { raft };
+        let raft = if self.policy.is_initialised { raft.require_state(MISSING_STATE) } else { raft };
         match self.election_timeout {
             Some(timeout) => raft.election_timeout(timeout),
             None => raft,

@@ -72,6 +72,8 @@ pub use config::Config;
 #[doc(hidden)]
 pub use flags::Planted;
 pub use flags::{Flags, RegistryKind};
+#[doc(hidden)]
+pub use work_dir::holds_state;
 pub use work_dir::{BackupSummary, RecoverySummary, check_backup, check_recovery, recover, restore};
 
 use work_dir::WorkDir;
@@ -120,6 +122,9 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
         settings.prepare(node).await?;
     }
     node.set_gate(mesos_access::security::Security::default());
+    if config.policy.is_initialised {
+        mesos_access::security::Security::of(node).require_users();
+    }
     let replica = Replica::start(node, control, "raft", raft).await?;
     // Before the other routes, which the policy guards.
     let enforcing_agents = access::agents::EnforcingAgents::new(node.address());
@@ -161,7 +166,7 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     };
     let leadership = control.child::<leadership::Leadership>(mesos_protocol::messages::leadership::ACTOR, args);
     let leadership = leadership.start().await.map_err(start_failure)?;
-    if config.has_peers() {
+    if config.has_peers() || config.policy.is_initialised {
         return Ok(());
     }
     let (reply, ready) = Reply::pair();

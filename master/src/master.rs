@@ -69,6 +69,8 @@ pub(crate) struct Settings {
     pub(crate) root_submissions: bool,
     pub(crate) domain: Option<mesos_protocol::agent::Domain>,
     pub(crate) require_agent_domain: bool,
+    /// Whether an agent of another cluster is told to kill its tasks and register as a new one.
+    pub(crate) resets_foreign_agents: bool,
     pub(crate) completed_frameworks_max: usize,
     pub(crate) completed_tasks_max: usize,
     pub(crate) unreachable_tasks_max: usize,

@@ -363,6 +363,7 @@ fn settings(args: &Args, registry: &registrar::registry::Registry, random: &libp
         root_submissions: flags.root_submissions,
         domain: policy.domain.clone(),
         require_agent_domain: policy.require_agent_domain,
+        resets_foreign_agents: !policy.is_initialised,
         completed_frameworks_max: flags.max_completed_frameworks,
         completed_tasks_max: flags.max_completed_tasks_per_framework,
         unreachable_tasks_max: flags.max_unreachable_tasks_per_framework,

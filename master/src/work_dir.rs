@@ -185,21 +185,30 @@ pub fn check_backup(backup: &[u8]) -> Result<BackupSummary, Exit> {
     read_backup(backup).map(|(_, summary)| summary)
 }
 
+/// Whether a stopped master's work directory has state, even damaged. A master that has only waited there leaves none.
+///
+/// # Errors
+/// The directory cannot be read.
+pub async fn holds_state(node: &Node, work_dir: &Path) -> Result<bool, Exit> {
+    let work_dir = WorkDir::new(node, work_dir.to_owned());
+    let has_seed = work_dir.read_registry().await?.is_some_and(|bytes| bytes != MARKER);
+    Ok(has_seed || !matches!(libprocess_raft::recover::<Replicated>(node, &work_dir.raft()).await, Ok(None)))
+}
+
 /// Prepares a work directory so that the next master starts from a backup, or from a registry file of release 0.1.0.
 ///
 /// # Errors
 /// The backup cannot be read, the directory already holds a master's state, or the disk fails.
 pub async fn restore(node: &Node, work_dir: &Path, backup: &[u8]) -> Result<BackupSummary, Exit> {
     let (state, summary) = read_backup(backup)?;
-    let target = WorkDir::new(node, work_dir.to_owned());
-    if target.has_log().await? || target.read_registry().await?.is_some_and(|bytes| bytes != MARKER) {
+    if holds_state(node, work_dir).await? {
         let work_dir = work_dir.display();
         return Err(Exit::failed(format!(
             "{work_dir} already holds a master's state; move it away, set another --work_dir, or keep that state with \
              `mesos registry recover`"
         )));
     }
-    target.write_seed(node, state, Vec::new()).await?;
+    WorkDir::new(node, work_dir.to_owned()).write_seed(node, state, Vec::new()).await?;
     Ok(summary)
 }
 

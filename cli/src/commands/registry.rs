@@ -1,5 +1,7 @@
 //! `mesos registry`: backs up, restores and recovers the registry and all framework state.
 
+mod directory;
+
 use std::{
     fs::{self, File},
     io::{self, Read, Write},
@@ -7,12 +9,13 @@ use std::{
 };
 
 use clap::Subcommand;
-use libprocess::{Exit, Node, http::Request, os::blocking, time::secs};
+use libprocess::http::Request;
 use mesos_master::{BackupSummary, RecoverySummary};
 use serde_json::json;
 
+use self::directory::DirectoryFlags;
 use super::on;
-use crate::{daemons, failure::Failure, output, remote::RemoteFlags};
+use crate::{daemons::with_master_stopped, failure::Failure, output, remote::RemoteFlags};
 
 const MAX_BACKUP_BYTES: usize = 2 << 30;
 
@@ -29,25 +32,23 @@ pub(crate) enum RegistryCommand {
     /// Restore a backup into the empty work directory of one stopped master.
     #[command(
         after_help = "Stop all masters and move their work directories away. Restore on one of them, then start them all.\n\n\
-                            Example:\n  mesos registry restore mesos.backup --work_dir=/var/lib/mesos"
+                            Example:\n  mesos registry restore mesos.backup"
     )]
     Restore {
         /// A backup, periodic or manual, or the registry file of release 0.1.0.
         file: PathBuf,
-        /// The master's work directory.
-        #[arg(long = "work_dir", env = "MESOS_WORK_DIR", value_name = "DIR")]
-        work_dir: PathBuf,
+        #[command(flatten)]
+        directory: DirectoryFlags,
     },
     /// Start a new group from one stopped master's work directory, when the majority is lost or all addresses changed.
     #[command(
         after_help = "Stop all masters. Recover the one whose last log entry is the highest, and move the work directories \
                             of the others away. Then start them with their new --masters.\n\n\
-                            Example:\n  mesos registry recover --work_dir=/var/lib/mesos"
+                            Example:\n  mesos registry recover"
     )]
     Recover {
-        /// The master's work directory. Its old log is kept there.
-        #[arg(long = "work_dir", env = "MESOS_WORK_DIR", value_name = "DIR")]
-        work_dir: PathBuf,
+        #[command(flatten)]
+        directory: DirectoryFlags,
         /// Only show what the directory holds.
         #[arg(long = "dry_run")]
         dry_run: bool,
@@ -68,11 +69,13 @@ pub(super) fn run(command: &RegistryCommand, as_json: bool) -> Result<(), Failur
                 .map_err(|error| Failure::new(format!("cannot write {}: {error}", file.display())))?;
             report("saved", file, &summary, as_json)
         }),
-        RegistryCommand::Restore { file, work_dir } => {
+        RegistryCommand::Restore { file, directory } => {
+            let work_dir = &directory.for_next_start()?;
             let explain = |failure: Failure| Failure::new(format!("cannot restore {}: {}", file.display(), failure.why));
             report("restored", work_dir, &restore(file, work_dir).map_err(explain)?, as_json)
         }
-        RegistryCommand::Recover { work_dir, dry_run } => {
+        RegistryCommand::Recover { directory, dry_run } => {
+            let work_dir = &if *dry_run { directory.for_reading()? } else { directory.for_next_start()? };
             let explain = |failure: Failure| Failure::new(format!("cannot recover {}: {}", work_dir.display(), failure.why));
             report_recovery(work_dir, &recover(work_dir, *dry_run).map_err(explain)?, as_json)
         }
@@ -82,7 +85,7 @@ pub(super) fn run(command: &RegistryCommand, as_json: bool) -> Result<(), Failur
 fn restore(file: &Path, work_dir: &Path) -> Result<BackupSummary, Failure> {
     let mut backup = Vec::new();
     File::open(file).and_then(|file| file.take(MAX_BACKUP_BYTES as u64).read_to_end(&mut backup)).map_err(Failure::new)?;
-    offline(work_dir, async |node| mesos_master::restore(node, work_dir, &backup).await)
+    with_master_stopped(work_dir, async |node| mesos_master::restore(node, work_dir, &backup).await)
 }
 
 fn recover(work_dir: &Path, dry_run: bool) -> Result<RecoverySummary, Failure> {
@@ -90,20 +93,9 @@ fn recover(work_dir: &Path, dry_run: bool) -> Result<RecoverySummary, Failure> {
     if !work_dir.is_dir() {
         return Err(Failure::new("there is no such directory; set --work_dir to that of a stopped master"));
     }
-    offline(work_dir, async |node| match dry_run {
+    with_master_stopped(work_dir, async |node| match dry_run {
         true => mesos_master::check_recovery(node, work_dir).await,
         false => mesos_master::recover(node, work_dir).await,
-    })
-}
-
-/// Runs `work` while no master can use the directory.
-fn offline<T>(work_dir: &Path, work: impl AsyncFnOnce(&Node) -> Result<T, Exit>) -> Result<T, Failure> {
-    let _lock = daemons::lock_master_dir(work_dir, "stop it first")?;
-    blocking::wait(async {
-        let node = Node::builder().start().await.map_err(Failure::new)?;
-        let outcome = work(&node).await;
-        node.shut_down(secs(1)).await;
-        Ok(outcome?)
     })
 }
 

@@ -236,6 +236,10 @@ impl Host {
         self.set("join_token", format_args!("file://{}", file.display()))
     }
 
+    pub(super) fn remove_masters(&self) -> Result<(), String> {
+        files::remove(&self.masters_file())
+    }
+
     pub(super) fn set_masters(&self, masters: &str) -> Result<(), String> {
         self.set(names(self.daemon).masters, masters)
     }

@@ -16,7 +16,12 @@ use super::{
     start::start,
 };
 use crate::{
-    commands::list, daemons::lock_master_dir, embedded::SHUTDOWN_TIMEOUT, failure::Failure, frameworks::BUILT_IN, password,
+    commands::list,
+    daemons::{lock_master_dir, with_master_stopped},
+    embedded::SHUTDOWN_TIMEOUT,
+    failure::Failure,
+    frameworks::BUILT_IN,
+    password,
     rest::json_of,
 };
 
@@ -31,6 +36,9 @@ pub(crate) struct InitArgs {
     /// File with the administrator's password, or - for standard input [default: ask on the terminal].
     #[arg(long = "password-file", value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// On a master whose state is lost and cannot be restored: start an empty cluster with the same keys.
+    #[arg(long = "new-cluster")]
+    new_cluster: bool,
     #[command(flatten)]
     host: HostFlags,
 }
@@ -46,8 +54,9 @@ pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
             host.ca_file().display()
         )));
     }
-    // The list of masters is written last. A sole master that has lost its state must not start without users.
-    let is_complete = host.masters().is_some_and(|masters| masters != own || host.has_state());
+    check_state(&host, args.new_cluster)?;
+    // The list of masters is written last.
+    let is_complete = host.masters().is_some() && !args.new_cluster;
     let mut administrator = None;
     if is_complete {
         eprintln!("this host's master is set up already; its keys and users are unchanged");
@@ -68,6 +77,7 @@ pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
     };
     host.configure_master(&key, &authority).map_err(Failure::new)?;
     if let Some((name, password)) = &administrator {
+        host.remove_masters().map_err(Failure::new)?;
         blocking::wait(create_users(&host, &key, name, password))?;
         host.set_masters(&own).map_err(Failure::new)?;
     }
@@ -76,6 +86,23 @@ pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
     commands::print(&key, &host.masters().unwrap_or(own), user, None, as_json)?;
     eprintln!("HTTPS clients verify the cluster with {}", host.ca_file().display());
     start(&host, &frameworks, args.host.no_start, as_json).map_err(Failure::new)
+}
+
+/// A master that is set up starts an empty cluster only on request, and only if it has no state.
+fn check_state(host: &Host, wants_new_cluster: bool) -> Result<(), Failure> {
+    let (Some(masters), work_dir) = (host.masters(), &host.work_dir) else { return Ok(()) };
+    let shown = work_dir.display();
+    if wants_new_cluster && with_master_stopped(work_dir, async |node| mesos_master::holds_state(node, work_dir).await)? {
+        return Err(Failure::new(format!("{shown} holds a cluster's state; move it away, or leave out --new-cluster")));
+    }
+    // A master writes this file as soon as it holds a group.
+    if !wants_new_cluster && masters == host.address.to_string() && !work_dir.join("registry").exists() {
+        return Err(Failure::new(format!(
+            "this host has the cluster's only master, and {shown} holds no state; mount its disk, run `mesos registry restore \
+             FILE`, or add --new-cluster to give up the users, secrets and workloads"
+        )));
+    }
+    Ok(())
 }
 
 /// Writes the first users into the log through a master on loopback, so the real one never runs without a policy.

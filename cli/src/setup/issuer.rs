@@ -30,6 +30,11 @@ pub(crate) struct IssuerFlags {
 }
 
 impl IssuerFlags {
+    /// Whether the master belongs to a cluster from `mesos cluster init`.
+    pub(crate) fn has_authority(&self) -> bool {
+        self.https_authority.is_some()
+    }
+
     /// Starts the actor if the master has an authority.
     pub(crate) async fn start(&self, control: &Supervisor) -> Result<(), Failure> {
         let Some(file) = &self.https_authority else { return Ok(()) };

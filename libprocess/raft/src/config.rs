@@ -17,6 +17,7 @@ pub struct Config {
     pub(crate) peers: Vec<String>,
     pub(crate) discovers: bool,
     pub(crate) seed: Option<Arc<Vec<u8>>>,
+    pub(crate) missing_state: Option<&'static str>,
     pub(crate) election_timeout: Duration,
     pub(crate) snapshot_every: u64,
     pub(crate) roles: Option<Vec<Role>>,
@@ -36,6 +37,7 @@ impl Config {
             peers: Vec::new(),
             discovers: false,
             seed: None,
+            missing_state: None,
             election_timeout: secs(3),
             snapshot_every: 10_000,
             roles: None,
@@ -65,6 +67,13 @@ impl Config {
     /// A [snapshot](crate::StateMachine::snapshot) to start a new group from. Ignored if the directory holds a group.
     pub fn seed(mut self, snapshot: Vec<u8>) -> Self {
         self.seed = Some(Arc::new(snapshot));
+        self
+    }
+
+    /// Never starts an empty group. While no peer holds a group or a seed, the node waits and reports `advice`.
+    #[doc(hidden)]
+    pub fn require_state(mut self, advice: &'static str) -> Self {
+        self.missing_state = Some(advice);
         self
     }
 

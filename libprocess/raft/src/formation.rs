@@ -178,6 +178,10 @@ impl Formation {
     async fn await_founding(&self) -> Membership {
         let config = &self.shared.config;
         if config.peers.is_empty() && (!config.discovers || self.store.origin().is_some()) {
+            if let Err(reason) = self.check_state_exists(&[], &[]) {
+                self.report(reason);
+                return std::future::pending().await;
+            }
             return Membership::of_voters([(self.store.id(), self.store.node.address().to_string())].into());
         }
         let mut pause = millis(20);
@@ -194,7 +198,8 @@ impl Formation {
                     Err(cause) => missing.push(format!("{peer} ({cause})")),
                 }
             }
-            match decide(&self.identity(), self.store.origin(), &found, &missing) {
+            let has_state = self.check_state_exists(&found, &missing);
+            match has_state.and_then(|()| decide(&self.identity(), self.store.origin(), &found, &missing)) {
                 Ok(members) => return members,
                 Err(reason) => self.report(reason),
             }
@@ -203,12 +208,25 @@ impl Formation {
         }
     }
 
+    /// Fails if the group must not start empty, and neither this node nor a peer that answers has anything to start it from.
+    fn check_state_exists(&self, found: &[(&str, Identity)], missing: &[String]) -> Result<(), String> {
+        let Some(advice) = self.shared.config.missing_state else { return Ok(()) };
+        if self.store.origin().is_some() || self.seed.is_some() || found.iter().any(|(_, peer)| holds_state(peer)) {
+            return Ok(());
+        }
+        Err(if missing.is_empty() { advice.to_owned() } else { format!("waiting for {}: {advice}", missing.join(", ")) })
+    }
+
     fn report(&self, reason: String) {
         if self.shared.status.get().waiting_for.as_ref() != Some(&reason) {
             tracing::warn!("{reason}");
             self.shared.status.set_waiting(Some(reason));
         }
     }
+}
+
+fn holds_state(node: &Identity) -> bool {
+    node.group.is_some() || node.seed.is_some()
 }
 
 fn conflict(holders: &[&str]) -> String {
@@ -232,7 +250,7 @@ fn decide(
         }
     }
     let listed = members.contains_key(&me.id);
-    let holders: Vec<_> = found.iter().filter(|(_, peer)| peer.group.is_some() || peer.seed.is_some()).collect();
+    let holders: Vec<_> = found.iter().filter(|(_, peer)| holds_state(peer)).collect();
     let groups: BTreeSet<_> = found.iter().filter_map(|(_, peer)| peer.group).collect();
     let adopted = |seed| found.iter().any(|(_, peer)| peer.group.is_some() && peer.seed == Some(seed));
     let seeds = found.iter().filter_map(|(_, peer)| peer.seed).filter(|seed| !adopted(*seed)).count();

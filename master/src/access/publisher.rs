@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libprocess::{Reply, Role, Sender};
-use mesos_access::acl::Acls;
 use mesos_access::messages::{Update, Version, Watched, watch_interval};
 use mesos_access::policy::{Policy, User};
+use mesos_access::security::Security;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -28,6 +28,7 @@ struct Watcher {
 pub(super) struct Publisher {
     /// The part of the policy that comes from this master's flags.
     flags: Policy,
+    requires_users: bool,
     /// `None` while this master does not lead.
     version: Option<Version>,
     /// Oldest first. All know `version`.
@@ -37,11 +38,12 @@ pub(super) struct Publisher {
 }
 
 impl Publisher {
-    pub(super) fn new(acls: Option<Arc<Acls>>, root_submissions: bool) -> Publisher {
+    pub(super) fn new(security: &Security, root_submissions: bool) -> Publisher {
         let mut flags = Policy::default();
-        flags.master_acls = acls;
+        flags.master_acls.clone_from(&security.acls);
         flags.forbids_root = !root_submissions;
-        Publisher { flags, version: None, waiting: VecDeque::new(), cached: BTreeMap::new() }
+        let requires_users = security.requires_users();
+        Publisher { flags, requires_users, version: None, waiting: VecDeque::new(), cached: BTreeMap::new() }
     }
 
     pub(super) fn watchers(&self) -> usize {
@@ -106,7 +108,7 @@ impl Publisher {
     fn update(&mut self, state: &Replicated, version: Version, known: u64, principal: Option<&str>) -> Watched {
         let users = &state.access.users;
         let mut policy = self.flags.clone();
-        policy.enforced = !users.is_empty();
+        policy.enforced = users.are_enforced(self.requires_users);
         let nobody = User::default();
         let own = principal.map(|name| users.get(name).unwrap_or(&nobody));
         if let Some(member) = own.filter(|own| !own.serves_all_roles()) {

@@ -73,6 +73,11 @@ impl Users {
         self.records.is_empty()
     }
 
+    /// Whether the policy applies. If the cluster was created with users, only the removal of the last one turns it off.
+    pub(crate) fn are_enforced(&self, are_required: bool) -> bool {
+        !self.is_empty() || (are_required && self.edits == 0)
+    }
+
     pub(crate) fn edits(&self) -> u64 {
         self.edits
     }

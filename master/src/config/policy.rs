@@ -12,6 +12,10 @@ use mesos_protocol::units::parse_duration;
 #[derive(clap::Args, Clone, Debug, Default)]
 #[command(rename_all = "snake_case")]
 pub(crate) struct PolicyFlags {
+    /// See [`Config::initialised`](super::Config::initialised).
+    #[arg(skip)]
+    pub(crate) is_initialised: bool,
+
     /// Initial role weights, such as prod=3,dev=1. Ignored once the registry has weights; see `mesos weights`.
     #[arg(long, env = "MESOS_WEIGHTS", value_name = "ROLE=WEIGHT", value_delimiter = ',', value_parser = weight)]
     pub(crate) weights: Vec<(Role, f64)>,

@@ -1,5 +1,6 @@
 //! Keeps principals to their own namespaces, and other frameworks out of what a member has written.
 
+use mesos_access::shares::Capacity;
 use mesos_protocol::messages::state::{MAX_NAMESPACES, MAX_TOTAL_BYTES, Request, StateError};
 
 use crate::access::log::Entry;
@@ -55,11 +56,7 @@ fn for_member(state: &Replicated, name: &str, namespace: &str, request: &Request
     let is_owned = state.identities.owners.contains_key(namespace);
     let has_written = written.get(namespace).is_some_and(|member| member == name);
     if is_owned && has_written {
-        let used = || written.keys().filter_map(|namespace| state.store.bytes_of(namespace)).sum::<usize>();
-        if puts(request) && used() >= MAX_MEMBER_BYTES {
-            return Err(format!("the state of all members has reached {} MiB; delete keys", MAX_MEMBER_BYTES >> 20));
-        }
-        return Ok(None);
+        return check_share(state, name, request).map(|()| None);
     }
     if !is_owned {
         if !has_written && !is_empty() {
@@ -77,6 +74,20 @@ fn for_member(state: &Replicated, name: &str, namespace: &str, request: &Request
         claim(state, name, namespace)?;
     }
     Ok(Some(Prerequisite::Access(Entry::Namespace { name: namespace.to_owned(), member: Some(name.to_owned()) })))
+}
+
+/// Checks that a member's writes leave room for the other members.
+fn check_share(state: &Replicated, name: &str, request: &Request) -> Result<(), String> {
+    let Request::Commit { writes, .. } = request else { return Ok(()) };
+    let requested = writes.iter().filter_map(|write| Some(write.key.len() + write.value.as_ref()?.len())).sum();
+    let written = &state.access.member_namespaces;
+    let size = |namespace: &str| state.store.bytes_of(namespace).unwrap_or(0);
+    let used = written.keys().map(|namespace| size(namespace)).sum();
+    let held = || {
+        let own = written.iter().filter(|(_, member)| *member == name);
+        own.map(|(namespace, _)| (Some(format!("the namespace {namespace:?}")), size(namespace))).collect()
+    };
+    Capacity { unit: "bytes of state", limit: MAX_MEMBER_BYTES, used, requested }.check_share(name, held)
 }
 
 fn for_others(

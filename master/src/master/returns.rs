@@ -124,8 +124,12 @@ impl Master {
         }
         if *cluster_id != self.settings.cluster_id {
             let own = &self.settings.cluster_id;
-            let reason = format!("this is cluster {own}, and agent {id} belongs to cluster {cluster_id}");
-            return self.turn_away(agent.from, reason, true);
+            let mut reason = format!("this is cluster {own}, and agent {id} belongs to cluster {cluster_id}");
+            if !self.settings.resets_foreign_agents {
+                reason += "; restore a backup of that cluster, or stop the agent and run `mesos agent --recover=cleanup`, which \
+                           kills its tasks";
+            }
+            return self.turn_away(agent.from, reason, self.settings.resets_foreign_agents);
         }
         if let Err(reason) = validation::returning(&agent).and_then(|()| self.require_domain(&agent.info)) {
             return self.turn_away(agent.from, reason, false);

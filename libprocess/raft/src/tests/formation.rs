@@ -37,6 +37,24 @@ fn adopts_a_group_of_one() {
 }
 
 #[test]
+fn group_that_requires_state_waits_for_a_seed() {
+    simulate(seeds(2), async |sim| {
+        let cluster = Cluster::new(&sim);
+        let config = || of_three().require_state("restore a backup");
+        join_all((0..3).map(|n| cluster.start(n, config()))).await;
+        join_all((0..3).map(|n| cluster.until_waiting(n, "restore a backup"))).await;
+        cluster.wait(secs(15)).await;
+        assert!((0..3).all(|n| !cluster.status(n).formed));
+        cluster.crash(2);
+        cluster.start(2, config().seed(seed(&[7]))).await;
+        cluster.converge(&[7]).await;
+        cluster.wipe(0).await;
+        cluster.start(0, config()).await;
+        cluster.converge(&[7]).await;
+    });
+}
+
+#[test]
 fn refuses_several_states() {
     for groups in 0..=2 {
         simulate(seeds(1), async |sim| {

@@ -220,6 +220,30 @@ fn secure_cluster_in_eight_commands() {
 }
 
 #[test]
+fn master_without_state_waits_for_a_restore() {
+    let Some(site) = Site::new() else { return };
+    let (room, host) = (&site.room, MASTERS[0]);
+    let first = site.init();
+    site.log_in_and_add_member(first.stdout().lines().map(str::trim).find(|line| line.starts_with("mesos login")).unwrap());
+    site.run_as_user(&["registry", "backup", "backup"]);
+    stop(first);
+    site.refuses(host, &["cluster", "init", "--new-cluster"], "holds a cluster's state");
+
+    shell(room, "rm -r 10.70.0.10/master");
+    site.refuses(host, &["cluster", "init"], "mesos registry restore");
+    let mut waiting = site.daemon(host, "master", &["master"]);
+    waiting.wait_for("mesos cluster init --new-cluster", TIMEOUT);
+    assert_eq!(site.https("-o /dev/null -w '%{http_code}'", "m1.test:5050/flags", ".").trim(), "401");
+    stop(waiting);
+
+    let elsewhere = site.start(host, &["registry", "restore", "backup", "--work_dir=10.70.0.10"]).wait(TIMEOUT);
+    assert!(elsewhere.status == 1 && elsewhere.stderr.contains("10.70.0.10/master, not"), "{elsewhere:?}");
+    site.run(host, &["registry", "restore", "backup"]);
+    let _restored = site.daemon(host, "master", &["master"]);
+    assert!(site.run_as_user(&["user", "list"]).contains("bob"));
+}
+
+#[test]
 fn wrong_tokens_and_hosts_are_refused() {
     let Some(site) = Site::new() else { return };
     let (room, [host, foreign]) = (&site.room, AGENTS);
