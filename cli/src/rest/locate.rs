@@ -47,8 +47,8 @@ pub(super) async fn locate_in(name: &str, flag: &str, cluster: &Remote) -> Resul
             [] if clock.now() - started < timeout => cluster.node.sleep(millis(250)).await,
             [] => {
                 return Err(Failure::new(format!(
-                    "{name} is not subscribed at {master}, or is not trusted; start `{}` with the cluster key \
-                     or as a user with the grant `framework`, or set --{flag}",
+                    "{name} is not subscribed at {master}, or is not trusted; run `{}` on a master, or with the \
+                     token of a user that has the grant `framework`, or set --{flag}",
                     start_command(name)
                 )));
             }

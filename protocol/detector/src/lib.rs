@@ -55,7 +55,10 @@ pub enum Error {
         cause: String,
     },
     /// No master replied, and this one refused the caller's credentials.
-    #[error("the master at {0} refused the connection; use the same cluster key as the master")]
+    #[error(
+        "the master at {0} refused the connection: it has another cluster key, or this node's identity was revoked; run \
+         `mesos cluster join` with a token from `mesos cluster join-commands`, or set a new --join_token"
+    )]
     Refused(SocketAddr),
     /// No master replied.
     #[error("nothing answers at {masters}: {cause}; check --master and that `mesos master` is running")]

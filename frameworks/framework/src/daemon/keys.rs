@@ -87,14 +87,16 @@ impl KeyFlags {
     /// Advice for when a peer rejects these flags.
     pub fn advice(&self) -> &'static str {
         match self.insecure {
-            true => "its cluster uses a key; remove --insecure and pass the key file with --cluster-key",
+            true => "its cluster uses a key; remove --insecure, and run `mesos login ADDRESS` or set --join_token",
             false if self.login.is_some() => {
                 "the login has ended, or the node is in another cluster; run `mesos login`, or see `mesos context list`"
             }
-            false if self.join_token.is_some() => "the token was revoked, or the node has another cluster key",
+            false if self.join_token.is_some() => {
+                "the token was revoked, or the node has another cluster key; create a token with `mesos cluster token`"
+            }
             false => {
-                "its cluster uses another key; run `mesos login ADDRESS`, pass that key file with --cluster-key, or use \
-                 --insecure if the cluster does"
+                "its cluster uses another key; run `mesos login ADDRESS`, set --join_token, set --cluster-key on a master, or \
+                 use --insecure if the cluster does"
             }
         }
     }
