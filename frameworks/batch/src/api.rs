@@ -56,7 +56,7 @@ fn summaries<'a>(batch: &'a Batch, call: &Call<'a>, step: &'a Step) -> impl Iter
     jobs.map(move |job| views::summary(job, step))
 }
 
-fn workload(job: &Job) -> Workload<'_> {
+pub(crate) fn workload(job: &Job) -> Workload<'_> {
     Workload::new(&job.definition.role, &job.definition.user)
 }
 
@@ -132,7 +132,7 @@ fn submit(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Result<Respons
         return Ok(Response::json(&views::job(find(batch, call, &id.to_string())?, step)));
     }
     check_dependencies(batch, call, &definition.spec)?;
-    let id = batch.submit(definition, step)?;
+    let id = batch.submit(definition, call.approver, step)?;
     Ok(Response { status: 201, ..Response::json(&views::job(&batch.jobs[&id], step)) })
 }
 
@@ -173,7 +173,7 @@ fn retry(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Step) -> Resul
         return Err(ApiError::new(409, format!("the input of job {id} is incomplete or invalid; submit it again")));
     }
     let waits_for = batch.pending_dependencies(job.state.waits_for.iter().copied())?;
-    batch.check_capacity(job.progress.possible_growth(), step)?;
+    batch.check_capacity(&job.definition.role, job.progress.possible_growth(), call.approver, step)?;
     batch.change(id, step, |job, step| job.retry(waits_for, step));
     batch.follow_dependencies(id, step);
     Ok(id)

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, value_parser};
+use mesos_driver::access::{Approver, Capacity};
 use mesos_executors::batch::protocol;
-use mesos_framework::prelude::*;
+use mesos_framework::{prelude::*, table};
 use mesos_protocol::ids::ExecutorId;
 use serde_json::{Value, json};
 
@@ -147,7 +148,16 @@ impl Batch {
     }
 
     /// Checks that one more job can be active, and that the store can hold all that it may write.
-    pub(crate) fn check_capacity(&self, bytes: usize, step: &Step) -> Result<(), ApiError> {
+    pub(crate) fn check_capacity(
+        &self,
+        role: &Role,
+        bytes: usize,
+        approver: &Approver,
+        step: &Step,
+    ) -> Result<(), ApiError> {
+        if !approver.serves_all_roles() {
+            self.check_share(role, bytes, approver, step)?;
+        }
         if self.active_jobs() >= MAX_ACTIVE_JOBS {
             return Err(ApiError::new(429, "10,000 jobs are active; wait for some to end, or submit an array"));
         }
@@ -158,6 +168,23 @@ impl Batch {
             );
             ApiError::new(507, why)
         })
+    }
+
+    fn check_share(&self, role: &Role, bytes: usize, approver: &Approver, step: &Step) -> Result<(), ApiError> {
+        let team = role.top_level();
+        let jobs = || self.jobs.values().filter(move |job| job.definition.role.top_level() == team);
+        let name = |job: &Job| approver.sees_workload(&api::workload(job)).then(|| format!("job {}", job.id));
+        let active = Capacity { unit: "active jobs", limit: MAX_ACTIVE_JOBS, used: self.active_jobs(), requested: 1 };
+        let active_jobs = || jobs().filter(|job| job.state.ended.is_none()).map(|job| (name(job), 1)).collect();
+        active.check_share(format_args!("role {team}"), active_jobs).map_err(|why| ApiError::new(429, why))?;
+
+        let stored = step.capacity(bytes);
+        let sizes = || {
+            let stored = storage::sizes(step);
+            jobs().map(|job| (name(job), job.reserved_bytes() + stored.get(&job.id).unwrap_or(&0))).collect()
+        };
+        let state = Capacity { used: stored.used + self.reserved_bytes, ..stored };
+        state.check_share(format_args!("role {team}"), sizes).map_err(|why| ApiError::new(507, why))
     }
 
     /// The dependencies that have yet to succeed.
@@ -176,10 +203,15 @@ impl Batch {
         Ok(pending)
     }
 
-    pub(crate) fn submit(&mut self, definition: Definition, step: &mut Step) -> Result<JobId, ApiError> {
+    pub(crate) fn submit(
+        &mut self,
+        definition: Definition,
+        approver: &Approver,
+        step: &mut Step,
+    ) -> Result<JobId, ApiError> {
         let state = State::new(self.pending_dependencies(definition.spec.after.iter().copied())?);
         let job = Job::new(self.last_id + 1, definition, state);
-        self.check_capacity(job.reserved_bytes(), step)?;
+        self.check_capacity(&job.definition.role, job.reserved_bytes() + table::size(&job.definition), approver, step)?;
         step.try_put(key(storage::DEFINITION, job.id), &job.definition)?;
         step.put(key(storage::STATE, job.id), &job.state);
         self.last_id = job.id;

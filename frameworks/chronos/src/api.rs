@@ -149,6 +149,7 @@ fn put(jobs: &mut Jobs, call: &Call<'_>, step: &mut Step, document: &Value) -> R
     {
         return Err(Error::Changed(definition.name));
     }
+    jobs.check_share(&definition, call.approver)?;
     Ok(jobs.put(definition, Counters::read(document)?, step)?)
 }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::time::mins;
-use mesos_driver::state::Write;
+use mesos_driver::{access::Capacity, state::Write};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, TaskId},
     messages::state::{MAX_NAME_BYTES, MAX_NAMESPACE_BYTES},
@@ -165,6 +165,18 @@ impl Step {
             return Err(ApiError::new(507, why));
         }
         Ok(())
+    }
+
+    /// A request for `bytes` of the state that [`check_capacity`](Self::check_capacity) limits.
+    #[doc(hidden)]
+    pub fn capacity(&self, bytes: usize) -> Capacity {
+        Capacity { unit: "bytes of state", limit: MAX_ADMITTED_BYTES, used: self.stored_bytes, requested: bytes }
+    }
+
+    /// The stored keys, with what each counts towards the capacity.
+    #[doc(hidden)]
+    pub fn stored_sizes(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.sizes.iter().map(|(key, size)| (key.as_str(), *size))
     }
 
     /// Deletes a key, if it exists.

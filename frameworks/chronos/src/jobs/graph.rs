@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesos_driver::json::Error;
-use mesos_framework::{Step, table};
+use mesos_driver::{
+    access::{Approver, Capacity},
+    json::Error,
+};
+use mesos_framework::{Step, prelude::Role, table};
 
 use super::Jobs;
 use crate::{
@@ -129,6 +132,34 @@ impl Jobs {
             open.extend(above.iter().filter(|next| seen.insert(*next)).map(|next| (parent, next)));
         }
         Ok(())
+    }
+
+    /// Checks that the job leaves room for the jobs of other teams.
+    pub(crate) fn check_share(&self, job: &Definition, approver: &Approver) -> Result<(), Error> {
+        if approver.serves_all_roles() {
+            return Ok(());
+        }
+        let (config, role) = (&self.config, job.role(&self.config));
+        let team = format!("role {}", role.top_level());
+        let is_of_team = |other: &Role| other.top_level() == role.top_level();
+        let held = |size: fn(&Definition) -> usize| {
+            let definitions = self.iter().map(|job| &job.definition).filter(|other| is_of_team(other.role(config)));
+            let name = |other: &Definition| approver.sees_workload(&other.workload(config)).then(|| other.name.clone());
+            Vec::from_iter(definitions.map(|other| (name(other), size(other))))
+        };
+        let replaced = self.get(&job.name).map(|old| table::size(&old.definition));
+        let count = Capacity { unit: "jobs", limit: MAX_JOBS, used: self.jobs.len(), requested: replaced.is_none().into() };
+        let requested = table::size(job).saturating_sub(replaced.unwrap_or(0));
+        let bytes =
+            Capacity { unit: "bytes of definitions", limit: MAX_DEFINITION_BYTES, used: self.definition_bytes, requested };
+        let requested = usize::from(!self.roles.contains_key(role));
+        let roles = Capacity { unit: "roles", limit: MAX_ROLES, used: self.roles.len(), requested };
+        let own_roles = || self.roles.keys().filter(|other| is_of_team(other)).map(|_| (None::<String>, 1)).collect();
+        let checked = count
+            .check_share(&team, || held(|_| 1))
+            .and_then(|()| bytes.check_share(&team, || held(table::size)))
+            .and_then(|()| roles.check_share(&team, own_roles));
+        checked.map_err(|why| Error::at("/", why))
     }
 
     fn check_capacity(&self, job: &Definition) -> Result<(), Error> {

@@ -1,9 +1,34 @@
 //! Batch jobs under the policy.
 
 use mesos_conformance::{ports, skip};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{KEY, Site, TIMEOUT, expect, words};
+
+#[test]
+fn one_role_cannot_reserve_all_of_the_state() {
+    if skip::needs_program("curl").is_none() {
+        return;
+    }
+    let (site, port) = (Site::new(&[]), ports::free());
+    site.add_user("bob --role eng --run-as nobody");
+    site.add_user("eve --role ops --run-as daemon");
+    let mut scheduler = site.start(KEY, &words(&format!("start batch --port={port}")));
+    scheduler.wait_for("subscribed", TIMEOUT);
+    let declare = |user, bytes: u64| {
+        let job = json!({ "command": "true", "input": { "lines": 1, "line_bytes": bytes } });
+        site.http_below(&format!("127.0.0.1:{port}/v1"), user, "POST jobs", &job)
+    };
+    assert_eq!(declare("bob", 48 << 20).0, 201);
+    for bytes in (10..=26).rev().map(|power| 3 << power >> 2) {
+        while declare("bob", bytes).0 == 201 {}
+    }
+    let (status, refusal) = declare("bob", 1 << 20);
+    assert!(status == 507 && refusal.contains("such as job 1 ("), "{status} {refusal}");
+    assert_eq!(declare("eve", 4 << 20).0, 201);
+    expect(&site.run("bob", "batch cancel 1"), 0, "job 1");
+    assert_eq!(declare("bob", 1 << 20).0, 201);
+}
 
 #[test]
 fn batch_jobs_belong_to_roles() {
