@@ -2,7 +2,8 @@
 
 use std::{
     cell::RefCell,
-    io::{self, ErrorKind, Write},
+    fs::File,
+    io::{self, BufRead, BufReader, ErrorKind, IsTerminal, Write},
     os::fd::AsFd,
     sync::{
         Arc,
@@ -169,4 +170,16 @@ impl Printer {
         let written = self.output.write_while(bytes, is_wanted);
         if self.stream == Stream::Out { written.inspect_err(complain) } else { written }
     }
+}
+
+/// Asks on a terminal. Elsewhere the answer is yes, so that scripts keep working.
+pub(crate) fn confirm(question: &str, stdin_has_data: bool) -> bool {
+    let has_keyboard = io::stdin().is_terminal() || stdin_has_data;
+    if !has_keyboard || !io::stderr().is_terminal() {
+        return true;
+    }
+    let Ok(terminal) = File::open("/dev/tty") else { return true };
+    eprint!("{question} [y/N] ");
+    let mut answer = String::new();
+    BufReader::new(terminal).read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

@@ -2,6 +2,7 @@
 
 mod changes;
 mod logs;
+mod removal;
 mod uptime;
 mod views;
 mod volumes;
@@ -60,7 +61,7 @@ pub(crate) enum AppCommand {
         to: Option<String>,
     },
     /// Kill an app's instances, and delete it with its persistent volumes.
-    Remove(ChangeArgs),
+    Remove(removal::RemoveArgs),
     /// List the instances' persistent volumes, and adopt or destroy those that Marathon does not know.
     Volumes(VolumesArgs),
     /// Print the output of an app's newest task, or of its last failed task if none runs.
@@ -151,7 +152,7 @@ pub(super) fn run(command: AppCommand, as_json: bool) -> Result<(), Failure> {
         AppCommand::Scale { target, instances } => apply(target, Change::Scale(instances)),
         AppCommand::Restart(target) => apply(target, Change::Restart),
         AppCommand::Rollback { target, to } => apply(target, Change::Rollback(to)),
-        AppCommand::Remove(target) => apply(target, Change::Remove),
+        AppCommand::Remove(args) => removal::run(&args, as_json),
         AppCommand::Volumes(VolumesArgs { action, marathon }) => {
             marathon.with(async |rest| volumes::run(rest, action.unwrap_or_default(), as_json).await)
         }

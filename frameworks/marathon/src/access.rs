@@ -198,7 +198,7 @@ impl Rights {
             // The new version comes first, so that the refusal for another role's group does not depend on its members.
             match new {
                 Some(Spec::Group(group)) => self.check_group(catalog, id, group)?,
-                Some(spec) => self.check_spec(id, spec)?,
+                Some(spec) => self.check_spec(id, spec).and_then(|()| self.check_labels(id, spec))?,
                 None if old.is_some_and(|old| old.spec.is_group()) => self.check_group(catalog, id, &Group::default())?,
                 None => {}
             }
@@ -238,6 +238,17 @@ impl Rights {
             return Err(hidden());
         }
         self.check_spec(&definition.id, &definition.spec)
+    }
+
+    /// Only for a new version, so that a caller can take a label away that it could not add.
+    fn check_labels(&self, id: &Id, spec: &Spec) -> Result<()> {
+        let labels = match spec {
+            Spec::App(app) => vec![&app.labels],
+            Spec::Pod(pod) => pod.containers.iter().map(|container| &container.labels).chain([&pod.labels]).collect(),
+            Spec::Group(_) => Vec::new(),
+        };
+        let keys = labels.into_iter().flat_map(|labels| labels.keys()).map(String::as_str);
+        self.approver.check_labels(keys).map_err(|denied| Error::Status(403, format!("{id}: {denied}")))
     }
 
     fn check_spec(&self, id: &Id, spec: &Spec) -> Result<()> {

@@ -65,6 +65,8 @@ pub(crate) enum Message {
     Owns(String, Reply<bool>),
     /// Takes over an unknown instance's volumes. Replies with `None` when that is stored, or with why they do not fit.
     Adopt(Box<Unknown>, Reply<Option<String>>),
+    /// Forgets an instance that does not run, and keeps its volumes. Replies when that is stored.
+    Release(String, Reply<()>),
     Update(DeferredUpdate),
     /// Kills instances, which are then replaced. `wipe` also destroys their volumes.
     Kill {
@@ -180,6 +182,10 @@ impl Actor for AppActor {
                 Ok(()) => self.effects.push(Effect::Adopted(reply)),
                 Err(why) => reply.send(Some(why)),
             },
+            Message::Release(instance, reply) => {
+                self.release(&instance);
+                self.effects.push(Effect::Reply(reply));
+            }
             Message::Update(update) => {
                 self.on_update(&update);
                 self.effects.push(Effect::Acknowledge(update));

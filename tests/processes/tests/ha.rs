@@ -4,7 +4,7 @@ mod batch;
 mod failover;
 mod frameworks;
 mod mpi;
-mod python;
+pub(crate) mod python;
 mod state;
 
 use std::{fs, process::Command, time::Duration};

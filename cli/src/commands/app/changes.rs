@@ -88,6 +88,19 @@ async fn print_warnings(rest: &Rest, ids: &[String]) {
 }
 
 pub(super) async fn apply(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
+    let deployment = start(rest, id, change, flags).await?;
+    finish(rest, &deployment, &[id.to_owned()], flags, as_json).await
+}
+
+/// Scales an app to no instances in place of any running deployment, and waits without output.
+pub(super) async fn stop(rest: &Rest, id: &str, flags: &ChangeFlags) -> Result<(), Failure> {
+    let flags = ChangeFlags { force: true, ..*flags };
+    let deployment = start(rest, id, Change::Scale(0), &flags).await?;
+    follow(rest, &deployment, &flags, true).await.map(drop)
+}
+
+/// Returns the id of the new deployment.
+async fn start(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags) -> Result<String, Failure> {
     let state = explain(rest, id).await?;
     let urls = Urls::of(&state);
     let own = format!("{}?{}", urls.base, flags.query());
@@ -118,8 +131,7 @@ pub(super) async fn apply(rest: &Rest, id: &str, change: Change, flags: &ChangeF
         }
         Change::Remove => ("DELETE", format!("{}?force=true", urls.base), None),
     };
-    let deployment = submit(rest, method, &url, body.as_ref()).await?;
-    finish(rest, &deployment, &[id.to_owned()], flags, as_json).await
+    submit(rest, method, &url, body.as_ref()).await
 }
 
 /// Returns the id of the new deployment.

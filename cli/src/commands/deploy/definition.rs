@@ -1,17 +1,13 @@
 //! Reads the definition of an app or job, and reports its unknown members.
 
-use std::{
-    fs::File,
-    io::{self, BufRead, BufReader, IsTerminal},
-    path::PathBuf,
-};
+use std::path::PathBuf;
 
 use clap::Args;
 use mesos_driver::json::{self, Unknown};
 use serde_json::Value;
 
 use super::yaml;
-use crate::{failure::Failure, rest::read_text, table::printable};
+use crate::{failure::Failure, output, rest::read_text, table::printable};
 
 #[derive(Args, Debug)]
 pub(crate) struct DefinitionArgs {
@@ -43,7 +39,8 @@ impl DefinitionArgs {
             return Err(refusal("--strict refuses unknown members; correct or remove them".into()));
         }
         let looks_misspelled = unknown.iter().any(|member| member.nearest.is_some());
-        if looks_misspelled && !self.yes && !self.dry_run && !self.confirm() {
+        let confirm = || output::confirm("Unknown members have no effect. Continue anyway?", self.file.as_os_str() == "-");
+        if looks_misspelled && !self.yes && !self.dry_run && !confirm() {
             return Err(refusal("nothing was changed; correct the members, or add --yes".into()));
         }
         Ok(definition)
@@ -57,19 +54,5 @@ impl DefinitionArgs {
             _ => text.trim_start().starts_with(['{', '[']),
         };
         if is_json { json::parse(text.as_bytes()).map_err(|error| error.to_string()) } else { yaml::parse(text) }
-    }
-
-    /// Asks on a terminal. Elsewhere the answer is yes, so that scripts keep working.
-    fn confirm(&self) -> bool {
-        let has_keyboard = io::stdin().is_terminal() || self.file.as_os_str() == "-";
-        if !has_keyboard || !io::stderr().is_terminal() {
-            return true;
-        }
-        // Stdin may have carried the definition.
-        let Ok(terminal) = File::open("/dev/tty") else { return true };
-        eprint!("Unknown members have no effect. Continue anyway? [y/N] ");
-        let mut answer = String::new();
-        BufReader::new(terminal).read_line(&mut answer).is_ok()
-            && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
     }
 }

@@ -120,7 +120,11 @@ struct Tree(BTreeMap<&'static str, Vec<Value>>);
 
 impl Tree {
     fn into_json(mut self, id: &Id, settings: &Group, version: Time) -> Value {
-        let mut group = json!(settings);
+        let mut group = json!({ "dependencies": settings.dependencies });
+        // Clients that are older than this member refuse it.
+        if settings.enforce_role {
+            group["enforceRole"] = true.into();
+        }
         group["id"] = json!(id);
         group["version"] = json!(version);
         for list in ["apps", "groups", "pods"] {

@@ -1,4 +1,4 @@
-//! `/v2/volumes`: lists the instances that have volumes, and adopts or destroys the volumes of one.
+//! `/v2/volumes`: lists the instances that have volumes, and adopts, releases or destroys the volumes of one.
 
 use libprocess::http::Response;
 use mesos_framework::volumes::{Unknown, requests};
@@ -58,6 +58,7 @@ impl Call {
         match (method, path) {
             ("GET", []) => self.list_volumes().await,
             ("POST", [instance, "adopt"]) => self.adopt_volumes(instance).await,
+            ("POST", [instance, "release"]) => self.release_volumes(instance).await,
             ("DELETE", [instance]) => self.destroy_volumes(instance).await,
             _ => Err(self.no_route()),
         }
@@ -133,6 +134,17 @@ impl Call {
         }
         let adopted = self.owner(instance).await?.and_then(|(app, instance)| owned_json(&app, &instance));
         ok(adopted.ok_or_else(|| Error::unavailable("the app was removed meanwhile"))?)
+    }
+
+    async fn release_volumes(&self, instance: &str) -> Result<Response> {
+        let unknown =
+            || Error::Status(404, format!("No app has the instance '{instance}'; `mesos app volumes` lists them."));
+        let (app, _) = self.owner(instance).await?.ok_or_else(unknown)?;
+        self.control_app(&app, |reply| app::Message::Release(instance.to_owned(), reply)).await?;
+        if self.owner(instance).await?.is_some() {
+            return Err(conflict("The instance is not retired. Scale the app down first.".into()));
+        }
+        ok(json!({ "instanceId": instance, "appId": app, "state": "unknown" }))
     }
 
     async fn destroy_volumes(&self, instance: &str) -> Result<Response> {

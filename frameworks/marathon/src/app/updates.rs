@@ -156,6 +156,20 @@ impl AppActor {
         });
     }
 
+    /// Forgets a retired instance. Its volumes are unknown from then on, and can be adopted.
+    pub(super) fn release(&mut self, id: &str) {
+        let is_retired = |instance: &Instance| {
+            let is_kept =
+                instance.reservation.as_ref().is_some_and(|volumes| !volumes.is_in_service() && !volumes.is_wiped());
+            is_kept && (!instance.is_live() || instance.unreachable_since.is_some())
+        };
+        if self.state.instances.get(id).is_some_and(is_retired) {
+            self.state.instances.remove(id);
+            self.dirty.insert(id.to_owned());
+            self.effects.push(Effect::Sweep);
+        }
+    }
+
     /// Takes an instance out of service. It is forgotten once it has ended or is unreachable, unless it keeps a reservation.
     pub(super) fn retire(&mut self, id: &str, wipe: bool) {
         let Some(instance) = self.state.instances.get_mut(id) else { return };

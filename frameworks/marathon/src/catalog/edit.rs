@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use mesos_driver::access::Capacity;
+
 use super::Catalog;
 use crate::{
     error::{Error, Result},
@@ -99,6 +101,27 @@ impl Catalog {
             ));
         }
         Ok(changed)
+    }
+
+    /// Checks that a top-level group, which has grown since `before`, leaves room for the others.
+    pub(crate) fn check_share(
+        &self,
+        before: &Catalog,
+        group: &Id,
+        max_apps: Option<usize>,
+        visible: impl Fn(&Definition) -> bool,
+    ) -> Result<()> {
+        let held = |size: fn(&Definition) -> usize| {
+            Vec::from_iter(before.subtree(group).map(|one| (visible(one).then(|| one.id.clone()), size(one))))
+        };
+        let (used, requested) = (before.current_bytes, self.current_bytes.saturating_sub(before.current_bytes));
+        let bytes = Capacity { unit: "bytes of definitions", limit: MAX_CURRENT_BYTES, used, requested };
+        let (used, requested) = (before.apps, self.apps.saturating_sub(before.apps));
+        let apps = Capacity { unit: "apps", limit: max_apps.unwrap_or(usize::MAX), used, requested };
+        let checked = bytes.check_share(group, || held(storage::size));
+        checked
+            .and_then(|()| apps.check_share(group, || held(|one| one.runs().into())))
+            .map_err(|why| Error::invalid("/", why))
     }
 
     fn next_version(&mut self, id: &Id, edit: Edit, interrupted: bool) -> Result<Option<Definition>> {

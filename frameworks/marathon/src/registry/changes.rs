@@ -157,6 +157,11 @@ impl Registry {
                 format!("This Marathon runs at most {max} apps; remove one or raise --max_apps."),
             ));
         }
+        if rights.is_confined() {
+            for group in changed.iter().filter_map(|one| one.id.top_level_group()).collect::<BTreeSet<_>>() {
+                catalog.check_share(&state.catalog, &group, config.max_apps, |one| rights.sees(one))?;
+            }
+        }
         // A deployment that only removes apps has no default timeout, because a rollback would start them again.
         let own_timeout =
             |one: &Arc<Definition>| one.spec.as_app().seconds(DEPLOYMENT_TIMEOUT).or(config.deployment_timeout);

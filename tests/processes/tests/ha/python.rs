@@ -5,7 +5,7 @@ use mesos_conformance::{skip, workspace};
 use super::*;
 
 /// Starts a script of this repository with the interpreter that has the packages of `tests/clients/requirements.txt`.
-fn python(room: &Room, script: &str, arguments: &[&str]) -> Option<Program> {
+pub(crate) fn python(room: &Room, script: &str, arguments: &[&str]) -> Option<Program> {
     let Some(python) = std::env::var_os("MESOS_TEST_PYTHON") else {
         skip::skip("needs MESOS_TEST_PYTHON, which tests/run sets");
         return None;

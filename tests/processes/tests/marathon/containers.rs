@@ -96,7 +96,20 @@ fn persistent_volumes_keep_their_data() {
     site.call("DELETE", "apps/db/tasks?wipe=true", Value::Null);
     assert_eq!(site.await_lines("counts", 4), ["1", "2", "3", "1"]);
     assert_contains(&site.deploy(&json!({ "id": "db", "cmd": "x" }), &[]).stderr, "Persistent volumes can not be changed");
-    site.mesos(&["app", "remove", "db"]);
+
+    let instance = site.get("volumes")["volumes"][0]["instanceId"].as_str().unwrap().to_owned();
+    assert_eq!(site.send(Request::post(&format!("/v2/volumes/{instance}/release"), &json!({}))).0, 409);
+    site.mesos(&["app", "remove", "db", "--keep-data"]);
+    site.until("volumes", |listed| listed["volumes"][0]["state"] == "unknown");
+    succeeded(site.deploy(&json!({ "id": "db", "cmd": counter(&site), "container": container, "instances": 0 }), &[]));
+    site.mesos(&["app", "volumes", "adopt", &instance]);
+    site.mesos(&["app", "scale", "db", "1"]);
+    assert_eq!(site.await_lines("counts", 5)[4], "2");
+
+    let removed = site.start(&["app", "remove", "db"]).wait(SOON);
+    assert_contains(&removed.stderr, &instance);
+    assert_contains(&removed.stderr, "volumes/destroyed");
+    succeeded(removed);
     await_no_reservation(&site);
 }
 

@@ -76,3 +76,11 @@ fn an_external_volume_outlives_its_task() {
     assert_eq!(site.await_lines("counts", 2), ["1", "2"]);
     assert_contains(&engine.docker(&["volume", "ls"]), "starts");
 }
+
+#[test]
+fn python_client_reads_every_reply() {
+    let site = Site::new(&[]);
+    let url = format!("http://{}", site.marathon);
+    let Some(client) = crate::ha::python::python(&site.room, "tests/clients/marathon_calls.py", &[&url]) else { return };
+    succeeded(client.wait(3 * SOON));
+}

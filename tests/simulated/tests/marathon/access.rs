@@ -335,3 +335,39 @@ fn revoking_a_grant_ends_access_and_streams() {
         panic!("the stream is still open");
     });
 }
+
+#[test]
+fn only_those_who_may_drain_set_the_label_that_holds_drains_up() {
+    with_users("", async |m| {
+        let labels = json!({ "mesos.drain": "cooperative" });
+        m.by("ann").refuses("PUT", "apps/eng/web", app(json!({ "labels": labels })), 403, "holds up drains").await;
+        let container = json!({ "name": "main", "exec": { "command": { "shell": "true" } }, "labels": labels });
+        m.refuses("POST", "pods", json!({ "id": "/eng/pod", "containers": [container] }), 403, "holds up drains").await;
+        m.by("admin").change("PUT", "apps/eng/web", app(json!({ "role": "eng", "user": "app", "labels": labels }))).await;
+        m.by("ann").change("PUT", "apps/eng/web", json!({ "labels": {} })).await;
+    });
+}
+
+#[test]
+fn one_group_cannot_take_the_last_app() {
+    with_users("--max_apps=5", async |m| {
+        m.by("ann").change("PUT", "apps/eng/first", app(json!({}))).await;
+        m.refuses("PUT", "apps/eng/second", app(json!({})), 422, "/eng holds 2 apps").await;
+        m.by("admin").change("PUT", "apps/ops/last", app(json!({}))).await;
+    });
+}
+
+#[test]
+fn requests_wait_for_the_first_policy() {
+    with_users("", async |m| {
+        m.sim.kill(m.cluster.master());
+        let node = m.sim.node("10.0.9.9:8080").role(Role::Framework).start().await;
+        install_gate(&node);
+        let masters = m.cluster.master().address().to_string();
+        mesos_driver::join(&node, mesos_driver::Flags::of_master(&masters)).await.unwrap();
+        let started = node.clock().now();
+        assert_eq!(node.serve(Request::get("/metrics/snapshot")).await.status, 503);
+        assert!(node.clock().now() - started >= secs(15));
+        assert_eq!(node.serve(Request::get("/health")).await.status, 200);
+    });
+}
