@@ -5,7 +5,10 @@
 use std::time::Duration;
 
 use mesos_framework::{container::with_image, offers::TaskGroup, prelude::*, replicas::Site};
-use mesos_protocol::{executor::ExecutorInfo, task::Uri};
+use mesos_protocol::{
+    executor::ExecutorInfo,
+    task::{COOPERATIVE, DRAIN_LABEL, Uri},
+};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -19,8 +22,6 @@ const SHUFFLE_PORT: usize = 3;
 
 /// Time for a NodeManager to upload logs, and to unregister.
 const KILL_GRACE: Duration = secs(45);
-/// With this label, the master leaves a task to its framework in a drain.
-const DRAIN_LABEL: &str = "mesos.drain";
 
 // The least that the master accepts for an executor.
 const EXECUTOR_CPUS: f64 = 0.01;
@@ -107,6 +108,6 @@ pub(crate) fn placeholder_group(
 }
 
 fn group(executor: ExecutorInfo, task: TaskDraft, needs: Needs, placement: &Placement) -> TaskGroup {
-    let task = task.label(DRAIN_LABEL, "cooperative").on(placement.member().agent.clone(), placement.task_id.clone());
+    let task = task.label(DRAIN_LABEL, COOPERATIVE).on(placement.member().agent.clone(), placement.task_id.clone());
     TaskGroup { executor, tasks: vec![(task, needs)] }
 }

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use libprocess::time::millis;
-use mesos_protocol::units::parse_duration;
+use libprocess::time::{millis, secs};
+use mesos_protocol::{
+    task::{COOPERATIVE, DRAIN_LABEL},
+    units::parse_duration,
+};
 use serde_json::{Value, json};
 
 use super::{Operator, agent_id};
@@ -13,6 +16,10 @@ use crate::{
     failure::Failure,
     remote::escaped,
 };
+
+/// How often `--wait` looks at the remaining tasks, and how many of them it names.
+const REPORT_INTERVAL: Duration = secs(5);
+const MAX_NAMED: usize = 10;
 
 #[derive(Args, Debug)]
 pub(crate) struct AgentName {
@@ -40,6 +47,9 @@ pub(crate) enum Drain {
         /// Upper bound for the tasks' grace periods.
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         max_grace_period: Option<Duration>,
+        /// Also kill the tasks that a drain leaves to their frameworks, such as those of stateful services.
+        #[arg(long, conflicts_with = "graceful")]
+        force: bool,
         /// Mark the agent gone once it is drained.
         #[arg(long)]
         mark_gone: bool,
@@ -79,14 +89,66 @@ pub(super) async fn run(operator: &Operator, action: Drain) -> Result<(), Failur
         }
         _ => operator.call(call, member, done).await?,
     }
-    match action {
-        Drain::Start { wait: true, mark_gone, .. } => wait(operator, &text(&agent, "id"), mark_gone).await,
-        _ => Ok(()),
+    let Drain::Start { force, wait, mark_gone, .. } = action else { return Ok(()) };
+    let id = text(&agent, "id");
+    for task in remaining_tasks(operator, &id).await?.iter().filter(|task| is_cooperative(task)) {
+        if force {
+            kill(operator, task).await?;
+        } else {
+            eprintln!(
+                "the drain waits for the framework to end the task {}; --force kills it",
+                text(task, "id").escape_debug()
+            );
+        }
+    }
+    if wait { wait_until_drained(operator, &id, mark_gone).await } else { Ok(()) }
+}
+
+/// The tasks that a drain waits for. One that has ended stays until its framework acknowledges that.
+async fn remaining_tasks(operator: &Operator, agent: &str) -> Result<Vec<Value>, Failure> {
+    let frameworks = operator.get("frameworks").await?;
+    let tasks = list(&frameworks, "frameworks").flat_map(|framework| list(framework, "tasks"));
+    Ok(tasks.filter(|task| task["slave_id"] == agent).cloned().collect())
+}
+
+fn is_cooperative(task: &Value) -> bool {
+    list(task, "labels").any(|label| label["key"] == DRAIN_LABEL && label["value"] == COOPERATIVE)
+}
+
+async fn kill(operator: &Operator, task: &Value) -> Result<(), Failure> {
+    let body = json!({ "task_id": task["id"], "framework_id": task["framework_id"] });
+    if let Err(failure) = operator.cluster.post("/master/kill", &body).await {
+        // Its framework may have ended it meanwhile.
+        let remaining = remaining_tasks(operator, &text(task, "slave_id")).await?;
+        if remaining.iter().any(|other| other["id"] == task["id"]) {
+            return Err(failure);
+        }
+    }
+    eprintln!("killing the task {}", text(task, "id").escape_debug());
+    Ok(())
+}
+
+fn describe(tasks: &[Value]) -> String {
+    let named =
+        tasks.iter().take(MAX_NAMED).map(|task| format!("{} ({})", text(task, "id").escape_debug(), text(task, "state")));
+    let more = (tasks.len() > MAX_NAMED).then(|| format!("{} more", tasks.len() - MAX_NAMED));
+    match Vec::from_iter(named.chain(more)).join(", ") {
+        listed if listed.is_empty() => "the agent's confirmation and pending operations".to_owned(),
+        listed => listed,
     }
 }
 
-async fn wait(operator: &Operator, id: &str, mark_gone: bool) -> Result<(), Failure> {
+async fn wait_until_drained(operator: &Operator, id: &str, mark_gone: bool) -> Result<(), Failure> {
+    let clock = operator.cluster.node.clock();
+    let (mut next_report, mut reported) = (clock.now() + REPORT_INTERVAL, String::new());
     loop {
+        if clock.now() >= next_report {
+            let remaining = describe(&remaining_tasks(operator, id).await?);
+            if remaining != reported {
+                eprintln!("waiting for {remaining}");
+            }
+            (next_report, reported) = (clock.now() + REPORT_INTERVAL, remaining);
+        }
         let found = operator.get(&format!("slaves?slave_id={}", escaped(id))).await?;
         match (&found["slaves"][0], &found["recovered_slaves"][0]) {
             (Value::Null, Value::Null) => break,

@@ -8,7 +8,7 @@ use mesos_framework::{container::with_image, prelude::*, replicas::VOLUME_PATH};
 use mesos_protocol::{
     checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol},
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, Visibility},
-    task::Uri,
+    task::{COOPERATIVE, DRAIN_LABEL, Uri},
     values::Labels,
 };
 use minijinja::Value;
@@ -24,8 +24,6 @@ use crate::{
 
 const MAX_RENDERED_BYTES: usize = 512 << 10;
 const MAX_INJECTED_ADDRESSES: usize = 256;
-/// With this label, the master leaves a task to its framework in a drain.
-const DRAIN_LABEL: &str = "mesos.drain";
 
 /// The templates of one instance's task.
 pub(crate) struct Rendered {
@@ -121,7 +119,7 @@ impl Rendered {
             .discovery(discovery(spec, member))
             .label(requests::LABEL, "true");
         if spec.holds_up_drains() {
-            draft = draft.label(DRAIN_LABEL, "cooperative");
+            draft = draft.label(DRAIN_LABEL, COOPERATIVE);
         }
         for (key, value) in &service.labels {
             draft = draft.label(key, &value.0);

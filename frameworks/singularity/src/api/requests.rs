@@ -194,6 +194,7 @@ fn deploy(scheduler: &mut Singularity, call: &Call<'_>, mut new: NewDeploy, step
         super::balancer::check(&new.deploy, call)?;
     }
     entry.check_deploy(&new.deploy, None, call.approver)?;
+    call.approver.check_labels(new.deploy.label_keys())?;
     if let Some(run) = &new.deploy.run_immediately {
         entry.check_deploy(&new.deploy, run.run_as_user_override.as_deref(), call.approver)?;
     }

@@ -241,6 +241,13 @@ impl Deploy {
         (has_raw_options || overrides).then_some("a template, options or a service id of the load balancer")
     }
 
+    /// The keys of the labels of all instances.
+    pub(crate) fn label_keys(&self) -> impl Iterator<Item = &str> {
+        let pairs = self.mesos_labels.iter().chain(self.mesos_task_labels.values().flatten());
+        let keys = self.labels.keys().chain(self.task_labels.values().flat_map(Texts::keys));
+        keys.chain(pairs.map(|pair| &pair.key)).map(String::as_str)
+    }
+
     /// Checks it, and fills in `healthcheck` from the older members.
     pub(crate) fn validate(&mut self, request: &Request, now: Millis) -> Result<(), ApiError> {
         check_id("deploy id", &self.id, 50, "_.")?;

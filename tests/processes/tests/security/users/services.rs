@@ -50,3 +50,53 @@ fn stacks_belong_to_roles() {
     expect(&site.run("bob", &format!("package repo add mine {file}")), 1, "mesos grant bob administrator");
     expect(&site.run("bob", "service down db --destroy-data --wait"), 0, "removed");
 }
+
+#[test]
+fn member_can_neither_read_another_roles_volume_nor_hold_up_a_drain() {
+    if !skip::needs_root() {
+        return;
+    }
+    let site = Site::new(&[]);
+    // As an earlier release has left them.
+    for directory in ["roles/ops/old", "destroyed/99999999999999/old"] {
+        fs::create_dir_all(site.room.path(&format!("agent/volumes/{directory}"))).unwrap();
+        fs::write(site.room.path(&format!("agent/volumes/{directory}/rows")), "classified").unwrap();
+    }
+    site.add_user("bob --role eng --run-as nobody");
+    site.add_user("eve --role ops --run-as daemon");
+    let _agent = site.agent();
+    let mut scheduler = site.start(KEY, &words(&format!("start services --port={}", ports::free())));
+    scheduler.wait_for("subscribed", TIMEOUT);
+    assert!(site.room.eventually(TIMEOUT, || site.room.path("agent/access-policy.json").exists()));
+    // The second instance is never ready, so the framework does not let the first one go.
+    let service = "{stateful: true, instances: 2, volume: 1, ready: {command: 'test $SERVICE_INDEX = 0'}, \
+                   command: 'echo classified > data/rows; exec sleep 1000'}";
+    fs::write(site.room.path("db.yaml"), format!("{{name: db, services: {{main: {service}}}}}")).unwrap();
+    expect(&site.run("eve", "service up db.yaml"), 0, "");
+    let files = || crate::deploy::shell(&site.room, "find \"$PWD/agent/volumes\" -name rows -size +0");
+    assert!(site.room.eventually(TIMEOUT, || files().lines().count() == 4), "{}", files());
+
+    let files = files();
+    let read = |user| site.start(user, &["run", &format!("cat {}", files.replace('\n', " "))]).wait(TIMEOUT);
+    let refused = read("bob");
+    assert_eq!((refused.stdout.as_str(), refused.stderr.matches("Permission denied").count()), ("", 4), "{refused:?}");
+    assert_eq!(read("eve").stdout.matches("classified").count(), 3);
+    let file = files.lines().find(|file| file.contains("db.main")).unwrap();
+    fs::write(
+        site.room.path("spy.yaml"),
+        format!("{{name: spy, services: {{main: {{command: sleep 1000, fetch: [{file}]}}}}}}"),
+    )
+    .unwrap();
+    expect(&site.run("bob", "service up spy.yaml"), 0, "");
+    assert!(site.room.eventually(TIMEOUT, || site.run("bob", "service show spy").stdout.contains("denied")));
+    expect(&site.run("bob", "service down spy --wait"), 0, "");
+
+    assert!(site.room.eventually(TIMEOUT, || site.run("eve", "service list").stdout.contains("1/2")));
+    let agents: serde_json::Value = serde_json::from_str(&site.run(KEY, "agents --json").stdout).unwrap();
+    let agent = agents["slaves"][0]["id"].as_str().unwrap();
+    let mut drain = site.start(KEY, &words(&format!("drain start {agent} --max-grace-period 2secs --wait")));
+    drain.wait_for("--force kills it", TIMEOUT);
+    drain.wait_for("waiting for db", TIMEOUT);
+    expect(&site.run(KEY, &format!("drain start {agent} --force --wait")), 0, "killing the task db");
+    expect(&drain.wait(TIMEOUT), 0, "draining");
+}
