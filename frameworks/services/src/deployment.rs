@@ -10,7 +10,7 @@ use mesos_framework::{prelude::*, replicas::Replicas};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    revision::{Identity, Record, Revision},
+    revision::{Identity, Record, Revision, Spec},
     service::{self, Service},
     stack::Options,
     storage,
@@ -160,14 +160,27 @@ impl Deployment {
         let Some((spec, why)) = failed.filter(|_| phase != Phase::Paused) else { return false };
         let failure = format!("revision {}, service {}: {why}", self.state.revision, spec.name);
         tracing::warn!(stack = self.name(), %failure, "an update has failed");
-        self.state.failure = Some(failure);
-        match self.state.fallback.filter(|number| phase == Phase::RollingOut && *number != self.state.revision) {
-            Some(number) if spec.service.update.rollback => {
-                self.switch_to(number, Phase::RollingBack, &Options::new(), step)
-            }
-            _ => self.set_phase(Phase::Paused, step),
+        let may_roll_back = phase == Phase::RollingOut && spec.service.update.rollback;
+        let fallback = self.state.fallback.filter(|number| may_roll_back && *number != self.state.revision);
+        let upgraded = fallback.and_then(|number| self.service_with_new_program(number));
+        self.state.failure = Some(match &upgraded {
+            Some(name) => format!("{failure}; the previous program of {name} may not be able to read its volumes now"),
+            None => failure,
+        });
+        match fallback.filter(|_| upgraded.is_none()) {
+            Some(number) => self.switch_to(number, Phase::RollingBack, &Options::new(), step),
+            None => self.set_phase(Phase::Paused, step),
         }
         true
+    }
+
+    /// A service with volumes whose program differs from that in an earlier revision.
+    fn service_with_new_program(&self, earlier: u64) -> Option<String> {
+        let before = &self.revisions.get(&earlier)?.services;
+        let is_upgraded = |spec: &&Arc<Spec>| {
+            spec.service.volume.is_some() && before.get(&spec.name).is_some_and(|old| !old.has_same_program(spec))
+        };
+        self.current().services.values().find(is_upgraded).map(|spec| spec.name.clone())
     }
 
     fn succeed(&mut self, step: &mut Step) {

@@ -143,6 +143,14 @@ fn policy(service: &Service) -> Policy {
 }
 
 impl Spec {
+    /// Whether both get their programs from the same places.
+    pub(crate) fn has_same_program(&self, other: &Spec) -> bool {
+        let [own, other] = [self, other].map(|Spec { program, service, .. }| {
+            (&program.image, &program.sha256, &program.path, &service.image, &service.fetch)
+        });
+        own == other
+    }
+
     /// `STACK.SERVICE`, which also names its group of replicas.
     pub(crate) fn group(&self) -> String {
         format!("{}.{}", self.stack.name, self.name)

@@ -172,8 +172,22 @@ fn identity(
     let own_user = step.settings().user.clone().unwrap_or_default();
     let user = user.or_else(|| approver.default_user(&role, &own_user)).unwrap_or(own_user);
     approver.check_workload(&Workload::new(&role, &user))?;
+    if !approver.serves_all_roles() {
+        check_share(services, call, role.top_level())?;
+    }
     let id = format!("{:.32}", format!("{:x}", Sha256::digest(step.new_id())));
     Ok(Arc::new(Identity { name: name.to_owned(), id, role, user }))
+}
+
+/// Checks that one more stack leaves room for those of other teams.
+fn check_share(services: &Services, call: &Call<'_>, team: &str) -> Result<(), ApiError> {
+    let held = || {
+        let stacks = services.stacks.iter().filter(|(_, stack)| stack.state.identity.role.top_level() == team);
+        stacks.map(|(name, stack)| (call.approver.sees_workload(&stack.workload()).then_some(name), 1)).collect()
+    };
+    let stacks =
+        mesos_driver::access::Capacity { unit: "stacks", limit: MAX_STACKS, used: services.stacks.len(), requested: 1 };
+    stacks.check_share(format_args!("role {team}"), held).map_err(|why| ApiError::new(507, why))
 }
 
 /// A service keeps the version of a revision that describes the same tasks, so that those keep running.

@@ -266,3 +266,20 @@ fn random_changes_and_failovers_keep_the_data_and_a_majority() {
         assert!(rig.range_up("db", begun).0 >= 2);
     });
 }
+
+#[test]
+fn failed_change_of_the_program_pauses() {
+    simulate(seeds(3).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 3).await;
+        rig.up(database(json!({}))).await;
+        rig.becomes("ready").await;
+        let upgraded = json!({"options": {"tag": {"type": "string", "default": "broken"}}, "name": "app",
+                              "services": database(json!({"fetch": ["/opt/db-2.tar"]}))});
+        rig.post("stacks", json!({"source": upgraded.to_string()})).await;
+        let paused = rig.becomes("paused").await;
+        assert!(paused.to_string().contains("previous program of db"), "{paused}");
+        assert_eq!(paused["revision"], 2);
+        rig.post("stacks/app/rollback", json!({})).await;
+        assert_eq!(rig.becomes("ready").await["revision"], 1);
+    });
+}
