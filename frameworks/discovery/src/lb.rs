@@ -160,7 +160,7 @@ impl Config {
 
     fn upstream(&self, kind: Kind) -> Result<Upstream, Exit> {
         if kind != Kind::Marathon {
-            return Upstream::framework(kind, self.instances(kind).to_vec(), None);
+            return Upstream::framework(kind, self.instances(kind).to_vec(), None, false);
         }
         let from_file = self.marathon_auth_credential_file.as_ref().map(std::fs::read_to_string).transpose();
         let from_file = from_file.map_err(|error| Exit::failed(format!("--marathon-auth-credential-file: {error}")))?;
@@ -169,7 +169,8 @@ impl Config {
             pair.map(|(user, password)| (user.into(), password.into()))
                 .ok_or("the credentials must have the form user:password")
         });
-        Upstream::framework(kind, self.marathon.clone(), credentials.transpose().map_err(Exit::failed)?)
+        let balances_all = self.group.iter().any(|group| group == "*");
+        Upstream::framework(kind, self.marathon.clone(), credentials.transpose().map_err(Exit::failed)?, balances_all)
     }
 
     /// HAProxy's control socket, through which a new process takes over the listeners.

@@ -81,6 +81,8 @@ pub(crate) enum Upstream {
         current: Arc<AtomicUsize>,
         client: Client,
         credentials: Option<(String, String)>,
+        /// The load balancer exposes apps without labels too.
+        balances_all: bool,
     },
 }
 
@@ -118,11 +120,12 @@ impl Upstream {
         kind: Kind,
         instances: Vec<Instance>,
         credentials: Option<(String, String)>,
+        balances_all: bool,
     ) -> Result<Upstream, Exit> {
         // Fails only if a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = Client::builder().http1_only().no_proxy().connect_timeout(secs(3)).build()?;
-        Ok(Upstream::Framework { kind, instances, current: Arc::default(), client, credentials })
+        Ok(Upstream::Framework { kind, instances, current: Arc::default(), client, credentials, balances_all })
     }
 
     pub(crate) fn kind(&self) -> Option<Kind> {
@@ -135,7 +138,12 @@ impl Upstream {
             Upstream::Masters(_) => {
                 accepting("application/json", Request::post("/api/v1", &serde_json::json!({"type": "SUBSCRIBE"})))
             }
-            Upstream::Framework { .. } => accepting("text/event-stream", Request::get("/v2/events")),
+            Upstream::Framework { balances_all, .. } => {
+                let mut request = accepting("text/event-stream", Request::get("/v2/events"));
+                // Marathon then waits for the reload before it kills an instance of any app.
+                request.headers.extend(balances_all.then(|| ("x-marathon-balances-all".into(), "true".into())));
+                request
+            }
         };
         self.open(node, request).await
     }

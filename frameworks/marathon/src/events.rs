@@ -7,7 +7,10 @@ use std::{
     collections::{BTreeMap, VecDeque},
     fmt::{self, Write},
     pin::pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -36,6 +39,9 @@ const WRITE_TIMEOUT: Duration = secs(30);
 
 /// Written by the registry. It decides who sees an event.
 pub(crate) type CurrentCatalog = Arc<Mutex<Option<Catalog>>>;
+
+/// Whether a load balancer that exposes all apps is subscribed.
+pub(crate) type HasBalancer = Arc<AtomicBool>;
 
 pub(crate) struct Event {
     kind: &'static str,
@@ -76,6 +82,7 @@ struct Subscriber {
     caller: Caller,
     /// `None` if the caller sees everything.
     rights: Option<Rights>,
+    balances_all: bool,
     /// Empty for all.
     kinds: Vec<String>,
     next: u64,
@@ -90,6 +97,7 @@ pub(crate) struct Events {
     epoch: String,
     config: Arc<Config>,
     catalog: CurrentCatalog,
+    has_balancer: HasBalancer,
     ring: VecDeque<Event>,
     ring_bytes: usize,
     /// The number of the ring's first event.
@@ -98,13 +106,22 @@ pub(crate) struct Events {
 }
 
 impl Actor for Events {
-    type Args = (Arc<Config>, CurrentCatalog);
+    type Args = (Arc<Config>, CurrentCatalog, HasBalancer);
     type Message = Message;
 
-    async fn start((config, catalog): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+    async fn start((config, catalog, has_balancer): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.every(HEARTBEAT, Key("heartbeat"), || Message::Heartbeat);
         let epoch = format!("{:016x}-", ctx.random().bits());
-        Ok(Events { epoch, config, catalog, ring: VecDeque::new(), ring_bytes: 0, first: 1, subscribers: BTreeMap::new() })
+        Ok(Events {
+            epoch,
+            config,
+            catalog,
+            has_balancer,
+            ring: VecDeque::new(),
+            ring_bytes: 0,
+            first: 1,
+            subscribers: BTreeMap::new(),
+        })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -122,6 +139,7 @@ impl Actor for Events {
             }
         }
         self.flush(ctx);
+        self.has_balancer.store(self.subscribers.values().any(|subscriber| subscriber.balances_all), Ordering::Relaxed);
         Ok(())
     }
 
@@ -158,7 +176,10 @@ impl Events {
         let kinds = request.query_values("event_type");
         let caller = Caller::of(request);
         let rights = limiting_rights(node, &caller, &self.config);
-        self.subscribers.insert(end, Subscriber { address, caller, rights, kinds, next, prefix, writer: Some(writer) });
+        // A member must not slow down the deployments of other roles.
+        let balances_all = rights.is_none() && request.headers.contains_key("x-marathon-balances-all");
+        self.subscribers
+            .insert(end, Subscriber { address, caller, rights, balances_all, kinds, next, prefix, writer: Some(writer) });
         Response::stream("text/event-stream", reader)
     }
 

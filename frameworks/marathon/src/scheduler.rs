@@ -24,7 +24,7 @@ use crate::{
     Config,
     api::{self, Api},
     app,
-    events::{CurrentCatalog, Events},
+    events::{CurrentCatalog, Events, HasBalancer},
     model::Id,
     registry::{self, Apps, Registry, Snapshot},
     shared::{Shared, preloaded},
@@ -87,10 +87,11 @@ impl Actor for Scheduler {
         let driver = Driver::subscribe(info.clone(), ctx).await?;
 
         let services = ctx.supervisor("services").intensity(100, secs(10)).start().await?;
-        let catalog = CurrentCatalog::default();
-        let events = services.child::<Events>("events", (config.clone(), catalog.clone()));
+        let (catalog, has_balancer) = (CurrentCatalog::default(), HasBalancer::default());
+        let events = services.child::<Events>("events", (config.clone(), catalog.clone(), has_balancer.clone()));
         let events = events.capacity(EVENTS_MAILBOX).start().await?;
         let shared = Arc::new(Shared {
+            has_balancer,
             config,
             node,
             store,

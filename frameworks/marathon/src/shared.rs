@@ -17,6 +17,7 @@ pub(crate) struct Shared {
     pub(crate) scheduler: Pid<scheduler::Message>,
     pub(crate) events: Pid<events::Message>,
     pub(crate) catalog: events::CurrentCatalog,
+    pub(crate) has_balancer: events::HasBalancer,
     /// Written by the scheduler, which then wakes the apps.
     pub(crate) leaving: Mutex<scheduler::maintenance::Leaving>,
 }

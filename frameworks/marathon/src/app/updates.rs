@@ -189,7 +189,8 @@ impl AppActor {
         } else if instance.kill_at.is_none()
             && let Some(task) = instance.tasks.iter().position(|task| !has_ended(task.state))
         {
-            let drain = if instance.is_ready() { self.rules.drain_seconds() } else { 0 };
+            let has_balancer = self.shared.has_balancer.load(std::sync::atomic::Ordering::Relaxed);
+            let drain = if instance.is_ready() { self.rules.drain_seconds(has_balancer) } else { 0 };
             (instance.kill_at, instance.last_request) = (Some(self.shared.now().plus_seconds(drain)), None);
             self.on_changed(id, task, "");
         }

@@ -321,8 +321,10 @@ impl App {
         self.labels.get(label)?.parse().ok()
     }
 
-    pub(crate) fn drain_seconds(&self) -> u32 {
-        let balanced = self.labels.keys().any(|label| label.starts_with("HAPROXY_"));
+    /// `has_balancer` tells whether a load balancer exposes all service ports.
+    pub(crate) fn drain_seconds(&self, has_balancer: bool) -> u32 {
+        let has_labels = self.labels.keys().any(|label| label.starts_with("HAPROXY_"));
+        let balanced = has_labels || (has_balancer && !self.service_ports().is_empty());
         self.seconds(DRAIN).unwrap_or(if balanced { BALANCED_DRAIN_SECONDS } else { 0 })
     }
 }

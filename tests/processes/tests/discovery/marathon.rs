@@ -65,12 +65,8 @@ fn manual_works_and_local_keeps_its_state() {
 }
 
 /// Answers with its version, and dies at once on SIGTERM.
-///
-/// Its start takes longer than the second that HAProxy may wait before a retry. Otherwise Marathon could replace the last
-/// instance that a waiting request knows.
 const SERVER: &str = r#"
-import os, socket, time
-time.sleep(2)
+import os, socket
 listener = socket.create_server(("127.0.0.1", int(os.environ["PORT0"])))
 while True:
     try:
@@ -83,6 +79,18 @@ while True:
 
 #[test]
 fn rolling_upgrade_and_scaling_lose_no_request() {
+    let in_place = json!({"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0});
+    assert_no_request_is_lost(json!({}), &[("v2", 3, in_place), ("v2", 1, Value::Null), ("v3", 1, Value::Null)]);
+}
+
+#[test]
+fn requests_are_retried_if_instances_are_not_drained() {
+    let in_place = json!({"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0});
+    assert_no_request_is_lost(json!({"MARATHON_DRAIN_SECONDS": "0"}), &[("v2", 3, in_place)]);
+}
+
+/// Starts three instances of `v1`, and makes each change of the version, the instances and the strategy under load.
+fn assert_no_request_is_lost(labels: Value, changes: &[(&str, u32, Value)]) {
     let Some(room) = isolated_room() else { return };
     let _cluster = room.local(1, &["--marathon", RESOURCES]);
     let _lb = start_lb(&room, "127.0.0.1:8080", &[]);
@@ -91,7 +99,7 @@ fn rolling_upgrade_and_scaling_lose_no_request() {
         let app = json!({
             "id": "web", "cmd": format!("exec python3 -S {}", room.path("server.py").display()), "env": {"VERSION": version},
             "cpus": 0.1, "mem": 32, "instances": instances, "portDefinitions": [{"port": 9000}], "upgradeStrategy": strategy,
-            "healthChecks": [{"protocol": "HTTP", "intervalSeconds": 1}],
+            "healthChecks": [{"protocol": "HTTP", "intervalSeconds": 1}], "labels": labels,
         });
         fs::write(room.path("web.json"), app.to_string()).unwrap();
         let deployed = room.run(&["app", "deploy", "web.json"], SOON * 2);
@@ -109,13 +117,12 @@ fn rolling_upgrade_and_scaling_lose_no_request() {
         pages.push(page());
         pages
     });
-    deploy("v2", 3, json!({"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0}));
-    deploy("v2", 1, Value::Null);
-    deploy("v3", 1, Value::Null);
+    changes.iter().for_each(|(version, instances, strategy)| deploy(version, *instances, strategy.clone()));
     drop(running);
     let pages = client.join().unwrap();
     println!("{} requests", pages.len());
-    assert_eq!(BTreeSet::from_iter(pages.iter().map(String::as_str)), ["200 v1", "200 v2", "200 v3"].into());
+    let versions = changes.iter().map(|(version, ..)| *version).chain(["v1"]);
+    assert_eq!(BTreeSet::from_iter(pages), versions.map(|version| format!("200 {version}")).collect());
 }
 
 #[test]

@@ -52,6 +52,21 @@ fn every_way_back_keeps_the_old_instances() {
 }
 
 #[test]
+fn instances_are_drained_while_a_balancer_exposes_all_apps() {
+    scenario(1, "", async |m| {
+        m.change("PUT", "apps/web", app(json!({ "instances": 3 }))).await;
+        let time_to_scale = async |instances: u32| {
+            let begun = m.sim.clock().now();
+            m.change("PUT", "apps/web", json!({ "instances": instances })).await;
+            m.sim.clock().now() - begun
+        };
+        assert!(time_to_scale(2).await < secs(3));
+        let _stream = m.get_with("events", "x-marathon-balances-all", "true").await;
+        assert!(time_to_scale(1).await >= secs(3));
+    });
+}
+
+#[test]
 fn readiness_and_draining_delay_the_kill() {
     scenario(1, "", async |m| {
         m.change("PUT", "apps/web", app(json!({ "labels": { "MARATHON_DRAIN_SECONDS": "20" } }))).await;
