@@ -167,7 +167,7 @@ fn members_share_half_of_the_store() {
 
     let half_mebibyte = Write::put("k", vec![0; 512 << 10]);
     assert!((0..256).all(|n| f.commit(&n.to_string(), None, [half_mebibyte.clone()]).is_ok()));
-    assert_invalid(decide(&f, &member, "0", Write::put("k", "")), "128 MiB");
+    assert_invalid(decide(&f, &member, "0", Write::put("k", "")), &format!("of {}", 128 << 20));
     decide(&f, &member, "0", Write::delete("k")).unwrap();
     decide(&f, &shared, "new", Write::put("k", "")).unwrap();
 }

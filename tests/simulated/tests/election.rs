@@ -70,7 +70,7 @@ fn followers_forward_streams_and_take_over() {
 
 #[test]
 fn request_before_the_policy_obeys_it() {
-    for (has_users, early_status, later_status) in [(false, 200, 200), (true, 503, 401)] {
+    for (has_users, status) in [(false, 200), (true, 401)] {
         simulate(seeds(20).quick(2), async move |sim| {
             let cluster = Cluster::new(&sim).start().await;
             if has_users {
@@ -91,8 +91,8 @@ fn request_before_the_policy_obeys_it() {
                     sim.network().heal();
                 };
                 let (early, ()) = join(node.serve(Request::post("/api", &())), reconnect).await;
-                assert_eq!(early.status, early_status, "{address}");
-                assert_eq!(node.serve(Request::post("/api", &())).await.status, later_status, "{address}");
+                assert_eq!(early.status, status, "{address}");
+                assert_eq!(node.serve(Request::post("/api", &())).await.status, status, "{address}");
             }
         });
     }
