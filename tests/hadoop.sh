@@ -2,6 +2,7 @@
 # shellcheck shell=bash
 source tests/tools.sh
 
+reserve_tool hadoop
 version=3.4.1
 need_debian java=default-jre-headless mvn=maven curl=curl unzip=unzip /usr/share/java/zookeeper.jar=libzookeeper-java
 # Without the last artifact, Maven picks an older version of it than Hadoop ships. The examples are only jobs, so their

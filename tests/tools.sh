@@ -15,6 +15,19 @@ skip() { # test, reason
     echo "SKIPPED: $1: $2" | tee -a "${MESOS_SKIP_LOG:-/dev/null}"
 }
 
+# Runs a command while no other script of this checkout installs anything.
+exclusively() { # command...
+    mkdir -p "$target/tools"
+    flock --close "$target/tools/install.lock" "$@"
+}
+
+# Waits until no other test uses a tool whose files each test rewrites, and keeps it until this script ends.
+reserve_tool() { # name
+    mkdir -p "$target/tools"
+    exec {reserved_tool}>"$target/tools/$1.lock"
+    flock "$reserved_tool"
+}
+
 # Each argument is COMMAND=PACKAGE or /FILE=PACKAGE. Installs the Debian packages whose command or file is missing.
 need_debian() {
     local pair missing=()
@@ -29,8 +42,8 @@ need_debian() {
         echo "tests/run: missing packages; as root, run: apt-get install ${missing[*]}" >&2
         return 1
     fi
-    apt-get -qq update &&
-        DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends "${missing[@]}" >/dev/null
+    exclusively apt-get -qq update &&
+        DEBIAN_FRONTEND=noninteractive exclusively apt-get -qq install -y --no-install-recommends "${missing[@]}" >/dev/null
 }
 
 # Installs a conda-forge package and puts its programs on PATH. Fails with status 2 if that needs micromamba and it is missing.
@@ -39,7 +52,7 @@ need_conda() { # package, version
     if [ ! -e "$prefix/installed" ]; then
         command -v micromamba >/dev/null || return 2
         rm -rf "$prefix"
-        micromamba create --yes --quiet --root-prefix "$target/tools/micromamba" --prefix "$prefix" \
+        exclusively micromamba create --yes --quiet --root-prefix "$target/tools/micromamba" --prefix "$prefix" \
             --override-channels --channel conda-forge "$1=$2" >/dev/null || return 1
         touch "$prefix/installed"
     fi
@@ -65,8 +78,8 @@ need_maven() { # name, GROUP:ARTIFACT:VERSION[:TYPE[:CLASSIFIER]]...
         done
         echo "</dependencies></project>"
     } >"$prefix/pom.xml"
-    mvn --batch-mode --quiet "--${maven_checksums:-strict}-checksums" --file "$prefix/pom.xml" -Dmaven.repo.local="$target/tools/maven" \
-        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
+    exclusively mvn --batch-mode --quiet "--${maven_checksums:-strict}-checksums" --file "$prefix/pom.xml" \
+        -Dmaven.repo.local="$target/tools/maven" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
         -DincludeScope=runtime -DoutputDirectory="$prefix/lib" >&2 || return 1
     echo "$*" >"$prefix/installed"
 }
