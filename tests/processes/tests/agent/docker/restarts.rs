@@ -2,23 +2,16 @@
 
 use super::*;
 
-/// Prints numbered lines until the file `go` exists, and keeps a copy of them. It waits while the file `pause` exists.
-const COUNTS: &str = "i=0; until [ -e go ]; do i=$((i + 1)); echo $i; echo $i >>copy; sleep 0.05; \
-                      if [ -e pause ]; then touch paused; while [ -e pause ]; do sleep 0.05; done; fi; done; echo end >&2";
+/// Prints numbered lines until the file `go` exists, and keeps a copy of them.
+const COUNTS: &str = "i=0; until [ -e go ]; do i=$((i + 1)); echo $i; echo $i >>copy; sleep 0.05; done; echo end >&2";
 
-/// The tasks are silent meanwhile, because a stopping engine can read a line and not pass it on.
-fn stop_between_lines(site: &Site, engine: &mut Engine, ids: &[&str]) {
-    for id in ids {
-        fs::write(site.sandbox(id).join("pause"), "").unwrap();
-        site.until("the task pauses", || site.sandbox(id).join("paused").exists());
-        site.until("its output arrives", || site.file(id, "stdout") == site.file(id, "copy"));
-    }
-    engine.stop();
-    for id in ids {
-        for name in ["pause", "paused"] {
-            fs::remove_file(site.sandbox(id).join(name)).unwrap();
-        }
-    }
+/// An engine that stops can read from the container's pipe, and exit before it has logged that. So each stop may leave one gap.
+fn assert_complete(site: &Site, id: &str, stops: usize) {
+    let numbers = |name| Vec::from_iter(site.file(id, name).lines().map(|line| line.parse::<u32>().unwrap()));
+    let printed = [vec![0], numbers("stdout"), vec![numbers("copy").len() as u32 + 1]].concat();
+    assert!(printed.is_sorted_by(|a, b| a < b), "{id}: {printed:?}");
+    let gaps = Vec::from_iter(printed.windows(2).map(|pair| pair[1] - pair[0] - 1).filter(|missing| *missing > 0));
+    assert!(gaps.len() <= stops && gaps.iter().all(|missing| *missing < 5), "{id}: {printed:?}");
 }
 
 #[test]
@@ -39,7 +32,7 @@ fn tasks_keep_their_results_and_output() {
     };
     prints_more("stdout");
 
-    stop_between_lines(&site, &mut engine, &ids);
+    engine.stop();
     prints_more("copy");
     site.go("job");
     site.go("failing");
@@ -51,14 +44,16 @@ fn tasks_keep_their_results_and_output() {
     prints_more("stdout");
 
     // This time, the output comes from the engine's log when the engine stops.
-    stop_between_lines(&site, &mut engine, &["service"]);
+    engine.stop();
     prints_more("copy");
     engine.resume();
     prints_more("stdout");
+    let logged = engine.docker(&["logs", inspected(&site, "service")["Id"].as_str().unwrap()]);
     site.go("service");
     assert_eq!(site.end("service").state, TaskState::Finished);
-    for id in ["job", "failing", "service"] {
-        assert_eq!(site.file(id, "stdout"), site.file(id, "copy"), "{id}");
+    assert!(site.file("service", "stdout").starts_with(&logged), "a line of the engine's log is missing");
+    for (id, stops) in [("job", 1), ("failing", 1), ("service", 2)] {
+        assert_complete(&site, id, stops);
         assert_eq!(site.file(id, "stderr").lines().filter(|line| *line == "end").count(), 1, "{id}");
     }
 }
