@@ -13,6 +13,7 @@ use super::{Daemon, host::Host};
 
 /// How long the command waits for a service to become a member of the group of masters.
 const MEMBERSHIP_TIMEOUT: Duration = secs(60);
+const START_TIMEOUT: Duration = secs(10);
 const POLL_INTERVAL: Duration = millis(200);
 
 /// These would override the files that were just written.
@@ -107,6 +108,7 @@ fn await_membership(host: &Host) -> Result<(), String> {
     let own = host.address.to_string();
     for _ in 0..MEMBERSHIP_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
         if host.masters().is_some_and(|masters| masters.split(',').any(|master| master == own)) {
+            await_port(host);
             return Ok(());
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -116,4 +118,16 @@ fn await_membership(host: &Host) -> Result<(), String> {
         host.address.port(),
         host.daemon.service()
     ))
+}
+
+/// The first master is in its list before it has started, and the user's next command must find it. A failed start is left to
+/// that command to report.
+#[allow(clippy::disallowed_methods, reason = "the command runs without a node")]
+fn await_port(host: &Host) {
+    for _ in 0..START_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
+        if std::net::TcpStream::connect_timeout(&host.address, POLL_INTERVAL).is_ok() {
+            return;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
