@@ -139,6 +139,18 @@ pub(crate) async fn check_joining(node: &Node, replica: &Replica, master: &str) 
     check_master(node, master.to_owned(), "start it first").await.map_err(libprocess_raft::Error::Refused)
 }
 
+/// A master that is still starting lacks the actor, as one of an older release does.
+async fn log_format(node: &Node, master: std::net::SocketAddr) -> Result<u32, AskError> {
+    let actor = node.pid::<Request>(&Address::new(ACTOR, master));
+    let deadline = node.clock().now() + MEMBER_TIMEOUT;
+    loop {
+        match actor.ask(|reply| Request::LogFormat { reply }, MEMBER_TIMEOUT).await {
+            Err(AskError::NoSuchActor) if node.clock().now() < deadline => node.sleep(MEMBER_TIMEOUT / 20).await,
+            reply => return reply,
+        }
+    }
+}
+
 /// Checks that the master at `host:port` can apply access entries.
 async fn check_master(node: &Node, master: String, remedy: &str) -> Result<(), String> {
     let unreachable = |cause: &dyn fmt::Display| {
@@ -156,8 +168,7 @@ async fn check_master(node: &Node, master: String, remedy: &str) -> Result<(), S
     };
     let mut failure = unreachable(&"it has no address");
     for address in addresses {
-        let actor = node.pid::<Request>(&Address::new(ACTOR, address));
-        match actor.ask(|reply| Request::LogFormat { reply }, MEMBER_TIMEOUT).await {
+        match log_format(node, address).await {
             Ok(format) if format >= FORMAT => return Ok(()),
             Ok(_) | Err(AskError::NoSuchActor | AskError::NotUnderstood) => {
                 return Err(format!("the master {master} runs an older release; upgrade every master first"));
