@@ -38,7 +38,7 @@ pub(crate) fn answer(master: &mut Master, request: &Request) -> Response {
                 return denied.into();
             }
             mesos_http::security::audit(request, "killing a task", &kill.task_id);
-            master.kill((framework.clone(), kill.task_id.clone()), None, None);
+            master.kill_for_operator((framework.clone(), kill.task_id.clone()));
             Response::json(&serde_json::json!({ "framework_id": framework, "task_id": kill.task_id }))
         }
         Err(refused) => refused,

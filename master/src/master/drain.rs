@@ -68,6 +68,15 @@ impl Master {
         (drain.started_at > self.moment.epoch || tasks.any(|task| self.is_cooperative(task))).then_some(drain)
     }
 
+    /// Kills a task. The drain of its agent limits its grace period.
+    pub(crate) fn kill_for_operator(&mut self, key: TaskKey) {
+        let drain = self.state.task(&key.0, &key.1).and_then(|active| self.state.policy.drain(&active.task.agent_id));
+        match drain.and_then(|drain| drain.max_grace_period) {
+            Some(period) => self.evict(key, Reason::AgentDraining, Some(period)),
+            None => _ = self.kill(key, None, None),
+        }
+    }
+
     /// Ends a graceful drain, so that the agent can be reactivated. A drain that already kills tasks has to finish.
     pub(crate) fn cancel_graceful_drain(&mut self, id: &AgentId) {
         if let Some(drain) = self.graceful_drain(id) {

@@ -15,6 +15,7 @@ use crate::{
     commands::{list, text},
     failure::Failure,
     remote::escaped,
+    rest::advise,
 };
 
 /// How often `--wait` looks at the remaining tasks, and how many of them it names.
@@ -91,7 +92,12 @@ pub(super) async fn run(operator: &Operator, action: Drain) -> Result<(), Failur
     }
     let Drain::Start { force, wait, mark_gone, .. } = action else { return Ok(()) };
     let id = text(&agent, "id");
-    for task in remaining_tasks(operator, &id).await?.iter().filter(|task| is_cooperative(task)) {
+    let remaining = match remaining_tasks(operator, &id).await {
+        Err(failure) if force => return Err(advise(&failure, "The drain has started, but --force has killed no task")),
+        // The names are only a courtesy, and the caller may lack the right to read them.
+        remaining => remaining.unwrap_or_default(),
+    };
+    for task in remaining.iter().filter(|task| is_cooperative(task)) {
         if force {
             kill(operator, task).await?;
         } else {
@@ -143,7 +149,8 @@ async fn wait_until_drained(operator: &Operator, id: &str, mark_gone: bool) -> R
     let (mut next_report, mut reported) = (clock.now() + REPORT_INTERVAL, String::new());
     loop {
         if clock.now() >= next_report {
-            let remaining = describe(&remaining_tasks(operator, id).await?);
+            let remaining =
+                remaining_tasks(operator, id).await.map_or_else(|_| "its tasks".to_owned(), |tasks| describe(&tasks));
             if remaining != reported {
                 eprintln!("waiting for {remaining}");
             }
