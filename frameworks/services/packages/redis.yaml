@@ -1,14 +1,14 @@
 name: redis
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: Redis, an in-memory data store, as a primary and replicas with failover by Sentinel
   tags: [database, cache, key-value]
   tested: Redis 7.0.15 from Debian 12
   notes: |
-    Clients ask a Sentinel for the primary, under the stack's name: `mesos service endpoints redis --port sentinel`.
+    Clients ask a Sentinel for the primary, under the stack's name: `mesos service endpoints STACK --port sentinel`.
     Redis replicates asynchronously. A write that must survive the loss of the primary needs `WAIT 1 TIMEOUT` after it.
-    A replica is promoted only if it has been in sync since it started. If the primary is lost for good and no replica has,
-    run `CONFIG SET replica-priority 100` on the one to promote.
+    A replica is promoted only if it has been in sync since it started. If the primary's host stays away after a power cut,
+    `mesos exec STACK.node-1 sh redis.sh promote`, on any running node, promotes the replica that has the most data.
     There is no authentication.
 
 options:
@@ -60,6 +60,8 @@ services:
       redis.sh: |
         # Each node runs a server and a Sentinel. The Sentinels decide which server is the primary, also after a restart.
         set -eu
+        # `mesos exec` does not put the program on PATH.
+        [ -z "${SERVICE_PROGRAM:-}" ] || PATH=$(cd "$SERVICE_PROGRAM" && pwd)/bin:$PATH
         self=$SERVICE_HOST:$PORT_CLIENT
         sentinel=$SERVICE_HOST:$PORT_SENTINEL
         count={{ peers|length }}
@@ -119,10 +121,10 @@ services:
           exec redis-server data/sentinel.conf --sentinel
         }
 
-        # Prints the primary with the highest epoch, if a majority of the Sentinels answers.
-        elected_primary() {
+        # Prints the primary with the highest epoch, if enough Sentinels answer.
+        elected_primary() { # number of answers
           nodes | while read -r _ _ other; do view_of "$other"; done | sort -n |
-            awk -v majority="$majority" '{ primary = $2 } END { if (NR >= majority) print primary }'
+            awk -v needed="$1" '{ primary = $2 } END { if (NR >= needed) print primary }'
         }
 
         is_promotable() {
@@ -145,10 +147,77 @@ services:
           ask "$self" role | paste -s | awk -v self="$self" '$1 == "master" { print self } $4 == "connected" { print $2 ":" $3 }'
         }
 
-        # Until then, its data may be empty or old.
+        is_failing_over() {
+          nodes | while read -r _ _ other; do view_of "$other"; done | grep -q 'o_down\|failover_in_progress'
+        }
+
+        # Until then, its data may be empty or old. A failover that began before the primary returned goes on, and would
+        # lose that primary's last writes, so it must find no replica to promote.
         allow_promotion_when_synced() {
-          until [ -n "$(synced_primary)" ] && ask "$self" config set replica-priority 100 | grep -q OK; do sleep 0.5; done
+          until ! is_failing_over && [ -n "$(synced_primary)" ] && ask "$self" config set replica-priority 100 | grep -q OK; do
+            sleep 0.5
+          done
           touch data/synced
+        }
+
+        # Redis forgets its replication offset in a crash. So a primary leaves marks in the append-only files of all nodes,
+        # with a key that no client ever sees.
+        leave_marks() {
+          while sleep 5; do
+            mark=mesos-mark-$(date +%s)
+            [ "$(role)" != primary ] || printf 'multi\nset %s 1\ndel %s\nexec\n' "$mark" "$mark" |
+              timeout 5 redis-cli -h "$SERVICE_HOST" -p "$PORT_CLIENT" >/dev/null 2>&1 || true
+          done
+        }
+
+        # Prints the time of the last mark in this node's files, and the number of bytes that follow it.
+        stored_position() {
+          file=$(ls -t data/appendonlydir/*.incr.aof data/appendonly.aof 2>/dev/null | head -n 1)
+          last=$(grep -abo 'mesos-mark-[0-9]*' "$file" 2>/dev/null | tail -n 1)
+          if [ -n "$last" ]; then
+            echo "${last##*-}-$(($(wc -c <"$file") - ${last%%:*}))"
+          elif [ -e data/synced ]; then
+            echo unknown
+          else
+            echo 0-0
+          fi
+        }
+
+        # Prints the position that each replica had at its start, and its address.
+        replica_positions() { # primary
+          for server in $(nodes | cut -d ' ' -f 2); do
+            [ "$server" != "$1" ] || continue
+            position=$(ask "$server" config get syslog-ident | sed -n 's/^redis-//p')
+            echo "${position:-unknown} $server"
+          done
+        }
+
+        fail() {
+          echo "$1" >&2
+          exit 1
+        }
+
+        # With the argument force, replicas whose position is not known are passed over.
+        promote() {
+          old=$(elected_primary "$majority")
+          [ -n "$old" ] || fail "fewer than $majority Sentinels answer; bring hosts back, or scale down with --force"
+          [ -z "$(ask "$old" ping)" ] || fail "the primary $old answers, so no replica is promoted"
+          positions=$(replica_positions "$old")
+          unknown=$(echo "$positions" | sed -n 's/^unknown //p' | paste -s)
+          [ -z "$unknown" ] || [ "${1:-}" = force ] ||
+            fail "cannot tell how much data these nodes have: $unknown; start them, or run redis.sh promote force"
+          best=$(echo "$positions" | grep -v '^0-0 ' | sed 's/^unknown/0-1/' | sort -t - -k 1,1n -k 2,2n | cut -d ' ' -f 2 |
+            while read -r server; do [ "$(ask "$server" ping)" = "" ] || echo "$server"; done | tail -n 1)
+          [ -n "$best" ] || fail "no running replica has data; bring the primary's host back"
+          ask "$best" config set replica-priority 100 | grep -q OK || fail "$best does not answer; try again"
+          for _ in $(seq 120); do
+            if ask "$best" role | grep -qx master; then
+              echo "promoted $best"
+              return
+            fi
+            sleep 1
+          done
+          fail "the Sentinels have not promoted $best yet; see mesos service logs $SERVICE_STACK"
         }
 
         start() {
@@ -156,19 +225,27 @@ services:
           while :; do
             sh redis.sh run_sentinel || sleep 1
           done &
-          until arguments=$(sh redis.sh server_arguments); do
+          attempts=0
+          until arguments=$(sh redis.sh server_arguments $attempts); do
             echo "waiting for the Sentinels to name a primary"
+            attempts=$((attempts + 1))
             sleep 1
           done
           allow_promotion_when_synced &
-          exec redis-server redis.conf --replica-priority 0 $arguments
+          leave_marks &
+          # The other nodes read the position from this setting, which is otherwise unused.
+          exec redis-server redis.conf --replica-priority 0 --syslog-ident "redis-$(stored_position)" $arguments
         }
 
-        server_arguments() {
-          primary=$(elected_primary)
+        server_arguments() { # earlier attempts
+          primary=$(elected_primary "$majority")
           case $primary in
           "") return 1 ;;
-          "$self") may_be_primary ;;
+          "$self")
+            # After scaling or a restore, only one Sentinel may know of the last failover, so all get time to start.
+            [ "$1" -ge 15 ] || [ "$(elected_primary "$count")" = "$self" ] || return 1
+            may_be_primary
+            ;;
           *) echo --replicaof "${primary%:*}" "${primary##*:}" ;;
           esac
         }
@@ -179,7 +256,11 @@ services:
         }
 
         role() {
-          ask "$self" role | sed -n '1s/^master$/primary/p; 1s/^slave$/replica/p'
+          own=$(ask "$self" role | sed -n '1s/^master$/primary/p; 1s/^slave$/replica/p')
+          if [ "$own" = replica ] && ! is_promotable "$self" && view_of "$sentinel" | grep -q o_down; then
+            own="no primary; see redis.sh promote"
+          fi
+          echo "$own"
         }
 
         reload() {
@@ -195,4 +276,4 @@ services:
           {% endif %}
         }
 
-        "$1"
+        "$@"
