@@ -1,12 +1,13 @@
 name: rabbitmq
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: RabbitMQ 4.2 or later, a message broker, as a cluster with replicated queues
   tags: [messaging, queue, amqp]
   tested: RabbitMQ 4.2.5 on Erlang 27 from conda-forge
   notes: |
     Queues are quorum queues by default, with a replica on every node. Scaling and `replace` move these replicas.
-    Classic queues are not replicated, and a node does not leave while its classic queues hold messages.
+    Classic queues are not replicated. A node does not leave while its classic queues hold messages, or while it has the only
+    current replica of a queue or stream. A node that returns starts empty, and keeps its old files as data/node.TIME.
     Add the replicas of streams yourself: `mesos exec TASK sh rabbitmq.sh rabbitmq-streams add_replica …` runs the tools.
     Unless you name secrets when you install, anyone who reaches the nodes can log in as guest with the password guest,
     and anyone who can see the stack knows its Erlang cookie, with which they can run code on the nodes.
@@ -89,12 +90,17 @@ services:
         peers="{% for peer in peers %} {{ peer.addresses.distribution }}{% endfor %}"
         is_first={{ "true" if instance.index == 0 and (not instance.replaces or peers|length == 1) else "false" }}
 
+        # `mesos exec` sets neither this nor the program's PATH.
+        export SERVICE_DATA="$PWD/data"
         # Debian's scripts in /usr/sbin would switch to the user rabbitmq.
         if [ -n "${SERVICE_PROGRAM:-}" ]; then
-          PATH=$SERVICE_PROGRAM/sbin:$PATH
+          program=$(cd "$SERVICE_PROGRAM" && pwd)
+          PATH=$program/sbin:$program/bin:$PATH
         elif [ -d /usr/lib/rabbitmq/bin ]; then
           PATH=/usr/lib/rabbitmq/bin:$PATH
         fi
+        # conda-forge links only some of the tools into its bin.
+        ! server=$(command -v rabbitmq-server) || PATH=$PATH:$(dirname "$(readlink -f "$server")")
         export HOME="$PWD" LANG=C.UTF-8 ERL_AFLAGS="-pa $PWD -start_epmd false -epmd_module port_in_name"
         export RABBITMQ_USE_LONGNAME=true RABBITMQ_NODENAME="$(cat data/name 2>/dev/null)" RABBITMQ_DIST_PORT="$PORT_DISTRIBUTION"
         export RABBITMQ_CONFIG_FILE="$PWD/rabbitmq.conf" RABBITMQ_CONFIG_FILES="$PWD/conf.d" RABBITMQ_CONF_ENV_FILE=/dev/null
@@ -114,7 +120,7 @@ services:
           ERL_AFLAGS= erl -noshell -eval '{ok, _} = compile:file(port_in_name), io:put_chars(code:root_dir()), halt().' >erlang-root
           # A node outside the cluster has no queues. With a new name, it is not mistaken for its predecessor.
           if [ ! -e data/member ]; then
-            rm -rf data/node
+            [ ! -e data/node ] || mv data/node "data/node.$(date +%s)"
             RABBITMQ_NODENAME=rabbit-$SERVICE_INDEX-$(date +%s)-$PORT_DISTRIBUTION@$SERVICE_HOST
             echo "$RABBITMQ_NODENAME" >data/name
           fi
@@ -175,6 +181,28 @@ services:
             amqqueue:is_classic(Queue), rabbit_amqqueue:info(Queue, [messages]) =/= [{messages, 0}]].'
         }
 
+        # The queues of a type for which this node has a replica, and no other node has a current one.
+        unreplicated() { # module of the type
+          rabbitmqctl eval "Type = $1,"'
+            Current = fun
+              (rabbit_quorum_queue, Rows) ->
+                [proplists:get_value(<<"Node Name">>, Row) || Row <- Rows, proplists:get_value(<<"Membership">>, Row) == voter,
+                  lists:member(proplists:get_value(<<"Raft State">>, Row), [leader, follower])];
+              (rabbit_stream_queue, Rows) ->
+                Committed = lists:max([-1 | [proplists:get_value(committed_offset, Row, -1) || Row <- Rows]]),
+                [proplists:get_value(node, Row) || Row <- Rows, proplists:get_value(offset, Row, -2) >= Committed]
+            end,
+            [Name || Queue <- rabbit_amqqueue:list_by_type(Type), lists:member(node(), maps:get(nodes, amqqueue:get_type_state(Queue))),
+              {resource, Host, queue, Name} <- [amqqueue:get_name(Queue)], Current(Type, Type:status(Host, Name)) -- [node()] == []].'
+        }
+
+        # The message is one line, which the scheduler cuts off at 200 characters.
+        require_replicas() { # module of the type, command that adds a replica, other node
+          queues=$(unreplicated "$1")
+          [ "$queues" = "[]" ] ||
+            fail "only this node has $(echo $queues | cut -c 1-50); delete them, or run rabbitmq.sh $2 NAME $3 with mesos exec"
+        }
+
         leave() {
           other=$(other_member) || fail "no other member of the cluster is running"
           names=$(members_of_index "$other")
@@ -182,7 +210,12 @@ services:
             is_serving "$self" || rabbitmqctl start_app
             queues=$(classic_queues_with_messages)
             [ "$queues" = "[]" ] || fail "empty or delete the classic queues on this node: $queues"
+            require_replicas rabbit_quorum_queue "rabbitmq-queues add_member" "$other"
+            require_replicas rabbit_stream_queue "rabbitmq-streams add_replica" "$other"
             rabbitmq-queues shrink "$RABBITMQ_NODENAME"
+            # The streams' coordinator needs a majority for these changes, which may include this node.
+            rabbitmqctl --node "$other" eval "Node = '$RABBITMQ_NODENAME',"'
+              rabbit_stream_queue:delete_all_replicas(Node), rabbit_stream_coordinator:forget_node(Node).'
             rabbitmqctl stop_app
             rabbitmqctl --node "$other" forget_cluster_node "$RABBITMQ_NODENAME"
           fi
