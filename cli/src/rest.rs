@@ -2,6 +2,7 @@
 
 mod failover;
 mod locate;
+mod trusted;
 
 use std::{fs::File, io::Read, net::SocketAddr, path::Path, time::Duration};
 
@@ -16,6 +17,7 @@ use serde_json::Value;
 pub(crate) use self::{
     failover::{Failover, advise},
     locate::locate,
+    trusted::Trusted,
 };
 use crate::{
     commands::{list, on, text},

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use libprocess::http::{Access, Request, Response};
 use libprocess::metrics::Counter;
 use libprocess::prelude::*;
+use mesos_access::shares::{Slot, Slots};
 use mesos_http::acl::Approver;
 use mesos_http::model::Detail;
 
@@ -46,6 +47,8 @@ pub(crate) struct Args {
     pub(crate) flags: Flags,
     pub(crate) domain: Option<mesos_protocol::agent::Domain>,
     pub(crate) enforcing_agents: EnforcingAgents,
+    /// The time of the latest restore or recovery, since the Unix epoch.
+    pub(crate) restored_at: Option<std::time::Duration>,
 }
 
 type Read = (Query, Detail, Approver);
@@ -60,15 +63,35 @@ pub(crate) enum Message {
     Ui(Request, Reply<Response>),
     Sections(Request, Reply<Response>),
     Capacity(Request, Reply<Response>),
+    Reservations(Request, Reply<Response>),
     AgentProxy(Request, Reply<Response>),
     FrameworkProxy(Request, Reply<Response>),
     OpenTerminal(Request, Reply<Response>),
     TerminalInput(Request, Reply<Response>),
     ControlActor(Request, Reply<Response>),
-    Responded,
+    Responded(Slot),
     Render(Query, Detail, Approver, Reply<Rendered>),
     /// The queue with this index has finished a read.
     Rendered(usize),
+}
+
+impl Message {
+    fn request(&self) -> Option<&Request> {
+        match self {
+            Message::Legacy(_, request, _)
+            | Message::Api(request, _)
+            | Message::Ui(request, _)
+            | Message::Sections(request, _)
+            | Message::Capacity(request, _)
+            | Message::Reservations(request, _)
+            | Message::AgentProxy(request, _)
+            | Message::FrameworkProxy(request, _)
+            | Message::OpenTerminal(request, _)
+            | Message::TerminalInput(request, _)
+            | Message::ControlActor(request, _) => Some(request),
+            Message::Responded(_) | Message::Render(..) | Message::Rendered(_) => None,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -83,7 +106,7 @@ pub(crate) struct Views {
     /// For small and for large reads.
     queues: [Queue; 2],
     budget: Budget,
-    requests: usize,
+    requests: Slots,
     shared_reads: Counter,
 }
 
@@ -147,7 +170,7 @@ impl Actor for Views {
     type Message = Message;
 
     async fn start(
-        Args { master, events, flags, domain, enforcing_agents }: Args,
+        Args { master, events, flags, domain, enforcing_agents, restored_at }: Args,
         ctx: &mut Context<Self>,
     ) -> Result<Self, Exit> {
         for (path, endpoint, help) in paths::READS {
@@ -159,6 +182,8 @@ impl Actor for Views {
         ctx.route(ui::SECTIONS, Access::Open, help, Message::Sections);
         let help = "for trusted frameworks, over QUIC: the agents with their unused resources";
         ctx.route(ui::CAPACITY, Access::Open, help, Message::Capacity);
+        let help = "for frameworks, over QUIC: the reservations that have a label, with their tasks";
+        ctx.route(ui::RESERVATIONS, Access::Open, help, Message::Reservations);
         let help = "an agent's files and usage: /master/agent/<id>/files/read?path=";
         ctx.route(agent_proxy::PATH, Access::Read, help, Message::AgentProxy);
         let help = "a trusted framework's web UI and API: /master/framework/<id>/<path>";
@@ -170,10 +195,10 @@ impl Actor for Views {
         ctx.route(actor_control::PATH, Access::Write, help, Message::ControlActor);
         let node = ctx.node();
         Ok(Views {
-            process: Arc::new(Process::new(&node, flags, domain)),
+            process: Arc::new(Process::new(&node, flags, domain, restored_at)),
             queues: Default::default(),
             budget: Budget::default(),
-            requests: 0,
+            requests: Slots::new("requests in progress", REQUESTS_MAX),
             shared_reads: node.metrics().counter("master/http_cache_hits"),
             services: Services { node, views: ctx.me(), master, events, enforcing_agents, terminals: Default::default() },
         })
@@ -181,25 +206,32 @@ impl Actor for Views {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let services = self.services.clone();
+        let caller = message.request().map(|request| Approver::of(&services.node, request)).unwrap_or_default();
         match message {
             Message::Legacy(endpoint, request, reply) => {
-                self.serve(reply, ctx, async move { services.read(Query::parse(endpoint, &request)?, &request).await });
+                self.serve(
+                    &caller,
+                    reply,
+                    ctx,
+                    async move { services.read(Query::parse(endpoint, &request)?, &request).await },
+                );
             }
-            Message::Api(request, reply) => self.serve(reply, ctx, api::serve(services, request)),
-            Message::Ui(request, reply) => self.serve(reply, ctx, ui::serve(services, request)),
-            Message::Sections(request, reply) => self.serve(reply, ctx, ui::sections(services, request)),
-            Message::Capacity(request, reply) => self.serve(reply, ctx, ui::capacity(services, request)),
-            Message::AgentProxy(request, reply) => self.serve(reply, ctx, agent_proxy::serve(services, request)),
+            Message::Api(request, reply) => self.serve(&caller, reply, ctx, api::serve(services, request)),
+            Message::Ui(request, reply) => self.serve(&caller, reply, ctx, ui::serve(services, request)),
+            Message::Sections(request, reply) => self.serve(&caller, reply, ctx, ui::sections(services, request)),
+            Message::Capacity(request, reply) => self.serve(&caller, reply, ctx, ui::capacity(services, request)),
+            Message::Reservations(request, reply) => self.serve(&caller, reply, ctx, ui::reservations(services, request)),
+            Message::AgentProxy(request, reply) => self.serve(&caller, reply, ctx, agent_proxy::serve(services, request)),
             Message::FrameworkProxy(request, reply) => {
-                self.serve(reply, ctx, framework_proxy::serve(services.node, request))
+                self.serve(&caller, reply, ctx, framework_proxy::serve(services.node, request))
             }
-            Message::OpenTerminal(request, reply) => self.serve(reply, ctx, terminal::open(services, request)),
-            Message::TerminalInput(request, reply) => self.serve(reply, ctx, terminal::input(services, request)),
+            Message::OpenTerminal(request, reply) => self.serve(&caller, reply, ctx, terminal::open(services, request)),
+            Message::TerminalInput(request, reply) => self.serve(&caller, reply, ctx, terminal::input(services, request)),
             Message::ControlActor(request, reply) => {
                 let name = services.views.address().name.to_string();
-                self.serve(reply, ctx, actor_control::serve(services.node, name, request));
+                self.serve(&caller, reply, ctx, actor_control::serve(services.node, name, request));
             }
-            Message::Responded => self.requests -= 1,
+            Message::Responded(slot) => drop(slot),
             Message::Render(query, detail, approver, reply) => self.enqueue((query, detail, approver), reply, ctx),
             Message::Rendered(queue) => {
                 self.queues[queue].busy = false;
@@ -211,7 +243,7 @@ impl Actor for Views {
 
     fn inspect(&self) -> Inspection {
         Inspection(serde_json::json!({
-            "requests": self.requests,
+            "requests": self.requests.used(),
             "queued_small_reads": self.queues[0].waiting.len(),
             "queued_large_reads": self.queues[1].waiting.len(),
             "unsent_bytes": self.budget.used(),
@@ -222,15 +254,15 @@ impl Actor for Views {
 impl Views {
     fn serve(
         &mut self,
+        caller: &Approver,
         reply: Reply<Response>,
         ctx: &mut Context<Self>,
         work: impl Future<Output = Result<Response, Response>> + Send + 'static,
     ) {
-        if self.requests >= REQUESTS_MAX {
-            return reply.send(Response::error(503, &format!("{REQUESTS_MAX} requests are in progress; retry later")));
+        match self.requests.take(caller) {
+            Ok(slot) => ctx.pipe(Responder(Some(reply)).run(work), |()| Message::Responded(slot)),
+            Err(why) => reply.send(Response::error(503, &why)),
         }
-        self.requests += 1;
-        ctx.pipe(Responder(Some(reply)).run(work), |()| Message::Responded);
     }
 
     fn enqueue(&mut self, read: Read, reply: Reply<Rendered>, ctx: &mut Context<Self>) {

@@ -240,7 +240,9 @@ async fn start_leader(
     // Before the allocator, so that the views stay up when it crashes.
     let events = leader.child::<Events>("events", (master.clone(), max_subscribers)).spread();
     let events = events.start().await.map_err(start_failure)?;
-    let args = http::Args { master: master.clone(), events, flags, domain: policy.domain.clone(), enforcing_agents };
+    let restored_at = replica.read(|state| Some(std::time::Duration::from_micros(state.recovery.as_ref()?.time)));
+    let domain = policy.domain.clone();
+    let args = http::Args { master: master.clone(), events, flags, domain, enforcing_agents, restored_at };
     leader.child::<Views>("views", args).spread().start().await.map_err(start_failure)?;
     let args = allocator::Args {
         master,

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use libprocess::Shutdown;
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
+use mesos_access::shares::{Slot, Slots};
 use mesos_http::RecordStream;
 use mesos_http::acl::Approver;
 use mesos_protocol::ids::{FrameworkId, UpdateUuid};
@@ -34,6 +35,7 @@ pub(crate) enum Message {
 }
 
 struct Subscription {
+    _slot: Slot,
     stream: Pid<stream::Message>,
     caller: Caller,
     framework: Option<FrameworkId>,
@@ -46,6 +48,7 @@ pub(crate) struct SchedulerApi {
     /// Stream ids by actor name. The ids authorise calls, so they stay out of names and logs.
     ids: BTreeMap<String, String>,
     opened: u64,
+    slots: Slots,
 }
 
 impl Actor for SchedulerApi {
@@ -54,7 +57,8 @@ impl Actor for SchedulerApi {
 
     async fn start(master: Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.route("/master/api/v1/scheduler", Access::Write, "POST: the v1 scheduler API", Message::Call);
-        Ok(SchedulerApi { master, subscriptions: BTreeMap::new(), ids: BTreeMap::new(), opened: 0 })
+        let slots = Slots::new("scheduler streams", STREAMS_MAX);
+        Ok(SchedulerApi { master, slots, subscriptions: BTreeMap::new(), ids: BTreeMap::new(), opened: 0 })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -117,9 +121,8 @@ impl SchedulerApi {
         if request.headers.contains_key(STREAM_ID) {
             return Err(Response::error(400, "Subscribe calls should not include the 'Mesos-Stream-Id' header"));
         }
-        if self.subscriptions.len() >= STREAMS_MAX {
-            return Err(Response::error(429, &format!("too many scheduler streams (limit {STREAMS_MAX}); retry later")));
-        }
+        let slot = self.slots.take(&mesos_access::Approver::of(&ctx.node(), request));
+        let slot = slot.map_err(|why| Response::error(429, &why))?;
         self.opened += 1;
         let name = format!("{}({})", stream::NAME, self.opened);
         let (records, mut response) = RecordStream::open(encoding);
@@ -129,7 +132,8 @@ impl SchedulerApi {
         let id = UpdateUuid::from_random(ctx.random().bytes()).to_string();
         response.headers.insert(STREAM_ID.to_owned(), id.clone());
         self.ids.insert(name, id.clone());
-        self.subscriptions.insert(id, Subscription { stream: stream.clone(), caller: Caller::of(request), framework: None });
+        let caller = Caller::of(request);
+        self.subscriptions.insert(id, Subscription { stream: stream.clone(), caller, framework: None, _slot: slot });
         let authentication = Authentication::of(&mesos_access::Caller::of(request));
         Ok(HttpCall::Subscribe { stream, message, response, restricted: request.restricted_user(), authentication })
     }

@@ -3,6 +3,7 @@
 mod auth;
 mod grants;
 mod users;
+mod workloads;
 
 use clap::Subcommand;
 use libprocess::{AskError, http::Request};

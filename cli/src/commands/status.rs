@@ -1,5 +1,6 @@
 //! `mesos status`: what the web UI's overview shows, in a few lines.
 
+use libprocess::http::Request;
 use serde_json::{Value, json};
 
 use super::{amount, list, text};
@@ -7,10 +8,13 @@ use crate::{
     failure::Failure,
     output,
     remote::{Remote, parsed},
+    rest::{Trusted, json_of},
     table::{self, Table, printable},
 };
 
 const ATTENTION: &str = "/master/ui/attention?limit=20";
+/// For each framework.
+const MAX_VOLUMES: usize = 20;
 
 pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
     let status = read(cluster).await?;
@@ -51,6 +55,7 @@ async fn read(cluster: &Remote) -> Result<Value, Failure> {
     if let Some(count) = summary["unreachable_slaves"].as_f64().filter(|count| *count > 0.0) {
         attention.push(json!({ "kind": "agent", "name": format!("{count} in all"), "state": "unreachable" }));
     }
+    attention.extend(lost_volumes(cluster).await);
     attention.extend(list(&problems, "rows").cloned());
     Ok(json!({
         "leader": group["leader"],
@@ -62,6 +67,26 @@ async fn read(cluster: &Remote) -> Result<Value, Failure> {
         "attention": attention,
         "attention_omitted": problems["total"].as_u64().unwrap_or(0).saturating_sub(list(&problems, "rows").count() as u64),
     }))
+}
+
+/// The volumes that Marathon and the stacks do not know, as after a restore. A framework that does not answer is left out.
+async fn lost_volumes(cluster: &Remote) -> Vec<Value> {
+    let mut rows = Vec::new();
+    for framework in Trusted::read(cluster).await.unwrap_or_default().frameworks {
+        let path = match framework.kind.as_deref() {
+            Some("services") => "/v1/volumes/lost",
+            Some("marathon") => "/v2/volumes/lost",
+            _ => continue,
+        };
+        let Ok(listed) = framework.send(cluster, Request::get(path)).await.and_then(|reply| json_of(&reply)) else {
+            continue;
+        };
+        for volume in list(&listed, "volumes").take(MAX_VOLUMES) {
+            let state = if list(volume, "tasks").next().is_some() { "unknown, in use" } else { "unknown" };
+            rows.push(json!({ "kind": "volume", "name": volume["id"], "state": state, "message": volume["advice"] }));
+        }
+    }
+    rows
 }
 
 fn summary(status: &Value) -> Vec<(&'static str, String)> {

@@ -16,7 +16,7 @@ use crate::{
     remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, all, parsed},
 };
 
-const ROUTE: &str = "/master/trusted-frameworks";
+pub(super) const ROUTE: &str = "/master/trusted-frameworks";
 
 /// How long to wait for a framework that the master does not know, and that may have just started.
 const START_TIMEOUT: Duration = secs(2);
@@ -42,7 +42,7 @@ pub(super) async fn locate_in(name: &str, flag: &str, cluster: &Remote) -> Resul
         let Found { trusted, disconnected } = find(name, cluster).await?;
         let timeout = if disconnected { FAILOVER_TIMEOUT } else { START_TIMEOUT };
         match trusted.as_slice() {
-            // A scheduler that failed before it stored its first id has registered twice.
+            // A scheduler of release 0.3.0 that failed before it stored its first id has registered twice.
             [(_, address), others @ ..] if others.iter().all(|(_, other)| other == address) => return Ok(*address),
             [] if clock.now() - started < timeout => cluster.node.sleep(millis(250)).await,
             [] => {

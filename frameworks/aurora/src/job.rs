@@ -41,6 +41,9 @@ pub(crate) struct JobState {
     /// The version of each instance that should run. An active update changes this only when it ends.
     pub(crate) instances: BTreeMap<u32, u64>,
     pub(crate) cron: Option<CronJob>,
+    /// The user who last submitted a configuration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) author: Option<String>,
     /// Identifies the last update or rollback to the replicas. No version has this number.
     rollout: u64,
     /// The last number that was given to a version or a rollout.
@@ -74,7 +77,7 @@ impl Version {
 
 impl Job {
     pub(crate) fn new(key: JobKey, role: Role) -> Job {
-        Job::of(JobState { key, role, instances: BTreeMap::new(), cron: None, rollout: 0, last_number: 0 })
+        Job::of(JobState { key, role, instances: BTreeMap::new(), cron: None, author: None, rollout: 0, last_number: 0 })
     }
 
     fn of(state: JobState) -> Job {
@@ -110,6 +113,12 @@ impl Job {
     /// The key of one of the job's stored values.
     fn key(&self, prefix: &str) -> String {
         format!("{prefix}{}", self.group)
+    }
+
+    /// The bytes that are stored for it, without its history.
+    pub(crate) fn stored_size(&self, step: &Step) -> usize {
+        let prefixes = [storage::JOBS, storage::CONFIGS, storage::TASKS, storage::UPDATES];
+        prefixes.iter().map(|prefix| step.stored_size(&self.key(prefix))).sum::<usize>() + self.replicas.stored_size(step)
     }
 
     /// The key of one of the job's timers.

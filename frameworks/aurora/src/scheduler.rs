@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::{
     api,
     hosts::Maintenance,
+    job::update::Command,
     job::{Job, cron, sla},
     preemption::{self, Preemptor},
     quota::Amounts,
@@ -156,6 +157,23 @@ impl Framework for Aurora {
             }
             step.end_transaction();
         }
+    }
+
+    fn workloads_of(&self, user: &str) -> Vec<String> {
+        let own = self.jobs.iter().filter(|(_, job)| job.state.author.as_deref() == Some(user));
+        own.map(|(group, _)| group.clone()).collect()
+    }
+
+    fn stop_workload(&mut self, name: &str, step: &mut Step) {
+        const MESSAGE: &str = "An administrator stopped the workloads of its user";
+        self.changed.insert(name.to_owned());
+        let Some(job) = self.jobs.get_mut(name) else { return };
+        if job.update.is_some() {
+            // Any active update can be aborted.
+            let _ = job.control_update(Command::Abort, "", MESSAGE, &mut self.archive, step);
+        }
+        job.set_cron(None, step);
+        job.kill(&Vec::from_iter(job.tasks.keys().copied()), MESSAGE, step);
     }
 
     fn inspect(&self) -> Value {

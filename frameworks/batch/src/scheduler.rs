@@ -133,6 +133,17 @@ impl Framework for Batch {
         }
     }
 
+    fn workloads_of(&self, user: &str) -> Vec<String> {
+        let own = self.jobs.values().filter(|job| job.definition.submitter == user && job.state.verdict.is_none());
+        own.map(|job| job.id.to_string()).collect()
+    }
+
+    fn stop_workload(&mut self, name: &str, step: &mut Step) {
+        if let Ok(id) = name.parse() {
+            self.change(id, step, |job, step| job.stop(JobState::Cancelled, None, step));
+        }
+    }
+
     fn inspect(&self) -> Value {
         json!({ "jobs_active": self.active_jobs(), "jobs_ended": self.ended.len() })
     }
@@ -179,10 +190,7 @@ impl Batch {
         active.check_share(format_args!("role {team}"), active_jobs).map_err(|why| ApiError::new(429, why))?;
 
         let stored = step.capacity(bytes);
-        let sizes = || {
-            let stored = storage::sizes(step);
-            jobs().map(|job| (name(job), job.reserved_bytes() + stored.get(&job.id).unwrap_or(&0))).collect()
-        };
+        let sizes = || jobs().map(|job| (name(job), job.reserved_bytes() + storage::size(job.id, step))).collect();
         let state = Capacity { used: stored.used + self.reserved_bytes, ..stored };
         state.check_share(format_args!("role {team}"), sizes).map_err(|why| ApiError::new(507, why))
     }

@@ -39,15 +39,9 @@ pub(crate) fn item_key(kind: &str, job: JobId, number: u32) -> String {
     format!("{kind}/{job}/{number}")
 }
 
-/// The bytes that are stored for each job.
-pub(crate) fn sizes(step: &Step) -> BTreeMap<JobId, usize> {
-    let mut sizes = BTreeMap::new();
-    for (key, size) in step.stored_sizes() {
-        if let Some(job) = key.split('/').nth(1).and_then(|id| id.parse().ok()) {
-            *sizes.entry(job).or_default() += size;
-        }
-    }
-    sizes
+/// The bytes that are stored for a job.
+pub(crate) fn size(job: JobId, step: &Step) -> usize {
+    [DEFINITION, STATE, INPUT, TASKS, SANDBOX, TAIL].iter().map(|kind| step.stored_size(&key(kind, job))).sum()
 }
 
 pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<BTreeMap<JobId, Job>, LoadError> {

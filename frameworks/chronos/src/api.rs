@@ -7,7 +7,10 @@ pub(crate) mod ui;
 mod views;
 
 use libprocess::http::Response;
-use mesos_driver::{access::Denied, json};
+use mesos_driver::{
+    access::{Caller, Denied},
+    json,
+};
 use mesos_framework::{Step, http::Call};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -150,7 +153,10 @@ fn put(jobs: &mut Jobs, call: &Call<'_>, step: &mut Step, document: &Value) -> R
         return Err(Error::Changed(definition.name));
     }
     jobs.check_share(&definition, call.approver)?;
-    Ok(jobs.put(definition, Counters::read(document)?, step)?)
+    let name = definition.name.clone();
+    jobs.put(definition, Counters::read(document)?, step)?;
+    jobs.change(&name, step, |job, _| job.state.author = Caller::of(call.request).name().map(str::to_owned));
+    Ok(())
 }
 
 fn run_now(

@@ -51,6 +51,18 @@ impl Framework for Jobs {
         self.change(name, step, Job::on_time);
     }
 
+    fn workloads_of(&self, user: &str) -> Vec<String> {
+        let active = self.iter().filter(|job| !job.definition.disabled || !job.state.runs.is_empty());
+        active.filter(|job| job.state.author.as_deref() == Some(user)).map(|job| job.definition.name.clone()).collect()
+    }
+
+    fn stop_workload(&mut self, name: &str, step: &mut Step) {
+        self.change(name, step, |job, change| {
+            job.definition.disabled = true;
+            job.kill(change);
+        });
+    }
+
     fn inspect(&self) -> Value {
         json!({ "jobs": self.iter().len() })
     }

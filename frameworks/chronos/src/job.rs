@@ -45,6 +45,9 @@ pub(crate) struct State {
     pub(crate) completions: u64,
     /// Each parent's `completions` when this job was last triggered.
     pub(crate) consumed: BTreeMap<String, u64>,
+    /// The user who last submitted the definition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) author: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -21,7 +21,11 @@ use libprocess::{
     http::{Request, Response},
     time::secs,
 };
-use mesos_protocol::{ids::FrameworkId, messages::master_scheduler::FRAMEWORK_REMOVED};
+use mesos_protocol::{
+    framework::{FrameworkInfo, NAMESPACE_LABEL},
+    ids::FrameworkId,
+    messages::master_scheduler::FRAMEWORK_REMOVED,
+};
 
 use crate::{Event, state::Store};
 
@@ -58,6 +62,13 @@ impl Leadership {
     pub async fn framework_id(&self) -> Result<Option<FrameworkId>, Exit> {
         let Some(entry) = self.store.get(FRAMEWORK_ID).await? else { return Ok(None) };
         Ok(Some(FrameworkId::new(str::from_utf8(&entry.value)?)?))
+    }
+
+    /// Adds the recorded id to a framework's description. Without one, all leaders of the namespace get the same new id.
+    #[doc(hidden)]
+    pub async fn identify(&self, info: FrameworkInfo) -> Result<FrameworkInfo, Exit> {
+        let id = self.framework_id().await?;
+        Ok(FrameworkInfo { id, ..info.label(NAMESPACE_LABEL, self.store.namespace()) })
     }
 
     /// Keeps the key `framework_id` current. Await it for every event, before handling the event.

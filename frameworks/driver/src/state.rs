@@ -77,6 +77,10 @@ impl Store {
         Ok(Store::open(node, detector.map_err(|cause| Error::TimedOut(cause.to_string()))?, namespace))
     }
 
+    pub(crate) fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
     fn open(node: &Node, detector: Detector, namespace: &str) -> Store {
         Store {
             client: Arc::new(Client::new(node.clone(), detector)),

@@ -113,6 +113,16 @@ pub trait Framework: Sized + Send + 'static {
     #[doc(hidden)]
     fn on_agent_lost(&mut self, _agent: &AgentId, _step: &mut Step) {}
 
+    /// The workloads that a user defined last, and that can still start tasks.
+    #[doc(hidden)]
+    fn workloads_of(&self, _user: &str) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Stops one of those workloads, and destroys no data.
+    #[doc(hidden)]
+    fn stop_workload(&mut self, _name: &str, _step: &mut Step) {}
+
     /// For a framework whose stored format has its own task records: the active tasks after [`load`](Self::load). The library
     /// then stores none.
     #[doc(hidden)]

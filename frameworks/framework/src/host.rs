@@ -7,7 +7,7 @@ use std::{any::Any, collections::BTreeSet, marker::PhantomData, mem::take, time:
 use libprocess::{Node, Relation, http::Response};
 use mesos_driver::{
     Flags,
-    access::Approver,
+    access::{Approver, Slot, Slots},
     leader::{Election, HttpCall, Leadership},
     prelude::*,
 };
@@ -23,6 +23,7 @@ use crate::{
     step::Effect,
     table::Snapshot,
     ui,
+    volumes::inventory::Listing,
 };
 
 const WAKE: Key = Key("wake");
@@ -71,8 +72,9 @@ enum Input {
     Event(Event),
     Http(HttpCall),
     /// A request's work has ended with a [`Callback`], or was dropped because the caller gave up.
-    Resumed(HttpCall, Option<Box<dyn Any + Send>>),
+    Resumed(HttpCall, Option<Box<dyn Any + Send>>, Slot),
     Fetched(String, Result<Fetched, String>),
+    Listed(Result<Listing, Exit>),
     /// A [`Change`] from a [`Handle`].
     Apply(Box<dyn Any + Send>),
     Wake,
@@ -135,9 +137,9 @@ pub struct Host<F> {
     uncommitted: usize,
     responses: Vec<(Reply<Response>, Response)>,
     /// Work that starts after the next commit.
-    deferred: Vec<(HttpCall, Work<F>)>,
-    /// The number of requests whose work is deferred or running.
-    unfinished: usize,
+    deferred: Vec<(HttpCall, Work<F>, Slot)>,
+    /// For the requests whose work is deferred or running.
+    unfinished: Slots,
     /// Dropping an update acknowledges it.
     updates: Vec<Update>,
     /// The names of the gauges that have been set.
@@ -155,7 +157,7 @@ impl<F: Framework> Actor for Host<F> {
         let here = node.address();
         let address = settings.hostname.as_ref().map_or(here.to_string(), |host| format!("{host}:{}", here.port()));
         let url = format!("{}://{address}", node.url_scheme());
-        let info = settings.framework_info(&F::DESCRIPTOR, leadership.framework_id().await?, url);
+        let info = leadership.identify(settings.framework_info(&F::DESCRIPTOR, url)).await?;
         let subscription = Subscription::new(settings.role.clone());
         let stored = Snapshot::from_iter(leadership.store().list("").await?);
         let loaded = Instance::<F>::load(settings, &config, &stored, ctx.clock().since_epoch(), ctx.random().bits());
@@ -173,7 +175,7 @@ impl<F: Framework> Actor for Host<F> {
             uncommitted: 0,
             responses: Vec::new(),
             deferred: Vec::new(),
-            unfinished: 0,
+            unfinished: Slots::new("slow requests in progress", MAX_DEFERRED),
             updates: Vec::new(),
             gauges: BTreeSet::new(),
             measured_at: Duration::ZERO,
@@ -187,13 +189,14 @@ impl<F: Framework> Actor for Host<F> {
         match input {
             Input::Event(event) => self.on_event(event).await?,
             Input::Http(call) => self.on_request(call, None),
-            Input::Resumed(call, callback) => {
-                self.unfinished -= 1;
+            Input::Resumed(call, callback, slot) => {
+                drop(slot);
                 if let Some(callback) = callback.and_then(|callback| callback.downcast::<Callback<F>>().ok()) {
                     self.on_request(call, Some(*callback));
                 }
             }
             Input::Fetched(key, result) => self.instance.on_fetched(&key, result),
+            Input::Listed(result) => self.instance.on_listing(result),
             Input::Apply(change) => {
                 if let Ok(change) = change.downcast::<Change<F>>() {
                     self.instance.apply(*change);
@@ -207,6 +210,7 @@ impl<F: Framework> Actor for Host<F> {
         if is_wake || ctx.waiting() == 0 || self.uncommitted >= MAX_UNCOMMITTED {
             self.commit().await?;
             self.start_deferred(ctx);
+            self.start_listing(ctx);
             let next = self.instance.step.timers.next();
             sleep = next.map_or(MAX_SLEEP, |time| time.saturating_sub(ctx.clock().since_epoch()).min(MAX_SLEEP));
         }
@@ -244,28 +248,34 @@ impl<F: Framework> Host<F> {
         let approver = Approver::of(&self.node, &call.request);
         match self.instance.on_request(&call.request, &approver, &self.address, resumed) {
             Answer::Now(response) => self.responses.push((call.reply, response)),
-            Answer::Later(_) if self.unfinished >= MAX_DEFERRED => {
-                let error = ApiError::new(503, format!("{MAX_DEFERRED} slow requests are in progress; retry shortly"));
-                self.responses.push((call.reply, error.into()));
-            }
-            Answer::Later(work) => {
-                self.unfinished += 1;
-                self.deferred.push((call, work));
-            }
+            Answer::Later(work) => match self.unfinished.take(&approver) {
+                Ok(slot) => self.deferred.push((call, work, slot)),
+                Err(why) => self.responses.push((call.reply, ApiError::new(503, why).into())),
+            },
         }
     }
 
     fn start_deferred(&mut self, ctx: &mut Context<Self>) {
-        for (call, work) in take(&mut self.deferred) {
+        for (call, work, slot) in take(&mut self.deferred) {
             let running = call.reply.while_wanted(work(self.node.clone()));
             let resume = move |callback: Option<Callback<F>>| {
-                Message(Input::Resumed(call, callback.map(|callback| Box::new(callback) as Box<dyn Any + Send>)))
+                Message(Input::Resumed(call, callback.map(|callback| Box::new(callback) as Box<dyn Any + Send>), slot))
             };
             // The current message may be another request, whose deadline must not apply.
             ctx.on_own_time(|ctx| ctx.pipe(running, resume));
         }
         while let Some((key, fetch)) = self.instance.step.fetches.start() {
             ctx.on_own_time(|ctx| ctx.pipe(fetch.send(), move |result| Message(Input::Fetched(key, result))));
+        }
+    }
+
+    fn start_listing(&mut self, ctx: &mut Context<Self>) {
+        let step = &mut self.instance.step;
+        let Some(framework) = &step.framework_id else { return };
+        if step.claims.lost.inventory.start(step.now) {
+            let (node, keys, framework) = (self.node.clone(), step.claims.keys, framework.clone());
+            let read = async move { Listing::read(&node, keys, &framework).await };
+            ctx.on_own_time(|ctx| ctx.pipe(read, |result| Message(Input::Listed(result))));
         }
     }
 

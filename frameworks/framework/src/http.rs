@@ -169,6 +169,28 @@ impl Overview {
     }
 }
 
+/// `/framework/workloads?author=USER`: GET lists a user's workloads, and POST also stops them.
+pub(crate) fn workloads<F: crate::Framework>(
+    framework: &mut F,
+    call: &Call<'_>,
+    step: &mut Step,
+) -> Result<Response, ApiError> {
+    if !matches!(call.method, "GET" | "POST") {
+        return Err(call.no_route());
+    }
+    call.approver.check_all(mesos_driver::access::Action::Administer)?;
+    let user = call.query("author").ok_or_else(|| ApiError::bad_request("author: expected the name of a user"))?;
+    let workloads = framework.workloads_of(user);
+    if call.method == "POST" {
+        for name in &workloads {
+            tracing::info!(target: "audit", user, workload = name, "stopping a user's workload");
+            framework.stop_workload(name, step);
+            step.end_transaction();
+        }
+    }
+    Ok(Response::json(&json!({ "workloads": workloads })))
+}
+
 /// The demands and tasks that the caller may see.
 pub(crate) fn status(descriptor: &Descriptor, call: &Call<'_>, step: &Step) -> Result<Response, ApiError> {
     if call.method != "GET" || call.path.len() > 1 {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use libprocess::{
+    Exit,
     http::{Request, Response},
     time::secs,
 };
@@ -21,6 +22,7 @@ use crate::{
     offers::{self, Pool, Reply},
     table::{self, LoadError, Snapshot},
     tasks::{self, Outcome, Task},
+    volumes::inventory::Listing,
 };
 
 /// Due timers beyond this number wait for the next message, so that requests are answered in between.
@@ -92,6 +94,9 @@ impl<F: Framework> Instance<F> {
 
     pub(crate) fn on_subscribed(&mut self, framework_id: FrameworkId) {
         self.step.framework_id = Some(framework_id);
+        if self.step.claims.has_reserved() {
+            self.step.claims.lost.on_subscribed();
+        }
         let killing: Vec<_> = self.step.tasks.iter().filter(|task| task.is_killing).map(|task| task.id.clone()).collect();
         killing.iter().for_each(|id| self.step.kill(id));
         self.apply(F::on_subscribed);
@@ -109,7 +114,11 @@ impl<F: Framework> Instance<F> {
         let method = if request.method == "HEAD" { "GET" } else { &request.method };
         let call = Call { method, path: &path, request, approver, leader };
         if path.first().copied() == http::STATUS_ROUTE.strip_prefix('/') {
-            return Answer::Now(http::status(&F::DESCRIPTOR, &call, &self.step).unwrap_or_else(Response::from));
+            let response = match call.path {
+                [_, "workloads"] => self.apply(|framework, step| http::workloads(framework, &call, step)),
+                _ => http::status(&F::DESCRIPTOR, &call, &self.step),
+            };
+            return Answer::Now(response.unwrap_or_else(Response::from));
         }
         self.apply(|framework, step| match resumed {
             Some(callback) => callback(framework, &call, step),
@@ -121,7 +130,7 @@ impl<F: Framework> Instance<F> {
     pub(crate) fn on_update(&mut self, status: &TaskStatus) -> Option<Outcome> {
         let Some(mut task) = self.step.task(&status.task_id).cloned() else {
             if matches!(status.state, TaskState::Staging | TaskState::Starting | TaskState::Running) {
-                self.step.kill(&status.task_id);
+                self.step.on_unknown_task(&status.task_id);
             }
             return None;
         };
@@ -147,6 +156,12 @@ impl<F: Framework> Instance<F> {
     pub(crate) fn on_fetched(&mut self, key: &str, result: Result<Fetched, String>) {
         self.step.fetches.finish(key);
         self.apply(|framework, step| framework.on_fetched(key, result, step));
+    }
+
+    pub(crate) fn on_listing(&mut self, result: Result<Listing, Exit>) {
+        self.apply(|_, step| step.on_listing(result));
+        // The groups that waited must see the list before the next offer is matched.
+        self.advance_to(self.step.now);
     }
 
     /// Returns the filters to accept the inverse offer with.

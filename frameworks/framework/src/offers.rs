@@ -92,7 +92,7 @@ pub(crate) enum Kind {
     /// A launch away from the other replicas of its group.
     Launch { group: String },
     /// A reservation away from the others, with a volume of this size.
-    Reserve { group: String, volume: Option<f64> },
+    Reserve { group: String, volume: Option<f64>, data_set: Option<String> },
     /// A launch on its reservation.
     OnReservation(Claim),
 }

@@ -44,7 +44,7 @@ pub use self::{
 use crate::{
     Step,
     table::{LoadError, Snapshot},
-    tasks::{Outcome, Task},
+    tasks::{self, Outcome, Task},
 };
 
 /// Where a replica's volume is, in its sandbox.
@@ -130,6 +130,14 @@ impl Replicas {
     /// The owner of a replica's demands and tasks.
     pub fn owner(&self, index: u32) -> String {
         format!("{}/{index}", self.group)
+    }
+
+    /// What the records of the replicas and of their tasks count towards the store's capacity.
+    #[doc(hidden)]
+    pub fn stored_size(&self, step: &Step) -> usize {
+        let tasks = self.replicas.values().flat_map(Replica::runs).map(|run| format!("{}{}", tasks::KEY_PREFIX, run.task));
+        let own = [PREFIX, ROLLOUT_PREFIX].map(|prefix| format!("{prefix}{}", self.group));
+        tasks.chain(own).map(|key| step.stored_size(&key)).sum()
     }
 
     /// Whether any task is active.

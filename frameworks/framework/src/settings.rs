@@ -5,7 +5,6 @@ use std::time::Duration;
 use clap::Args;
 use mesos_protocol::{
     framework::{FrameworkCapability, FrameworkInfo},
-    ids::FrameworkId,
     roles::Role,
     units::parse_duration,
 };
@@ -72,14 +71,13 @@ impl Settings {
         self.name.as_deref().unwrap_or(descriptor.name)
     }
 
-    pub(crate) fn framework_info(&self, descriptor: &Descriptor, id: Option<FrameworkId>, url: String) -> FrameworkInfo {
+    pub(crate) fn framework_info(&self, descriptor: &Descriptor, url: String) -> FrameworkInfo {
         let info = descriptor
             .announce(FrameworkInfo::named(self.name(descriptor)))
             .role(self.role.clone())
             .capability(FrameworkCapability::PartitionAware);
         let info = if descriptor.uses_gpus { info.capability(FrameworkCapability::GpuResources) } else { info };
         FrameworkInfo {
-            id,
             checkpoint: self.checkpoint,
             principal: self.principal.clone(),
             hostname: self.hostname.clone(),

@@ -1,12 +1,16 @@
 //! The writes and effects of a framework's callbacks.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, fmt::Display, time::Duration};
 
 use libprocess::time::mins;
-use mesos_driver::{access::Capacity, state::Write};
+use mesos_driver::{
+    access::{Approver, Capacity},
+    state::Write,
+};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, TaskId},
     messages::state::{MAX_NAME_BYTES, MAX_NAMESPACE_BYTES},
+    roles::Role,
     values::Blob,
 };
 use serde::Serialize;
@@ -173,10 +177,28 @@ impl Step {
         Capacity { unit: "bytes of state", limit: MAX_ADMITTED_BYTES, used: self.stored_bytes, requested: bytes }
     }
 
-    /// The stored keys, with what each counts towards the capacity.
+    /// Checks that `bytes` more for a role leave room for the other teams. `items` lists what the role's team stores.
     #[doc(hidden)]
-    pub fn stored_sizes(&self) -> impl Iterator<Item = (&str, usize)> {
-        self.sizes.iter().map(|(key, size)| (key.as_str(), *size))
+    pub fn check_share<N: Display>(
+        &self,
+        approver: &Approver,
+        role: &Role,
+        bytes: usize,
+        items: impl FnOnce() -> Vec<(Option<N>, usize)>,
+    ) -> Result<(), ApiError> {
+        if approver.serves_all_roles() {
+            return Ok(());
+        }
+        let checked = self.capacity(bytes).check_share(format_args!("role {}", role.top_level()), items);
+        checked.map_err(|why| ApiError::new(507, why))
+    }
+
+    /// What a key, and those below `KEY/`, count towards the capacity.
+    #[doc(hidden)]
+    pub fn stored_size(&self, key: &str) -> usize {
+        // `0` follows `/`.
+        let below = self.sizes.range(format!("{key}/")..format!("{key}0")).map(|(_, size)| size);
+        below.chain(self.sizes.get(key)).sum()
     }
 
     /// Deletes a key, if it exists.

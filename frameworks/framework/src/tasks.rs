@@ -2,7 +2,8 @@
 //!
 //! A task is recorded in the commit before its launch, and forgotten in the commit before its last update is acknowledged.
 //! After each subscription, the library reconciles the recorded tasks and repeats their kills. It kills any running task that
-//! is not recorded, such as one that was given up with its agent and has returned.
+//! is not recorded, such as one that was given up with its agent and has returned. Only a task on a volume that
+//! the stored state does not know keeps running.
 
 #[cfg(test)]
 mod tests;

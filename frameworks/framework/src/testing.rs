@@ -23,6 +23,7 @@ use crate::{
     instance::Instance,
     step::Effect,
     table::{LoadError, Snapshot},
+    volumes::inventory::Listing,
 };
 
 /// 2026-01-01T00:00:00Z.
@@ -119,6 +120,15 @@ impl<F: Framework> Harness<F> {
         (status, serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into()))
     }
 
+    /// Posts the bodies for 0, 1, … as a [member](Approver::of_member) until one is refused. Returns its number and the refusal.
+    #[doc(hidden)]
+    pub fn post_until_refused(&mut self, member: &str, mut request: impl FnMut(usize) -> Request) -> (usize, String) {
+        let approver = Approver::of_member(member);
+        let responses = (0..).map(|number| (number, self.request(&request(number), &approver)));
+        let (number, refusal) = { responses }.find(|(_, response)| !response.is_success()).expect("the numbers never end");
+        (number, String::from_utf8_lossy(&refusal.body).into_owned())
+    }
+
     /// Sends any request as any caller.
     pub fn request(&mut self, request: &Request, approver: &Approver) -> Response {
         let answer = self.instance.on_request(request, approver, &format!("leader:{}", F::DESCRIPTOR.port), None);
@@ -210,6 +220,12 @@ impl<F: Framework> Harness<F> {
                 Effect::ShutDown(_, executor) => self.shut_down.push(executor),
                 Effect::Run(function) => function(),
             }
+        }
+        // There is no master, so the list of volumes is empty and takes no time.
+        let inventory = &mut self.instance.step.claims.lost.inventory;
+        if inventory.next_start().is_some_and(|time| inventory.start(time)) {
+            self.instance.on_listing(Ok(Listing::default()));
+            self.commit();
         }
     }
 }

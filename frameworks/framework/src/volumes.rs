@@ -20,12 +20,15 @@
 //! Owner ids are never reused, and no other framework in the role uses or destroys labelled reservations.
 
 mod claims;
+#[doc(hidden)]
+pub mod inventory;
+mod lost;
 mod ownership;
 pub mod requests;
 mod reservation;
 mod unknown;
 
-pub(crate) use self::claims::Claims;
+pub(crate) use self::{claims::Claims, reservation::data_set_labels};
 pub use self::{
     ownership::{CREATION_TIMEOUT, Ownership, balance},
     reservation::{LabelKeys, NewVolume, Reserved},

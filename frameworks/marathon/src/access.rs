@@ -27,6 +27,7 @@ pub(crate) struct Rights {
     pub(crate) config: Arc<Config>,
     /// Whether the cluster has users, even if this caller holds its key.
     pub(crate) has_users: bool,
+    pub(crate) user: Option<String>,
     approver: Approver,
 }
 
@@ -53,12 +54,13 @@ fn reads_reported_address(spec: &Spec) -> bool {
 impl Rights {
     pub(crate) fn of(node: &Node, caller: &Caller, config: Arc<Config>) -> Rights {
         let anonymous = Approver::on(node);
-        Rights { config, has_users: anonymous.is_under_policy(), approver: anonymous.for_caller(caller) }
+        let user = caller.name().map(str::to_owned);
+        Rights { config, has_users: anonymous.is_under_policy(), user, approver: anonymous.for_caller(caller) }
     }
 
     /// For what Marathon does by itself.
     pub(crate) fn unrestricted(config: Arc<Config>) -> Rights {
-        Rights { config, has_users: false, approver: Approver::default() }
+        Rights { config, has_users: false, user: None, approver: Approver::default() }
     }
 
     /// Whether the policy or ACLs apply to the caller.

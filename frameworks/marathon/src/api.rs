@@ -24,6 +24,7 @@ use libprocess::{
     http::{Request, Response},
     prelude::*,
 };
+use mesos_driver::access::{Approver, Slot, Slots};
 use mesos_driver::{access::Caller, leader::HttpCall};
 use mesos_framework::http::Overview;
 use serde_json::{Value, json};
@@ -48,13 +49,13 @@ const APP_RETRIES: usize = 20;
 #[derive(Debug)]
 pub(crate) enum Message {
     Call(HttpCall),
-    Answered,
+    Answered(Slot),
 }
 
 pub(crate) struct Api {
     shared: Arc<Shared>,
     registry: Pid<registry::Message>,
-    in_flight: usize,
+    in_flight: Slots,
 }
 
 impl Actor for Api {
@@ -62,22 +63,25 @@ impl Actor for Api {
     type Message = Message;
 
     async fn start((shared, registry): Self::Args, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Api { shared, registry, in_flight: 0 })
+        Ok(Api { shared, registry, in_flight: Slots::new("requests in progress", MAX_IN_FLIGHT) })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Call(call) if self.in_flight >= MAX_IN_FLIGHT => {
-                call.reply.send(Error::unavailable(format!("{MAX_IN_FLIGHT} requests are in progress")).into());
-            }
             Message::Call(HttpCall { request, reply, .. }) => {
-                self.in_flight += 1;
+                let slot = match self.in_flight.take(&Approver::of(&self.shared.node, &request)) {
+                    Ok(slot) => slot,
+                    Err(why) => {
+                        reply.send(Error::Status(503, why).into());
+                        return Ok(());
+                    }
+                };
                 let response = reply.while_wanted(Box::pin(respond(self.shared.clone(), self.registry.clone(), request)));
                 let answer = async move { response.await.map(|response| reply.send(response)) };
                 // The caller's deadline must not cut a commit short.
-                ctx.on_own_time(|ctx| ctx.pipe(answer, |_| Message::Answered));
+                ctx.on_own_time(|ctx| ctx.pipe(answer, |_| Message::Answered(slot)));
             }
-            Message::Answered => self.in_flight -= 1,
+            Message::Answered(slot) => drop(slot),
         }
         Ok(())
     }
@@ -160,6 +164,7 @@ impl Call {
             self.request.path.split('/').find(|segment| !segment.is_empty()) == Overview::ROUTE.0.strip_prefix('/');
         match segments.as_slice() {
             [] if is_overview && method == "GET" => self.overview().await,
+            ["workloads"] if is_overview && matches!(method, "GET" | "POST") => self.workloads(method == "POST").await,
             _ if is_overview => Err(self.no_route()),
             ["apps", rest @ ..] => self.apps(method, rest).await,
             ["deployments", rest @ ..] => self.deployments(method, rest).await,

@@ -21,7 +21,7 @@ use mesos_driver::{
 };
 use mesos_framework::{
     table,
-    volumes::{Unknown, requests},
+    volumes::{Unknown, inventory::Ticket, requests},
 };
 use mesos_protocol::ids::TaskId;
 use serde_json::{Value, json};
@@ -106,6 +106,7 @@ enum Effect {
     Disown(Reply<bool>),
     Adopted(Reply<Option<String>>),
     Sweep,
+    Tell(scheduler::Message),
 }
 
 pub(crate) struct AppActor {
@@ -120,6 +121,8 @@ pub(crate) struct AppActor {
     offers: Option<Box<OfferLog>>,
     /// Whether the launch queue knows of the present demand.
     announced: bool,
+    /// The read of the master's volumes that precedes new ones. Present while instances lack volumes.
+    listing: Option<Ticket>,
     /// Callers that wait for convergence.
     waiters: Vec<Reply<()>>,
     /// An app that runs on every agent has not converged before this time: an agent that it left may be offered again.
@@ -156,6 +159,7 @@ impl Actor for AppActor {
             backoff: Backoff::new(Duration::ZERO, 1.0, Duration::ZERO),
             offers: None,
             announced: false,
+            listing: None,
             waiters: Vec::new(),
             refill_until: Time::default(),
             dirty: BTreeSet::new(),
@@ -295,6 +299,8 @@ impl AppActor {
         self.apply_deadlines();
         self.decide().kill.iter().for_each(|instance| self.retire(instance, false));
         self.balance_volumes();
+        // This asks for the master's list before offers arrive. `place` reports the error.
+        let _ = self.find_volumes();
         let deadline = self.apply_deadlines();
         self.start_probes(ctx);
 
@@ -302,7 +308,7 @@ impl AppActor {
         if decision.wants_offers() {
             self.offers.get_or_insert_with(|| Box::new(OfferLog::new(self.shared.now())));
             if delay.is_zero() && !std::mem::replace(&mut self.announced, true) {
-                self.notify(offers::Message::Wanted(self.id.clone()), ctx);
+                self.notify(scheduler::Message::Queue(offers::Message::Wanted(self.id.clone())), ctx);
             }
         } else {
             (self.offers, self.announced) = (None, false);
@@ -350,14 +356,15 @@ impl AppActor {
                 Effect::Reply(reply) => reply.send(()),
                 Effect::Disown(reply) => reply.send(false),
                 Effect::Adopted(reply) => reply.send(None),
-                Effect::Sweep => self.notify(offers::Message::Sweep, ctx),
+                Effect::Sweep => self.notify(scheduler::Message::Queue(offers::Message::Sweep), ctx),
+                Effect::Tell(message) => self.notify(message, ctx),
             }
         }
     }
 
-    fn notify(&self, message: offers::Message, ctx: &mut Context<Self>) {
+    fn notify(&self, message: scheduler::Message, ctx: &mut Context<Self>) {
         let scheduler = self.shared.scheduler.clone();
-        ctx.pipe(async move { drop(scheduler.send(scheduler::Message::Queue(message)).await) }, |()| Message::Notified);
+        ctx.pipe(async move { drop(scheduler.send(message).await) }, |()| Message::Notified);
     }
 
     fn status(&self) -> Status {

@@ -199,11 +199,10 @@ impl Config {
         }
     }
 
-    pub(crate) fn framework_info(&self, node: &Node, id: Option<FrameworkId>) -> FrameworkInfo {
+    pub(crate) fn framework_info(&self, node: &Node) -> FrameworkInfo {
         use FrameworkCapability::{GpuResources, PartitionAware, RegionAware, TaskKillingState};
         let gpus = self.has_feature("gpu_resources").then_some(GpuResources);
         FrameworkInfo {
-            id,
             checkpoint: self.checkpoint,
             principal: self.mesos_authentication_principal.clone(),
             hostname: self.hostname.clone(),

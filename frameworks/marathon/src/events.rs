@@ -19,7 +19,7 @@ use libprocess::{
     http::{Request, Response, Writer, pipe},
     prelude::*,
 };
-use mesos_driver::access::Caller;
+use mesos_driver::access::{Approver, Caller, Slot, Slots};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -90,6 +90,7 @@ struct Subscriber {
     prefix: &'static str,
     /// `None` during a write.
     writer: Option<Writer>,
+    _slot: Slot,
 }
 
 pub(crate) struct Events {
@@ -102,6 +103,7 @@ pub(crate) struct Events {
     ring_bytes: usize,
     /// The number of the ring's first event.
     first: u64,
+    slots: Slots,
     subscribers: BTreeMap<u64, Subscriber>,
 }
 
@@ -120,6 +122,7 @@ impl Actor for Events {
             ring: VecDeque::new(),
             ring_bytes: 0,
             first: 1,
+            slots: Slots::new("subscribers of the event stream", MAX_SUBSCRIBERS),
             subscribers: BTreeMap::new(),
         })
     }
@@ -161,9 +164,10 @@ impl Events {
     }
 
     fn subscribe(&mut self, request: &Request, node: &Node, now: Time) -> Response {
-        if self.subscribers.len() >= MAX_SUBSCRIBERS {
-            return Error::unavailable(format!("the event stream already has {MAX_SUBSCRIBERS} subscribers")).into();
-        }
+        let slot = match self.slots.take(&Approver::of(node, request)) {
+            Ok(slot) => slot,
+            Err(why) => return Error::Status(503, why).into(),
+        };
         let (end, address) = (self.first + self.ring.len() as u64, crate::api::client_ip(request));
         self.append(Event::new("event_stream_attached", json!({ "remoteAddress": address }), now));
         let following = |id: &String| id.strip_prefix(&self.epoch)?.parse::<u64>().ok()?.checked_add(1);
@@ -178,8 +182,10 @@ impl Events {
         let rights = limiting_rights(node, &caller, &self.config);
         // A member must not slow down the deployments of other roles.
         let balances_all = rights.is_none() && request.headers.contains_key("x-marathon-balances-all");
-        self.subscribers
-            .insert(end, Subscriber { address, caller, rights, balances_all, kinds, next, prefix, writer: Some(writer) });
+        self.subscribers.insert(
+            end,
+            Subscriber { address, caller, rights, balances_all, kinds, next, prefix, writer: Some(writer), _slot: slot },
+        );
         Response::stream("text/event-stream", reader)
     }
 

@@ -167,6 +167,9 @@ pub(crate) struct Definition {
     /// The earlier version that a rollback has returned to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restores: Option<Time>,
+    /// The user who submitted this configuration. Scaling and rollbacks keep it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) author: Option<String>,
     pub(crate) spec: Spec,
 }
 

@@ -1,5 +1,6 @@
 //! The leading actor. It loads the state, subscribes, and routes the driver's events to the apps.
 
+pub(crate) mod inventory;
 pub(crate) mod maintenance;
 pub(crate) mod offers;
 mod volumes;
@@ -14,9 +15,14 @@ use mesos_driver::{
 use mesos_framework::{
     maintenance::Maintenance,
     offers::Subscription,
-    volumes::{Unknown, UnknownVolumes},
+    volumes::{Unknown, UnknownVolumes, inventory::Listing},
 };
-use mesos_protocol::{framework::FrameworkInfo, ids::FrameworkId, roles::Role, status::TaskState};
+use mesos_protocol::{
+    framework::FrameworkInfo,
+    ids::{FrameworkId, TaskId},
+    roles::Role,
+    status::TaskState,
+};
 use serde_json::json;
 
 use self::offers::LaunchQueue;
@@ -44,6 +50,11 @@ pub(crate) enum Message {
     FrameworkId(Reply<Option<FrameworkId>>),
     /// The unknown reservations whose instance id starts with this text.
     UnknownVolumes(String, Reply<Vec<Unknown>>),
+    /// Reads the master's list of volumes, if that is wanted. Afterwards, the app gets offers again.
+    ListVolumes(Option<Id>),
+    Listed(Result<Listing, Exit>),
+    /// A running task has no instance.
+    UnknownTask(TaskId),
     CheckMaintenance,
     Abdicate,
 }
@@ -68,6 +79,7 @@ pub(crate) struct Scheduler {
     apps: Apps,
     queue: LaunchQueue,
     unknown_volumes: UnknownVolumes,
+    awaiting_volumes: BTreeSet<Id>,
     maintenance: Maintenance,
     info: FrameworkInfo,
     subscription: Subscription,
@@ -82,8 +94,8 @@ impl Actor for Scheduler {
         let (node, store) = (ctx.node(), leadership.store().clone());
         // There is no driver until the whole state is loaded, so no task can be mistaken for an unknown one.
         let stored = storage::load(&store).await?;
-        let framework_id = leadership.framework_id().await?;
-        let info = config.framework_info(&node, framework_id.clone());
+        let info = leadership.identify(config.framework_info(&node)).await?;
+        let framework_id = info.id.clone();
         let driver = Driver::subscribe(info.clone(), ctx).await?;
 
         let services = ctx.supervisor("services").intensity(100, secs(10)).start().await?;
@@ -100,6 +112,7 @@ impl Actor for Scheduler {
             events,
             catalog,
             leaving: Default::default(),
+            volumes: Default::default(),
         });
         let registry =
             ctx.spawn::<Registry>("registry", (shared.clone(), preloaded(stored))).capacity(REGISTRY_MAILBOX).await?;
@@ -116,6 +129,7 @@ impl Actor for Scheduler {
             apps: snapshot.apps,
             queue: LaunchQueue::default(),
             unknown_volumes: UnknownVolumes::default(),
+            awaiting_volumes: BTreeSet::new(),
             maintenance,
             info,
             subscription,
@@ -139,6 +153,16 @@ impl Actor for Scheduler {
             Message::Queue(message) => self.on_queue(message, ctx),
             Message::FrameworkId(reply) => reply.send(self.framework_id.clone()),
             Message::UnknownVolumes(prefix, reply) => reply.send(self.unknown_volumes.list(&prefix)),
+            Message::ListVolumes(app) => {
+                if let Some(app) = app {
+                    // The read that the app asked for may have ended before this message.
+                    self.shared.volumes.lock().inventory.request();
+                    self.awaiting_volumes.insert(app);
+                }
+                self.list_volumes(ctx);
+            }
+            Message::Listed(result) => self.on_listed(result, ctx),
+            Message::UnknownTask(task) => self.on_unknown_task(&task, ctx),
             Message::CheckMaintenance => self.check_maintenance(ctx),
             Message::Abdicate => ctx.exit(Exit::Shutdown),
         }
@@ -169,6 +193,8 @@ impl Scheduler {
                         .shared
                         .publish("scheduler_registered_event", json!({ "frameworkId": framework_id, "master": master })),
                 }
+                self.shared.volumes.lock().inventory.on_subscribed();
+                self.list_volumes(ctx);
                 self.on_queue(offers::Message::Sweep, ctx);
             }
             Event::Disconnected => self.shared.publish("scheduler_disconnected_event", json!({})),
@@ -191,12 +217,12 @@ impl Scheduler {
             // An update that is dropped unacknowledged comes again.
             Some(app) => drop(app.tell(app::Message::Update(update.defer()))),
             None if app::instance::has_ended(update.state) || update.state == TaskState::Unreachable => {}
-            None => {
-                tracing::warn!(task = %update.task_id, "killing a task that belongs to no app");
-                self.shared.driver.kill(&update.task_id);
-                // It may leave volumes.
-                self.on_queue(offers::Message::Sweep, ctx);
-            }
+            None => self.on_unknown_task(&update.task_id, ctx),
         }
+    }
+
+    fn on_unknown_task(&mut self, task: &TaskId, ctx: &mut Context<Self>) {
+        self.shared.volumes.lock().inventory.note_unknown_task(task);
+        self.list_volumes(ctx);
     }
 }

@@ -20,6 +20,7 @@ pub(crate) struct Shared {
     pub(crate) has_balancer: events::HasBalancer,
     /// Written by the scheduler, which then wakes the apps.
     pub(crate) leaving: Mutex<scheduler::maintenance::Leaving>,
+    pub(crate) volumes: Mutex<scheduler::inventory::Volumes>,
 }
 
 impl Shared {

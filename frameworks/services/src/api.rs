@@ -5,6 +5,7 @@ mod checks;
 pub(crate) mod control;
 pub(crate) mod failure;
 mod preview;
+mod shares;
 pub(crate) mod up;
 pub(crate) mod views;
 mod volumes;
@@ -50,6 +51,7 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
         }
         ("GET", ["instances"]) => json!({ "instances": views::instances(services, call, step)? }),
         ("GET", ["volumes"]) => json!({ "volumes": volumes::list(services, call, step) }),
+        ("GET", ["volumes", "lost"]) => json!({ "volumes": volumes::lost(services, call, step) }),
         ("POST", ["volumes", id, "adopt"]) => return volumes::adopt(services, call, id, step).map(|()| empty(202)),
         ("DELETE", ["volumes", id]) => return volumes::destroy(services, call, id, step).map(|()| empty(202)),
         ("GET", ["balancer"]) => balancer::apps(services, call)?,

@@ -132,7 +132,7 @@ impl Deployment {
     }
 
     /// Gives each service its specifications.
-    fn link_specs(&mut self) {
+    pub(crate) fn link_specs(&mut self) {
         for (name, service) in &mut self.services {
             service.versions.clear();
             // The current revision comes last, so that it wins.

@@ -12,6 +12,7 @@ mod dcos;
 mod deployment;
 #[doc(hidden)]
 pub mod model;
+mod recovery;
 mod revision;
 mod scheduler;
 mod service;

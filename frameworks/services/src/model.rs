@@ -14,6 +14,7 @@
 //! | `GET /v1/stacks/STACK/services/SERVICE/failure` | | The last failed `task`, its `message` and the end of its `output`; or null |
 //! | `GET /v1/instances[?pattern=GLOB]` | | `{"instances": [`[`InstanceView`]`]}` |
 //! | `GET /v1/volumes` | | `{"volumes": [`[`VolumeView`]`]}` |
+//! | `GET /v1/volumes/lost` | | `{"volumes": […]}`: the `id`, `tasks` and `advice` of unknown volumes that nobody gave up |
 //! | `POST /v1/volumes/ID/adopt`, `DELETE /v1/volumes/ID` | | 202 |
 //! | `GET /v1/balancer` | | The services with `HAPROXY_` labels, in the form of Marathon's apps |
 //! | `GET /v1/schema` | | The JSON Schema of stack files |

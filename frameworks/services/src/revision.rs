@@ -17,7 +17,7 @@ use crate::{
     template,
 };
 
-/// What never changes about a stack.
+/// What stays the same for as long as a stack has its data.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) name: String,
@@ -25,6 +25,9 @@ pub(crate) struct Identity {
     pub(crate) role: Role,
     /// Empty for the agent's user.
     pub(crate) user: String,
+    /// False if it may have volumes from release 0.3.0, which lack the label with the id.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_only_labelled_volumes: bool,
 }
 
 /// The stored part of a revision.

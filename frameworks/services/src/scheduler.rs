@@ -145,6 +145,19 @@ impl Framework for Services {
         }
     }
 
+    fn workloads_of(&self, user: &str) -> Vec<String> {
+        let running = self.stacks.values().filter(|stack| !stack.is_down());
+        let own = running.filter(|stack| stack.current().record.author.as_deref() == Some(user));
+        own.map(|stack| stack.name().to_owned()).collect()
+    }
+
+    fn stop_workload(&mut self, name: &str, step: &mut Step) {
+        if let Some(stack) = self.stacks.get_mut(name) {
+            stack.set_phase(Phase::Down, step);
+            self.on_stack_changed(name);
+        }
+    }
+
     fn inspect(&self) -> Value {
         json!({ "stacks": self.stacks.len() })
     }
@@ -226,6 +239,9 @@ impl Services {
 
     fn advance(&mut self, group: &str, step: &mut Step) {
         let Some((stack_name, name)) = group.split_once('.') else { return };
+        if self.stacks.get_mut(stack_name).is_some_and(|stack| stack.find_volumes(name, step)) {
+            self.on_stack_changed(stack_name);
+        }
         let Some((stack, service)) = self.stacks.get(stack_name).zip(self.service(group)) else { return };
         let conditions = self.conditions(stack, service);
         let has_dependents = self.dependents.contains_key(group);

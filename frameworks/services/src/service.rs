@@ -5,7 +5,7 @@ pub(crate) mod launch;
 pub(crate) mod members;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     hash::{DefaultHasher, Hash, Hasher},
     net::SocketAddr,
     sync::Arc,
@@ -23,7 +23,7 @@ use self::{
     launch::{Configuration, Rendered},
     members::{Dependencies, Member, Surroundings, peers},
 };
-use crate::{revision::Spec, storage};
+use crate::{recovery::Search, revision::Spec, storage};
 
 /// The stored part of a service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -36,6 +36,9 @@ pub(crate) struct State {
     pub(crate) skips_leaving: bool,
     /// The last version at which all instances were ready, unless it has been stopped since.
     pub(crate) ready_version: Option<u64>,
+    /// The instances whose volumes were not [found](crate::recovery) with those of the others.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) missing: BTreeSet<u32>,
 }
 
 /// What a service's stack and dependencies allow.
@@ -73,6 +76,7 @@ pub(crate) struct Service {
     /// The configurations that instances have to reload, by index.
     reloads: BTreeMap<u32, String>,
     pub(crate) calls: Calls,
+    pub(crate) search: Search,
     autoscaler: Autoscaler,
     /// Of the members, to notice changes.
     digest: Option<u64>,
@@ -94,6 +98,7 @@ impl Service {
             is_settling: false,
             reloads: BTreeMap::new(),
             calls: Calls::default(),
+            search: Search::default(),
             autoscaler: Autoscaler::default(),
             digest: None,
             agents: BTreeMap::new(),
@@ -148,6 +153,8 @@ impl Service {
         target.may_fail = conditions.may_fail;
         target.skips_canaries = conditions.is_rolling_back;
         target.skips_leaving = self.state.skips_leaving;
+        target.data_set = Some(&spec.stack.id);
+        target.waiting.clone_from(&self.search.waiting);
         self.replicas.advance(&target, step);
         self.has_converged = self.replicas.has_converged(&target);
         self.reloads.retain(|index, _| *index < target.count);

@@ -4,6 +4,7 @@ mod templates;
 
 use std::collections::BTreeMap;
 
+use libprocess::http::Request;
 use mesos_driver::state::Entry;
 use mesos_framework::{Settings, prelude::*, testing::Harness};
 use proptest::prelude::*;
@@ -263,6 +264,19 @@ fn format_1_opens_whole() {
     assert_eq!((rig.0.killed.len(), rig.0.step().wanted("app.db/0")), (0, 0));
 }
 
+#[test]
+fn records_of_a_recovery_open() {
+    let mut stored: BTreeMap<String, Value> = serde_json::from_str(include_str!("../fixtures/state-1.json")).unwrap();
+    stored.extend(serde_json::from_str::<BTreeMap<_, _>>(include_str!("../fixtures/recovery-1.json")).unwrap());
+    stored.remove("mesos/replica/app.db/1").unwrap();
+    let mut rig = Rig::with(stored);
+    assert!(rig.get("instances?pattern=app.db-1").to_string().contains("its volume was not found"));
+    let releases = |rig: &Rig| rig.0.stored().bytes("mesos/released/").count();
+    assert_eq!(releases(&rig), 1);
+    rig.0.advance(secs(1_807_776_000 - 1_767_225_600));
+    assert_eq!(releases(&rig), 0);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("MESOS_TEST_FULL").is_some() { 256 } else { 32 }))]
 
@@ -273,5 +287,24 @@ proptest! {
         let is_accepted = rig.up(&format!("{}{text}{}", &WITH_OPTIONS[..start], &WITH_OPTIONS[end..])).is_ok();
         rig.0.fail_over();
         prop_assert_eq!(rig.get("stacks")["stacks"].as_array().unwrap().len(), usize::from(is_accepted));
+    }
+}
+
+#[test]
+fn one_team_leaves_stacks_and_state_for_the_others() {
+    for (padding, filler, unit) in [(0, 0, "stacks"), (100_000, 50 << 20, "bytes of state")] {
+        let mut rig = Rig::new();
+        rig.0.apply(|_, step| step.put_bytes("filler", &vec![0; filler]));
+        let source = with_members(&format!("instances: 0\n# {}", "x".repeat(padding)));
+        let mut fill = |team: &str| {
+            let up = |number| Request::post("/v1/stacks", &json!({ "name": format!("{team}{number}"), "source": source }));
+            rig.0.post_until_refused(team, up)
+        };
+        let (first, refusal) = fill("eng");
+        assert!(
+            refusal.contains("role eng holds") && refusal.contains(unit) && refusal.contains("such as eng"),
+            "{refusal}"
+        );
+        assert!(fill("ops").0 >= first / 10, "{first}");
     }
 }

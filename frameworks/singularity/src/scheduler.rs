@@ -165,6 +165,16 @@ impl Framework for Singularity {
         }
     }
 
+    fn workloads_of(&self, user: &str) -> Vec<String> {
+        self.entries.values().filter(|entry| entry.runs_work_of(user)).map(|entry| entry.id().to_owned()).collect()
+    }
+
+    fn stop_workload(&mut self, name: &str, step: &mut Step) {
+        if let Some((entry, shared)) = self.change(name) {
+            entry.pause_for_good(shared, step);
+        }
+    }
+
     fn inspect(&self) -> Value {
         json!({ "requests": self.entries.len() })
     }

@@ -38,3 +38,8 @@ pub(crate) fn task(request: &str, id: impl Display) -> String {
 pub(crate) fn run(request: &str, number: impl Display) -> String {
     format!("run/{request}/{number}")
 }
+
+/// The bytes that are stored for a request, without its history.
+pub(crate) fn size(request: &str, step: &mesos_framework::Step) -> usize {
+    ["request", "deploy", "task", "run"].iter().map(|kind| step.stored_size(&format!("{kind}/{request}"))).sum()
+}

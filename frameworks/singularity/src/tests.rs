@@ -166,3 +166,32 @@ fn format_1_opens_whole() {
     assert_eq!(rig.get("webhooks/summary")[0]["queueSize"], 1);
     assert_eq!(rig.0.killed, []);
 }
+
+#[test]
+fn one_team_leaves_state_for_the_others() {
+    let mut rig = Rig::new("");
+    rig.0.apply(|_, step| step.put_bytes("filler", &vec![0; 55 << 20]));
+    let mut fill = |team: &str| {
+        let body =
+            |number| json!({ "id": format!("{team}{number}"), "requestType": "SERVICE", "owners": ["x".repeat(2000)] });
+        rig.0.post_until_refused(team, |number| libprocess::http::Request::post("/singularity/api/requests", &body(number)))
+    };
+    let (first, refusal) = fill("eng");
+    assert!(refusal.contains("role eng holds") && refusal.contains("such as eng"), "{refusal}");
+    assert!(fill("ops").0 >= first / 20, "{first}");
+}
+
+#[test]
+fn workloads_of_a_user_are_listed_and_stopped() {
+    let mut rig = Rig::new("");
+    let tasks = rig.service(json!({}), json!({}));
+    let path = "/framework/workloads?author=bob";
+    assert_eq!(rig.0.call("GET", path, Value::Null).1["workloads"], json!([]));
+    rig.0.apply(|scheduler, _| {
+        scheduler.change("app").unwrap().0.record.active.as_mut().unwrap().by.user = Some("bob".into())
+    });
+    assert_eq!(rig.0.call("POST", path, Value::Null).1["workloads"], json!(["app"]));
+    assert_eq!(rig.0.killed, tasks);
+    assert_eq!(rig.get("requests/request/app")["state"], "PAUSED");
+    assert_eq!(rig.0.call("GET", path, Value::Null).1["workloads"], json!([]));
+}

@@ -4,7 +4,7 @@
 //!
 //! | Bytes | Content |
 //! |---|---|
-//! | 0 to 5, 7 | Differ from leader to leader |
+//! | 0 to 5, 7 | Differ from leader to leader, or else from namespace to namespace |
 //! | 6 | The version, and the [`Authentication`] |
 //! | 8 to 15 | The variant, and a digest of the other bytes and the principal |
 //!
@@ -56,9 +56,9 @@ pub(crate) struct Owner {
 pub(crate) struct Stamp([u8; 16]);
 
 impl Stamp {
-    pub(crate) fn new(master_id: &str, principal: Option<&str>, authentication: Authentication) -> Stamp {
+    pub(crate) fn new(source: &str, principal: Option<&str>, authentication: Authentication) -> Stamp {
         let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&Sha256::digest(master_id)[..8]);
+        bytes[..8].copy_from_slice(&Sha256::digest(source)[..8]);
         bytes[6] =
             VERSION | (HOLDS_KEY * u8::from(authentication.holds_key)) | (VERIFIED * u8::from(authentication.verified));
         Stamp(with_digest(bytes, principal))

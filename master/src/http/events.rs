@@ -124,10 +124,7 @@ impl Events {
         ctx: &mut Context<Self>,
     ) -> Result<(), Exit> {
         if self.subscriptions.len() >= self.limit {
-            // A restricted local user, a member or a viewer cannot displace an operator.
-            let is_operator = |format: &Format| format.1 == Detail::Full && format.2.serves_all_roles();
-            let displaces = |other: &Subscription| is_operator(&format) || !is_operator(&other.format);
-            let Some((_, oldest)) = self.subscriptions.extract_if(.., |_, other| displaces(other)).next() else {
+            let Some(oldest) = self.displaced_by(&format).and_then(|number| self.subscriptions.remove(&number)) else {
                 reply.send(Response::error(503, "too many subscribers; raise --max_operator_event_stream_subscribers"));
                 return Ok(());
             };
@@ -143,6 +140,20 @@ impl Events {
         self.count();
         let _ = stream.tell(StreamMessage::Open(views, reply));
         Ok(())
+    }
+
+    /// The subscription that gives way to a new one. An operator displaces the oldest. A restricted local user, a member or a
+    /// viewer displaces the oldest of whichever such user has the most.
+    fn displaced_by(&self, format: &Format) -> Option<u64> {
+        let is_operator = |format: &Format| format.1 == Detail::Full && format.2.serves_all_roles();
+        if is_operator(format) {
+            return self.subscriptions.keys().next().copied();
+        }
+        let mut by_user: BTreeMap<Option<&str>, Vec<u64>> = BTreeMap::new();
+        for (number, other) in self.subscriptions.iter().filter(|(_, other)| !is_operator(&other.format)) {
+            by_user.entry(other.format.2.limited_user()).or_default().push(*number);
+        }
+        by_user.into_values().max_by_key(Vec::len)?.first().copied()
     }
 
     async fn publish(&mut self, batch: Batch, node: &Node) {

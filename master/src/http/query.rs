@@ -31,17 +31,20 @@ pub(super) struct Process {
     pub(super) domain: Option<Domain>,
     /// Since the Unix epoch.
     pub(super) started_at: Duration,
+    /// The time of the latest restore or recovery, since the Unix epoch.
+    pub(super) restored_at: Option<Duration>,
     pub(super) flags: BTreeMap<String, String>,
 }
 
 impl Process {
-    pub(super) fn new(node: &Node, flags: Flags, domain: Option<Domain>) -> Process {
+    pub(super) fn new(node: &Node, flags: Flags, domain: Option<Domain>, restored_at: Option<Duration>) -> Process {
         Process {
             address: node.address(),
             hostname: flags.hostname.unwrap_or_else(|| node.address().ip().to_string()),
             cluster: flags.cluster,
             domain,
             started_at: node.clock().since_epoch().saturating_sub(node.clock().now()),
+            restored_at,
             flags: node.flags(),
         }
     }

@@ -1,5 +1,7 @@
 //! The cluster's pages of the web UI, and `/master/ui/*`, which gives them pages of the legacy endpoints' objects.
 
+use std::time::Duration;
+
 use libprocess::http::{Request, Response};
 use libprocess::ui::{Asset, Listing, Ui};
 use libprocess::{Node, Role, ui_assets};
@@ -15,6 +17,7 @@ use crate::replicated::Replica;
 pub(super) const PATH: &str = "/master/ui";
 pub(super) const SECTIONS: &str = "/master/ui/sections";
 pub(super) const CAPACITY: &str = "/master/capacity";
+pub(super) const RESERVATIONS: &str = "/master/reservations";
 
 /// The labels with which a framework announces a section of the web UI. The kind says which program it is.
 pub(crate) const KIND_LABEL: &str = "mesos.framework";
@@ -75,6 +78,7 @@ pub(super) enum Page {
     Attention(u64),
     Volumes,
     Capacity,
+    Reservations(ReservationQuery),
     Map,
     Agents(DomainFilter),
     Domains,
@@ -82,6 +86,16 @@ pub(super) enum Page {
     Frameworks,
     Offers,
     Tasks,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ReservationQuery {
+    /// The key of the label that the reservations must have.
+    pub(super) label: String,
+    /// The id of the last agent of the previous page.
+    pub(super) after: String,
+    /// Since the Unix epoch.
+    pub(super) now: Duration,
 }
 
 /// Narrows the agent list by fault domain, with `region=`, `zone=` or `domain=none`.
@@ -143,18 +157,31 @@ pub(super) async fn serve(services: Services, request: Request) -> Result<Respon
     render(&services, &request, page, listing).await
 }
 
-/// For the role framework. Like any listing, it shows the frameworks that the caller may see.
+/// Like any listing, it shows the frameworks that the caller may see.
 pub(super) async fn sections(services: Services, request: Request) -> Result<Response, Response> {
-    let refusal = "this endpoint is for frameworks; use /master/ui/summary";
+    require_framework(&services.node, &request, "/master/ui/summary")?;
+    render(&services, &request, Page::Sections, Listing::parse(&request)?).await
+}
+
+/// Like any listing, it shows the roles that the caller may see.
+pub(super) async fn reservations(services: Services, request: Request) -> Result<Response, Response> {
+    require_framework(&services.node, &request, "/master/slaves")?;
+    let text = |name: &str| request.query.get(name).cloned().unwrap_or_default();
+    let query = ReservationQuery { label: text("label"), after: text("after"), now: services.node.clock().since_epoch() };
+    render(&services, &request, Page::Reservations(query), Listing::parse(&request)?).await
+}
+
+/// Admits only a GET from a node with the role framework. Others are sent to `alternative`.
+fn require_framework(node: &Node, request: &Request, alternative: &str) -> Result<(), Response> {
+    let refusal = format!("this endpoint is for frameworks; use {alternative}");
     match request.role {
         Some(Role::Framework) => {}
         // With --insecure, every node has the role `Anyone`.
-        Some(Role::Anyone) if services.node.role() == Role::Anyone => {}
-        Some(_) => return Err(Response::error(403, refusal)),
-        None => return Err(Response::error(404, refusal)),
+        Some(Role::Anyone) if node.role() == Role::Anyone => {}
+        Some(_) => return Err(Response::error(403, &refusal)),
+        None => return Err(Response::error(404, &refusal)),
     }
-    mesos_http::require_method(&request, &["GET"])?;
-    render(&services, &request, Page::Sections, Listing::parse(&request)?).await
+    mesos_http::require_method(request, &["GET"])
 }
 
 /// For a framework that presents the agents to another scheduler.

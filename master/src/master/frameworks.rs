@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use libprocess::Address;
 use mesos_protocol::constraints::OfferConstraints;
-use mesos_protocol::framework::FrameworkInfo;
+use mesos_protocol::framework::{FrameworkInfo, NAMESPACE_LABEL};
 use mesos_protocol::ids::{AgentId, FrameworkId, OfferId};
 use mesos_protocol::messages::master_agent::ToAgent;
 use mesos_protocol::messages::master_scheduler::{FRAMEWORK_REMOVED, ToScheduler};
@@ -31,6 +31,7 @@ impl Master {
         self.metrics.messages_register_framework.increment();
         self.ownership.has_principals |= authentication.verified;
         let known = info.id.clone().or_else(|| self.subscribed_from(&from));
+        let known = known.or_else(|| self.id_of_namespace(&info, authentication));
         let wants = self.wants(&info, authentication, suppressed, constraints);
         let wants = match wants.and_then(|wants| self.may_subscribe(known.as_ref(), &info, authentication).map(|()| wants)) {
             Ok(wants) => wants,
@@ -78,6 +79,14 @@ impl Master {
     fn subscribed_from(&self, from: &Address) -> Option<FrameworkId> {
         let same = |framework: &&Framework| framework.connected && framework.address.as_ref() == Some(from);
         self.state.frameworks.values().find(same).and_then(|framework| framework.info.id.clone())
+    }
+
+    /// A framework whose namespace has no id gets the same one each time, until that is removed. So it keeps its tasks if a
+    /// leader could not store the id, or if a restore has lost it.
+    fn id_of_namespace(&self, info: &FrameworkInfo, authentication: Authentication) -> Option<FrameworkId> {
+        let source = format!("{}/{}", self.settings.cluster_id, info.labels.get(NAMESPACE_LABEL)?);
+        let stamp = Stamp::new(&source, info.principal.as_deref(), authentication);
+        (0..).map_while(|number| given(stamp.id(number))).find(|id| !self.state.is_completed(id))
     }
 
     fn new_framework_id(&mut self, info: &FrameworkInfo, authentication: Authentication) -> Option<FrameworkId> {

@@ -169,6 +169,25 @@ impl Approver {
         !self.is_under_policy() || self.user().is_some_and(User::serves_all_roles)
     }
 
+    /// For tests without a cluster: the user `name`, who is a member of the role with that name, and may run tasks as `www`.
+    #[doc(hidden)]
+    pub fn of_member(name: &str) -> Approver {
+        let mut user = User::default();
+        if let Ok(role) = Role::new(name) {
+            user.grant(&Grant::Member { role, run_as: ["www".to_owned()].into() });
+        }
+        let security = Security::for_client();
+        let users = [(name.to_owned(), Arc::new(user))].into();
+        security.set_policy(crate::policy::Policy { enforced: true, users, ..Default::default() });
+        Approver::new(Some(Arc::new(security)), &Caller::new(Some(name), false))
+    }
+
+    /// The caller's name, if [shares](crate::shares) limit it.
+    #[doc(hidden)]
+    pub fn limited_user(&self) -> Option<&str> {
+        (!self.serves_all_roles()).then(|| self.principal.as_deref().unwrap_or("an anonymous caller"))
+    }
+
     /// An agent has its own ACLs for its containers and files. The masters' still decide who may be root there.
     fn master_acls_for(&self, action: Action) -> Option<&Acls> {
         let applies = match self.security.as_ref()?.daemon {

@@ -3,7 +3,11 @@
 //! A team may hold at most seven eighths of what the others leave. So one team alone can use most of it, and some is always
 //! left for the next.
 
-use std::{cmp::Reverse, fmt::Display};
+use std::{cmp::Reverse, collections::BTreeMap, fmt::Display, sync::Arc};
+
+use parking_lot::Mutex;
+
+use crate::Approver;
 
 /// A team may hold this many times as much as stays free.
 const FACTOR: usize = 7;
@@ -67,9 +71,94 @@ impl Capacity {
     }
 }
 
+/// A limited number of requests or streams in progress. A user that may not act for all roles gets only a share of them.
+#[derive(Clone, Debug)]
+pub struct Slots {
+    unit: &'static str,
+    limit: usize,
+    taken: Arc<Mutex<Taken>>,
+}
+
+#[derive(Debug, Default)]
+struct Taken {
+    total: usize,
+    by_user: BTreeMap<String, usize>,
+}
+
+/// One of the [`Slots`], until it is dropped.
+#[derive(Debug)]
+pub struct Slot {
+    user: Option<String>,
+    taken: Arc<Mutex<Taken>>,
+}
+
+impl Slots {
+    /// `unit` says what is counted, such as `requests in progress`.
+    pub fn new(unit: &'static str, limit: usize) -> Slots {
+        Slots { unit, limit, taken: Arc::default() }
+    }
+
+    /// The number of slots that are taken.
+    pub fn used(&self) -> usize {
+        self.taken.lock().total
+    }
+
+    /// Takes a slot for a caller.
+    ///
+    /// # Errors
+    /// All are taken, or the caller has its share.
+    pub fn take(&self, approver: &Approver) -> Result<Slot, String> {
+        self.take_for(approver.limited_user())
+    }
+
+    fn take_for(&self, user: Option<&str>) -> Result<Slot, String> {
+        let Slots { unit, limit, .. } = *self;
+        let mut taken = self.taken.lock();
+        if taken.total >= limit {
+            return Err(format!("there are already {limit} {unit}; retry later"));
+        }
+        if let Some(user) = user {
+            let held = taken.by_user.get(user).copied().unwrap_or(0);
+            // A user's first request needs no share.
+            if held > 0 && !(Capacity { unit, limit, used: taken.total, requested: 1 }).allows(held) {
+                return Err(format!("{user} has {held} of at most {limit} {unit}, which is its share; end some first"));
+            }
+            taken.by_user.insert(user.to_owned(), held + 1);
+        }
+        taken.total += 1;
+        Ok(Slot { user: user.map(str::to_owned), taken: self.taken.clone() })
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut taken = self.taken.lock();
+        taken.total -= 1;
+        if let Some(user) = self.user.take()
+            && let Some(held @ 2..) = taken.by_user.remove(&user)
+        {
+            taken.by_user.insert(user, held - 1);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_user_leaves_slots_for_the_others() {
+        let slots = Slots::new("streams", 80);
+        let take_all = |user| Vec::from_iter(std::iter::from_fn(|| slots.take_for(user).ok()));
+        let greedy = take_all(Some("bob"));
+        assert_eq!(greedy.len(), 70);
+        assert!(slots.take_for(Some("bob")).unwrap_err().starts_with("bob has 70 of at most 80 streams"));
+        let others = [take_all(Some("eve")), take_all(None)];
+        assert_eq!(others.each_ref().map(Vec::len), [8, 2]);
+        assert!(slots.take_for(Some("ann")).unwrap_err().contains("already 80 streams"));
+        drop((greedy, others));
+        assert_eq!((slots.used(), take_all(Some("bob")).len()), (0, 70));
+    }
 
     fn request(used: usize, held: usize, requested: usize) -> Result<(), String> {
         let items = || vec![(None, held / 2), (Some("small"), 0), (Some("large"), held - held / 2)];

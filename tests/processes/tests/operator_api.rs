@@ -127,7 +127,8 @@ fn followers_redirect_every_route_of_the_leader() {
     // The routes for the web UI and for frameworks have no spelling without the prefix.
     let unprefixed = routes.iter().map(|path| path.strip_prefix("/master").expect(path));
     let for_ui = ["/actors", "/agent", "/framework", "/terminal", "/terminal/input", "/ui", "/ui/sections"];
-    let unprefixed = unprefixed.filter(|path| !for_ui.contains(path) && !["/peer-frameworks", "/capacity"].contains(path));
+    let unprefixed = unprefixed
+        .filter(|path| !for_ui.contains(path) && !["/peer-frameworks", "/capacity", "/reservations"].contains(path));
     for path in routes.iter().copied().chain(unprefixed).chain(spellings) {
         assert_eq!(get(0, path).0, format!("307 http://{}{path}", site.addresses[1]));
     }

@@ -1,5 +1,6 @@
 //! Stacks on a simulated cluster. The ledger shows what really ran.
 
+mod restore;
 mod stateful;
 mod stateless;
 

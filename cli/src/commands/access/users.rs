@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{
     Listing, check_administrators, edit, edit_own_login, grants::Membership, warn_of_no_administrator,
-    warn_of_principals_without_user,
+    warn_of_principals_without_user, workloads::Workloads,
 };
 use crate::{
     commands::{on, show},
@@ -37,6 +37,9 @@ pub(crate) enum Command {
     /// Remove a user, and end all of its access.
     #[command(after_help = "Example:\n  mesos user remove bob")]
     Remove(RemoveArgs),
+    /// List or stop the apps, jobs, stacks and tasks that a user defined last, also after its removal.
+    #[command(after_help = "Example:\n  mesos user workloads bob --stop")]
+    Workloads(WorkloadsArgs),
 }
 
 // The variables have their own names, so that those for other commands neither grant access nor set a password.
@@ -90,12 +93,24 @@ pub(crate) struct RemoveArgs {
     remote: RemoteFlags,
 }
 
+#[derive(Args, Debug)]
+pub(crate) struct WorkloadsArgs {
+    /// The user's name.
+    name: String,
+    /// Stop them. Their volumes are kept.
+    #[arg(long)]
+    stop: bool,
+    #[command(flatten)]
+    remote: RemoteFlags,
+}
+
 pub(super) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
     match command {
         Command::Add(args) => on(&args.remote, async |cluster| add(cluster, &args, as_json).await),
         Command::List(remote) => on(&remote, async |cluster| list(cluster, as_json).await),
         Command::Passwd(args) => on(&args.remote, async |cluster| passwd(cluster, &args, as_json).await),
         Command::Remove(args) => on(&args.remote, async |cluster| remove(cluster, &args, as_json).await),
+        Command::Workloads(args) => on(&args.remote, async |cluster| workloads(cluster, &args, as_json).await),
     }
 }
 
@@ -178,9 +193,34 @@ async fn remove(cluster: &Remote, args: &RemoveArgs, as_json: bool) -> Result<()
         false => format!("removed {name}; the cluster has no users, and no longer enforces a policy"),
     });
     edited.await?;
+    if let Err(failure) = warn_of_workloads(cluster, name).await {
+        eprintln!("{}", failure.why);
+    }
     // An administrator who removes another user is still there.
     if identity.holds_key {
         check_administrators(cluster, as_json).await;
     }
     Ok(())
+}
+
+async fn warn_of_workloads(cluster: &Remote, name: &str) -> Result<(), Failure> {
+    let found = Workloads::of(cluster, name, false).await?;
+    if !found.workloads.is_empty() {
+        eprintln!("these workloads of {name} keep running; `mesos user workloads {name} --stop` stops them:");
+        eprintln!("{}", found.table().text(false).trim_end());
+    }
+    found.check_complete(name)
+}
+
+async fn workloads(
+    cluster: &Remote,
+    WorkloadsArgs { name, stop, .. }: &WorkloadsArgs,
+    as_json: bool,
+) -> Result<(), Failure> {
+    let found = Workloads::of(cluster, name, *stop).await?;
+    if *stop && !as_json && !found.workloads.is_empty() {
+        crate::output::line("stopping:")?;
+    }
+    show(as_json, &json!(found), || found.table(), &format!("found no active workload of {name}"))?;
+    found.check_complete(name)
 }

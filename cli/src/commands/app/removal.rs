@@ -49,7 +49,7 @@ pub(super) fn run(args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {
 
 /// The instances whose volumes the removal of an app would destroy. `None` for Marathon 0.2.0, which cannot list them.
 async fn volumes_of(rest: &Rest, app: &str) -> Result<Option<Vec<Value>>, Failure> {
-    let response = rest.send(Request::get("/v2/volumes")).await?;
+    let response = rest.send(Request::get(&format!("/v2/volumes?appId={}", escaped(app)))).await?;
     if response.status == 404 {
         return Ok(None);
     }
@@ -70,9 +70,7 @@ async fn release(rest: &Rest, app: &str) -> Result<(), Failure> {
         rest.call("POST", &format!("/v2/volumes/{}/release", escaped(&text(&instance, "instanceId"))), None).await?;
         eprintln!("{}", describe(&instance));
     }
-    eprintln!(
-        "to use them again, deploy {app} with \"instances\": 0, run `mesos app volumes adopt INSTANCE`, and scale it up"
-    );
+    eprintln!("to use them again, deploy {app} with the same volumes and resources");
     Ok(())
 }
 

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use mesos_driver::access::{Action, Workload};
-use mesos_framework::prelude::*;
+use mesos_driver::access::{Action, Caller, Workload};
+use mesos_framework::{prelude::*, table};
 
 use super::{Answer, Api, Refusal};
 use crate::{
@@ -70,10 +70,22 @@ impl Api<'_> {
     /// Checks the quota and the store's capacity for instances, and returns their job. A job that stays empty is dropped.
     pub(super) fn admit(&mut self, addition: &Addition<'_>, role: Role) -> Result<(&mut Job, &mut Step), Refusal> {
         self.aurora.check_quota(addition)?;
-        self.step.check_capacity(addition.instances.len() * INSTANCE_BYTES)?;
+        let instance_bytes = addition.instances.len() * INSTANCE_BYTES;
+        let approver = self.call.approver;
+        let held = || {
+            let jobs = self.aurora.jobs.values().filter(|job| job.state.role.top_level() == role.top_level());
+            let name = |job: &Job| approver.sees_workload(&job.workload()).then(|| job.state.key.to_string());
+            jobs.map(|job| (name(job), job.stored_size(self.step))).collect()
+        };
+        self.step.check_share(approver, &role, instance_bytes + table::size(addition.config), held)?;
+        self.step.check_capacity(instance_bytes)?;
         let key = &addition.config.job;
         self.aurora.change(&key.group());
-        Ok((self.aurora.jobs.entry(key.group()).or_insert_with(|| Job::new(key.clone(), role)), self.step))
+        let job = self.aurora.jobs.entry(key.group()).or_insert_with(|| Job::new(key.clone(), role));
+        if !job.configs().any(|config| **config == *addition.config) {
+            job.state.author = Caller::of(self.call.request).name().map(str::to_owned);
+        }
+        Ok((job, self.step))
     }
 
     fn start_instances(&mut self, config: &Arc<TaskConfig>, instances: &BTreeSet<u32>, role: Role) -> Answer {

@@ -161,3 +161,44 @@ fn links_of_the_client_lead_to_the_ui() {
         assert_eq!(Rig::new().harness.request(&Request::get(path), &Approver::default()).headers["location"], page);
     }
 }
+
+impl Rig {
+    fn create_as(&mut self, member: &str, job: JobConfiguration) -> Reply {
+        let mut request =
+            Request { body: encode(Protocol::Binary, "createJob", [field(1, job)]), ..Request::post("/api", &()) };
+        request.headers.insert("content-type".into(), Protocol::Binary.media_type().into());
+        let response = self.harness.request(&request, &Approver::of_member(member));
+        let mut input = Protocol::Binary.reader(&response.body).unwrap();
+        input.read_message_begin().unwrap();
+        Returned::read(&mut *input).unwrap().success
+    }
+}
+
+#[test]
+fn one_team_leaves_state_for_the_others() {
+    let mut rig = Rig::new();
+    rig.harness.apply(|_, step| step.put_bytes("filler", &vec![0; 52 << 20]));
+    let mut fill = |team: &str| {
+        let create = |number| {
+            let config = TaskConfig { executor_config: thermos(&"x".repeat(50_000)), ..service(&format!("{team}{number}")) };
+            (number, rig.create_as(team, job(config, 1)))
+        };
+        let (number, refusal) = (0..).map(create).find(|(_, reply)| reply.response_code != ResponseCode::Ok).unwrap();
+        (number, refusal.details[0].message.clone())
+    };
+    let (first, refusal) = fill("eng");
+    assert!(refusal.contains("role eng holds") && refusal.contains("such as www/prod/eng"), "{refusal}");
+    assert!(fill("ops").0 >= first / 10, "{first}");
+}
+
+#[test]
+fn workloads_of_a_user_are_listed_and_stopped() {
+    let mut rig = Rig::new();
+    rig.start(service("own"), 2);
+    rig.start(service("other"), 1);
+    rig.harness.apply(|aurora, _| aurora.jobs.get_mut("www:prod:own").unwrap().state.author = Some("bob".into()));
+    let stopped = rig.harness.call("POST", "/framework/workloads?author=bob", Value::Null).1;
+    assert_eq!((stopped, rig.harness.killed.len()), (json!({ "workloads": ["www:prod:own"] }), 2));
+    rig.settle("a");
+    assert_eq!((rig.active("own").len(), rig.active("other").len()), (0, 1));
+}

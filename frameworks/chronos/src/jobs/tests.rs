@@ -339,3 +339,15 @@ fn opens_format_1() {
     stored.insert("format".into(), json!(2));
     assert!(load(&stored).err().unwrap().to_string().contains("the state has format 2"));
 }
+
+#[test]
+fn one_team_leaves_state_for_the_others() {
+    let mut rig = Rig::new("--user www");
+    let mut fill = |team: &str| {
+        let job = |number| json!({ "name": format!("{team}{number}"), "command": "x".repeat(60_000), "schedule": "R//P1D" });
+        rig.harness.post_until_refused(team, |number| libprocess::http::Request::post("/scheduler/iso8601", &job(number)))
+    };
+    let (first, refusal) = fill("eng");
+    assert!(refusal.contains("role eng holds") && refusal.contains("such as eng"), "{refusal}");
+    assert!(fill("ops").0 >= first / 10, "{first}");
+}

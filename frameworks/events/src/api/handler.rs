@@ -6,7 +6,10 @@ use libprocess::{
     http::{Request, Response},
     prelude::*,
 };
-use mesos_access::Approver;
+use mesos_access::{
+    Approver,
+    shares::{Slot, Slots},
+};
 use serde::de::DeserializeOwned;
 
 use super::calls::Service;
@@ -19,14 +22,14 @@ const MAX_BYTES: usize = 32 << 20;
 
 pub(super) struct Handler {
     service: Arc<Service>,
-    calls: usize,
+    calls: Slots,
     bytes: usize,
 }
 
 #[derive(Debug)]
 pub(super) enum Message {
     Call(Request, Reply<Response>),
-    Done { bytes: usize },
+    Done { bytes: usize, slot: Slot },
 }
 
 impl Actor for Handler {
@@ -34,23 +37,31 @@ impl Actor for Handler {
     type Message = Message;
 
     async fn start(service: Arc<Service>, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Handler { service, calls: 0, bytes: 0 })
+        Ok(Handler { service, calls: Slots::new("calls in progress in this worker", MAX_CALLS), bytes: 0 })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Call(request, reply) if self.calls == MAX_CALLS || self.bytes + request.body.len() > MAX_BYTES => {
+            Message::Call(request, reply) if self.bytes + request.body.len() > MAX_BYTES => {
                 reply.send(Error::busy("this API node has too many calls in progress").into());
             }
             Message::Call(request, reply) => {
+                let caller = Approver::of(&self.service.node, &request);
+                let slot = match self.calls.take(&caller) {
+                    Ok(slot) => slot,
+                    Err(why) => {
+                        reply.send(Error::busy(why).into());
+                        return Ok(());
+                    }
+                };
                 let (service, bytes) = (self.service.clone(), request.body.len());
-                self.calls += 1;
                 self.bytes += bytes;
-                let call = async move { reply.send(respond(&service, request).await.unwrap_or_else(Response::from)) };
-                ctx.pipe(call, move |()| Message::Done { bytes });
+                let call =
+                    async move { reply.send(respond(&service, &caller, request).await.unwrap_or_else(Response::from)) };
+                ctx.pipe(call, move |()| Message::Done { bytes, slot });
             }
-            Message::Done { bytes } => {
-                self.calls -= 1;
+            Message::Done { bytes, slot } => {
+                drop(slot);
                 self.bytes -= bytes;
             }
         }
@@ -58,8 +69,7 @@ impl Actor for Handler {
     }
 }
 
-async fn respond(service: &Service, request: Request) -> Result<Response, Error> {
-    let caller = &Approver::of(&service.node, &request);
+async fn respond(service: &Service, caller: &Approver, request: Request) -> Result<Response, Error> {
     Ok(match (request.method.as_str(), request.rest.as_str()) {
         ("POST", "/allocate") => Response::json(&service.allocate(caller, parse(&request)?).await?),
         ("POST", "/read") => Response::json(&service.read(caller, parse(&request)?).await?),

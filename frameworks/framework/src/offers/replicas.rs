@@ -5,7 +5,7 @@ use mesos_protocol::{
     operation::Operation,
     resources::{Name, Resources},
     roles::Role,
-    values::Scalar,
+    values::{Labels, Scalar},
 };
 
 use super::{
@@ -17,7 +17,7 @@ use crate::{
     Framework, Step,
     maintenance::Phase,
     replicas::{Home, Site, VOLUME_PATH},
-    volumes::NewVolume,
+    volumes::{NewVolume, data_set_labels},
 };
 
 /// Once an agent fits, a better one is sought among this many. So the cost of a placement does not grow with the cluster.
@@ -53,12 +53,14 @@ impl Pass {
         let found = match kind {
             Kind::Launch { group } => self.spread(waiting, group, step, |offered, random| offered.take(needs, random))?,
             Kind::OnReservation(claim) => self.resize(claim, needs, step)?,
-            Kind::Reserve { group, volume } => {
+            Kind::Reserve { group, .. } if step.claims.lost.holds(group) => return Err(None),
+            Kind::Reserve { group, volume, data_set } => {
                 let unreserved = |needs: Needs| needs.roles([Role::any()]);
                 let (needs, disk) = (unreserved(needs.clone()), unreserved(Needs::new(0.0, 0.0, volume.unwrap_or(0.0))));
                 let take = |offered: &mut Available, random| Ok((offered.take(&needs, random)?, offered.take(&disk, 0)?));
                 let (index, (matched, disk)) = self.spread(waiting, group, step, take)?;
-                let home = self.reserve(owner, index, &matched, &disk.resources, step)?;
+                let labels = data_set.as_ref().map_or_else(Labels::none, |id| data_set_labels(id, step.now));
+                let home = self.reserve(owner, index, &matched, &disk.resources, labels, step)?;
                 step.queue.satisfy(owner);
                 framework.on_reserved(owner, home, step);
                 step.end_transaction();
@@ -132,6 +134,7 @@ impl Pass {
         index: usize,
         matched: &Matched,
         disk: &Resources,
+        labels: Labels,
         step: &mut Step,
     ) -> Result<Home, String> {
         let id = format!("{}.{}", owner.replace('/', "."), step.new_id());
@@ -139,7 +142,7 @@ impl Pass {
         let offer = slot.offers.offer();
         let volumes = disk.iter().map(|disk| NewVolume::new(&id, VOLUME_PATH, disk.clone())).collect();
         let (_, _, mut operations) = (step.claims.keys)
-            .reserve(offer, &id, step.settings.principal.as_deref(), &matched.resources, volumes)
+            .reserve_with(labels, offer, &id, step.settings.principal.as_deref(), &matched.resources, volumes)
             .map_err(|error| format!("cannot reserve resources in the role {}: {error}", offer.role))?;
         operations.retain(|operation| !matches!(operation, Operation::Create { volumes } if volumes.is_empty()));
         let home = Home::new(id, Site::of(offer, matched.ports.clone()), offer.role.clone(), disk);

@@ -92,8 +92,10 @@ impl Replicas {
             let group = || self.group.clone();
             let launch_at = target.launches_after.max(step.now + replica.backoff.remaining(step.now));
             let kind = match &replica.home {
-                _ if !is_wanted || replica.run.is_some() => None,
-                None if policy.is_stateful => Some(Kind::Reserve { group: group(), volume: policy.volume }),
+                _ if !is_wanted || replica.run.is_some() || target.waiting.contains(index) => None,
+                None if policy.is_stateful => {
+                    Some(Kind::Reserve { group: group(), volume: policy.volume, data_set: target.data_set.map(Into::into) })
+                }
                 _ if replica.is_new && new_ones_wait => None,
                 _ if !Self::is_due(&mut self.wake_at, launch_at, step) => None,
                 None => Some(Kind::Launch { group: group() }),
@@ -104,6 +106,9 @@ impl Replicas {
                     has_volume: volume.is_some(),
                 })),
             };
+            if let Some(home) = replica.home.as_ref().filter(|_| kind.is_some() || !is_wanted) {
+                step.kill_strays(&home.id);
+            }
             new_ones_wait |= policy.starts_in_order && replica.is_new;
             needs_spread |= matches!(kind, Some(Kind::Reserve { .. } | Kind::Launch { .. }));
 

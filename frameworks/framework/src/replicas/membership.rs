@@ -42,6 +42,16 @@ impl Replicas {
         if let Some(replica) = self.edit(index) {
             replica.runs_mut().for_each(|run| run.stop(step));
             replica.give_up_home(destroys_data, step);
+            replica.message = None;
+        }
+        self.save(step);
+    }
+
+    /// Makes a replica without a reservation the replacement of one whose site is not known.
+    #[doc(hidden)]
+    pub fn replace_unknown(&mut self, index: u32, ports: usize, step: &mut Step) {
+        if let Some(replica) = self.edit(index) {
+            replica.replaced = Some(Site::unknown(ports));
         }
         self.save(step);
     }
@@ -52,11 +62,7 @@ impl Replicas {
     /// The reservation has other ports.
     pub fn adopt(&mut self, index: u32, unknown: &Unknown, ports: &[u16], step: &mut Step) -> Result<(), String> {
         let resources = &unknown.reserved.resources;
-        let reserved: Vec<u16> = resources.ranges(&Name::PORTS).numbers().filter_map(|port| port.try_into().ok()).collect();
-        let assigned = assign_ports(ports, &reserved);
-        if assigned.len() != ports.len() || assigned.iter().any(|port| !reserved.contains(port)) {
-            return Err(format!("its ports {reserved:?} do not match the service's"));
-        }
+        let assigned = Self::ports_of(unknown, ports)?;
         let (site, role) = (Site::of(&unknown.offer, assigned), unknown.offer.role.clone());
         let home = Home::new(unknown.reserved.owner.clone(), site, role, &resources.persistent_volumes());
         self.replace(index, false, step);
@@ -66,6 +72,18 @@ impl Replicas {
         self.edited.insert(index);
         self.save(step);
         Ok(())
+    }
+
+    /// The ports that a replica would have on a reservation, or why it cannot [adopt](Self::adopt) that.
+    #[doc(hidden)]
+    pub fn ports_of(unknown: &Unknown, ports: &[u16]) -> Result<Vec<u16>, String> {
+        let ranges = unknown.reserved.resources.ranges(&Name::PORTS);
+        let reserved: Vec<u16> = ranges.numbers().filter_map(|port| port.try_into().ok()).collect();
+        let assigned = assign_ports(ports, &reserved);
+        if assigned.len() != ports.len() || assigned.iter().any(|port| !reserved.contains(port)) {
+            return Err(format!("its ports {reserved:?} do not match the service's"));
+        }
+        Ok(assigned)
     }
 
     pub(super) fn add_replicas(&mut self, target: &Target<'_>, step: &mut Step) {

@@ -1,6 +1,6 @@
 //! What a framework wants of a group of replicas.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use libprocess::time::{mins, secs};
 use mesos_driver::placement::Constraint;
@@ -39,6 +39,12 @@ pub struct Target<'a> {
     /// Updates in strict order.
     #[doc(hidden)]
     pub order: Option<Order<'a>>,
+    /// Identifies the data that the group's volumes hold together. New reservations get it as a label.
+    #[doc(hidden)]
+    pub data_set: Option<&'a str>,
+    /// These replicas get neither a reservation nor a task.
+    #[doc(hidden)]
+    pub waiting: BTreeSet<u32>,
 }
 
 impl<'a> Target<'a> {
@@ -58,6 +64,8 @@ impl<'a> Target<'a> {
             constraints: None,
             launches_after: Duration::ZERO,
             order: None,
+            data_set: None,
+            waiting: BTreeSet::new(),
         }
     }
 

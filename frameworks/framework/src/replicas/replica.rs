@@ -21,6 +21,9 @@ use crate::{
     tasks::{Outcome, Task},
 };
 
+/// A volume that was never offered probably does not exist, so the record of its release expires soon unless it appears.
+const UNCONFIRMED_RELEASE_TIME: Duration = mins(24 * 60);
+
 /// Where a replica is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -38,6 +41,12 @@ pub struct Site {
 impl Site {
     pub(crate) fn of(offer: &Offer, ports: Vec<u16>) -> Site {
         Site::new(offer.agent_id.clone(), Location::of(offer), offer.address.as_deref(), ports)
+    }
+
+    /// Stands for a site that the stored state has lost. Nothing answers at its address.
+    pub(super) fn unknown(ports: usize) -> Site {
+        let agent = AgentId::new("unknown").expect("the id is valid");
+        Site { agent, location: Location::of_host("unknown"), host: "0.0.0.0".to_owned(), ports: vec![1; ports] }
     }
 
     /// `address` is the agent's, as `host:port`.
@@ -241,6 +250,12 @@ impl Replica {
         self.is_updating
     }
 
+    /// Whether it has a volume on which a task may have run.
+    #[doc(hidden)]
+    pub fn may_have_data(&self) -> bool {
+        self.home.as_ref().is_some_and(|home| home.volume.is_some() && home.is_confirmed)
+    }
+
     /// Whether it has been ready, and is not being replaced.
     pub fn is_steady(&self) -> bool {
         !self.is_new && !self.is_updating && self.old.is_none()
@@ -281,6 +296,11 @@ impl Replica {
             step.destroy_volume(&home.id, &home.role);
         } else {
             step.disown(&home.id, &home.role);
+            if home.is_confirmed {
+                step.release_volume(&home.id);
+            } else {
+                step.release_until(&home.id, step.now + UNCONFIRMED_RELEASE_TIME);
+            }
         }
         if self.has_joined {
             self.replaced = Some(home.site);

@@ -8,7 +8,7 @@ use std::{
 use libprocess::time::{mins, secs};
 use mesos_protocol::{offer::Offer, operation::Operation, roles::Role};
 
-use super::{LabelKeys, Reserved, Unknown, UnknownVolumes, requests};
+use super::{LabelKeys, Reserved, Unknown, UnknownVolumes, lost::Lost, requests};
 use crate::{
     Step,
     table::{LoadError, Snapshot},
@@ -26,7 +26,8 @@ pub(crate) struct Claims {
     owned: BTreeMap<String, bool>,
     /// When each request to destroy a reservation expires.
     requests: BTreeMap<String, Duration>,
-    unknown: UnknownVolumes,
+    pub(super) unknown: UnknownVolumes,
+    pub(crate) lost: Lost,
     roles: BTreeSet<Role>,
     /// Until when each role gets offers.
     watched: BTreeMap<Role, Duration>,
@@ -41,6 +42,7 @@ impl Claims {
             owned: BTreeMap::new(),
             requests: BTreeMap::new(),
             unknown: UnknownVolumes::default(),
+            lost: Lost::default(),
             roles: BTreeSet::new(),
             watched: BTreeMap::new(),
             next_scan: Duration::ZERO,
@@ -51,12 +53,26 @@ impl Claims {
         self.roles = stored.list(ROLE_PREFIX)?.into_values().collect();
         let expiry = |(owner, value): (&str, &[u8])| Some((owner.to_owned(), requests::expiry(value)?));
         self.requests = stored.bytes(requests::PREFIX).filter_map(|(owner, value)| expiry((owner, value))).collect();
+        self.lost.load(stored);
         Ok(())
+    }
+
+    /// Whether the framework makes reservations at all.
+    pub(crate) fn has_reserved(&self) -> bool {
+        !self.roles.is_empty()
+    }
+
+    pub(super) fn is_owned(&self, id: &str) -> bool {
+        self.owned.contains_key(id)
+    }
+
+    pub(super) fn is_being_destroyed(&self, id: &str) -> bool {
+        self.requests.contains_key(id) && !self.is_owned(id)
     }
 }
 
 impl Step {
-    /// Reservations that were offered lately, and that no replica owns.
+    /// Reservations that were offered or listed lately, and that no replica owns.
     pub fn unknown_volumes(&self) -> Vec<Unknown> {
         self.claims.unknown.list("")
     }
@@ -74,6 +90,8 @@ impl Step {
         self.disown(id, role);
         self.claims.unknown.remove(id);
         self.set_request(id, self.now + requests::LIFETIME);
+        self.forget_release(id);
+        self.kill_strays(id);
     }
 
     /// The reservation of a replica that is out of service keeps only its volume and ports.
@@ -81,6 +99,7 @@ impl Step {
         if self.claims.owned.get(id) != Some(&is_in_service) {
             self.claims.owned.insert(id.to_owned(), is_in_service);
             self.claims.unknown.remove(id);
+            self.forget_release(id);
             self.look_for_volumes(role);
             if !is_in_service {
                 self.watch(role);
@@ -109,10 +128,20 @@ impl Step {
                 Some(reserved.release())
             }
             (None, None) => {
-                if self.claims.unknown.insert(reserved.clone(), offer, self.now) {
-                    tracing::warn!(%id, host = %offer.hostname, "keeping a reservation that no instance owns");
-                }
+                self.note_unknown(Unknown::offered(reserved.clone(), offer, self.now));
                 Some(Vec::new())
+            }
+        }
+    }
+
+    pub(super) fn note_unknown(&mut self, unknown: Unknown) {
+        let (id, host) = (unknown.reserved.owner.clone(), unknown.offer.hostname.clone());
+        self.renew_release(&id);
+        let is_lost = self.is_lost(&unknown);
+        if self.claims.unknown.add(unknown) {
+            tracing::warn!(%id, %host, "keeping a reservation that no instance owns");
+            if is_lost {
+                self.on_lost_volume(&id);
             }
         }
     }
@@ -124,6 +153,10 @@ impl Step {
             self.claims.next_scan = now + SCAN_INTERVAL;
             self.claims.unknown.expire(now.saturating_sub(SCAN_INTERVAL * 3));
             self.claims.roles.clone().iter().for_each(|role| self.watch(role));
+            if self.claims.has_reserved() {
+                self.list_volumes();
+            }
+            self.expire_releases();
             for (id, _) in Vec::from_iter(self.claims.requests.extract_if(.., |_, expires| *expires <= now)) {
                 self.delete(format!("{}{id}", requests::PREFIX));
                 self.end_transaction();

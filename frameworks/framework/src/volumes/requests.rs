@@ -26,8 +26,13 @@ struct Request {
 }
 
 pub(super) fn put(owner: &str, expires: Duration) -> Write {
+    expiring(format!("{PREFIX}{owner}"), expires)
+}
+
+/// A key whose value has the format of a request.
+pub(super) fn expiring(key: String, expires: Duration) -> Write {
     let request = Request { version: VERSION, expires: expires.as_secs() };
-    Write::put(format!("{PREFIX}{owner}"), serde_json::to_vec(&request).expect("a request has only numbers"))
+    Write::put(key, serde_json::to_vec(&request).expect("a request has only numbers"))
 }
 
 /// `None` for a damaged request or one of a newer release, which is neither applied nor deleted.

@@ -11,11 +11,19 @@ use mesos_protocol::{
 
 use super::Ownership;
 
+const DATA_SET_LABEL: &str = "mesos.data_set";
+const CREATED_LABEL: &str = "mesos.created";
+
+/// The labels that [`Reserved::data_set`] and [`Reserved::created`] read.
+pub(crate) fn data_set_labels(data_set: &str, now: std::time::Duration) -> Labels {
+    Labels::none().with(DATA_SET_LABEL, data_set).with(CREATED_LABEL, now.as_millis().to_string())
+}
+
 /// The keys of the two labels on a framework's reservations.
 #[derive(Clone, Copy, Debug)]
 pub struct LabelKeys {
     framework: &'static str,
-    owner: &'static str,
+    pub(super) owner: &'static str,
 }
 
 /// A volume to create.
@@ -65,7 +73,20 @@ impl LabelKeys {
         resources: &Resources,
         volumes: Vec<NewVolume>,
     ) -> Result<(Ownership, Resources, Vec<Operation>), InvalidResource> {
-        let labels = Labels::none().with(self.framework, offer.framework_id.as_str()).with(self.owner, owner);
+        self.reserve_with(Labels::none(), offer, owner, principal, resources, volumes)
+    }
+
+    /// Like [`reserve`](Self::reserve), with further labels.
+    pub(crate) fn reserve_with(
+        &self,
+        labels: Labels,
+        offer: &Offer,
+        owner: &str,
+        principal: Option<&str>,
+        resources: &Resources,
+        volumes: Vec<NewVolume>,
+    ) -> Result<(Ownership, Resources, Vec<Operation>), InvalidResource> {
+        let labels = labels.with(self.framework, offer.framework_id.as_str()).with(self.owner, owner);
         let reservation =
             Reservation { principal: principal.map(Into::into), ..Reservation::dynamic(offer.role.clone()).labels(labels) };
         let without_volumes = resources.push_reservation(&reservation)?;
@@ -108,6 +129,29 @@ impl Reserved {
     pub fn volume_ids(&self) -> Vec<String> {
         let id = |resource: &Resource| Some(resource.disk()?.persistence.as_ref()?.id.clone());
         self.resources.iter().filter_map(id).collect()
+    }
+
+    /// The size of all its volumes, in MiB.
+    #[doc(hidden)]
+    pub fn volume_size(&self) -> f64 {
+        let volumes = self.resources.iter().filter(|resource| resource.is_persistent_volume());
+        volumes.filter_map(Resource::scalar).map(Scalar::as_f64).sum()
+    }
+
+    /// The [data set](crate::replicas::Target::data_set) of the replica that made it. Those of release 0.3.0 have none.
+    #[doc(hidden)]
+    pub fn data_set(&self) -> Option<&str> {
+        self.label(DATA_SET_LABEL)
+    }
+
+    /// When a replica with a data set made it, in milliseconds since the Unix epoch.
+    #[doc(hidden)]
+    pub fn created(&self) -> Option<u64> {
+        self.label(CREATED_LABEL)?.parse().ok()
+    }
+
+    fn label(&self, key: &str) -> Option<&str> {
+        self.resources.iter().find_map(|resource| resource.reservation()?.labels.get(key))
     }
 
     /// Operations that destroy the volumes and undo the reservation.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use mesos_protocol::offer::Offer;
+use mesos_protocol::{ids::TaskId, offer::Offer};
 
 use super::Reserved;
 
@@ -19,6 +19,18 @@ pub struct Unknown {
     pub offer: Offer,
     /// When it was offered.
     pub seen: Duration,
+    /// The tasks that run on it, if it was not offered but listed by the master.
+    #[doc(hidden)]
+    pub tasks: Vec<TaskId>,
+}
+
+impl Unknown {
+    /// A reservation as an offer shows it.
+    #[doc(hidden)]
+    pub fn offered(reserved: Reserved, offer: &Offer, now: Duration) -> Unknown {
+        let offer = Offer { resources: reserved.resources.clone(), ..offer.clone() };
+        Unknown { reserved, offer, seen: now, tasks: Vec::new() }
+    }
 }
 
 /// The unknown reservations that were offered lately. It is not stored: a new leader fills it from offers.
@@ -28,11 +40,16 @@ pub struct UnknownVolumes(BTreeMap<String, Unknown>);
 impl UnknownVolumes {
     /// Adds or updates a reservation. Returns whether it is new.
     pub fn insert(&mut self, reserved: Reserved, offer: &Offer, now: Duration) -> bool {
-        if self.0.len() >= MAX_LISTED && !self.0.contains_key(&reserved.owner) {
+        self.add(Unknown::offered(reserved, offer, now))
+    }
+
+    /// Like [`insert`](Self::insert), for a reservation that the master has listed.
+    #[doc(hidden)]
+    pub fn add(&mut self, unknown: Unknown) -> bool {
+        if self.0.len() >= MAX_LISTED && !self.0.contains_key(&unknown.reserved.owner) {
             return false;
         }
-        let offer = Offer { resources: reserved.resources.clone(), ..offer.clone() };
-        self.0.insert(reserved.owner.clone(), Unknown { reserved, offer, seen: now }).is_none()
+        self.0.insert(unknown.reserved.owner.clone(), unknown).is_none()
     }
 
     /// Removes a reservation that was adopted, or is to be destroyed.

@@ -1,13 +1,39 @@
-//! `GET /framework`: the queue and the tasks, in the form that all frameworks have.
+//! `GET /framework`: the queue, the tasks and the workloads of a user, in the form that all frameworks have.
 
 use libprocess::http::Response;
 use mesos_framework::{http::Overview, tasks::Task};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{Call, ask};
-use crate::{DESCRIPTOR, error::Result, model::Id, scheduler};
+use super::{Call, ask, ok};
+use crate::{
+    DESCRIPTOR,
+    access::Rights,
+    catalog::{Catalog, Edit},
+    error::{Error, Result},
+    model::Id,
+    scheduler,
+};
 
 impl Call {
+    /// The apps and pods with instances whose configuration a user submitted. Stopping scales them to 0.
+    pub(super) async fn workloads(&self, stop: bool) -> Result<Response> {
+        self.rights.check_administers()?;
+        let missing = || Error::Status(400, "The query parameter 'author' must name a user.".into());
+        let user = self.request.query.get("author").ok_or_else(missing)?;
+        let mut own = self.members(&Id::root());
+        own.retain(|definition| definition.author.as_ref() == Some(user) && definition.spec.instances() > 0);
+        let ids = Vec::from_iter(own.iter().map(|definition| definition.id.clone()));
+        if stop && !ids.is_empty() {
+            let ids = ids.clone();
+            let scale_to_zero = move |catalog: &Catalog, _: &Rights| {
+                let current = ids.iter().filter_map(|id| catalog.get(id));
+                Ok(current.map(|one| (one.id.clone(), Edit::put(one.spec.with_instances(0)))).collect())
+            };
+            self.change_with(true, false, scale_to_zero).await?;
+        }
+        ok(json!({ "workloads": ids }))
+    }
+
     /// An owner is the id of an app or pod.
     pub(super) async fn overview(&self) -> Result<Response> {
         let config = &self.shared.config;

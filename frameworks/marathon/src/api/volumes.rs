@@ -48,7 +48,7 @@ fn unknown_json(unknown: &Unknown) -> Value {
     json!({
         "instanceId": reserved.owner, "appId": app_of(unknown),
         "state": if is_foreign(unknown) { "foreign" } else { "unknown" }, "agentId": offer.agent_id, "host": offer.hostname,
-        "persistenceIds": reserved.volume_ids(), "frameworkId": reserved.framework_id,
+        "persistenceIds": reserved.volume_ids(), "frameworkId": reserved.framework_id, "taskIds": unknown.tasks,
         "resources": reserved.resources.to_unreserved().to_string(),
     })
 }
@@ -57,6 +57,7 @@ impl Call {
     pub(super) async fn volumes(&self, method: &str, path: &[&str]) -> Result<Response> {
         match (method, path) {
             ("GET", []) => self.list_volumes().await,
+            ("GET", ["lost"]) => self.list_lost_volumes().await,
             ("POST", [instance, "adopt"]) => self.adopt_volumes(instance).await,
             ("POST", [instance, "release"]) => self.release_volumes(instance).await,
             ("DELETE", [instance]) => self.destroy_volumes(instance).await,
@@ -73,8 +74,10 @@ impl Call {
 
     async fn list_volumes(&self) -> Result<Response> {
         let mut volumes = Vec::new();
-        let mut unknown = self.unknown_volumes(String::new()).await?;
-        for app in self.members(&Id::root()) {
+        let wanted = self.request.query.get("appId").map(|id| Id::parse(id)).transpose();
+        let wanted = wanted.map_err(|why| Error::Status(400, format!("The query parameter 'appId' is invalid: {why}")))?;
+        let mut unknown = self.unknown_volumes(wanted.as_ref().map(Id::instance_prefix).unwrap_or_default()).await?;
+        for app in self.members(&wanted.unwrap_or_else(Id::root)) {
             if app.spec.as_app().is_resident() {
                 let instances = self.status(&app.id).await?.instances;
                 unknown.retain(|unknown| instances.iter().all(|instance| instance.id != unknown.reserved.owner));
@@ -82,6 +85,22 @@ impl Call {
             }
         }
         volumes.extend(unknown.iter().map(unknown_json));
+        ok(json!({ "volumes": volumes }))
+    }
+
+    /// The unknown instances that still run, each with what to do about it.
+    async fn list_lost_volumes(&self) -> Result<Response> {
+        let mut volumes = Vec::new();
+        for unknown in self.unknown_volumes(String::new()).await?.iter().filter(|unknown| !unknown.tasks.is_empty()) {
+            let Some(app) = app_of(unknown) else { continue };
+            let advice = match self.has_actor(&app) {
+                true => format!(
+                    "scale {app} up, or destroy the stopped instance that this one replaced; see `mesos app volumes`"
+                ),
+                false => format!("deploy {app} again, with the volumes and resources that it had"),
+            };
+            volumes.push(json!({ "id": unknown.reserved.owner, "tasks": unknown.tasks, "advice": advice }));
+        }
         ok(json!({ "volumes": volumes }))
     }
 
@@ -122,7 +141,7 @@ impl Call {
             let unknown = self.find_unknown(instance).await?;
             let (app, _) = Id::of_task(instance).ok_or_else(|| conflict(format!("'{instance}' names no app.")))?;
             if !self.has_actor(&app) {
-                return Err(conflict(format!("The volumes belong to {app}. Deploy it with \"instances\": 0 first.")));
+                return Err(conflict(format!("The volumes belong to {app}. Deploy it again, and it uses them.")));
             }
             if requests::exists(&self.shared.store, instance).await.map_err(Error::unavailable)? {
                 return Err(conflict("The volumes are being destroyed.".into()));
@@ -157,8 +176,13 @@ impl Call {
             None => {
                 let unknown = self.find_unknown(instance).await?;
                 self.rights.check_destroys_volumes(&unknown.offer.role)?;
+                if !unknown.tasks.is_empty() && !self.flag("force", false)? {
+                    let advice = "Adopt it, or repeat with ?force=true or --force to kill it.";
+                    return Err(conflict(format!("The instance is running. {advice}")));
+                }
                 let request = requests::record(instance, self.shared.node.clock().since_epoch());
                 self.shared.store.commit(vec![request]).await.map_err(Error::unavailable)?;
+                unknown.tasks.iter().for_each(|task| self.shared.driver.kill(task));
                 self.unlist(instance).await?;
             }
         }

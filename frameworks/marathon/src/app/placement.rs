@@ -136,6 +136,7 @@ impl AppActor {
             slots.iter().for_each(|slot| self.locate_volumes(&slot.agent));
             self.balance_volumes();
         }
+        let search = self.find_volumes();
         let (mut decision, mut operations, now) = (self.decide(), Vec::new(), self.shared.now());
         let is_due = self.delay().is_zero() && decision.wants_offers();
         if let Some(definition) = self.state.target.as_ref().filter(|_| is_due).map(|target| target.definition.clone()) {
@@ -160,7 +161,7 @@ impl AppActor {
                 if is_full || (decision.launch == 0 && !is_vacant) {
                     continue;
                 }
-                let claimed = self.claim(agent, &placed);
+                let claimed = self.claim(agent, &placed, &search);
                 let log = self.offers.get_or_insert_with(|| Box::new(OfferLog::new(now)));
                 log.record(agent, claimed.as_ref().err().cloned().unwrap_or_default(), now);
                 let Ok(claim) = claimed else { continue };
@@ -189,8 +190,9 @@ impl AppActor {
         Phase::of(window, self.shared.node.clock().since_epoch(), secs(config.draining_seconds.into()))
     }
 
-    /// Takes one instance's resources from an agent's offers, or says all that is missing.
-    fn claim(&self, agent: &mut AgentOffers, placed: &Placed) -> Result<Claim, Vec<Shortfall>> {
+    /// Takes one instance's resources from an agent's offers, or says all that is missing. `search` is the result of
+    /// [`find_volumes`](Self::find_volumes).
+    fn claim(&self, agent: &mut AgentOffers, placed: &Placed, search: &Result<(), String>) -> Result<Claim, Vec<Shortfall>> {
         let (app, config, random) = (&self.rules, &self.shared.config, self.shared.node.random());
         let mut shortfalls = Vec::new();
         let phase = self.maintenance_phase(agent);
@@ -208,6 +210,10 @@ impl AppActor {
             let hosts: BTreeSet<_> = owners().filter(|one| !one.is_running()).map(Instance::host).take(5).collect();
             let text = format!("its volumes are on {}", Vec::from_iter(hosts).join(", "));
             shortfalls.push(Shortfall::new(Cause::NoCorrespondingReservationFound, text));
+            return Err(shortfalls);
+        }
+        if let Err(why) = search {
+            shortfalls.push(Shortfall::new(Cause::NoCorrespondingReservationFound, why));
             return Err(shortfalls);
         }
         let broken = self.constraints.iter().filter(|constraint| !constraint.allows(&agent.location, placed));

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     model::{Id, Time, app::UnreachableStrategy, checks::check_result},
+    scheduler,
     storage::FAILURE,
 };
 
@@ -36,9 +37,7 @@ impl AppActor {
             self.state.instances.get_mut(id).and_then(|one| Some((one.tasks.iter().position(is_subject)?, one)))
         else {
             if !has_ended(state) && state != TaskState::Unreachable {
-                tracing::info!(task = %status.task_id, "killing a task that has been replaced");
-                self.effects.push(Effect::Kill(status.task_id.clone()));
-                self.on_stray_task(id, state);
+                self.on_stray_task(id, status);
             }
             return;
         };
@@ -83,14 +82,15 @@ impl AppActor {
     }
 
     /// After a restore, a task can run on volumes that the stored state does not know yet, or not at all.
-    fn on_stray_task(&mut self, id: &str, state: TaskState) {
-        match self.state.instances.get_mut(id).and_then(|instance| instance.reservation.as_mut()) {
-            Some(ownership) if state == TaskState::Running => {
-                ownership.confirm();
-                self.dirty.insert(id.to_owned());
-            }
-            None if self.rules.is_resident() => self.effects.push(Effect::Sweep),
-            _ => {}
+    fn on_stray_task(&mut self, id: &str, status: &TaskStatus) {
+        let Some(instance) = self.state.instances.get_mut(id) else {
+            return self.effects.push(Effect::Tell(scheduler::Message::UnknownTask(status.task_id.clone())));
+        };
+        tracing::info!(task = %status.task_id, "killing a task that has been replaced");
+        self.effects.push(Effect::Kill(status.task_id.clone()));
+        if let Some(ownership) = instance.reservation.as_mut().filter(|_| status.state == TaskState::Running) {
+            ownership.confirm();
+            self.dirty.insert(id.to_owned());
         }
     }
 

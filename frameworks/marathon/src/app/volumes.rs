@@ -15,15 +15,18 @@ use mesos_protocol::{
 use serde_json::json;
 
 use super::{
-    AppActor,
+    AppActor, Effect,
     instance::{Instance, Task, has_ended},
     launch::Launch,
     placement::{Claim, fill_ports, needs},
 };
-use crate::model::{
-    App,
-    container::{DiskKind, Persistent},
-    uuid,
+use crate::{
+    model::{
+        App,
+        container::{DiskKind, Persistent},
+        uuid,
+    },
+    scheduler::{self, offers},
 };
 
 pub(crate) const LABELS: LabelKeys = LabelKeys::new("marathon_framework_id", "marathon_task_id");
@@ -141,7 +144,7 @@ impl AppActor {
     }
 
     /// Makes an unknown reservation a stopped instance, or says why it does not fit the app.
-    pub(super) fn adopt(&mut self, Unknown { reserved, offer, .. }: Unknown) -> Result<(), String> {
+    pub(super) fn adopt(&mut self, Unknown { reserved, offer, tasks, .. }: Unknown) -> Result<(), String> {
         if self.state.instances.contains_key(&reserved.owner) {
             return Ok(());
         }
@@ -163,11 +166,13 @@ impl AppActor {
             format!("{} needs more than its reservation of {}", self.id, reserved.resources.to_unreserved())
         })?;
         let agent = AgentOffers::from(offer);
+        // The next task's id must differ from that of the running one.
+        let attempt = tasks.iter().filter_map(|task| task.as_str().rsplit('.').next()?.parse().ok()).max();
         let launch = Launch {
             config: &self.shared.config,
             definition: &definition,
             agent: &agent,
-            attempt: 1,
+            attempt: attempt.unwrap_or(1),
             now: self.shared.now(),
         };
         let (mut instance, _) = launch.build(claim).map_err(|error| error.to_string())?;
@@ -175,7 +180,49 @@ impl AppActor {
         tracing::info!(instance = %instance.id, "adopted the volumes of an unknown instance");
         self.dirty.insert(instance.id.clone());
         self.state.instances.insert(instance.id.clone(), instance);
+        self.effects.extend(tasks.into_iter().map(Effect::Kill));
         self.announced = false;
+        Ok(())
+    }
+
+    /// Adopts the app's unknown volumes for the instances that lack any. The error says why no new ones may be created yet.
+    pub(super) fn find_volumes(&mut self) -> Result<(), String> {
+        if !self.rules.is_resident() {
+            return Ok(());
+        }
+        let owners = self.state.instances.values().filter(|one| one.keeps_its_place()).count();
+        let lacking = (self.rules.instances as usize).saturating_sub(owners);
+        if lacking == 0 {
+            self.listing = None;
+            return Ok(());
+        }
+        let shared = self.shared.clone();
+        let mut volumes = shared.volumes.lock();
+        let ticket = *self.listing.get_or_insert_with(|| volumes.inventory.request());
+        if !volumes.inventory.is_complete(ticket) {
+            self.effects.push(Effect::Tell(scheduler::Message::ListVolumes(Some(self.id.clone()))));
+            return Err("waiting for the master to list the existing volumes".to_owned());
+        }
+        let prefix = self.id.instance_prefix();
+        let role = self.rules.effective_role(&shared.config);
+        let listed = volumes.ownerless.range(prefix.clone()..).take_while(|(id, _)| id.starts_with(&prefix));
+        let mut found = Vec::from_iter(listed.map(|(_, unknown)| unknown.clone()));
+        found.retain(|unknown| unknown.offer.role == role && !self.state.instances.contains_key(&unknown.reserved.owner));
+        found.sort_by_key(|unknown| unknown.tasks.is_empty());
+        for unknown in found.into_iter().take(lacking) {
+            let instance = unknown.reserved.owner.clone();
+            let size = unknown.reserved.volume_size();
+            let wanted: f64 = self.rules.persistent_volumes().map(|(_, volume)| Scalar::from(volume.size).as_f64()).sum();
+            let adopted =
+                if size < wanted { Err(format!("they have {size} MiB, not {wanted}")) } else { self.adopt(unknown) };
+            adopted.map_err(|why| {
+                let advice = format!("run `mesos app remove {} --keep-data`, and deploy it as it was", self.id);
+                format!("it cannot use its volumes of {instance}: {why}; {advice}")
+            })?;
+            self.balance_volumes();
+            volumes.ownerless.remove(&instance);
+            self.effects.push(Effect::Tell(scheduler::Message::Queue(offers::Message::Resolved(instance))));
+        }
         Ok(())
     }
 }

@@ -26,6 +26,7 @@ pub(crate) struct Edit {
     generation: Option<Time>,
     /// Marks a rollback to this version.
     pub(crate) restores: Option<Time>,
+    pub(crate) author: Option<String>,
     restart: bool,
     victims: Vec<String>,
 }
@@ -147,6 +148,10 @@ impl Catalog {
         }
         let same_config = self.versions(id).find(|old| !edit.restart && old.spec.with_instances(spec.instances()) == spec);
         let generation = edit.generation.or(same_config.map(|old| old.generation)).unwrap_or(version);
+        let author = match same_config.or(current.as_ref().filter(|_| edit.restart)) {
+            Some(old) => old.author.clone(),
+            None => edit.author,
+        };
         let mut new = Definition {
             id: id.clone(),
             version,
@@ -155,6 +160,7 @@ impl Catalog {
             action: Action::Start,
             victims: edit.victims,
             restores: edit.restores,
+            author,
             spec,
         };
         if let Some(old) = current {

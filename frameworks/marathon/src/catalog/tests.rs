@@ -126,3 +126,22 @@ fn stored_rollback_is_not_undone() {
         assert_eq!(catalog.rollback_target(definition), target);
     }
 }
+
+#[test]
+fn one_group_leaves_bytes_for_the_others() {
+    let catalog = &mut Catalog::new(Head::default(), 100..200);
+    let mut fill = |group: &str| {
+        for number in 0.. {
+            let mut next = catalog.clone();
+            apply(&mut next, json!({ format!("{group}/{number}"): { "cmd": "x".repeat(200_000), "ports": [] } })).unwrap();
+            match next.check_share(catalog, &id(group), None, |_| true) {
+                Ok(()) => *catalog = next,
+                Err(refusal) => return (number, format!("{refusal:?}")),
+            }
+        }
+        unreachable!()
+    };
+    let (first, refusal) = fill("eng");
+    assert!(refusal.contains("/eng holds") && refusal.contains("such as /eng/"), "{refusal}");
+    assert!(fill("ops").0 >= first / 10, "{first}");
+}

@@ -60,6 +60,7 @@ impl Registry {
         let view = rights.view(&self.state.catalog);
         let prepared = edit(&view, &rights).and_then(|mut edits| {
             view.resolve_dependencies(&mut edits);
+            edits.values_mut().for_each(|edit| edit.author.clone_from(&rights.user));
             self.prepare(edits, &rights, force || dry_run, timeout_seconds)
         });
         match prepared {

@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use libprocess::prelude::*;
 use mesos_framework::{
     offers::{AgentOffers, RoleChange, Work},
-    volumes::Reserved,
+    volumes::{Reserved, Unknown},
 };
 use mesos_protocol::prelude::{Filters, Offer, OfferId, Operation, Role};
 
@@ -125,12 +125,16 @@ impl Scheduler {
                 self.queue.sweeping = false;
                 ctx.after(SWEEP_INTERVAL, Key("sweep"), Queue(Message::Sweep));
                 self.unknown_volumes.expire(self.shared.node.clock().since_epoch().saturating_sub(2 * SWEEP_INTERVAL));
+                // Volumes that tasks use are not offered, and would expire.
+                self.shared.volumes.lock().inventory.request();
+                self.list_volumes(ctx);
                 let shared = self.shared.clone();
                 ctx.pipe(async move { volumes::prune_requests(&shared).await }, |()| Queue(Message::RequestsPruned));
             }
             Message::RetryRoles | Message::RequestsPruned => {}
             Message::Resolved(instance) => {
                 self.unknown_volumes.remove(&instance);
+                self.shared.volumes.lock().ownerless.remove(&instance);
                 return self.on_queue(Message::Sweep, ctx);
             }
         }
@@ -185,9 +189,9 @@ impl Scheduler {
 
     fn on_batch_done(&mut self, Batch { unused, satisfied, unknown, incomplete }: Batch, ctx: &mut Context<Self>) {
         for (reserved, offer) in unknown {
-            let instance = reserved.owner.clone();
-            if self.unknown_volumes.insert(reserved, &offer, self.shared.node.clock().since_epoch()) {
-                tracing::warn!(%instance, host = %offer.hostname, "keeping the volumes of an unknown instance; see `mesos app volumes`");
+            if self.note_unknown(Unknown::offered(reserved, &offer, self.shared.node.clock().since_epoch())) {
+                self.shared.volumes.lock().inventory.request();
+                self.list_volumes(ctx);
             }
         }
         let queue = &mut self.queue;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use libprocess::AskError;
 use mesos_framework::{
     offers::AgentOffers,
     volumes::{Reserved, requests},
@@ -23,16 +24,19 @@ pub(super) struct Ownerless {
     pub(super) unknown: Vec<Reserved>,
 }
 
+/// An app disowns an instance only after it has stored the request to destroy its volumes, if there is one.
+pub(super) async fn is_owned(apps: &Apps, instance: &str, timeout: Duration) -> Result<bool, AskError> {
+    match Id::of_task(instance).and_then(|(id, _)| apps.get(&id)) {
+        Some(app) => app.ask(|reply| app::Message::Owns(instance.to_owned(), reply), timeout).await,
+        None => Ok(false),
+    }
+}
+
 /// A reservation is left for a later offer if its app or the store does not reply.
 pub(super) async fn find_ownerless(shared: &Shared, apps: &Apps, agent: &AgentOffers, timeout: Duration) -> Ownerless {
     let mut ownerless = Ownerless::default();
     for (instance, reserved) in LABELS.offered(agent.available.resources()) {
-        // An app disowns an instance only after it has stored the request to destroy its volumes, if there is one.
-        let is_owned = match Id::of_task(&instance).and_then(|(id, _)| apps.get(&id)) {
-            Some(app) => app.ask(|reply| app::Message::Owns(instance.clone(), reply), timeout).await.unwrap_or(true),
-            None => false,
-        };
-        if is_owned {
+        if is_owned(apps, &instance, timeout).await.unwrap_or(true) {
             continue;
         }
         match requests::apply(&shared.store, &reserved, shared.node.clock().since_epoch()).await {

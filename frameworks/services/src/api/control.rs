@@ -3,7 +3,7 @@
 use mesos_driver::access::Action;
 use mesos_framework::prelude::*;
 
-use super::{checks::check_unused, conflict, find, find_to_change, up::INSTANCE_BYTES};
+use super::{checks::check_unused, conflict, find, find_to_change, shares};
 use crate::{
     Services,
     deployment::Phase,
@@ -58,9 +58,11 @@ pub(super) fn change_service(
         return Err(ApiError::not_found(format!("the stack {stack_name} has no service {name:.60?}{advice}")));
     }
     let group = format!("{stack_name}.{name}");
+    if action == "scale" {
+        return scale(services, call, &group, step);
+    }
     let service = services.change(&group).ok_or_else(|| call.no_route())?;
     match action {
-        "scale" => scale(service, call.json()?, step),
         "replace" => replace(service, call, step),
         "restart" => {
             let request = if call.request.body.is_empty() { RestartRequest::default() } else { call.json()? };
@@ -84,7 +86,9 @@ fn check_index(service: &Service, index: u32) -> Result<u32, ApiError> {
     is_active.then_some(index).ok_or_else(|| ApiError::not_found(unknown()))
 }
 
-fn scale(service: &mut Service, ScaleRequest { instances, force }: ScaleRequest, step: &mut Step) -> Result<(), ApiError> {
+fn scale(services: &mut Services, call: &Call<'_>, group: &str, step: &mut Step) -> Result<(), ApiError> {
+    let ScaleRequest { instances, force } = call.json()?;
+    let service = services.service(group).ok_or_else(|| call.no_route())?;
     if service.spec.service.autoscale.is_some() {
         return Err(conflict("the service scales by itself; change min and max in its autoscale"));
     }
@@ -92,7 +96,9 @@ fn scale(service: &mut Service, ScaleRequest { instances, force }: ScaleRequest,
     if instances > max {
         return Err(ApiError::bad_request(format!("instances: at most {max} are allowed")));
     }
-    step.check_capacity(instances.saturating_sub(service.state.count) as usize * INSTANCE_BYTES)?;
+    let bytes = instances.saturating_sub(service.state.count) as usize * shares::INSTANCE_BYTES;
+    shares::check_bytes(services, call, &service.spec.stack.role, bytes, step)?;
+    let service = services.change(group).ok_or_else(|| call.no_route())?;
     service.change(step, |state| (state.count, state.skips_leaving) = (instances, force));
     Ok(())
 }
@@ -107,7 +113,24 @@ fn replace(service: &mut Service, call: &Call<'_>, step: &mut Step) -> Result<()
     }
     if destroy_data {
         check_may_destroy(call, &service.spec.stack.role, step)?;
+    } else if may_have_only_copy(service, index) {
+        return Err(conflict(format!(
+            "no other instance has been ready, so instance {index} may have the only copy of the data; bring its host back, \
+             wait until another instance is ready, or add --destroy-data to start empty"
+        )));
     }
     service.replicas.replace(index, destroy_data, step);
+    service.release_lost_volumes(index, step);
+    if service.state.missing.contains(&index) {
+        service.replicas.replace_unknown(index, service.spec.port_numbers().len(), step);
+        service.change(step, |state| _ = state.missing.remove(&index));
+    }
     Ok(())
+}
+
+/// An instance with another volume gets the data from the other instances, so one of those must have been ready.
+pub(super) fn may_have_only_copy(service: &Service, index: u32) -> bool {
+    let in_service = || service.replicas.all().range(..service.wanted());
+    let has_data = in_service().any(|(own, replica)| *own == index && replica.may_have_data());
+    has_data && in_service().all(|(other, replica)| *other == index || replica.is_new)
 }

@@ -6,23 +6,20 @@ use mesos_driver::{
     access::{Caller, Workload},
     json,
 };
-use mesos_framework::prelude::*;
+use mesos_framework::{prelude::*, table};
 use sha2::{Digest, Sha256};
 
-use super::{checks, conflict, find, find_to_change, preview};
+use super::{checks, conflict, find, find_to_change, preview, shares};
 use crate::{
     Services,
     deployment::{Deployment, Phase},
     model::{Plan, RollbackRequest, UpRequest},
+    recovery,
     revision::{Identity, Record, Revision},
     scheduler::default_role,
     stack::{Options, StackFile, check_name},
     storage,
 };
-
-const MAX_STACKS: usize = 2000;
-/// An estimate of what is stored for an instance and its task.
-pub(super) const INSTANCE_BYTES: usize = 2048;
 
 /// The lenient reader drops nulls, which here restore the defaults of options.
 pub(super) fn read_request(call: &Call<'_>) -> Result<UpRequest, ApiError> {
@@ -70,8 +67,10 @@ pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, s
     let mut next = Revision::new(&identity, number, record).map_err(ApiError::bad_request)?;
     assign_versions(stack, &mut next, number);
     checks::check(services, call, stack, &next)?;
-    check_capacity(stack, &next, &request.options, step)?;
-    let plan = plan(stack, &next, number, &request.options);
+    let revision_bytes = if is_same { 0 } else { table::size(&next.record) };
+    let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
+    shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;
+    let plan = plan(stack, &next, number, &request.options, step);
     if request.dry_run {
         let preview = preview::of(stack, &next, &request.options, plan.changes.clone());
         return Ok(Plan { preview: Some(preview), ..plan });
@@ -106,7 +105,7 @@ pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, st
         ApiError::not_found(format!("the stack has only the revisions {:?}", Vec::from_iter(stack.revisions.keys())))
     })?;
     checks::check(services, call, stack, next)?;
-    let plan = plan(stack, next, number, &Options::new());
+    let plan = plan(stack, next, number, &Options::new(), step);
 
     let stack = find_to_change(services, call, name)?;
     stack.state.failure = None;
@@ -147,9 +146,10 @@ fn identity(
     let (approver, user) = (call.approver, request.user.clone().or(file.user.clone()));
     let role = request.role.as_ref().or(file.role.as_ref()).map(Role::new).transpose();
     let role = role.map_err(|error| ApiError::bad_request(format!("role: {error}")))?;
+    let taken = || conflict(format!("the name {name} is taken; choose another with --name"));
     if let Some(stack) = services.stacks.get(name) {
         if !approver.sees_workload(&stack.workload()) {
-            return Err(conflict(format!("the name {name} is taken; choose another with --name")));
+            return Err(taken());
         }
         approver.check_workload(&stack.workload())?;
         let own = &stack.state.identity;
@@ -161,9 +161,6 @@ fn identity(
         }
         return Ok(own.clone());
     }
-    if services.stacks.len() >= MAX_STACKS {
-        return Err(ApiError::new(507, format!("there are {MAX_STACKS} stacks already; remove one")));
-    }
     let configured = default_role(step);
     let role = role.or_else(|| approver.default_role(&configured)).unwrap_or(configured);
     if role.is_any() {
@@ -172,22 +169,21 @@ fn identity(
     let own_user = step.settings().user.clone().unwrap_or_default();
     let user = user.or_else(|| approver.default_user(&role, &own_user)).unwrap_or(own_user);
     approver.check_workload(&Workload::new(&role, &user))?;
-    if !approver.serves_all_roles() {
-        check_share(services, call, role.top_level())?;
+    shares::check_new_stack(services, call, &role)?;
+    // A stack that a restore has lost keeps its name, which it needs to find its volumes.
+    let lost = recovery::lost_volumes(name, step);
+    if lost.iter().all(|volume| volume.offer.role != role)
+        && let Some(other) = lost.first().map(|volume| &volume.offer.role)
+    {
+        if !approver.sees_role(other) {
+            return Err(taken());
+        }
+        return Err(conflict(format!(
+            "a stack {name} has left volumes in the role {other}; add --role {other} to use them, or choose another name"
+        )));
     }
     let id = format!("{:.32}", format!("{:x}", Sha256::digest(step.new_id())));
-    Ok(Arc::new(Identity { name: name.to_owned(), id, role, user }))
-}
-
-/// Checks that one more stack leaves room for those of other teams.
-fn check_share(services: &Services, call: &Call<'_>, team: &str) -> Result<(), ApiError> {
-    let held = || {
-        let stacks = services.stacks.iter().filter(|(_, stack)| stack.state.identity.role.top_level() == team);
-        stacks.map(|(name, stack)| (call.approver.sees_workload(&stack.workload()).then_some(name), 1)).collect()
-    };
-    let stacks =
-        mesos_driver::access::Capacity { unit: "stacks", limit: MAX_STACKS, used: services.stacks.len(), requested: 1 };
-    stacks.check_share(format_args!("role {team}"), held).map_err(|why| ApiError::new(507, why))
+    Ok(Arc::new(Identity { name: name.to_owned(), id, role, user, has_only_labelled_volumes: true }))
 }
 
 /// A service keeps the version of a revision that describes the same tasks, so that those keep running.
@@ -200,15 +196,15 @@ fn assign_versions(stack: &Deployment, next: &mut Revision, number: u64) {
     }
 }
 
-fn check_capacity(stack: &Deployment, next: &Revision, set: &Options, step: &Step) -> Result<(), ApiError> {
+fn added_instances(stack: &Deployment, next: &Revision, set: &Options) -> usize {
     let added = |name: &String| {
         let running = stack.services.get(name).map_or(0, |service| service.wanted());
         stack.count_after(name, next, set).saturating_sub(running) as usize
     };
-    step.check_capacity(next.services.keys().map(added).sum::<usize>() * INSTANCE_BYTES)
+    next.services.keys().map(added).sum()
 }
 
-fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options) -> Plan {
+fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &Step) -> Plan {
     let current = stack.revisions.get(&stack.state.revision);
     let mut changes = current.map(|current| option_changes(&current.options, &next.options)).unwrap_or_default();
     for (name, spec) in &next.services {
@@ -218,6 +214,9 @@ fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options) -> Plan
             let kept = stack.services.get(name).map_or(0, |service| service.replicas.all().range(..count).count());
             let volumes = if kept > 0 { format!(", {kept} on their kept volumes") } else { String::new() };
             changes.push(format!("start {name} with {count} {instances}{volumes}"));
+            if kept == 0 && recovery::lost_volumes(&spec.group(), step).iter().any(|one| one.offer.role == spec.stack.role) {
+                changes.push(format!("use the volumes that {name} had before the restore, and restart the tasks on them"));
+            }
             continue;
         };
         if count != running.state.count {

@@ -107,6 +107,9 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
 }
 
 fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Option<String> {
+    if let Some(message) = service.search.messages.get(&index) {
+        return Some(message.clone());
+    }
     let Some(run) = &replica.run else {
         let owner = service.replicas.owner(index);
         let waiting = step.why_waiting(&owner).or((step.wanted(&owner) > 0).then_some("waiting for offers"));

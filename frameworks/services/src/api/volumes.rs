@@ -1,17 +1,15 @@
 //! Lists, adopts and destroys volumes.
 
 use mesos_driver::access::Workload;
-use mesos_framework::{prelude::*, volumes::Unknown};
-use mesos_protocol::resources::Name;
+use mesos_framework::{prelude::*, replicas::Replicas, volumes::Unknown};
+use serde_json::{Value, json};
 
-use super::{conflict, control::check_may_destroy, find_to_change, visible};
-use crate::{Services, model::VolumeView};
-
-/// The stack, the service and the index that a volume was made for.
-fn parse(id: &str) -> Option<(&str, &str, u32)> {
-    let [stack, service, index, _] = id.split('.').collect::<Vec<_>>()[..] else { return None };
-    Some((stack, service, index.parse().ok()?))
-}
+use super::{
+    conflict,
+    control::{check_may_destroy, may_have_only_copy},
+    find_to_change, visible,
+};
+use crate::{Services, deployment::Phase, model::VolumeView, recovery::parse};
 
 /// Whose data an unknown volume holds is not known. It is that of its stack if that exists, and otherwise of any user.
 fn workload<'a>(services: &'a Services, unknown: &'a Unknown) -> Workload<'a> {
@@ -24,9 +22,7 @@ fn find_unknown(services: &Services, call: &Call<'_>, id: &str, step: &Step) -> 
     let unknown = step.unknown_volumes().into_iter().find(|unknown| unknown.reserved.owner == id);
     let unknown = unknown.filter(|unknown| call.approver.sees_workload(&workload(services, unknown)));
     let why = || format!("there is no unknown volume {id:.100?}; `mesos service volumes` lists the volumes");
-    let unknown = unknown.ok_or_else(|| ApiError::not_found(why()))?;
-    call.approver.check_workload(&workload(services, &unknown))?;
-    Ok(unknown)
+    unknown.ok_or_else(|| ApiError::not_found(why()))
 }
 
 pub(super) fn list(services: &Services, call: &Call<'_>, step: &Step) -> Vec<VolumeView> {
@@ -52,18 +48,45 @@ pub(super) fn list(services: &Services, call: &Call<'_>, step: &Step) -> Vec<Vol
             role: unknown.offer.role.to_string(),
             hostname: unknown.offer.hostname.clone(),
             agent: unknown.offer.agent_id.clone(),
-            size: unknown.reserved.resources.persistent_volumes().scalar(&Name::DISK).map_or(0.0, |size| size.as_f64()),
+            size: unknown.reserved.volume_size(),
         });
     }
     volumes
 }
 
+/// The visible lost volumes, each with what to do about it.
+pub(super) fn lost(services: &Services, call: &Call<'_>, step: &Step) -> Vec<Value> {
+    let describe = |volume: &Unknown| {
+        let id = &volume.reserved.owner;
+        let name = parse(id).map_or("", |(stack, ..)| stack);
+        let advice = match services.stacks.get(name) {
+            None => format!("install or start the stack {name} again, with the options that it had"),
+            Some(stack) if stack.state.identity.role != volume.offer.role => {
+                format!("another role now has the name {name}; ask an administrator to free it, and start the stack again")
+            }
+            Some(_) => format!("run `mesos service volumes adopt {id}`"),
+        };
+        json!({ "id": id, "tasks": volume.tasks, "advice": advice })
+    };
+    let mut volumes = step.lost_volumes("");
+    volumes.retain(|volume| volume.reserved.framework_id == volume.offer.framework_id.as_str());
+    volumes.iter().filter(|volume| call.approver.sees_workload(&workload(services, volume))).map(describe).collect()
+}
+
 pub(super) fn adopt(services: &mut Services, call: &Call<'_>, id: &str, step: &mut Step) -> Result<(), ApiError> {
+    if let Some((stack, name, index)) = parse(id).filter(|_| owned(services, call, id, step).is_some()) {
+        find_to_change(services, call, stack)?;
+        if let Some(service) = services.change(&format!("{stack}.{name}")) {
+            service.release_lost_volumes(index, step);
+        }
+        return Ok(());
+    }
     let unknown = find_unknown(services, call, id, step)?;
     let (stack, name, index) = parse(id).ok_or_else(|| conflict("the volume's id names no instance"))?;
     let group = format!("{stack}.{name}");
     let role = &unknown.offer.role;
-    let missing = || conflict(format!("there is no service {group} with a volume in the role {role}; start it first"));
+    let advice = "install or start its stack with the options that it had";
+    let missing = || conflict(format!("there is no service {group} with a volume in the role {role}; {advice}"));
     let fits = |service: &crate::service::Service| service.spec.service.volume.is_some() && service.spec.stack.role == *role;
     if !services.service(&group).is_some_and(fits) {
         return Err(missing());
@@ -71,17 +94,49 @@ pub(super) fn adopt(services: &mut Services, call: &Call<'_>, id: &str, step: &m
     if unknown.reserved.volume_ids().is_empty() {
         return Err(conflict("the reservation has no volume; destroy it instead"));
     }
-    let service = services.change(&group).ok_or_else(missing)?;
-    let adopted = service.replicas.adopt(index, &unknown, &service.spec.port_numbers(), step);
-    adopted.map_err(|why| conflict(format!("cannot adopt the volume: {why}")))
+    let refusal = |why| conflict(format!("cannot adopt the volume: {why}"));
+    let deployment = find_to_change(services, call, stack)?;
+    if deployment.state.phase == Phase::Destroying {
+        return Err(conflict(format!("the stack {stack} is being destroyed; wait until it is gone")));
+    }
+    if !deployment.state.identity.matches(&unknown) {
+        if !deployment.is_down() || deployment.services.values().any(|service| service.replicas.has_tasks()) {
+            return Err(conflict(format!(
+                "the volume is from another stack with this name, so the running instances would overwrite its data. Run \
+                 `mesos service down {stack} --wait`, adopt it again, and run `mesos service up --name {stack}`"
+            )));
+        }
+        Replicas::ports_of(&unknown, &deployment.services[name].spec.port_numbers()).map_err(refusal)?;
+        deployment.switch_to_data_of(&unknown, step);
+        services.on_stack_changed(stack);
+    } else if !deployment.is_down()
+        && !step.is_lost(&unknown)
+        && unknown.reserved.data_set().is_some()
+        && may_have_only_copy(&deployment.services[name], index)
+    {
+        return Err(conflict(format!(
+            "no other instance has been ready, so instance {index} may have the only copy of the newer data; to go back to the \
+             older data, run `mesos service down {stack} --wait` first"
+        )));
+    }
+    services.change(&group).ok_or_else(missing)?.adopt(index, &unknown, step).map_err(refusal)
+}
+
+/// A visible volume that an instance owns.
+fn owned(services: &Services, call: &Call<'_>, id: &str, step: &Step) -> Option<VolumeView> {
+    list(services, call, step).into_iter().find(|volume| volume.id == id && volume.state != "unknown")
 }
 
 pub(super) fn destroy(services: &mut Services, call: &Call<'_>, id: &str, step: &mut Step) -> Result<(), ApiError> {
-    let owner = list(services, call, step).into_iter().find(|volume| volume.id == id && volume.state != "unknown");
-    let Some((volume, (stack, name, index))) = owner.zip(parse(id)) else {
+    let Some((volume, (stack, name, index))) = owned(services, call, id, step).zip(parse(id)) else {
         let unknown = find_unknown(services, call, id, step)?;
+        call.approver.check_workload(&workload(services, &unknown))?;
         check_may_destroy(call, &unknown.offer.role, step)?;
         step.destroy_volume(id, &unknown.offer.role);
+        // An instance may have been waiting for this decision.
+        if let Some((stack, name, _)) = parse(id) {
+            services.change(&format!("{stack}.{name}"));
+        }
         return Ok(());
     };
     check_may_destroy(call, &find_to_change(services, call, stack)?.state.identity.role, step)?;

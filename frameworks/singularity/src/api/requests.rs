@@ -1,6 +1,6 @@
 //! `/requests` and `/deploys`.
 
-use mesos_framework::prelude::*;
+use mesos_framework::{prelude::*, table};
 use serde_json::{Value, json};
 
 use super::{Reply, by, find, find_to_change, number, unsupported, visible};
@@ -9,7 +9,7 @@ use crate::{
     entry::{Entry, ExpiringKind, Scope, State},
     journal::EventType,
     model::{Action, DeployUpdate, NewDeploy, Request, RunNow, conflict, ensure, now, read},
-    views,
+    storage, views,
 };
 
 pub(super) fn respond(scheduler: &mut Singularity, call: &Call<'_>, path: &[&str], step: &mut Step) -> Reply {
@@ -88,6 +88,16 @@ fn list(scheduler: &Singularity, call: &Call<'_>, path: &[&str], step: &Step) ->
     Ok(entries.map(|entry| views::parent(entry, is_full, step)).collect())
 }
 
+/// Checks that the body of a call, once stored for a role, leaves room for other teams.
+fn check_share(scheduler: &Singularity, call: &Call<'_>, role: &Role, step: &Step) -> Result<(), ApiError> {
+    let held = || {
+        let entries = scheduler.entries.values().filter(|entry| entry.record.scope.role.top_level() == role.top_level());
+        let size = |entry: &Entry| storage::size(entry.id(), step) + entry.replicas.stored_size(step);
+        entries.map(|entry| (entry.is_visible(call.approver).then_some(entry.id()), size(entry))).collect()
+    };
+    step.check_share(call.approver, role, call.request.body.len(), held)
+}
+
 /// Creates or updates a request, and returns its id.
 fn put(scheduler: &mut Singularity, call: &Call<'_>, mut request: Request, step: &mut Step) -> Result<String, ApiError> {
     request.validate(now(step))?;
@@ -95,6 +105,9 @@ fn put(scheduler: &mut Singularity, call: &Call<'_>, mut request: Request, step:
     if let Some(existing) = scheduler.entries.get(&id) {
         if !existing.is_visible(call.approver) {
             return Err(conflict(format!("the id {id} is in use; choose another")));
+        }
+        if table::size(&request) > table::size(&existing.record.definition) {
+            check_share(scheduler, call, &existing.record.scope.role, step)?;
         }
         let (entry, shared) = find_to_change(scheduler, call, &id)?;
         return entry.update(request, &by, shared, step).map(|()| id);
@@ -107,6 +120,7 @@ fn put(scheduler: &mut Singularity, call: &Call<'_>, mut request: Request, step:
     let configured = settings.user.clone().unwrap_or_default();
     let scope = Scope { user: call.approver.default_user(&role, &configured).unwrap_or(configured), role };
     call.approver.check_workload(&scope.workload())?;
+    check_share(scheduler, call, &scope.role, step)?;
     let mut entry = Entry::create(request, scope, step)?;
     entry.note(EventType::Created, &by, &mut scheduler.shared, step);
     scheduler.entries.insert(id.clone(), entry);
@@ -143,6 +157,7 @@ fn act(scheduler: &mut Singularity, call: &Call<'_>, id: &str, verb: &str, step:
 
 fn run(scheduler: &mut Singularity, call: &Call<'_>, id: &str, step: &mut Step) -> Reply {
     let body: RunNow = read(&call.request.body)?;
+    check_share(scheduler, call, &find(scheduler, call, id)?.record.scope.role, step)?;
     let (entry, shared) = find_to_change(scheduler, call, id)?;
     if let Some(deploy) = entry.active_deploy() {
         entry.check_deploy(deploy, body.run_as_user_override.as_deref(), call.approver)?;
@@ -177,6 +192,7 @@ pub(super) fn respond_for_deploys(scheduler: &mut Singularity, call: &Call<'_>, 
 fn deploy(scheduler: &mut Singularity, call: &Call<'_>, mut new: NewDeploy, step: &mut Step) -> Result<String, ApiError> {
     let id = new.deploy.request_id.clone();
     ensure(!id.is_empty(), r#"deploy: it needs a requestId; send {"deploy": {"requestId": …}}"#)?;
+    check_share(scheduler, call, &find(scheduler, call, &id)?.record.scope.role, step)?;
     let (entry, shared) = find_to_change(scheduler, call, &id)?;
     if let Some(request) = &mut new.updated_request {
         request.validate(now(step))?;

@@ -96,6 +96,23 @@ impl Entry {
         Ok(())
     }
 
+    /// Whether a user made its active or pending deploy, and that can still have tasks.
+    pub(crate) fn runs_work_of(&self, user: &str) -> bool {
+        let record = &self.record;
+        let mut markers = record.active.iter().chain(record.pending.iter().map(|pending| &pending.marker));
+        let may_resume =
+            record.keeps_tasks || record.pending.is_some() || record.expiring.contains_key(&ExpiringKind::Pause);
+        let is_stopped = record.state == State::Deleting || (record.state == State::Paused && !may_resume);
+        !is_stopped && markers.any(|marker| marker.by.user.as_deref() == Some(user))
+    }
+
+    /// Pauses it without an expiry, and kills its tasks.
+    pub(crate) fn pause_for_good(&mut self, shared: &mut Shared, step: &mut Step) {
+        let by = By::system("an administrator stopped the workloads of its user");
+        self.record.expiring.remove(&ExpiringKind::Pause);
+        self.suspend(&Action::default(), &by, shared, step);
+    }
+
     pub(super) fn suspend(&mut self, action: &Action, by: &By, shared: &mut Shared, step: &mut Step) {
         let message = "the request was paused".to_owned();
         self.fail_deploy(DeployState::Canceled, FailureReason::DeployCancelled, message, shared, step);

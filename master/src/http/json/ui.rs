@@ -1,6 +1,7 @@
 //! Pages of the legacy endpoints' objects, with the names and states that the web UI shows.
 
 mod attention;
+mod reservations;
 mod volumes;
 
 use std::cmp::Ordering;
@@ -39,6 +40,7 @@ pub(super) fn render(renderer: Renderer<'_>, process: &Process, snapshot: &Snaps
         Page::Attention(minutes) => listing.page(attention::rows(renderer, Duration::from_mins(*minutes))),
         Page::Volumes => listing.page(volumes::rows(view)),
         Page::Capacity => view.agents.values().filter_map(|agent| renderer.capacity(agent, process)).collect(),
+        Page::Reservations(wanted) => reservations::page(wanted, query.framework.as_deref(), process, snapshot),
         Page::Map => renderer.map(listing),
         Page::Agents(filter) => {
             let registered = select(&view.agents, agent_id)

@@ -29,23 +29,35 @@ impl Marathon {
 
     /// Waits until this many instances run and are ready, and returns them.
     async fn stable(&self, count: usize) -> Instances {
-        let agrees = |why: &Value| {
+        self.stable_beside(count, &Instances::new()).await
+    }
+
+    /// Like `stable`, while any of the `unknown` instances may run too.
+    async fn stable_beside(&self, count: usize, unknown: &Instances) -> Instances {
+        let ready = |why: &Value| -> Instances {
             let tasks = why["tasks"].as_array().unwrap().iter().filter(|task| task["state"] == "TASK_RUNNING");
-            let ready: Instances = tasks.map(|task| instance_of(&text(&task["id"]))).collect();
-            ready.len() == count && why["deployment"].is_null() && ready == self.running_instances()
+            tasks.map(|task| instance_of(&text(&task["id"]))).collect()
         };
-        self.until("why/db", agrees).await;
-        self.running_instances()
+        let agrees = |why: &Value| {
+            let (ready, running) = (ready(why), self.running_instances());
+            let others_are_unknown = ready.is_subset(&running) && (&running - &ready).is_subset(unknown);
+            ready.len() == count && why["deployment"].is_null() && others_are_unknown
+        };
+        ready(&self.until("why/db", agrees).await)
     }
 
     async fn scale(&self, count: usize) -> Instances {
+        self.scale_beside(count, &Instances::new()).await
+    }
+
+    async fn scale_beside(&self, count: usize, unknown: &Instances) -> Instances {
         self.begin("PUT", "apps/db", json!({ "instances": count })).await;
-        self.stable(count).await
+        self.stable_beside(count, unknown).await
     }
 
     /// Scales up. A new instance may be placed on a host that has just gone for good. Marathon cannot know that it holds no
     /// data, and waits until the operator destroys it.
-    async fn grow(&self, count: usize, existing: &Instances) -> Instances {
+    async fn grow(&self, count: usize, existing: &Instances, unknown: &Instances) -> Instances {
         self.begin("PUT", "apps/db", json!({ "instances": count })).await;
         let stranded = |why: &Value| {
             let tasks = why["tasks"].as_array().unwrap().iter().filter(|task| task["state"] == "TASK_UNREACHABLE");
@@ -55,7 +67,7 @@ impl Marathon {
         if let Some(instance) = stranded(&why) {
             assert_eq!(self.call("DELETE", &format!("volumes/{instance}"), Value::Null).await.0, 202);
         }
-        self.stable(count).await
+        self.stable_beside(count, unknown).await
     }
 
     /// Waits until `/v2/volumes` lists this many instances in a state, and returns them.
@@ -89,7 +101,7 @@ impl Marathon {
 }
 
 #[test]
-fn a_restore_keeps_newer_volumes_for_the_operator() {
+fn newer_instances_keep_running_after_a_restore_and_are_found() {
     scenario(1, ROLE, async |m| {
         m.until("info", |info| info["frameworkId"].is_string()).await;
         let before_the_app = m.cluster.backup().await;
@@ -100,28 +112,36 @@ fn a_restore_keeps_newer_volumes_for_the_operator() {
         m.restore(&backup).await;
         assert_eq!(m.listed("unknown", 2).await, newer);
         m.explains("db", "2 unknown instances").await;
-        assert_eq!((m.stable(1).await, m.directories([0]).await), (first.clone(), 3));
+        m.wait(300).await;
+        assert_eq!((m.running_instances(), m.directories([0]).await), (&first | &newer, 3));
 
         let [kept, unwanted] = Vec::from_iter(newer).try_into().unwrap();
         assert_eq!(m.call("POST", &format!("volumes/{kept}/adopt"), Value::Null).await.1["state"], "retired");
-        assert_eq!(m.call("DELETE", &format!("volumes/{unwanted}"), Value::Null).await.0, 202);
+        assert_eq!(m.call("DELETE", &format!("volumes/{unwanted}"), Value::Null).await.0, 409);
+        assert_eq!(m.call("DELETE", &format!("volumes/{unwanted}?force=true"), Value::Null).await.0, 202);
         assert_eq!(m.call("DELETE", &format!("volumes/{}", first.first().unwrap()), Value::Null).await.0, 409);
         assert_eq!(m.call("POST", "volumes/db.instance-none/adopt", Value::Null).await.0, 404);
         let both = m.scale(2).await;
+        m.wait(10).await;
         assert_eq!((&both - &first, m.directories([0]).await), ([kept.clone()].into(), 2));
 
         m.restore(&before_the_app).await;
         assert_eq!(m.listed("unknown", 2).await, both);
-        let adopt = async |m: &Marathon| m.call("POST", &format!("volumes/{kept}/adopt"), Value::Null).await;
-        assert!(text(&adopt(m).await.1["message"]).contains("Deploy it"));
-        let mut too_large = database(0);
+        let adopt = m.call("POST", &format!("volumes/{kept}/adopt"), Value::Null).await;
+        assert!(text(&adopt.1["message"]).contains("Deploy it"));
+        let mut too_large = database(1);
         too_large["cpus"] = 2.into();
-        m.change("PUT", "apps/db", too_large).await;
-        assert!(text(&adopt(m).await.1["message"]).contains("needs more"));
-        m.change("DELETE", "apps/db", Value::Null).await;
-        m.change("PUT", "apps/db", database(0)).await;
-        assert_eq!(adopt(m).await.0, 200);
-        assert_eq!((m.scale(1).await, m.directories([0]).await), ([kept].into(), 2));
+        m.begin("PUT", "apps/db", too_large).await;
+        m.explains("db", "needs more").await;
+        m.change("DELETE", "apps/db?force=true", Value::Null).await;
+        let mut larger_volume = database(1);
+        larger_volume["container"]["volumes"][0]["persistent"]["size"] = 20.into();
+        m.begin("PUT", "apps/db", larger_volume).await;
+        m.explains("db", "they have 10 MiB, not 20").await;
+        m.change("DELETE", "apps/db?force=true", Value::Null).await;
+        assert_eq!(m.running_instances(), both);
+        m.change("PUT", "apps/db", database(2)).await;
+        assert_eq!((m.stable(2).await, m.directories([0]).await), (both, 2));
     });
 }
 
@@ -206,6 +226,13 @@ struct Model {
     larger: Vec<Instances>,
 }
 
+impl Model {
+    /// Those of the existing instances that a restore has made Marathon forget.
+    fn unknown(&self, existing: &Instances) -> Instances {
+        self.larger.iter().fold(existing - &self.running, |unknown, known| &unknown - known)
+    }
+}
+
 #[test]
 fn volumes_survive_any_mix_of_operations() {
     simulate(seeds(100).quick(2).once(), async |sim| {
@@ -220,17 +247,23 @@ fn volumes_survive_any_mix_of_operations() {
             let count = model.running.len();
             let host = random.below(2) as usize;
             let operation = random.below(10);
+            let unknown = model.unknown(&existing);
             match operation {
                 0 if count > 0 => {
-                    let smaller = m.scale(count - 1).await;
+                    let smaller = m.scale_beside(count - 1, &unknown).await;
                     assert!(smaller.is_subset(&model.running));
                     model.larger.push(std::mem::replace(&mut model.running, smaller));
                 }
                 0 | 1 => {
-                    let larger = m.grow(count + 1, &existing).await;
+                    if !unknown.is_empty() {
+                        // A host that has just moved must register before its volumes can be found.
+                        m.wait(10).await;
+                    }
+                    let larger = m.grow(count + 1, &existing, &unknown).await;
+                    let created = usize::from(unknown.is_empty());
                     match model.larger.pop() {
                         Some(before) => assert_eq!(larger, before),
-                        None => assert!(larger.is_superset(&model.running) && (&larger - &existing).len() == 1),
+                        None => assert!(larger.is_superset(&model.running) && (&larger - &existing).len() == created),
                     }
                     existing.extend(larger.iter().cloned());
                     model.running = larger;
@@ -269,7 +302,8 @@ fn volumes_survive_any_mix_of_operations() {
                 }
                 _ => {}
             }
-            assert_eq!(m.stable(model.running.len()).await, model.running, "step {step}, operation {operation}");
+            let running = m.stable_beside(model.running.len(), &model.unknown(&existing)).await;
+            assert_eq!(running, model.running, "step {step}, operation {operation}");
             assert_eq!(m.directories(agents).await, existing.len(), "step {step}, operation {operation}");
         }
         let is_complete = |all: &Value| column(&all["volumes"], "instanceId") == Vec::from_iter(existing.iter().cloned());

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Three instances with volumes, and these further members.
-fn database(members: Value) -> Value {
+pub(super) fn database(members: Value) -> Value {
     let mut db =
         service(json!({"stateful": true, "instances": 3, "volume": 10, "cpus": 1, "placement": {"one_per_agent": true}}));
     db.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
@@ -12,13 +12,13 @@ fn database(members: Value) -> Value {
 
 impl Rig {
     /// The ids of the volumes in a state.
-    async fn volumes(&self, state: &str) -> Vec<String> {
+    pub(super) async fn volumes(&self, state: &str) -> Vec<String> {
         let listing = self.get("volumes").await;
         let volumes = listing["volumes"].as_array().into_iter().flatten().filter(|volume| volume["state"] == state);
         volumes.map(|volume| volume["id"].as_str().unwrap().to_owned()).collect()
     }
 
-    async fn scale(&self, instances: u32) {
+    pub(super) async fn scale(&self, instances: u32) {
         self.post("stacks/app/services/db/scale", json!({"instances": instances})).await;
         self.becomes("ready").await;
     }
@@ -128,28 +128,6 @@ fn instance_never_starts_without_its_volume() {
         rig.pass(secs(90)).await;
         assert!(rig.column("message").await[0].as_str().unwrap().contains("lacks the volume"));
         assert_eq!(rig.starts("db").len(), 1);
-    });
-}
-
-#[test]
-fn restoring_a_backup_destroys_no_volume() {
-    simulate(seeds(10).quick(1), async |sim| {
-        let mut rig = Rig::new(&sim, 3).await;
-        rig.up(database(json!({"instances": 2}))).await;
-        rig.becomes("ready").await;
-        let backup = rig.cluster.backup().await;
-        rig.scale(3).await;
-        let volumes = rig.volumes("used").await;
-
-        for node in [&rig.leader, &rig.standby] {
-            sim.kill(node);
-        }
-        rig.cluster.restore_master(&backup).await;
-        rig.standby = start_scheduler(sim.restart(&rig.standby).await, &rig.cluster).await;
-        rig.cluster.until("the volume is listed", async |_| rig.volumes("unknown").await == volumes[2..]).await;
-        rig.post(&format!("volumes/{}/adopt", volumes[2]), Value::Null).await;
-        rig.scale(3).await;
-        assert_eq!(rig.volumes("used").await, volumes);
     });
 }
 

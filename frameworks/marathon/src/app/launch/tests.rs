@@ -27,6 +27,7 @@ fn launch(body: &Value) -> Operation {
         version: now,
         last_config_change: now,
         restores: None,
+        author: None,
         generation: now,
         action: Action::Start,
         victims: Vec::new(),

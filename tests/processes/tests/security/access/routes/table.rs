@@ -88,6 +88,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/master/ui/sections", Internal),
     ("/master/peer-frameworks", Internal),
     ("/master/capacity", Internal),
+    ("/master/reservations", Internal),
     ("/master/weights", Listing("view_roles")),
     ("/master/offers", Scoped("view_frameworks")),
     ("/master/why", Scoped("view_frameworks")),

@@ -1,0 +1,48 @@
+//! All trusted frameworks, for a command that asks each of them.
+
+use std::net::SocketAddr;
+
+use libprocess::http::{Request, Response};
+use serde::Deserialize;
+
+use super::locate::ROUTE;
+use crate::{
+    failure::Failure,
+    remote::{ANSWER_MAX, Remote},
+};
+
+/// The master's list. It is empty for a master of release 0.2.0.
+#[derive(Default, Deserialize)]
+pub(crate) struct Trusted {
+    pub(crate) frameworks: Vec<Framework>,
+    /// The names of those that may subscribe again.
+    pub(crate) disconnected: Vec<String>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Framework {
+    pub(crate) name: String,
+    /// Which program it is.
+    pub(crate) kind: Option<String>,
+    address: SocketAddr,
+}
+
+impl Trusted {
+    pub(crate) async fn read(cluster: &Remote) -> Result<Trusted, Failure> {
+        let Some(response) = cluster.get_optional(ROUTE).await? else { return Ok(Trusted::default()) };
+        serde_json::from_slice(&response.body).map_err(|error| Failure::new(format!("cannot read {ROUTE}: {error}")))
+    }
+}
+
+impl Framework {
+    /// Whether it keeps workloads for users, and knows who defined them.
+    pub(crate) fn records_authors(&self) -> bool {
+        matches!(self.kind.as_deref(), Some("aurora" | "batch" | "chronos" | "marathon" | "services" | "singularity"))
+    }
+
+    /// Returns the response whatever its status.
+    pub(crate) async fn send(&self, cluster: &Remote, request: Request) -> Result<Response, Failure> {
+        let response = cluster.node.fetch(self.address, request, ANSWER_MAX).await;
+        response.map_err(|error| Failure::new(format!("nothing answers at {}: {error}", self.address)))
+    }
+}
