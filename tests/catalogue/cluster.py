@@ -95,13 +95,14 @@ def settings(options):
 class Agent:
     """An agent in a PID namespace of its own, so that its tasks end with it, as when its host crashes."""
 
+    # Restarts the agent as a service manager does.
+    SUPERVISE = 'while :; do "$@"; sleep 1; done'
+
     def __init__(self, cluster, index, ip, resources, flags):
         self.cluster = cluster
         self.name = f"agent{index}"
         self.ip = ip
-        self.port = 5061 + index
-        self.work_dir = cluster.directory / self.name
-        first_port = 20000 + 1000 * index
+        self.port, first_port, self.work_dir = self.place(index)
         self.flags = [
             f"--master={cluster.master_list}",
             f"--attributes=rack:r{index}",
@@ -119,10 +120,13 @@ class Agent:
         ]
         self.process = None
 
+    def place(self, index):
+        """The agent's port, the first port that it offers, and its work directory."""
+        return 5061 + index, 20000 + 1000 * index, self.cluster.directory / self.name
+
     def start(self):
-        # The shell is the namespace's first process. It reaps orphans, and restarts the agent as a service manager does.
-        supervise = 'while :; do "$@"; sleep 1; done'
-        isolated = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", supervise, "sh"]
+        # The shell is the namespace's first process, and reaps orphans.
+        isolated = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", self.SUPERVISE, "sh"]
         self.process = self.cluster.spawn(self.name, *isolated, PROGRAM, "agent", *self.flags)
 
     def signal(self, number):
@@ -144,6 +148,10 @@ class Cluster:
     Tasks get PATH and the variables in `env`. With `share_home` they get HOME, which has the cluster key.
     """
 
+    AGENT = Agent
+    # The address of the masters and of the scheduler.
+    IP = "127.0.0.1"
+
     def __init__(
         self,
         agents=4,
@@ -164,7 +172,7 @@ class Cluster:
         self.env["PATH"] = os.environ["PATH"]
         task_env = {name: self.env[name] for name in (["PATH", "HOME"] if share_home else ["PATH"])} | (env or {})
         flags = [*agent_flags, f"--executor_environment_variables={json.dumps(task_env)}"]
-        self.master_addresses = [f"127.0.0.1:{5050 + index}" for index in range(masters)]
+        self.master_addresses = [f"{self.IP}:{5050 + index}" for index in range(masters)]
         self.master_list = ",".join(self.master_addresses)
         self.master_flags = [*master_flags, *([f"--masters={self.master_list}"] if masters > 1 else [])]
         self.masters = {}
@@ -174,7 +182,7 @@ class Cluster:
         self.agents = []
         for index in range(agents):
             ip = f"127.0.0.{index + 2}" if own_addresses else "127.0.0.1"
-            self.agents.append(Agent(self, index, ip, resources, flags))
+            self.agents.append(self.AGENT(self, index, ip, resources, flags))
 
     def __enter__(self):
         try:
@@ -215,7 +223,8 @@ class Cluster:
 
     def _start_services(self):
         # There is no standby, and a busy machine can pause the scheduler for longer than the default.
-        self.spawn("services", PROGRAM, "start", "services", f"--master={MASTER}", "--lease_ttl=2mins")
+        flags = [f"--master={self.master_list}", "--lease_ttl=2mins", f"--ip={self.IP}"]
+        self.spawn("services", PROGRAM, "start", "services", *flags)
         wait_for("the scheduler", lambda: self.api("stacks"))
         wait_for("the scheduler's address", lambda: self.mesos("service", "list", "--json"))
         self.mesos("package", "repo", "add", "working-copy", PACKAGES)
@@ -223,7 +232,7 @@ class Cluster:
     def start_master(self, index):
         # A replacement starts when the old instance's agent is unreachable, which takes five missed pings.
         timing = ["--allocation_interval=200ms", "--agent_ping_timeout=3secs"]
-        place = [f"--port={5050 + index}", f"--work_dir={self.directory / f'master{index}'}"]
+        place = [f"--port={5050 + index}", f"--work_dir={self.directory / f'master{index}'}", f"--ip={self.IP}"]
         self.masters[index] = self.spawn(f"master{index}", PROGRAM, "master", *place, *timing, *self.master_flags)
 
     def kill_master(self, index):
@@ -271,7 +280,7 @@ class Cluster:
         return run(PROGRAM, *arguments, cwd=self.directory, env={**self.env, **(env or {})}, timeout=timeout, **others)
 
     def api(self, path):
-        return get_json(f"http://{SCHEDULER}/v1/{path}", self.headers)
+        return get_json(f"http://{self.IP}:7080/v1/{path}", self.headers)
 
     def install(self, package, **options):
         step(f"install {package}")
@@ -320,7 +329,7 @@ class Cluster:
 
     def agent_with_id(self, agent_id):
         (pid,) = [each["pid"] for each in self.state()["slaves"] if each["id"] == agent_id]
-        (agent,) = [agent for agent in self.agents if pid.endswith(f":{agent.port}")]
+        (agent,) = [agent for agent in self.agents if pid.endswith(f"@{agent.ip}:{agent.port}")]
         return agent
 
     def kill_agent_of(self, instance):

@@ -1,7 +1,8 @@
 """The package dask computes through the loss of a worker, follows the load, and keeps results when workers leave."""
 
-from cluster import Cluster, step, wait_for
+from cluster import step, wait_for
 from distributed import Client, Event
+from separate_hosts import SeparateHosts
 
 
 def workers():
@@ -28,7 +29,7 @@ def setting(name):
     return dask.config.get(name)
 
 
-with Cluster() as cluster:
+with SeparateHosts() as cluster:
     cluster.install("dask", workers=3)
     with connect() as client:
         wait_for_workers(client, 3)

@@ -4,10 +4,11 @@
         m1 = network.add("m1", "10.0.0.1")
         m1.run("mesos cluster init --ip 10.0.0.1 --password-file -", input="correct horse")
 
-The test must be root. Small scripts stand in for `systemctl` and `scp`.
+The test must be root, at least in a user namespace. Small scripts stand in for `systemctl` and `scp`.
 """
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -62,30 +63,48 @@ while :; do sleep 1000; done
 """
 
 
+def join_token(printed, daemon):
+    """The token for a daemon in the output of `mesos cluster init` or `join-commands`."""
+    return re.search(rf"host1\.{daemon}\.\S+", printed).group()
+
+
 class Host:
     def __init__(self, network, name, ip):
         self.name = name
         self.ip = ip
+        self.mac = f"02:00:00:00:00:{len(network.hosts) + 1:02x}"
         self.disk = network.directory / name
         for directory in ("upper", "work", "etc/mesos", "data", "home"):
             (self.disk / directory).mkdir(parents=True)
         self.env = {"PATH": f"{network.directory}/bin:{os.environ['PATH']}", "DISK": self.disk, "HOME": self.disk / "home"}
+        self.boots = 0
+        self.boot()
+
+    def boot(self):
+        """Starts the host, with the disk and the address that it had."""
+        name = self.name
+        (self.disk / "booted").unlink(missing_ok=True)
         isolated = ["unshare", "--net", "--uts", "--pid", "--fork", "--mount-proc", "--kill-child"]
         with open(self.disk / "boot.log", "w") as log:
             self.process = subprocess.Popen([*isolated, "sh", "-ec", BOOT, "sh", name], env=self.env, stderr=log)
         wait_for(f"{name} to boot", (self.disk / "booted").exists, interval=0.05)
         self.pid = int(run("pgrep", "--parent", self.process.pid))
-        run("ip", "link", "add", f"to-{name}", "type", "veth", "peer", "name", "eth0", "netns", self.pid)
-        run("ip", "link", "set", f"to-{name}", "master", "switch", "up")
+        self.boots += 1
+        link = f"{name}-{self.boots}"
+        run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "address", self.mac, "netns", self.pid)
+        run("ip", "link", "set", link, "master", "switch", "up")
         self.run("ip link set lo up && ip link set eth0 up")
-        self.set_address(ip)
+        self.set_address(self.ip)
+
+    def enter(self):
+        """The words that run a program on the host."""
+        return ["nsenter", "--target", str(self.pid), "--net", "--uts", "--pid", "--mount"]
 
     def run(self, command, home=None, **arguments):
         """Runs a shell command as root, which must succeed. Returns its output, including that on stderr."""
         home = self.disk / (home or "home")
         home.mkdir(exist_ok=True)
-        enter = ["nsenter", "--target", self.pid, "--net", "--uts", "--pid", "--mount"]
-        return run(*enter, "bash", "-ec", f"cd; exec 2>&1; {command}", env={**self.env, "HOME": home}, **arguments)
+        return run(*self.enter(), "bash", "-ec", f"cd; exec 2>&1; {command}", env={**self.env, "HOME": home}, **arguments)
 
     def refuses(self, command, cause, **arguments):
         output = self.run(f"if {command}; then exit 1; fi", **arguments)
@@ -102,16 +121,20 @@ class Host:
         if self.process.poll() is None:
             os.kill(self.pid, signal.SIGKILL)
             self.process.wait()
+            # Sockets that are closing can keep the network namespace alive, and answering.
+            subprocess.run(["ip", "link", "delete", f"{self.name}-{self.boots}"], capture_output=True, check=False)
 
 
 class Network:
     """A switch in the test's own network namespace."""
 
-    def __init__(self):
+    SWITCH = "10.0.0.254"
+
+    def __init__(self, directory=None):
         if os.getpid() != 1:
             sys.exit("this test needs namespaces of its own; run it with tests/run systems")
         os.umask(0o022)
-        self.directory = Path(tempfile.mkdtemp(prefix="hosts-"))
+        self.directory = directory or Path(tempfile.mkdtemp(prefix="hosts-"))
         self.directory.chmod(0o755)
         self.hosts = {}
         programs = self.directory / "bin"
@@ -120,7 +143,8 @@ class Network:
         for name, script in (("systemctl", SYSTEMCTL), ("scp", SCP)):
             (programs / name).write_text(script)
             (programs / name).chmod(0o755)
-        run("ip", "link", "add", "switch", "up", "type", "bridge")
+        run("ip", "link", "add", "switch", "address", "02:00:00:00:01:00", "up", "type", "bridge")
+        run("ip", "address", "add", f"{self.SWITCH}/24", "dev", "switch")
 
     def add(self, name, ip):
         self.hosts[name] = Host(self, name, ip)
@@ -135,7 +159,11 @@ class Network:
         if error is None:
             step("passed")
         else:
-            for log in sorted(self.directory.glob("*/*.log")):
+            outputs = [path for path in self.directory.glob("*/data/**/runs/*/stdout") if path.parent.name != "latest"]
+            outputs.sort(key=lambda path: path.stat().st_mtime)
+            for log in [*sorted(self.directory.glob("*/*.log")), *outputs[-8:]]:
                 lines = log.read_text(errors="replace").splitlines()
-                print(f"--- {log.parent.name}/{log.name}", *lines[-15:], sep="\n", flush=True)
+                is_daemon = log.suffix == ".log"
+                name = f"{log.parent.name}/{log.name}" if is_daemon else log.parents[2].name
+                print(f"--- {name}", *lines[-15 if is_daemon else -80 :], sep="\n", flush=True)
         shutil.rmtree(self.directory, ignore_errors=True)

@@ -4,7 +4,8 @@ import itertools
 import json
 import threading
 
-from cluster import Cluster, Failed, run, step, wait_for
+from cluster import Failed, run, step, wait_for
+from separate_hosts import SeparateHosts
 
 TOPIC = "load"
 PARTITIONS = 6
@@ -74,7 +75,7 @@ def endpoints(cluster):
     return ",".join(cluster.endpoints("kafka"))
 
 
-with Cluster(agents=5) as cluster:
+with SeparateHosts(agents=5) as cluster:
     cluster.install("kafka", brokers=3, mem=768, java_options="-XX:+UseSerialGC")
     brokers = endpoints(cluster)
     run("kcat", "-b", brokers, "-P", "-t", "demo", input="hello\n")

@@ -3,9 +3,10 @@
 The client is PyMongo.
 """
 
-from cluster import Cluster, wait_for
+from cluster import wait_for
 from pymongo import MongoClient
 from pymongo.errors import PyMongoError
+from separate_hosts import SeparateHosts
 
 written = {}
 
@@ -47,7 +48,7 @@ def check_members(count):
     assert status["votingMembersCount"] == count, status
 
 
-with Cluster() as cluster:
+with SeparateHosts() as cluster:
     cluster.install("mongodb", parameters={"shutdownTimeoutMillisForSignaledShutdown": 1000})
     check_members(3)
     write("installed")

@@ -7,7 +7,7 @@ import json
 import re
 
 from cluster import ROOT, step, wait_for
-from hosts import Network
+from hosts import Network, join_token
 
 PASSWORD = "correct horse"
 TEAMS = {"ann": ("eng", "nobody"), "bob": ("ops", "daemon")}
@@ -22,12 +22,8 @@ def follow(page, heading):
     for line in section.split("```console\n")[1].split("```")[0].splitlines():
         names, command = line.split("# ", 1)
         if "host1.master.MTAu..." in command:
-            command = command.replace("host1.master.MTAu...", token(output, "master"))
+            command = command.replace("host1.master.MTAu...", join_token(output, "master"))
         output += "".join(hosts[name].run(command) for name in names.split(","))
-
-
-def token(printed, daemon):
-    return re.search(rf"host1\.{daemon}\.\S+", printed).group()
 
 
 def as_user(user, command, **arguments):
@@ -123,7 +119,7 @@ def rotate_the_key_without_marathon():
     logged = len(a1.log("marathon"))
     a1.run("systemctl start marathon")
     wait_for("the advice", lambda: "mesos cluster join" in a1.log("marathon")[logged:])
-    a1.run(f"mesos cluster join {token(m1.run('mesos cluster join-commands'), 'marathon')}")
+    a1.run(f"mesos cluster join {join_token(m1.run('mesos cluster join-commands'), 'marathon')}")
     log_in()
 
 
@@ -169,7 +165,7 @@ with Network() as network:
     step("set the cluster up")
     printed = m1.run("mesos cluster init --ip 10.0.0.1 --password-file -", input=PASSWORD)
     for name, daemon in (("m2", "master"), ("m3", "master"), ("a1", "agent"), ("a2", "agent"), ("a1", "marathon")):
-        hosts[name].run(f"mesos cluster join {token(printed, daemon)}")
+        hosts[name].run(f"mesos cluster join {join_token(printed, daemon)}")
     for user, (role, unix_user) in TEAMS.items():
         m1.run(f"mesos user add {user} --role {role} --run-as {unix_user} --password-file -", input=PASSWORD)
     log_in()

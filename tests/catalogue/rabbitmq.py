@@ -5,12 +5,14 @@ The client is pika.
 
 import base64
 import json
+import re
 import urllib.request
 from contextlib import contextmanager
 
 import pika
-from cluster import Cluster, step, wait_for
+from cluster import step, wait_for
 from pika.exceptions import AMQPError
+from separate_hosts import SeparateHosts
 
 PASSWORD = "two words"
 written = set()
@@ -18,6 +20,10 @@ written = set()
 
 def nodes():
     return cluster.instances("rabbitmq.")
+
+
+def message_of(name):
+    return cluster.instance(name)["message"] or ""
 
 
 @contextmanager
@@ -54,6 +60,12 @@ def consume(node, queue):
     return bodies
 
 
+def first_of_stream(node, stream):
+    with channel_to(node) as channel:
+        channel.basic_qos(prefetch_count=1)
+        return next(channel.consume(stream, arguments={"x-stream-offset": "first"}, inactivity_timeout=10))[2]
+
+
 def management(node, path):
     login = base64.b64encode(f"guest:{PASSWORD}".encode()).decode()
     request = urllib.request.Request(f"http://{node['addresses']['management']}/api/{path}")
@@ -77,7 +89,7 @@ def check_members(count):
     wait_for(f"{count} members", matches)
 
 
-with Cluster() as cluster:
+with SeparateHosts() as cluster:
     cluster.mesos("secret", "put", "services/password", input=PASSWORD)
     cluster.mesos("secret", "put", "services/cookie", input="COOKIEOFTHETEST")
     cluster.install("rabbitmq", password_secret="services/password", cookie_secret="services/cookie")
@@ -109,9 +121,21 @@ with Cluster() as cluster:
 
     step("a node stays while it has the only copy of a message")
     publish(nodes()[3], [b"only copy"], "unreplicated", {"x-queue-type": "classic"})
+    publish(nodes()[3], [b"only replica"], "single", {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
+    publish(nodes()[3], [b"only replica"], "stream", {"x-queue-type": "stream", "x-initial-cluster-size": 1})
     cluster.mesos("service", "scale", "rabbitmq", 3)
-    wait_for("the refusal", lambda: "unreplicated" in (cluster.instance("rabbitmq.node-3")["message"] or ""))
+    wait_for("the refusal", lambda: "unreplicated" in message_of("rabbitmq.node-3"))
     assert consume(nodes()[0], "unreplicated") == {b"only copy"}
+    for queue in ("single", "stream"):
+        pattern = rf'only this node has .*"{queue}".* run (.*) with mesos exec'
+        advice = wait_for("the refusal", lambda pattern=pattern: re.search(pattern, message_of("rabbitmq.node-3")))
+        cluster.mesos("exec", "rabbitmq.node-3", "sh", *advice.group(1).replace("NAME", queue).split())
+    cluster.wait_ready("rabbitmq")
+    assert consume(nodes()[0], "single") == {b"only replica"}
+    assert wait_for("the stream", lambda: first_of_stream(nodes()[0], "stream"), ignore=AMQPError) == b"only replica"
+    with channel_to(nodes()[0]) as channel:
+        channel.queue_delete("single")
+        channel.queue_delete("stream")
 
     # Only the replacement is left, so it has received all messages from the others.
     cluster.scale("rabbitmq", 1)

@@ -1,4 +1,4 @@
-"""The package redis keeps replicated writes through failovers, a replacement, an update, a full restart and scaling.
+"""The package redis keeps replicated writes through failovers, a replacement, an update, restarts, a power cut and scaling.
 
 The program is installed from an archive, and the client is redis-cli.
 """
@@ -7,7 +7,8 @@ import hashlib
 import shutil
 import tarfile
 
-from cluster import Cluster, run, step, wait_for
+from cluster import run, step, wait_for
+from separate_hosts import SeparateHosts
 
 written = {}
 
@@ -59,6 +60,35 @@ def sentinels_know(count):
     return True
 
 
+def cut_the_power():
+    """One replica misses the last two writes, and the primary's host stays away."""
+    global dead
+    lost = primary_node()
+    ahead, behind = [node for node in live_nodes() if node != lost]
+    wait_for("a mark", lambda: all(has_mark(node) for node in (ahead, behind)))
+    agents = {node["name"]: cluster.agent_of(node["name"]) for node in live_nodes()}
+    cluster.kill_agent_of(behind["name"])
+    assert ask(lost["address"], "set late-1 1", "set late-2 2", "wait 1 60000") == ["OK", "OK", "1"]
+    written.update({"late-1": "1", "late-2": "2"})
+    for node in (ahead, lost):
+        agents[node["name"]].kill()
+    dead = {lost["name"]}
+    for node in (ahead, behind):
+        agents[node["name"]].start()
+    wait_for("the advice", lambda: "promote" in (cluster.instance(behind["name"])["role"] or ""))
+    promote = ["exec", behind["name"], "sh", "redis.sh", "promote"]
+    promoted = wait_for("the promotion", lambda: cluster.mesos(*promote), interval=1)
+    assert promoted == f"promoted {ahead['address']}\n", promoted
+    write("promoted")
+    cluster.restart_agent(agents[lost["name"]], lost["name"])
+    dead = set()
+    cluster.wait_ready("redis")
+
+
+def has_mark(node):
+    return cluster.mesos("exec", node["name"], "sh", "redis.sh", "stored_position").strip() != "unknown"
+
+
 def make_archive():
     """Packs Redis as `make install` lays it out. Debian's redis-check-rdb is the server under another name."""
     archive = cluster.directory / "redis.tar"
@@ -68,7 +98,7 @@ def make_archive():
     return archive
 
 
-with Cluster() as cluster:
+with SeparateHosts() as cluster:
     dead = set()
     archive = make_archive()
     checksum = hashlib.sha256(archive.read_bytes()).hexdigest()
@@ -76,7 +106,7 @@ with Cluster() as cluster:
     cluster.install("redis", **options)
     assert len({node["agent"] for node in live_nodes()}) == 3
     (executable,) = [line for line in ask(primary_node()["address"], "info server") if line.startswith("executable:")]
-    assert executable.startswith(f"executable:{cluster.directory}/agent"), executable
+    assert executable.startswith("executable:/var/lib/mesos/"), executable
     write("installed")
 
     lost = primary_node()["name"]
@@ -105,6 +135,8 @@ with Cluster() as cluster:
     cluster.mesos("service", "down", "redis", "--wait")
     cluster.install("redis", **options)
     write("restarted")
+
+    cut_the_power()
 
     cluster.scale("redis", 4)
     wait_for("four Sentinels", lambda: sentinels_know(4))

@@ -6,10 +6,11 @@ The client is kazoo.
 import logging
 from contextlib import contextmanager
 
-from cluster import Cluster, Failed, step, wait_for
+from cluster import Failed, step, wait_for
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NoAuthError, NodeExistsError
 from kazoo.handlers.threading import KazooTimeoutError
+from separate_hosts import SeparateHosts
 
 RETRIED = (Failed, OSError, KazooException, KazooTimeoutError)
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto"
@@ -85,7 +86,7 @@ def is_reconfig_refused(client):
     return False
 
 
-with Cluster() as cluster:
+with SeparateHosts() as cluster:
     cluster.install("zookeeper", mem=256, java_options=JAVA_OPTIONS)
     check_ensemble(3)
     write("installed")
