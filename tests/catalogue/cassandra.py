@@ -5,7 +5,8 @@ from cassandra.cluster import EXEC_PROFILE_DEFAULT, ExecutionProfile, NoHostAvai
 from cassandra.cluster import Cluster as Driver
 from cassandra.connection import DefaultEndPoint
 from cassandra.policies import HostFilterPolicy, RoundRobinPolicy
-from cluster import Cluster, step, wait_for
+from cluster import step, wait_for
+from separate_hosts import SeparateHosts
 
 JAVA_OPTIONS = (
     "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xverify:none"
@@ -46,13 +47,14 @@ def check(instance, table="shop.items", expected=written, **arguments):
 
 def wait_for_ring(size):
     """Waits until node 0 knows exactly the running nodes."""
-    ports = {int(address.split(":")[1]) for address in cluster.endpoints("cassandra")}
-    assert len(ports) == size, ports
+    addresses = set(cluster.endpoints("cassandra"))
+    assert len(addresses) == size, addresses
 
     def peers():
-        return [row.native_port for row in execute("cassandra.node-0", "SELECT native_port FROM system.peers_v2")]
+        rows = execute("cassandra.node-0", "SELECT native_address, native_port FROM system.peers_v2")
+        return [f"{row.native_address}:{row.native_port}" for row in rows]
 
-    wait_for(f"a ring of {size}", lambda: len(found := peers()) == size - 1 and set(found) < ports)
+    wait_for(f"a ring of {size}", lambda: len(found := peers()) == size - 1 and set(found) < addresses)
 
 
 def create(keyspace, replicas):
@@ -64,7 +66,7 @@ def create(keyspace, replicas):
     )
 
 
-with Cluster(agents=5) as cluster:
+with SeparateHosts(agents=5) as cluster:
     cluster.install("cassandra", nodes=3, mem=1024, java_options=JAVA_OPTIONS)
     wait_for_ring(3)
     create("shop", 3)

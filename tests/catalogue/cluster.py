@@ -145,7 +145,7 @@ class Cluster:
     """Masters, agents with disjoint ports, and the framework `services` with the packages of this working copy.
 
     All agents have the address 127.0.0.1, or with `own_addresses` 127.0.0.2 and up.
-    Tasks get PATH and the variables in `env`. With `share_home` they get HOME, which has the cluster key.
+    Tasks get PATH and the variables in `env`. With `share_key` they get the cluster key.
     """
 
     AGENT = Agent
@@ -163,14 +163,15 @@ class Cluster:
         master_flags=(),
         services=True,
         before_start=None,
-        share_home=False,
+        share_key=False,
     ):
         if os.getpid() != 1:
             sys.exit("this test needs namespaces of its own; run it with tests/run catalogue or tests/run systems")
         self.directory = Path(tempfile.mkdtemp(prefix="catalogue-"))
         self.env = {name: str(self.directory) for name in ("HOME", "TMPDIR", "MESOS_CONFIG_ROOT")}
         self.env["PATH"] = os.environ["PATH"]
-        task_env = {name: self.env[name] for name in (["PATH", "HOME"] if share_home else ["PATH"])} | (env or {})
+        self.env.update(self.key_variables())
+        task_env = {"PATH": self.env["PATH"], **(self.key_variables() if share_key else {}), **(env or {})}
         flags = [*agent_flags, f"--executor_environment_variables={json.dumps(task_env)}"]
         self.master_addresses = [f"{self.IP}:{5050 + index}" for index in range(masters)]
         self.master_list = ",".join(self.master_addresses)
@@ -179,10 +180,27 @@ class Cluster:
         self.has_services = services
         self.before_start = before_start
         self.headers = {}
+        self.host_names = "127.0.0.1 localhost\n"
         self.agents = []
         for index in range(agents):
             ip = f"127.0.0.{index + 2}" if own_addresses else "127.0.0.1"
             self.agents.append(self.AGENT(self, index, ip, resources, flags))
+
+    def key_variables(self):
+        """The variables with which a program finds the cluster key."""
+        return {"HOME": str(self.directory)}
+
+    def environment(self, changes):
+        """The environment of the test's commands. A change to None removes a variable."""
+        return {name: value for name, value in {**self.env, **(changes or {})}.items() if value is not None}
+
+    def name_hosts(self, names):
+        """Lets the test and all agents resolve these names, as DNS would. `names` maps each to its address."""
+        self.host_names += "".join(f"{ip} {name}\n" for name, ip in names.items())
+        hosts = self.directory / "hosts"
+        hosts.write_text(self.host_names)
+        # The test has its own mount namespace.
+        run("mount", "--bind", hosts, "/etc/hosts")
 
     def __enter__(self):
         try:
@@ -263,21 +281,20 @@ class Cluster:
     def fingerprint(self):
         """`mesos login` names the fingerprint that it cannot ask about without a terminal."""
         try:
-            self.mesos("login", MASTER)
+            self.mesos("login", self.master_addresses[0])
         except Failed as refusal:
             return re.search("sha256:[0-9a-f]+", str(refusal)).group()
         raise AssertionError("mesos login has trusted an unknown cluster")
 
-    def spawn(self, name, *command):
+    def spawn(self, name, *command, env=None):
         """Starts a process in the background, with its output in NAME.log."""
         with open(self.directory / f"{name}.log", "a") as log:
-            return subprocess.Popen(
-                command, cwd=self.directory, env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT
-            )
+            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": subprocess.STDOUT}
+            return subprocess.Popen(command, cwd=self.directory, env=self.environment(env), **streams)
 
     def mesos(self, *arguments, timeout=TIMEOUT, env=None, **others):
         """Runs `mesos`, which must succeed, and returns its output."""
-        return run(PROGRAM, *arguments, cwd=self.directory, env={**self.env, **(env or {})}, timeout=timeout, **others)
+        return run(PROGRAM, *arguments, cwd=self.directory, env=self.environment(env), timeout=timeout, **others)
 
     def api(self, path):
         return get_json(f"http://{self.IP}:7080/v1/{path}", self.headers)

@@ -39,6 +39,7 @@ def shards_on(node, index):
     return [shard for shard in shards if shard["node"] == node]
 
 
+# Beyond loopback, Elasticsearch demands kernel limits that a test cannot raise from inside its namespaces.
 with Cluster(agents=5) as cluster:
     # The disk that holds the test may be nearly full.
     config = {"cluster.routing.allocation.disk.threshold_enabled": "false"}

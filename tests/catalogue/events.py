@@ -8,7 +8,8 @@ import sys
 import threading
 import time
 
-from cluster import MASTER, PROGRAM, ROOT, Cluster, Failed, get_json, run, step, wait_for
+from cluster import PROGRAM, ROOT, Failed, get_json, run, step, wait_for
+from separate_hosts import WITHOUT_KEY, SeparateHosts
 
 sys.path.append(str(ROOT / "frameworks/events/python"))
 from mesos_events import Client, Error  # noqa: E402
@@ -90,11 +91,9 @@ def put_key(cluster, name):
     cluster.mesos("secret", "put", name, input=base64.b64encode(os.urandom(32)).decode() + "\n")
 
 
-with Cluster(agents=4) as cluster:
-    for user, *rights in ("admin", "--administrator"), ("ada",), ("bob", "--role=ops"):
+with SeparateHosts(agents=4) as cluster:
+    for user, *rights in ("ada",), ("bob", "--role=ops"):
         cluster.mesos("user", "add", user, *rights, "--password-file=-", input=f"{user}-password")
-    cluster.mesos("user", "add", "events", "--framework", "--no-password")
-    cluster.log_in("admin", "admin-password")
     cluster.mesos("grant", "ada", "writer", "--topic=load")
     cluster.mesos("grant", "ada", "reader", "--topic=lo*")
     cluster.mesos("grant", "bob", "reader", "--topic=demo")
@@ -103,15 +102,12 @@ with Cluster(agents=4) as cluster:
     program, pem = cluster.directory / "program", cluster.directory / "tls.pem"
     (program / "bin").mkdir(parents=True)
     (program / "bin/mesos").symlink_to(PROGRAM)
-    names = ["-subj", "/CN=events", "-addext", "subjectAltName=IP:127.0.0.1"]
+    names = ["-subj", "/CN=events", "-addext", "subjectAltName=" + ",".join(f"IP:{agent.ip}" for agent in cluster.agents)]
     run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", *names, "-keyout", pem, "-out", pem)
     cluster.mesos("secret", "put", "services/tls", "--file", pem)
-    token = cluster.mesos("cluster", "token", "--role=framework", "--principal=events")
-    cluster.mesos("secret", "put", "services/token", input=token)
     put_key(cluster, "services/events-key")
     cluster.install("kafka", brokers=3, mem=768, java_options="-XX:+UseSerialGC")
-    secrets = {"join_token_secret": "services/token", "tls_secret": "services/tls"}
-    cluster.install("events", path=program, **secrets, partitions=PARTITIONS)
+    cluster.install("events", path=program, **cluster.enrol("events"), tls_secret="services/tls", partitions=PARTITIONS)
 
     step("publish and tail")
     cluster.mesos("events", "publish", "demo", input="one\r\ntwo\nthree")
@@ -128,10 +124,10 @@ with Cluster(agents=4) as cluster:
     assert "401" in refusal(lambda: Client(urls, context=context).reader("demo"))
     reader = bob.reader("demo")
     assert "mesos grant ada reader" in refusal(lambda: ada.call("read", cookie=reader.cookie))
-    environment = {"HOME": str(cluster.directory / "bob"), "MESOS_CONFIG_ROOT": "/nonexistent"}
+    environment = {"HOME": str(cluster.directory / "bob"), "MESOS_CONFIG_ROOT": "/nonexistent", **WITHOUT_KEY}
     os.mkdir(environment["HOME"])
     login = ["--user=bob", "--password-file=-", f"--fingerprint={cluster.fingerprint()}"]
-    cluster.mesos("login", MASTER, *login, input="bob-password", env=environment)
+    cluster.mesos("login", cluster.master_list, *login, input="bob-password", env=environment)
     nodes = "--events=" + ",".join(cluster.endpoints("events.api"))
     assert cluster.mesos("events", "tail", "demo", "--no-follow", nodes, env=environment) == "one\ntwo\nthree\n"
     assert "not authorized" in refusal(lambda: cluster.mesos("events", "publish", "demo", nodes, input="x", env=environment))
@@ -140,9 +136,10 @@ with Cluster(agents=4) as cluster:
 
     step("a member's node cannot pose as a back end")
     token = cluster.mesos("cluster", "token", "--role=framework", "--principal=bob").strip()
-    flags = [f"--master={MASTER}", "--port=7200", f"--join_token={token}", f"--payload_key={'k' * 32}"]
-    cluster.spawn("rogue", PROGRAM, "events", "api", *flags, "--backends=" + ",".join(cluster.endpoints("events.backend")))
-    wait_for("its start", lambda: get_json("http://127.0.0.1:7200/events/openapi.json")["paths"]["/events/v1/write"])
+    flags = [f"--ip={cluster.IP}", "--port=7200", f"--join_token={token}", f"--payload_key={'k' * 32}"]
+    flags.append("--backends=" + ",".join(cluster.endpoints("events.backend")))
+    cluster.spawn("rogue", PROGRAM, "events", "api", *flags, env=WITHOUT_KEY)
+    wait_for("its start", lambda: get_json(f"http://{cluster.IP}:7200/events/openapi.json")["paths"]["/events/v1/write"])
 
     def follow_endpoints():
         """Does what a load balancer would."""
@@ -157,7 +154,7 @@ with Cluster(agents=4) as cluster:
     threading.Thread(target=follow_endpoints, daemon=True).start()
     load = Load(ada)
     load.check()
-    assert "knows no back end" in run("curl", "-s", "--noproxy", "*", "http://127.0.0.1:7200/events/ready")
+    assert "knows no back end" in run("curl", "-s", "--noproxy", "*", f"http://{cluster.IP}:7200/events/ready")
     brokers = ",".join(cluster.endpoints("kafka"))
     stored = run("sh", "-c", f"kcat -b {brokers} -C -t load -o beginning -c 100 -q | tr -cd '[:alnum:] '")
     assert len(stored) > 1000 and "plain" not in stored

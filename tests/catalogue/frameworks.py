@@ -2,7 +2,8 @@
 
 import json
 
-from cluster import MASTER, PROGRAM, Cluster, get_json, step, wait_for
+from cluster import PROGRAM, step, wait_for
+from separate_hosts import SeparateHosts
 
 # For each package, the flag that shortens a failover.
 FRAMEWORKS = {
@@ -16,7 +17,7 @@ def leader(cluster, name):
     """Waits until one of the package's instances is subscribed, and returns it."""
 
     def subscribed():
-        for framework in get_json(f"http://{MASTER}/frameworks")["frameworks"]:
+        for framework in cluster.get("/frameworks")["frameworks"]:
             if framework["name"] == name and framework["connected"]:
                 assert framework["principal"] == name, framework
                 instances = cluster.instances(f"{name}.")
@@ -39,14 +40,12 @@ def submit(cluster, name):
     wait_for("the files", lambda: all(file.exists() for file in files.values()))
 
 
-with Cluster() as cluster:
+with SeparateHosts() as cluster:
     program = cluster.directory / "program"
     (program / "bin").mkdir(parents=True)
     (program / "bin/mesos").symlink_to(PROGRAM)
     for name, config in FRAMEWORKS.items():
-        token = cluster.mesos("cluster", "token", "--role", "framework", "--principal", name)
-        cluster.mesos("secret", "put", f"services/{name}-token", input=token)
-        cluster.install(name, path=program, join_token_secret=f"services/{name}-token", config=config)
+        cluster.install(name, path=program, **cluster.enrol(name), config=config)
     submit(cluster, "before")
 
     for name in FRAMEWORKS:

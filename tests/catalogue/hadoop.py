@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 
-from cluster import PROGRAM, Agent, Cluster, Failed, get_json, run, step, wait_for
+from cluster import PROGRAM, Cluster, Failed, get_json, run, step, wait_for
 
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xshare:auto"
 CONTAINER_OPTIONS = f"{JAVA_OPTIONS} -Xmx200m -Djava.net.preferIPv4Stack=true"
@@ -26,22 +26,14 @@ CONFIG = {
 }
 
 
-def cluster_with_workers(workers, cpus, **arguments):
+def cluster_with_workers(workers, cpus, kind=Cluster, **arguments):
     """The first agent is for the stacks. The others are reserved for ROLE, and each has its own address and host name."""
-
-    def name_hosts(cluster):
-        hosts = cluster.directory / "hosts"
-        hosts.write_text("127.0.0.1 localhost\n" + "".join(f"127.0.0.{n + 1} worker{n}\n" for n in range(1, workers + 1)))
-        # The test has its own mount namespace.
-        run("mount", "--bind", hosts, "/etc/hosts")
-
     os.environ["PATH"] = f"{PROGRAM.parent}:{os.environ['PATH']}"
-    cluster = Cluster(
-        agents=1, resources="cpus:16;mem:16384;disk:100000", share_home=True, before_start=name_hosts, **arguments
-    )
+    cluster = kind(agents=1, resources="cpus:16;mem:16384;disk:100000", share_key=True, **arguments)
     for n in range(1, workers + 1):
         flags = [f"--hostname=worker{n}", f"--executor_environment_variables={json.dumps({'PATH': os.environ['PATH']})}"]
-        cluster.agents.append(Agent(cluster, n, f"127.0.0.{n + 1}", f"cpus({ROLE}):{cpus};mem({ROLE}):4096", flags))
+        cluster.agents.append(kind.AGENT(cluster, n, f"127.0.0.{n + 1}", f"cpus({ROLE}):{cpus};mem({ROLE}):4096", flags))
+    cluster.name_hosts({f"worker{n}": cluster.agents[n].ip for n in range(1, workers + 1)})
     return cluster
 
 

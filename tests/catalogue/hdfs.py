@@ -11,7 +11,8 @@ import re
 import shutil
 from pathlib import Path
 
-from cluster import Cluster, run, step, wait_for
+from cluster import run, step, wait_for
+from separate_hosts import SeparateHosts
 
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto"
 # These shorten the waits for a new log segment, for block copies, and for a lost DataNode to count as dead.
@@ -115,7 +116,7 @@ def replace_each_kind(cluster, client):
     client.write("after-replacements")
 
 
-cluster = Cluster(agents=5, agent_flags=["--executor_registration_timeout=5mins"])
+cluster = SeparateHosts(agents=5, agent_flags=["--executor_registration_timeout=5mins"])
 # The agents pass these on to the fetcher.
 cluster.env.update(HADOOP_CONF_DIR=str(cluster.directory / "hadoop-conf"), HADOOP_OPTS=JAVA_OPTIONS)
 with cluster:

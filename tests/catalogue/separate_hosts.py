@@ -8,6 +8,7 @@ from hosts import Network
 
 PASSWORD = "correct horse"
 WORK_DIR = "/var/lib/mesos"
+WITHOUT_KEY = {"MESOS_CLUSTER_KEY": None}
 
 
 class HostAgent(Agent):
@@ -23,7 +24,7 @@ class HostAgent(Agent):
             self.host.boot()
         else:
             self.host = self.cluster.network.add(self.name, self.ip)
-            self.host.run(f"echo {self.ip} {self.name} >>/etc/hosts")
+            self.host.run("cat >/etc/hosts", input=f"{self.cluster.host_names}{self.ip} {self.name}\n")
         self.work_dir = self.host.disk / "data"
         supervised = ["sh", "-c", self.SUPERVISE, "sh", PROGRAM, "agent", *self.flags]
         self.process = self.cluster.spawn(self.name, *self.host.enter(), *supervised)
@@ -38,16 +39,28 @@ class SeparateHosts(Cluster):
     AGENT = HostAgent
     IP = Network.SWITCH
 
+    def key_variables(self):
+        return {**super().key_variables(), "MESOS_CLUSTER_KEY": str(self.directory / "cluster-key")}
+
     def _start(self):
         self.network = Network(self.directory)
-        key = self.directory / "cluster-key"
-        self.mesos("cluster", "new-key", key)
-        self.env.update(MESOS_CLUSTER_KEY=str(key), MESOS_MASTER=self.master_list)
+        self.mesos("cluster", "new-key", self.env["MESOS_CLUSTER_KEY"], env=WITHOUT_KEY)
+        self.env["MESOS_MASTER"] = self.master_list
         super()._start()
 
     def start_master(self, index):
         """Only a user may call a daemon that listens beyond loopback over HTTP."""
         super().start_master(index)
+        if self.headers or len(self.masters) < len(self.master_addresses):
+            return
         add = ["user", "add", "admin", "--administrator", "--password-file", "-"]
         wait_for("the first user", lambda: self.mesos(*add, input=PASSWORD))
         self.log_in("admin", PASSWORD)
+
+    def enrol(self, principal):
+        """Lets a package's framework join, as its notes describe. Returns the options for the package."""
+        self.mesos("user", "add", principal, "--framework", "--no-password")
+        token = self.mesos("cluster", "token", "--role", "framework", "--principal", principal)
+        secret = f"services/{principal}-token"
+        self.mesos("secret", "put", secret, input=token)
+        return {"master": self.master_list, "join_token_secret": secret}

@@ -3,12 +3,17 @@
 import re
 
 from cluster import LIBRARY, get_json, run, step, wait_for
-from spark_cluster import JAVA_OPTIONS, JOB, spark_cluster, submit_command
+from separate_hosts import SeparateHosts
+from spark_cluster import ENV, JAVA_OPTIONS, JOB, submit_command
 
-with spark_cluster(agents=3, services=True, share_home=True) as cluster:
+cluster = SeparateHosts(agents=3, env=ENV, share_key=True)
+cluster.env.update(ENV)
+# Spark's executors reach their driver by its host's name.
+cluster.name_hosts({agent.name: agent.ip for agent in cluster.agents})
+with cluster:
     # With nearly all CPUs of an agent, ZooKeeper and the dispatcher share it with nothing.
     cluster.install("zookeeper", servers=1, cpus=3.9, mem=256, java_options=JAVA_OPTIONS)
-    cluster.install("spark", cpus=3.9, library=LIBRARY, java_options=JAVA_OPTIONS)
+    cluster.install("spark", master=cluster.master_list, cpus=3.9, library=LIBRARY, java_options=JAVA_OPTIONS)
     (dispatcher,) = cluster.endpoints("spark")
 
     step("submit a job")

@@ -7,7 +7,8 @@ import os
 from pathlib import Path
 from urllib.parse import quote_plus
 
-from cluster import ROOT, Cluster, run, step, wait_for
+from cluster import ROOT, run, step, wait_for
+from separate_hosts import SeparateHosts
 
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto"
 HOME = Path(os.environ["STORM_HOME"])
@@ -59,7 +60,7 @@ def has_worker(cluster, supervisor):
     return any(list(executor.glob("runs/*/data/workers/*/pids/*")) for executor in executors)
 
 
-with Cluster(agents=5) as cluster:
+with SeparateHosts(agents=5) as cluster:
     # With all CPUs of an agent, ZooKeeper and Nimbus do not share it with a supervisor.
     cluster.install("zookeeper", servers=1, cpus=3.9, mem=256, java_options=JAVA_OPTIONS)
     cluster.install("storm", path=HOME, supervisors=2, slots=1, nimbus_cpus=3.9, java_options=JAVA_OPTIONS, config=CONFIG)

@@ -8,6 +8,7 @@ from collections import Counter
 
 from cluster import PROGRAM, Failed, get_json, run, settings, step, wait_for
 from hadoop import CONFIG, CONTAINER_MEM, JAVA_OPTIONS, ON_WORKERS, ROLE, Yarn, cluster_with_workers, finish
+from separate_hosts import PASSWORD, SeparateHosts
 
 WORKERS = 2
 # A NodeManager and two containers.
@@ -96,7 +97,8 @@ def borrow_and_return(cluster, yarn, expected):
 
 def marathon(method, path, body=None):
     data = ["--json", json.dumps(body)] if body else []
-    return json.loads(run("curl", "-sSf", "--noproxy", "*", "-X", method, *data, f"http://127.0.0.1:8080/v2/{path}"))
+    url = f"http://{SeparateHosts.IP}:8080/v2/{path}"
+    return json.loads(run("curl", "-sSf", "--noproxy", "*", "--user", f"admin:{PASSWORD}", "-X", method, *data, url))
 
 
 def node_with_only_maps(yarn, job):
@@ -117,7 +119,7 @@ def survive_failures(cluster, yarn, expected):
     victim = node_with_only_maps(yarn, job)
 
     step(f"kill {victim['host']}, Myriad's leader and the leading master")
-    leader = get_json(f"http://{cluster.endpoints('yarn.myriad')[0]}/framework")["leader"]
+    leader = get_json(f"http://{cluster.endpoints('yarn.myriad')[0]}/framework", cluster.headers)["leader"]
     agent = cluster.agents[int(victim["host"].removeprefix("worker"))]
     agent.kill()
     os.kill(int(run("pgrep", "--full", f"^mesos start myriad .*--port={leader.split(':')[1]} ")), signal.SIGKILL)
@@ -173,8 +175,8 @@ def uninstall(cluster, yarn):
     assert not running(cluster, "nm.zero")
 
 
-with cluster_with_workers(WORKERS, WORKER_CPUS, masters=3) as cluster:
-    cluster.spawn("marathon", PROGRAM, "marathon", f"--master={cluster.master_list}", f"--mesos_role={ROLE}")
+with cluster_with_workers(WORKERS, WORKER_CPUS, SeparateHosts, masters=3) as cluster:
+    cluster.spawn("marathon", PROGRAM, "marathon", f"--http_address={cluster.IP}", f"--mesos_role={ROLE}")
     yarn = install(cluster)
     expected = write_input(cluster, yarn)
     borrow_and_return(cluster, yarn, expected)

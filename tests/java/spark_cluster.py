@@ -11,7 +11,7 @@ from cluster import LIBRARY, ROOT, Cluster, Failed, run, wait_for
 HOME = Path(pyspark.__file__).parent
 JOB = ROOT / "tests/java/job.py"
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
-ENV = {"MESOS_NATIVE_JAVA_LIBRARY": str(LIBRARY), "SPARK_LOCAL_IP": "127.0.0.1", "PYSPARK_PYTHON": sys.executable}
+ENV = {"MESOS_NATIVE_JAVA_LIBRARY": str(LIBRARY), "PYSPARK_PYTHON": sys.executable}
 SETTINGS = {
     "spark.executor.cores": 1,
     "spark.executor.memory": "512m",
@@ -21,8 +21,9 @@ SETTINGS = {
 
 
 def spark_cluster(**arguments):
-    cluster = Cluster(env=ENV, **{"services": False, **arguments})
-    cluster.env.update(ENV)
+    env = {**ENV, "SPARK_LOCAL_IP": "127.0.0.1"}
+    cluster = Cluster(env=env, services=False, **arguments)
+    cluster.env.update(env)
     return cluster
 
 
