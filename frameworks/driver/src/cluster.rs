@@ -74,12 +74,14 @@ pub fn current_user() -> Option<String> {
 /// Reads one of the leading master's endpoints for frameworks.
 pub async fn read_master<T: DeserializeOwned>(node: &Node, path: &str, timeout: Duration) -> Result<T, Exit> {
     let read = read_master_if_served(node, path, timeout).await?;
-    read.ok_or_else(|| {
-        Exit::failed(format!("the master does not serve {path} to this node; check its release and the grant `framework`"))
-    })
+    read.ok_or_else(|| not_served(path))
 }
 
-/// Like [`read_master`], with `None` from a master that lacks the endpoint or refuses this node.
+fn not_served(path: &str) -> Exit {
+    Exit::failed(format!("the master does not serve {path} to this node; check its release and the grant `framework`"))
+}
+
+/// Like [`read_master`], with `None` from a master that lacks the endpoint. A refusal is an error.
 pub async fn read_master_if_served<T: DeserializeOwned>(
     node: &Node,
     path: &str,
@@ -89,8 +91,11 @@ pub async fn read_master_if_served<T: DeserializeOwned>(
     let detector = cluster.ask(Message::Detector, secs(1)).await?;
     let master = detector.find(node).await?;
     let response = node.fetch(master, Request::get(path), timeout).await?;
-    if matches!(response.status, 403 | 404) {
+    if response.status == 404 {
         return Ok(None);
+    }
+    if response.status == 403 {
+        return Err(not_served(path));
     }
     if !response.is_success() {
         return Err(Exit::failed(format!("the master responded with status {}", response.status)));

@@ -47,7 +47,12 @@ pub(crate) fn parse(id: &str) -> Option<(&str, &str, u32)> {
 
 /// The lost volumes of a stack or a service, in any role. Those of another scheduler are left out.
 pub(crate) fn lost_volumes(name: &str, step: &Step) -> Vec<Unknown> {
-    let mut volumes = step.lost_volumes(&format!("{name}."));
+    lost_volumes_with_prefix(&format!("{name}."), step)
+}
+
+/// Those that another framework has reserved are left out.
+pub(crate) fn lost_volumes_with_prefix(prefix: &str, step: &Step) -> Vec<Unknown> {
+    let mut volumes = step.lost_volumes(prefix);
     volumes.retain(|volume| volume.reserved.framework_id == volume.offer.framework_id.as_str());
     volumes
 }

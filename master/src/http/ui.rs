@@ -165,7 +165,13 @@ pub(super) async fn sections(services: Services, request: Request) -> Result<Res
 
 /// Like any listing, it shows the roles that the caller may see.
 pub(super) async fn reservations(services: Services, request: Request) -> Result<Response, Response> {
-    require_framework(&services.node, &request, "/master/slaves")?;
+    // A scheduler can also run on the node of a master or an operator.
+    if matches!(request.role, Some(Role::Master | Role::Operator)) && request.query.contains_key("framework_id") {
+        mesos_http::require_method(&request, &["GET"])?;
+        services.node.check_read(&request, "/master/slaves").await?;
+    } else {
+        require_framework(&services.node, &request, "/master/slaves")?;
+    }
     let text = |name: &str| request.query.get(name).cloned().unwrap_or_default();
     let query = ReservationQuery { label: text("label"), after: text("after"), now: services.node.clock().since_epoch() };
     render(&services, &request, Page::Reservations(query), Listing::parse(&request)?).await

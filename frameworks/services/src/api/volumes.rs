@@ -9,7 +9,12 @@ use super::{
     control::{check_may_destroy, may_have_only_copy},
     find_to_change, visible,
 };
-use crate::{Services, deployment::Phase, model::VolumeView, recovery::parse};
+use crate::{
+    Services,
+    deployment::Phase,
+    model::VolumeView,
+    recovery::{lost_volumes_with_prefix, parse},
+};
 
 /// Whose data an unknown volume holds is not known. It is that of its stack if that exists, and otherwise of any user.
 fn workload<'a>(services: &'a Services, unknown: &'a Unknown) -> Workload<'a> {
@@ -68,8 +73,7 @@ pub(super) fn lost(services: &Services, call: &Call<'_>, step: &Step) -> Vec<Val
         };
         json!({ "id": id, "tasks": volume.tasks, "advice": advice })
     };
-    let mut volumes = step.lost_volumes("");
-    volumes.retain(|volume| volume.reserved.framework_id == volume.offer.framework_id.as_str());
+    let volumes = lost_volumes_with_prefix("", step);
     volumes.iter().filter(|volume| call.approver.sees_workload(&workload(services, volume))).map(describe).collect()
 }
 

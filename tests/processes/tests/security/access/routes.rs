@@ -287,6 +287,9 @@ fn every_route_as_anonymous_denied_and_allowed_caller() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    // A scheduler on an operator's node must not take a refusal for a cluster without volumes.
+    let of_scheduler = Request::get("/master/reservations?label=owner&framework_id=scheduler");
+    assert_eq!(site.operator(Some("ops")).send(&site.master, of_scheduler).0, 200);
     let log = site.daemon.stderr();
     for change in ["UpdateQuota classified-role", "killing a task"] {
         assert!(log.lines().any(|line| line.contains(change) && line.contains("ops at 127.0.0.1")), "{change}: {log}");
