@@ -16,9 +16,10 @@ pub(crate) mod users;
 use futures_util::future::BoxFuture;
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
-use mesos_access::messages;
 use mesos_access::policy::Policy;
 use mesos_access::security::Security;
+use mesos_access::shares::{Slot, Slots};
+use mesos_access::{Approver, messages};
 use serde_json::json;
 
 use crate::http::redirect;
@@ -76,7 +77,7 @@ pub(crate) struct Services {
 pub(crate) enum Message {
     Node(Sender, messages::Request),
     Http(Handler, Request, Reply<Response>),
-    Finished,
+    Finished(Slot),
     RefreshDue,
 }
 
@@ -86,7 +87,7 @@ pub(crate) struct Server {
     enforcing_agents: EnforcingAgents,
     /// The number of edits in the policy that the gate has.
     enforced: u64,
-    running: usize,
+    running: Slots,
 }
 
 /// Makes this master's gate enforce the policy in its replica. Returns its number of edits.
@@ -123,7 +124,13 @@ impl Actor for Server {
         let publisher = Publisher::new(&Security::of(&node), root_submissions);
         let vault = secrets::Vault::new(node.clone(), replica.clone());
         let services = Services { node, replica, passwords, vault };
-        Ok(Server { services, publisher, enforcing_agents, enforced, running: 0 })
+        Ok(Server {
+            services,
+            publisher,
+            enforcing_agents,
+            enforced,
+            running: Slots::new("requests in progress", MAX_RUNNING),
+        })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -142,8 +149,8 @@ impl Actor for Server {
             Message::Node(_, messages::Request::LogFormat { reply }) => reply.send(log::FORMAT),
             Message::Node(..) => {}
             Message::Http(handler, request, reply) => self.serve(handler, request, reply, ctx),
-            Message::Finished => {
-                self.running -= 1;
+            Message::Finished(slot) => {
+                drop(slot);
                 self.refresh(ctx);
             }
             Message::RefreshDue => self.refresh(ctx),
@@ -152,7 +159,8 @@ impl Actor for Server {
     }
 
     fn inspect(&self) -> Inspection {
-        Inspection(json!({ "edits": self.enforced, "watchers": self.publisher.watchers(), "requests": self.running }))
+        let requests = self.running.used();
+        Inspection(json!({ "edits": self.enforced, "watchers": self.publisher.watchers(), "requests": requests }))
     }
 }
 
@@ -171,14 +179,14 @@ impl Server {
         if !status.leading {
             return reply.send(redirect::to_leader(&status, &request));
         }
-        if self.running >= MAX_RUNNING {
-            return reply.send(Response::error(503, "too many requests are in progress; retry later"));
-        }
-        self.running += 1;
+        let slot = match self.running.take(&Approver::of(&self.services.node, &request)) {
+            Ok(slot) => slot,
+            Err(why) => return reply.send(Response::error(503, &why)),
+        };
         let serving = handler(self.services.clone(), request);
         let serving = async move { reply.send(serving.await.unwrap_or_else(|refusal| refusal)) };
         // The caller's deadline must not cut a commit short.
-        ctx.on_own_time(|ctx| ctx.pipe(serving, |()| Message::Finished));
+        ctx.on_own_time(|ctx| ctx.pipe(serving, |()| Message::Finished(slot)));
     }
 }
 

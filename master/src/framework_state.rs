@@ -8,9 +8,10 @@ mod access;
 pub(crate) mod data;
 mod limits;
 mod owners;
+mod queues;
 mod sessions;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libprocess::prelude::*;
@@ -23,10 +24,8 @@ use crate::access::log;
 use crate::replicated::{Command, Replica};
 use data::{Action, Operation, Outcome, Store};
 use owners::{Client, Prerequisite};
+use queues::{Queues, Respond};
 
-/// Maximum queued reads, and maximum queued writes.
-const MAX_QUEUED: usize = 4096;
-const MAX_QUEUED_BYTES: usize = 32 << 20;
 /// A log entry takes no more operations once it has reached this size.
 const ENTRY_BYTES: usize = 512 << 10;
 
@@ -56,21 +55,11 @@ pub(crate) enum Message {
     },
 }
 
-type Respond = Box<dyn FnOnce(Outcome) + Send>;
 type Read = Box<dyn FnOnce(Result<&Store, StateError>) + Send>;
-
-struct QueuedWrite {
-    operation: Operation,
-    bytes: usize,
-    respond: Respond,
-}
 
 pub(crate) struct Server {
     replica: Replica,
-    /// Lease operations overtake commits, so that a busy framework does not cost another one its lease.
-    lease_writes: VecDeque<QueuedWrite>,
-    commits: VecDeque<QueuedWrite>,
-    commit_bytes: usize,
+    queues: Queues,
     /// The number of writes that the next entry waits for, until [`BATCH_DELAY`] has passed.
     batch_target: usize,
     /// The namespace and the caller of each operation in flight.
@@ -93,9 +82,7 @@ impl Actor for Server {
         let names: Vec<String> = replica.read(|state| state.store.namespaces().map(|(name, ..)| name.to_owned()).collect());
         let mut server = Server {
             replica,
-            lease_writes: VecDeque::new(),
-            commits: VecDeque::new(),
-            commit_bytes: 0,
+            queues: Queues::new(),
             batch_target: 0,
             committing: Vec::new(),
             reads: Vec::new(),
@@ -122,7 +109,7 @@ impl Actor for Server {
                 Message::BatchDue => self.batch_target = 0,
                 Message::LeaseDue { namespace, renewed } => {
                     self.timed.remove(&namespace);
-                    self.write(namespace, Action::Expire { renewed }, drop);
+                    self.write(None, namespace, Action::Expire { renewed }, drop);
                 }
             }
             self.commit_next(ctx);
@@ -139,7 +126,7 @@ impl Actor for Server {
             };
             state.store.namespaces().map(describe).collect()
         });
-        let queued_writes = self.queued_writes();
+        let queued_writes = self.queues.writes();
         Inspection(json!({ "namespaces": namespaces, "queued_writes": queued_writes, "queued_reads": self.reads.len() }))
     }
 }
@@ -177,27 +164,31 @@ impl Server {
     }
 
     fn has_uncommitted(&self, namespace: &str) -> bool {
-        let queued = self.lease_writes.iter().chain(&self.commits).map(|write| &write.operation.namespace);
-        queued.chain(self.committing.iter().map(|(name, _)| name)).any(|name| name == namespace)
+        self.queues.has_write_to(namespace) || self.committing.iter().any(|(name, _)| name == namespace)
     }
 
     fn on_request(&mut self, sender: &Sender, proof: Option<&str>, request: Request, ctx: &mut Context<Self>) {
         let Some(namespace) = access::namespace(&request) else { return };
         let admitted = access::check(&ctx.node(), sender, proof, namespace, &request)
-            .and_then(|client| self.check_owner(&client, namespace, &request, ctx));
-        if let Err(error) = admitted {
-            return refuse(request, error);
-        }
+            .and_then(|client| self.check_owner(&client, namespace, &request, ctx).map(|()| client));
+        let client = match admitted {
+            Ok(client) => client,
+            Err(error) => return refuse(request, error),
+        };
+        let member = match &client {
+            Client::Member(name) => Some(name.as_str()),
+            _ => None,
+        };
         match request {
             Request::Get { namespace, key, reply } => {
-                self.read(limits::check_names(&namespace, [&key]), reply, move |store| store.get(&namespace, &key));
+                self.read(member, limits::check_names(&namespace, [&key]), reply, move |store| store.get(&namespace, &key));
             }
             Request::List { namespace, prefix, after, reply } => {
                 let valid = limits::check_names(&namespace, after.iter().chain([&prefix]));
-                self.read(valid, reply, move |store| store.list(&namespace, &prefix, after.as_deref()));
+                self.read(member, valid, reply, move |store| store.list(&namespace, &prefix, after.as_deref()));
             }
             Request::Commit { namespace, id, token, writes, reply } => {
-                self.write(namespace, Action::Commit { id, token, writes }, |outcome| reply.send(outcome));
+                self.write(member, namespace, Action::Commit { id, token, writes }, |outcome| reply.send(outcome));
             }
             Request::Acquire { namespace, session, holder, ttl, reply } => {
                 self.time_lease(&namespace, ctx);
@@ -206,11 +197,12 @@ impl Server {
                     Some(lease) if lease.session != session => {
                         reply.send(Err(StateError::LeaseHeld { holder: lease.holder }))
                     }
-                    _ => self.write(namespace, Action::Acquire { session, holder, ttl }, |outcome| reply.send(outcome)),
+                    _ => self
+                        .write(member, namespace, Action::Acquire { session, holder, ttl }, |outcome| reply.send(outcome)),
                 }
             }
             Request::Release { namespace, token, reply } => {
-                self.write(namespace, Action::Release { token }, |outcome| reply.send(outcome.map(drop)));
+                self.write(member, namespace, Action::Release { token }, |outcome| reply.send(outcome.map(drop)));
             }
             _ => {}
         }
@@ -218,50 +210,38 @@ impl Server {
 
     fn read<T: Send + 'static>(
         &mut self,
+        member: Option<&str>,
         valid: Result<(), StateError>,
         reply: Reply<Result<T, StateError>>,
         query: impl FnOnce(&Store) -> T + Send + 'static,
     ) {
-        match valid {
+        match valid.and_then(|()| self.queues.admit_read(member)) {
             Err(error) => reply.send(Err(error)),
-            Ok(()) if self.reads.len() >= MAX_QUEUED => reply.send(Err(StateError::Busy)),
-            Ok(()) => self.reads.push(Box::new(|store| reply.send(store.map(query)))),
+            Ok(slot) => self.reads.push(Box::new(|store| {
+                reply.send(store.map(query));
+                drop(slot);
+            })),
         }
     }
 
-    fn write(&mut self, namespace: String, action: Action, respond: impl FnOnce(Outcome) + Send + 'static) {
-        let operation = Operation { namespace, action };
-        let bytes = match limits::check(&operation) {
-            Ok(bytes) => bytes,
-            Err(error) => return respond(Err(error)),
-        };
-        let (queue, commit_bytes) = match operation.action {
-            Action::Commit { .. } => (&mut self.commits, self.commit_bytes + bytes),
-            _ => (&mut self.lease_writes, self.commit_bytes),
-        };
-        if queue.len() >= MAX_QUEUED || commit_bytes > MAX_QUEUED_BYTES {
-            return respond(Err(StateError::Busy));
-        }
-        self.commit_bytes = commit_bytes;
-        queue.push_back(QueuedWrite { operation, bytes, respond: Box::new(respond) });
-    }
-
-    fn queued_writes(&self) -> usize {
-        self.commits.len() + self.lease_writes.len()
-    }
-
-    fn next_write(&mut self) -> Option<QueuedWrite> {
-        self.lease_writes.pop_front().or_else(|| self.commits.pop_front().inspect(|write| self.commit_bytes -= write.bytes))
+    fn write(
+        &mut self,
+        member: Option<&str>,
+        namespace: String,
+        action: Action,
+        respond: impl FnOnce(Outcome) + Send + 'static,
+    ) {
+        self.queues.push(member, Operation { namespace, action }, Box::new(respond));
     }
 
     fn commit_next(&mut self, ctx: &mut Context<Self>) {
-        let filling = self.queued_writes() < self.batch_target && self.commit_bytes < ENTRY_BYTES;
+        let filling = self.queues.writes() < self.batch_target && self.queues.commit_bytes() < ENTRY_BYTES;
         if filling || !self.committing.is_empty() {
             return;
         }
         let (mut operations, mut bytes) = (Vec::new(), 0);
         while bytes < ENTRY_BYTES
-            && let Some(write) = self.next_write()
+            && let Some(write) = self.queues.pop()
         {
             bytes += write.bytes;
             self.committing.push((write.operation.namespace.clone(), write.respond));
@@ -277,7 +257,7 @@ impl Server {
     fn on_committed(&mut self, outcomes: Result<Vec<Outcome>, Error>, ctx: &mut Context<Self>) {
         ctx.cancel(STALLED);
         let callers = std::mem::take(&mut self.committing);
-        self.batch_target = self.queued_writes() + callers.len();
+        self.batch_target = self.queues.writes() + callers.len();
         ctx.after(BATCH_DELAY, BATCH, Message::BatchDue);
         let outcomes = outcomes.unwrap_or_else(|error| vec![Err(state_error(error)); callers.len()]);
         for ((namespace, respond), outcome) in callers.into_iter().zip(outcomes) {
@@ -289,7 +269,7 @@ impl Server {
     /// An entry waits for disk space without limit, so tell the writers behind it the cause.
     fn on_stalled(&mut self) {
         let Some(cause) = self.replica.status().disk_full else { return };
-        while let Some(write) = self.next_write() {
+        while let Some(write) = self.queues.pop() {
             (write.respond)(Err(StateError::Unavailable(cause.clone())));
         }
     }

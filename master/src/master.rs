@@ -8,6 +8,7 @@
 //! ```
 
 mod accept;
+mod agent_limits;
 mod agents;
 mod authorization;
 mod calls;

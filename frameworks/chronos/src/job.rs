@@ -320,14 +320,24 @@ impl Job {
         if (1..=failures).contains(&change.config.disable_after_failures) {
             self.disable(format!("It failed {failures} times in a row.\n{text}"), change);
         } else {
-            change.notifications.push(Notification::new(self, format!("job '{}' failed!", self.definition.name), text));
+            change.notifications.push(Notification::new(
+                self,
+                change.config,
+                format!("job '{}' failed!", self.definition.name),
+                text,
+            ));
         }
     }
 
     fn disable(&mut self, reason: String, change: &mut Change<'_>) {
         self.definition.disabled = true;
         self.drop_waiting("the job was disabled", change);
-        change.notifications.push(Notification::new(self, format!("job '{}' disabled", self.definition.name), reason));
+        change.notifications.push(Notification::new(
+            self,
+            change.config,
+            format!("job '{}' disabled", self.definition.name),
+            reason,
+        ));
     }
 
     pub(crate) fn drop_waiting(&mut self, reason: &str, change: &mut Change<'_>) {

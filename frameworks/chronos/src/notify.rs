@@ -7,7 +7,8 @@ mod tests;
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use mesos_driver::prelude::*;
-use mesos_framework::notify::{self, Delivery};
+use mesos_framework::notify::{self, Delivery, Notifier};
+use mesos_framework::prelude::Role;
 use serde_json::Value;
 
 use crate::{Config, job::Job};
@@ -23,6 +24,7 @@ pub(crate) struct Notification {
     pub(crate) subject: String,
     message: String,
     owners: Vec<String>,
+    role: Role,
     fields: BTreeMap<&'static str, String>,
 }
 
@@ -42,25 +44,26 @@ fn text(value: &Value) -> String {
 }
 
 impl Notification {
-    pub(crate) fn new(job: &Job, subject: String, message: String) -> Notification {
+    pub(crate) fn new(job: &Job, config: &Config, subject: String, message: String) -> Notification {
         let shown = job.to_json();
         let fields = FIELDS.split(' ').map(|name| (name, text(&shown[name]))).chain([("job", job.definition.name.clone())]);
         Notification {
             subject,
             message,
             owners: job.definition.owners().map(str::to_owned).collect(),
+            role: job.definition.role(config).clone(),
             fields: fields.collect(),
         }
     }
 
-    fn send(mut self, prefix: &str, channels: &[(Arc<Channel>, Pid<Delivery>)]) {
+    fn send(mut self, prefix: &str, channels: &[(Arc<Channel>, Notifier)]) {
         tracing::info!(details = ?self.message, "{}", self.subject);
         self.subject.insert_str(0, prefix);
         for (channel, notifier) in channels {
             for to in channel.recipients(&self) {
                 let (channel, notification, recipient) = (channel.clone(), self.clone(), to.clone());
                 let send = Arc::new(move || channel.deliver(notification.clone(), recipient.clone()));
-                Delivery { subject: self.subject.clone(), to, send }.queue(notifier);
+                Delivery { subject: self.subject.clone(), to, role: self.role.clone(), send }.queue(notifier);
             }
         }
     }

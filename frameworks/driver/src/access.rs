@@ -6,5 +6,5 @@
 //! checks every [`Workload`] that it shows or changes.
 
 #[doc(hidden)]
-pub use mesos_access::shares::{Capacity, Slot, Slots};
+pub use mesos_access::shares::{Capacity, Slot, Slots, largest_share};
 pub use mesos_access::{Approver, Caller, Denied, Workload, acl::Action, policy::Grant, secrets::SecretName};

@@ -3,16 +3,19 @@
 mod service;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
+use mesos_driver::access::{Slot, Slots};
+use mesos_protocol::roles::Role;
 use reqwest::{Client, ClientBuilder, Method, Url, redirect::Policy};
 use serde_json::Value;
 
 pub use self::service::{MutualTls, Service};
+use crate::fair_queue::FairQueue;
 
 /// The requests that one leader has in progress. Others wait.
 const MAX_RUNNING: usize = 256;
@@ -37,6 +40,8 @@ pub struct Fetch {
     pub content_type: &'static str,
     /// Sends the request there, whatever `is_insecure` and `is_http2` say.
     pub service: Option<Arc<dyn Service>>,
+    /// The role that the request is for. Teams take turns, and each gets a share of the requests in progress.
+    pub role: Option<Role>,
 }
 
 /// A response.
@@ -82,6 +87,7 @@ impl Fetch {
             is_http2: false,
             content_type: "application/json",
             service: None,
+            role: None,
         }
     }
 
@@ -160,12 +166,21 @@ pub fn root_cause(error: impl std::error::Error) -> String {
     cause.to_string()
 }
 
+/// Stands for the team of the requests that have no role.
+const NO_TEAM: &str = "";
+
 /// The requests that wait or run, at most one for each key.
-#[derive(Default)]
 pub(crate) struct Fetches {
-    /// `None` while it runs.
-    by_key: BTreeMap<String, Option<Fetch>>,
-    waiting: VecDeque<String>,
+    /// A request has a slot while it runs.
+    by_key: BTreeMap<String, Option<Slot>>,
+    waiting: FairQueue<(String, Fetch)>,
+    running: Slots,
+}
+
+impl Default for Fetches {
+    fn default() -> Fetches {
+        Fetches { by_key: BTreeMap::new(), waiting: FairQueue::new(), running: Slots::new("requests", MAX_RUNNING) }
+    }
 }
 
 impl Fetches {
@@ -175,18 +190,20 @@ impl Fetches {
 
     pub(crate) fn add(&mut self, key: String, fetch: Fetch) {
         if !self.contains(&key) {
-            self.waiting.push_back(key.clone());
-            self.by_key.insert(key, Some(fetch));
+            self.by_key.insert(key.clone(), None);
+            let team = fetch.role.as_ref().map_or(NO_TEAM, Role::top_level).to_owned();
+            self.waiting.push(&team, (key, fetch));
         }
     }
 
     /// The next request that may start.
     pub(crate) fn start(&mut self) -> Option<(String, Fetch)> {
-        if self.by_key.len() - self.waiting.len() >= MAX_RUNNING {
+        if self.running.used() >= MAX_RUNNING {
             return None;
         }
-        let key = self.waiting.pop_front()?;
-        let fetch = self.by_key.get_mut(&key)?.take()?;
+        let admit = |team: &str| self.running.take_for((team != NO_TEAM).then_some(team), 1).ok();
+        let ((key, fetch), slot) = self.waiting.pop_admitted(admit)?;
+        self.by_key.insert(key.clone(), Some(slot));
         Some((key, fetch))
     }
 
@@ -210,5 +227,22 @@ mod tests {
         assert_eq!(from_fn(|| fetches.start()).count(), MAX_RUNNING);
         (0..MAX_RUNNING).for_each(|number| fetches.finish(&number.to_string()));
         assert_eq!(from_fn(|| fetches.start()).count(), 300 - MAX_RUNNING);
+    }
+
+    #[test]
+    fn slow_team_does_not_delay_another() {
+        let mut fetches = Fetches::default();
+        let add = |fetches: &mut Fetches, role: &str, count| {
+            for number in 0..count {
+                let mut fetch = Fetch::new("GET", "http://localhost/");
+                fetch.role = Role::new(role).ok();
+                fetches.add(format!("{role} {number}"), fetch);
+            }
+        };
+        add(&mut fetches, "eng/a", 200);
+        add(&mut fetches, "eng/b", 200);
+        assert_eq!(from_fn(|| fetches.start()).count(), 224);
+        add(&mut fetches, "ops", 2);
+        assert_eq!(Vec::from_iter(from_fn(|| fetches.start()).map(|(key, _)| key)), ["ops 0", "ops 1"]);
     }
 }

@@ -27,6 +27,7 @@ pub mod container;
 #[doc(hidden)]
 pub mod daemon;
 mod descriptor;
+mod fair_queue;
 #[doc(hidden)]
 #[allow(missing_docs, reason = "for the built-in frameworks only")]
 pub mod fetch;

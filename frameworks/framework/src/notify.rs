@@ -1,4 +1,5 @@
-//! Best-effort notifications. Each channel has its own actor, so a slow server delays nothing else.
+//! Best-effort notifications. Each channel has its own actor, so a slow server delays nothing else. Within a channel, teams
+//! take turns, and each gets a share of the queue.
 
 mod mail;
 
@@ -7,9 +8,14 @@ use std::{error::Error, fmt, io, sync::Arc, time::Duration};
 use clap::Args;
 use lettre::message::Mailbox;
 use libprocess::os::blocking;
-use mesos_driver::{Backoff, prelude::*};
+use mesos_driver::{
+    Backoff,
+    access::{Slot, Slots},
+    prelude::*,
+};
 
 pub use self::mail::{Mailer, recipients};
+use crate::fair_queue::FairQueue;
 
 /// How long a server may take.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,6 +66,8 @@ impl MailFlags {
 pub struct Delivery {
     pub subject: String,
     pub to: String,
+    /// The role of the work that it is about.
+    pub role: mesos_protocol::roles::Role,
     /// Blocks until the server has answered.
     pub send: Arc<dyn Fn() -> Result<(), Failure> + Send + Sync>,
 }
@@ -72,46 +80,107 @@ impl fmt::Debug for Delivery {
 
 impl Delivery {
     /// Hands it to a notifier, without blocking.
-    pub fn queue(self, notifier: &Pid<Delivery>) {
+    pub fn queue(self, notifier: &Notifier) {
         let subject = self.subject.clone();
-        if notifier.tell(self).is_err() {
-            tracing::error!(%notifier, subject, "dropping a notification: the channel is backed up");
+        if notifier.0.tell(Message::Queue(self)).is_err() {
+            tracing::error!(notifier = %notifier.0, subject, "dropping a notification: the channel is backed up");
+        }
+    }
+
+    async fn send_with_retries(self, node: Node) {
+        let Delivery { subject, to, send, .. } = self;
+        let mut backoff = Backoff::new(secs(1), 4.0, mins(1));
+        loop {
+            let send = send.clone();
+            let Err(error) = blocking::run(move || send().map_err(io::Error::other)).await else { return };
+            let delay = backoff.fail(node.clock().now());
+            if backoff.failures() == ATTEMPTS {
+                tracing::error!(%error, to, subject, "cannot send a notification");
+                return;
+            }
+            node.sleep(delay).await;
         }
     }
 }
 
+/// The actor of one channel.
+#[derive(Clone, Debug)]
+pub struct Notifier(Pid<Message>);
+
 /// Starts a supervised notifier for each name.
-pub async fn start<A: Actor>(names: &[&'static str], ctx: &mut Context<A>) -> Result<Vec<Pid<Delivery>>, Exit> {
+pub async fn start<A: Actor>(names: &[&'static str], ctx: &mut Context<A>) -> Result<Vec<Notifier>, Exit> {
     let supervisor = ctx.supervisor("notifiers").start().await?;
     ctx.link(&supervisor.pid());
     let mut notifiers = Vec::new();
     for name in names {
-        notifiers.push(supervisor.child::<Notifier>(*name, ()).capacity(MAX_WAITING).start().await?);
+        notifiers.push(Notifier(supervisor.child::<Channel>(*name, ()).capacity(MAX_WAITING).start().await?));
     }
     Ok(notifiers)
 }
 
-struct Notifier;
+#[derive(Debug)]
+enum Message {
+    Queue(Delivery),
+    Sent,
+}
 
-impl Actor for Notifier {
-    type Args = ();
-    type Message = Delivery;
+/// Sends one delivery at a time.
+struct Channel {
+    waiting: FairQueue<(Delivery, Slot)>,
+    slots: Slots,
+    is_sending: bool,
+}
 
-    async fn start((): (), _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Notifier)
+impl Channel {
+    fn new() -> Channel {
+        Channel { waiting: FairQueue::new(), slots: Slots::new("waiting notifications", MAX_WAITING), is_sending: false }
     }
 
-    async fn handle(&mut self, Delivery { subject, to, send }: Delivery, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        let mut backoff = Backoff::new(secs(1), 4.0, mins(1));
-        loop {
-            let send = send.clone();
-            let Err(error) = blocking::run(move || send().map_err(io::Error::other)).await else { return Ok(()) };
-            let delay = backoff.fail(ctx.clock().now());
-            if backoff.failures() == ATTEMPTS {
-                tracing::error!(%error, to, subject, "cannot send a notification");
-                return Ok(());
-            }
-            ctx.node().sleep(delay).await;
+    fn queue(&mut self, delivery: Delivery) {
+        let team = delivery.role.top_level().to_owned();
+        match self.slots.take_for(Some(&team), 1) {
+            Ok(slot) => self.waiting.push(&team, (delivery, slot)),
+            Err(why) => tracing::error!(subject = delivery.subject, why, "dropping a notification"),
         }
+    }
+}
+
+impl Actor for Channel {
+    type Args = ();
+    type Message = Message;
+
+    async fn start((): (), _ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(Channel::new())
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Queue(delivery) => self.queue(delivery),
+            Message::Sent => self.is_sending = false,
+        }
+        if !self.is_sending
+            && let Some((delivery, _slot)) = self.waiting.pop()
+        {
+            self.is_sending = true;
+            let sending = delivery.send_with_retries(ctx.node());
+            ctx.on_own_time(|ctx| ctx.pipe(sending, |()| Message::Sent));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backlog_of_one_team_neither_drops_nor_delays_another() {
+        let mut channel = Channel::new();
+        for role in std::iter::repeat_n("eng", MAX_WAITING).chain(["ops"]) {
+            let role = mesos_protocol::roles::Role::new(role).unwrap();
+            channel.queue(Delivery { subject: String::new(), to: String::new(), role, send: Arc::new(|| Ok(())) });
+        }
+        let order = Vec::from_iter(std::iter::from_fn(|| channel.waiting.pop()).map(|(delivery, _)| delivery.role));
+        assert_eq!((order.len(), order[1].as_str()), (8751, "ops"));
     }
 }

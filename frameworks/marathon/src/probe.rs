@@ -1,9 +1,16 @@
 //! The network side of the health and readiness checks that the leader runs.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
+use mesos_driver::access::largest_share;
 use mesos_framework::fetch::{Fetch, Fetched, root_cause};
+use parking_lot::Mutex;
 use tokio::{net::TcpStream, sync::Semaphore};
 
 const MAX_BODY_BYTES: usize = 4096;
@@ -22,6 +29,8 @@ pub struct Probe {
     pub path: String,
     /// The probe fails after this time.
     pub timeout: Duration,
+    /// The app's top-level group, which gets a share of the probes in progress.
+    pub(crate) group: String,
 }
 
 #[derive(Clone, Debug, Default, serde::Serialize)]
@@ -44,15 +53,46 @@ impl fmt::Debug for Prober {
     }
 }
 
+/// Limits the probes in progress. The slow probes of one group leave some permits for the others.
+struct Permits {
+    all: Semaphore,
+    share: usize,
+    /// The groups that have probes in progress or waiting.
+    by_group: Mutex<BTreeMap<String, Weak<Semaphore>>>,
+}
+
+impl Permits {
+    fn new(limit: usize) -> Permits {
+        Permits { all: Semaphore::new(limit), share: largest_share(limit).max(1), by_group: Mutex::default() }
+    }
+
+    fn of_group(&self, group: &str) -> Arc<Semaphore> {
+        let mut by_group = self.by_group.lock();
+        if let Some(permits) = by_group.get(group).and_then(Weak::upgrade) {
+            return permits;
+        }
+        by_group.retain(|_, permits| permits.strong_count() > 0);
+        let permits = Arc::new(Semaphore::new(self.share));
+        by_group.insert(group.to_owned(), Arc::downgrade(&permits));
+        permits
+    }
+
+    /// The probe may run until the result is dropped.
+    async fn acquire(&self, group: &str) -> impl Send + use<'_> {
+        let of_group = self.of_group(group).acquire_owned().await;
+        (of_group, self.all.acquire().await)
+    }
+}
+
 impl Prober {
     #[allow(clippy::disallowed_methods, reason = "real sockets time out on the real clock")]
     pub(crate) fn network(max_concurrent: u16) -> Prober {
-        let permits = Arc::new(Semaphore::new(max_concurrent.into()));
+        let permits = Arc::new(Permits::new(max_concurrent.into()));
         Prober(Arc::new(move |probe| {
             let permits = permits.clone();
             Box::pin(async move {
                 // Waiting for a permit does not count against the timeout.
-                let _permit = permits.acquire().await;
+                let _permit = permits.acquire(&probe.group).await;
                 let finished = tokio::time::timeout(probe.timeout, run(&probe)).await;
                 finished.unwrap_or_else(|_| Err(format!("no response within {} s", probe.timeout.as_secs())))
             })
@@ -60,7 +100,7 @@ impl Prober {
     }
 }
 
-async fn run(Probe { host, port, scheme, path, timeout }: &Probe) -> ProbeResult {
+async fn run(Probe { host, port, scheme, path, timeout, .. }: &Probe) -> ProbeResult {
     let Some(scheme) = scheme else {
         TcpStream::connect((host.as_str(), *port)).await.map_err(root_cause)?;
         return Ok(ProbeResponse { status: 200, ..ProbeResponse::default() });
@@ -72,4 +112,19 @@ async fn run(Probe { host, port, scheme, path, timeout }: &Probe) -> ProbeResult
     (fetch.timeout, fetch.max_bytes, fetch.is_insecure) = (timeout.saturating_mul(2), MAX_BODY_BYTES, true);
     let Fetched { status, content_type, body } = fetch.send().await?;
     Ok(ProbeResponse { status, content_type, body })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn slow_group_leaves_permits_for_another() {
+        let permits = Permits::new(16);
+        let take_all = |group| Vec::from_iter(std::iter::from_fn(|| permits.acquire(group).now_or_never()));
+        let held = [take_all("eng"), take_all("ops")];
+        assert_eq!(held.each_ref().map(Vec::len), [14, 2]);
+    }
 }

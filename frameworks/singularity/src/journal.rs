@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use libprocess::Pid;
 use mesos_framework::{
     history::{History, Retention},
-    notify::{self, Delivery, Mailer},
+    notify::{self, Delivery, Mailer, Notifier},
     prelude::*,
 };
 use serde::{Deserialize, Serialize};
@@ -55,7 +54,7 @@ pub(crate) struct Journal {
     pub(crate) deploys: History<Event>,
     pub(crate) requests: History<Event>,
     pub(crate) webhooks: Webhooks,
-    pub(crate) mail: Option<(Arc<Mailer>, Pid<Delivery>)>,
+    pub(crate) mail: Option<(Arc<Mailer>, Notifier)>,
 }
 
 impl Journal {
@@ -121,14 +120,15 @@ impl Journal {
         self.tasks.add(&request, id.as_str(), task, step);
     }
 
-    pub(crate) fn mail(&self, request: &Request, subject: String, text: String, step: &mut Step) {
+    pub(crate) fn mail(&self, entry: &Entry, subject: String, text: String, step: &mut Step) {
         tracing::info!(details = ?text, "{subject}");
         let Some((mailer, notifier)) = &self.mail else { return };
         let subject = format!("[Singularity] {subject}");
-        for to in request.owners.iter().flat_map(|owner| notify::recipients(owner)) {
+        for to in entry.record.definition.owners.iter().flat_map(|owner| notify::recipients(owner)) {
             let (mailer, parts) = (mailer.clone(), (to.clone(), subject.clone(), text.clone()));
             let send = Arc::new(move || mailer.send(&parts.0, parts.1.clone(), parts.2.clone()));
-            let (delivery, notifier) = (Delivery { subject: subject.clone(), to, send }, notifier.clone());
+            let delivery = Delivery { subject: subject.clone(), to, role: entry.record.scope.role.clone(), send };
+            let notifier = notifier.clone();
             step.after_commit(move || delivery.queue(&notifier));
         }
     }

@@ -9,15 +9,10 @@ use mesos_protocol::messages::operations::{Command, Position, Record, Report, To
 use mesos_protocol::operation::{AskedOperation, Operation, OperationState, OperationStatus};
 use sha2::{Digest, Sha256};
 
+use super::agent_limits::MAX_BYTES;
 use super::{Effect, Master};
 use crate::operator::Refusal;
 use crate::state::{Stage, TrackedOperation, supports_operations};
-
-/// Maximum number of unacknowledged operations per agent.
-pub(super) const MAX_OPERATIONS: usize = 1024;
-
-/// Bounds those operations and the agent's resources, so that a report fits in one message.
-pub(super) const MAX_BYTES: usize = 256 << 10;
 
 pub(super) fn encoded_size(value: &impl serde::Serialize) -> usize {
     codec::encode(value).map_or(MAX_BYTES + 1, |bytes| bytes.len())

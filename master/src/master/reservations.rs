@@ -9,7 +9,8 @@ use mesos_protocol::operation::Operation;
 use mesos_protocol::resources::{Conversion, Resources};
 
 use super::accept::Pool;
-use super::operations::{MAX_BYTES, MAX_OPERATIONS, encoded_size};
+use super::agent_limits::{self, MAX_BYTES};
+use super::operations::encoded_size;
 use super::{Master, Rescind};
 use crate::allocator::Fact;
 use crate::operator::Refusal;
@@ -116,14 +117,10 @@ impl Master {
             return Err(Refusal::new(409, why));
         }
         total.convert(&conversion).map_err(|error| error.to_string())?;
-        if encoded_size(&total) > MAX_BYTES.max(encoded_size(&agent.info.resources)) {
-            return Err(format!("the reservations and volumes of agent {id} would exceed 256 KiB; remove some").into());
-        }
-        let tracked = &agent.operations.tracked;
-        if tracked.len() >= MAX_OPERATIONS || tracked.values().map(|one| one.bytes).sum::<usize>() > MAX_BYTES {
-            let why = format!("agent {id} has reached {MAX_OPERATIONS} unacknowledged operations, or 256 KiB; retry later");
-            return Err(Refusal::new(503, why));
-        }
+        // A shared framework acts for members, so its operations count against the share of their role.
+        let team = if approver.is_under_policy() { agent_limits::team_of(operation) } else { None };
+        agent_limits::check_resources(&agent.info.resources, &total, team)?;
+        agent_limits::check_operations(agent.operations.tracked.values(), operation, team)?;
         Ok((conversion, total))
     }
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use libprocess::prelude::*;
 use libprocess::{Outbox, Room};
 use mesos_access::secrets::messages as secrets;
+use mesos_access::shares::{Slot, Slots};
 use mesos_protocol::ids::AgentId;
 use mesos_protocol::messages::{executors, master_agent, operations};
 
@@ -20,11 +21,47 @@ pub(super) enum Outgoing {
     Secrets(secrets::ToAgent),
 }
 
+/// The messages behind the one that an outbox is sending.
+struct Backlog {
+    queue: VecDeque<(Outgoing, Option<Slot>)>,
+    /// A framework can send its executors any number of messages. They may fill half of the queue.
+    framework_messages: Slots,
+}
+
+impl Backlog {
+    fn new() -> Backlog {
+        Backlog { queue: VecDeque::new(), framework_messages: Slots::new("queued framework messages", MAX_QUEUED / 2) }
+    }
+
+    /// Returns false if the queue has overflowed. A framework's message beyond its share is dropped instead, because its
+    /// delivery is best-effort.
+    fn push(&mut self, message: Outgoing) -> bool {
+        let mut slot = None;
+        if let Outgoing::Base(master_agent::ToAgent::FrameworkMessage { framework_id, .. }) = &message {
+            match self.framework_messages.take_for(Some(framework_id.as_str()), 1) {
+                Ok(taken) => slot = Some(taken),
+                Err(why) => {
+                    tracing::debug!(why, "dropping a framework's message for a slow agent");
+                    return true;
+                }
+            }
+        }
+        if self.queue.len() >= MAX_QUEUED {
+            return false;
+        }
+        self.queue.push_back((message, slot));
+        true
+    }
+
+    fn pop(&mut self) -> Option<Outgoing> {
+        self.queue.pop_front().map(|(message, _slot)| message)
+    }
+}
+
 pub(super) struct AgentLink {
     pub(super) address: Address,
     pub(super) monitor: u64,
-    /// Messages behind the one that an outbox is sending.
-    queue: VecDeque<Outgoing>,
+    backlog: Backlog,
     base: Outbox<Leader, master_agent::ToAgent>,
     operations: Outbox<Leader, operations::ToAgent>,
     executors: Outbox<Leader, executors::ToAgent>,
@@ -37,7 +74,7 @@ impl AgentLink {
         let pid: Pid<master_agent::ToAgent> = node.pid(&address);
         AgentLink {
             monitor: ctx.monitor(&pid),
-            queue: VecDeque::new(),
+            backlog: Backlog::new(),
             base: Outbox::new(0, resume.clone()).to(pid),
             executors: Outbox::new(0, resume.clone()).to(node.pid(&address)),
             secrets: Outbox::new(0, resume.clone()).to(node.pid(&address)),
@@ -61,11 +98,7 @@ impl AgentLink {
     /// Returns the agent's address if the message was dropped.
     pub(super) fn tell(&mut self, message: Outgoing, ctx: &mut Context<Leader>) -> Option<Address> {
         let accepted = match message {
-            _ if !self.is_idle() && self.queue.len() >= MAX_QUEUED => false,
-            message if !self.is_idle() => {
-                self.queue.push_back(message);
-                true
-            }
+            message if !self.is_idle() => self.backlog.push(message),
             Outgoing::Base(message) => self.base.post(message, ctx),
             Outgoing::Operations(message) => self.operations.post(message, ctx),
             Outgoing::Executors(message) => self.executors.post(message, ctx),
@@ -81,10 +114,35 @@ impl AgentLink {
         self.executors.go_on(room, ctx);
         self.secrets.go_on(room, ctx);
         while self.is_idle()
-            && let Some(message) = self.queue.pop_front()
+            && let Some(message) = self.backlog.pop()
         {
             // The monitor reports an agent that is gone.
             self.tell(message, ctx);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mesos_protocol::ids::{ExecutorId, FrameworkId};
+
+    use super::*;
+
+    #[test]
+    fn framework_messages_cannot_overflow_the_backlog() {
+        let mut backlog = Backlog::new();
+        let mut flood = |framework: &str| {
+            let before = backlog.queue.len();
+            for _ in 0..2 * MAX_QUEUED {
+                assert!(backlog.push(Outgoing::Base(master_agent::ToAgent::FrameworkMessage {
+                    term: Default::default(),
+                    framework_id: FrameworkId::new(framework).unwrap(),
+                    executor_id: ExecutorId::new("executor").unwrap(),
+                    data: Default::default(),
+                })));
+            }
+            backlog.queue.len() - before
+        };
+        assert_eq!([flood("greedy"), flood("other")], [4375, 546]);
     }
 }

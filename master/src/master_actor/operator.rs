@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
+use mesos_access::Approver;
+use mesos_access::shares::{Slot, Slots};
 use mesos_allocator::{Allocator, Error};
 use mesos_http::legacy::jsonp;
 use mesos_v1::Encoding;
@@ -32,33 +34,45 @@ pub(crate) enum Event {
     AgentSlow(u64),
 }
 
-#[derive(Default)]
 pub(super) struct Requests {
+    waiting: Slots,
     /// Writes by ticket, with their status on success.
-    writes: BTreeMap<u64, (Reply<Response>, u16)>,
+    writes: BTreeMap<u64, (Reply<Response>, u16, Slot)>,
     last_ticket: u64,
     /// They travel with the next facts, so the allocator answers from the current state.
     pub(super) queries: Vec<Query>,
 }
 
+impl Default for Requests {
+    fn default() -> Requests {
+        let waiting = Slots::new("waiting operator requests", MAX_WAITING);
+        Requests { waiting, writes: BTreeMap::new(), last_ticket: 0, queries: Vec::new() }
+    }
+}
+
 impl Requests {
     pub(super) fn finish(&mut self, ticket: u64, outcome: Result<(), Refusal>, ctx: &mut Context<Leader>) {
         ctx.cancel(("operation", ticket));
-        if let Some((reply, status)) = self.writes.remove(&ticket) {
+        if let Some((reply, status, _slot)) = self.writes.remove(&ticket) {
             reply.send(outcome.map_or_else(Into::into, |()| mesos_http::empty(status)));
         }
     }
 
-    fn admit(&self) -> Result<(), Refusal> {
-        match self.writes.len() + self.queries.len() < MAX_WAITING {
-            true => Ok(()),
-            false => Err(Refusal::new(503, format!("{MAX_WAITING} operator requests are waiting; retry later"))),
-        }
+    fn admit(&self, caller: &Approver) -> Result<Slot, Refusal> {
+        self.waiting.take(caller).map_err(|why| Refusal::new(503, why))
     }
 
-    fn query(&mut self, reply: Reply<Response>, read: impl FnOnce(&Allocator, Duration) -> Response + Send + 'static) {
-        match self.admit() {
-            Ok(()) => self.queries.push(Query::new(reply, read)),
+    fn query(
+        &mut self,
+        caller: Approver,
+        reply: Reply<Response>,
+        read: impl FnOnce(&Allocator, Duration, &Approver) -> Response + Send + 'static,
+    ) {
+        match self.admit(&caller) {
+            Ok(slot) => self.queries.push(Query::new(reply, move |allocator, now| {
+                drop(slot);
+                read(allocator, now, &caller)
+            })),
             Err(refusal) => reply.send(refusal.into()),
         }
     }
@@ -134,18 +148,18 @@ impl Leader {
             "trusted-frameworks" => Response::json(&trusted::frameworks(node, state, &request)),
             "why" => match reads::question(&request, state, &approver) {
                 Ok(question) => {
-                    return self
-                        .requests
-                        .query(reply, move |allocator, now| reads::why(allocator, &question, now, &approver));
+                    return self.requests.query(approver, reply, move |allocator, now, caller| {
+                        reads::why(allocator, &question, now, caller)
+                    });
                 }
                 Err(refusal) => refusal.into(),
             },
             _ => {
                 let quotas = policy.quotas;
-                let read = move |allocator: &Allocator, _| {
-                    jsonp(&request, Response::json(&reads::roles(allocator, &quotas, &approver)))
+                let read = move |allocator: &Allocator, _, caller: &Approver| {
+                    jsonp(&request, Response::json(&reads::roles(allocator, &quotas, caller)))
                 };
-                return self.requests.query(reply, read);
+                return self.requests.query(approver, reply, read);
             }
         };
         reply.send(jsonp(&request, response));
@@ -156,9 +170,9 @@ impl Leader {
         let (kind, encoding) = (call.r#type.unwrap_or(Type::Unknown), mesos_http::accepted(request).unwrap_or_default());
         let approver = self.master.approver_of(request);
         if kind == Type::GetRoles {
-            return self
-                .requests
-                .query(reply, move |allocator, _| mesos_http::reply(encoding, &reads::get_roles(allocator, &approver)));
+            return self.requests.query(approver, reply, move |allocator, _, caller| {
+                mesos_http::reply(encoding, &reads::get_roles(allocator, caller))
+            });
         }
         if let Some(response) = reads::response(kind, &self.master.state, &approver) {
             return reply.send(mesos_http::reply(encoding, &response));
@@ -168,8 +182,8 @@ impl Leader {
         }
         let parsed = calls::parse(call, &self.master.state.policy, self.master.moment.epoch);
         let parsed = parsed.and_then(|action| action.with_deadline(request.query.get("deadline"))).map_err(Refusal::from);
-        let action = match self.requests.admit().and(parsed) {
-            Ok(action) => action,
+        let (slot, action) = match self.requests.admit(&approver).and_then(|slot| Ok((slot, parsed?))) {
+            Ok(admitted) => admitted,
             Err(refusal) => return reply.send(refusal.into()),
         };
         if let Err(denied) = self.master.authorize_call(request, &action) {
@@ -179,7 +193,8 @@ impl Leader {
         mesos_http::security::audit(request, "operator call", format_args!("{kind:?} {}", action.object()));
         self.requests.last_ticket += 1;
         let ticket = self.requests.last_ticket;
-        self.requests.writes.insert(ticket, (reply, if matches!(action, Action::Convert(..)) { 202 } else { 200 }));
+        let status = if matches!(action, Action::Convert(..)) { 202 } else { 200 };
+        self.requests.writes.insert(ticket, (reply, status, slot));
         if let Err(refusal) = self.run_action(action, request, ticket, ctx) {
             self.requests.finish(ticket, Err(refusal), ctx);
         }

@@ -57,7 +57,7 @@ impl Capacity {
         }
         let Capacity { unit, limit, used, requested } = *self;
         let others = used.saturating_sub(held);
-        let share = limit.saturating_sub(others) * FACTOR / (FACTOR + 1);
+        let share = largest_share(limit.saturating_sub(others));
         items.sort_by_key(|(_, size)| Reverse(*size));
         let named = items.iter().filter_map(|(name, size)| Some(format!("{} ({size})", name.as_ref()?)));
         let advice = match Vec::from_iter(named.take(NAMED_ITEMS)).join(", ") {
@@ -71,7 +71,12 @@ impl Capacity {
     }
 }
 
-/// A limited number of requests or streams in progress. A user that may not act for all roles gets only a share of them.
+/// The most of `limit` that one team may hold while the others hold nothing.
+pub fn largest_share(limit: usize) -> usize {
+    limit * FACTOR / (FACTOR + 1)
+}
+
+/// A limited number of requests, streams or bytes in progress. A user that may not act for all roles gets only a share.
 #[derive(Clone, Debug)]
 pub struct Slots {
     unit: &'static str,
@@ -85,10 +90,11 @@ struct Taken {
     by_user: BTreeMap<String, usize>,
 }
 
-/// One of the [`Slots`], until it is dropped.
+/// A part of the [`Slots`], until it is dropped.
 #[derive(Debug)]
 pub struct Slot {
     user: Option<String>,
+    count: usize,
     taken: Arc<Mutex<Taken>>,
 }
 
@@ -108,36 +114,41 @@ impl Slots {
     /// # Errors
     /// All are taken, or the caller has its share.
     pub fn take(&self, approver: &Approver) -> Result<Slot, String> {
-        self.take_for(approver.limited_user())
+        self.take_for(approver.limited_user(), 1)
     }
 
-    fn take_for(&self, user: Option<&str>) -> Result<Slot, String> {
+    /// Takes `count` slots for a user or team. With `None`, only the limit applies.
+    ///
+    /// # Errors
+    /// Too few are free, or the user has its share.
+    pub fn take_for(&self, user: Option<&str>, count: usize) -> Result<Slot, String> {
         let Slots { unit, limit, .. } = *self;
         let mut taken = self.taken.lock();
-        if taken.total >= limit {
-            return Err(format!("there are already {limit} {unit}; retry later"));
+        if taken.total + count > limit {
+            return Err(format!("there are already {} {unit}; retry later", taken.total));
         }
         if let Some(user) = user {
             let held = taken.by_user.get(user).copied().unwrap_or(0);
             // A user's first request needs no share.
-            if held > 0 && !(Capacity { unit, limit, used: taken.total, requested: 1 }).allows(held) {
+            if held > 0 && !(Capacity { unit, limit, used: taken.total, requested: count }).allows(held) {
                 return Err(format!("{user} has {held} of at most {limit} {unit}, which is its share; end some first"));
             }
-            taken.by_user.insert(user.to_owned(), held + 1);
+            taken.by_user.insert(user.to_owned(), held + count);
         }
-        taken.total += 1;
-        Ok(Slot { user: user.map(str::to_owned), taken: self.taken.clone() })
+        taken.total += count;
+        Ok(Slot { user: user.map(str::to_owned), count, taken: self.taken.clone() })
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut taken = self.taken.lock();
-        taken.total -= 1;
+        taken.total -= self.count;
         if let Some(user) = self.user.take()
-            && let Some(held @ 2..) = taken.by_user.remove(&user)
+            && let Some(held) = taken.by_user.remove(&user)
+            && held > self.count
         {
-            taken.by_user.insert(user, held - 1);
+            taken.by_user.insert(user, held - self.count);
         }
     }
 }
@@ -149,13 +160,13 @@ mod tests {
     #[test]
     fn one_user_leaves_slots_for_the_others() {
         let slots = Slots::new("streams", 80);
-        let take_all = |user| Vec::from_iter(std::iter::from_fn(|| slots.take_for(user).ok()));
+        let take_all = |user| Vec::from_iter(std::iter::from_fn(|| slots.take_for(user, 1).ok()));
         let greedy = take_all(Some("bob"));
         assert_eq!(greedy.len(), 70);
-        assert!(slots.take_for(Some("bob")).unwrap_err().starts_with("bob has 70 of at most 80 streams"));
+        assert!(slots.take_for(Some("bob"), 1).unwrap_err().starts_with("bob has 70 of at most 80 streams"));
         let others = [take_all(Some("eve")), take_all(None)];
         assert_eq!(others.each_ref().map(Vec::len), [8, 2]);
-        assert!(slots.take_for(Some("ann")).unwrap_err().contains("already 80 streams"));
+        assert!(slots.take_for(Some("ann"), 1).unwrap_err().contains("already 80 streams"));
         drop((greedy, others));
         assert_eq!((slots.used(), take_all(Some("bob")).len()), (0, 70));
     }

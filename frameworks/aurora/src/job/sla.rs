@@ -139,6 +139,7 @@ impl Job {
         request.body = Some(json!({ "task": name, "taskConfig": self.scheduled_task(instance, task) }));
         let member = if coordinator.status_key.is_empty() { "drain".to_owned() } else { coordinator.status_key };
         self.sla.asked = Some((task.id.clone(), member));
+        request.role = Some(self.state.role.clone());
         step.fetch(&self.group, request);
     }
 }

@@ -85,7 +85,7 @@ impl Jobs {
         step.cancel(name);
         step.cancel_timer(name);
         let (subject, text) = (format!("Your job '{name}' was deleted!"), format!("Deleted at {}.", iso(time::now(step))));
-        self.notify_after_commit(Notification::new(&deleted, subject, text), step);
+        self.notify_after_commit(Notification::new(&deleted, &self.config, subject, text), step);
     }
 
     pub(crate) fn children(&self, name: &str) -> Vec<String> {

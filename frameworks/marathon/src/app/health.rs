@@ -9,7 +9,7 @@ use super::{
     instance::{Instance, Port, Task},
 };
 use crate::{
-    model::{Definition, checks::Protocol},
+    model::{Definition, Id, checks::Protocol},
     probe::{Probe, ProbeResponse, ProbeResult},
 };
 
@@ -61,8 +61,9 @@ impl AppActor {
     }
 
     pub(super) fn probe(&mut self, id: ProbeId, ctx: &mut Context<Self>) {
+        let group = self.id.top_level_group().unwrap_or_else(Id::root);
         let Some(instance) = self.probed(&id) else { return };
-        match target(instance, &instance.tasks[0], id.health).zip(self.shared.config.prober.as_ref()) {
+        match target(instance, &instance.tasks[0], id.health, &group).zip(self.shared.config.prober.as_ref()) {
             Some((probe, prober)) => ctx.pipe(prober.0(probe), |result| Message::Probed(id, result)),
             None => self.on_probed(id, Err("the task has no IP address".into()), ctx),
         }
@@ -160,11 +161,18 @@ impl AppActor {
     }
 }
 
-fn target(instance: &Instance, task: &Task, health: Option<usize>) -> Option<Probe> {
+fn target(instance: &Instance, task: &Task, health: Option<usize>, group: &Id) -> Option<Probe> {
     let probe = |port: &Port, protocol: Protocol, path: &str, timeout: u32| {
         let host = if port.host.is_some() { instance.host() } else { task.ip_addresses.first()?.as_str() };
         let (port, timeout) = (port.host.unwrap_or(port.container), secs(timeout.into()));
-        Some(Probe { host: host.to_owned(), port, scheme: protocol.scheme(), path: absolute_path(path), timeout })
+        Some(Probe {
+            host: host.to_owned(),
+            port,
+            scheme: protocol.scheme(),
+            path: absolute_path(path),
+            timeout,
+            group: group.to_string(),
+        })
     };
     let Some(index) = health else {
         let check = &task.readiness.as_ref()?.check;

@@ -51,6 +51,7 @@ impl Entry {
         if !step.is_fetching(&key) && self.is_due(next_at, step) {
             let mut fetch = Fetch::new("POST", url);
             fetch.body = self.question();
+            fetch.role = Some(self.record.scope.role.clone());
             step.fetch(key, fetch);
             self.record.pending.iter_mut().for_each(|pending| pending.acceptance.asked_at = Some(now(step)));
         }

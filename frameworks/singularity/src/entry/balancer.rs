@@ -213,6 +213,7 @@ impl Entry {
         }
         // A response may repeat the request.
         fetch.max_bytes = 1 << 20;
+        fetch.role = Some(self.record.scope.role.clone());
         step.fetch(key, fetch);
     }
 

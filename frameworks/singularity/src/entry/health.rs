@@ -151,7 +151,9 @@ impl Entry {
         if !step.is_fetching(&key) && self.is_due(due, step) {
             let Some(task) = self.tasks.get_mut(id) else { return };
             task.checks.sent_at = now(step);
-            step.fetch(key, task.fetch(&check));
+            let mut fetch = task.fetch(&check);
+            fetch.role = Some(self.record.scope.role.clone());
+            step.fetch(key, fetch);
         }
     }
 

@@ -257,11 +257,11 @@ impl Entry {
         let limit = shared.config.pause_after_cooldowns;
         if limit > 0 && rounds > limit && self.record.pending.is_none() {
             let by = By::system(format!("it failed again after {limit} cooldowns: {why}"));
-            shared.journal.mail(&self.record.definition, format!("{} has been paused", self.id()), why, step);
+            shared.journal.mail(self, format!("{} has been paused", self.id()), why, step);
             self.suspend(&Action { kill_tasks: Some(false), ..Action::default() }, &by, shared, step);
         } else {
             self.record.launches_after = self.record.launches_after.max(ends_at);
-            shared.journal.mail(&self.record.definition, format!("{} is in cooldown", self.id()), why.clone(), step);
+            shared.journal.mail(self, format!("{} is in cooldown", self.id()), why.clone(), step);
             self.set_state(State::SystemCooldown, EventType::EnteredCooldown, &By::system(why), shared, step);
         }
     }
@@ -285,7 +285,7 @@ impl Entry {
     pub(super) fn mail(&mut self, subject: String, text: String, shared: &Shared, step: &mut Step) {
         if self.mailed_at.is_none_or(|time| time + MINUTE <= now(step)) {
             self.mailed_at = Some(now(step));
-            shared.journal.mail(&self.record.definition, subject, text, step);
+            shared.journal.mail(self, subject, text, step);
         }
     }
 }
