@@ -41,6 +41,7 @@ fn snapshot_limit(text: &str) -> Result<Option<RateLimit>, String> {
 #[must_use = "call start"]
 pub struct Builder {
     pub(crate) bind: Option<String>,
+    port_flag: String,
     socket: Option<std::net::UdpSocket>,
     pub(crate) advertise: Option<SocketAddr>,
     pub(crate) role: Role,
@@ -70,6 +71,7 @@ impl Builder {
     pub(crate) fn new() -> Self {
         Builder {
             bind: None,
+            port_flag: "--port".to_owned(),
             socket: None,
             advertise: None,
             role: Role::Anyone,
@@ -97,6 +99,13 @@ impl Builder {
     /// access.
     pub fn bind(mut self, address: impl Into<String>) -> Self {
         self.bind = Some(address.into());
+        self
+    }
+
+    /// Names the flag that sets the port, for the error if the port cannot be bound. Default: `--port`.
+    #[doc(hidden)]
+    pub fn port_flag(mut self, flag: impl Into<String>) -> Self {
+        self.port_flag = flag.into();
         self
     }
 
@@ -347,7 +356,7 @@ impl Builder {
             }
             let bound = match self.socket.take() {
                 Some(socket) => Some(adopt(socket, self.advertise)?),
-                None => self.bind.as_ref().map(|text| bind(text, self.advertise)).transpose()?,
+                None => self.bind.as_ref().map(|text| bind(text, self.advertise, &self.port_flag)).transpose()?,
             };
             let sockets = match bound {
                 Some(bound) => {

@@ -27,13 +27,13 @@ pub(crate) struct Bound {
     pub(crate) advertised: SocketAddr,
 }
 
-/// Binds both sockets to `ip:port`; port 0 takes one that is free for both.
-pub(crate) fn bind(text: &str, advertise: Option<SocketAddr>) -> io::Result<Bound> {
+/// Binds both sockets to `ip:port`; port 0 takes one that is free for both. Errors advise the user to set `port_flag`.
+pub(crate) fn bind(text: &str, advertise: Option<SocketAddr>, port_flag: &str) -> io::Result<Bound> {
     let wanted: SocketAddr = text.parse().map_err(|_| {
         let why = format!("invalid bind address `{text}`; write it as ip:port, for example 127.0.0.1:5050");
         io::Error::new(io::ErrorKind::InvalidInput, why)
     })?;
-    let (tcp, udp) = if wanted.port() == 0 { free(wanted)? } else { fixed(wanted)? };
+    let (tcp, udp) = if wanted.port() == 0 { free(wanted, port_flag)? } else { fixed(wanted, port_flag)? };
     let local = tcp.local_addr()?;
     let advertised = advertised(local, advertise)?;
     Ok(Bound { udp, tcp: Some(tcp), local, advertised })
@@ -46,37 +46,37 @@ pub(crate) fn adopt(udp: UdpSocket, advertise: Option<SocketAddr>) -> io::Result
     Ok(Bound { udp, tcp: None, local, advertised: advertised(local, advertise)? })
 }
 
-fn free(wanted: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
+fn free(wanted: SocketAddr, port_flag: &str) -> io::Result<(TcpListener, UdpSocket)> {
     let mut last = None;
     for _ in 0..ATTEMPTS {
-        let tcp = listen(wanted).map_err(|error| cannot("TCP", "HTTP", wanted, &error))?;
+        let tcp = listen(wanted).map_err(|error| cannot("TCP", "HTTP", wanted, &error, port_flag))?;
         match datagrams(tcp.local_addr()?) {
             Ok(udp) => return Ok((tcp, udp)),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => last = Some(error),
-            Err(error) => return Err(cannot("UDP", "QUIC", wanted, &error)),
+            Err(error) => return Err(cannot("UDP", "QUIC", wanted, &error, port_flag)),
         }
     }
     let error = last.unwrap_or_else(|| io::ErrorKind::AddrInUse.into());
-    Err(cannot("UDP", "QUIC", wanted, &error))
+    Err(cannot("UDP", "QUIC", wanted, &error, port_flag))
 }
 
-fn fixed(wanted: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
-    let tcp = listen(wanted).map_err(|error| cannot("TCP", "HTTP", wanted, &error))?;
-    let udp = datagrams(wanted).map_err(|error| cannot("UDP", "QUIC", wanted, &error))?;
+fn fixed(wanted: SocketAddr, port_flag: &str) -> io::Result<(TcpListener, UdpSocket)> {
+    let tcp = listen(wanted).map_err(|error| cannot("TCP", "HTTP", wanted, &error, port_flag))?;
+    let udp = datagrams(wanted).map_err(|error| cannot("UDP", "QUIC", wanted, &error, port_flag))?;
     Ok((tcp, udp))
 }
 
-fn cannot(kind: &str, purpose: &str, at: SocketAddr, error: &io::Error) -> io::Error {
+fn cannot(kind: &str, purpose: &str, at: SocketAddr, error: &io::Error, port_flag: &str) -> io::Error {
     let (ip, port) = (at.ip(), at.port());
     let why = match error.kind() {
         io::ErrorKind::AddrInUse => format!(
-            "{kind} port {port} of {ip}, needed for {purpose}, is in use; stop the program that uses it, or choose another port with --port"
+            "{kind} port {port} of {ip}, needed for {purpose}, is in use; stop the program that uses it, or choose another port with {port_flag}"
         ),
         io::ErrorKind::AddrNotAvailable => {
             format!("{ip} is not an address of this machine; choose another with --ip")
         }
         io::ErrorKind::PermissionDenied => {
-            format!("{kind} port {port} of {ip} may not be used by this user; choose one above 1023 with --port")
+            format!("{kind} port {port} of {ip} may not be used by this user; choose one above 1023 with {port_flag}")
         }
         _ => format!("{kind} port {port} of {ip} cannot be used for {purpose}: {error}"),
     };
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn port_0_takes_one_number_for_both() {
-        let bound = bind("127.0.0.1:0", None).unwrap();
+        let bound = bind("127.0.0.1:0", None, "--port").unwrap();
         assert_eq!(bound.udp.local_addr().unwrap(), bound.tcp.unwrap().local_addr().unwrap());
         assert_eq!(bound.advertised, bound.local);
         assert_ne!(bound.local.port(), 0);
@@ -159,26 +159,26 @@ mod tests {
 
     #[test]
     fn a_port_in_use_names_which_of_the_two_and_what_to_do() {
-        let both = bind("127.0.0.1:0", None).unwrap();
+        let both = bind("127.0.0.1:0", None, "--port").unwrap();
         let at = both.local.to_string();
-        let why = bind(&at, None).err().unwrap().to_string();
+        let why = bind(&at, None, "--port").err().unwrap().to_string();
         assert!(why.contains("TCP port") && why.contains("HTTP") && why.contains("--port"), "{why}");
         drop(both.tcp);
-        let why = bind(&at, None).err().unwrap().to_string();
+        let why = bind(&at, None, "--port").err().unwrap().to_string();
         assert!(why.contains("UDP port") && why.contains("QUIC") && why.contains("--port"), "{why}");
     }
 
     #[test]
     fn an_advertised_address_may_leave_the_port_open() {
-        let bound = bind("127.0.0.1:0", Some("10.1.2.3:0".parse().unwrap())).unwrap();
+        let bound = bind("127.0.0.1:0", Some("10.1.2.3:0".parse().unwrap()), "--port").unwrap();
         assert_eq!(bound.advertised, SocketAddr::new("10.1.2.3".parse().unwrap(), bound.local.port()));
-        let why = bind("127.0.0.1:0", Some("0.0.0.0:0".parse().unwrap())).err().unwrap().to_string();
+        let why = bind("127.0.0.1:0", Some("0.0.0.0:0".parse().unwrap()), "--port").err().unwrap().to_string();
         assert!(why.contains("--advertise_ip"), "{why}");
     }
 
     #[test]
     fn a_wildcard_is_resolved_or_refused_with_the_flag_to_use() {
-        match bind("0.0.0.0:0", None) {
+        match bind("0.0.0.0:0", None, "--port") {
             Ok(bound) => assert!(!bound.advertised.ip().is_unspecified() && !bound.advertised.ip().is_loopback()),
             Err(error) => assert!(error.to_string().contains("--advertise_ip"), "{error}"),
         }
@@ -187,10 +187,10 @@ mod tests {
     #[test]
     fn what_is_no_address_is_refused_with_an_example() {
         for text in ["", "localhost", "127.0.0.1", "127.0.0.1:99999"] {
-            let why = bind(text, None).err().unwrap().to_string();
+            let why = bind(text, None, "--port").err().unwrap().to_string();
             assert!(why.contains("127.0.0.1:5050"), "{why}");
         }
-        let why = bind("192.0.2.1:0", None).err().unwrap().to_string();
+        let why = bind("192.0.2.1:0", None, "--port").err().unwrap().to_string();
         assert!(why.contains("not an address of this machine"), "{why}");
     }
 }
