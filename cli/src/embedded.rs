@@ -112,7 +112,8 @@ impl Embedded {
             if plan.masters == 1 || plan.work_dir.is_some() { RegistryKind::InMemory } else { RegistryKind::ReplicatedLog };
         let config = |work_dir| {
             let mut config = plan.master.clone();
-            (config.flags_mut().registry, config.flags_mut().work_dir) = (registry, work_dir);
+            config.flags_mut().registry = registry;
+            config.flags_mut().work_dir = work_dir;
             config
         };
         if plan.masters == 1 {
@@ -151,7 +152,9 @@ impl Embedded {
             };
             mesos_slave::start_with(&node, config, launcher.clone()).await?;
         }
-        self.masters().chain(&self.agents).for_each(Node::set_ready);
+        for node in self.masters().chain(&self.agents) {
+            node.set_ready();
+        }
         Ok(())
     }
 

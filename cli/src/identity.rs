@@ -46,7 +46,9 @@ impl Account {
     /// The grants, unless they cover all roles.
     pub(crate) fn as_member(&self) -> Option<User> {
         let mut user = User::default();
-        self.grants.iter().for_each(|grant| user.grant(grant));
+        for grant in &self.grants {
+            user.grant(grant);
+        }
         (!user.serves_all_roles()).then_some(user)
     }
 }

@@ -33,6 +33,8 @@ pub(crate) fn start(cli: &Cli) -> Result<(), String> {
     if cfg!(unoptimised) && is_daemon {
         tracing::warn!("this build is not optimised; for real workloads, use `cargo build --release` or a package");
     }
-    cli.config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for warning in &cli.config.warnings {
+        tracing::warn!("{warning}");
+    }
     Ok(())
 }

@@ -12,6 +12,8 @@
 //! Started as `mesos-master`, `mesos-slave` or `mesos-agent` it is that daemon. Errors are one sentence
 //! on stderr; exit status 1, or 125 from `mesos run`, or 2 for flags that cannot be read.
 
+#![warn(clippy::needless_for_each)]
+
 mod args;
 mod commands;
 mod config;

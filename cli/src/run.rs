@@ -166,7 +166,7 @@ fn loses_quoting(words: &[String]) -> Option<&String> {
     let is_special = |c: char| c.is_whitespace() || "'\"\\$`|&;<>()*?".contains(c);
     let changes =
         |word: &&String| word.is_empty() || word.starts_with('#') || (word.contains(is_special) && !is_operator(word));
-    words.iter().find(changes).filter(|_| words.len() > 1)
+    if words.len() > 1 { words.iter().find(changes) } else { None }
 }
 
 impl RunArgs {
@@ -220,7 +220,9 @@ struct Asked {
 pub(crate) fn run(mut args: RunArgs, as_json: bool) -> Result<(), Failure> {
     signals::hold_back()?;
     let signals = Inbox::watch()?;
-    if let Some(word) = loses_quoting(&args.command).filter(|_| !args.no_shell) {
+    if !args.no_shell
+        && let Some(word) = loses_quoting(&args.command)
+    {
         let advice = "use --no-shell, or quote the whole command as one argument";
         complain(&format!("warning: the words are joined for `sh -c`, so {word:?} loses its quoting; {advice}"), as_json);
     }

@@ -63,7 +63,9 @@ impl Inbox {
                 Some(taker) => taker(signal),
                 None => state.early.push(signal),
             }
-            state.waiters.drain(..).for_each(|waiter| waiter.send(()));
+            for waiter in state.waiters.drain(..) {
+                waiter.send(());
+            }
         })?;
         Ok(inbox)
     }
@@ -71,7 +73,9 @@ impl Inbox {
     /// Passes buffered and future signals to `taker`.
     pub(crate) fn deliver(&self, taker: impl Fn(Signal) + Send + 'static) {
         let mut state = self.state();
-        state.early.drain(..).for_each(&taker);
+        for signal in state.early.drain(..) {
+            taker(signal);
+        }
         state.taker = Some(Box::new(taker));
     }
 

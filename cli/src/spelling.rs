@@ -70,7 +70,9 @@ mod tests {
                 let value = flag.get_value_names().and_then(<[_]>::first).map(|name| name.as_str()).unwrap_or_default();
                 assert!(!takes_time || value == "DURATION", "--{name} of {of} is a duration and does not say so");
             }
-            command.get_subcommands().for_each(check);
+            for subcommand in command.get_subcommands() {
+                check(subcommand);
+            }
         }
         check(&args::command());
     }

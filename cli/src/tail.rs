@@ -142,7 +142,8 @@ impl Actor for Tail {
 impl Tail {
     fn read(&mut self, ctx: &mut Context<Self>) {
         ctx.cancel(READ);
-        (self.busy, self.last) = (true, self.finished.is_some());
+        self.busy = true;
+        self.last = self.finished.is_some();
         let request = Request::get(&piece(&self.args.path, self.offset));
         let (node, agent) = (ctx.node(), self.args.agent);
         ctx.pipe(async move { node.fetch(agent, request, secs(4)).await }, Message::Piece);
@@ -186,7 +187,8 @@ impl Tail {
 
     fn on_bytes(&mut self, bytes: Vec<u8>, ctx: &mut Context<Self>) {
         if !bytes.is_empty() {
-            (self.busy, self.pause) = (true, PAUSE_MIN);
+            self.busy = true;
+            self.pause = PAUSE_MIN;
             self.offset += bytes.len() as u64;
             let printer = self.args.printer.clone();
             let (reply, answer) = Reply::pair();

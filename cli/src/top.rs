@@ -64,7 +64,9 @@ async fn once(cluster: &Remote, args: &TopArgs, as_json: bool) -> Result<(), Fai
 
 fn table(rows: &[Row]) -> Table {
     let mut table = Table::new(&HEAD);
-    rows.iter().take(SHOWN_MAX).for_each(|row| table.row(row.cells()));
+    for row in rows.iter().take(SHOWN_MAX) {
+        table.row(row.cells());
+    }
     table
 }
 

@@ -4,6 +4,7 @@
 
 // The allocator's own functions.
 #![allow(unsafe_code)]
+#![warn(clippy::needless_for_each)]
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},

@@ -64,7 +64,10 @@ pub(super) fn print_names(words: &[String]) -> Result<(), Failure> {
     let cli = args::read(line).map_err(Failure::new)?;
     let (text, outcome) = output::capture(|| super::carry(cli.command, &cli.config, true));
     outcome?;
-    names_in(&serde_json::from_str(&text).map_err(Failure::new)?).into_iter().try_for_each(output::line)
+    for name in names_in(&serde_json::from_str(&text).map_err(Failure::new)?) {
+        output::line(name)?;
+    }
+    Ok(())
 }
 
 /// The command line that lists the values of the next argument.
@@ -86,7 +89,7 @@ fn list_command(words: &[String]) -> Option<Vec<OsString>> {
 
 fn typed<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
     let value = matches.try_get_raw(id).ok()??.next_back()?;
-    value.to_str().filter(|_| matches.value_source(id) == Some(ValueSource::CommandLine))
+    if matches.value_source(id) == Some(ValueSource::CommandLine) { value.to_str() } else { None }
 }
 
 fn list_for(path: &[&str], argument: &str) -> Option<&'static str> {

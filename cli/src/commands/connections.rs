@@ -25,7 +25,9 @@ pub(super) async fn show(cluster: &Remote, as_json: bool) -> Result<(), Failure>
             ">MESSAGES",
         ]);
         for (node, answer) in &answers {
-            rows(&node.to_string(), answer).into_iter().for_each(|row| table.row(row));
+            for row in rows(&node.to_string(), answer) {
+                table.row(row);
+            }
         }
         table
     };
@@ -43,7 +45,8 @@ fn rows(node: &str, answer: &Value) -> Vec<[String; 11]> {
     let dash = || "-".to_owned();
     if let Some(why) = answer["error"].as_str() {
         let mut row: [String; 11] = std::array::from_fn(|_| dash());
-        (row[0], row[3]) = (node.to_owned(), why.to_owned());
+        row[0] = node.to_owned();
+        row[3] = why.to_owned();
         return vec![row];
     }
     let bytes = |connection: &Value, field: &str| connection[field].as_u64().map_or_else(dash, size);

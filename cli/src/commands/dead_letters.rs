@@ -27,7 +27,9 @@ pub(super) async fn show(cluster: &Remote, args: &DeadLettersArgs, as_json: bool
     let table = || {
         let mut table = Table::new(&["NODE", "TO", ">COUNT", "LAST REASON", "LAST MESSAGE"]);
         for (node, answer) in &answers {
-            rows(&node.to_string(), answer).into_iter().for_each(|row| table.row(row));
+            for row in rows(&node.to_string(), answer) {
+                table.row(row);
+            }
         }
         table
     };

@@ -66,7 +66,7 @@ pub(super) fn lb(mut args: LbArgs, loaded: &Loaded, as_json: bool) -> Result<(),
         return output::line(rendered?.trim_end());
     }
     // Otherwise Marathon names the masters.
-    if let Some(master) = args.master.as_ref().filter(|_| lacks_marathon) {
+    if lacks_marathon && let Some(master) = &args.master {
         let detector = mesos_detector::Detector::new(master).map_err(Failure::new)?;
         blocking::wait(mesos_access::follower::start(&node, detector, None))?;
     }
@@ -81,9 +81,8 @@ pub(super) fn dns(args: DnsArgs, as_json: bool) -> Result<(), Failure> {
     let bind = SocketAddr::new(local_ip_towards(node_at(&config.masters())?), config.http_port());
     let builder =
         LoopbackFlags::default().apply(args.key.enrol_at(&config.masters()).builder(bind, Role::Operator)?.daemon());
-    let node = blocking::wait(builder.start())
-        .inspect(mesos_http::daemon::serve_version)
-        .map_err(|error| Failure::new(error.to_string().replace("--port", "--http_port")))?;
+    let started = blocking::wait(builder.port_flag("--http_port").start());
+    let node = started.inspect(mesos_http::daemon::serve_version).map_err(Failure::new)?;
     let top = blocking::wait(dns::start(&node, config))?;
     announce(as_json, "dns", &node)?;
     Ok(run_until_stopped("dns", &node, &top)?)

@@ -111,9 +111,12 @@ pub(super) fn run(args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
     let work_dirs = args.work_dir.map_or(work_dirs, |directory| vec![directory]);
     findings.extend(work_dirs.iter().map(|path| host::disk(path)));
     findings.extend(capacity::check(&work_dirs));
-    match as_json {
-        true => output::json(&json!({ "checks": findings }))?,
-        false => findings.iter().try_for_each(|finding| output::line(finding.text()))?,
+    if as_json {
+        output::json(&json!({ "checks": findings }))?;
+    } else {
+        for finding in &findings {
+            output::line(finding.text())?;
+        }
     }
     if findings.iter().any(|finding| finding.verdict == Verdict::Failed) { Err(Failure::silent(1)) } else { Ok(()) }
 }

@@ -96,7 +96,10 @@ impl Session {
             return Err(Failure::new(format!("several frameworks run a task {}; set --framework", args.task)));
         }
         let not_running = || Failure::new(format!("task {} is not running; it is {}", args.task, text(&task, "state")));
-        let agent = text(&task, "agent_address").parse().ok().filter(|_| !is_over(&task)).ok_or_else(not_running)?;
+        if is_over(&task) {
+            return Err(not_running());
+        }
+        let agent = text(&task, "agent_address").parse().map_err(|_| not_running())?;
         let [framework, executor] = ["framework_id", "executor_id"].map(|field| escaped(&text(&task, field)));
         let found = cluster.json(agent, &format!("/containers?framework_id={framework}&executor_id={executor}")).await?;
         let executor = ContainerId::new(text(&found[0], "container_id")).map_err(|_| not_running())?;

@@ -58,7 +58,9 @@ impl Plan {
             }
             free.subtract_what_is_there(wanted);
         }
-        tasks.iter_mut().for_each(|task| task.agent_id = offer.agent_id.clone());
+        for task in &mut tasks {
+            task.agent_id = offer.agent_id.clone();
+        }
         let Some(executor) = executor else { return Some(Operation::Launch { tasks }) };
         let executor = Box::new(ExecutorInfo { framework_id: Some(offer.framework_id.clone()), ..executor });
         Some(Operation::LaunchGroup { executor, tasks })
@@ -66,7 +68,9 @@ impl Plan {
 
     fn resources(&self) -> Resources {
         let mut sum = self.executor.as_ref().map_or_else(Resources::none, |executor| executor.resources.clone());
-        self.tasks.iter().for_each(|task| sum.add(&task.resources));
+        for task in &self.tasks {
+            sum.add(&task.resources);
+        }
         sum
     }
 }
@@ -107,7 +111,11 @@ impl Actor for Execute {
             Message::Event(Event::Subscribed { framework_id, .. }) => {
                 self.print(format!("Subscribed with ID {framework_id}"))
             }
-            Message::Event(Event::Offers(offers)) => offers.into_iter().for_each(|offer| self.on_offer(offer, ctx)),
+            Message::Event(Event::Offers(offers)) => {
+                for offer in offers {
+                    self.on_offer(offer, ctx);
+                }
+            }
             Message::Event(Event::Update(update)) => self.on_update(&update, ctx),
             Message::Event(Event::Error(why) | Event::Refused { why, .. }) => return Err(Exit::failed(why)),
             Message::Event(_) => {}
@@ -115,7 +123,11 @@ impl Actor for Execute {
                 let hint = format!("waiting for an offer of {}; `mesos agents` shows what is free", self.plan.resources());
                 complain(&hint, self.plan.as_json);
             }
-            Message::Kill => self.plan.tasks.iter().for_each(|task| self.driver.kill(&task.task_id)),
+            Message::Kill => {
+                for task in &self.plan.tasks {
+                    self.driver.kill(&task.task_id);
+                }
+            }
         }
         Ok(())
     }
@@ -123,7 +135,8 @@ impl Actor for Execute {
 
 impl Execute {
     fn on_offer(&mut self, offer: Offer, ctx: &mut Context<Self>) {
-        let Some(operation) = self.plan.operation(&offer).filter(|_| !self.launched) else {
+        let operation = if self.launched { None } else { self.plan.operation(&offer) };
+        let Some(operation) = operation else {
             return self.driver.decline(offer, Filters::default());
         };
         let ids = self.plan.tasks.iter().map(|task| task.task_id.as_str()).collect::<Vec<_>>().join(", ");

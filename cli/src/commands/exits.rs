@@ -15,7 +15,9 @@ pub(super) async fn show(cluster: &Remote, args: &ExitsArgs, as_json: bool) -> R
     let table = || {
         let mut table = Table::new(&["NODE", ">AGO", "ACTOR", "WHY"]);
         for (node, answer) in &answers {
-            rows(&node.to_string(), answer, now).into_iter().for_each(|row| table.row(row));
+            for row in rows(&node.to_string(), answer, now) {
+                table.row(row);
+            }
         }
         table
     };

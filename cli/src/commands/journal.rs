@@ -25,7 +25,11 @@ pub(super) fn print(args: &JournalArgs, as_json: bool) -> Result<(), Failure> {
     match (as_json, &args.actor) {
         (true, Some(_)) => output::json(&json!(contents.histories))?,
         (true, None) => output::json(&json!(contents))?,
-        (false, Some(_)) => contents.histories.iter().try_for_each(|history| output::line(events(history)))?,
+        (false, Some(_)) => {
+            for history in &contents.histories {
+                output::line(events(history))?;
+            }
+        }
         (false, None) => output::line(overview(&contents))?,
     }
     match damaged.is_empty() {

@@ -99,10 +99,9 @@ struct Framework {
 async fn framework_node(kind: &BuiltIn, port: u16, args: &LocalArgs) -> Result<Node, Failure> {
     let name = kind.name;
     let builder = KeyFlags::default().builder((Ipv4Addr::LOCALHOST, port).into(), Role::Framework)?.daemon();
-    let started = args.loopback.apply_to_framework(builder, &kind.routes()).start().await;
-    started
-        .inspect(mesos_http::daemon::serve_version)
-        .map_err(|error| Failure::new(format!("cannot start {name}: {error}").replace("--port", &format!("--{name}_port"))))
+    let builder = args.loopback.apply_to_framework(builder, &kind.routes()).port_flag(format!("--{name}_port"));
+    let started = builder.start().await;
+    started.inspect(mesos_http::daemon::serve_version).map_err(|error| Failure::new(format!("cannot start {name}: {error}")))
 }
 
 async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<(), Failure> {
@@ -130,9 +129,15 @@ async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<()
 }
 
 fn tell(cluster: &Embedded, frameworks: &[Framework], as_json: bool) -> Result<(), Failure> {
-    cluster.masters().try_for_each(|master| announce(as_json, "master", master))?;
-    cluster.agents.iter().try_for_each(|agent| announce(as_json, "agent", agent))?;
-    frameworks.iter().try_for_each(|framework| announce(as_json, framework.kind.name, &framework.node))?;
+    for master in cluster.masters() {
+        announce(as_json, "master", master)?;
+    }
+    for agent in &cluster.agents {
+        announce(as_json, "agent", agent)?;
+    }
+    for framework in frameworks {
+        announce(as_json, framework.kind.name, &framework.node)?;
+    }
     if as_json {
         return Ok(());
     }

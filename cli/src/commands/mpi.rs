@@ -151,7 +151,9 @@ impl Run<'_> {
         let ended = client.wait(id, |job, _| {
             has_started = job.started.is_some();
             let is_waiting = matches!(job.state, JobState::Blocked | JobState::Queued);
-            if let Some(reason) = job.message.as_ref().filter(|_| is_waiting && clock.now() >= next_notice)
+            if let Some(reason) = job.message.as_ref()
+                && is_waiting
+                && clock.now() >= next_notice
                 && shown.as_ref() != Some(reason)
             {
                 complain(&format!("job {id} has not started: {}", printable(reason)), self.as_json);

@@ -167,7 +167,9 @@ fn describe(view: &PackageView, as_json: bool) -> Result<(), Failure> {
         format!("Tested: {}", package.tested.as_deref().unwrap_or("not stated")),
         String::new(),
     ];
-    lines.iter().try_for_each(|line| output::line(printable(line)))?;
+    for line in &lines {
+        output::line(printable(line))?;
+    }
     let mut table = Table::new(&["OPTION", "TYPE", "DEFAULT", "DESCRIPTION"]);
     for (name, option) in &view.options {
         let kind = plain(&json!(option.kind));
@@ -180,5 +182,8 @@ fn describe(view: &PackageView, as_json: bool) -> Result<(), Failure> {
         table.row([name.clone(), kind, default, description]);
     }
     views::print(&table)?;
-    package.notes.iter().try_for_each(|notes| paragraph(notes))
+    if let Some(notes) = &package.notes {
+        paragraph(notes)?;
+    }
+    Ok(())
 }

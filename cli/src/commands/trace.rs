@@ -44,7 +44,11 @@ pub(super) async fn print(stream: &Reader, shown: impl Fn(String) -> String) -> 
     let mut lines = Lines::default();
     loop {
         match stream.read().await {
-            Ok(Some(piece)) => lines.feed(&piece).into_iter().try_for_each(|line| output::line(shown(line)))?,
+            Ok(Some(piece)) => {
+                for line in lines.feed(&piece) {
+                    output::line(shown(line))?;
+                }
+            }
             Ok(None) => return Ok(()),
             Err(why) => return Err(Failure::new(format!("the stream was interrupted: {why}"))),
         }

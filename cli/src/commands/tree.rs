@@ -53,7 +53,10 @@ async fn tree_at(cluster: &Remote, node: SocketAddr, path: &str) -> Value {
 
 /// Frameworks that run in a command such as `mesos run`. Their role is operator, so only the master's list reveals them.
 async fn other_frameworks(cluster: &Remote, known: &[(SocketAddr, Value)]) -> Vec<(SocketAddr, Value)> {
-    let Some((leader, _)) = known.first().filter(|_| !cluster.is_node) else { return Vec::new() };
+    if cluster.is_node {
+        return Vec::new();
+    }
+    let Some((leader, _)) = known.first() else { return Vec::new() };
     // The master may be the actor that is stuck.
     let summary = cluster.node.fetch(*leader, Request::get("/master/state-summary"), secs(1)).await;
     let summary: Value = summary.ok().and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default();

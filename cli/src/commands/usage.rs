@@ -17,7 +17,12 @@ const CONCURRENT_REQUESTS: usize = 64;
 
 /// Adds its executor's `statistics` to each active task whose agent replies within `timeout`.
 pub(super) async fn add(cluster: &Remote, tasks: &mut [Value], timeout: Duration) {
-    let agent = |task: &Value| task["agent_address"].as_str().filter(|_| !is_over(task))?.parse::<SocketAddr>().ok();
+    let agent = |task: &Value| {
+        if is_over(task) {
+            return None;
+        }
+        task["agent_address"].as_str()?.parse::<SocketAddr>().ok()
+    };
     let key = |agent: SocketAddr, of: &Value| (agent, text(of, "framework_id"), text(of, "executor_id"));
     let fetch = |agent| async move {
         let response = cluster.node.fetch(agent, Request::get("/monitor/statistics"), timeout).await.ok();

@@ -90,8 +90,7 @@ impl LegacyFlags {
         if let Some(credential) = self.credential(shown.get("mesos_authentication_principal"))? {
             daemon.key.credential = Some(credential);
         }
-        let started = daemon.start_node(routes, shown, |tls, builder| self.apply_tls(tls, builder));
-        started.map_err(|why| why.replace("--port", "--http_port"))
+        daemon.start_node(routes, shown, |tls, builder| self.apply_tls(tls, builder.port_flag("--http_port")))
     }
 
     fn credential(&self, principal: Option<&String>) -> Result<Option<Credential>, String> {

@@ -82,7 +82,10 @@ impl Remote {
             let expired = self.now() >= leader_since + RETRY_TIMEOUT;
             self.node.sleep(RETRY_DELAY).await;
             match self.find_leader(deadline.saturating_sub(self.now())).await {
-                Ok(found) if found != leader => (leader, leader_since) = (found, self.now()),
+                Ok(found) if found != leader => {
+                    leader = found;
+                    leader_since = self.now();
+                }
                 Ok(_) if expired => return Ok((leader, answer)),
                 Ok(_) => {}
                 Err(error @ Error::Unreachable { cause: AskError::TimedOut | AskError::Unanswered, .. }) => {

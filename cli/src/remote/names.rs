@@ -41,7 +41,7 @@ impl Remote {
         let mut found = self.search("framework", word, "").await;
         let is_active = |framework: &Value| framework["state"] == "active";
         let has_namesake = list(&found, "rows").any(|framework| is_active(framework) && framework["name"] == word);
-        if let Some(rows) = found.get_mut("rows").and_then(Value::as_array_mut).filter(|_| has_namesake) {
+        if has_namesake && let Some(rows) = found.get_mut("rows").and_then(Value::as_array_mut) {
             rows.retain(|framework| is_active(framework) || framework["id"] == word);
         }
         Ok(id_among("framework", word, &found)?.unwrap_or_else(|| word.to_owned()))

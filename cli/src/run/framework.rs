@@ -210,7 +210,11 @@ impl Run {
         match event {
             Event::Subscribed { framework_id, .. } => self.framework_id = Some(framework_id),
             Event::Disconnected => self.say("lost the master; searching for the leader"),
-            Event::Offers(offers) => offers.into_iter().for_each(|offer| self.on_offer(offer, ctx)),
+            Event::Offers(offers) => {
+                for offer in offers {
+                    self.on_offer(offer, ctx);
+                }
+            }
             Event::Update(update) => self.on_update(update, ctx).await,
             Event::Rescinded(_) | Event::Failure { .. } => {}
             // It has no executors of its own, no operations, and asks for nothing that could be refused.
@@ -245,8 +249,12 @@ impl Run {
         let filters = if self.left == 0 { Filters::forever() } else { Filters::none() };
         for task in self.driver.launch_filtered(offer, drafts, filters) {
             let host = host.clone();
-            let source = agent.zip(self.framework_id.as_ref()).filter(|_| self.order.has_image);
-            let pull_log = source.map(|(agent, framework)| PullLog::new(agent, framework.as_str(), task.as_str()));
+            let pull_log = match (agent, &self.framework_id) {
+                (Some(agent), Some(framework)) if self.order.has_image => {
+                    Some(PullLog::new(agent, framework.as_str(), task.as_str()))
+                }
+                _ => None,
+            };
             let instance =
                 Instance { agent, host, outputs: Vec::new(), shown: false, started: false, over: false, pull_log };
             self.instances.insert(task.clone(), instance);
@@ -258,7 +266,9 @@ impl Run {
         let Some(log) = self.instances.get_mut(&task).and_then(|instance| instance.pull_log.as_mut()) else { return };
         let lines = log.advance(bytes);
         ctx.pipe(log.clone().read(ctx.node(), PROGRESS_INTERVAL), |bytes| Message::Progress(task, bytes));
-        lines.into_iter().for_each(|line| self.say(line));
+        for line in lines {
+            self.say(line);
+        }
     }
 
     /// A launch that was lost in a master failover is repeated, but only if the command cannot have run.
@@ -309,7 +319,9 @@ impl Run {
         {
             // The agent has just been heard from, so this is quick, and it keeps the lines in order.
             let rest = log.clone().read(ctx.node(), Duration::ZERO).await;
-            log.advance(&rest).into_iter().for_each(|line| self.say(line));
+            for line in log.advance(&rest) {
+                self.say(line);
+            }
         }
         if update.state == TaskState::Running || update.state.is_terminal() {
             self.show_output(update, ctx).await;
@@ -343,9 +355,10 @@ impl Run {
         let (Some(framework), Some(instance)) = (&self.framework_id, self.instances.get_mut(&update.task_id)) else {
             return;
         };
-        let Some(agent) = instance.agent.filter(|_| ran && !instance.shown && self.ending != Some(READER_GONE)) else {
+        let Some(agent) = instance.agent else { return };
+        if !ran || instance.shown || self.ending == Some(READER_GONE) {
             return;
-        };
+        }
         instance.shown = true;
         for stream in [Stream::Out, Stream::Err] {
             let printer = if stream == Stream::Out { &self.order.stdout } else { &self.order.stderr };

@@ -29,7 +29,9 @@ impl NetworkFlags {
 
     pub(super) fn host_ports(&self) -> Ranges {
         let mut ports = Ranges::none();
-        self.publish.iter().for_each(|mapping| ports.add_range(Range::single(mapping.host_port.into())));
+        for mapping in &self.publish {
+            ports.add_range(Range::single(mapping.host_port.into()));
+        }
         ports
     }
 }
@@ -37,7 +39,10 @@ impl NetworkFlags {
 fn parse_mapping(text: &str) -> Result<PortMapping, &'static str> {
     const EXPECTED: &str = "expected two ports and optionally tcp or udp, such as 31000:80 or 31000:53/udp";
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let (host, container) = ports.split_once(':').filter(|_| ["tcp", "udp"].contains(&protocol)).ok_or(EXPECTED)?;
+    if !["tcp", "udp"].contains(&protocol) {
+        return Err(EXPECTED);
+    }
+    let (host, container) = ports.split_once(':').ok_or(EXPECTED)?;
     let port = |text: &str| text.parse().ok().filter(|port| *port > 0).ok_or(EXPECTED);
     Ok(PortMapping { host_port: port(host)?, container_port: port(container)?, protocol: Some(protocol.into()) })
 }

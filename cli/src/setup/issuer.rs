@@ -119,7 +119,7 @@ impl Issuer {
         let Some(ip) = sender.address.map(|address| address.ip()) else {
             return reply.send(Err("the caller has no address to certify".to_owned()));
         };
-        let name_to_verify = hostname.clone().filter(|_| sender.principal().is_some());
+        let name_to_verify = if sender.principal().is_some() { hostname.clone() } else { None };
         let (authority, now) = (self.authority.clone(), node.clock().since_epoch());
         let sign = move || -> Result<Signed, String> {
             let certificate = authority.sign(&public_key, ip, hostname.as_deref(), now)?;

@@ -35,11 +35,15 @@ pub(super) fn start(host: &Host, frameworks: &[Host], no_start: bool, as_json: b
         super::host::configured(&host.root, host.daemon)?;
     }
     if no_start {
-        all().for_each(print_start_command);
+        for host in all() {
+            print_start_command(host);
+        }
         return Ok(());
     }
     if !is_service(host) {
-        frameworks.iter().for_each(print_start_command);
+        for framework in frameworks {
+            print_start_command(framework);
+        }
         return run_in_foreground(host, as_json);
     }
     start_service(host)?;

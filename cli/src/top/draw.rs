@@ -286,7 +286,9 @@ mod tests {
         assert!(lines[6].contains("12 ms  master") && lines[6].contains("Decline {  id }"), "{lines:#?}");
         press(&mut screen, "t");
         assert!(drawn(&screen)[6].contains("(no messages handled yet)"));
-        (0..100).for_each(|n| screen.traced(format!("line {n}")));
+        for n in 0..100 {
+            screen.traced(format!("line {n}"));
+        }
         assert!(drawn(&screen).iter().any(|line| line.contains("line 99")), "the newest are shown");
         press(&mut screen, "l");
         assert!(drawn(&screen)[7].contains("Batch"), "{:#?}", drawn(&screen));

@@ -102,7 +102,7 @@ pub(crate) fn compare(node: &str, before: Option<&Value>, after: &Value, seconds
             memory: number(actor, "memory"),
             restarts: number(actor, "restarts"),
             state: if suspended { "suspended" } else { actor["current"].as_str().unwrap_or("idle") }.to_owned(),
-            state_ms: actor["current_ms"].as_f64().filter(|_| !suspended),
+            state_ms: if suspended { None } else { actor["current_ms"].as_f64() },
             last_error: actor["last_error"].as_str().map(str::to_owned),
         }
     };

@@ -137,7 +137,9 @@ impl Screen {
 
     /// Appends a trace line.
     pub(crate) fn traced(&mut self, line: String) {
-        if let Some(inside) = self.inside.as_mut().filter(|_| !self.paused) {
+        if !self.paused
+            && let Some(inside) = &mut self.inside
+        {
             if inside.trace.len() == TRACE_MAX {
                 inside.trace.pop_front();
             }

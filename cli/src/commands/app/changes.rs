@@ -71,8 +71,12 @@ pub(super) async fn deploy(rest: &Rest, file: Value, flags: &ChangeFlags, as_jso
         FileKind::App => format!("/v2/apps/{}", escaped(&id)),
     };
     let deployment = submit(rest, "PUT", &format!("{path}?partialUpdate=false&{}", flags.query()), Some(definition)).await?;
-    let listed = definition.as_array().into_iter().flatten().chain(list(definition, "apps").filter(|_| id.is_empty()));
-    let ids: Vec<String> = listed.map(|app| text(app, "id")).chain((!id.is_empty()).then(|| id.clone())).collect();
+    let mut ids: Vec<String> = definition.as_array().into_iter().flatten().map(|app| text(app, "id")).collect();
+    if id.is_empty() {
+        ids.extend(list(definition, "apps").map(|app| text(app, "id")));
+    } else {
+        ids.push(id.clone());
+    }
     print_warnings(rest, &ids).await;
     finish(rest, &deployment, &ids, flags, as_json).await
 }
@@ -84,7 +88,9 @@ async fn print_warnings(rest: &Rest, ids: &[String]) {
         let Ok(found) = rest.get(&format!("/v2/why/{}?warningsOnly=true", escaped(id))).await else { break };
         warnings.extend(list(&found, "warnings").filter_map(Value::as_str).map(String::from));
     }
-    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    for warning in warnings {
+        eprintln!("warning: {warning}");
+    }
 }
 
 pub(super) async fn apply(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {

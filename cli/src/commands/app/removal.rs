@@ -76,7 +76,9 @@ async fn release(rest: &Rest, app: &str) -> Result<(), Failure> {
 
 fn confirm_destruction(app: &str, volumes: &[Value], is_confirmed: bool) -> Result<(), Failure> {
     eprintln!("removing {app} destroys the volumes of these instances:");
-    volumes.iter().for_each(|instance| eprintln!("{}", describe(instance)));
+    for instance in volumes {
+        eprintln!("{}", describe(instance));
+    }
     eprintln!(
         "to get the data back, copy it from volumes/destroyed in each agent's work directory, which keeps it for \
          --volume_retention (by default a day)"

@@ -198,7 +198,9 @@ mod tests {
     fn a_million_lines_fit_and_no_more() {
         let mut job = job();
         let line = "x".repeat(40);
-        (0..MAX_TASKS).for_each(|_| job.add_line(&line).unwrap());
+        for _ in 0..MAX_TASKS {
+            job.add_line(&line).unwrap();
+        }
         assert_eq!(job.validate(), Ok(()));
         assert!(job.add_line("x").unwrap_err().contains("at most 1,000,000 tasks"));
     }

@@ -178,7 +178,9 @@ pub(super) fn summary(job: &JobView) -> String {
         }
     }
     // If every task has a result, the message only repeats the counts.
-    if let Some(message) = job.message.as_ref().filter(|_| counts.succeeded + counts.failed < counts.total) {
+    if let Some(message) = &job.message
+        && counts.succeeded + counts.failed < counts.total
+    {
         text += &format!(" ({})", printable(message));
     }
     text
@@ -223,7 +225,9 @@ impl Report {
         let wanted = MAX_FAILURES.min(job.counts.failed as usize);
         let mut failures = Vec::new();
         let mut next = Some(0);
-        while let Some(from) = next.filter(|_| failures.len() < wanted) {
+        while let Some(from) = next
+            && failures.len() < wanted
+        {
             let page = client.tasks(job.id, Some(TaskState::Failed), from, wanted - failures.len()).await?;
             failures.extend(page.tasks);
             next = page.next;

@@ -96,7 +96,9 @@ pub(super) fn estimate(listing: &Value, rollouts: &[Rollout]) -> Vec<Fit> {
             continue;
         }
         let mut fit = place(&mut agents, rollout, rollout.starts);
-        if let Some(obstacle) = obstacle.filter(|_| fit.fitting > 0) {
+        if let Some(obstacle) = obstacle
+            && fit.fitting > 0
+        {
             fit.fitting = 0;
             fit.reason = Some(format!("the update starts a new instance before it stops an old one, and {obstacle}"));
         }
@@ -107,7 +109,9 @@ pub(super) fn estimate(listing: &Value, rollouts: &[Rollout]) -> Vec<Fit> {
 
 fn resources(Size { cpus, mem, disk, gpus, ports }: &Size) -> Resources {
     let mut ranges = Ranges::none();
-    ports.iter().for_each(|port| ranges.add_range(Range::single(u64::from(*port))));
+    for port in ports {
+        ranges.add_range(Range::single(u64::from(*port)));
+    }
     format!("cpus:{cpus};mem:{mem};disk:{disk};gpus:{gpus}").parse::<Resources>().unwrap_or_default().ports(ranges)
 }
 

@@ -53,5 +53,8 @@ pub(crate) async fn print(cluster: &Remote, preview: &Preview, as_json: bool) ->
         }
     }
     lines.extend(fits.iter().flatten().map(ToString::to_string));
-    lines.iter().try_for_each(|line| output::line(printable(line)))
+    for line in &lines {
+        output::line(printable(line))?;
+    }
+    Ok(())
 }

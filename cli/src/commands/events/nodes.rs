@@ -77,7 +77,8 @@ async fn of_stack(scheduler: &services::Client, flags: &ServiceFlags) -> Result<
 impl Transport for Nodes<'_> {
     async fn post(&self, turn: usize, path: &str, body: Vec<u8>) -> Result<(u16, Vec<u8>), Error> {
         let looked_up_at = std::mem::replace(&mut self.addresses.borrow_mut().0, turn);
-        if let Some((scheduler, flags)) = self.stack.filter(|_| looked_up_at != turn)
+        if let Some((scheduler, flags)) = self.stack
+            && looked_up_at != turn
             && let Ok(addresses) = of_stack(scheduler, flags).await
         {
             self.addresses.borrow_mut().1 = addresses;

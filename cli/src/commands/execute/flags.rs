@@ -209,7 +209,7 @@ impl ExecuteArgs {
         let variables = self.env.iter().flatten().map(|(name, value)| json!({ "name": name, "value": value }));
         let package = self.package.as_deref().map(|package| self.upload(package)).transpose()?;
         // Docker takes arguments without the program's name.
-        let arguments = self.command.iter().filter(|_| !self.shell && self.containerizer == "mesos");
+        let arguments = if !self.shell && self.containerizer == "mesos" { self.command.as_ref() } else { None };
         let described = json!({
             "name": self.name,
             "task_id": { "value": self.name },

@@ -38,9 +38,13 @@ fn read<F: Args>(matches: &ArgMatches) -> Result<F, clap::Error> {
     let daemon = spelling::as_in_mesos(definition::<F>()).mut_args(|flag| flag.env(None));
     let mut line = vec![OsString::from("mesos")];
     for flag in accepted(&daemon) {
-        let (id, prefix) = (flag.get_id().as_str(), OsString::from(format!("--{}=", flag.get_long().unwrap_or_default())));
-        let values = matches.get_raw(id).filter(|_| matches.value_source(id) == Some(ValueSource::CommandLine));
-        line.extend(values.into_iter().flatten().map(|value| OsString::from_iter([prefix.as_os_str(), value])));
+        let id = flag.get_id().as_str();
+        if let Some(values) = matches.get_raw(id)
+            && matches.value_source(id) == Some(ValueSource::CommandLine)
+        {
+            let prefix = OsString::from(format!("--{}=", flag.get_long().unwrap_or_default()));
+            line.extend(values.map(|value| OsString::from_iter([prefix.as_os_str(), value])));
+        }
     }
     F::from_arg_matches(&config::load(daemon, line)?.0)
 }

@@ -67,11 +67,15 @@ pub(crate) async fn print(
     current: impl AsyncFn() -> Result<Vec<(String, String)>, Failure>,
 ) -> Result<(), Failure> {
     flags.both |= !flags.names_streams();
-    let write = |instance: &str, file: &str, lines: Vec<String>| {
-        lines.into_iter().try_for_each(|line| match as_json {
-            true => output::line(json!({ "instance": instance, "stream": file, "line": line }).to_string()),
-            false => output::line(format!("{instance} | {line}")),
-        })
+    let write = |instance: &str, file: &str, lines: Vec<String>| -> Result<(), Failure> {
+        for line in lines {
+            if as_json {
+                output::line(json!({ "instance": instance, "stream": file, "line": line }).to_string())?;
+            } else {
+                output::line(format!("{instance} | {line}"))?;
+            }
+        }
+        Ok(())
     };
     let mut readers = BTreeMap::<(String, &str, String), Reader>::new();
     loop {

@@ -66,8 +66,8 @@ pub(super) struct Installation {
 impl Installation {
     pub(super) fn find(args: &MpiArgs) -> Result<Installation, Failure> {
         let system_path: Vec<_> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
-        let program =
-            Path::new(args.wdir.as_deref().filter(|_| args.program().contains('/')).unwrap_or("")).join(args.program());
+        let base = if args.program().contains('/') { args.wdir.as_deref().unwrap_or("") } else { "" };
+        let program = Path::new(base).join(args.program());
         let library = candidates(&system_path, &[&program]).first().and_then(|path| Library::of_program(&start_of(path)));
 
         let directories = args.path.clone().map_or(system_path, |directory| vec![directory]);

@@ -154,7 +154,8 @@ async fn wait_until_drained(operator: &Operator, id: &str, mark_gone: bool) -> R
             if remaining != reported {
                 eprintln!("waiting for {remaining}");
             }
-            (next_report, reported) = (clock.now() + REPORT_INTERVAL, remaining);
+            next_report = clock.now() + REPORT_INTERVAL;
+            reported = remaining;
         }
         let found = operator.get(&format!("slaves?slave_id={}", escaped(id))).await?;
         match (&found["slaves"][0], &found["recovered_slaves"][0]) {

@@ -54,9 +54,9 @@ pub(crate) enum Weights {
 
 /// Keeps zeros, because a limit of zero forbids the resource.
 fn scalars(text: &str) -> Result<Value, String> {
-    let entry = |one: Resource| match one.scalar().filter(|_| one.is_unreserved()) {
-        Some(amount) => Ok((one.name().to_string(), json!({ "value": amount.as_f64() }))),
-        None => Err(format!("{one} is not an unreserved scalar, such as cpus:4")),
+    let entry = |one: Resource| match one.scalar() {
+        Some(amount) if one.is_unreserved() => Ok((one.name().to_string(), json!({ "value": amount.as_f64() }))),
+        _ => Err(format!("{one} is not an unreserved scalar, such as cpus:4")),
     };
     Resource::parse_list(text, &Role::any()).map_err(|error| error.to_string())?.into_iter().map(entry).collect()
 }
@@ -87,7 +87,9 @@ pub(super) async fn quota(operator: &Operator, action: Quota) -> Result<(), Fail
             let current = list(&current, "configs").find(|config| config["role"] == role.as_str());
             let mut config = current.cloned().unwrap_or_else(|| json!({ "role": role }));
             for (field, amounts) in [("guarantees", guarantee), ("limits", limit)] {
-                amounts.into_iter().for_each(|amounts| config[field] = amounts);
+                if let Some(amounts) = amounts {
+                    config[field] = amounts;
+                }
             }
             let update = json!({ "force": force, "quota_configs": [config] });
             operator.call("update_quota", update, format!("set the quota of {role}")).await

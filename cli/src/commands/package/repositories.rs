@@ -72,7 +72,9 @@ pub(super) fn run(command: RepoCommand, as_json: bool) -> Result<(), Failure> {
         return output::json(&json!(repositories));
     }
     let mut table = Table::new(&["REPOSITORY", ">PACKAGES", "ORIGIN"]);
-    repositories.into_iter().for_each(|one| table.row([one.name, one.packages.to_string(), one.origin]));
+    for one in repositories {
+        table.row([one.name, one.packages.to_string(), one.origin]);
+    }
     views::print(&table)
 }
 

@@ -64,7 +64,9 @@ pub(super) async fn list_with(client: &Client, stacks: &[StackView], as_json: bo
         return Ok(());
     }
     let mut table = Table::new(&["MARATHON APP", "PACKAGE", "VERSION"]);
-    apps.into_iter().for_each(|app| table.row(app));
+    for app in apps {
+        table.row(app);
+    }
     output::line("")?;
     views::print(&table)
 }

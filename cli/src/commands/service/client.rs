@@ -124,7 +124,8 @@ impl Client {
         let StackView { name: stack, services, .. } = self.stack(stack).await?;
         let named = |name: &str| services.iter().find(|service| service.name == name);
         let found = match wanted {
-            None => services.first().filter(|_| services.len() == 1).map(|service| (service, None)),
+            None if services.len() == 1 => Some((&services[0], None)),
+            None => None,
             Some(wanted) => named(wanted).map(|service| (service, None)).or_else(|| {
                 let (service, index) = wanted.rsplit_once('-')?;
                 Some((named(service)?, Some(index.parse().ok()?)))

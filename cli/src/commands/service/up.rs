@@ -83,7 +83,9 @@ pub(super) async fn report(client: &Client, plan: &Plan, wait: &WaitFlags, as_js
     if !as_json {
         let ending = if plan.changes.is_empty() { " no changes" } else { "" };
         output::line(format!("{}, revision {}:{ending}", plan.stack, plan.revision))?;
-        plan.changes.iter().try_for_each(|change| output::line(format!("  {}", printable(change))))?;
+        for change in &plan.changes {
+            output::line(format!("  {}", printable(change)))?;
+        }
     }
     if wait.is_set() {
         let view = wait::until_ready(client, &plan.stack, Some(plan.revision), wait).await?;
@@ -91,5 +93,11 @@ pub(super) async fn report(client: &Client, plan: &Plan, wait: &WaitFlags, as_js
             output::line(views::summary(&view))?;
         }
     }
-    if as_json { output::json(&json!(plan)) } else { plan.notes.iter().try_for_each(|notes| views::paragraph(notes)) }
+    if as_json {
+        return output::json(&json!(plan));
+    }
+    if let Some(notes) = &plan.notes {
+        views::paragraph(notes)?;
+    }
+    Ok(())
 }

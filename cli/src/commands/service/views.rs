@@ -45,7 +45,10 @@ pub(crate) fn print(table: &Table) -> Result<(), Failure> {
 /// Prints other users' text after an empty line.
 pub(crate) fn paragraph(text: &str) -> Result<(), Failure> {
     output::line("")?;
-    text.trim_end().lines().try_for_each(|line| output::line(printable(line)))
+    for line in text.trim_end().lines() {
+        output::line(printable(line))?;
+    }
+    Ok(())
 }
 
 /// Text without its quotes, or else JSON.
@@ -138,7 +141,9 @@ pub(super) async fn show(client: &Client, args: &ShowArgs, as_json: bool) -> Res
         return output::json(&json!(stack));
     }
     output::line(printable(&format!("{}; role {}, user {}", headline(&stack), stack.role, stack.user)))?;
-    stack.failure.iter().try_for_each(|why| output::line(format!("The last update failed: {}", printable(why))))?;
+    if let Some(why) = &stack.failure {
+        output::line(format!("The last update failed: {}", printable(why)))?;
+    }
 
     let mut services = Table::new(&["SERVICE", ">READY", ">CURRENT", "PORTS", "DNS", "MESSAGE"]);
     for service in &stack.services {
@@ -152,7 +157,9 @@ pub(super) async fn show(client: &Client, args: &ShowArgs, as_json: bool) -> Res
         ]);
     }
     let mut options = Table::new(&["OPTION", "VALUE"]);
-    stack.options.iter().for_each(|(name, value)| options.row([name.clone(), plain(value)]));
+    for (name, value) in &stack.options {
+        options.row([name.clone(), plain(value)]);
+    }
     let mut revisions = Table::new(&[">REVISION", "CREATED", "AUTHOR", "STATE"]);
     for revision in &stack.revisions {
         let state = match (revision.revision == stack.revision, revision.succeeded) {
@@ -163,10 +170,13 @@ pub(super) async fn show(client: &Client, args: &ShowArgs, as_json: bool) -> Res
         let created = jiff::Timestamp::from_second(revision.created.cast_signed()).unwrap_or_default().to_string();
         revisions.row([revision.revision.to_string(), created, or_dash(revision.author.clone()), state.to_owned()]);
     }
-    [services, options, revisions]
-        .iter()
-        .filter(|table| !table.is_empty())
-        .try_for_each(|table| output::line("").and(print(table)))
+    for table in [services, options, revisions] {
+        if !table.is_empty() {
+            output::line("")?;
+            print(&table)?;
+        }
+    }
+    Ok(())
 }
 
 /// A stack file has no control characters that a terminal would act on, or YAML would refuse it.

@@ -30,7 +30,9 @@ pub(crate) fn explain(args: &WhyArgs, as_json: bool) -> Result<(), Failure> {
             reasons.extend(service.message.iter().map(|message| format!("{}: {message}", service.name)));
             if service.is_failing || stack.failure.is_some() {
                 let failure = client.last_failure(&stack.name, &service.name).await;
-                if let Some(message) = failure["message"].as_str().filter(|_| service.message.is_none()) {
+                if service.message.is_none()
+                    && let Some(message) = failure["message"].as_str()
+                {
                     reasons.push(format!("{}: a task has failed: {message}", service.name));
                 }
                 excerpts += &excerpt::of_failure(&failure);

@@ -37,7 +37,7 @@ pub(super) fn explain(args: &WorkArgs, as_json: bool) -> Result<(), Failure> {
     }
     // A demand has no reason until it has been compared with an offer.
     let lacks_offers = list(&status, "queue").any(|demand| demand["reason"].is_null());
-    if let Some(id) = status["id"].as_str().filter(|_| lacks_offers) {
+    if lacks_offers && let Some(id) = status["id"].as_str() {
         let path = format!("/master/why?framework={}", escaped(id));
         let explanation = on(&args.remote, async |cluster| cluster.json(cluster.master, &path).await)?;
         if !as_json {
