@@ -42,7 +42,8 @@ impl Backoff {
 
     /// Forgets all failures.
     pub fn reset(&mut self) {
-        (self.failures, self.until) = (0, Duration::ZERO);
+        self.failures = 0;
+        self.until = Duration::ZERO;
     }
 }
 

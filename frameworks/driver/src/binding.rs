@@ -33,7 +33,9 @@ impl Subscription {
 /// heartbeats, so those messages have no effect.
 pub fn call(driver: &Driver, message: ToMaster) {
     let answer_inverse = |offer_ids: Vec<OfferId>, accept, filters| {
-        offer_ids.into_iter().for_each(|offer_id| driver.desk.call(Call::AnswerInverse { offer_id, accept, filters }));
+        for offer_id in offer_ids {
+            driver.desk.call(Call::AnswerInverse { offer_id, accept, filters });
+        }
     };
     let call = match message {
         ToMaster::Accept { offer_ids, operations, filters, .. } => {
@@ -42,7 +44,10 @@ pub fn call(driver: &Driver, message: ToMaster) {
         }
         ToMaster::AcceptTracked { offer_ids, operations, filters, .. } => Call::Accept { offer_ids, operations, filters },
         ToMaster::Decline { offer_ids, filters, .. } => {
-            return offer_ids.into_iter().for_each(|offer_id| driver.desk.call(Call::Decline { offer_id, filters }));
+            for offer_id in offer_ids {
+                driver.desk.call(Call::Decline { offer_id, filters });
+            }
+            return;
         }
         ToMaster::AcceptInverseOffers { offer_ids, filters, .. } => return answer_inverse(offer_ids, true, filters),
         ToMaster::DeclineInverseOffers { offer_ids, filters, .. } => return answer_inverse(offer_ids, false, filters),

@@ -15,6 +15,8 @@
 #![doc = include_str!("../examples/hello.rs")]
 //! ```
 
+#![warn(clippy::needless_for_each)]
+
 pub mod access;
 mod backoff;
 #[doc(hidden)]

@@ -104,7 +104,8 @@ impl RoleSet {
         let limit = if self.next_probe.is_some() { 1 } else { usize::MAX };
         let missing = wanted.difference(&self.current).filter(|role| !self.refused.contains_key(*role));
         let missing: BTreeSet<Role> = missing.take(limit).cloned().collect();
-        self.next_probe = self.next_probe.filter(|_| !missing.is_empty()).map(|_| now + PROBE_INTERVAL);
+        let keeps_probing = self.next_probe.is_some() && !missing.is_empty();
+        self.next_probe = if keeps_probing { Some(now + PROBE_INTERVAL) } else { None };
 
         let count = self.current.len();
         self.current.retain(|role| *role == self.own || wanted.contains(role));

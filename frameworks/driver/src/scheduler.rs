@@ -383,7 +383,9 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
                 Handled::End(task_id) => self.session.on_end_abandoned(task_id),
             }
         }
-        work.calls.into_iter().for_each(|call| self.session.on_call(call));
+        for call in work.calls {
+            self.session.on_call(call);
+        }
     }
 
     fn deliver(&mut self, status: Box<TaskStatus>, ctx: &mut Context<Self>) {
@@ -403,7 +405,9 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
             match effect {
                 Effect::Say(message) => drop(self.calls.post(message, ctx)),
                 Effect::Show(Event::Offers(offers)) if self.events.waiting().len() >= EVENTS_MAX => {
-                    offers.into_iter().for_each(|offer| self.session.on_not_offered(offer.id));
+                    for offer in offers {
+                        self.session.on_not_offered(offer.id);
+                    }
                 }
                 Effect::Show(event) => drop(self.events.post(event.into(), ctx)),
                 Effect::Update(status) => self.deliver(status, ctx),

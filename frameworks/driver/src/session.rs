@@ -235,7 +235,8 @@ impl Session {
             && let Some((info, constraints)) = self.admitted_as.clone()
         {
             self.suppressed.retain(|role| info.roles.contains(role));
-            (self.info, self.constraints) = (info, constraints);
+            self.info = info;
+            self.constraints = constraints;
         }
         self.effects.push(Effect::Show(Event::Refused { call, why }));
     }
@@ -262,7 +263,8 @@ impl Session {
         if self.subscribed {
             self.on_lost();
         }
-        (self.subscribed, self.term) = (true, Some(term));
+        self.subscribed = true;
+        self.term = Some(term);
         self.cluster_id = Some(cluster_id.clone());
         self.info.id = Some(framework_id.clone());
         self.admitted_as = Some((self.info.clone(), self.constraints.clone()));
@@ -397,7 +399,9 @@ impl Session {
     }
 
     fn say(&mut self, message: impl FnOnce(FrameworkId) -> ToMaster) {
-        if let Some(id) = self.info.id.clone().filter(|_| self.subscribed) {
+        if self.subscribed
+            && let Some(id) = self.info.id.clone()
+        {
             self.effects.push(Effect::Say(message(id)));
         }
     }
@@ -501,9 +505,14 @@ impl Session {
                 false => (Reason::MasterDisconnected, "the driver has no master, so the offer is void"),
             };
             // The framework considers all of the offers answered, so the valid ones would be held for ever.
-            offer_ids.into_iter().for_each(|offer_id| self.on_decline(offer_id, Filters::none()));
+            for offer_id in offer_ids {
+                self.on_decline(offer_id, Filters::none());
+            }
             self.show_dropped(&operations, why);
-            return launched(&operations).for_each(|task| self.drop_task(task, reason, why));
+            for task in launched(&operations) {
+                self.drop_task(task, reason, why);
+            }
+            return;
         }
         for offer in &offer_ids {
             self.offers.remove(offer);
@@ -555,7 +564,9 @@ impl Session {
 
     fn on_reconcile(&mut self, tasks: Vec<(TaskId, Option<AgentId>)>) {
         if tasks.is_empty() {
-            self.tasks.values_mut().for_each(|known| known.asked = true);
+            for known in self.tasks.values_mut() {
+                known.asked = true;
+            }
             return self.ask(tasks);
         }
         // The master may have forgotten a terminal task's state, so reply from the driver's record.
@@ -593,7 +604,9 @@ impl Session {
     fn on_deactivate(&mut self) {
         self.on_suppress(Vec::new());
         let held: Vec<OfferId> = self.offers.keys().cloned().collect();
-        held.into_iter().for_each(|offer_id| self.on_decline(offer_id, Filters::none()));
+        for offer_id in held {
+            self.on_decline(offer_id, Filters::none());
+        }
     }
 
     fn or_all(&self, roles: Vec<Role>) -> Vec<Role> {

@@ -67,7 +67,11 @@ impl Actor for Shop {
             Message::Fail => self.fail = true,
             Message::Heard { reply } => reply.send(std::mem::take(&mut self.heard)),
             Message::Task { reply } => reply.send(self.task.clone()),
-            Message::Kill => self.task.iter().for_each(|task| self.driver.kill(task)),
+            Message::Kill => {
+                if let Some(task) = &self.task {
+                    self.driver.kill(task);
+                }
+            }
         }
         Ok(())
     }

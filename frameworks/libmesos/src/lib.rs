@@ -6,6 +6,8 @@
 //! The messages of Mesos' v0 API that cross this interface have the same field numbers as their v1 counterparts, so the v1
 //! codec reads and writes both.
 
+#![warn(clippy::needless_for_each)]
+
 mod callback;
 mod cluster;
 mod executor;

@@ -121,7 +121,9 @@ impl Lifecycle {
             let before = state.status;
             if before != Status::NotStarted {
                 state.status = Status::Stopped;
-                state.stop.take().into_iter().for_each(|stop| stop.send(()));
+                if let Some(stop) = state.stop.take() {
+                    stop.send(());
+                }
             }
             if before == Status::Running { Status::Stopped } else { before }
         })

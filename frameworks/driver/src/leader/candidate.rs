@@ -260,8 +260,16 @@ where
         let calls = iter::from_fn(|| self.waiting.pop_front()).filter_map(|waiting| waiting.authorized(&node));
         match &self.state {
             State::NoLeader => {}
-            State::Following(leader) => calls.for_each(|call| proxy::forward(&node, *leader, call)),
-            State::Leading { actor, .. } => calls.for_each(|call| proxy::deliver(&node, actor, call)),
+            State::Following(leader) => {
+                for call in calls {
+                    proxy::forward(&node, *leader, call);
+                }
+            }
+            State::Leading { actor, .. } => {
+                for call in calls {
+                    proxy::deliver(&node, actor, call);
+                }
+            }
         }
     }
 }

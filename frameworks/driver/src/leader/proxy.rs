@@ -75,7 +75,10 @@ pub(super) fn check_policy(node: &Node, request: &Request, by_role: bool) -> Res
     let required: &[Action] =
         if is_read(request) { &[Action::ViewFrameworks, Action::ViewTasks] } else { &[Action::Administer] };
     let approver = Approver::of(node, request);
-    required.iter().try_for_each(|action| approver.check_all(*action)).map_err(|denied| error(403, &denied.to_string()))
+    for action in required {
+        approver.check_all(*action).map_err(|denied| error(403, &denied.to_string()))?;
+    }
+    Ok(())
 }
 
 /// Hands a request to the leading actor on this node.
@@ -133,10 +136,14 @@ pub(super) fn unwrap(node: &Node, request: &mut Request) -> Result<(), Response>
     if sender.is_none_or(|sender| sender.ip() != node.address().ip()) {
         request.headers.insert(FROM_OTHER_HOST.to_owned(), String::new());
     }
-    let origin = request.headers.remove(header).filter(|_| is_peer).and_then(|text| serde_json::from_str(&text).ok());
+    let text = request.headers.remove(header);
+    let origin = if is_peer { text.and_then(|text| serde_json::from_str(&text).ok()) } else { None };
     let Origin { path, rest, asker, role, principal, caller } =
         origin.ok_or_else(|| error(403, "only followers may forward requests"))?;
-    (request.path, request.rest, request.asker, request.role) = (path, rest, asker, role);
+    request.path = path;
+    request.rest = rest;
+    request.asker = asker;
+    request.role = role;
     caller.restore(request);
     request.principal = principal.map(|name| Principal { value: Some(name), ..Principal::default() });
     if is_from_follower { Ok(()) } else { peer::admit(node, request) }

@@ -50,7 +50,8 @@ impl Location {
 
     /// A field's value. `hostname` is the host name, unless the agent has such an attribute.
     pub fn get(&self, field: &str) -> Option<&str> {
-        self.0.get(field).or_else(|| self.0.get(HOSTNAME).filter(|_| field == "hostname")).map(String::as_str)
+        let field = if field == "hostname" && !self.0.contains_key(field) { HOSTNAME } else { field };
+        self.0.get(field).map(String::as_str)
     }
 }
 
@@ -140,7 +141,8 @@ impl Rule {
         let pattern = || {
             // Compiled alone first, so that `a)|(b` cannot escape the anchors.
             let compile = |text: &str| RegexBuilder::new(text).size_limit(MAX_REGEX_BYTES).build().ok();
-            let anchored = compile(value).filter(|_| !value.is_empty()).and_then(|_| compile(&format!("^(?:{value})$")));
+            let is_valid = !value.is_empty() && compile(value).is_some();
+            let anchored = if is_valid { compile(&format!("^(?:{value})$")) } else { None };
             anchored.ok_or(
                 "LIKE and UNLIKE require a non-empty, regular expression value, without look-around or backreferences",
             )
@@ -208,7 +210,9 @@ impl Placed {
     pub fn new<'a>(constraints: &[Constraint], locations: impl IntoIterator<Item = &'a Location>) -> Placed {
         let mut placed = Placed(constraints.iter().map(|one| (one.field().to_owned(), BTreeMap::new())).collect());
         if !constraints.is_empty() {
-            locations.into_iter().for_each(|location| placed.add(location));
+            for location in locations {
+                placed.add(location);
+            }
         }
         placed
     }

@@ -435,7 +435,9 @@ fn terminal_answer_yields_to_the_agents_update() {
 #[test]
 fn update_is_acknowledged_after_the_answer_that_replaced_it_is_handled() {
     let mut session = running();
-    (0..5).for_each(|_| session.on_message(answer(TaskState::Failed)));
+    for _ in 0..5 {
+        session.on_message(answer(TaskState::Failed));
+    }
     session.on_end_shown(task("t"));
     session.on_message(update("t", TaskState::Failed, Some(2)));
     assert_eq!(words(&mut session), ["show t TASK_FAILED"]);

@@ -52,7 +52,9 @@ impl Actor for Framework {
         ctx.every(HEARTBEAT_INTERVAL, Key("tick"), || Message::Tick);
         {
             let mut session = scheduler.session.lock();
-            session.early_calls.drain(..).for_each(|message| binding::call(&driver, message));
+            for message in session.early_calls.drain(..) {
+                binding::call(&driver, message);
+            }
             session.connection = Some(Connection { node: ctx.node(), actor: ctx.me().pin(), driver: driver.clone() });
         }
         Ok(Framework { scheduler, driver, audience, has_subscribed: false })
@@ -63,7 +65,9 @@ impl Actor for Framework {
         match message {
             Message::Event(Event::Offers(offers)) if !was_running => {
                 self.driver.suppress([]);
-                offers.into_iter().for_each(|offer| self.driver.decline(offer, Filters::none()));
+                for offer in offers {
+                    self.driver.decline(offer, Filters::none());
+                }
             }
             Message::Event(event) => self.on_event(event, ctx).await?,
             Message::InvalidTasks(statuses) => {
@@ -157,7 +161,8 @@ impl Framework {
     async fn on_update(&self, update: Update, now: Duration) {
         let update = update.defer();
         let message = ToScheduler::Update { term: TERM, status: Box::new((*update).clone()) };
-        match update.uuid.filter(|_| !self.scheduler.acknowledges_implicitly()) {
+        let uuid = if self.scheduler.acknowledges_implicitly() { None } else { update.uuid };
+        match uuid {
             Some(uuid) => {
                 // Before the callback, which may acknowledge it.
                 self.scheduler.session.lock().unacknowledged.insert(uuid, (now, update));

@@ -72,7 +72,9 @@ proptest! {
         let constraints = [Constraint::new(["rack", "GROUP_BY"]).unwrap()];
         let locations: Vec<_> = kept.iter().chain(&removed).copied().map(in_rack).collect();
         let mut placed = Placed::new(&constraints, &locations);
-        locations[kept.len()..].iter().for_each(|location| placed.remove(location));
+        for location in &locations[kept.len()..] {
+            placed.remove(location);
+        }
         prop_assert_eq!(placed, Placed::new(&constraints, &locations[..kept.len()]));
     }
 }
