@@ -81,7 +81,9 @@ fn run<F: Framework>(
 ) -> Result<(), String> {
     let name = F::DESCRIPTOR.name;
     daemon.log.start(common, name, INFO_FILTER)?;
-    loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for warning in &loaded.warnings {
+        tracing::warn!("{warning}");
+    }
     if let Err(error) = libprocess::os::limits::raise_open_files() {
         tracing::warn!("cannot raise the open files limit: {error}");
     }

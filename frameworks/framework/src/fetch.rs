@@ -225,7 +225,9 @@ mod tests {
             fetches.add(number.to_string(), Fetch::new("GET", "http://localhost/"));
         }
         assert_eq!(from_fn(|| fetches.start()).count(), MAX_RUNNING);
-        (0..MAX_RUNNING).for_each(|number| fetches.finish(&number.to_string()));
+        for number in 0..MAX_RUNNING {
+            fetches.finish(&number.to_string());
+        }
         assert_eq!(from_fn(|| fetches.start()).count(), 300 - MAX_RUNNING);
     }
 

@@ -93,7 +93,9 @@ impl<T: Serialize + DeserializeOwned> History<T> {
         self.index(number, record);
 
         while let Some(own) = self.by_owner.get(owner).filter(|own| own.len() > self.retention.per_owner) {
-            own.first().copied().into_iter().for_each(|oldest| self.drop_record(oldest, step));
+            if let Some(oldest) = own.first().copied() {
+                self.drop_record(oldest, step);
+            }
         }
         let mut expired = 0;
         while let Some((&oldest, record)) = self.records.first_key_value() {

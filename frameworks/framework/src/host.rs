@@ -239,7 +239,9 @@ impl<F: Framework> Actor for Host<F> {
 impl<F> Drop for Host<F> {
     /// A standby reports no load.
     fn drop(&mut self) {
-        self.gauges.iter().for_each(|name| self.node.metrics().gauge(name).set(0.0));
+        for name in &self.gauges {
+            self.node.metrics().gauge(name).set(0.0);
+        }
     }
 }
 
@@ -322,15 +324,23 @@ impl<F: Framework> Host<F> {
             self.count("commits", 1);
         }
         self.uncommitted = 0;
-        self.responses.drain(..).for_each(|(reply, response)| reply.send(response));
+        for (reply, response) in self.responses.drain(..) {
+            reply.send(response);
+        }
         self.updates.clear();
 
         // Suppression goes first, so that declined resources are not offered again. Revival goes last, to clear their filters.
         let mut changes = offers::update_roles(&mut self.subscription, &mut self.instance.step, self.node.clock().now());
         let revival = changes.pop_if(|change| matches!(change, RoleChange::Revive(_)));
-        changes.into_iter().for_each(|change| change.send(&self.driver, &self.info));
-        replies.into_iter().for_each(|reply| self.answer(reply));
-        revival.into_iter().for_each(|change| change.send(&self.driver, &self.info));
+        for change in changes {
+            change.send(&self.driver, &self.info);
+        }
+        for reply in replies {
+            self.answer(reply);
+        }
+        if let Some(change) = revival {
+            change.send(&self.driver, &self.info);
+        }
 
         for effect in take(&mut self.instance.step.effects) {
             match effect {

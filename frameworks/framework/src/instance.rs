@@ -51,11 +51,15 @@ impl<F: Framework> Instance<F> {
         if F::DESCRIPTOR.runs_replicas {
             step.claims.load(stored)?;
         }
-        stored.list::<Task>(tasks::KEY_PREFIX)?.into_values().for_each(|task| step.tasks.insert(task));
+        for task in stored.list::<Task>(tasks::KEY_PREFIX)?.into_values() {
+            step.tasks.insert(task);
+        }
         let framework = F::load(config, stored, &mut step)?;
         if let Some(tasks) = framework.stored_tasks() {
             step.stores_tasks = false;
-            tasks.into_iter().for_each(|task| step.tasks.insert(task));
+            for task in tasks {
+                step.tasks.insert(task);
+            }
         } else {
             step.put(tasks::FORMAT_KEY, &tasks::FORMAT);
         }
@@ -98,7 +102,9 @@ impl<F: Framework> Instance<F> {
             self.step.claims.lost.on_subscribed();
         }
         let killing: Vec<_> = self.step.tasks.iter().filter(|task| task.is_killing).map(|task| task.id.clone()).collect();
-        killing.iter().for_each(|id| self.step.kill(id));
+        for id in &killing {
+            self.step.kill(id);
+        }
         self.apply(F::on_subscribed);
     }
 
@@ -149,7 +155,11 @@ impl<F: Framework> Instance<F> {
         for agent in self.step.maintenance.note_available(&offers, self.step.now) {
             self.on_maintenance(&agent);
         }
-        self.apply(|framework, step| offers.iter().for_each(|offer| framework.on_offer(offer, step)));
+        self.apply(|framework, step| {
+            for offer in &offers {
+                framework.on_offer(offer, step);
+            }
+        });
         self.pool.add(offers);
     }
 

@@ -19,6 +19,8 @@
 //! | [`volumes`] | Persistent volumes |
 //! | [`testing`] | Runs a framework without a cluster |
 
+#![warn(clippy::needless_for_each)]
+
 #[doc(hidden)]
 #[allow(missing_docs, reason = "for the built-in frameworks only")]
 pub mod capacity;
@@ -46,6 +48,7 @@ pub mod offers;
 #[doc(hidden)]
 #[allow(missing_docs, reason = "for the built-in frameworks only")]
 pub mod preview;
+#[allow(clippy::needless_for_each)]
 pub mod replicas;
 #[doc(hidden)]
 #[allow(missing_docs, reason = "for the built-in frameworks only")]

@@ -77,7 +77,8 @@ impl Maintenance {
             return (Filters::refuse(next.min(LONGEST_REFUSAL)), None);
         };
         let previous = self.agents.insert(agent.clone(), (phase, now)).map(|(phase, _)| phase);
-        (Filters::refuse(RENEWAL_INTERVAL), Some(phase).filter(|_| previous != Some(phase)))
+        let new_phase = if previous == Some(phase) { None } else { Some(phase) };
+        (Filters::refuse(RENEWAL_INTERVAL), new_phase)
     }
 
     /// Forgets and returns the agents whose inverse offers have stopped.

@@ -315,7 +315,9 @@ impl Step {
     pub fn cancel(&mut self, owner: &str) {
         self.withdraw(owner);
         let ids: Vec<_> = self.tasks_of(owner).map(|task| task.id.clone()).collect();
-        ids.iter().for_each(|id| self.kill(id));
+        for id in &ids {
+            self.kill(id);
+        }
     }
 
     /// Asks the master for a task's state, which arrives as a status update.

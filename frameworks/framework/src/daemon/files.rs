@@ -47,9 +47,10 @@ pub fn remove(path: &Path) -> Result<(), String> {
 pub fn create_directory(path: &Path) -> Result<(), String> {
     let missing: Vec<_> = path.ancestors().take_while(|directory| !directory.exists()).collect();
     fs::create_dir_all(path).map_err(|error| cannot_write(path, &error))?;
-    missing.into_iter().try_for_each(|directory| {
-        fs::set_permissions(directory, Permissions::from_mode(0o755)).map_err(|error| cannot_write(directory, &error))
-    })
+    for directory in missing {
+        fs::set_permissions(directory, Permissions::from_mode(0o755)).map_err(|error| cannot_write(directory, &error))?;
+    }
+    Ok(())
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {

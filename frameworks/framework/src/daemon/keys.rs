@@ -115,8 +115,12 @@ impl KeyFlags {
         }
         // A master relays requests of others, which must not gain its principal.
         // A login's password must not become a proof, against which its receiver could test guesses.
-        let credential = self.credential.clone().filter(|_| role != Role::Master && self.login.is_none());
-        builder = credential.into_iter().fold(builder, Builder::credential);
+        if let Some(credential) = &self.credential
+            && role != Role::Master
+            && self.login.is_none()
+        {
+            builder = builder.credential(credential.clone());
+        }
         builder = builder.enrol_at(move || mesos_driver::masters(masters.as_deref().unwrap_or("127.0.0.1")));
         // Daemons replace this hook with one that installs their own settings.
         builder = builder.prepare(|node| {

@@ -84,7 +84,7 @@ impl Actor for Upkeep {
         match message {
             Message::RoundDue => {
                 let is_due = now >= self.next_renewal || node.cluster_key_ids().first() != self.stored_key_id.as_ref();
-                let certificate = self.files.certificate.clone().filter(|_| is_due);
+                let certificate = if is_due { self.files.certificate.clone() } else { None };
                 ctx.pipe(round(node, self.files.masters.clone(), certificate), Message::RoundFinished);
             }
             Message::RoundFinished(outcome) => {
@@ -106,7 +106,9 @@ impl Upkeep {
             self.next_renewal = now + RENEWAL_INTERVAL;
         }
         let error = outcome.err();
-        if let Some(error) = error.as_ref().filter(|_| error != self.last_error) {
+        if error != self.last_error
+            && let Some(error) = &error
+        {
             tracing::warn!("{error}");
         }
         self.last_error = error;

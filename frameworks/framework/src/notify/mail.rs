@@ -100,8 +100,10 @@ impl Mailer {
 
 pub(super) fn host_and_port(server: &str) -> Result<(String, Option<u16>), Failure> {
     let url = Url::parse(&format!("smtp://{server}"))?;
-    let host = url.host_str().filter(|_| url.path().is_empty()).ok_or("expected HOST:PORT")?;
-    Ok((host.trim_matches(['[', ']']).to_owned(), url.port()))
+    match url.host_str() {
+        Some(host) if url.path().is_empty() => Ok((host.trim_matches(['[', ']']).to_owned(), url.port())),
+        _ => Err("expected HOST:PORT".into()),
+    }
 }
 
 fn greeting(hostname: Option<&str>) -> ClientId {

@@ -24,7 +24,9 @@ impl TaskGroup {
     /// The resources that a new executor gets from a placement, with their reservations.
     pub fn executor_resources(&self, placement: &Placement) -> Resources {
         let mut available = Available::from(placement.resources.clone());
-        self.tasks.iter().for_each(|(_, needs)| _ = available.take(needs, 0));
+        for (_, needs) in &self.tasks {
+            let _ = available.take(needs, 0);
+        }
         available.resources().clone()
     }
 

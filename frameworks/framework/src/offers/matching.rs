@@ -51,7 +51,8 @@ impl Collection {
         }
         if self.deadline.take_if(|deadline| *deadline <= now).is_some() {
             self.paused_until = now + (COLLECTION_TIME * 2u32.pow(self.attempts.min(8))).min(MAX_PAUSE);
-            (self.best, self.attempts) = (0, self.attempts.saturating_add(1));
+            self.best = 0;
+            self.attempts = self.attempts.saturating_add(1);
         }
         self.deadline.is_some()
     }
@@ -180,7 +181,9 @@ impl Pass {
         if waiting.demand.holds_offers || is_promoted {
             reason = self.hold(owner, &waiting, is_promoted, step).or(reason);
         }
-        if let Some(class) = step.queue.class_mut(&waiting).filter(|_| reason.is_some()) {
+        if reason.is_some()
+            && let Some(class) = step.queue.class_mut(&waiting)
+        {
             class.reason = reason;
         }
         false
@@ -222,7 +225,9 @@ impl Pass {
                 remainders.push((index, available));
             }
             if matches.len() == size {
-                remainders.into_iter().for_each(|(index, rest)| self.slots[index].offers.available = rest);
+                for (index, rest) in remainders {
+                    self.slots[index].offers.available = rest;
+                }
                 return Ok(matches);
             }
         }
@@ -304,7 +309,9 @@ impl Pass {
             if waiting.demand.is_group {
                 let Some(group) = framework.on_placed_group(&placement, step) else { continue };
                 let (executor, tasks) = group.divide(placement.resources, slot.offers.offer());
-                tasks.iter().for_each(|task| step.record(record(&task.task_id, task.resources.clone())));
+                for task in &tasks {
+                    step.record(record(&task.task_id, task.resources.clone()));
+                }
                 slot.operations.push(Operation::LaunchGroup { executor: Box::new(executor), tasks });
             } else {
                 let Some(draft) = framework.on_placed(&placement, step) else { continue };
@@ -315,7 +322,9 @@ impl Pass {
             has_launched = true;
         }
         if waiting.demand.pools_gpus {
-            earlier.into_iter().for_each(|(index, count)| pool_gpus(&mut self.slots[index].tasks[count..]));
+            for (index, count) in earlier {
+                pool_gpus(&mut self.slots[index].tasks[count..]);
+            }
         }
         step.end_transaction();
         has_launched

@@ -49,7 +49,9 @@ impl Step {
             self.queue.to_revive.insert(waiting.role.clone());
             self.queue.promoted = Some(owner.to_owned());
         }
-        preempted.iter().for_each(|task| self.tasks.insert(task.clone()));
+        for task in &preempted {
+            self.tasks.insert(task.clone());
+        }
         preempted
     }
 }
@@ -108,7 +110,9 @@ pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
             step.queue.to_revive.extend((!preempted.is_empty()).then(|| waiting.role.clone()));
             step.queue.promoted = Some(owner);
         }
-        preempted.iter().for_each(|task| step.tasks.insert(task.clone()));
+        for task in &preempted {
+            step.tasks.insert(task.clone());
+        }
         return preempted;
     }
     Vec::new()

@@ -155,7 +155,8 @@ impl Queue {
         let Some(waiting) = self.waiting.get_mut(owner) else { return };
         self.promoted.take_if(|promoted| promoted == owner);
         if let Some(class) = self.classes.get_mut(&waiting.class) {
-            (class.reason, class.collection) = Default::default();
+            class.reason = None;
+            class.collection = Default::default();
         }
         if waiting.demand.count > waiting.demand.unit() {
             waiting.demand.count -= 1;

@@ -171,9 +171,11 @@ impl Pass {
         let (mut lacking, mut surplus) = (Needs::default(), Resources::none());
         for name in [Name::CPUS, Name::MEM, Name::DISK, Name::GPUS] {
             let plain = held.iter().find(|one| *one.name() == name && !one.is_persistent_volume());
-            let (has, needed) = (plain.and_then(|one| one.scalar()).unwrap_or(Scalar::ZERO), needs.amount(&name));
-            if let Some(excess) =
-                plain.filter(|_| has > needed).and_then(|one| one.clone().shrink(has.minus_or_zero(needed)))
+            let has = plain.and_then(|one| one.scalar()).unwrap_or(Scalar::ZERO);
+            let needed = needs.amount(&name);
+            if has > needed
+                && let Some(plain) = plain
+                && let Some(excess) = plain.clone().shrink(has.minus_or_zero(needed))
             {
                 surplus.add_one(excess);
             }
@@ -195,7 +197,8 @@ impl Pass {
             slot.operations.push(Operation::Unreserve { resources: surplus });
         }
         self.reservations.remove(id);
-        (matched.resources, matched.ports) = (held, ports.clone());
+        matched.resources = held;
+        matched.ports = ports.clone();
         Ok((index, matched))
     }
 }

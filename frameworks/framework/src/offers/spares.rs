@@ -50,7 +50,10 @@ impl Spares {
 
     /// Removes enough offers for this many demands.
     pub(super) fn sample(&mut self, demands: usize, random: u64) -> Vec<Offer> {
-        let Some((_, any_id)) = self.offers.keys().next().filter(|_| demands > 0) else { return Vec::new() };
+        if demands == 0 {
+            return Vec::new();
+        }
+        let Some((_, any_id)) = self.offers.keys().next() else { return Vec::new() };
         let start = (random, any_id.clone());
         let keys = self.offers.range(&start..).chain(self.offers.range(..&start)).map(|(key, _)| key.clone());
         let keys: Vec<_> = keys.take(demands + EXTRA_OFFERS).collect();

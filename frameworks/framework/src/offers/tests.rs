@@ -157,7 +157,9 @@ fn demands_that_never_fit_do_not_stop_preemption() {
         want(&mut harness, &format!("huge-{size}"), cpus(size.into()).share("second"));
     }
     want(&mut harness, "b", cpus(1.0).share("third"));
-    (0..3).for_each(|_| harness.advance(secs(1)));
+    for _ in 0..3 {
+        harness.advance(secs(1));
+    }
     assert_eq!(harness.killed.len(), 1);
 }
 

@@ -107,7 +107,9 @@ mod tests {
         fn batches_fit_and_keep_groups_whole(groups in prop::collection::vec((1..1500usize, 0..3000usize), 1..6)) {
             let mut batches = Batches::default();
             for (group, &(count, bytes)) in groups.iter().enumerate() {
-                (0..count).for_each(|index| batches.push(Write::put(format!("{group}/{index:04}"), vec![0; bytes])));
+                for index in 0..count {
+                    batches.push(Write::put(format!("{group}/{index:04}"), vec![0; bytes]));
+                }
                 batches.end_group();
             }
             let batches = batches.take();

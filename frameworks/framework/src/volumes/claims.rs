@@ -152,7 +152,9 @@ impl Step {
         if now >= self.claims.next_scan && self.framework_id.is_some() {
             self.claims.next_scan = now + SCAN_INTERVAL;
             self.claims.unknown.expire(now.saturating_sub(SCAN_INTERVAL * 3));
-            self.claims.roles.clone().iter().for_each(|role| self.watch(role));
+            for role in self.claims.roles.clone() {
+                self.watch(&role);
+            }
             if self.claims.has_reserved() {
                 self.list_volumes();
             }

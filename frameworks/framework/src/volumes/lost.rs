@@ -174,7 +174,7 @@ impl Step {
         // A replica stops the task on its reservation when it is about to launch its own.
         if !listed.tasks.is_empty() && (is_owned || self.is_lost(&listed)) {
             self.claims.lost.strays.insert(id.clone(), listed.tasks.clone());
-            if let Some(group) = group_of(&id).filter(|_| is_owned) {
+            if is_owned && let Some(group) = group_of(&id) {
                 self.wake_at(group, self.now);
             }
         }

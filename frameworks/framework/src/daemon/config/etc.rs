@@ -46,7 +46,10 @@ pub(super) fn layers(root: &Path, scope: &Scope<'_>) -> Result<Vec<Vec<Entry>>, 
         }]);
     }
     let mut variables = BTreeMap::new();
-    for program in ["mesos"].iter().filter(|_| scope.framework().is_none()).chain(programs) {
+    if scope.framework().is_none() {
+        layers.push(script(&root.join("default/mesos"), &mut variables, scope)?);
+    }
+    for program in programs {
         layers.push(script(&root.join("default").join(program), &mut variables, scope)?);
     }
     for program in programs {
