@@ -163,7 +163,7 @@ impl Rights {
             }
             return role::complete(id, body, current, partial, enforced, &self.config);
         }
-        let own_role = self.own_role(id).filter(|_| self.is_confined());
+        let own_role = if self.is_confined() { self.own_role(id) } else { None };
         let mut body = body.clone();
         if asked.is_none() {
             // An update that omits the role must not take an app away from the role's members.
@@ -228,7 +228,10 @@ impl Rights {
         if plan.affected().next().is_none() {
             return self.check_empty_change();
         }
-        plan.affected().try_for_each(|definition| self.check_definition(definition))
+        for definition in plan.affected() {
+            self.check_definition(definition)?;
+        }
+        Ok(())
     }
 
     /// Checks that the caller may change an existing version of an app or pod, or its instances.
@@ -306,7 +309,9 @@ impl Rights {
             self.check_administers().map_err(named)?;
         }
         if old.dependencies != new.dependencies {
-            catalog.subtree(id).filter(|member| member.runs()).try_for_each(|member| self.check_definition(member))?;
+            for member in catalog.subtree(id).filter(|member| member.runs()) {
+                self.check_definition(member)?;
+            }
         }
         Ok(())
     }

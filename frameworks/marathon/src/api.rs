@@ -279,7 +279,9 @@ impl Call {
 
     /// Kills all instances, or none if the caller may not kill one of them. `wipe` also destroys their volumes.
     async fn kill_all(&self, victims: &[(Id, Vec<Instance>)], wipe: bool) -> Result<()> {
-        victims.iter().try_for_each(|(id, instances)| self.check_controls(id, instances, wipe))?;
+        for (id, instances) in victims {
+            self.check_controls(id, instances, wipe)?;
+        }
         for (id, instances) in victims {
             let ids: Vec<String> = instances.iter().map(|instance| instance.id.clone()).collect();
             self.ask_app(id, |reply| app::Message::Kill { instances: ids.clone(), wipe, reply }).await?;

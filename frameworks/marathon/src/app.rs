@@ -149,7 +149,9 @@ impl Actor for AppActor {
             Some(state) => state,
             None => Box::pin(AppState::load(&shared.store, &id)).await?,
         };
-        state.instances.values().for_each(|instance| instance.reconcile(&shared.driver));
+        for instance in state.instances.values() {
+            instance.reconcile(&shared.driver);
+        }
         let mut app = AppActor {
             shared,
             id,
@@ -195,7 +197,9 @@ impl Actor for AppActor {
                 self.effects.push(Effect::Acknowledge(update));
             }
             Message::Kill { instances, wipe, reply } => {
-                instances.iter().for_each(|instance| self.retire(instance, wipe));
+                for instance in &instances {
+                    self.retire(instance, wipe);
+                }
                 self.effects.push(Effect::Reply(reply));
             }
             Message::ResetBackoff(reply) => {
@@ -241,7 +245,8 @@ impl AppActor {
                 if target.deploying && !deploying && has_old {
                     self.dirty.insert(TARGET.into());
                 }
-                (target.definition, target.deploying) = (definition, target.deploying && deploying);
+                target.definition = definition;
+                target.deploying &= deploying;
             }
             target => {
                 let agents = rollout::agents(self.state.instances.values());
@@ -257,7 +262,9 @@ impl AppActor {
                 } else {
                     self.state.instances.keys().cloned().collect()
                 };
-                victims.iter().for_each(|instance| self.retire(instance, !definition.runs()));
+                for instance in &victims {
+                    self.retire(instance, !definition.runs());
+                }
             }
         }
     }
@@ -268,7 +275,9 @@ impl AppActor {
         if !definition.is_some_and(|definition| definition.runs()) {
             self.rules.instances = 0;
         }
-        (self.constraints, self.announced, self.offers) = (self.rules.parsed_constraints(), false, None);
+        self.constraints = self.rules.parsed_constraints();
+        self.announced = false;
+        self.offers = None;
         if new_generation {
             let App { backoff_seconds, backoff_factor, max_launch_delay_seconds, .. } = self.rules;
             self.backoff = Backoff::new(secs(backoff_seconds.into()), backoff_factor, secs(max_launch_delay_seconds.into()));
@@ -297,7 +306,9 @@ impl AppActor {
     fn settle(&mut self, ctx: &mut Context<Self>) {
         self.unsettled = false;
         self.apply_deadlines();
-        self.decide().kill.iter().for_each(|instance| self.retire(instance, false));
+        for instance in &self.decide().kill {
+            self.retire(instance, false);
+        }
         self.balance_volumes();
         // This asks for the master's list before offers arrive. `place` reports the error.
         let _ = self.find_volumes();
@@ -311,7 +322,8 @@ impl AppActor {
                 self.notify(scheduler::Message::Queue(offers::Message::Wanted(self.id.clone())), ctx);
             }
         } else {
-            (self.offers, self.announced) = (None, false);
+            self.offers = None;
+            self.announced = false;
         }
         let refill = if decision.every_agent { self.refill_until.since(self.shared.now()) } else { Duration::ZERO };
         if decision.converged && refill.is_zero() {

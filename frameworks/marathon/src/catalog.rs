@@ -147,12 +147,16 @@ impl Catalog {
         if let Some(old) = self.get(&id).cloned() {
             self.current_bytes -= storage::size(&old);
             self.apps -= usize::from(!old.spec.is_group());
-            old.spec.service_ports().into_iter().for_each(|port| self.release_port(port));
+            for port in old.spec.service_ports() {
+                self.release_port(port);
+            }
         }
         if !definition.is_removed() {
             self.current_bytes += bytes;
             self.apps += usize::from(!definition.spec.is_group());
-            definition.spec.service_ports().into_iter().for_each(|port| self.hold_port(port));
+            for port in definition.spec.service_ports() {
+                self.hold_port(port);
+            }
         }
         match definition.spec.group_role() {
             Some(role) => self.group_roles.insert(id.clone(), role.to_owned()),

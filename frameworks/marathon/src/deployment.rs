@@ -133,7 +133,8 @@ impl Deployment {
         }
         let Some(step) = self.plan.steps.get(number) else { return Progress::Succeeded };
         self.shared.publish("deployment_info", self.plan.step_event(number));
-        let converging = step.definitions.iter().filter(|_| !step.announces).filter_map(|definition| {
+        let definitions = if step.announces { &[][..] } else { &step.definitions[..] };
+        let converging = definitions.iter().filter_map(|definition| {
             let (shared, definition, app) =
                 (self.shared.clone(), definition.clone(), self.apps.get(&definition.id)?.clone());
             Some(async move { shared.call(&app, |reply| app::Message::Deploy(definition.clone(), reply)).await })

@@ -13,6 +13,8 @@
 //!       └ deployment-ID    steps and timeout                            deployment.rs
 //! ```
 
+#![warn(clippy::needless_for_each)]
+
 mod access;
 mod api;
 mod app;

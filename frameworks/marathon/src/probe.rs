@@ -109,7 +109,9 @@ async fn run(Probe { host, port, scheme, path, timeout, .. }: &Probe) -> ProbeRe
     // As in Marathon, checks verify no certificates.
     let mut fetch = Fetch::new("GET", format!("{scheme}://{host}:{port}{path}"));
     // The prober's own timeout comes first, and names its length.
-    (fetch.timeout, fetch.max_bytes, fetch.is_insecure) = (timeout.saturating_mul(2), MAX_BODY_BYTES, true);
+    fetch.timeout = timeout.saturating_mul(2);
+    fetch.max_bytes = MAX_BODY_BYTES;
+    fetch.is_insecure = true;
     let Fetched { status, content_type, body } = fetch.send().await?;
     Ok(ProbeResponse { status, content_type, body })
 }

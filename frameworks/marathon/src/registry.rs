@@ -166,7 +166,9 @@ impl Registry {
                 self.state.ended.insert(record.version, record);
             }
         }
-        ids.iter().for_each(|id| self.release(id, ctx));
+        for id in &ids {
+            self.release(id, ctx);
+        }
         Ok(())
     }
 

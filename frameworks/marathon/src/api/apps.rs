@@ -137,9 +137,9 @@ impl Call {
     }
 
     fn announce(&self, plan: &Plan) {
-        plan.affected().for_each(|app| {
-            self.publish_request("api_post_event", &app.id, json!({ "appDefinition": self.definition_json(app) }))
-        });
+        for app in plan.affected() {
+            self.publish_request("api_post_event", &app.id, json!({ "appDefinition": self.definition_json(app) }));
+        }
     }
 }
 

@@ -140,7 +140,9 @@ fn removal(catalog: &Catalog, id: &Id) -> Edits {
 
 pub(super) fn edit_group(catalog: &Catalog, rights: &Rights, id: &Id, body: &Value) -> Result<Edits> {
     let lists_members = ["apps", "groups"].iter().any(|list| !body[*list].is_null());
-    if let Some(version) = member::<String>(body, "version")?.filter(|_| !lists_members) {
+    if let Some(version) = member::<String>(body, "version")?
+        && !lists_members
+    {
         let mut edits = removal(catalog, id);
         edits.extend(catalog.subtree_at(id, &version)?.iter().map(|old| (old.id.clone(), Edit::restore(old))));
         return Ok(edits);

@@ -27,13 +27,11 @@ impl Call {
                 let mut queue = Vec::new();
                 for definition in self.members(&Id::root()) {
                     let status = self.status(&definition.id).await?;
-                    queue.extend(
-                        status
-                            .offers
-                            .as_ref()
-                            .filter(|_| status.queued > 0)
-                            .map(|log| self.queue_entry(&definition, &status, log)),
-                    );
+                    if status.queued > 0
+                        && let Some(log) = &status.offers
+                    {
+                        queue.push(self.queue_entry(&definition, &status, log));
+                    }
                 }
                 ok(json!({ "queue": queue }))
             }
@@ -50,7 +48,9 @@ impl Call {
 
     pub(super) fn queue_entry(&self, definition: &Definition, status: &Status, log: &OfferLog) -> Value {
         let mut last_causes = BTreeMap::new();
-        log.rejections.iter().for_each(|rejection| *last_causes.entry(rejection.shortfalls[0].cause).or_default() += 1);
+        for rejection in &log.rejections {
+            *last_causes.entry(rejection.shortfalls[0].cause).or_default() += 1;
+        }
         let mut entry = json!({
             definition.spec.kind(): self.definition_json(definition),
             "count": status.queued,
@@ -91,7 +91,9 @@ impl Call {
         let mut explanation = self.explain(definition, &status);
         explanation["tasks"] = tasks.collect();
         let unknown = self.unknown_volumes(id.instance_prefix()).await?.len();
-        if let Some(reasons) = explanation["reasons"].as_array_mut().filter(|_| unknown > 0) {
+        if let Some(reasons) = explanation["reasons"].as_array_mut()
+            && unknown > 0
+        {
             reasons.push(format!("{unknown} unknown instances have left volumes; see `mesos app volumes`").into());
         }
         explanation["warnings"] = warnings.into();
@@ -114,7 +116,9 @@ impl Call {
             nearest.iter().flat_map(|one| &one.shortfalls).map(|shortfall| shortfall.text.as_str()).collect();
 
         let mut reasons = Vec::new();
-        if let Some(deployment) = deployment.filter(|_| status.target != Some(definition.version)) {
+        if let Some(deployment) = deployment
+            && status.target != Some(definition.version)
+        {
             reasons.push(format!("the deployment {deployment} first has to finish its earlier steps, such as dependencies"));
         }
         if status.queued > 0 && !status.delay.is_zero() {
@@ -141,7 +145,9 @@ impl Call {
         let mut obstacles = BTreeMap::<String, usize>::new();
         // During backoff, a stopped instance does not wait for its volumes.
         let waiting = status.instances.iter().filter(|one| one.is_live() || status.delay.is_zero());
-        waiting.filter_map(obstacle).for_each(|text| *obstacles.entry(text).or_default() += 1);
+        for text in waiting.filter_map(obstacle) {
+            *obstacles.entry(text).or_default() += 1;
+        }
         reasons.extend(obstacles.iter().take(10).map(|(text, count)| format!("{count} {text}")));
         let failure = status.failure.as_ref().filter(|failure| {
             let is_recent = status.failures > 0 && self.shared.now().since(failure.timestamp) < RECENT_FAILURE;

@@ -85,7 +85,9 @@ impl Call {
             return Err(Error::Status(400, "You cannot use scale and wipe at the same time.".into()));
         }
         if scale {
-            victims.iter().try_for_each(|(app, instances)| self.check_controls(&app.id, instances, false))?;
+            for (app, instances) in &victims {
+                self.check_controls(&app.id, instances, false)?;
+            }
             let plan = self.change(move |catalog, _| {
                 let edit = |(app, instances): Victims| {
                     let active = instances.into_iter().filter(Instance::is_active).map(|instance| instance.id).collect();

@@ -55,7 +55,9 @@ impl Call {
                 row["definition"] = self.definition_json(definition);
                 row["versions"] = self.state.catalog.versions(&definition.id).map(|old| json!(old.version)).collect();
                 row["lastTaskFailure"] = json!(status.failure);
-                if let Some(log) = status.offers.as_ref().filter(|_| status.queued > 0) {
+                if status.queued > 0
+                    && let Some(log) = &status.offers
+                {
                     row["offers"] = self.queue_entry(definition, &status, log)["processedOffersSummary"].take();
                 }
                 ok(row)

@@ -134,7 +134,7 @@ pub(super) fn readiness_results(app: &Definition, status: &Status) -> Value {
         status.instances.iter().filter(|instance| instance.generation == app.generation).flat_map(Instance::live_tasks);
     let results = tasks.filter_map(|task| {
         let readiness = task.readiness.as_ref()?;
-        let response = readiness.last_response.as_ref().filter(|_| readiness.check.preserve_last_response);
+        let response = if readiness.check.preserve_last_response { readiness.last_response.as_ref() } else { None };
         Some(json!({ "name": readiness.check.name, "taskId": task.id, "ready": readiness.ready, "lastResponse": response }))
     });
     results.collect()

@@ -117,9 +117,9 @@ impl Call {
             Error::Status(404, format!("No volumes of the instance '{instance}' are known; `mesos app volumes` lists them."))
         })?;
         // Another framework's data need not be that of the role's members.
-        match app_of(&unknown).filter(|_| !is_foreign(&unknown)) {
-            Some(app) => self.rights.check_place(&app, &app.parent())?,
-            None => self.rights.check_administers()?,
+        match app_of(&unknown) {
+            Some(app) if !is_foreign(&unknown) => self.rights.check_place(&app, &app.parent())?,
+            _ => self.rights.check_administers()?,
         }
         if is_foreign(&unknown) && !self.flag("force", false)? {
             return Err(conflict(format!(
@@ -182,7 +182,9 @@ impl Call {
                 }
                 let request = requests::record(instance, self.shared.node.clock().since_epoch());
                 self.shared.store.commit(vec![request]).await.map_err(Error::unavailable)?;
-                unknown.tasks.iter().for_each(|task| self.shared.driver.kill(task));
+                for task in &unknown.tasks {
+                    self.shared.driver.kill(task);
+                }
                 self.unlist(instance).await?;
             }
         }

@@ -86,7 +86,8 @@ impl AppActor {
                 Err(cause) => Some(cause),
             };
             if in_grace && failure.is_some() {
-                (health.last_failure_cause, interval) = (failure, interval.min(STARTUP_INTERVAL_SECONDS));
+                health.last_failure_cause = failure;
+                interval = interval.min(STARTUP_INTERVAL_SECONDS);
             } else {
                 self.record_health(&id.instance, 0, index, failure);
             }
@@ -111,11 +112,13 @@ impl AppActor {
         let health = &mut instance.tasks[task].health[check];
         let mut publish = |kind, body| self.effects.push(Effect::Publish(kind, body));
         if alive {
-            (health.first_success, health.last_success, health.consecutive_failures) =
-                (health.first_success.or(now), now, 0);
+            health.first_success = health.first_success.or(now);
+            health.last_success = now;
+            health.consecutive_failures = 0;
             health.last_failure_cause.take_if(|_| health.last_failure.is_none());
         } else {
-            (health.last_failure, health.last_failure_cause) = (now, failure.clone());
+            health.last_failure = now;
+            health.last_failure_cause = failure.clone();
             health.consecutive_failures = health.consecutive_failures.saturating_add(1);
             publish("failed_health_check_event", json!({ "appId": app, "taskId": task_id, "healthCheck": health.check }));
         }
@@ -132,7 +135,7 @@ impl AppActor {
                 json!({ "instanceId": id, "runSpecId": app, "healthy": instance.is_healthy(), "runSpecVersion": version });
             publish("instance_health_changed_event", body);
         }
-        if let Some(cause) = failure.filter(|_| is_fatal) {
+        if is_fatal && let Some(cause) = failure {
             let body = json!({
                 "appId": app, "taskId": task_id, "instanceId": id, "version": version, "reason": cause,
                 "host": instance.host(), "slaveId": instance.agent_id,
@@ -150,7 +153,10 @@ impl AppActor {
 
     /// Publishes that the checks of `next` replace the present ones.
     pub(super) fn announce_checks(&mut self, next: &Definition) {
-        let added = next.app().filter(|_| next.runs()).map_or(&[][..], |app| &app.health_checks);
+        let added = match next.app() {
+            Some(app) if next.runs() => app.health_checks.as_slice(),
+            _ => &[],
+        };
         for (kind, checks) in
             [("remove_health_check_event", &self.rules.health_checks[..]), ("add_health_check_event", added)]
         {

@@ -163,7 +163,7 @@ impl Launch<'_> {
         };
         let command = CommandInfo {
             // Without a value, the arguments go to the image's entry point.
-            value: app.cmd.clone().or_else(|| arguments.first().filter(|_| !has_image).cloned()),
+            value: if has_image { app.cmd.clone() } else { app.cmd.clone().or_else(|| arguments.first().cloned()) },
             shell: app.cmd.is_some(),
             arguments,
             user: app.user.clone(),

@@ -126,20 +126,25 @@ pub(crate) fn needs(app: &App, ports: &[u16]) -> Needs {
 
 /// Replaces the ports that are 0 with those picked for the [`needs`] of `ports`.
 pub(super) fn fill_ports(ports: &mut [u16], picked: Vec<u16>) {
-    ports.iter_mut().filter(|port| **port == 0).zip(picked).for_each(|(port, picked)| *port = picked);
+    let unassigned = ports.iter_mut().filter(|port| **port == 0);
+    for (port, picked) in unassigned.zip(picked) {
+        *port = picked;
+    }
 }
 
 impl AppActor {
     /// Launches instances, each on the offered agent that has the fewest.
     pub(super) fn place(&mut self, mut slots: Vec<Slot>, ctx: &Context<Self>) -> Result<Placement, Exit> {
         if self.rules.is_resident() {
-            slots.iter().for_each(|slot| self.locate_volumes(&slot.agent));
+            for slot in &slots {
+                self.locate_volumes(&slot.agent);
+            }
             self.balance_volumes();
         }
         let search = self.find_volumes();
         let (mut decision, mut operations, now) = (self.decide(), Vec::new(), self.shared.now());
         let is_due = self.delay().is_zero() && decision.wants_offers();
-        if let Some(definition) = self.state.target.as_ref().filter(|_| is_due).map(|target| target.definition.clone()) {
+        if is_due && let Some(definition) = self.state.target.as_ref().map(|target| target.definition.clone()) {
             let instances = || self.state.instances.values();
             // An instance that is being replaced does not keep its successor off an agent or a rack.
             let leaving = self.shared.leaving.lock().clone();
@@ -186,7 +191,10 @@ impl AppActor {
 
     fn maintenance_phase(&self, agent: &AgentOffers) -> Option<Phase> {
         let config = &self.shared.config;
-        let window = agent.offer().unavailability.filter(|_| config.maintenance_mode)?;
+        if !config.maintenance_mode {
+            return None;
+        }
+        let window = agent.offer().unavailability?;
         Phase::of(window, self.shared.node.clock().since_epoch(), secs(config.draining_seconds.into()))
     }
 
@@ -251,6 +259,8 @@ impl AppActor {
 
 fn per_agent<'a>(instances: impl Iterator<Item = &'a Instance>) -> BTreeMap<AgentId, usize> {
     let mut counts = BTreeMap::new();
-    instances.for_each(|instance| *counts.entry(instance.agent_id.clone()).or_default() += 1);
+    for instance in instances {
+        *counts.entry(instance.agent_id.clone()).or_default() += 1;
+    }
     counts
 }

@@ -108,7 +108,7 @@ impl Rollout<'_> {
             true => agents(instances).max(if upgrading { self.agents } else { 0 }).max(1),
             false => self.rules.instances as usize,
         };
-        let replaced: BTreeSet<_> = ready.iter().copied().filter(|_| every_agent).collect();
+        let replaced: BTreeSet<_> = if every_agent { ready.iter().copied().collect() } else { BTreeSet::new() };
         let (serving, mut kill): (Vec<&Instance>, Vec<&Instance>) =
             old.iter().copied().partition(|one| one.is_ready() && !replaced.contains(&one.agent_id));
         let (min, max) = limits(self.rules, strategy, wanted, serving.len() + ready.len());

@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use libprocess::time::{millis, secs};
-use mesos_framework::{
-    tasks::Outcome,
-    volumes::{CREATION_TIMEOUT, Ownership},
-};
+use mesos_framework::{tasks::Outcome, volumes::CREATION_TIMEOUT};
 use mesos_protocol::prelude::{Reason, Source, TaskState, TaskStatus};
 use serde_json::json;
 
@@ -61,14 +58,14 @@ impl AppActor {
             task.state = state;
             task.started_at = task.started_at.or((state == TaskState::Running).then_some(now));
             let is_unreachable = instance.tasks.iter().any(|task| task.state == TaskState::Unreachable);
-            instance.unreachable_since = instance.unreachable_since.or(Some(now)).filter(|_| is_unreachable);
+            instance.unreachable_since = if is_unreachable { instance.unreachable_since.or(Some(now)) } else { None };
             instance.inactive &= is_unreachable;
             // An offer that was declined may be from its host, under a new agent id.
             self.announced &= !(is_unreachable && instance.reservation.is_some());
-            if status.source == Some(Source::Executor)
-                || matches!(state, TaskState::Running | TaskState::Finished | TaskState::Failed)
-            {
-                instance.reservation.iter_mut().for_each(Ownership::confirm);
+            let has_launched = status.source == Some(Source::Executor)
+                || matches!(state, TaskState::Running | TaskState::Finished | TaskState::Failed);
+            if has_launched && let Some(ownership) = &mut instance.reservation {
+                ownership.confirm();
             }
             self.on_changed(id, index, status.message.as_deref().unwrap_or_default());
             if has_ended(state) {
@@ -88,7 +85,9 @@ impl AppActor {
         };
         tracing::info!(task = %status.task_id, "killing a task that has been replaced");
         self.effects.push(Effect::Kill(status.task_id.clone()));
-        if let Some(ownership) = instance.reservation.as_mut().filter(|_| status.state == TaskState::Running) {
+        if status.state == TaskState::Running
+            && let Some(ownership) = &mut instance.reservation
+        {
             ownership.confirm();
             self.dirty.insert(id.to_owned());
         }
@@ -173,8 +172,8 @@ impl AppActor {
     /// Takes an instance out of service. It is forgotten once it has ended or is unreachable, unless it keeps a reservation.
     pub(super) fn retire(&mut self, id: &str, wipe: bool) {
         let Some(instance) = self.state.instances.get_mut(id) else { return };
-        if wipe {
-            instance.reservation.iter_mut().for_each(Ownership::wipe);
+        if wipe && let Some(ownership) = &mut instance.reservation {
+            ownership.wipe();
         }
         self.dirty.insert(id.to_owned());
         // Offers that a constraint ruled out may fit now.
@@ -191,7 +190,8 @@ impl AppActor {
         {
             let has_balancer = self.shared.has_balancer.load(std::sync::atomic::Ordering::Relaxed);
             let drain = if instance.is_ready() { self.rules.drain_seconds(has_balancer) } else { 0 };
-            (instance.kill_at, instance.last_request) = (Some(self.shared.now().plus_seconds(drain)), None);
+            instance.kill_at = Some(self.shared.now().plus_seconds(drain));
+            instance.last_request = None;
             self.on_changed(id, task, "");
         }
     }
@@ -215,7 +215,8 @@ impl AppActor {
                 if is_due(since.plus_seconds(after.expunge_after_seconds)) {
                     expunged.push(instance.id.clone());
                 } else if !instance.inactive && is_due(since.plus_seconds(after.inactive_after_seconds)) {
-                    (instance.inactive, self.announced) = (true, false);
+                    instance.inactive = true;
+                    self.announced = false;
                     self.dirty.insert(instance.id.clone());
                 }
             } else if let Some(kill_at) = instance.kill_at {
@@ -245,7 +246,9 @@ impl AppActor {
             self.record_failure(id, 0, TaskState::Killed, "the task did not start within --task_launch_timeout");
             self.unsettled = true;
         }
-        expunged.iter().chain(&overdue).for_each(|id| self.retire(id, false));
+        for id in expunged.iter().chain(&overdue) {
+            self.retire(id, false);
+        }
         next.map(|next| next.since(now))
     }
 }

@@ -133,7 +133,10 @@ impl AppActor {
 
     /// Retires the stopped and stopping instances that the app's size leaves no place for, or brings retired ones back.
     pub(super) fn balance_volumes(&mut self) {
-        let Some(target) = self.state.target.as_ref().filter(|_| self.rules.is_resident()) else { return };
+        if !self.rules.is_resident() {
+            return;
+        }
+        let Some(target) = &self.state.target else { return };
         let mut instances: Vec<_> = self.state.instances.values_mut().collect();
         instances.sort_by_key(|one| (!target.definition.victims.contains(&one.id), one.staged_at));
         let owners = instances.into_iter().filter_map(|one| {
@@ -176,7 +179,9 @@ impl AppActor {
             now: self.shared.now(),
         };
         let (mut instance, _) = launch.build(claim).map_err(|error| error.to_string())?;
-        instance.tasks.iter_mut().for_each(|task| task.state = TaskState::Unknown);
+        for task in &mut instance.tasks {
+            task.state = TaskState::Unknown;
+        }
         tracing::info!(instance = %instance.id, "adopted the volumes of an unknown instance");
         self.dirty.insert(instance.id.clone());
         self.state.instances.insert(instance.id.clone(), instance);

@@ -84,7 +84,9 @@ impl Catalog {
         self.resolve_dependencies(&mut edits);
         // Explicit ports are set aside first, so that none is assigned to another app of the same request.
         let explicit: Vec<u16> = edits.values().flat_map(|edit| &edit.spec).flat_map(Spec::service_ports).collect();
-        explicit.iter().for_each(|port| self.hold_port(*port));
+        for port in &explicit {
+            self.hold_port(*port);
+        }
         let (removals, puts): (Vec<_>, Vec<_>) = edits.into_iter().partition(|(_, edit)| edit.spec.is_none());
         let (bytes_before, mut changed) = (self.current_bytes, Vec::new());
         for (id, edit) in removals.into_iter().rev().chain(puts) {
@@ -93,7 +95,9 @@ impl Catalog {
                 changed.push(definition);
             }
         }
-        explicit.iter().for_each(|port| self.release_port(*port));
+        for port in &explicit {
+            self.release_port(*port);
+        }
         self.check_external_volumes(&changed, visible)?;
         if self.current_bytes > MAX_CURRENT_BYTES.max(bytes_before) {
             return Err(Error::invalid(
@@ -128,8 +132,11 @@ impl Catalog {
     fn next_version(&mut self, id: &Id, edit: Edit, interrupted: bool) -> Result<Option<Definition>> {
         let (version, current) = (self.head.version, self.get(id).cloned());
         let Some(mut spec) = edit.spec else {
-            let without_members = current.filter(|_| self.subtree(id).nth(1).is_none());
-            return Ok(without_members.map(|old| Definition {
+            let has_members = self.subtree(id).nth(1).is_some();
+            if has_members {
+                return Ok(None);
+            }
+            return Ok(current.map(|old| Definition {
                 version,
                 action: Action::Stop,
                 victims: Vec::new(),
@@ -148,7 +155,8 @@ impl Catalog {
         }
         let same_config = self.versions(id).find(|old| !edit.restart && old.spec.with_instances(spec.instances()) == spec);
         let generation = edit.generation.or(same_config.map(|old| old.generation)).unwrap_or(version);
-        let author = match same_config.or(current.as_ref().filter(|_| edit.restart)) {
+        let previous = if edit.restart { current.as_ref() } else { same_config };
+        let author = match previous {
             Some(old) => old.author.clone(),
             None => edit.author,
         };

@@ -306,7 +306,7 @@ impl App {
 
     /// The agent sets the resources of the command executor, so these count only for an executor of the app's own.
     pub(crate) fn custom_executor_resources(&self) -> Option<ExecutorResources> {
-        self.executor_resources.filter(|_| self.has_custom_executor())
+        if self.has_custom_executor() { self.executor_resources } else { None }
     }
 
     pub(crate) fn has_custom_executor(&self) -> bool {

@@ -60,7 +60,11 @@ pub fn unknown_members(file: &Value) -> Vec<Unknown> {
 }
 
 fn allow(members: &Members<'_>, kind: FileKind, definition: &Value) {
-    let allow_each = |kind, list: &Value| list.as_array().into_iter().flatten().for_each(|one| allow(members, kind, one));
+    let allow_each = |kind, list: &Value| {
+        for one in list.as_array().into_iter().flatten() {
+            allow(members, kind, one);
+        }
+    };
     members.allow(definition, &["id", "version"]);
     match kind {
         FileKind::App => {

@@ -130,7 +130,9 @@ pub(crate) fn read_app(id: &Id, body: &Value, current: Option<&App>, partial: bo
     }
     drop_if_empty(&mut app.check);
     drop_if_empty(&mut app.resource_limits);
-    app.container.iter_mut().for_each(|container| drop_if_empty(&mut container.linux_info));
+    if let Some(container) = &mut app.container {
+        drop_if_empty(&mut container.linux_info);
+    }
     app.role = role::canonical(app.role.take(), config);
     if let Some(address) = &legacy.ip_address {
         translate_discovery(&mut app, &address.discovery.ports)?;
@@ -141,7 +143,11 @@ pub(crate) fn read_app(id: &Id, body: &Value, current: Option<&App>, partial: bo
     for check in app.health_checks.iter_mut().filter(|check| check.protocol != Protocol::Command && check.port.is_none()) {
         check.port_index.get_or_insert(0);
     }
-    app.constraints.iter_mut().filter_map(|parts| parts.get_mut(1)).for_each(|operator| operator.make_ascii_uppercase());
+    for constraint in &mut app.constraints {
+        if let Some(operator) = constraint.get_mut(1) {
+            operator.make_ascii_uppercase();
+        }
+    }
     app.dependencies = read_dependencies(id, &app.dependencies)?;
     if app.has_exclusive_volumes() {
         stop_first_by_default(&body["upgradeStrategy"], &mut app.upgrade_strategy);
@@ -284,7 +290,8 @@ fn translate_networks(app: &mut App, ip_address: Option<IpAddress>, config: &Con
     };
     if app.networks.is_empty() {
         let IpAddress { network_name, labels, .. } = ip_address.unwrap_or_default();
-        app.networks.push(Network { mode, name: network_name.filter(|_| mode == NetworkMode::Container), labels });
+        let name = if mode == NetworkMode::Container { network_name } else { None };
+        app.networks.push(Network { mode, name, labels });
     } else if app.network_mode() != mode {
         return Err(Error::invalid("/networks", "must not specify both container.docker.network and networks"));
     }
@@ -315,7 +322,9 @@ fn translate_ports(app: &mut App, ports: Option<Vec<u16>>, declared: usize) -> R
         let mut defined = either(listed, defined, |listed, defined| listed.port == defined.port)
             .ok_or_else(|| Error::invalid("/ports", "cannot specify both ports and port definitions"))?
             .unwrap_or_else(|| vec![PortDefinition { name, ..PortDefinition::default() }]);
-        defined.iter_mut().for_each(|port| port.protocol = canonical_protocol(&port.protocol));
+        for port in &mut defined {
+            port.protocol = canonical_protocol(&port.protocol);
+        }
         app.port_definitions = Some(defined);
         return Ok(());
     }

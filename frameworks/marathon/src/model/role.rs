@@ -42,7 +42,7 @@ pub(crate) fn complete(
     enforced: bool,
     config: &Config,
 ) -> Result<Value> {
-    let enforced = id.top_level_group().filter(|_| enforced).map(|group| group.name().to_owned());
+    let enforced = if enforced { id.top_level_group().map(|group| group.name().to_owned()) } else { None };
     let mut body = body.clone();
     match (member::<String>(&body, "role")?, enforced) {
         (Some(asked), Some(enforced)) if asked.split('/').next() != Some(enforced.as_str()) => {

@@ -275,7 +275,9 @@ impl Rules<'_> {
                 &path,
                 "must not have an empty path",
             );
-            volume.secret.iter().for_each(|name| self.secret(app, name, &path));
+            if let Some(name) = &volume.secret {
+                self.secret(app, name, &path);
+            }
             if let Some(external) = &volume.external {
                 self.external_volume(app, external, &format!("{path}/external"));
             }

@@ -60,7 +60,9 @@ impl Registry {
         let view = rights.view(&self.state.catalog);
         let prepared = edit(&view, &rights).and_then(|mut edits| {
             view.resolve_dependencies(&mut edits);
-            edits.values_mut().for_each(|edit| edit.author.clone_from(&rights.user));
+            for edit in edits.values_mut() {
+                edit.author.clone_from(&rights.user);
+            }
             self.prepare(edits, &rights, force || dry_run, timeout_seconds)
         });
         match prepared {
@@ -200,16 +202,19 @@ impl Registry {
         ctx: &mut Context<Self>,
     ) -> Result<Result<Arc<Plan>>, Exit> {
         let Prepared { mut catalog, plan, mut conflicts } = prepared;
-        if let Err(refusal) = conflicts.keys().try_for_each(|version| self.check_ends(*version, rights)) {
-            return Ok(Err(refusal));
+        for version in conflicts.keys() {
+            if let Err(refusal) = self.check_ends(*version, rights) {
+                return Ok(Err(refusal));
+            }
         }
         let Snapshot { running, apps, .. } = &self.state;
         let in_use =
             |one: &Definition| running.contains_key(&one.version) || (one.is_removed() && apps.contains_key(&one.id));
         let pruned = catalog.prune(&plan.changed, self.shared.config.zk_max_versions, in_use);
         for record in conflicts.values_mut() {
-            (record.state, record.reason, record.successor) =
-                (State::Failed, Some(reason.into()), Some(plan.record.id.clone()));
+            record.state = State::Failed;
+            record.reason = Some(reason.into());
+            record.successor = Some(plan.record.id.clone());
         }
         let mut writes: Vec<Write> = plan.changed.iter().map(|one| table::put(storage::definition_key(one), one)).collect();
         writes.extend(
@@ -263,7 +268,9 @@ impl Registry {
     async fn on_ended(&mut self, record: Record, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let Some((plan, step)) = self.state.running.remove(&record.version) else { return Ok(()) };
         self.deployments.stop_child(deployment_name(&record)).await?;
-        plan.affected().for_each(|definition| self.release(&definition.id, ctx));
+        for definition in plan.affected() {
+            self.release(&definition.id, ctx);
+        }
         tracing::info!(deployment = %record.id, state = ?record.state, reason = record.reason.as_deref(), "deployment ended");
         if let Some(reason) = &record.reason {
             self.shared.publish("deployment_step_failure", plan.step_event(step));

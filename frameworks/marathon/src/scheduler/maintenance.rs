@@ -18,7 +18,8 @@ impl Scheduler {
         let was_idle = self.maintenance.is_empty();
         let mut changed = Vec::new();
         for offer in offers {
-            let Some(agent) = offer.agent_id.clone().filter(|_| self.shared.config.maintenance_mode) else {
+            let agent = if self.shared.config.maintenance_mode { offer.agent_id.clone() } else { None };
+            let Some(agent) = agent else {
                 self.shared.driver.decline_inverse(offer, Filters::refuse(LONGEST_REFUSAL));
                 continue;
             };
@@ -60,6 +61,8 @@ impl Scheduler {
             };
         }
         // An app with a full mailbox is about to decide anew anyway.
-        self.apps.values().for_each(|app| drop(app.tell(app::Message::Wake)));
+        for app in self.apps.values() {
+            drop(app.tell(app::Message::Wake));
+        }
     }
 }

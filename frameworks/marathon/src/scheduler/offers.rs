@@ -118,7 +118,8 @@ impl Scheduler {
             Message::MayRevive => self.queue.revived_recently = false,
             Message::Sweep if self.roles().iter().all(Role::is_any) => {}
             Message::Sweep => {
-                (self.queue.sweeping, self.queue.needs_revive) = (true, true);
+                self.queue.sweeping = true;
+                self.queue.needs_revive = true;
                 ctx.after(SWEEP_TIME, Key("sweep"), Queue(Message::SweepOver));
             }
             Message::SweepOver => {
@@ -239,7 +240,11 @@ async fn run_batch(shared: Arc<Shared>, apps: Apps, waiting: Vec<(u64, Id)>, mut
     // An instance is stored before it is launched, so that the next leader knows every task.
     for (launch, commit) in launches.into_iter().zip(join_all(commits).await) {
         batch.incomplete = true;
-        launch.into_iter().filter(|_| commit.is_ok()).for_each(|(slot, operation)| operations[slot].push(operation));
+        if commit.is_ok() {
+            for (slot, operation) in launch {
+                operations[slot].push(operation);
+            }
+        }
     }
     for (slot, operations) in slots.into_iter().zip(operations) {
         if operations.is_empty() {
