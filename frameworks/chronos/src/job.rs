@@ -155,9 +155,14 @@ impl Job {
             .min()
     }
 
+    /// The next scheduled time, unless the job is disabled.
+    pub(crate) fn next_run(&self) -> Option<Millis> {
+        if self.definition.disabled { None } else { self.state.cursor.due() }
+    }
+
     fn next_due(&self) -> Option<Millis> {
         let is_held_back = self.definition.catch_up == Some(CatchUp::All) && self.busy().is_some();
-        self.state.cursor.due().filter(|_| !self.definition.disabled && !is_held_back)
+        if is_held_back { None } else { self.next_run() }
     }
 
     /// Why another run cannot be queued now.
@@ -201,7 +206,8 @@ impl Job {
             change.history.push(Entry { until: schedule.latest(due - 1), ..missed });
         }
         let cursor = &mut self.state.cursor;
-        (cursor.next, cursor.remaining) = (schedule.after(due), cursor.remaining.map(|left| left - 1));
+        cursor.next = schedule.after(due);
+        cursor.remaining = cursor.remaining.map(|left| left - 1);
         self.state.last_due = Some(due);
         if tolerance.is_some_and(|tolerance| now - due >= tolerance) {
             change.history.push(Entry::skipped(due, now, format!("missed: too late by {} s", (now - due) / 1000)));
@@ -270,7 +276,8 @@ impl Job {
         if run.relaunches >= MAX_RELAUNCHES || self.definition.disabled {
             return self.finish(index, Outcome::Lost, message, change);
         }
-        (run.task, run.not_before) = (None, Some(change.now + 1000 * Millis::from(run.relaunches)));
+        run.task = None;
+        run.not_before = Some(change.now + 1000 * Millis::from(run.relaunches));
         run.relaunches += 1;
     }
 
@@ -300,7 +307,8 @@ impl Job {
     pub(crate) fn succeed(&mut self, now: Millis) {
         let counters = &mut self.state.counters;
         counters.success_count = counters.success_count.saturating_add(1);
-        (counters.errors_since_last_success, counters.last_success) = (0, iso(now));
+        counters.errors_since_last_success = 0;
+        counters.last_success = iso(now);
         self.state.completions += 1;
     }
 
@@ -308,7 +316,8 @@ impl Job {
         let counters = &mut self.state.counters;
         let failures = counters.errors_since_last_success.saturating_add(1);
         counters.error_count = counters.error_count.saturating_add(1);
-        (counters.errors_since_last_success, counters.last_error) = (failures, iso(change.now));
+        counters.errors_since_last_success = failures;
+        counters.last_error = iso(change.now);
         self.state.completions += u64::from(self.definition.soft_error);
         let task = last.task.as_ref().map_or("", |task| task.id.as_str());
         let text = format!(

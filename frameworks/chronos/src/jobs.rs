@@ -95,7 +95,9 @@ impl Jobs {
         let has_completed = job.state.completions > before.state.completions;
         self.insert(job, step);
         if has_completed {
-            self.children(name).iter().for_each(|child| self.trigger(child, step));
+            for child in &self.children(name) {
+                self.trigger(child, step);
+            }
         }
         Some(result)
     }

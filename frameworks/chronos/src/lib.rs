@@ -9,6 +9,8 @@
 //!
 //! Start reading at `framework.rs`. `job.rs` and `jobs.rs` hold the decisions, and do no I/O.
 
+#![warn(clippy::needless_for_each)]
+
 mod api;
 mod config;
 mod definition;

@@ -29,7 +29,7 @@ pub(crate) struct Cursor {
 
 impl Cursor {
     pub(crate) fn due(&self) -> Option<Millis> {
-        self.next.filter(|_| self.remaining != Some(0))
+        if self.remaining == Some(0) { None } else { self.next }
     }
 }
 

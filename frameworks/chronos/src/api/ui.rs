@@ -37,12 +37,17 @@ pub(super) fn page(jobs: View<'_>, view: &str, request: &Request) -> Response {
             && (view != "graph" || jobs.parents(job).next().is_some() || parents.contains(name))
     };
     let mut page = listing.page(jobs.iter().filter(wanted).map(|job| row(jobs, job)));
-    for row in page["rows"].as_array_mut().filter(|_| view == "timeline").into_iter().flatten() {
-        let Some(job) = row["name"].as_str().and_then(|name| jobs.get(name)) else { continue };
-        let first = job.state.cursor.due().filter(|_| !job.definition.disabled);
-        let remaining = job.state.cursor.remaining.map_or(NEXT_RUNS, |remaining| remaining.min(NEXT_RUNS as u64) as usize);
-        row["next"] = successors(first, |time| job.schedule.as_ref()?.after(*time)).take(remaining).map(iso).collect();
-        row["runs"] = views::history(jobs, job)["runs"].take();
+    if view == "timeline"
+        && let Some(rows) = page["rows"].as_array_mut()
+    {
+        for row in rows {
+            let Some(job) = row["name"].as_str().and_then(|name| jobs.get(name)) else { continue };
+            let remaining =
+                job.state.cursor.remaining.map_or(NEXT_RUNS, |remaining| remaining.min(NEXT_RUNS as u64) as usize);
+            let times = successors(job.next_run(), |time| job.schedule.as_ref()?.after(*time));
+            row["next"] = times.take(remaining).map(iso).collect();
+            row["runs"] = views::history(jobs, job)["runs"].take();
+        }
     }
     Response::json(&page)
 }
@@ -57,10 +62,11 @@ fn row(jobs: View<'_>, job: &Job) -> Value {
     };
     let retry = job.state.runs.iter().find_map(|run| run.not_before).map(|time| format!("retry at {}", iso(time)));
     let mut row = views::summary(jobs, job);
-    row["waitingFor"] = json!(retry.as_deref().or(jobs.why_waiting(job)).filter(|_| state == "queued"));
+    let waiting_for = if state == "queued" { retry.as_deref().or(jobs.why_waiting(job)) } else { None };
+    row["waitingFor"] = json!(waiting_for);
     row["state"] = state.into();
     row["command"] = definition.command.chars().take(200).collect::<String>().into();
-    row["nextRun"] = json!(job.state.cursor.due().filter(|_| !definition.disabled).map(iso));
+    row["nextRun"] = json!(job.next_run().map(iso));
     row["counters"] = json!(counters);
     row
 }

@@ -43,7 +43,7 @@ pub(super) fn summary(jobs: View<'_>, job: &Job) -> Value {
 pub(super) fn overview(jobs: View<'_>) -> Value {
     let rows = jobs.iter().map(|job| {
         let mut row = summary(jobs, job);
-        row["nextRun"] = json!(job.state.cursor.due().filter(|_| !job.definition.disabled).map(iso));
+        row["nextRun"] = json!(job.next_run().map(iso));
         row
     });
     json!({ "jobs": rows.collect::<Value>() })

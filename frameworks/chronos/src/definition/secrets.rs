@@ -45,7 +45,7 @@ impl Definition {
             if !file.is_empty() {
                 container.get_or_insert_with(|| ContainerInfo::new(ContainerKind::Mesos)).volumes.push(secret.file(file));
             }
-            if let Some(container) = container.as_mut().filter(|_| *registry_login) {
+            if *registry_login && let Some(container) = container.as_mut() {
                 secret.set_as_login(container);
             }
         }

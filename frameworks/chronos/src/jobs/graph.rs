@@ -38,7 +38,8 @@ impl Jobs {
         let consumed = self.consumed(&name, &definition.parents);
         self.change(&name, step, |job, change| {
             job.redefine(definition, schedule, now);
-            (job.state.counters, job.state.consumed) = (counters, consumed);
+            job.state.counters = counters;
+            job.state.consumed = consumed;
             if job.definition.disabled {
                 job.drop_waiting("the job was disabled", change);
             }
@@ -68,12 +69,14 @@ impl Jobs {
             let parents = if inherits { deleted.definition.parents.clone() } else { parents };
             let consumed = self.consumed(&child, &parents);
             self.change(&child, step, |job, _| {
-                (job.definition.parents, job.state.consumed) = (parents, consumed);
+                job.definition.parents = parents;
+                job.state.consumed = consumed;
                 if inherits {
                     job.definition.schedule.clone_from(&deleted.definition.schedule);
                     job.definition.schedule_time_zone.clone_from(&deleted.definition.schedule_time_zone);
                     job.definition.disabled |= deleted.definition.disabled;
-                    (job.schedule, job.state.cursor) = (deleted.schedule.clone(), deleted.state.cursor);
+                    job.schedule = deleted.schedule.clone();
+                    job.state.cursor = deleted.state.cursor;
                 }
             });
             self.trigger(&child, step);

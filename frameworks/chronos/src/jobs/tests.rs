@@ -60,7 +60,8 @@ impl Rig {
     }
 
     fn add(&mut self, name: &str, mut job: Value) {
-        (job["name"], job["command"]) = (name.into(), "true".into());
+        job["name"] = name.into();
+        job["command"] = "true".into();
         assert_eq!(self.call("POST", "iso8601", job), (204, json!("")));
     }
 
@@ -88,7 +89,9 @@ impl Rig {
     /// Runs the queued jobs to this state, and returns their names.
     fn run(&mut self, state: TaskState) -> String {
         let tasks = self.offer();
-        tasks.iter().for_each(|task| self.update(task, state));
+        for task in &tasks {
+            self.update(task, state);
+        }
         tasks.iter().map(|task| name_of_task(task.as_str())).collect::<Vec<_>>().join(" ")
     }
 
@@ -313,7 +316,9 @@ fn job_runs_on_offers_of_its_role() {
 fn history_is_bounded() {
     let mut rig = Rig::new("");
     rig.add("a", json!({"schedule": "R//PT1S"}));
-    (1..150).for_each(|_| rig.harness.advance(secs(1)));
+    for _ in 1..150 {
+        rig.harness.advance(secs(1));
+    }
     rig.reload();
     assert_eq!(rig.stored().len(), 3 + 100);
 }
