@@ -91,7 +91,8 @@ fn admit(call: &Call<'_>, step: &Step) -> Result<Definition, ApiError> {
         let words = spec.command.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
         spec.name = format!("{:.24}", Vec::from_iter(words.take(12)).join(" ")).trim_end().to_owned();
     }
-    (spec.role, spec.user) = (Some(role.clone()), Some(user.clone()).filter(|user| !user.is_empty()));
+    spec.role = Some(role.clone());
+    spec.user = if user.is_empty() { None } else { Some(user.clone()) };
     Ok(Definition { spec, role, user, submitter, submitted: step.now() })
 }
 

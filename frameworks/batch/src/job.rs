@@ -170,7 +170,9 @@ impl Job {
         let is_gang = self.spec().gang.is_some();
         let cells = self.progress.cells(0).filter(|(_, cell)| is_gang || cell.status != Status::Succeeded);
         let changed: Vec<_> = cells.filter(|(_, cell)| *cell != Cell::default()).map(|(position, _)| position).collect();
-        changed.into_iter().for_each(|position| self.progress.set(position, Cell::default()));
+        for position in changed {
+            self.progress.set(position, Cell::default());
+        }
         self.drop_tails(step);
         self.state = State { waits_for, executors: self.state.executors, ..State::default() };
         self.backoff.reset();
@@ -178,7 +180,9 @@ impl Job {
     }
 
     fn drop_tails(&mut self, step: &mut Step) {
-        take(&mut self.tails).into_keys().for_each(|position| step.delete(item_key(storage::TAIL, self.id, position)));
+        for position in take(&mut self.tails).into_keys() {
+            step.delete(item_key(storage::TAIL, self.id, position));
+        }
     }
 
     /// Draws the conclusions from a change: the verdict, the end, and the number of slots to ask for.
@@ -238,7 +242,9 @@ impl Job {
 
     fn drop_input(&mut self, step: &mut Step) {
         let parts = take(&mut self.input).parts.len() as u32;
-        (0..parts).for_each(|part| step.delete(item_key(storage::INPUT, self.id, part)));
+        for part in 0..parts {
+            step.delete(item_key(storage::INPUT, self.id, part));
+        }
     }
 
     /// Deletes the keys of an ended job.
@@ -247,7 +253,11 @@ impl Job {
         step.delete(key(storage::STATE, self.id));
         self.drop_input(step);
         self.drop_tails(step);
-        self.progress.stored_pages().for_each(|page| step.delete(item_key(storage::TASKS, self.id, page)));
-        self.sandboxes.keys().for_each(|number| step.delete(item_key(storage::SANDBOX, self.id, *number)));
+        for page in self.progress.stored_pages() {
+            step.delete(item_key(storage::TASKS, self.id, page));
+        }
+        for number in self.sandboxes.keys() {
+            step.delete(item_key(storage::SANDBOX, self.id, *number));
+        }
     }
 }

@@ -5,6 +5,8 @@
 //!
 //! Start reading at `scheduler.rs`. `job.rs` has a job's life cycle, and `job/slots.rs` its exchange with the executors.
 
+#![warn(clippy::needless_for_each)]
+
 mod api;
 mod input;
 mod job;

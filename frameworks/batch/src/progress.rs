@@ -192,7 +192,10 @@ fn decode(bytes: &[u8], length: usize) -> Option<Vec<(u32, Cell)>> {
     let (chunks, rest) = bytes.as_chunks::<RUN_BYTES>();
     let mut runs = Vec::new();
     for &[length, status, attempt, exit_code, executor @ ..] in chunks {
-        let status = *STATUSES.get(usize::from(status)).filter(|_| length > 0)?;
+        if length == 0 {
+            return None;
+        }
+        let status = *STATUSES.get(usize::from(status))?;
         runs.push((u32::from(length), Cell { status, attempt, exit_code, executor: u32::from_le_bytes(executor) }));
     }
     (rest.is_empty() && runs.iter().map(|(length, _)| *length as usize).sum::<usize>() == length).then_some(runs)

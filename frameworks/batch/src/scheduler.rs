@@ -109,7 +109,9 @@ impl Framework for Batch {
     }
 
     fn on_subscribed(&mut self, step: &mut Step) {
-        self.jobs.values().for_each(|job| job.executors.poll(step));
+        for job in self.jobs.values() {
+            job.executors.poll(step);
+        }
     }
 
     fn on_preempt(&mut self, slot: &Task, step: &mut Step) {
@@ -249,7 +251,9 @@ impl Batch {
             job.state.waits_for.iter().map(state_of).partition(|(_, state)| state.has_ended());
         self.dependents.extend(active.into_iter().map(|(dependency, _)| (dependency, id)));
         self.change(id, step, |job, step| {
-            ended.into_iter().for_each(|(dependency, state)| on_dependency_ended(job, dependency, state, step));
+            for (dependency, state) in ended {
+                on_dependency_ended(job, dependency, state, step);
+            }
         });
     }
 
@@ -291,7 +295,9 @@ impl Batch {
             (Some(time), None) => _ = self.ended.remove(&(time, id)),
             (None, Some(time)) => {
                 self.ended.insert((time, id));
-                job.state.waits_for.iter().for_each(|dependency| _ = self.dependents.remove(&(*dependency, id)));
+                for dependency in &job.state.waits_for {
+                    self.dependents.remove(&(*dependency, id));
+                }
                 newly_ended.push((id, job.stage()));
             }
             _ => {}

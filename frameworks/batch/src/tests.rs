@@ -44,7 +44,9 @@ impl Rig {
     /// Returns the running slots.
     fn offer(&mut self, host: &str, cpus: u32) -> Vec<TaskInfo> {
         let slots = self.0.offer(host, &format!("cpus:{cpus};mem:8192;ports:[31000-31009]"));
-        slots.iter().for_each(|slot| self.0.update(&slot.task_id, TaskState::Running));
+        for slot in &slots {
+            self.0.update(&slot.task_id, TaskState::Running);
+        }
         slots
     }
 
@@ -63,7 +65,9 @@ impl Rig {
     }
 
     fn end(&mut self, slots: &[TaskInfo], state: TaskState) {
-        slots.iter().for_each(|slot| self.0.update(&slot.task_id, state));
+        for slot in slots {
+            self.0.update(&slot.task_id, state);
+        }
         self.0.fail_over();
     }
 
@@ -143,7 +147,9 @@ fn dependents_wait_fail_and_can_be_retried() {
     rig.run(|_| 1);
     assert_eq!([rig.state(2), rig.state(3)], ["failed", "failed"]);
     assert_eq!(rig.call("POST", "2/retry", Value::Null).0, 409);
-    (1..=3).for_each(|job| assert_eq!(rig.call("POST", &format!("{job}/retry"), Value::Null).0, 200));
+    for job in 1..=3 {
+        assert_eq!(rig.call("POST", &format!("{job}/retry"), Value::Null).0, 200);
+    }
     for job in 1..=3 {
         assert_eq!(rig.state(job), "queued");
         rig.run(|_| 0);
@@ -187,7 +193,9 @@ fn second_user_gets_slots_released_and_its_own_executor() {
     rig.0.advance(secs(1));
     let release = rig.report(&slots[0], Report::default()).release;
     assert_eq!(release.len(), 2);
-    release.iter().for_each(|slot| rig.0.update(slot, TaskState::Finished));
+    for slot in &release {
+        rig.0.update(slot, TaskState::Finished);
+    }
     let new = rig.offer("a", 2);
     assert_eq!(Vec::from_iter(new.iter().map(|slot| slot.name.as_str())), ["true (job 2)"; 2]);
     assert_ne!(new[0].executor_id(), slots[0].executor_id());

@@ -100,7 +100,7 @@ fn view(job: &Job, position: u32, cell: Cell, state: TaskState) -> TaskView {
         attempt: cell.attempt,
         exit_code: matches!(state, TaskState::Succeeded | TaskState::Failed).then_some(cell.exit_code),
         timed_out: cell.status == Status::TimedOut,
-        tail: job.tails.get(&position).filter(|_| state == TaskState::Failed).cloned(),
+        tail: if state == TaskState::Failed { job.tails.get(&position).cloned() } else { None },
         line: job.input.line(position),
         sandbox: job.sandboxes.get(&cell.executor).cloned(),
     }

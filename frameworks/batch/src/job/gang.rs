@@ -101,7 +101,9 @@ impl Job {
         if attempt > self.spec().retries {
             return self.stop(JobState::Failed, gang.failure, step);
         }
-        (0..size).for_each(|position| self.progress.set(position, Cell { attempt, ..Cell::default() }));
+        for position in 0..size {
+            self.progress.set(position, Cell { attempt, ..Cell::default() });
+        }
         self.drop_tails(step);
     }
 }

@@ -79,7 +79,9 @@ impl Executors {
 
     /// Asks each executor for a report.
     pub(crate) fn poll(&self, step: &mut Step) {
-        self.live.iter().for_each(|(id, executor)| step.send(&executor.agent, id, protocol::encode(&ToExecutor::Poll)));
+        for (id, executor) in &self.live {
+            step.send(&executor.agent, id, protocol::encode(&ToExecutor::Poll));
+        }
     }
 
     fn close_to_new_slots(&mut self, agent: &AgentId, id: &ExecutorId) {
@@ -129,9 +131,9 @@ impl Job {
         let member = placement.member();
         // An agent assigns GPUs to containers, so tasks that must not share theirs need one each.
         let is_shared = self.spec().gpus == 0 || self.spec().gang.is_some();
-        let id = match self.executors.by_agent.get(&member.agent).filter(|_| is_shared) {
-            Some(id) => id.clone(),
-            None => self.add_executor(member, step)?,
+        let id = match self.executors.by_agent.get(&member.agent) {
+            Some(id) if is_shared => id.clone(),
+            _ => self.add_executor(member, step)?,
         };
         let slot = TaskId::new(format!("{id}.{}", step.new_id())).ok()?;
         self.executors.live.get_mut(&id)?.slots.insert(slot.clone());
@@ -181,7 +183,9 @@ impl Job {
     /// Ends the slots of a job that has all its results.
     pub(super) fn dismiss_executors(&mut self, step: &mut Step) {
         let unstarted = step.tasks_of(&self.owner).filter(|slot| !slot.has_started).map(|slot| slot.id.clone());
-        Vec::from_iter(unstarted).iter().for_each(|slot| step.kill(slot));
+        for slot in Vec::from_iter(unstarted) {
+            step.kill(&slot);
+        }
         self.executors.poll(step);
     }
 
@@ -232,7 +236,9 @@ impl Job {
     fn remove_executor(&mut self, id: &ExecutorId, step: &mut Step) {
         let Some(executor) = self.executors.live.remove(id) else { return };
         self.executors.running -= executor.running.len() as u32;
-        executor.items.into_iter().for_each(|position| self.requeue(position));
+        for position in executor.items {
+            self.requeue(position);
+        }
         step.shut_down_executor(&executor.agent, id);
     }
 
@@ -293,7 +299,7 @@ impl Job {
         let may_run = !is_stopping && self.state.gang.as_ref().is_none_or(|gang| gang.is_running());
         Some(Reply {
             sequence: report.sequence,
-            items: missing.into_iter().filter(|_| may_run).map(|position| self.item(position)).collect(),
+            items: if may_run { missing.into_iter().map(|position| self.item(position)).collect() } else { Vec::new() },
             is_exhausted: is_stopping || (may_run && self.progress.count(Status::Waiting) == 0),
             release,
         })
@@ -308,7 +314,10 @@ impl Job {
         let count = wanted.min((slots + ahead).saturating_sub(held));
         let mut bytes = 0;
         for _ in 0..count {
-            let Some(position) = self.progress.first_waiting().filter(|_| bytes < MAX_REPLY_BYTES) else { break };
+            let Some(position) = self.progress.first_waiting() else { break };
+            if bytes >= MAX_REPLY_BYTES {
+                break;
+            }
             bytes += self.input.line(position).map_or(0, |line| line.len());
             let cell = self.progress.get(position);
             self.progress.set(position, Cell { status: Status::Assigned, executor: executor.number, ..cell });
