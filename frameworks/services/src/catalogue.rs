@@ -89,7 +89,9 @@ impl Catalogue {
                 }
             }
         }
-        packages.values_mut().for_each(|(_, versions)| versions.sort_by(|a, b| b.version_order().cmp(&a.version_order())));
+        for (_, versions) in packages.values_mut() {
+            versions.sort_by(|a, b| b.version_order().cmp(&a.version_order()));
+        }
         packages
     }
 
@@ -176,7 +178,9 @@ impl Catalogue {
     pub(crate) fn delete(&mut self, name: &str, step: &mut Step) -> bool {
         let Some(repository) = self.added.remove(name) else { return false };
         step.delete(storage::repository(name));
-        (0..repository.entries.len()).for_each(|number| step.delete(storage::package(name, number)));
+        for number in 0..repository.entries.len() {
+            step.delete(storage::package(name, number));
+        }
         true
     }
 }

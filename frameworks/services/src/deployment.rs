@@ -94,7 +94,8 @@ impl Deployment {
     pub(crate) fn set_phase(&mut self, phase: Phase, step: &mut Step) {
         self.state.phase = phase;
         if self.is_down() {
-            (self.state.fallback, self.state.failure) = (None, None);
+            self.state.fallback = None;
+            self.state.failure = None;
         }
         step.put(storage::stack(self.name()), &self.state);
     }
@@ -106,11 +107,10 @@ impl Deployment {
         let written = service.instances.get();
         let before = self.revisions.get(&self.state.revision).and_then(|revision| revision.services.get(name));
         let is_unchanged = before.is_some_and(|before| before.service.instances.get() == written);
-        let count = self
-            .services
-            .get(name)
-            .filter(|_| is_unchanged && !next.services[name].is_counted_by(set))
-            .map_or(written, |running| running.state.count);
+        let count = match self.services.get(name) {
+            Some(running) if is_unchanged && !next.services[name].is_counted_by(set) => running.state.count,
+            _ => written,
+        };
         service.autoscale.as_ref().map_or(count, |autoscale| count.min(autoscale.max.get()).max(autoscale.min.get()))
     }
 
@@ -139,7 +139,8 @@ impl Deployment {
             for revision in self.revisions.values().chain([&self.revisions[&self.state.revision]]) {
                 if let Some((spec, version)) = revision.services.get(name).zip(revision.version_of(name)) {
                     service.versions.insert(version, spec.clone());
-                    (service.spec, service.version) = (spec.clone(), version);
+                    service.spec = spec.clone();
+                    service.version = version;
                 }
             }
         }
@@ -157,7 +158,10 @@ impl Deployment {
             return true;
         }
         let failed = services.find_map(|service| Some((service.spec.clone(), service.replicas.failure()?)));
-        let Some((spec, why)) = failed.filter(|_| phase != Phase::Paused) else { return false };
+        let Some((spec, why)) = failed else { return false };
+        if phase == Phase::Paused {
+            return false;
+        }
         let failure = format!("revision {}, service {}: {why}", self.state.revision, spec.name);
         tracing::warn!(stack = self.name(), %failure, "an update has failed");
         let may_roll_back = phase == Phase::RollingOut && spec.service.update.rollback;
@@ -167,9 +171,9 @@ impl Deployment {
             Some(name) => format!("{failure}; the previous program of {name} may not be able to read its volumes now"),
             None => failure,
         });
-        match fallback.filter(|_| upgraded.is_none()) {
-            Some(number) => self.switch_to(number, Phase::RollingBack, &Options::new(), step),
-            None => self.set_phase(Phase::Paused, step),
+        match fallback {
+            Some(number) if upgraded.is_none() => self.switch_to(number, Phase::RollingBack, &Options::new(), step),
+            _ => self.set_phase(Phase::Paused, step),
         }
         true
     }
@@ -232,6 +236,8 @@ impl Deployment {
     /// Deletes the records of a stack without services.
     pub(crate) fn delete(self, step: &mut Step) {
         step.delete(storage::stack(self.name()));
-        self.revisions.keys().for_each(|number| step.delete(storage::revision(self.name(), number)));
+        for number in self.revisions.keys() {
+            step.delete(storage::revision(self.name(), number));
+        }
     }
 }

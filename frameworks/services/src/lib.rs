@@ -6,6 +6,8 @@
 //! Start reading at `stack.rs`, the file format. `scheduler.rs` has all stacks, `deployment.rs` one stack, and `service.rs` one
 //! service.
 
+#![warn(clippy::needless_for_each)]
+
 mod api;
 mod catalogue;
 mod dcos;

@@ -199,7 +199,10 @@ impl Service {
         if !found.is_empty() && !self.has_had_volumes() {
             let last = found.iter().rev().find(|(_, volume)| was_in_service(volume));
             let count = self.state.count.max(last.map_or(0, |(index, _)| index + 1));
-            self.change(step, |state| (state.count, state.missing) = (count, (0..count).collect()));
+            self.change(step, |state| {
+                state.count = count;
+                state.missing = (0..count).collect();
+            });
         }
         for (index, volume) in found.range(..self.state.count) {
             self.use_lost_volume(*index, volume, step);

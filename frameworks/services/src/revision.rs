@@ -198,14 +198,15 @@ impl Spec {
     pub(crate) fn task_members(&self) -> BTreeMap<String, Value> {
         let service = &self.service;
         let Service { command, image, fetch, cpus, mem, disk, env, files, secrets, secret_files, labels, .. } = service;
+        // A stateful instance stays where it is.
+        let placement = if service.stateful { None } else { Some(&service.placement) };
         let mut members = json!({
             "command": command, "image": image, "fetch": fetch, "cpus": cpus, "mem": mem, "disk": disk, "env": env,
             "files": files, "secrets": secrets, "secret_files": secret_files, "labels": labels, "program": self.program,
             "ports": Vec::from_iter(self.port_names().zip(self.port_numbers())), "depends_on": service.depends_on,
             "health": service.health, "ready": service.ready, "kill_grace": service.kill_grace, "hooks.init": service.hooks.init,
             "stateful": service.stateful, "volume": service.volume, "max_unavailable": self.holds_up_drains(),
-            // A stateful instance stays where it is.
-            "placement": Some(&service.placement).filter(|_| !service.stateful),
+            "placement": placement,
         });
         for (name, value) in self.options.iter() {
             let member = format!("options.{name}");

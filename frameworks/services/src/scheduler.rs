@@ -273,7 +273,9 @@ impl Services {
             self.dependents.retain(|_, dependents| !dependents.is_empty());
         }
         if stack.services.is_empty() {
-            self.stacks.remove(stack_name).into_iter().for_each(|stack| stack.delete(step));
+            if let Some(stack) = self.stacks.remove(stack_name) {
+                stack.delete(step);
+            }
         } else if stack.check_update(step) {
             self.on_stack_changed(stack_name);
         }
@@ -299,7 +301,8 @@ impl Services {
         let lacks_members = dependencies.chain([service]).any(Service::is_being_placed);
         let following = service.versions.iter().filter(|(_, spec)| spec.follows_members()).map(|(version, _)| *version);
         let is_settling = following.clone().next().is_some() && lacks_members;
-        let surroundings = self.surroundings(service, following.filter(|_| !is_settling));
+        let versions = if is_settling { Vec::new() } else { Vec::from_iter(following) };
+        let surroundings = self.surroundings(service, versions);
         let Some(service) = self.change(group) else { return };
         service.review(&surroundings);
         service.is_settling = is_settling;
@@ -311,6 +314,8 @@ impl Services {
     fn send_calls(&mut self, group: &str, step: &mut Step) {
         let Some(versions) = self.service_mut(group).map(|service| service.plan_calls(step)) else { return };
         let Some(surroundings) = self.service(group).map(|service| self.surroundings(service, versions)) else { return };
-        self.service_mut(group).into_iter().for_each(|service| service.send_calls(&surroundings, step));
+        if let Some(service) = self.service_mut(group) {
+            service.send_calls(&surroundings, step);
+        }
     }
 }

@@ -209,14 +209,20 @@ fn check_bounds(source: &str) -> Result<(), String> {
         length += 1;
         let refuse = |why: &str| Err(format!("{why}, in line {}", span.start_line));
         match token {
-            Token::BlockStart | Token::VariableStart => (length, is_in_loop_header) = (0, false),
+            Token::BlockStart | Token::VariableStart => {
+                length = 0;
+                is_in_loop_header = false;
+            }
             _ if length > MAX_TAG_TOKENS && !matches!(token, Token::TemplateData(_)) => {
                 return refuse("the tag is too long");
             }
             Token::Ident("for") if follows_block_start && depth == MAX_LOOP_DEPTH => {
                 return refuse("loops nest at most 3 deep");
             }
-            Token::Ident("for") if follows_block_start => (depth, is_in_loop_header) = (depth + 1, true),
+            Token::Ident("for") if follows_block_start => {
+                depth += 1;
+                is_in_loop_header = true;
+            }
             Token::Ident("endfor") if follows_block_start => depth = depth.saturating_sub(1),
             Token::Ident("if" | "elif" | "else" | "endif") => {}
             _ if follows_block_start => return refuse("the only statements are if, for and raw"),

@@ -21,8 +21,10 @@ impl Rig {
 
     fn with(stored: BTreeMap<String, Value>) -> Rig {
         let entry = |(key, value): (String, Value)| {
-            let text =
-                value.as_str().filter(|_| key.starts_with("package/")).map_or_else(|| value.to_string(), str::to_owned);
+            let text = match value.as_str() {
+                Some(text) if key.starts_with("package/") => text.to_owned(),
+                _ => value.to_string(),
+            };
             Entry::new(key, text.into_bytes().into(), 1)
         };
         let settings: Settings = mesos_protocol::flags::read("--role eng --user www").unwrap();

@@ -40,8 +40,12 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
             call.approver.check(Action::CreateVolumes, spec.stack.role.as_str())?;
         }
     }
-    let omitted = stack.services.iter().filter(|(name, _)| !next.services.contains_key(*name));
-    omitted.map(|(_, service)| &service.spec).try_for_each(|spec| check_unused(services, call, spec))
+    for (name, service) in &stack.services {
+        if !next.services.contains_key(name) {
+            check_unused(services, call, &service.spec)?;
+        }
+    }
+    Ok(())
 }
 
 /// Refuses to stop a service that another running stack depends on.
@@ -99,19 +103,27 @@ impl Checker<'_> {
         }
         let members = examples(spec, self.stack.count_after(&spec.name, self.next, &Options::new()));
         let surroundings = Surroundings::new(spec, &members, &dependencies);
-        let render = |member: &Member| {
+        let render = |member: &Member| -> Result<(), String> {
             let context = surroundings.context(member, None);
             Rendered::new(spec, &context)?;
-            let mut scripts = Purpose::ALL.into_iter().filter_map(|purpose| Some((purpose.name(), purpose.script(spec)?)));
-            scripts.try_for_each(|(name, script)| Renderer::new(&context).render(name, &script.0, Format::Shell).map(drop))
+            for purpose in Purpose::ALL {
+                if let Some(script) = purpose.script(spec) {
+                    Renderer::new(&context).render(purpose.name(), &script.0, Format::Shell)?;
+                }
+            }
+            Ok(())
         };
-        members.first().into_iter().chain(members.last()).try_for_each(render).map_err(|why| {
+        let add_advice = |why: String| {
             if why.contains("peers") && !spec.service.stateful {
                 format!("{why}; only a stateful service has peers")
             } else {
                 why
             }
-        })
+        };
+        for member in members.first().into_iter().chain(members.last()) {
+            render(member).map_err(add_advice)?;
+        }
+        Ok(())
     }
 
     fn check_for_cycle(&self, spec: &Spec) -> Result<(), ApiError> {

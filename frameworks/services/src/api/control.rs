@@ -26,7 +26,9 @@ pub(crate) fn down(
 ) -> Result<(), ApiError> {
     find_to_change(services, call, name)?;
     let stack = find(services, call, name)?;
-    stack.services.values().try_for_each(|service| check_unused(services, call, &service.spec))?;
+    for service in stack.services.values() {
+        check_unused(services, call, &service.spec)?;
+    }
     if destroys_data {
         check_may_destroy(call, &stack.state.identity.role, step)?;
     }
@@ -99,7 +101,10 @@ fn scale(services: &mut Services, call: &Call<'_>, group: &str, step: &mut Step)
     let bytes = instances.saturating_sub(service.state.count) as usize * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &service.spec.stack.role, bytes, step)?;
     let service = services.change(group).ok_or_else(|| call.no_route())?;
-    service.change(step, |state| (state.count, state.skips_leaving) = (instances, force));
+    service.change(step, |state| {
+        state.count = instances;
+        state.skips_leaving = force;
+    });
     Ok(())
 }
 

@@ -37,9 +37,13 @@ fn rollout(stack: &Deployment, spec: &Spec, count: u32, version: Option<u64>) ->
             Some(run) if Some(run.version) != version => Effect::Restart,
             _ => Effect::Keep,
         };
-        let leaving = run.filter(|_| effect != Effect::Keep && replica.home.is_none());
-        let frees =
-            leaving.map(|run| Size { ports: site.ports.clone(), ..Size::of(&service.spec_of(run.version).demand()) });
+        let is_leaving = effect != Effect::Keep && replica.home.is_none();
+        let frees = match run {
+            Some(run) if is_leaving => {
+                Some(Size { ports: site.ports.clone(), ..Size::of(&service.spec_of(run.version).demand()) })
+            }
+            _ => None,
+        };
         if *index < count && frees.is_none() {
             rollout.starts -= 1;
         }

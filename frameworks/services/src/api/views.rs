@@ -80,7 +80,7 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
     let first_message = active(service).find_map(|(index, replica)| {
         message(service, index, replica, step).map(|message| format!("instance {index}: {message}"))
     });
-    let awaited = services.awaited(&service.spec).filter(|_| !service.has_converged && !service.conditions.stops);
+    let awaited = if service.has_converged || service.conditions.stops { None } else { services.awaited(&service.spec) };
     let unready = || {
         let (index, _) = active(service).find(|(index, replica)| *index < service.wanted() && !replica.is_ready())?;
         Some(format!("waiting for instance {index} to be ready"))
@@ -113,7 +113,7 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
     let Some(run) = &replica.run else {
         let owner = service.replicas.owner(index);
         let waiting = step.why_waiting(&owner).or((step.wanted(&owner) > 0).then_some("waiting for offers"));
-        let failure = replica.message.as_deref().filter(|_| replica.failures > 0);
+        let failure = if replica.failures > 0 { replica.message.as_deref() } else { None };
         return failure.or(waiting).or(replica.message.as_deref()).map(str::to_owned);
     };
     if service.calls.is_silent(&run.task) {
@@ -149,7 +149,7 @@ fn instance(service: &Service, index: u32, replica: &Replica, step: &Step) -> In
         agent: site.map(|site| site.agent.clone()),
         hostname: site.map(|site| site.location.hostname().to_owned()),
         task: run.map(|run| run.task.clone()).or(replica.last_task.clone()),
-        failed_task: replica.last_task.clone().filter(|_| replica.failures > 0),
+        failed_task: if replica.failures > 0 { replica.last_task.clone() } else { None },
         restarts: replica.restarts,
         message: message(service, index, replica, step),
     }

@@ -78,7 +78,9 @@ pub(super) fn lost(services: &Services, call: &Call<'_>, step: &Step) -> Vec<Val
 }
 
 pub(super) fn adopt(services: &mut Services, call: &Call<'_>, id: &str, step: &mut Step) -> Result<(), ApiError> {
-    if let Some((stack, name, index)) = parse(id).filter(|_| owned(services, call, id, step).is_some()) {
+    if let Some((stack, name, index)) = parse(id)
+        && owned(services, call, id, step).is_some()
+    {
         find_to_change(services, call, stack)?;
         if let Some(service) = services.change(&format!("{stack}.{name}")) {
             service.release_lost_volumes(index, step);

@@ -65,7 +65,8 @@ pub(super) fn install(
     if !view.options.contains_key(SERVICE)
         && let Some(service) = options.remove(SERVICE)
     {
-        let given = service["name"].as_str().filter(|_| service.as_object().is_some_and(|members| members.len() == 1));
+        let has_one_member = service.as_object().is_some_and(|members| members.len() == 1);
+        let given = if has_one_member { service["name"].as_str() } else { None };
         let given = given.ok_or_else(|| ApiError::bad_request(r#"option service: expected {"name": "STACK"}"#))?;
         name.get_or_insert(given.to_owned());
     }

@@ -82,7 +82,7 @@ fn resolve_object(schema: &Value, mut given: Map<String, Value>, prefix: &str) -
         values.insert(name.clone(), value);
     }
     let is_open = schema["additionalProperties"] == true || schema["additionalProperties"].is_object();
-    if let Some(name) = given.keys().next().filter(|_| !is_open) {
+    if !is_open && let Some(name) = given.keys().next() {
         return Err(format!(
             "there is no option {prefix}{name:.60}{}",
             suggestion(name, properties.keys().map(String::as_str))

@@ -167,7 +167,8 @@ impl Service {
             let mut call = before.remove(&key).unwrap_or(Call { index, ..Call::default() });
             // The role usually changes with the readiness.
             if call.was_up != run.is_up() && purpose != Purpose::Cpu {
-                (call.was_up, call.due) = (run.is_up(), step.now());
+                call.was_up = run.is_up();
+                call.due = step.now();
             }
             due.extend((call.due <= step.now()).then_some(run.version));
             self.calls.calls.insert(key, call);
@@ -224,7 +225,8 @@ impl Service {
             // Other files need another run.
             let configuration = Some(rendered.configuration(self.state.restarts).text());
             if call.value != configuration {
-                (call.value, call.run) = (configuration, None);
+                call.value = configuration;
+                call.run = None;
             }
         }
         Ok(Request {
@@ -252,13 +254,18 @@ impl Service {
         let has_succeeded = failure.is_none();
         match failure {
             Some(why) => call.fail(format!("{} {why:.100}: {line}", purpose.name()), now),
-            None => (call.failures, call.failure) = (0, None),
+            None => {
+                call.failures = 0;
+                call.failure = None;
+            }
         }
         if let Some(interval) = purpose.interval(&self.spec) {
             call.due = next_multiple(now, interval);
             call.value = Some(format!("{line:.40}")).filter(|line| has_succeeded && !line.is_empty());
         }
-        if let Some(seconds) = number.filter(|_| purpose == Purpose::Cpu) {
+        if purpose == Purpose::Cpu
+            && let Some(seconds) = number
+        {
             let before = call.sample.replace((now, seconds)).filter(|(time, _)| *time < now);
             call.cpus = before.map(|(time, used)| (seconds - used).max(0.0) / (now - time).as_secs_f64());
         }

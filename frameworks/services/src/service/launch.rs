@@ -206,7 +206,13 @@ pub(crate) fn prologue(spec: &Spec) -> String {
 
 fn program_path(spec: &Spec) -> Option<&str> {
     let program = &spec.program;
-    if program.path.is_empty() { Some(".").filter(|_| !program.url.is_empty()) } else { Some(&program.path) }
+    if !program.path.is_empty() {
+        Some(&program.path)
+    } else if !program.url.is_empty() {
+        Some(".")
+    } else {
+        None
+    }
 }
 
 fn check_needs(spec: &Spec) -> String {

@@ -168,7 +168,7 @@ impl StackFile {
         let mut values = Options::new();
         for (name, spec) in self.all_options() {
             check_name("option", &name)?;
-            let empty = Some(Value::from(Map::new())).filter(|_| spec.kind == OptionKind::Map);
+            let empty = if spec.kind == OptionKind::Map { Some(Value::from(Map::new())) } else { None };
             let Some(value) = set.get(&name).or(spec.default.as_ref()).or(empty.as_ref()) else {
                 return Err(format!("the option {name} is required; set it with --set {name}=VALUE"));
             };

@@ -22,11 +22,16 @@ impl Resolver<'_> {
     }
 
     fn optional<T: Scalar>(&self, member: &str, param: &mut Option<Param<T>>) -> Result<(), String> {
-        param.iter_mut().try_for_each(|param| self.param(member, param))
+        match param {
+            Some(param) => self.param(member, param),
+            None => Ok(()),
+        }
     }
 
     fn list(&self, member: &str, list: &mut Vec<String>) -> Result<(), String> {
-        list.iter_mut().try_for_each(|text| self.text(member, text))?;
+        for text in list.iter_mut() {
+            self.text(member, text)?;
+        }
         list.retain(|text| !text.is_empty());
         Ok(())
     }
@@ -43,26 +48,30 @@ impl Service {
         resolver.optional("volume", &mut self.volume)?;
         resolver.optional("max_unavailable", &mut self.max_unavailable)?;
         resolver.list("fetch", &mut self.fetch)?;
-        self.image.iter_mut().try_for_each(|image| resolver.text("image", image))?;
+        if let Some(image) = &mut self.image {
+            resolver.text("image", image)?;
+        }
         self.image.take_if(|image| image.is_empty());
         for port in &mut self.ports {
             resolver.param("ports", &mut port.0.number)?;
             resolver.param("ports", &mut port.0.service_port)?;
         }
         for (member, secrets) in [("secrets", &mut self.secrets), ("secret_files", &mut self.secret_files)] {
-            secrets.values_mut().try_for_each(|name| resolver.text(member, name))?;
+            for name in secrets.values_mut() {
+                resolver.text(member, name)?;
+            }
             secrets.retain(|_, name| !name.is_empty());
         }
-        self.labels.values_mut().try_for_each(|label| resolver.text("labels", &mut label.0))?;
+        for label in self.labels.values_mut() {
+            resolver.text("labels", &mut label.0)?;
+        }
 
         let placement = &mut self.placement;
         resolver.param("placement.one_per_agent", &mut placement.one_per_agent)?;
         resolver.list("placement.spread", &mut placement.spread)?;
-        placement
-            .constraints
-            .iter_mut()
-            .flatten()
-            .try_for_each(|part| resolver.text("placement.constraints", &mut part.0))?;
+        for part in placement.constraints.iter_mut().flatten() {
+            resolver.text("placement.constraints", &mut part.0)?;
+        }
 
         if let Some(autoscale) = &mut self.autoscale {
             resolver.param("autoscale.min", &mut autoscale.min)?;
@@ -72,7 +81,9 @@ impl Service {
         }
 
         let dependencies = &mut self.depends_on.0;
-        dependencies.iter_mut().try_for_each(|(_, service)| resolver.text("depends_on", service))?;
+        for (_, service) in dependencies.iter_mut() {
+            resolver.text("depends_on", service)?;
+        }
         dependencies.retain(|(_, service)| !service.is_empty());
         for (alias, service) in dependencies {
             if !service.contains('.') {

@@ -88,9 +88,16 @@ impl Service {
         check_interval("hooks.timeout", self.hooks.timeout)?;
         self.validate_ports()?;
         self.validate_environment(role)?;
-        self.health.iter().try_for_each(|check| self.validate_check("health", check))?;
-        self.ready.iter().try_for_each(|check| self.validate_check("ready", check))?;
-        self.autoscale.iter().try_for_each(|autoscale| autoscale.validate(max))
+        if let Some(check) = &self.health {
+            self.validate_check("health", check)?;
+        }
+        if let Some(check) = &self.ready {
+            self.validate_check("ready", check)?;
+        }
+        if let Some(autoscale) = &self.autoscale {
+            autoscale.validate(max)?;
+        }
+        Ok(())
     }
 
     fn validate_ports(&self) -> Result<(), String> {
