@@ -193,7 +193,10 @@ impl Entry {
         if self.deploys.is_empty() {
             return approver.check_workload(&self.record.scope.workload());
         }
-        self.deploys.values().try_for_each(|deploy| self.check_deploy(deploy, None, approver))
+        for deploy in self.deploys.values() {
+            self.check_deploy(deploy, None, approver)?;
+        }
+        Ok(())
     }
 
     /// `user` replaces the deploy's.
@@ -237,7 +240,9 @@ impl Entry {
     /// Deletes the stored state. The history stays.
     pub(crate) fn remove(self, shared: &mut Shared, step: &mut Step) {
         shared.journal.request_changed(&self, EventType::Deleted, None, None, step);
-        self.deploys.keys().for_each(|version| step.delete(storage::deploy(self.id(), version)));
+        for version in self.deploys.keys() {
+            step.delete(storage::deploy(self.id(), version));
+        }
         step.delete(storage::request(self.id()));
         self.replicas.remove(false, step);
     }
@@ -245,7 +250,9 @@ impl Entry {
     /// Queues the waiting launches again, because their constraints have changed.
     pub(crate) fn requeue(&mut self, step: &mut Step) {
         self.replicas.requeue(step);
-        self.runs.keys().for_each(|number| step.withdraw(&self.run_owner(*number)));
+        for number in self.runs.keys() {
+            step.withdraw(&self.run_owner(*number));
+        }
     }
 
     fn drop_unused_deploys(&mut self, step: &mut Step) {

@@ -5,6 +5,8 @@
 //!
 //! Start reading at `model.rs`. `scheduler.rs` has all requests, and `entry.rs` one request with its deploys and tasks.
 
+#![warn(clippy::needless_for_each)]
+
 #[macro_use]
 mod model;
 

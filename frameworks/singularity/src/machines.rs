@@ -78,7 +78,10 @@ impl Machines {
             rack_attribute: config.rack_attribute.clone(),
         };
         for kind in [Kind::Rack, Kind::Agent] {
-            Vec::from_iter(machines.of(kind).keys().cloned()).iter().for_each(|id| machines.index(kind, id, step));
+            let ids = Vec::from_iter(machines.of(kind).keys().cloned());
+            for id in &ids {
+                machines.index(kind, id, step);
+            }
         }
         Ok(machines)
     }
@@ -191,7 +194,9 @@ impl Machines {
     }
 
     pub(crate) fn cancel_expiry(&mut self, kind: Kind, id: &str, step: &mut Step) {
-        self.get_mut(kind, id).into_iter().for_each(|machine| machine.expiring = None);
+        if let Some(machine) = self.get_mut(kind, id) {
+            machine.expiring = None;
+        }
         self.save(kind, id, step);
     }
 
@@ -199,12 +204,18 @@ impl Machines {
     pub(crate) fn remove(&mut self, kind: Kind, id: &str, step: &mut Step) {
         let rack = self.of(kind).get(id).map(|machine| machine.rack.clone()).unwrap_or_default();
         if kind == Kind::Rack {
-            self.agents_of(kind, id).iter().for_each(|agent| self.remove(Kind::Agent, agent.as_str(), step));
+            for agent in &self.agents_of(kind, id) {
+                self.remove(Kind::Agent, agent.as_str(), step);
+            }
             self.members.remove(id);
         } else {
             self.set_usable(&rack, id, false);
-            self.members.get_mut(&rack).into_iter().for_each(|members| _ = members.remove(id));
-            AgentId::new(id).into_iter().for_each(|agent| step.avoid(Avoid::Agent(agent), false));
+            if let Some(members) = self.members.get_mut(&rack) {
+                members.remove(id);
+            }
+            if let Ok(agent) = AgentId::new(id) {
+                step.avoid(Avoid::Agent(agent), false);
+            }
         }
         self.all.entry(kind).or_default().remove(id);
         step.delete(format!("{}{id}", kind.prefix()));

@@ -101,11 +101,17 @@ pub(crate) fn read<T: Serialize + DeserializeOwned>(body: &[u8]) -> Result<T, Ap
 fn rename(value: &mut Value) {
     let Some(members) = value.as_object_mut() else { return };
     for (old, new) in RENAMED {
-        if let Some(moved) = members.remove(old).filter(|_| members.get(new).is_none_or(is_empty)) {
+        if let Some(moved) = members.remove(old)
+            && members.get(new).is_none_or(is_empty)
+        {
             members.insert(new.to_owned(), moved);
         }
     }
-    members.iter_mut().filter(|(name, _)| NESTED.contains(&name.as_str())).for_each(|(_, nested)| rename(nested));
+    for (name, nested) in members {
+        if NESTED.contains(&name.as_str()) {
+            rename(nested);
+        }
+    }
 }
 
 /// Clients send such values for all the members that a user has not set.

@@ -146,7 +146,9 @@ impl Framework for Singularity {
     fn before_commit(&mut self, step: &mut Step) {
         if take(&mut self.shared.machines.have_racks_changed) {
             for id in self.rack_sensitive.clone() {
-                self.change(&id).into_iter().for_each(|(entry, _)| entry.requeue(step));
+                if let Some((entry, _)) = self.change(&id) {
+                    entry.requeue(step);
+                }
             }
         }
         for id in take(&mut self.changed) {
@@ -158,8 +160,8 @@ impl Framework for Singularity {
             } else {
                 self.rack_sensitive.remove(&id);
             }
-            if !exists {
-                self.entries.remove(&id).into_iter().for_each(|entry| entry.remove(&mut self.shared, step));
+            if !exists && let Some(entry) = self.entries.remove(&id) {
+                entry.remove(&mut self.shared, step);
             }
             step.end_transaction();
         }
@@ -229,9 +231,9 @@ impl Singularity {
         if machines.agents_of(kind, id).iter().all(|agent| step.tasks_on(agent).next().is_none()) {
             let elapsed = now(step).saturating_sub(machine.current.timestamp);
             let mut expiring = machine.expiring.clone();
-            expiring.iter_mut().for_each(|change| {
-                change.duration_millis = change.duration_millis.map(|total| total.saturating_sub(elapsed))
-            });
+            if let Some(change) = &mut expiring {
+                change.duration_millis = change.duration_millis.map(|total| total.saturating_sub(elapsed));
+            }
             let by = machine.current.by.clone();
             machines.set_state(kind, id, MachineState::Decommissioned, by, expiring, step);
         }

@@ -76,7 +76,9 @@ impl Rig {
     /// Launches what waits, and reports it as running.
     fn start(&mut self, host: &str) -> Vec<TaskId> {
         let tasks = self.launch(host);
-        tasks.iter().for_each(|task| self.0.update(task, TaskState::Running));
+        for task in &tasks {
+            self.0.update(task, TaskState::Running);
+        }
         tasks
     }
 
@@ -85,7 +87,9 @@ impl Rig {
         let mut killed = std::mem::take(&mut self.0.killed);
         killed.sort();
         killed.dedup();
-        killed.iter().for_each(|task| self.0.update(task, TaskState::Killed));
+        for task in &killed {
+            self.0.update(task, TaskState::Killed);
+        }
         killed
     }
 

@@ -22,9 +22,15 @@ pub(crate) fn prune(value: &mut Value) {
     match value {
         Value::Object(members) => {
             members.retain(|_, member| !member.is_null());
-            members.values_mut().for_each(prune);
+            for member in members.values_mut() {
+                prune(member);
+            }
         }
-        Value::Array(items) => items.iter_mut().for_each(prune),
+        Value::Array(items) => {
+            for item in items {
+                prune(item);
+            }
+        }
         _ => {}
     }
 }
@@ -289,7 +295,9 @@ pub(crate) fn machine(kind: Kind, id: &str, machine: &Machine) -> Value {
         return with(view, json!({ "rackId": id }));
     }
     let mut attributes = json!(machine.location);
-    attributes.as_object_mut().into_iter().for_each(|fields| fields.retain(|name, _| !name.starts_with('@')));
+    if let Some(fields) = attributes.as_object_mut() {
+        fields.retain(|name, _| !name.starts_with('@'));
+    }
     let host = machine.location.hostname();
     with(view, json!({ "agentId": id, "slaveId": id, "host": host, "rackId": machine.rack, "attributes": attributes }))
 }

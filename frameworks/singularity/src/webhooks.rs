@@ -48,7 +48,10 @@ impl Webhooks {
     pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<Webhooks, LoadError> {
         let (table, outbox) = (Table::load(stored, storage::WEBHOOKS)?, History::load(stored, storage::OUTBOX, RETENTION)?);
         let mut webhooks = Webhooks { table, outbox, sending: Default::default() };
-        Vec::from_iter(webhooks.table.rows().keys().cloned()).iter().for_each(|id| webhooks.send_next(id, step));
+        let ids = Vec::from_iter(webhooks.table.rows().keys().cloned());
+        for id in &ids {
+            webhooks.send_next(id, step);
+        }
         Ok(webhooks)
     }
 
@@ -99,7 +102,9 @@ impl Webhooks {
 
     pub(crate) fn on_response(&mut self, id: &str, result: Result<Fetched, String>, step: &mut Step) {
         if result.as_ref().is_ok_and(Fetched::is_success) {
-            self.sending.get(id).into_iter().for_each(|event| self.outbox.remove(event, step));
+            if let Some(event) = self.sending.get(id) {
+                self.outbox.remove(event, step);
+            }
             return self.send_next(id, step);
         }
         // The id contains the URL, which may be a secret.

@@ -27,7 +27,10 @@ pub(super) fn check(deploy: &Deploy, call: &Call<'_>) -> Result<(), ApiError> {
         ("loadBalancerServiceIdOverride", &deploy.load_balancer_service_id_override),
         ("loadBalancerUpstreamGroup", &deploy.load_balancer_upstream_group),
     ];
-    others.iter().try_for_each(|(member, value)| ensure(value.is_none(), format!("{member}: it needs --load_balancer_uri")))
+    for (member, value) in others {
+        ensure(value.is_none(), format!("{member}: it needs --load_balancer_uri"))?;
+    }
+    Ok(())
 }
 
 fn has_users(call: &Call<'_>) -> bool {

@@ -31,7 +31,9 @@ pub(super) fn respond(scheduler: &mut Singularity, call: &Call<'_>, kind: Kind, 
         ("DELETE", ["dead"]) => {
             let dead =
                 Vec::from_iter(all.iter().filter(|(_, one)| one.state() == MachineState::Dead).map(|(id, _)| id.clone()));
-            dead.iter().for_each(|id| machines.remove(kind, id, step));
+            for id in &dead {
+                machines.remove(kind, id, step);
+            }
             return Ok(Value::Null);
         }
         (_, ["agent" | "slave" | "rack", id, verb @ ..]) => (*id, verb),

@@ -53,7 +53,9 @@ impl Entry {
             fetch.body = self.question();
             fetch.role = Some(self.record.scope.role.clone());
             step.fetch(key, fetch);
-            self.record.pending.iter_mut().for_each(|pending| pending.acceptance.asked_at = Some(now(step)));
+            if let Some(pending) = &mut self.record.pending {
+                pending.acceptance.asked_at = Some(now(step));
+            }
         }
     }
 

@@ -84,7 +84,10 @@ impl Entry {
     }
 
     fn kill_all(&mut self, kind: CleanupType, by: &By, shared: &mut Shared, step: &mut Step) {
-        Vec::from_iter(self.tasks.keys().cloned()).iter().for_each(|id| self.kill(id, kind, by, shared, step));
+        let ids = Vec::from_iter(self.tasks.keys().cloned());
+        for id in &ids {
+            self.kill(id, kind, by, shared, step);
+        }
     }
 
     pub(crate) fn pause(&mut self, action: Action, by: &By, shared: &mut Shared, step: &mut Step) -> Result<(), ApiError> {
@@ -142,7 +145,8 @@ impl Entry {
 
     pub(super) fn resume(&mut self, by: &By, shared: &mut Shared, step: &mut Step) {
         self.record.expiring.remove(&ExpiringKind::Pause);
-        (self.record.cooldown, self.record.launches_after) = Default::default();
+        self.record.cooldown = Default::default();
+        self.record.launches_after = 0;
         self.set_state(State::Active, EventType::Unpaused, by, shared, step);
     }
 

@@ -115,11 +115,10 @@ impl Entry {
         let is_wanted = |task: &&TaskRecord| {
             task.is_healthy && !is_early(task) && step.task(&task.id).is_some_and(|task| !task.is_killing)
         };
-        let runs = self
-            .replicas
-            .all()
-            .values()
-            .flat_map(|replica| replica.run.iter().chain(replica.old.iter().filter(|_| !is_switching)));
+        let runs = self.replicas.all().values().flat_map(|replica| {
+            let old = if is_switching { None } else { replica.old.as_ref() };
+            replica.run.iter().chain(old)
+        });
         runs.filter_map(|run| self.tasks.get(&run.task)).filter(is_wanted).map(|task| task.id.clone()).collect()
     }
 
@@ -150,7 +149,10 @@ impl Entry {
         if let Some(deploy) = pending.and(self.pending_deploy()).or(self.active_deploy()) {
             self.record.balancer.service = self.service(deploy);
         }
-        let marker = self.record.pending.as_ref().map(|pending| &pending.marker).filter(|_| self.replicas.awaits_switch());
+        let marker = match &self.record.pending {
+            Some(pending) if self.replicas.awaits_switch() => Some(&pending.marker),
+            _ => None,
+        };
         let name = match (marker, added.keys().next(), removed.first()) {
             (Some(marker), _, _) => format!("{}-{}", self.id(), marker.deploy_id),
             (None, Some(task), _) => format!("{task}-ADD"),
@@ -160,7 +162,9 @@ impl Entry {
         let deploy = marker.map(|marker| marker.version);
         // The balancer applies each id once, but a task may be added again after a rollback.
         let id = format!("{name}-{}", self.next_number());
-        added.keys().for_each(|task| step.hold_kill(task));
+        for task in added.keys() {
+            step.hold_kill(task);
+        }
         let is_deletion = added.is_empty() && removed.is_empty();
         self.record.balancer.change =
             Some(Change { id, added, removed, deploy, began_at: now(step), is_accepted: false, is_deletion, polled_at: 0 });
@@ -229,11 +233,12 @@ impl Entry {
         };
         let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
         let is_canceling = change.polled_at >= change.began_at + TIMEOUT;
-        match body["loadBalancerState"].as_str().filter(|_| response.is_success()) {
+        let state = if response.is_success() { body["loadBalancerState"].as_str() } else { None };
+        match state {
             Some("SUCCESS") => self.end_change(Ok(()), shared, step),
             Some("WAITING" | "CANCELING") => change.is_accepted = true,
             Some("UNKNOWN") if !is_canceling => change.is_accepted = false,
-            state => {
+            _ => {
                 let cause = body["message"].as_str().unwrap_or(&response.body);
                 let state = state.map_or(format!("status {}", response.status), str::to_owned);
                 self.end_change(Err(format!("the load balancer answered {state:.30}: {cause:.500}")), shared, step);
@@ -251,7 +256,10 @@ impl Entry {
             if is_deletion {
                 balancer.service = Value::Null;
             }
-            return removed.iter().for_each(|task| step.release_kill(task));
+            for task in &removed {
+                step.release_kill(task);
+            }
+            return;
         };
         balancer.retry_at = now(step) + RETRY_DELAY;
         for task in added.keys() {

@@ -55,8 +55,11 @@ pub(crate) struct Pending {
 
 impl Pending {
     fn begin_step(&mut self, target: u32, step: &Step) {
-        (self.target, self.current, self.step_failures) = (target, self.current.min(target), 0);
-        (self.step_began_at, self.step_ended_at) = (now(step), None);
+        self.target = target;
+        self.current = self.current.min(target);
+        self.step_failures = 0;
+        self.step_began_at = now(step);
+        self.step_ended_at = None;
         self.steps += 1;
         self.acceptance = Acceptance::default();
     }
@@ -212,7 +215,8 @@ impl Entry {
         let ended_at = pending.step_ended_at.unwrap_or(now(step));
         let goes_on = steps.advances && self.is_due(ended_at + steps.wait, step);
         let Some(pending) = &mut self.record.pending else { return false };
-        (pending.current, pending.step_ended_at) = (pending.target, Some(ended_at));
+        pending.current = pending.target;
+        pending.step_ended_at = Some(ended_at);
         if goes_on {
             let target = if pending.steps >= steps.cycles { count } else { pending.target.saturating_add(steps.size) };
             pending.begin_step(target.min(count), step);

@@ -95,7 +95,8 @@ impl TaskRecord {
         let method = if check.method == Some(Method::Post) { "POST" } else { "GET" };
         let mut fetch = Fetch::new(method, format!("{scheme}://{address}/{}", check.uri.trim_start_matches('/')));
         fetch.timeout = millis(seconds(check.response_timeout_seconds, 5));
-        (fetch.max_bytes, fetch.is_insecure) = (MAX_BODY_BYTES, true);
+        fetch.max_bytes = MAX_BODY_BYTES;
+        fetch.is_insecure = true;
         fetch.is_http2 = matches!(check.protocol, Some(Protocol::Http2 | Protocol::Https2));
         fetch
     }
@@ -129,8 +130,8 @@ impl Entry {
             }
             return;
         };
-        if let Some(file) =
-            check.healthcheck_result_file_path.as_ref().filter(|_| self.tasks[id].checks.file_found_at.is_none())
+        if let Some(file) = &check.healthcheck_result_file_path
+            && self.tasks[id].checks.file_found_at.is_none()
         {
             let retries = seconds(check.interval_seconds, 5) * Millis::from(check.max_retries.unwrap_or(0));
             if self.is_due(since + startup_time(&check) + retries, step) {
@@ -159,12 +160,15 @@ impl Entry {
 
     fn healthcheck_of(&self, task: &TaskRecord) -> Option<&Healthcheck> {
         let is_skipped = task.skips_checks || self.definition_of(task.version).skip_healthchecks == Some(true);
-        self.deploys[&task.version].healthcheck.as_ref().filter(|_| !is_skipped)
+        if is_skipped { None } else { self.deploys[&task.version].healthcheck.as_ref() }
     }
 
     pub(crate) fn on_checked(&mut self, id: &TaskId, result: Result<Fetched, String>, shared: &mut Shared, step: &mut Step) {
         let is_alive = step.task(id).is_some_and(|task| !task.is_killing);
-        let check = self.tasks.get(id).filter(|_| is_alive).and_then(|task| self.healthcheck_of(task)).cloned();
+        if !is_alive {
+            return;
+        }
+        let check = self.tasks.get(id).and_then(|task| self.healthcheck_of(task)).cloned();
         let (Some(check), Some(task)) = (check, self.tasks.get_mut(id)) else { return };
         let (checks, now) = (&mut task.checks, now(step));
         let startup = result.is_err() && checks.failures == 0;
@@ -198,9 +202,13 @@ impl Entry {
     }
 
     fn approve(&mut self, id: &TaskId, step: &mut Step) {
-        self.tasks.get_mut(id).into_iter().for_each(|task| task.is_healthy = true);
+        if let Some(task) = self.tasks.get_mut(id) {
+            task.is_healthy = true;
+        }
         self.save_task(id, step);
-        step.task(id).cloned().into_iter().for_each(|task| self.replicas.approve(&task, step));
+        if let Some(task) = step.task(id).cloned() {
+            self.replicas.approve(&task, step);
+        }
     }
 
     fn fail_task(&mut self, id: &TaskId, kind: CleanupType, message: String, shared: &mut Shared, step: &mut Step) {

@@ -64,7 +64,11 @@ impl Entry {
         // A paused request starts no instance of its active deploy.
         let is_paused = matches!(record.state, State::Paused | State::DeployingToUnpause | State::Deleting);
         let has_tasks = replicas.all().iter().filter(|(_, replica)| replica.runs().any(|run| !run.is_stopping));
-        let kept = BTreeSet::from_iter(has_tasks.map(|(index, _)| *index).filter(|_| is_paused && record.keeps_tasks));
+        let kept = if is_paused && record.keeps_tasks {
+            BTreeSet::from_iter(has_tasks.map(|(index, _)| *index))
+        } else {
+            BTreeSet::new()
+        };
         let versions = |index: u32| match index {
             _ if index < new_count => Some(version),
             _ if index >= old_count || (is_paused && !kept.contains(&index)) => None,

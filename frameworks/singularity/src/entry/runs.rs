@@ -89,7 +89,9 @@ impl Entry {
 
     pub(crate) fn drop_runs(&mut self, is_dropped: impl Fn(&PendingRun) -> bool, step: &mut Step) {
         let owners = Vec::from_iter(self.runs.values().filter(|run| is_dropped(run)).map(|run| self.run_owner(run.number)));
-        owners.iter().for_each(|owner| drop(self.take_run(owner, step)));
+        for owner in &owners {
+            self.take_run(owner, step);
+        }
     }
 
     pub(super) fn advance_runs(&mut self, shared: &mut Shared, step: &mut Step) {

@@ -161,7 +161,10 @@ impl Entry {
     /// Calls off the cleanups of a kind whose tasks have not been killed.
     pub(crate) fn keep(&mut self, id: &TaskId, kinds: &[CleanupType], step: &mut Step) {
         let is_alive = step.task(id).is_some_and(|task| !task.is_killing);
-        let Some(task) = self.tasks.get_mut(id).filter(|_| is_alive) else { return };
+        if !is_alive {
+            return;
+        }
+        let Some(task) = self.tasks.get_mut(id) else { return };
         if task.cleanup.take_if(|cleanup| kinds.contains(&cleanup.kind)).is_some() {
             task.updates.retain(|update| update.state != "TASK_CLEANING");
             self.save_task(id, step);
@@ -221,11 +224,15 @@ impl Entry {
             self.end_run(task, outcome, message, shared, step);
         }
         let wait = self.record.definition.wait_at_least_millis_after_task_finishes_for_reschedule;
-        if let Some(wait) = wait.filter(|_| !task.is_killing) {
+        if let Some(wait) = wait
+            && !task.is_killing
+        {
             self.record.launches_after = self.record.launches_after.max(now(step) + wait);
         }
         step.delete(storage::task(self.id(), &task.id));
-        self.tasks.remove(&task.id).into_iter().for_each(|ended| shared.journal.task_ended(ended, step));
+        if let Some(ended) = self.tasks.remove(&task.id) {
+            shared.journal.task_ended(ended, step);
+        }
     }
 
     /// A failure counts against the pending deploy, or towards a cooldown.
@@ -277,7 +284,9 @@ impl Entry {
         self.record.cooldown.ends_at = now(step);
         // This resets their back-off.
         let idle = self.replicas.all().iter().filter(|(_, replica)| replica.run.is_none()).map(|(index, _)| *index);
-        Vec::from_iter(idle).into_iter().for_each(|index| self.replicas.restart(index, step));
+        for index in Vec::from_iter(idle) {
+            self.replicas.restart(index, step);
+        }
         self.set_state(State::Active, EventType::ExitedCooldown, by, shared, step);
     }
 

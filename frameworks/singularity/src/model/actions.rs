@@ -79,10 +79,14 @@ impl RunNow {
     pub(crate) fn validate(&self, deploy: &Deploy, now: Millis) -> Result<(), ApiError> {
         ensure(serde_json::json!(self).to_string().len() <= MAX_RUN_BYTES, "a run has at most 32 KiB")?;
         ensure(self.run_at.is_none_or(|time| time <= now + MAX_DELAY), "runAt: at most 30 days ahead")?;
-        self.run_id.iter().try_for_each(|id| check_id("runId", id, 100, "_-.:@"))?;
+        if let Some(id) = &self.run_id {
+            check_id("runId", id, 100, "_-.:@")?;
+        }
         if let Some(resources) = &self.resources {
             resources.validate()?;
-            deploy.container_info.iter().try_for_each(|container| container.validate(resources.num_ports))?;
+            if let Some(container) = &deploy.container_info {
+                container.validate(resources.num_ports)?;
+            }
         }
         ensure(
             !self.required_agent_attribute_overrides.contains_key(""),

@@ -220,7 +220,7 @@ impl Deploy {
         Steps {
             size: if canary.enable_canary_deploy == Some(true) { canary.instance_group_size.unwrap_or(1) } else { u32::MAX },
             cycles: canary.canary_cycle_count.unwrap_or(3),
-            wait: canary.wait_millis_between_groups.filter(|_| is_timed).unwrap_or(wait),
+            wait: if is_timed { canary.wait_millis_between_groups.unwrap_or(wait) } else { wait },
             advances,
             allowed_failures,
         }
@@ -254,7 +254,9 @@ impl Deploy {
         self.resources().validate()?;
         self.validate_command()?;
         check_variables("env", &self.env)?;
-        self.task_env.values().try_for_each(|variables| check_variables("taskEnv", variables))?;
+        for variables in self.task_env.values() {
+            check_variables("taskEnv", variables)?;
+        }
         let mut numbers = self.task_env.keys().chain(self.task_labels.keys()).chain(self.mesos_task_labels.keys());
         ensure(
             numbers.all(|key| key.parse::<u32>().is_ok()),
@@ -306,7 +308,10 @@ impl Deploy {
         ensure(self.command.is_none() && !data.cmd.is_empty(), "executorData: it needs cmd, and replaces command")?;
         ensure(data.successful_exit_codes.iter().all(|code| *code == 0), "successfulExitCodes: only 0 is supported")?;
         check_duration("sigKillProcessesAfterMillis", data.sig_kill_processes_after_millis)?;
-        data.external_artifacts.iter().try_for_each(ExternalArtifact::validate)
+        for artifact in &data.external_artifacts {
+            artifact.validate()?;
+        }
+        Ok(())
     }
 
     fn validate_healthcheck(&mut self) -> Result<(), ApiError> {

@@ -154,7 +154,10 @@ impl Request {
             ("agentPlacement", is_separate && may_overlap),
             ("rackSensitive", self.rack_sensitive == Some(true) && may_overlap),
         ];
-        refused.iter().try_for_each(|(member, is_set)| ensure(!is_set, format!("{member}: only for SERVICE and WORKER")))
+        for (member, is_set) in refused {
+            ensure(!is_set, format!("{member}: only for SERVICE and WORKER"))?;
+        }
+        Ok(())
     }
 
     fn validate_schedule(&mut self, now: Millis) -> Result<(), ApiError> {
@@ -187,9 +190,9 @@ pub(crate) fn to_quartz(cron: &str) -> Option<String> {
     let (mut named, mut is_count) = (String::new(), false);
     for c in weekday.chars() {
         is_count = matches!(c, '/' | '#') || (is_count && c != ',');
-        match c.to_digit(8).filter(|_| !is_count) {
-            Some(number) => named += DAYS[number as usize],
-            None => named.push(c),
+        match c.to_digit(8) {
+            Some(number) if !is_count => named += DAYS[number as usize],
+            _ => named.push(c),
         }
     }
     is_any(day).then(|| format!("{second} {minute} {hour} ? {month} {named}"))

@@ -82,15 +82,25 @@ fn calls() -> Vec<ApiCall> {
 
 fn leaves<'a>(value: &'a mut Value, found: &mut Vec<&'a mut Value>) {
     match value {
-        Value::Object(members) => members.values_mut().for_each(|member| leaves(member, found)),
-        Value::Array(items) => items.iter_mut().for_each(|item| leaves(item, found)),
+        Value::Object(members) => {
+            for member in members.values_mut() {
+                leaves(member, found);
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                leaves(item, found);
+            }
+        }
         leaf => found.push(leaf),
     }
 }
 
 fn leaves_of(calls: &mut [ApiCall]) -> Vec<&mut Value> {
     let mut found = Vec::new();
-    calls.iter_mut().for_each(|(_, _, body)| leaves(body, &mut found));
+    for (_, _, body) in calls {
+        leaves(body, &mut found);
+    }
     found
 }
 
@@ -102,7 +112,9 @@ fn assert_no_server_error(calls: Vec<ApiCall>, fates: u64) {
         assert!(status < 500, "{method} {path}: {status} {response}");
         let fate = fates >> (3 * number);
         let tasks = rig.start(if fate & 1 == 0 { "a" } else { "b" });
-        if let Some(task) = tasks.first().filter(|_| fate & 6 == 0) {
+        if fate & 6 == 0
+            && let Some(task) = tasks.first()
+        {
             rig.0.update(task, TaskState::Failed);
         }
         rig.reap();

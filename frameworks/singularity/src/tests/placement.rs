@@ -13,7 +13,9 @@ fn offer(rig: &mut Rig, agents: &[(&str, &str)]) -> String {
         Offer { hostname: (*id).into(), attributes: attribute.parse().unwrap(), role: Role::any(), ..offer }
     };
     let tasks = rig.0.offers(agents.iter().map(one).collect());
-    tasks.iter().for_each(|task| rig.0.update(&task.task_id, TaskState::Running));
+    for task in &tasks {
+        rig.0.update(&task.task_id, TaskState::Running);
+    }
     let mut agents = Vec::from_iter(tasks.iter().map(|task| task.agent_id.as_str()));
     agents.sort_unstable();
     agents.concat()
