@@ -37,7 +37,9 @@ fn avoid(host: &str, is_avoided: bool, step: &mut Step) {
 impl Maintenance {
     pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<Maintenance, LoadError> {
         let hosts = Table::load(stored, storage::HOSTS)?;
-        hosts.rows().keys().for_each(|host| avoid(host, true, step));
+        for host in hosts.rows().keys() {
+            avoid(host, true, step);
+        }
         Ok(Maintenance { hosts, tasks: BTreeMap::new() })
     }
 

@@ -238,8 +238,10 @@ impl Job {
             Some(version) => version.demand.clone(),
             None => Demand::new(Needs::default()).constraints(all_constraints()),
         };
-        let (sla, now) = (RefCell::new(sla), step.now());
-        let sla_policy = sla_policy.filter(|_| update.is_some_and(|update| update.settings.sla_aware));
+        let sla = RefCell::new(sla);
+        let now = step.now();
+        let is_sla_aware = update.is_some_and(|update| update.settings.sla_aware);
+        let sla_policy = if is_sla_aware { sla_policy } else { None };
         let may_stop =
             |instance| sla_policy.as_ref().is_none_or(|policy| sla.borrow_mut().admit(policy, instance, tasks, now));
         let covers = |instance| update.is_some_and(|update| update.changed.contains(&instance));

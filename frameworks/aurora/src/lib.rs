@@ -5,6 +5,8 @@
 //!
 //! Start reading at `model/jobs.rs`. `scheduler.rs` has all jobs, `job.rs` one job, and `api.rs` lists the calls.
 
+#![warn(clippy::needless_for_each)]
+
 mod api;
 mod hosts;
 mod job;

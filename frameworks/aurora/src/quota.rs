@@ -73,16 +73,24 @@ fn consumption(job: Option<&Job>, addition: Option<&Addition<'_>>, is_production
         }
     };
     if let Some(job) = job {
-        job.state.instances.iter().for_each(|(instance, version)| count(*instance, job.config(*version)));
+        for (instance, version) in &job.state.instances {
+            count(*instance, job.config(*version));
+        }
         if let Some(update) = &job.update {
-            update.changed.iter().for_each(|instance| count(*instance, job.config(update.version)));
+            for instance in &update.changed {
+                count(*instance, job.config(update.version));
+            }
         }
         if let Some(cron) = &job.state.cron {
-            (0..cron.instance_count).for_each(|instance| count(instance, job.config(cron.version)));
+            for instance in 0..cron.instance_count {
+                count(instance, job.config(cron.version));
+            }
         }
     }
     if let Some(addition) = addition {
-        addition.instances.iter().for_each(|instance| count(*instance, addition.config));
+        for instance in addition.instances.iter() {
+            count(*instance, addition.config);
+        }
     }
     instances.into_values().fold(Amounts::default(), Amounts::plus)
 }

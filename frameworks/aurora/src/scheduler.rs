@@ -74,7 +74,9 @@ impl Framework for Aurora {
         for (group, state) in stored.list(storage::JOBS)? {
             let job = Job::load(state, stored, step)?;
             for (instance, task) in &job.tasks {
-                task.host.iter().for_each(|host| maintenance.add_task(host, job.replicas.owner(*instance)));
+                if let Some(host) = &task.host {
+                    maintenance.add_task(host, job.replicas.owner(*instance));
+                }
             }
             jobs.insert(group, job);
         }
@@ -126,8 +128,16 @@ impl Framework for Aurora {
         // A group has no slash, so a job's own timers differ from that of its replicas.
         match key.split_once('/') {
             _ if key == preemption::TIMER => self.changed.extend(self.preemptor.run(&mut self.jobs, step)),
-            Some((cron::TIMER, group)) => self.change(group).into_iter().for_each(|job| job.on_cron_timer(step)),
-            Some((sla::TIMER, group)) => self.change(group).into_iter().for_each(|job| job.sla.ask_again()),
+            Some((cron::TIMER, group)) => {
+                if let Some(job) = self.change(group) {
+                    job.on_cron_timer(step);
+                }
+            }
+            Some((sla::TIMER, group)) => {
+                if let Some(job) = self.change(group) {
+                    job.sla.ask_again();
+                }
+            }
             Some((_, group)) => _ = self.change(group),
             None => _ = self.change(key),
         }
@@ -152,8 +162,10 @@ impl Framework for Aurora {
             let Some(job) = self.jobs.get_mut(&group) else { continue };
             job.advance(&self.maintenance, &mut self.archive, step);
             self.preemptor.note_job(job, step);
-            if job.is_empty() {
-                self.jobs.remove(&group).into_iter().for_each(|job| job.delete(step));
+            if job.is_empty()
+                && let Some(job) = self.jobs.remove(&group)
+            {
+                job.delete(step);
             }
             step.end_transaction();
         }

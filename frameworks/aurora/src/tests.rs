@@ -35,7 +35,12 @@ impl Wire for Arguments<'_> {
     }
 
     fn write(&self, output: &mut dyn Output) -> thrift::Result<()> {
-        wire::write_struct(output, |output| self.0.iter().try_for_each(|field| field(output)))
+        wire::write_struct(output, |output| {
+            for field in &self.0 {
+                field(output)?;
+            }
+            Ok(())
+        })
     }
 }
 

@@ -147,8 +147,9 @@ fn job(
 }
 
 fn task_row(aurora: &Aurora, task: &ScheduledTask, step: &Step) -> Value {
-    let (assigned, event) = (&task.assigned_task, task.task_events.last());
-    let job = aurora.jobs.get(&assigned.task.job.group()).filter(|_| task.status.is_waiting());
+    let assigned = &task.assigned_task;
+    let event = task.task_events.last();
+    let job = if task.status.is_waiting() { aurora.jobs.get(&assigned.task.job.group()) } else { None };
     let reason = job.and_then(|job| job.pending_reason(assigned.instance_id, step));
     json!({
         "id": assigned.task_id,

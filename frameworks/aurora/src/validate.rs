@@ -104,13 +104,16 @@ fn task(config: &mut TaskConfig) -> Result<(), String> {
         format!("the tier {tier:.60} is not supported; use {PREFERRED} or {PREEMPTIBLE}"),
     )?;
     require(tier == PREFERRED || !config.production, format!("production contradicts the tier {tier}; set only the tier"))?;
-    (config.production, config.tier) = (tier == PREFERRED, Some(tier));
+    config.production = tier == PREFERRED;
+    config.tier = Some(tier);
 
     require(
         config.partition_policy.as_ref().is_none_or(|policy| policy.reschedule && policy.delay_secs == 0),
         "partitionPolicy is supported only with reschedule and no delay: a task on an unreachable agent is replaced at once",
     )?;
-    config.sla_policy.iter().try_for_each(sla_policy)?;
+    if let Some(policy) = &config.sla_policy {
+        sla_policy(policy)?;
+    }
     require(config.constraints.len() <= MAX_CONSTRAINTS, format!("a task has at most {MAX_CONSTRAINTS} constraints"))?;
     launch::constraints(config)?;
 
@@ -118,7 +121,9 @@ fn task(config: &mut TaskConfig) -> Result<(), String> {
     let [cpus, ram, disk, _] = Amounts::of(&config.resources).in_units();
     require(cpus > 0.0 && ram > 0.0 && disk > 0.0, "numCpus, ramMb and diskMb must be positive")?;
     require(launch::port_names(config).count() <= MAX_PORTS, format!("a task has at most {MAX_PORTS} ports"))?;
-    launch::port_names(config).try_for_each(|port| name("the port name", port))?;
+    for port in launch::port_names(config) {
+        name("the port name", port)?;
+    }
 
     require(config.mesos_fetcher_uris.iter().all(|uri| !uri.value.is_empty()), "each of mesosFetcherUris needs a value")?;
     config.container.get_or_insert(Container::Mesos(MesosContainer::default()));

@@ -214,7 +214,10 @@ impl<T: Wire> Wire for Option<T> {
     }
 
     fn write(&self, output: &mut dyn Output) -> thrift::Result<()> {
-        self.iter().try_for_each(|value| value.write(output))
+        match self {
+            Some(value) => value.write(output),
+            None => Ok(()),
+        }
     }
 
     fn is_set(&self) -> bool {
@@ -246,7 +249,9 @@ impl<T: Wire> Wire for Vec<T> {
 
     fn write(&self, output: &mut dyn Output) -> thrift::Result<()> {
         output.write_list_begin(&TListIdentifier::new(T::TYPE, self.len() as i32))?;
-        self.iter().try_for_each(|element| element.write(output))?;
+        for element in self {
+            element.write(output)?;
+        }
         output.write_list_end()
     }
 }
@@ -263,7 +268,9 @@ impl<T: Wire + Ord> Wire for BTreeSet<T> {
 
     fn write(&self, output: &mut dyn Output) -> thrift::Result<()> {
         output.write_set_begin(&TSetIdentifier::new(T::TYPE, self.len() as i32))?;
-        self.iter().try_for_each(|element| element.write(output))?;
+        for element in self {
+            element.write(output)?;
+        }
         output.write_set_end()
     }
 }

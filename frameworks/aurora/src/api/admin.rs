@@ -92,14 +92,18 @@ impl Api<'_> {
     }
 
     pub(super) fn sla_drain(&mut self, hosts: &Hosts, default_policy: Option<SlaPolicy>, timeout_secs: u64) -> Answer {
-        default_policy.iter().try_for_each(validate::sla_policy)?;
+        if let Some(policy) = &default_policy {
+            validate::sla_policy(policy)?;
+        }
         let deadline_millis = now_millis(self.step).saturating_add(timeout_secs.saturating_mul(1000));
         self.start_maintenance(hosts, Some(Drain { default_policy, deadline_millis }))
     }
 
     pub(super) fn end_maintenance(&mut self, hosts: &Hosts) -> Answer {
         self.check_hosts(hosts)?;
-        hosts.host_names.iter().for_each(|host| self.aurora.maintenance.end(host, self.step));
+        for host in &hosts.host_names {
+            self.aurora.maintenance.end(host, self.step);
+        }
         Ok(Payload::EndMaintenance(self.statuses(hosts)).into())
     }
 }

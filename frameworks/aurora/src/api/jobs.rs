@@ -35,7 +35,9 @@ impl Api<'_> {
     /// A visible job, after checking that the caller may change it.
     pub(super) fn changeable(&self, key: &JobKey) -> Result<Option<&Job>, Refusal> {
         let Some(job) = self.visible(key) else { return Ok(None) };
-        job.configs().try_for_each(|config| self.check_may_run(&job.state.role, config))?;
+        for config in job.configs() {
+            self.check_may_run(&job.state.role, config)?;
+        }
         Ok(Some(job))
     }
 
@@ -135,7 +137,9 @@ impl Api<'_> {
         }
         let message = format!("Restarted by {}", self.user);
         if let Some(job) = self.aurora.change(&key.group()) {
-            instances.iter().for_each(|instance| job.stop(*instance, ScheduleStatus::Restarting, &message, self.step));
+            for instance in instances {
+                job.stop(*instance, ScheduleStatus::Restarting, &message, self.step);
+            }
         }
         Ok(Reply::ok())
     }
@@ -145,13 +149,15 @@ impl Api<'_> {
         validate::message(message)?;
         let active = self.idle(key)?.into_iter().flat_map(|job| job.tasks.keys().copied());
         let killed = Vec::from_iter(active.filter(|instance| instances.is_empty() || instances.contains(instance)));
-        let Some(job) = self.aurora.change(&key.group()).filter(|_| !killed.is_empty()) else {
+        match self.aurora.change(&key.group()) {
+            Some(job) if !killed.is_empty() => {
+                let separator = if message.is_empty() { "" } else { ": " };
+                job.kill(&killed, &format!("Killed by {}{separator}{message}", self.user), self.step);
+                Ok(Reply::ok())
+            }
             // Clients take any detail to mean that nothing was killed.
-            return Ok(Reply::saying(ResponseCode::Ok, "No tasks to kill."));
-        };
-        let separator = if message.is_empty() { "" } else { ": " };
-        job.kill(&killed, &format!("Killed by {}{separator}{message}", self.user), self.step);
-        Ok(Reply::ok())
+            _ => Ok(Reply::saying(ResponseCode::Ok, "No tasks to kill.")),
+        }
     }
 
     pub(super) fn schedule_cron_job(&mut self, mut job: JobConfiguration, must_exist: bool) -> Answer {
@@ -184,7 +190,9 @@ impl Api<'_> {
         if self.changeable(key)?.is_none_or(|job| job.state.cron.is_none()) {
             return Ok(Reply::saying(ResponseCode::Ok, not_scheduled(key)));
         }
-        self.aurora.change(&key.group()).into_iter().for_each(|job| job.set_cron(None, self.step));
+        if let Some(job) = self.aurora.change(&key.group()) {
+            job.set_cron(None, self.step);
+        }
         Ok(Reply::ok())
     }
 

@@ -167,7 +167,9 @@ impl Api<'_> {
         if !self.is_active(key)? {
             return Ok(Payload::PulseJobUpdate(Pulse { status: JobUpdatePulseStatus::Finished }).into());
         }
-        self.aurora.change(&key.job.group()).into_iter().for_each(|job| job.pulse(self.step));
+        if let Some(job) = self.aurora.change(&key.job.group()) {
+            job.pulse(self.step);
+        }
         Ok(Payload::PulseJobUpdate(Pulse { status: JobUpdatePulseStatus::Ok }).into())
     }
 }

@@ -110,13 +110,17 @@ impl Job {
     /// Stops the tasks on draining hosts, as far as their SLA policies allow.
     pub(super) fn drain(&mut self, maintenance: &Maintenance, step: &mut Step) {
         let on_draining_host = |(instance, task): (&u32, &TaskRecord)| {
-            let drain = maintenance.drain_of(task.host.as_ref()?).filter(|_| !task.status().is_stopping())?;
+            if task.status().is_stopping() {
+                return None;
+            }
+            let drain = maintenance.drain_of(task.host.as_ref()?)?;
             Some((*instance, self.config(task.version).clone(), drain))
         };
         for (instance, config, drain) in Vec::from_iter(self.tasks.iter().filter_map(on_draining_host)) {
-            let default_policy = drain.default_policy.as_ref().filter(|_| config.production);
-            let policy = config.sla_policy.as_ref().or(default_policy).filter(|_| now_millis(step) < drain.deadline_millis);
-            if policy.is_none_or(|policy| self.sla.admit(policy, instance, &self.tasks, step.now())) {
+            let default_policy = if config.production { drain.default_policy.as_ref() } else { None };
+            let policy = config.sla_policy.as_ref().or(default_policy);
+            let is_overdue = now_millis(step) >= drain.deadline_millis;
+            if is_overdue || policy.is_none_or(|policy| self.sla.admit(policy, instance, &self.tasks, step.now())) {
                 self.stop(instance, ScheduleStatus::Draining, "Draining the host for maintenance", step);
             }
         }
@@ -130,8 +134,10 @@ impl Job {
             self.sla.has_timer = true;
             step.wake_at(self.timer(TIMER), step.now() + RETRY_INTERVAL);
         }
-        let question = self.sla.question.take().filter(|_| !step.is_fetching(&self.group));
-        let Some((instance, coordinator)) = question else { return };
+        let Some((instance, coordinator)) = self.sla.question.take() else { return };
+        if step.is_fetching(&self.group) {
+            return;
+        }
         let Some(task) = self.tasks.get(&instance) else { return };
         let name = format!("{}/{instance}", self.state.key);
         let separator = if coordinator.coordinator_url.contains('?') { '&' } else { '?' };

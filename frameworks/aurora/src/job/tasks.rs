@@ -101,7 +101,9 @@ impl Job {
             let ports: BTreeMap<_, _> = launch::port_names(config).cloned().zip(site.ports.iter().copied()).collect();
             let hostname = site.location.hostname();
             let draft = launch::task(config, instance, &task.id, hostname, &ports)?;
-            (task.agent, task.host, task.ports) = (Some(site.agent.clone()), Some(hostname.to_owned()), ports);
+            task.agent = Some(site.agent.clone());
+            task.host = Some(hostname.to_owned());
+            task.ports = ports;
             Ok((draft, String::new()))
         };
         let draft = self.replicas.on_placed(placement, step, describe)?;

@@ -126,7 +126,8 @@ impl Update {
         let timestamp_ms = now_millis(step);
         let message = (!message.is_empty()).then(|| message.to_owned());
         self.events.push(JobUpdateEvent { status, timestamp_ms, user: user.map(str::to_owned), message });
-        (self.summary.state.status, self.summary.state.last_modified_timestamp_ms) = (status, timestamp_ms);
+        self.summary.state.status = status;
+        self.summary.state.last_modified_timestamp_ms = timestamp_ms;
     }
 
     fn note(&mut self, instance: u32, forwards: Action, backwards: Action, step: &Step) {

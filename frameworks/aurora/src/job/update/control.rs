@@ -167,7 +167,7 @@ impl Job {
     fn settle_instances(&mut self, update: &mut Update, end: Status, step: &mut Step) {
         for instance in &update.changed {
             let is_wanted = !update.status().is_backwards() || self.state.instances.contains_key(instance);
-            if let Some(replica) = self.replicas.all().get(instance).filter(|_| is_wanted) {
+            if is_wanted && let Some(replica) = self.replicas.all().get(instance) {
                 self.state.instances.insert(*instance, replica.version);
             }
         }
@@ -180,7 +180,8 @@ impl Job {
     }
 
     fn begin_rollout(&mut self, update: &mut Update, step: &mut Step) {
-        (update.batch, update.begun) = (BTreeSet::new(), 0);
+        update.batch = BTreeSet::new();
+        update.begun = 0;
         self.state.rollout = self.next_number();
         self.save(step);
     }
