@@ -192,7 +192,9 @@ pub async fn preview(node: &Node, config: &Config) -> Result<String, Exit> {
     let config = &config.for_snapshots(&snapshots);
     let apps = snapshots.iter().flat_map(|snapshot| items(&snapshot["apps"]));
     let selection = services::select(apps, config, &claims::Claims::load(&config.haproxy_config));
-    selection.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for warning in &selection.warnings {
+        tracing::warn!("{warning}");
+    }
     Ok(render::render(&selection.services, &selection.claims, config))
 }
 

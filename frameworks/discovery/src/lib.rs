@@ -2,6 +2,8 @@
 //!
 //! Each has a `watcher` actor that follows an event stream and hands it a fresh snapshot after changes.
 
+#![warn(clippy::needless_for_each)]
+
 pub mod dns;
 pub mod lb;
 mod upstream;

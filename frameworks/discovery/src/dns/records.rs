@@ -108,7 +108,9 @@ impl Records {
         let zone = blocking::run(move || {
             let masters = members.iter().flat_map(|member| member.to_socket_addrs()).flatten().collect();
             let zone = Zone::build(&state, &Environment { masters, own_ip, hosts, now }, &previous, &config);
-            zone.owners.conflicts.difference(&previous.owners.conflicts).for_each(|conflict| tracing::warn!("{conflict}"));
+            for conflict in zone.owners.conflicts.difference(&previous.owners.conflicts) {
+                tracing::warn!("{conflict}");
+            }
             Ok(zone)
         });
         self.zone.send_replace(Some(Arc::new(zone.await?)));
@@ -153,7 +155,10 @@ fn authorize(node: &Node, request: &Request) -> Result<(), Denied> {
         _ => &[Action::ViewFrameworks, Action::ViewTasks],
     };
     let approver = Approver::of(node, request);
-    required.iter().try_for_each(|action| approver.check_all(*action))
+    for action in required {
+        approver.check_all(*action)?;
+    }
+    Ok(())
 }
 
 fn respond(path: &str, zone: &Zone, config: &Config) -> Response {

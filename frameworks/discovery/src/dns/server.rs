@@ -128,7 +128,7 @@ impl Handler {
             Data::Address(ip) => Some(RData::from(*ip)),
             Data::Service { target, port } => Some(RData::SRV(SRV::new(0, 1, *port, name(target).ok()?))),
         });
-        let apex = [RData::SOA(soa.clone()), RData::NS(NS(primary))].into_iter().filter(|_| query.name == origin);
+        let apex = if query.name == origin { vec![RData::SOA(soa.clone()), RData::NS(NS(primary))] } else { Vec::new() };
         let wanted = found.chain(apex).filter(|data| [data.record_type(), RecordType::ANY].contains(&query.query_type));
         let mut message = Message::response(0, OpCode::Query);
         for data in wanted.take(MAX_ANSWERS) {

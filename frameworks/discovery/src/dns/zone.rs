@@ -99,7 +99,9 @@ impl Zone {
             [("leader", leader), ("master", Vec::from_iter(masters)), ("slave", agents.values().copied().collect())]
         {
             let records = nodes.into_iter().flat_map(|node| node_records(&format!("{role}.{domain}."), role, domain, node));
-            records.for_each(|(name, data)| zone.insert(name, data));
+            for (name, data) in records {
+                zone.insert(name, data);
+            }
         }
         let mut schedulers = Vec::new();
         for framework in items(&state["frameworks"]) {
@@ -138,7 +140,9 @@ impl Zone {
         claims.sort_by_key(|(started, owner, _)| (*started, *owner));
         for (_, owner, records) in claims {
             records.retain(|(name, _)| self.owners.claim(name, owner));
-            records.iter().for_each(|(name, data)| self.insert(name.clone(), data.clone()));
+            for (name, data) in records.iter() {
+                self.insert(name.clone(), data.clone());
+            }
         }
         self.tasks = tasks;
     }

@@ -77,7 +77,9 @@ impl Actor for Balancer {
                 let mut warnings = selection.warnings.iter().map(ToString::to_string).collect();
                 self.claims = selection.claims;
                 let applied = self.apply(selection.services, &mut warnings);
-                warnings.difference(&self.warnings).for_each(|warning| tracing::warn!("{warning}"));
+                for warning in warnings.difference(&self.warnings) {
+                    tracing::warn!("{warning}");
+                }
                 self.warnings = warnings;
                 self.retry_at = now + super::REFRESH_PERIOD;
                 if let Err(why) = applied {

@@ -77,7 +77,9 @@ fn replace_process(config: &Config, file: &Path) -> Result<(), String> {
         command.arg("-x").arg(config.socket());
     }
     run(command.args(["-D", "-f"]).arg(file))?;
-    old.into_iter().for_each(drain);
+    if let Some(old) = old {
+        drain(old);
+    }
     Ok(())
 }
 
@@ -91,7 +93,9 @@ pub(super) fn running(config: &Config) -> io::Result<Option<Pid>> {
         socket.write_all(b"show info\n")?;
         socket.read_to_string(&mut info)?;
         let pid = info.lines().find_map(|line| line.strip_prefix("Pid: ")?.parse().ok());
-        if let Some(pid @ 2..) = pid.filter(|_| !info.contains("\nStopping: 1")) {
+        if let Some(pid @ 2..) = pid
+            && !info.contains("\nStopping: 1")
+        {
             return Ok(Some(Pid::from_raw(pid)));
         }
     }

@@ -182,7 +182,9 @@ impl Service {
             let realm = auth.realm.as_ref().unwrap_or(name);
             lines.push(format!("  http-request auth realm '{realm}' unless {{ http_auth({name}) }}"));
         }
-        if let Some(prefix) = self.stripped_prefix.as_ref().filter(|_| self.is_http) {
+        if self.is_http
+            && let Some(prefix) = &self.stripped_prefix
+        {
             lines.push(format!(r"  http-request replace-path '^{}(/|$)(.*)' '/\2'", prefix.replace('.', "[.]")));
         }
         lines.extend(part("BACKEND_HSTS_OPTIONS", "  http-response set-header Strict-Transport-Security max-age=15768000"));

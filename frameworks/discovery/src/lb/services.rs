@@ -223,7 +223,9 @@ impl Selection {
         }
         // The app's other ports may still use a reserved claim, so it is not in `self.claims` yet.
         let mut reservations = Claims::default();
-        reserved.iter().for_each(|grant| reservations.add(grant.clone()));
+        for grant in &reserved {
+            reservations.add(grant.clone());
+        }
         let mut holders = BTreeMap::new();
         let sharing = self.services.iter().filter(|service| service.admits_other_roles);
         let sharing: BTreeSet<String> = sharing.flat_map(|service| service.apps.clone()).collect();
@@ -249,7 +251,9 @@ impl Selection {
             if let Some(rival) = rival {
                 self.services[position].give_up(&claim);
                 let message = format!("port {index} conflicts with {rival} over {claim}; the earlier claim is served");
-                apps.iter().for_each(|app| self.warn(app, message.clone()));
+                for app in &apps {
+                    self.warn(app, message.clone());
+                }
             } else {
                 holders.insert(claim.clone(), position);
                 for (rank, app) in apps.into_iter().enumerate() {

@@ -43,7 +43,9 @@ fn members_cannot_take_a_path_of_another_roles_host() {
 #[test]
 fn members_cannot_join_an_administrators_deployment_group() {
     let mut apps = [of_role("*", "/eng/blue", 9000, &[]), of_role("eng", "/eng/green", 9000, &[])];
-    apps.iter_mut().for_each(|app| app["labels"]["HAPROXY_DEPLOYMENT_GROUP"] = "web".into());
+    for app in &mut apps {
+        app["labels"]["HAPROXY_DEPLOYMENT_GROUP"] = "web".into();
+    }
     let (text, warnings) = with_users(&[], "", &apps);
     assert!(!text.contains("/eng/green") && warnings[0].contains("conflicts with /eng/blue"), "{warnings:?}");
 }

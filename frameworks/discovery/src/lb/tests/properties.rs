@@ -43,7 +43,9 @@ fn apps() -> impl Strategy<Value = Vec<Value>> {
     vec((vec(label(), 0..6), 10..13u16, any::<bool>(), 0..10u8), 2..6).prop_map(|drafts| {
         let build = |(position, (labels, port, is_grouped, age)): (usize, Draft)| {
             let mut app = labelled(&format!("/app{age}-{position}"), port, &[]);
-            labels.into_iter().for_each(|(name, value)| app["labels"][format!("HAPROXY_0_{name}")] = value.into());
+            for (name, value) in labels {
+                app["labels"][format!("HAPROXY_0_{name}")] = value.into();
+            }
             if is_grouped {
                 app["labels"]["HAPROXY_DEPLOYMENT_GROUP"] = "web".into();
             }
