@@ -254,9 +254,11 @@ impl Backend {
 
     fn metrics(&self) -> BTreeMap<String, f64> {
         let lag = |(session, progress): &(Session, Progress)| {
-            let lag = match self.watchers.get(&session.partition).filter(|_| session.mode == Mode::Read) {
-                Some(watched) => watched.end.load(Relaxed).saturating_sub(progress.load(Relaxed)),
-                None => progress.load(Relaxed),
+            let lag = match self.watchers.get(&session.partition) {
+                Some(watched) if session.mode == Mode::Read => {
+                    watched.end.load(Relaxed).saturating_sub(progress.load(Relaxed))
+                }
+                _ => progress.load(Relaxed),
             };
             (format!("events/lag/{}/{}", session.partition, session.actor()), lag as f64)
         };

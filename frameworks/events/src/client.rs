@@ -119,7 +119,10 @@ impl<T: Transport> Client<T> {
                 Ok((status, body)) => read_error(status, &body),
                 Err(error) => error,
             };
-            let Some(pause) = error.retry_after_ms.map(millis).filter(|_| paused < RETRY_FOR) else { return Err(error) };
+            let pause = match error.retry_after_ms {
+                Some(delay) if paused < RETRY_FOR => millis(delay),
+                _ => return Err(error),
+            };
             // Concurrent calls that fail on one node all move to the same next one.
             self.failures.fetch_max(failures + 1, Relaxed);
             paused += pause;

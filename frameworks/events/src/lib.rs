@@ -14,6 +14,8 @@
 //!
 //! Read `protocol.rs` first, then `api/calls.rs`, `backend.rs` and the sessions in `backend/`.
 
+#![warn(clippy::needless_for_each)]
+
 #[doc(hidden)]
 pub mod api;
 #[doc(hidden)]

@@ -53,7 +53,9 @@ impl Actor for Watcher {
             }
             ToWatcher::Watched(Ok(end)) => {
                 self.end.store(end, Relaxed);
-                self.waiting.extract_if(.., |_, (known, _)| *known < end).for_each(|(_, (_, reader))| wake(&reader));
+                for (_, (_, reader)) in self.waiting.extract_if(.., |_, (known, _)| *known < end) {
+                    wake(&reader);
+                }
                 let (log, partition) = (self.log.clone(), self.partition.clone());
                 ctx.pipe(async move { log.watch(&partition, end).await }, ToWatcher::Watched);
             }
