@@ -10,6 +10,8 @@
 //!
 //! The executor runs init containers, probes and restarts, so they go on without the bridge. Start reading at `bridge.rs`.
 
+#![warn(clippy::needless_for_each)]
+
 mod bridge;
 mod client;
 mod config;

@@ -185,7 +185,10 @@ impl Nodes {
     /// Sends the next request that the Node needs, if any.
     fn publish(&mut self, name: &str, step: &mut Step) {
         let key = format!("node {name}");
-        let Some(node) = self.by_name.get_mut(name).filter(|_| !step.is_fetching(&key)) else { return };
+        if step.is_fetching(&key) {
+            return;
+        }
+        let Some(node) = self.by_name.get_mut(name) else { return };
         if node.agent.is_none() && step.now() >= node.connected_at + DELETE_AFTER {
             node.is_deleting = true;
             return step.fetch(key, self.client.request("DELETE", &format!("nodes/{name}"), None));

@@ -71,8 +71,11 @@ impl Kubernetes {
 
     pub(crate) fn on_agents(&mut self, agents: Vec<Agent>, step: &mut Step) {
         let changed = self.nodes.update(agents, &self.records, step);
-        let affected = self.pods.iter().filter(|(_, entry)| changed.contains(&entry.pod.spec.node_name));
-        affected.for_each(|(key, _)| step.wake_at(key, step.now()));
+        for (key, entry) in &self.pods {
+            if changed.contains(&entry.pod.spec.node_name) {
+                step.wake_at(key, step.now());
+            }
+        }
     }
 
     pub(crate) fn on_read(&mut self, key: &str, reference: &str, result: Result<Option<Value>, String>, step: &mut Step) {
@@ -234,7 +237,10 @@ impl Kubernetes {
     /// Brings the API server up to date, with one request at a time. Returns when to retry.
     fn publish(&mut self, key: &str, step: &mut Step) -> Option<Duration> {
         let request_key = format!("write {key}");
-        let Entry { pod, progress } = self.pods.get_mut(key).filter(|_| !step.is_fetching(&request_key))?;
+        if step.is_fetching(&request_key) {
+            return None;
+        }
+        let Entry { pod, progress } = self.pods.get_mut(key)?;
         if step.now() < progress.retry_write_at {
             return Some(progress.retry_write_at);
         }

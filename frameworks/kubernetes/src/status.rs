@@ -58,7 +58,7 @@ pub(crate) fn launched(pod: &Pod, record: &Record, is_node_ready: bool, now: Dur
             || container.report.previous.as_ref().is_some_and(|run| run.started_at.is_some())
     };
     let is_initialized = init.iter().all(has_succeeded);
-    let failure = record.failure.clone().or_else(|| eviction(init, record)).filter(|_| record.has_ended());
+    let failure = if record.has_ended() { record.failure.clone().or_else(|| eviction(init, record)) } else { None };
     let phase = if record.has_ended() {
         if failure.is_none() && main.iter().all(has_succeeded) { "Succeeded" } else { "Failed" }
     } else if pod.status["phase"] == "Running" || (is_initialized && main.iter().all(has_run)) {

@@ -58,7 +58,12 @@ impl Watcher {
             let page = page.ok_or_else(|| Exit::failed("the response is no list of pods; check --api_servers"))?;
             let pods: Vec<Pod> = page["items"].as_array().into_iter().flatten().map(Pod::parse).collect::<Result<_, _>>()?;
             listed.extend(pods.iter().map(Pod::key));
-            self.bridge.apply(|bridge, step| pods.into_iter().for_each(|pod| bridge.on_pod(pod, step))).await?;
+            let applied = self.bridge.apply(|bridge, step| {
+                for pod in pods {
+                    bridge.on_pod(pod, step);
+                }
+            });
+            applied.await?;
 
             // A page may be short or empty without being the last.
             token = escape(page["metadata"]["continue"].as_str().unwrap_or_default());

@@ -28,8 +28,10 @@ struct Source {
 impl Query {
     fn find(&self, bridge: &Kubernetes, step: &Step) -> Result<Source, ApiError> {
         let name = &self.container;
-        let framework = step.framework_id().filter(|_| bridge.has_listed);
-        let framework = framework.ok_or_else(|| ApiError::new(503, "the bridge is starting; retry shortly"))?;
+        let framework = match step.framework_id() {
+            Some(framework) if bridge.has_listed => framework,
+            _ => return Err(ApiError::new(503, "the bridge is starting; retry shortly")),
+        };
         let waiting = || ApiError::bad_request(format!("container {name} has not started; see `kubectl describe pod`"));
         let pod = bridge.pods.range(self.prefix.clone()..).next().filter(|(key, _)| key.starts_with(&self.prefix));
         let record = pod.and_then(|(key, _)| bridge.records.get(key)).ok_or_else(waiting)?;
