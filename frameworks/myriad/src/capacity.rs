@@ -65,7 +65,9 @@ impl Myriad {
             // A node that YARN has lost may register again with its last capacity, so it keeps its placeholders.
             let Some(report) = &node.observed.report else { continue };
             if report.stays_within(kept) {
-                unneeded.iter().for_each(|placeholder| step.kill(&placeholder.task));
+                for placeholder in &unneeded {
+                    step.kill(&placeholder.task);
+                }
             }
 
             let (capacity, excess) = if !node.used().fits_in(allocated) {
@@ -105,7 +107,9 @@ impl Myriad {
                 queued.insert(*size);
             }
         }
-        self.growth.queued.difference(&queued).for_each(|size| step.withdraw(&Placeholder::owner(*size)));
+        for size in self.growth.queued.difference(&queued) {
+            step.withdraw(&Placeholder::owner(*size));
+        }
         self.growth.queued = queued;
     }
 }

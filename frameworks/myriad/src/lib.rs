@@ -6,6 +6,8 @@
 //! Start reading at `model.rs`. `poll.rs` has the control loop, which runs the policies in `capacity.rs`, `scaling.rs` and
 //! `decommission.rs`.
 
+#![warn(clippy::needless_for_each)]
+
 mod api;
 mod capacity;
 mod config;
