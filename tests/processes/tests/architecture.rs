@@ -1,4 +1,4 @@
-//! Dependencies point one way, and each big library is named in one place.
+//! Dependencies point one way, each big library is named in one place, and control flow is written plainly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -232,6 +232,47 @@ fn each_big_library_is_named_in_one_place() {
     for file in files {
         let path = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
         wrong.extend(wrong_names(&path, &fs::read_to_string(&file).unwrap()));
+    }
+    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+/// How to rewrite `line`, if it hides control flow or assigns a tuple literal. `next` is the following line; both are trimmed.
+fn plain_alternative(line: &str, next: &str) -> Option<&'static str> {
+    let is_declaration = line.split_whitespace().any(|word| ["let", "const", "static", "type"].contains(&word));
+    let assigns_tuple = line.contains(") = (") || (line.ends_with(") =") && next.starts_with('('));
+    if line.starts_with("//") {
+        None
+    } else if line.contains(".filter(|_| ") {
+        Some("use `if` or `match`")
+    } else if [".into_iter().for_each(", ".iter().for_each(", ".iter_mut().for_each("].iter().any(|call| line.contains(call))
+    {
+        Some("use `for` or `if let`")
+    } else if assigns_tuple && !is_declaration {
+        Some("write one assignment per statement")
+    } else {
+        None
+    }
+}
+
+#[test]
+fn frameworks_and_cli_use_plain_statements() {
+    let root = workspace::root();
+    let files = ["frameworks", "cli"].map(|folder| source::files(&root.join(folder)).unwrap()).concat();
+    assert!(files.len() > 100, "only {} files were found", files.len());
+    let mut wrong = Vec::new();
+    for file in files {
+        let path = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
+        if path == "frameworks/framework/src/replicas.rs" || path.starts_with("frameworks/framework/src/replicas/") {
+            continue;
+        }
+        let text = fs::read_to_string(&file).unwrap();
+        let lines = Vec::from_iter(text.lines().map(str::trim));
+        for (index, line) in lines.iter().enumerate() {
+            let next = lines.get(index + 1).copied().unwrap_or_default();
+            if let Some(advice) = plain_alternative(line, next) {
+                wrong.push(format!("{path}:{}: {line} — {advice}", index + 1));
+            }
+        }
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
