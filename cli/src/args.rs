@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ffi::OsString};
 
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
-use mesos_framework::daemon::{CommonFlags, LogFlags, LoopbackFlags};
+use mesos_daemon::{CommonFlags, LogFlags, LoopbackFlags};
 
 use crate::{
     commands::why::{self, WhyCommand},

@@ -92,7 +92,7 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
 
 /// Says on stderr what went wrong.
 pub(crate) fn complain(why: &str, as_json: bool) {
-    mesos_framework::daemon::print_error("mesos", why, as_json);
+    mesos_daemon::print_error("mesos", why, as_json);
 }
 
 fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure> {

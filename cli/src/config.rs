@@ -7,8 +7,8 @@ mod unsupported;
 use std::ffi::OsString;
 
 use clap::{ArgMatches, Command};
-use mesos_framework::daemon::config::{self as loader, Daemon, Rules};
-pub(crate) use mesos_framework::daemon::config::{ConfigFlags, Loaded, Source, values};
+use mesos_daemon::config::{self as loader, Daemon, Rules};
+pub(crate) use mesos_daemon::config::{ConfigFlags, Loaded, Source, values};
 
 const RULES: Rules = Rules { daemon_at, unsupported: unsupported::groups };
 

@@ -148,5 +148,5 @@ async fn until_over(node: &Node, supervisor: &Supervisor, wind_down: Option<Wind
 
 /// Marks a daemon that has started as ready, and prints its address.
 pub(crate) fn announce(as_json: bool, what: &str, node: &Node) -> Result<(), Failure> {
-    mesos_framework::daemon::announce(as_json, what, node).map_err(output::gone)
+    mesos_daemon::announce(as_json, what, node).map_err(output::gone)
 }

@@ -5,7 +5,7 @@ use std::{fs, net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, sync
 
 use libprocess::{Node, Role, keys::ClusterKey, time::secs};
 use mesos_containerizer::{ContainerFlags, ProcessLauncher};
-use mesos_framework::daemon::LoopbackFlags;
+use mesos_daemon::LoopbackFlags;
 use mesos_master::RegistryKind;
 use mesos_protocol::attributes::{Attribute, Attributes};
 use tempfile::TempDir;

@@ -7,7 +7,7 @@ use libprocess::{
     Node, Role,
     http::{AnyOf, Authenticator, Basic, Credential, Jwt},
 };
-use mesos_framework::daemon::secrets::read;
+use mesos_daemon::secrets::read;
 use serde::Deserialize;
 
 use crate::failure::Failure;

@@ -1,6 +1,6 @@
 //! Chooses the default log level of a command, and the name of its log files.
 
-use mesos_framework::daemon::{INFO_FILTER, LogFlags};
+use mesos_daemon::{INFO_FILTER, LogFlags};
 
 use crate::{
     args::{Cli, Command},

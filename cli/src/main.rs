@@ -51,7 +51,7 @@ fn main() -> ExitCode {
         mesos_memory::use_system_allocator();
         return mesos_containerizer::start_containers(mesos_executors::main);
     }
-    mesos_framework::daemon::set_idle_hook(mesos_memory::give_back);
+    mesos_daemon::set_idle_hook(mesos_memory::give_back);
     if let Err(error) = libprocess::os::limits::raise_open_files() {
         eprintln!("warning: cannot raise the open files limit: {error}");
     }
@@ -66,7 +66,7 @@ fn main() -> ExitCode {
     line.extend(words);
     match args::read(line) {
         Ok(cli) => commands::run(cli),
-        Err(error) => mesos_framework::daemon::print_usage(&error),
+        Err(error) => mesos_daemon::print_usage(&error),
     }
 }
 

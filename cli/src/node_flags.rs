@@ -8,8 +8,8 @@ use std::{
 
 use clap::Args;
 use libprocess::{Node, Role, membership::Seed, spans::OtlpHttp};
-pub(crate) use mesos_framework::daemon::KeyFlags;
-use mesos_framework::daemon::{LogFlags, LoopbackFlags, TlsFlags, UpkeepFlags};
+pub(crate) use mesos_daemon::KeyFlags;
+use mesos_daemon::{LogFlags, LoopbackFlags, TlsFlags, UpkeepFlags};
 
 use crate::{
     args::ShownFlags,

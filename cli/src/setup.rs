@@ -72,7 +72,7 @@ impl Daemon {
     fn settings_directory(self) -> String {
         match self {
             Daemon::Master | Daemon::Agent => self.service(),
-            Daemon::Framework(framework) => mesos_framework::daemon::spelling::framework_directory(framework.name),
+            Daemon::Framework(framework) => mesos_daemon::spelling::framework_directory(framework.name),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Gives the flags of every command their variable `MESOS_<NAME>`. Those of frameworks have one already.
 
 use clap::Command;
-use mesos_framework::daemon::spelling::{variable, with_variables};
+use mesos_daemon::spelling::{variable, with_variables};
 
 /// A command, and those below it, with the Mesos spellings of its flags.
 pub(crate) fn as_in_mesos(command: Command) -> Command {
@@ -17,7 +17,7 @@ pub(crate) fn as_in_mesos(command: Command) -> Command {
 mod tests {
     use std::ffi::OsString;
 
-    use mesos_framework::daemon::spelling::NO_SETTINGS;
+    use mesos_daemon::spelling::NO_SETTINGS;
 
     use super::*;
     use crate::args;

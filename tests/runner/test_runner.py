@@ -8,7 +8,8 @@ import flaky
 
 class Changed(unittest.TestCase):
     def test_shared_and_unknown_files_select_everything(self):
-        for path in ["libprocess/src/lib.rs", "frameworks/framework/src/lib.rs", "Cargo.lock", "tests/run", "new"]:
+        libraries = ["libprocess/src/lib.rs", "frameworks/daemon/src/lib.rs", "frameworks/framework/src/lib.rs"]
+        for path in [*libraries, "Cargo.lock", "tests/run", "new"]:
             self.assertEqual(changed.select(["docs/aurora.md", path]).lines(), ["all"])
 
     def test_no_change_selects_nothing(self):

@@ -4,9 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;
 use libprocess::{Role, os::blocking};
+use mesos_daemon::{LogFlags, LoopbackFlags, run_until_stopped};
 use mesos_detector::local_ip_towards;
 use mesos_discovery::{dns, lb};
-use mesos_framework::daemon::{LogFlags, LoopbackFlags, run_until_stopped};
 
 use crate::{
     config::{Loaded, Source},

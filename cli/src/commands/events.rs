@@ -7,11 +7,11 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use clap::{Args, Subcommand};
 use futures_util::future::try_join_all;
 use libprocess::{Exit, Node, Pid, os::blocking, time::secs};
+use mesos_daemon::{DaemonFlags, TlsFlags, run_until_stopped};
 use mesos_events::{
     Event, MAX_BATCH_BYTES, MAX_BATCH_EVENTS, MAX_EVENT_BYTES, Payload, api, backend,
     client::{Client, Reader, Start},
 };
-use mesos_framework::daemon::{DaemonFlags, TlsFlags, run_until_stopped};
 use serde_json::json;
 
 use self::nodes::{Nodes, ServiceFlags};

@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::os::blocking;
-use mesos_framework::daemon::{TlsFlags, run_until_stopped};
+use mesos_daemon::{TlsFlags, run_until_stopped};
 
 use crate::{
     args::ShownFlags,

@@ -1,6 +1,6 @@
 //! Flags of the original Marathon and Chronos that are not implemented. A flag that a daemon defines takes precedence.
 
-use mesos_framework::daemon::config::unsupported::{
+use mesos_daemon::config::unsupported::{
     Group,
     Policy::{Ignored, Refused},
     group,

@@ -1,7 +1,7 @@
 //! Generates `docs/configuration.md` from the flag definitions.
 
 use clap::{Arg, Command};
-use mesos_framework::daemon::config::{
+use mesos_daemon::config::{
     Daemon, RENAMED, Scope, Target,
     unsupported::{self, Policy},
 };

@@ -2,7 +2,7 @@
 //!
 //! A flag that asks for security or isolation must be refused: ignoring it would leave the operator unprotected.
 
-use mesos_framework::daemon::config::{
+use mesos_daemon::config::{
     Daemon,
     unsupported::{
         Group,

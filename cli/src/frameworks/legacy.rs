@@ -7,7 +7,7 @@ use libprocess::{
     Builder, Exit, Node, Pid,
     http::{Credential, Https},
 };
-use mesos_framework::daemon::{DaemonFlags, TlsFlags, secrets::read_text};
+use mesos_daemon::{DaemonFlags, TlsFlags, secrets::read_text};
 
 use super::{BuiltIn, Flags};
 use crate::args::ShownFlags;

@@ -3,7 +3,7 @@
 use std::{ffi::OsString, fmt};
 
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand, error::ErrorKind};
-use mesos_framework::daemon::{self, DaemonFlags};
+use mesos_daemon::DaemonFlags;
 
 use super::{BUILT_IN, BuiltIn, Start, legacy::LegacyFlags, legacy_named, named, start_command};
 
@@ -32,7 +32,7 @@ impl BuiltIn {
     fn command(&self) -> Command {
         let add_flags =
             |command: Command| (self.add_flags)(if self.is_legacy { LegacyFlags::add_to(command) } else { command });
-        daemon::command(self.name, self.about, self.port, add_flags)
+        mesos_daemon::command(self.name, self.about, self.port, add_flags)
             .after_help(format!("Example:\n  {} --master m1,m2,m3", start_command(self.name)))
     }
 

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, path::Path, time::Duration};
 
 use libprocess::time::hours;
-use mesos_framework::daemon::{
+use mesos_daemon::{
     issuer::{CERTIFICATE_LIFETIME, generate_key},
     secrets::read_text,
 };

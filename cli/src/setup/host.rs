@@ -9,7 +9,7 @@ use std::{
 
 use clap::Args;
 use libprocess::{identity::ClusterAuthority, keys::ClusterKey};
-use mesos_framework::daemon::{
+use mesos_daemon::{
     files,
     issuer::{CLUSTER_AUTHORITY, dns_name},
 };

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use libprocess::{Node, Role, http::Request, keys::ClusterKey, os::blocking, time::secs};
 use mesos_access::policy::Grant;
-use mesos_framework::daemon::LoopbackFlags;
+use mesos_daemon::LoopbackFlags;
 use serde_json::{Value, json};
 
 use super::{

@@ -11,7 +11,7 @@ use libprocess::{
     os::names,
 };
 use mesos_access::{policy::Policy, security::Security};
-use mesos_framework::daemon::issuer::{ACTOR, MasterKeys, Request, Signed, Trust};
+use mesos_daemon::issuer::{ACTOR, MasterKeys, Request, Signed, Trust};
 
 use super::{
     authority::{self, HttpsAuthority},

@@ -6,11 +6,11 @@ use std::{io::Read, net::SocketAddr, path::Path};
 use clap::Args;
 use libprocess::{Node, keys::ClusterKey, os::blocking, time::secs};
 use mesos_access::security::Security;
-use mesos_detector::{Detector, local_ip_towards};
-use mesos_framework::daemon::{
+use mesos_daemon::{
     LoopbackFlags, files,
     issuer::{self, HostCertificate},
 };
+use mesos_detector::{Detector, local_ip_towards};
 
 use super::{
     Daemon,

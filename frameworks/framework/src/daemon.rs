@@ -1,42 +1,16 @@
-//! Runs a framework as a daemon: its flags, configuration files, log, identity, HTTPS and signals.
-//!
-//! The `mesos` program uses these parts for all its daemons. Only [`main`] is a stable interface.
+//! Runs a framework as a daemon, on top of `mesos-daemon`. Only [`main`] is a stable interface.
 
-pub mod config;
-pub mod files;
-mod flags;
-pub mod issuer;
-mod keys;
-mod local_users;
-mod logging;
-pub mod secrets;
-pub mod spelling;
-mod tls;
-mod upkeep;
-
-use std::{
-    ffi::OsString,
-    io::{self, Write},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{ffi::OsString, process::ExitCode};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use libprocess::{Exit, Node, Pid, os::blocking, time::secs};
-use serde_json::json;
-
-use self::config::{Daemon, Loaded, Rules};
-pub use self::{
-    flags::DaemonFlags,
-    keys::{KeyFlags, set_idle_hook},
-    local_users::LoopbackFlags,
-    logging::{CommonFlags, INFO_FILTER, LogFlags},
-    tls::TlsFlags,
-    upkeep::UpkeepFlags,
+use libprocess::{Exit, Node, Pid, os::blocking};
+use mesos_daemon::{
+    CommonFlags, DaemonFlags, INFO_FILTER, TlsFlags, announce, command,
+    config::{self, Daemon, Loaded, Rules},
+    describe, print_error, print_usage, run_until_stopped,
 };
-use crate::{Descriptor, Framework, Settings, http::STATUS_ROUTE};
 
-const SHUTDOWN_TIMEOUT: Duration = secs(5);
+use crate::{Descriptor, Framework, Settings, http::STATUS_ROUTE};
 
 /// Runs a framework as the whole program, until SIGTERM or SIGINT. Call it before any thread is started.
 ///
@@ -93,15 +67,6 @@ fn run<F: Framework>(
     run_until_stopped(name, &node, &top)
 }
 
-/// The command of a framework's daemon: the [`DaemonFlags`] and what `add_flags` adds, with the framework's variables.
-pub fn command(name: &'static str, about: &'static str, port: u16, add_flags: impl FnOnce(Command) -> Command) -> Command {
-    let command =
-        DaemonFlags::augment_args(Command::new(name)).mut_arg("http_port", |flag| flag.default_value(port.to_string()));
-    // Each group of flags sets its own description, so this one comes last.
-    let command = add_flags(command).about(about).long_about(None);
-    spelling::with_variables(command, &spelling::framework_prefix(name))
-}
-
 /// The paths that a framework serves, starting with the one that the library adds.
 pub fn routes(descriptor: &Descriptor) -> Vec<&'static str> {
     [STATUS_ROUTE].into_iter().chain(descriptor.routes.iter().map(|(path, _)| *path)).collect()
@@ -137,44 +102,5 @@ impl<F: Framework> FromArgMatches for LibraryFlags<F> {
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         Self::from_arg_matches(matches).map(|flags| *self = flags)
-    }
-}
-
-/// Prints an error in the flags, or the help, and returns the exit status for it.
-pub fn print_usage(error: &clap::Error) -> ExitCode {
-    let _ = error.print();
-    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
-}
-
-/// Prints why a program failed.
-pub fn print_error(program: &str, why: &str, as_json: bool) {
-    match as_json {
-        true => eprintln!("{}", json!({ "message": why })),
-        false => eprintln!("{program}: {why}"),
-    }
-}
-
-/// Marks a daemon that has started as ready, and prints its address.
-pub fn announce(as_json: bool, what: &str, node: &Node) -> io::Result<()> {
-    node.set_ready();
-    let line = match as_json {
-        true => json!({ "role": what, "address": node.address().to_string() }).to_string(),
-        false => format!("{what} at {}", node.address()),
-    };
-    writeln!(io::stdout(), "{line}")
-}
-
-/// Waits for a signal, or for `top` to exit, and shuts the node down. The signals must be held back already.
-pub fn run_until_stopped(name: &str, node: &Node, top: &Pid) -> Result<(), String> {
-    match blocking::wait(node.run_until_told(SHUTDOWN_TIMEOUT, async { Err(mesos_driver::exit_reason(node, top).await) })) {
-        Ok(()) | Err(Exit::Normal | Exit::Shutdown) => Ok(()),
-        Err(why) => Err(format!("{name} gave up: {}", describe(why))),
-    }
-}
-
-fn describe(exit: Exit) -> String {
-    match exit {
-        Exit::Failed(why) => why.to_string(),
-        other => other.to_string(),
     }
 }

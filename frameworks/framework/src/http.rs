@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::{Descriptor, Step, tasks::Task};
 
-pub(crate) const STATUS_ROUTE: &str = "/framework";
+pub(crate) const STATUS_ROUTE: &str = mesos_daemon::STATUS_ROUTE;
 pub(crate) const STATUS_HELP: &str = "The launch queue with the reason for each wait, and the active tasks.";
 /// The number of demands, and of tasks, that `/framework` lists.
 const MAX_LISTED: usize = 1000;

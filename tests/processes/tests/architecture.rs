@@ -47,7 +47,8 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("frameworks/driver", &["protocol/access", "protocol/detector", "protocol/v1", "protocol", "libprocess"]),
-    ("frameworks/framework", &["frameworks/driver", "protocol/access", "protocol/detector", "protocol", "libprocess"]),
+    ("frameworks/daemon", &["frameworks/driver", "protocol/access", "protocol/detector", "libprocess"]),
+    ("frameworks/framework", &["frameworks/daemon", "frameworks/driver", "protocol", "libprocess"]),
     ("frameworks/marathon", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("frameworks/batch", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
     (
@@ -87,6 +88,7 @@ const EVERYTHING: &[&str] = &[
     "slave",
     "master",
     "frameworks/driver",
+    "frameworks/daemon",
     "frameworks/framework",
     "frameworks/marathon",
     "frameworks/batch",

@@ -8,7 +8,7 @@ use super::{
     Rules,
     unsupported::{self, Group},
 };
-use crate::daemon::spelling;
+use crate::spelling;
 
 /// Names from older Mesos releases. In addition, `slave` stands for `agent` everywhere.
 pub const RENAMED: [(&str, &str); 6] = [

@@ -3,7 +3,7 @@
 use clap::Args;
 use libprocess::{Builder, http::LocalUsers};
 
-use crate::http::STATUS_ROUTE;
+use crate::STATUS_ROUTE;
 
 /// Cluster views and metrics.
 const VIEWS: &[&str] = &[

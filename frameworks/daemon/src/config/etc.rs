@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{Daemon, Entry, Scope, Source, Target, values};
-use crate::daemon::spelling::framework_directory;
+use crate::spelling::framework_directory;
 
 pub(super) const ROOT: &str = "/etc";
 
