@@ -5,14 +5,19 @@
 
 use std::time::Duration;
 
-use mesos_protocol::{checks::HealthCheck, status::TaskStatus, task::TaskInfo};
+use mesos_protocol::{
+    checks::HealthCheck,
+    labels::{StatusLabel, TaskLabel},
+    status::TaskStatus,
+    task::TaskInfo,
+};
 use serde::{Deserialize, Serialize};
 
 /// The label of a task that has its [`Lifecycle`].
-pub const LABEL: &str = "mesos.lifecycle.v1";
-const REPORT_LABEL: &str = "mesos.lifecycle.report.v1";
+pub const LABEL: &str = TaskLabel::Lifecycle.key();
+const REPORT_LABEL: &str = StatusLabel::LifecycleReport.key();
 /// Carries the exit code from a task's actor to the default executor.
-pub(crate) const EXIT_CODE_LABEL: &str = "mesos.lifecycle.exit_code";
+pub(crate) const EXIT_CODE_LABEL: &str = StatusLabel::ExitCode.key();
 
 /// When a task's command runs again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,6 +22,7 @@ use mesos_protocol::{
     container::{ContainerInfo, ContainerKind},
     executor::ExecutorInfo,
     ids::ExecutorId,
+    labels::{ExecutorLabel, THERMOS_EXECUTOR},
     task::{CommandInfo, TaskDraft},
 };
 use parking_lot::Mutex;
@@ -73,7 +74,7 @@ pub fn task(assignment: &Assignment, command: CommandInfo, container: Option<Con
         shutdown_grace_period: Some(shutdown_time + SHUTDOWN_RESERVE),
         ..ExecutorInfo::new(id)
     };
-    executor.labels = executor.labels.with("mesos.executor", "thermos");
+    executor.labels = executor.labels.with(ExecutorLabel::BuiltIn.key(), THERMOS_EXECUTOR);
     let data = serde_json::to_vec(&Data::V1(assignment.clone())).map_err(|error| error.to_string())?;
     Ok(TaskDraft::by(executor).data(data).kill_grace(shutdown_time))
 }

@@ -11,10 +11,6 @@ use crate::resources::ResourceQuantities;
 use crate::roles::Role;
 use crate::values::Labels;
 
-/// Names a framework's namespace in the masters' state store. The master derives a new framework's id from it.
-#[doc(hidden)]
-pub const NAMESPACE_LABEL: &str = "mesos.namespace";
-
 /// The description that a framework subscribes with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkInfo {

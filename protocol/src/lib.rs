@@ -21,6 +21,8 @@ pub mod executor;
 pub mod flags;
 pub mod framework;
 pub mod ids;
+#[doc(hidden)]
+pub mod labels;
 pub mod master;
 pub mod messages;
 #[cfg(test)]

@@ -41,7 +41,7 @@ impl Offer {
     /// The attribute that names the master's region. Only offers from other regions have it, and only those to this
     /// product's own frameworks, which do not learn the region when they subscribe.
     #[doc(hidden)]
-    pub const MASTER_REGION: &'static str = "@master_region";
+    pub const MASTER_REGION: &'static str = crate::labels::OfferAttribute::MasterRegion.key();
 
     /// An offer of these resources in the default role, with no further agent details.
     pub fn of(id: OfferId, framework_id: FrameworkId, agent_id: AgentId, resources: Resources) -> Offer {

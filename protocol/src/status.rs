@@ -151,7 +151,7 @@ named_enum! {
 }
 
 /// Key of a status update label. The agent sets it to the task's real user if that is not the requested one.
-pub const USER_LABEL: &str = "mesos.user";
+pub const USER_LABEL: &str = crate::labels::StatusLabel::User.key();
 
 /// A task status update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,13 +18,6 @@ use crate::values::{Blob, Labels};
 pub use command::{CommandInfo, Uri, Variable, VariableValue};
 pub use draft::TaskDraft;
 
-/// With the value [`COOPERATIVE`], a drain leaves the task to its framework.
-#[doc(hidden)]
-pub const DRAIN_LABEL: &str = "mesos.drain";
-/// See [`DRAIN_LABEL`].
-#[doc(hidden)]
-pub const COOPERATIVE: &str = "cooperative";
-
 /// How a task is killed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KillPolicy {

@@ -12,6 +12,7 @@ use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},
     framework::FrameworkInfo,
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
+    labels::{BATCH_EXECUTOR, ExecutorLabel, THERMOS_EXECUTOR},
     messages::{agent_executor::ToExecutor, executors::RunId},
     resources::{ResourceLimits, Resources},
     status::{Reason, TaskState, TaskStatus},
@@ -462,9 +463,12 @@ impl State {
 /// The built-in executor that a framework has asked for with a label, and its `MESOS_EXECUTOR_TYPE`. A command executor has
 /// no `run`, and its task's labels.
 pub(crate) fn labelled_executor(info: &ExecutorInfo, run: Option<&RunId>) -> Option<(ExecutorProgram, &'static str)> {
-    match info.labels.get("mesos.executor").filter(|_| run.is_some() && info.command.is_some())? {
-        "batch" => Some((ExecutorProgram::Batch, "BATCH")),
-        "thermos" => Some((ExecutorProgram::Thermos, "THERMOS")),
+    if run.is_none() || info.command.is_none() {
+        return None;
+    }
+    match info.labels.get(ExecutorLabel::BuiltIn.key())? {
+        BATCH_EXECUTOR => Some((ExecutorProgram::Batch, "BATCH")),
+        THERMOS_EXECUTOR => Some((ExecutorProgram::Thermos, "THERMOS")),
         _ => None,
     }
 }

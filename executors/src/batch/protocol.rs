@@ -11,11 +11,17 @@
 use std::time::Duration;
 
 use libprocess::codec::{self, CodecError};
-use mesos_protocol::{executor::ExecutorInfo, ids::TaskId, task::CommandInfo, values::Blob};
+use mesos_protocol::{
+    executor::ExecutorInfo,
+    ids::TaskId,
+    labels::{BATCH_EXECUTOR, ExecutorLabel},
+    task::CommandInfo,
+    values::Blob,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// The label of an [`ExecutorInfo`] that selects a built-in executor, with the value for this one.
-pub const LABEL: (&str, &str) = ("mesos.executor", "batch");
+pub const LABEL: (&str, &str) = (ExecutorLabel::BuiltIn.key(), BATCH_EXECUTOR);
 /// An executor holds at most this many items, besides one for each slot.
 pub const MAX_QUEUED: u32 = 1024;
 /// Bytes of output in a result.

@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::future::{AbortHandle, Either, abortable, select};
 use libprocess::{os::process::describe_status, prelude::*};
-use mesos_protocol::{messages::agent_executor::ToAgent, task::CommandInfo, units::display_duration};
+use mesos_protocol::{labels::TaskLabel, messages::agent_executor::ToAgent, task::CommandInfo, units::display_duration};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
 use crate::runner::TaskCommand;
 
 /// The key of the label, whose value must be `true`.
-pub const LABEL: &str = "mesos.requests";
+pub const LABEL: &str = TaskLabel::Requests.key();
 
 /// The number of names, and so of commands that can run at one time.
 const MAX_NAMES: usize = 8;

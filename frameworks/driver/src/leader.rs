@@ -22,9 +22,7 @@ use libprocess::{
     time::secs,
 };
 use mesos_protocol::{
-    framework::{FrameworkInfo, NAMESPACE_LABEL},
-    ids::FrameworkId,
-    messages::master_scheduler::FRAMEWORK_REMOVED,
+    framework::FrameworkInfo, ids::FrameworkId, labels::FrameworkLabel, messages::master_scheduler::FRAMEWORK_REMOVED,
 };
 
 use crate::{Event, state::Store};
@@ -68,7 +66,7 @@ impl Leadership {
     #[doc(hidden)]
     pub async fn identify(&self, info: FrameworkInfo) -> Result<FrameworkInfo, Exit> {
         let id = self.framework_id().await?;
-        Ok(FrameworkInfo { id, ..info.label(NAMESPACE_LABEL, self.store.namespace()) })
+        Ok(FrameworkInfo { id, ..info.label(FrameworkLabel::Namespace.key(), self.store.namespace()) })
     }
 
     /// Keeps the key `framework_id` current. Await it for every event, before handling the event.

@@ -1,7 +1,7 @@
 //! What the library, the command line and the web UI know about a framework.
 
 use libprocess::ui::Asset;
-use mesos_protocol::framework::FrameworkInfo;
+use mesos_protocol::{framework::FrameworkInfo, labels::FrameworkLabel};
 
 /// A framework's name, port, routes and UI section.
 #[derive(Clone, Copy, Debug)]
@@ -83,6 +83,6 @@ impl Descriptor {
     #[doc(hidden)]
     pub fn announce(&self, info: FrameworkInfo) -> FrameworkInfo {
         let info = info.capability(mesos_protocol::framework::FrameworkCapability::RegionAware);
-        info.label("mesos.framework", self.name).label("mesos.ui.title", crate::ui::title(self))
+        info.label(FrameworkLabel::Kind.key(), self.name).label(FrameworkLabel::Title.key(), crate::ui::title(self))
     }
 }

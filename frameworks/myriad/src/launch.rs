@@ -7,7 +7,8 @@ use std::time::Duration;
 use mesos_framework::{container::with_image, offers::TaskGroup, prelude::*, replicas::Site};
 use mesos_protocol::{
     executor::ExecutorInfo,
-    task::{COOPERATIVE, DRAIN_LABEL, Uri},
+    labels::{COOPERATIVE, TaskLabel},
+    task::Uri,
 };
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -108,6 +109,7 @@ pub(crate) fn placeholder_group(
 }
 
 fn group(executor: ExecutorInfo, task: TaskDraft, needs: Needs, placement: &Placement) -> TaskGroup {
-    let task = task.label(DRAIN_LABEL, COOPERATIVE).on(placement.member().agent.clone(), placement.task_id.clone());
+    let task =
+        task.label(TaskLabel::Drain.key(), COOPERATIVE).on(placement.member().agent.clone(), placement.task_id.clone());
     TaskGroup { executor, tasks: vec![(task, needs)] }
 }

@@ -19,11 +19,7 @@ pub(super) const SECTIONS: &str = "/master/ui/sections";
 pub(super) const CAPACITY: &str = "/master/capacity";
 pub(super) const RESERVATIONS: &str = "/master/reservations";
 
-/// The labels with which a framework announces a section of the web UI. The kind says which program it is.
-pub(crate) const KIND_LABEL: &str = "mesos.framework";
-pub(crate) const TITLE_LABEL: &str = "mesos.ui.title";
-
-/// Characters of such a label that are shown.
+/// Characters of a framework's kind or title that are shown.
 const LABEL_MAX: usize = 64;
 
 const ASSETS: &[Asset] = ui_assets![

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use libprocess::Address;
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::ids::AgentId;
+use mesos_protocol::labels::{COOPERATIVE, TaskLabel};
 use mesos_protocol::messages::{master_agent, operations};
 use mesos_protocol::status::Reason;
-use mesos_protocol::task::{COOPERATIVE, DRAIN_LABEL};
 
 use super::{Effect, Master, Timer, Waiting};
 use crate::allocator::Fact;
@@ -58,7 +58,7 @@ impl Master {
     /// Whether a task is active, and has the label with which a drain waits for its framework to end it.
     fn is_cooperative(&self, (framework, task): &TaskKey) -> bool {
         let task = self.state.task(framework, task).map(|active| &active.task);
-        task.is_some_and(|task| !task.state.is_terminal() && task.labels.get(DRAIN_LABEL) == Some(COOPERATIVE))
+        task.is_some_and(|task| !task.state.is_terminal() && task.labels.get(TaskLabel::Drain.key()) == Some(COOPERATIVE))
     }
 
     /// The agent's drain, if it still leaves tasks to their frameworks: all until its deadline, then the cooperative ones.

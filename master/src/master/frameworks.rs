@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use libprocess::Address;
 use mesos_protocol::constraints::OfferConstraints;
-use mesos_protocol::framework::{FrameworkInfo, NAMESPACE_LABEL};
+use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId, OfferId};
+use mesos_protocol::labels::FrameworkLabel;
 use mesos_protocol::messages::master_agent::ToAgent;
 use mesos_protocol::messages::master_scheduler::{FRAMEWORK_REMOVED, ToScheduler};
 use mesos_protocol::roles::Role;
@@ -84,7 +85,7 @@ impl Master {
     /// A framework whose namespace has no id gets the same one each time, until that is removed. So it keeps its tasks if a
     /// leader could not store the id, or if a restore has lost it.
     fn id_of_namespace(&self, info: &FrameworkInfo, authentication: Authentication) -> Option<FrameworkId> {
-        let source = format!("{}/{}", self.settings.cluster_id, info.labels.get(NAMESPACE_LABEL)?);
+        let source = format!("{}/{}", self.settings.cluster_id, info.labels.get(FrameworkLabel::Namespace.key())?);
         let stamp = Stamp::new(&source, info.principal.as_deref(), authentication);
         (0..).map_while(|number| given(stamp.id(number))).find(|id| !self.state.is_completed(id))
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use libprocess::Address;
 use mesos_protocol::attributes::Attribute;
 use mesos_protocol::ids::{FrameworkId, OfferId};
+use mesos_protocol::labels::FrameworkLabel;
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::offer::{Filters, Offer};
 use mesos_protocol::resources::Resource;
@@ -126,7 +127,7 @@ impl Master {
         let mut attributes = agent.info.attributes.clone();
         if let (Some(own), Some(other)) = (&self.settings.domain, &agent.info.domain)
             && own.region != other.region
-            && connected.is_some_and(|framework| framework.info.labels.get("mesos.framework").is_some())
+            && connected.is_some_and(|framework| framework.info.labels.get(FrameworkLabel::Kind.key()).is_some())
             && let Ok(mark) = Attribute::new(Offer::MASTER_REGION, own.region.as_str())
         {
             attributes.push(mark);

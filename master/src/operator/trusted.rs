@@ -11,10 +11,11 @@ use mesos_access::acl::Action;
 use mesos_access::security::Security;
 use mesos_access::{Approver, Caller};
 use mesos_protocol::ids::FrameworkId;
+use mesos_protocol::labels::FrameworkLabel;
 use serde_json::{Value, json};
 
 use crate::http::framework_proxy;
-use crate::http::ui::{KIND_LABEL, TITLE_LABEL, label};
+use crate::http::ui::label;
 use crate::state::{Framework, State};
 
 pub(crate) fn frameworks(node: &Node, state: &State, request: &Request) -> Value {
@@ -33,7 +34,7 @@ pub(crate) fn frameworks(node: &Node, state: &State, request: &Request) -> Value
     let (mut disconnected, mut disconnected_kinds) = (BTreeSet::new(), BTreeSet::new());
     for framework in candidates.into_iter().filter(|framework| viewer.sees_framework(&framework.info)) {
         let info = &framework.info;
-        let kind = info.labels.get(KIND_LABEL);
+        let kind = info.labels.get(FrameworkLabel::Kind.key());
         let owner = rules.for_caller(&Caller::new(info.principal.as_deref(), framework.authentication.holds_key));
         match framework.address.as_ref().filter(|_| framework.connected) {
             Some(address) if owner.serves_all_roles() && is_framework_node(address.node) => trusted.push(json!({
@@ -43,7 +44,7 @@ pub(crate) fn frameworks(node: &Node, state: &State, request: &Request) -> Value
                 "principal": info.principal,
                 "address": address.node,
                 "webui_url": info.webui_url,
-                "title": label(info, TITLE_LABEL),
+                "title": label(info, FrameworkLabel::Title.key()),
                 "path": path_on_master(framework, &owner).filter(|_| !is_proxy_disabled),
             })),
             // After a failover, the master learns only at the next subscription who holds the cluster key.
@@ -61,7 +62,8 @@ pub(crate) fn frameworks(node: &Node, state: &State, request: &Request) -> Value
 /// the ACLs must not restrict its owner either.
 fn path_on_master(framework: &Framework, owner: &Approver) -> Option<String> {
     let info = &framework.info;
-    let has_section = info.webui_url.is_some() && [KIND_LABEL, TITLE_LABEL].iter().all(|key| label(info, key).is_some());
+    let has_section = info.webui_url.is_some()
+        && [FrameworkLabel::Kind.key(), FrameworkLabel::Title.key()].iter().all(|key| label(info, key).is_some());
     let is_unrestricted = framework.authentication.holds_key || owner.acls_only().allows_all(Action::Administer);
     let id = info.id.as_ref().filter(|_| has_section && is_unrestricted)?;
     Some(format!("{}/{}/", framework_proxy::PATH, escape(id.as_str())))

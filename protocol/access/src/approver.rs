@@ -11,7 +11,7 @@ use libprocess::{
     Node,
     http::{Request, Response},
 };
-use mesos_protocol::{roles::Role, task::DRAIN_LABEL};
+use mesos_protocol::{labels::TaskLabel, roles::Role};
 
 use crate::{
     Caller, Workload,
@@ -336,11 +336,12 @@ impl Approver {
     /// For a framework's API: checks the keys of the labels that a caller wants on its tasks.
     #[doc(hidden)]
     pub fn check_labels<'a>(&self, mut keys: impl Iterator<Item = &'a str>) -> Result<(), Denied> {
-        if !keys.any(|key| key == DRAIN_LABEL) {
+        let drain = TaskLabel::Drain.key();
+        if !keys.any(|key| key == drain) {
             return Ok(());
         }
         self.check_all(Action::DrainAgents)
-            .map_err(|denied| Denied(format!("remove the label {DRAIN_LABEL}, which holds up drains: {denied}")))
+            .map_err(|denied| Denied(format!("remove the label {drain}, which holds up drains: {denied}")))
     }
 
     /// For a framework's API: whether listings show a workload.

@@ -15,4 +15,4 @@ pub use records::{RecordStream, StreamError, record};
 
 /// The label that the master adds to a framework of a local user without full access. Agents run the tasks of such a framework
 /// as its user, or not at all.
-pub const RESTRICTED_LABEL: &str = "mesos.restricted_user";
+pub const RESTRICTED_LABEL: &str = mesos_protocol::labels::FrameworkLabel::RestrictedUser.key();

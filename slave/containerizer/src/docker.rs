@@ -31,6 +31,7 @@ use mesos_images::{DockerConfig, PULL_LOG};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, ImageSource},
     ids::ContainerId,
+    labels::DockerLabel,
     task::CommandInfo,
 };
 use nix::unistd::geteuid;
@@ -60,7 +61,7 @@ use options::Options;
 const PREFIX: &str = "mesos-";
 
 /// Tells the containers of agents that share an engine apart.
-const LABEL: &str = "mesos.work_dir";
+const LABEL: &str = DockerLabel::WorkDir.key();
 
 /// Concurrent pulls, and concurrent creations.
 const CALLS_MAX: usize = 8;

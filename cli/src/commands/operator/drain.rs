@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use libprocess::time::{millis, secs};
 use mesos_protocol::{
-    task::{COOPERATIVE, DRAIN_LABEL},
+    labels::{COOPERATIVE, TaskLabel},
     units::parse_duration,
 };
 use serde_json::{Value, json};
@@ -118,7 +118,7 @@ async fn remaining_tasks(operator: &Operator, agent: &str) -> Result<Vec<Value>,
 }
 
 fn is_cooperative(task: &Value) -> bool {
-    list(task, "labels").any(|label| label["key"] == DRAIN_LABEL && label["value"] == COOPERATIVE)
+    list(task, "labels").any(|label| label["key"] == TaskLabel::Drain.key() && label["value"] == COOPERATIVE)
 }
 
 async fn kill(operator: &Operator, task: &Value) -> Result<(), Failure> {

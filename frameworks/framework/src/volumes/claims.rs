@@ -6,7 +6,7 @@ use std::{
 };
 
 use libprocess::time::{mins, secs};
-use mesos_protocol::{offer::Offer, operation::Operation, roles::Role};
+use mesos_protocol::{labels::ReservationLabel, offer::Offer, operation::Operation, roles::Role};
 
 use super::{LabelKeys, Reserved, Unknown, UnknownVolumes, lost::Lost, requests};
 use crate::{
@@ -38,7 +38,7 @@ impl Claims {
     /// The framework's name is the key of the label with the reservation's id.
     pub(crate) fn new(framework: &'static str) -> Claims {
         Claims {
-            keys: LabelKeys::new("mesos.framework_id", framework),
+            keys: LabelKeys::new(ReservationLabel::FrameworkId.key(), framework),
             owned: BTreeMap::new(),
             requests: BTreeMap::new(),
             unknown: UnknownVolumes::default(),

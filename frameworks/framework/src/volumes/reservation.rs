@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use mesos_protocol::{
     container::Volume,
+    labels::ReservationLabel,
     prelude::*,
     resources::{DiskInfo, InvalidResource, Reservation},
     values::Labels,
@@ -11,12 +12,11 @@ use mesos_protocol::{
 
 use super::Ownership;
 
-const DATA_SET_LABEL: &str = "mesos.data_set";
-const CREATED_LABEL: &str = "mesos.created";
-
 /// The labels that [`Reserved::data_set`] and [`Reserved::created`] read.
 pub(crate) fn data_set_labels(data_set: &str, now: std::time::Duration) -> Labels {
-    Labels::none().with(DATA_SET_LABEL, data_set).with(CREATED_LABEL, now.as_millis().to_string())
+    Labels::none()
+        .with(ReservationLabel::DataSet.key(), data_set)
+        .with(ReservationLabel::Created.key(), now.as_millis().to_string())
 }
 
 /// The keys of the two labels on a framework's reservations.
@@ -141,13 +141,13 @@ impl Reserved {
     /// The [data set](crate::replicas::Target::data_set) of the replica that made it. Those of release 0.3.0 have none.
     #[doc(hidden)]
     pub fn data_set(&self) -> Option<&str> {
-        self.label(DATA_SET_LABEL)
+        self.label(ReservationLabel::DataSet.key())
     }
 
     /// When a replica with a data set made it, in milliseconds since the Unix epoch.
     #[doc(hidden)]
     pub fn created(&self) -> Option<u64> {
-        self.label(CREATED_LABEL)?.parse().ok()
+        self.label(ReservationLabel::Created.key())?.parse().ok()
     }
 
     fn label(&self, key: &str) -> Option<&str> {

@@ -8,7 +8,8 @@ use mesos_framework::{container::with_image, prelude::*, replicas::VOLUME_PATH};
 use mesos_protocol::{
     checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol},
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, Visibility},
-    task::{COOPERATIVE, DRAIN_LABEL, Uri},
+    labels::{COOPERATIVE, TaskLabel},
+    task::Uri,
     values::Labels,
 };
 use minijinja::Value;
@@ -119,7 +120,7 @@ impl Rendered {
             .discovery(discovery(spec, member))
             .label(requests::LABEL, "true");
         if spec.holds_up_drains() {
-            draft = draft.label(DRAIN_LABEL, COOPERATIVE);
+            draft = draft.label(TaskLabel::Drain.key(), COOPERATIVE);
         }
         for (key, value) in &service.labels {
             draft = draft.label(key, &value.0);

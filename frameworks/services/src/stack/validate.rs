@@ -134,7 +134,7 @@ impl Service {
                 format!("secrets: the stack's role {role} may not use {name}; put the secret below {role}/")
             })?;
         }
-        let reserved = self.labels.keys().find(|key| key.starts_with("mesos."));
+        let reserved = self.labels.keys().find(|key| key.starts_with(mesos_protocol::labels::PREFIX));
         reserved.map_or(Ok(()), |key| Err(format!("labels: {key:.60} is reserved, as are all that start with mesos.")))
     }
 

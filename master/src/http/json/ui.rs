@@ -12,6 +12,7 @@ use libprocess::http::Response;
 use libprocess::ui::Listing;
 use mesos_http::legacy::{self, merge};
 use mesos_protocol::agent::{AgentInfo, Domain};
+use mesos_protocol::labels::FrameworkLabel;
 use mesos_protocol::resources::{Name, Resource, Resources};
 use mesos_protocol::status::TaskState;
 use mesos_protocol::task::Task;
@@ -20,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::{Renderer, agent_info, offer, select};
 use crate::http::query::Process;
-use crate::http::ui::{KIND_LABEL, Page, TITLE_LABEL, label};
+use crate::http::ui::{Page, label};
 use crate::view::{AgentView, FrameworkView, SCALARS, Snapshot, TaskCounts};
 
 /// Tasks that the map shows on one agent.
@@ -348,8 +349,8 @@ fn link(framework: &FrameworkView) -> Option<Value> {
         "user": info.user,
         "url": info.webui_url.as_ref()?,
         "connected": framework.connected,
-        "kind": label(info, KIND_LABEL),
-        "title": label(info, TITLE_LABEL),
+        "kind": label(info, FrameworkLabel::Kind.key()),
+        "title": label(info, FrameworkLabel::Title.key()),
     }))
 }
 
@@ -359,7 +360,7 @@ fn section(framework: &FrameworkView) -> Option<Value> {
     if !framework.connected || info.webui_url.is_none() {
         return None;
     }
-    let (kind, title) = (label(info, KIND_LABEL)?, label(info, TITLE_LABEL)?);
+    let (kind, title) = (label(info, FrameworkLabel::Kind.key())?, label(info, FrameworkLabel::Title.key())?);
     Some(json!({ "kind": kind, "title": title, "user": info.user, "roles": info.roles }))
 }
 
