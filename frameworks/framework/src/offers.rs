@@ -20,6 +20,7 @@
 //! Demands with the same share, role, resources and constraints form a class, and only the first of each class is tried.
 
 mod avoided;
+mod class;
 mod group;
 mod matching;
 mod plan;
@@ -98,7 +99,7 @@ pub(crate) enum Kind {
 }
 
 /// What a replica's reservation must have.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Claim {
     pub(crate) id: String,
     /// Where it was last offered.

@@ -8,7 +8,7 @@ use mesos_protocol::{
 };
 
 /// The resources of one task.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[must_use]
 pub struct Needs {
     scalars: Vec<(Name, Scalar)>,

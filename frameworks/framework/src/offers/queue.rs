@@ -10,7 +10,7 @@ use std::{
 
 use mesos_protocol::roles::Role;
 
-use super::{Demand, Rank, avoided::Avoided};
+use super::{Demand, Rank, avoided::Avoided, class::ClassKey};
 use crate::tasks::{Tasks, shrink};
 
 /// A rank, and the owner.
@@ -19,7 +19,7 @@ type Position = (Rank, String);
 pub(crate) struct Queue {
     default_role: Role,
     pub(super) waiting: BTreeMap<String, Waiting>,
-    classes: BTreeMap<Arc<str>, Class>,
+    classes: BTreeMap<Arc<ClassKey>, Class>,
     /// For each share, the first demand of each class.
     heads: BTreeMap<String, BTreeSet<Position>>,
     /// The number of demands, and of other interests, in each role.
@@ -40,7 +40,7 @@ pub(crate) struct Waiting {
     pub(crate) demand: Demand,
     pub(crate) role: Role,
     pub(super) rank: Rank,
-    class: Arc<str>,
+    class: Arc<ClassKey>,
 }
 
 /// Demands that fit the same offers.
@@ -110,10 +110,7 @@ impl Queue {
             (since, _) => since.unwrap_or(now).as_micros() as u64,
         };
         let rank = Rank { negated_priority: -i64::from(demand.priority), since_micros };
-        let constraints = serde_json::json!([demand.constraints, demand.lenient_constraints, demand.agents]);
-        let (share, needs, kind) = (&demand.share, &demand.needs, &demand.replica);
-        let class =
-            format!("{share:?} {role} {needs:?} {constraints} {} {} {kind:?}", demand.unit(), demand.holds_offers).into();
+        let class = Arc::new(ClassKey::new(&demand, &role));
         let waiting = Waiting { demand, role, rank, class };
 
         if let Some(same) = self.waiting.get_mut(owner).filter(|old| old.class == waiting.class && old.rank == rank) {

@@ -1,0 +1,65 @@
+//! What the demands of one class have in common.
+
+use std::collections::BTreeSet;
+
+use mesos_driver::placement::{Constraint, Needs};
+use mesos_protocol::{ids::AgentId, roles::Role};
+
+use super::{Claim, Demand, Kind};
+
+/// Demands with equal keys fit the same offers.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ClassKey {
+    /// It is compared first, because many classes of replicas differ in nothing else.
+    replica: Option<ReplicaKey>,
+    share: String,
+    role: Role,
+    needs: Needs,
+    unit: u32,
+    holds_offers: bool,
+    constraints: Vec<Vec<String>>,
+    lenient_constraints: Vec<Vec<String>>,
+    agents: Option<BTreeSet<AgentId>>,
+}
+
+impl ClassKey {
+    /// `role` is the demand's, or else the framework's default.
+    pub(super) fn new(demand: &Demand, role: &Role) -> ClassKey {
+        ClassKey {
+            replica: demand.replica.clone().map(ReplicaKey::new),
+            share: demand.share.clone(),
+            role: role.clone(),
+            needs: demand.needs.clone(),
+            unit: demand.unit(),
+            holds_offers: demand.holds_offers,
+            constraints: parts(&demand.constraints),
+            lenient_constraints: parts(&demand.lenient_constraints),
+            agents: demand.agents.clone(),
+        }
+    }
+}
+
+/// The field, operator and value of each constraint.
+fn parts(constraints: &[Constraint]) -> Vec<Vec<String>> {
+    constraints.iter().cloned().map(Vec::<String>::from).collect()
+}
+
+/// A [`Kind`] with a total order, which its `f64` lacks.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ReplicaKey {
+    Launch { group: String },
+    Reserve { group: String, volume_bits: Option<u64>, data_set: Option<String> },
+    OnReservation(Claim),
+}
+
+impl ReplicaKey {
+    fn new(kind: Kind) -> ReplicaKey {
+        match kind {
+            Kind::Launch { group } => ReplicaKey::Launch { group },
+            Kind::Reserve { group, volume, data_set } => {
+                ReplicaKey::Reserve { group, volume_bits: volume.map(f64::to_bits), data_set }
+            }
+            Kind::OnReservation(claim) => ReplicaKey::OnReservation(claim),
+        }
+    }
+}
