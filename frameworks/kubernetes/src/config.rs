@@ -3,10 +3,8 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
-use mesos_framework::{
-    daemon::secrets,
-    fetch::{MutualTls, Service, check_url},
-};
+use mesos_daemon::secrets;
+use mesos_framework::fetch::{MutualTls, Service, check_url};
 use mesos_protocol::units::parse_duration;
 
 use crate::{kubelet, namespaces::Mapping};
