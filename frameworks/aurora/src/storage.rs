@@ -28,8 +28,8 @@ pub(crate) const QUOTAS: &str = "quota/";
 pub(crate) const HOSTS: &str = "host/";
 
 const DAY: u64 = 24 * 60 * 60;
-const TASK_RETENTION: Retention = Retention { per_owner: 100, bytes: 8 << 20, age: secs(2 * DAY) };
-const UPDATE_RETENTION: Retention = Retention { per_owner: 10, bytes: 8 << 20, age: secs(30 * DAY) };
+const TASK_RETENTION: Retention = Retention::new(100, 8 << 20, secs(2 * DAY));
+const UPDATE_RETENTION: Retention = Retention::new(10, 8 << 20, secs(30 * DAY));
 
 /// A record of the history. The Mesos role decides who may see it.
 #[derive(Serialize, Deserialize)]

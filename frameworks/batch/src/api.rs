@@ -118,11 +118,9 @@ fn preview(batch: &Batch, call: &Call<'_>, step: &Step) -> Result<Response, ApiE
         count if spec.gang.is_some() => format!("{count} tasks, which start only if all fit"),
         count => format!("{count} tasks, as many at a time as fit"),
     };
-    let mut preview = Preview {
-        steps: vec![format!("run {tasks}")],
-        rollouts: vec![Rollout::new(&spec.name, definition.demand(spec.total()))],
-        ..Preview::default()
-    };
+    let mut preview = Preview::new(None);
+    preview.steps.push(format!("run {tasks}"));
+    preview.rollouts.push(Rollout::new(&spec.name, definition.demand(spec.total())));
     preview.compare(&spec.name, Value::Null, json!(spec));
     Ok(Response::json(&preview))
 }

@@ -191,7 +191,7 @@ impl Batch {
         let active_jobs = || jobs().filter(|job| job.state.ended.is_none()).map(|job| (name(job), 1)).collect();
         active.check_share(format_args!("role {team}"), active_jobs).map_err(|why| ApiError::new(429, why))?;
 
-        let stored = step.capacity(bytes);
+        let stored = storage::capacity(bytes, step);
         let sizes = || jobs().map(|job| (name(job), job.reserved_bytes() + storage::size(job.id, step))).collect();
         let state = Capacity { used: stored.used + self.reserved_bytes, ..stored };
         state.check_share(format_args!("role {team}"), sizes).map_err(|why| ApiError::new(507, why))

@@ -13,6 +13,7 @@
 
 use std::collections::BTreeMap;
 
+use mesos_driver::access::Capacity;
 use mesos_framework::prelude::*;
 use mesos_protocol::values::Blob;
 use serde::de::DeserializeOwned;
@@ -42,6 +43,11 @@ pub(crate) fn item_key(kind: &str, job: JobId, number: u32) -> String {
 /// The bytes that are stored for a job.
 pub(crate) fn size(job: JobId, step: &Step) -> usize {
     [DEFINITION, STATE, INPUT, TASKS, SANDBOX, TAIL].iter().map(|kind| step.stored_size(&key(kind, job))).sum()
+}
+
+/// A request for `bytes` more of the stored state.
+pub(crate) fn capacity(bytes: usize, step: &Step) -> Capacity {
+    Capacity { unit: "bytes of state", limit: step.max_stored_bytes(), used: step.stored_bytes(), requested: bytes }
 }
 
 pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<BTreeMap<JobId, Job>, LoadError> {

@@ -62,8 +62,8 @@ impl Notification {
         for (channel, notifier) in channels {
             for to in channel.recipients(&self) {
                 let (channel, notification, recipient) = (channel.clone(), self.clone(), to.clone());
-                let send = Arc::new(move || channel.deliver(notification.clone(), recipient.clone()));
-                Delivery { subject: self.subject.clone(), to, role: self.role.clone(), send }.queue(notifier);
+                let send = move || channel.deliver(notification.clone(), recipient.clone());
+                Delivery::new(self.subject.clone(), to, self.role.clone(), send).queue(notifier);
             }
         }
     }

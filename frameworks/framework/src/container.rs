@@ -1,4 +1,14 @@
-//! Builds the parts of a `ContainerInfo` that the frameworks' own container formats have in common.
+//! Builds the `ContainerInfo` of a task: its image, its volumes, and which containerizer runs it.
+//!
+//! # Example
+//! ```
+//! use mesos_framework::container;
+//!
+//! let mut info = container::with_image("redis:7".to_owned(), false, None);
+//! info.volumes.push(container::volume("/data", true, Some("/srv/redis".to_owned()), None));
+//! assert!(info.image.is_some());
+//! assert_eq!(info.volumes[0].host_path.as_deref(), Some("/srv/redis"));
+//! ```
 
 use mesos_protocol::container::{
     ContainerInfo, ContainerKind, DockerInfo, DockerNetwork, Image, ImageSource, Secret, Volume, VolumeMode, VolumeSource,
@@ -10,7 +20,7 @@ pub fn with_image(name: String, force_pull: bool, login: Option<Secret>) -> Cont
     ContainerInfo { image: Some(image), ..ContainerInfo::new(ContainerKind::Mesos) }
 }
 
-/// A volume at `path` in the container.
+/// A volume at `path` in the container. Its content is `host_path` on the agent, or comes from `source`.
 pub fn volume(path: &str, read_only: bool, host_path: Option<String>, source: Option<VolumeSource>) -> Volume {
     let mode = if read_only { VolumeMode::ReadOnly } else { VolumeMode::ReadWrite };
     Volume { mode, host_path, source, ..Volume::at(path) }

@@ -1,4 +1,40 @@
 //! HTTP requests that a scheduler makes: health checks, webhooks and calls of a load balancer.
+//!
+//! A callback passes a [`Fetch`] to [`Step::fetch`](crate::Step::fetch), and the result arrives in
+//! [`on_fetched`](crate::Framework::on_fetched).
+//!
+//! # Example
+//! ```
+//! use mesos_framework::{
+//!     fetch::{Fetch, Fetched},
+//!     prelude::*,
+//!     testing::Harness,
+//! };
+//!
+//! struct Monitor {
+//!     is_healthy: bool,
+//! }
+//!
+//! impl Framework for Monitor {
+//! #     type Config = ();
+//! #     const DESCRIPTOR: Descriptor = Descriptor::new("monitor", "", 7100);
+//!     fn load(_config: &(), _stored: &Snapshot, step: &mut Step) -> Result<Monitor, LoadError> {
+//!         step.fetch("web", Fetch::new("GET", "http://web.example/health"));
+//!         Ok(Monitor { is_healthy: false })
+//!     }
+//! #     fn on_request(&mut self, call: &Call<'_>, _: &mut Step) -> Result<Response, ApiError> { Err(call.no_route()) }
+//! #     fn on_placed(&mut self, _: &Placement, _: &mut Step) -> Option<TaskDraft> { None }
+//! #     fn on_task(&mut self, _: &Task, _: Outcome, _: &TaskStatus, _: &mut Step) {}
+//!
+//!     fn on_fetched(&mut self, _key: &str, result: Result<Fetched, String>, _step: &mut Step) {
+//!         self.is_healthy = result.is_ok_and(|response| response.is_success());
+//!     }
+//! }
+//!
+//! let mut monitor = Harness::<Monitor>::new(()); // it sends nothing
+//! monitor.fetched("web", Ok(Fetched::new(200, "ok")));
+//! assert!(monitor.framework().is_healthy);
+//! ```
 
 mod service;
 
@@ -14,6 +50,7 @@ use mesos_protocol::roles::Role;
 use reqwest::{Client, ClientBuilder, Method, Url, redirect::Policy};
 use serde_json::Value;
 
+#[doc(hidden)]
 pub use self::service::{MutualTls, Service};
 use crate::fair_queue::FairQueue;
 
@@ -24,7 +61,9 @@ const MAX_RUNNING: usize = 256;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Fetch {
+    /// `GET`, `POST` and so on.
     pub method: &'static str,
+    /// An `http://` or `https://` URL.
     pub url: String,
     /// It is sent as JSON.
     pub body: Option<Value>,
@@ -39,6 +78,7 @@ pub struct Fetch {
     /// The type of the body.
     pub content_type: &'static str,
     /// Sends the request there, whatever `is_insecure` and `is_http2` say.
+    #[doc(hidden)]
     pub service: Option<Arc<dyn Service>>,
     /// The role that the request is for. Teams take turns, and each gets a share of the requests in progress.
     pub role: Option<Role>,
@@ -46,9 +86,13 @@ pub struct Fetch {
 
 /// A response.
 #[derive(Clone, Default)]
+#[non_exhaustive]
 pub struct Fetched {
+    /// The HTTP status.
     pub status: u16,
+    /// The header `Content-Type`, or an empty string.
     pub content_type: String,
+    /// Up to [`Fetch::max_bytes`] of the body, as far as it arrived. Invalid UTF-8 is replaced.
     pub body: String,
 }
 
@@ -60,12 +104,19 @@ impl std::fmt::Debug for Fetched {
 }
 
 impl Fetched {
+    /// A response without a content type, for [tests](crate::testing::Harness::fetched).
+    pub fn new(status: u16, body: impl Into<String>) -> Fetched {
+        Fetched { status, content_type: String::new(), body: body.into() }
+    }
+
+    /// Whether the status is from 200 to 299.
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 }
 
 /// Checks that `text` is an `http://` or `https://` URL.
+#[doc(hidden)]
 pub fn check_url(text: &str) -> Result<String, String> {
     match Url::parse(text) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(text.to_owned()),
@@ -91,13 +142,17 @@ impl Fetch {
         }
     }
 
-    /// The error does not contain the URL, which may be a secret.
+    /// Sends the request from one of the framework's own actors. Callbacks use [`Step::fetch`](crate::Step::fetch).
+    ///
+    /// # Errors
+    /// No response arrived. The message does not contain the URL, which may be a secret.
     pub async fn send(self) -> Result<Fetched, String> {
         let max_bytes = self.max_bytes;
         Ok(self.open().await?.read(max_bytes).await)
     }
 
     /// Like [`send`](Self::send), but leaves the body to the caller.
+    #[doc(hidden)]
     pub async fn open(mut self) -> Result<Opened, String> {
         match self.service.take() {
             Some(service) => service.open(self).await,
@@ -123,6 +178,7 @@ impl Fetch {
 }
 
 /// A response whose body has not been read.
+#[doc(hidden)]
 pub struct Opened {
     pub status: u16,
     pub content_type: String,
@@ -130,6 +186,7 @@ pub struct Opened {
 }
 
 impl Opened {
+    /// Reads up to `max_bytes` of the body.
     pub async fn read(mut self, max_bytes: usize) -> Fetched {
         let mut body = Vec::new();
         while body.len() < max_bytes
@@ -158,6 +215,7 @@ fn client(is_insecure: bool, is_http2: bool) -> Result<Client, String> {
 }
 
 /// The message of an error's innermost source.
+#[doc(hidden)]
 pub fn root_cause(error: impl std::error::Error) -> String {
     let mut cause: &dyn std::error::Error = &error;
     while let Some(source) = cause.source() {

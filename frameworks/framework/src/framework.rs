@@ -71,7 +71,8 @@ pub trait Framework: Sized + Send + 'static {
     /// Runs before each commit, so that state which changes with many messages can be written once.
     fn before_commit(&mut self, _step: &mut Step) {}
 
-    /// Starts the framework's own actors, after [`load`](Self::load). Reach them with [`Step::after_commit`].
+    /// Starts the framework's own actors, after [`load`](Self::load). Reach them with [`Step::after_commit`]. They reach
+    /// the framework through a [`Handle`](crate::Handle).
     ///
     /// If one fails, the leader steps down. Put an actor that can simply be restarted below a supervisor.
     fn start_actors(&mut self, _ctx: &mut Context<Host<Self>>) -> impl Future<Output = Result<(), Exit>> + Send {
@@ -84,48 +85,39 @@ pub trait Framework: Sized + Send + 'static {
     }
 
     /// Checks the flags, and reads the files that they name. Every instance calls it once, before the election.
-    #[doc(hidden)]
     fn prepare(_config: &mut Self::Config) -> Result<(), String> {
         Ok(())
     }
 
     /// Replaces [`on_placed`](Self::on_placed) for the demand of a [task group](crate::offers::Demand::task_group).
-    #[doc(hidden)]
     fn on_placed_group(&mut self, _placement: &Placement, _step: &mut Step) -> Option<TaskGroup> {
         None
     }
 
-    /// Replaces [`on_request`](Self::on_request) in a framework whose responses may need I/O.
-    #[doc(hidden)]
+    /// Replaces [`on_request`](Self::on_request) in a framework whose responses may need I/O. See [`Answer::later`].
     fn answer(&mut self, call: &Call<'_>, step: &mut Step) -> Answer<Self> {
         Answer::Now(self.on_request(call, step).unwrap_or_else(Response::from))
     }
 
-    /// A [request](Step::fetch) has ended.
-    #[doc(hidden)]
+    /// A [request](Step::fetch) has ended. A response with any status is `Ok`; an error says why none arrived.
     fn on_fetched(&mut self, _key: &str, _result: Result<Fetched, String>, _step: &mut Step) {}
 
     /// An offer has arrived, for a framework that lists agents. Offers come only while a demand waits.
-    #[doc(hidden)]
     fn on_offer(&mut self, _offer: &Offer, _step: &mut Step) {}
 
     /// The master has removed an agent, or has marked it unreachable.
-    #[doc(hidden)]
     fn on_agent_lost(&mut self, _agent: &AgentId, _step: &mut Step) {}
 
-    /// The workloads that a user defined last, and that can still start tasks.
-    #[doc(hidden)]
+    /// The names of the workloads that a user defined last, and that can still start tasks. `mesos user workloads` lists them.
     fn workloads_of(&self, _user: &str) -> Vec<String> {
         Vec::new()
     }
 
-    /// Stops one of those workloads, and destroys no data.
-    #[doc(hidden)]
+    /// Stops one of a [user's workloads](Self::workloads_of) for an administrator. It must destroy no data.
     fn stop_workload(&mut self, _name: &str, _step: &mut Step) {}
 
     /// For a framework whose stored format has its own task records: the active tasks after [`load`](Self::load). The library
     /// then stores none.
-    #[doc(hidden)]
     fn stored_tasks(&self) -> Option<Vec<Task>> {
         None
     }

@@ -1,4 +1,37 @@
 //! Stored records of what has ended, such as tasks and updates. The oldest are dropped to stay within a [`Retention`].
+//!
+//! # Example
+//! ```
+//! use mesos_framework::{
+//!     history::{History, Retention},
+//!     prelude::*,
+//!     testing::Harness,
+//! };
+//!
+//! struct Jobs {
+//!     exit_codes: History<i32>,
+//! }
+//!
+//! impl Framework for Jobs {
+//! #     type Config = ();
+//! #     const DESCRIPTOR: Descriptor = Descriptor::new("jobs", "", 7100);
+//!     fn load(_config: &(), stored: &Snapshot, _step: &mut Step) -> Result<Jobs, LoadError> {
+//!         let retention = Retention::new(2, 1 << 20, mins(60));
+//!         Ok(Jobs { exit_codes: History::load(stored, "history/", retention)? })
+//!     }
+//! #     fn on_request(&mut self, call: &Call<'_>, _: &mut Step) -> Result<Response, ApiError> { Err(call.no_route()) }
+//! #     fn on_placed(&mut self, _: &Placement, _: &mut Step) -> Option<TaskDraft> { None }
+//! #     fn on_task(&mut self, _: &Task, _: Outcome, _: &TaskStatus, _: &mut Step) {}
+//! }
+//!
+//! let mut harness = Harness::<Jobs>::new(());
+//! for (run, code) in [("run-1", 7), ("run-2", 1), ("run-3", 0)] {
+//!     harness.apply(|jobs, step| jobs.exit_codes.add("backup", run, code, step));
+//! }
+//! harness.fail_over();
+//! let kept: Vec<i32> = harness.framework().exit_codes.of("backup").copied().collect();
+//! assert_eq!(kept, [0, 1]);
+//! ```
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,6 +51,7 @@ const MAX_EXPIRED: usize = 64;
 
 /// How much a [`History`] keeps.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub struct Retention {
     /// The number of records of one owner.
     pub per_owner: usize,
@@ -25,6 +59,13 @@ pub struct Retention {
     pub bytes: usize,
     /// An older record is dropped when another one is added.
     pub age: Duration,
+}
+
+impl Retention {
+    /// Keeps up to `per_owner` records of each owner and `bytes` in all, for `age`.
+    pub const fn new(per_owner: usize, bytes: usize, age: Duration) -> Retention {
+        Retention { per_owner, bytes, age }
+    }
 }
 
 #[derive(Serialize, Deserialize)]

@@ -82,7 +82,7 @@ enum Input {
 
 type Change<F> = Box<dyn FnOnce(&mut F, &mut Step) + Send>;
 
-/// Lets a framework's own actors run callbacks on its state.
+/// Lets a framework's own actors run callbacks on its state. It is valid for one leader.
 pub struct Handle<F>(Pid<Message>, PhantomData<fn(F)>);
 
 impl<F> Clone for Handle<F> {
@@ -92,7 +92,7 @@ impl<F> Clone for Handle<F> {
 }
 
 impl<F: Framework> Handle<F> {
-    /// Call it in [`Framework::start_actors`].
+    /// A handle to this leader. Call it in [`Framework::start_actors`].
     pub fn new(ctx: &Context<Host<F>>) -> Handle<F> {
         Handle(ctx.me(), PhantomData)
     }

@@ -1,6 +1,36 @@
 //! Requests to a framework's API, and their errors.
 //!
 //! Every framework also serves `GET /framework`, with its waiting demands and active tasks. `?owner=NAME` selects one owner.
+//!
+//! # Example
+//! ```
+//! use mesos_framework::{prelude::*, testing::Harness};
+//! use serde_json::json;
+//!
+//! struct Adder;
+//!
+//! impl Framework for Adder {
+//! #     type Config = ();
+//!     const DESCRIPTOR: Descriptor = Descriptor::new("adder", "", 7100).routes(&[("/sum", "Adds numbers.")]);
+//!
+//! #     fn load(_: &(), _: &Snapshot, _: &mut Step) -> Result<Self, LoadError> { Ok(Adder) }
+//!     fn on_request(&mut self, call: &Call<'_>, _step: &mut Step) -> Result<Response, ApiError> {
+//!         match (call.method, call.path) {
+//!             ("POST", ["sum"]) => {
+//!                 let numbers: Vec<f64> = call.json()?;
+//!                 Ok(Response::json(&numbers.iter().sum::<f64>()))
+//!             }
+//!             _ => Err(call.no_route()),
+//!         }
+//!     }
+//! #     fn on_placed(&mut self, _: &Placement, _: &mut Step) -> Option<TaskDraft> { None }
+//! #     fn on_task(&mut self, _: &Task, _: Outcome, _: &TaskStatus, _: &mut Step) {}
+//! }
+//!
+//! let mut adder = Harness::<Adder>::new(());
+//! assert_eq!(adder.call("POST", "/sum", json!([1.5, 2.0])), (200, json!(3.5)));
+//! assert_eq!(adder.call("POST", "/sum", json!("one")).0, 400);
+//! ```
 
 use std::pin::Pin;
 
@@ -56,9 +86,12 @@ impl Call<'_> {
 }
 
 /// A response, or I/O that has to come first. See [`Framework::answer`](crate::Framework::answer).
-#[doc(hidden)]
+#[non_exhaustive]
 pub enum Answer<F> {
+    /// A response that is sent after the commit.
     Now(Response),
+    /// Made by [`Answer::later`].
+    #[doc(hidden)]
     Later(Work<F>),
 }
 

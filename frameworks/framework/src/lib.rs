@@ -13,47 +13,42 @@
 //! |---|---|
 //! | [`table`] | Typed values, the format version, and the store's limits |
 //! | [`tasks`] | The record of launched tasks, and what a status update means |
-//! | [`offers`] | The launch queue: order, fair sharing, gangs, and why a launch waits |
+//! | [`offers`] | The launch queue: order, fair sharing, gangs, task groups, and why a launch waits |
 //! | [`http`] | Requests, errors and authorisation |
 //! | [`replicas`] | Long-running instances: spreading, rolling updates, stable homes and drains |
 //! | [`volumes`] | Persistent volumes |
+//! | [`container`] | Images and volumes of a task's container |
+//! | [`schedule`] | Cron expressions and time zones |
+//! | [`history`] | Stored records of work that has ended, with a retention |
+//! | [`fetch`] | HTTP requests to other servers, such as health checks and webhooks |
+//! | [`notify`] | Mail and other notifications, with retries |
+//! | [`preview`] | The response to a dry run |
 //! | [`testing`] | Runs a framework without a cluster |
 
 #![warn(clippy::needless_for_each)]
 
 #[doc(hidden)]
-#[allow(missing_docs, reason = "for the built-in frameworks only")]
 pub mod capacity;
-#[doc(hidden)]
 pub mod container;
 #[doc(hidden)]
 pub mod daemon;
 mod descriptor;
 mod fair_queue;
-#[doc(hidden)]
-#[allow(missing_docs, reason = "for the built-in frameworks only")]
 pub mod fetch;
 mod framework;
-#[doc(hidden)]
 pub mod history;
 mod host;
 pub mod http;
 mod instance;
 #[doc(hidden)]
 pub mod maintenance;
-#[doc(hidden)]
-#[allow(missing_docs, reason = "for the built-in frameworks only")]
 pub mod notify;
 pub mod offers;
-#[doc(hidden)]
-#[allow(missing_docs, reason = "for the built-in frameworks only")]
 pub mod preview;
 #[allow(clippy::needless_for_each)]
 pub mod replicas;
 #[doc(hidden)]
-#[allow(missing_docs, reason = "for the built-in frameworks only")]
 pub mod sandbox;
-#[doc(hidden)]
 pub mod schedule;
 mod settings;
 mod step;
@@ -68,15 +63,20 @@ pub mod volumes;
 pub use daemon::main;
 pub use descriptor::Descriptor;
 pub use framework::Framework;
-#[doc(hidden)]
-pub use host::Handle;
-pub use host::{Host, start};
+pub use host::{Handle, Host, start};
 pub use settings::Settings;
 pub use step::Step;
 #[doc(hidden)]
 pub use ui::SHARED_ASSETS;
 
 /// The types that most frameworks use.
+///
+/// ```
+/// use mesos_framework::prelude::*;
+///
+/// assert_eq!(mins(2), secs(120));
+/// assert!(Outcome::Finished.is_final());
+/// ```
 pub mod prelude {
     pub use libprocess::{
         http::Response,

@@ -60,7 +60,7 @@ impl Maintenance {
     }
 
     /// The phase of an offer's agent.
-    pub fn phase_of(&self, offer: &Offer, now: Duration) -> Option<Phase> {
+    pub(crate) fn phase_of(&self, offer: &Offer, now: Duration) -> Option<Phase> {
         Phase::of(offer.unavailability?, now, self.lead)
     }
 

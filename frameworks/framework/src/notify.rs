@@ -1,5 +1,31 @@
 //! Best-effort notifications. Each channel has its own actor, so a slow server delays nothing else. Within a channel, teams
 //! take turns, and each gets a share of the queue.
+//!
+//! [`start`] returns a [`Notifier`] for each channel. Queue a [`Delivery`] with it after the commit. For mail, add [`MailFlags`] to
+//! the framework's flags.
+//!
+//! # Example
+//! ```
+//! use std::sync::Arc;
+//!
+//! use mesos_framework::{
+//!     notify::{self, Delivery, Mailer, Notifier},
+//!     prelude::*,
+//! };
+//!
+//! fn report_failure(owner: &str, mailer: &Arc<Mailer>, notifier: &Notifier, step: &mut Step) {
+//!     for to in notify::recipients(owner) {
+//!         let mailer = mailer.clone();
+//!         let address = to.clone();
+//!         let send = move || mailer.send(&address, "Job failed".to_owned(), "See its log.".to_owned());
+//!         let delivery = Delivery::new("Job failed".to_owned(), to, Role::any(), send);
+//!         let notifier = notifier.clone();
+//!         step.after_commit(move || delivery.queue(&notifier));
+//!     }
+//! }
+//!
+//! assert_eq!(notify::recipients("ask ann@example.com or bob@example.com"), ["ann@example.com", "bob@example.com"]);
+//! ```
 
 mod mail;
 
@@ -22,6 +48,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPTS: u32 = 4;
 const MAX_WAITING: usize = 10_000;
 
+/// Why a notification was not sent.
 pub type Failure = Box<dyn Error + Send + Sync>;
 
 /// The flags of the SMTP server.
@@ -51,7 +78,7 @@ fn checked_server(server: &str) -> Result<String, Failure> {
 }
 
 impl MailFlags {
-    /// `None` without a server. `hostname` replaces the name of this host in the greeting.
+    /// The mailer for these flags, or `None` without a server. `hostname` replaces the name of this host in the greeting.
     pub fn mailer(&self, hostname: Option<&str>) -> Result<Option<Mailer>, String> {
         // Fails only if a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -64,12 +91,10 @@ impl MailFlags {
 
 /// One message to one recipient.
 pub struct Delivery {
-    pub subject: String,
-    pub to: String,
-    /// The role of the work that it is about.
-    pub role: mesos_protocol::roles::Role,
-    /// Blocks until the server has answered.
-    pub send: Arc<dyn Fn() -> Result<(), Failure> + Send + Sync>,
+    subject: String,
+    to: String,
+    role: mesos_protocol::roles::Role,
+    send: Arc<dyn Fn() -> Result<(), Failure> + Send + Sync>,
 }
 
 impl fmt::Debug for Delivery {
@@ -79,7 +104,19 @@ impl fmt::Debug for Delivery {
 }
 
 impl Delivery {
-    /// Hands it to a notifier, without blocking.
+    /// `subject` and `to` are for the log, and `role` is that of the work that the message is about.
+    ///
+    /// `send` runs on a thread that may block, and should give up after [`TIMEOUT`]. It is tried up to four times.
+    pub fn new(
+        subject: String,
+        to: String,
+        role: mesos_protocol::roles::Role,
+        send: impl Fn() -> Result<(), Failure> + Send + Sync + 'static,
+    ) -> Delivery {
+        Delivery { subject, to, role, send: Arc::new(send) }
+    }
+
+    /// Hands the message to a notifier, without blocking. If the queue is full, the message is dropped with an error in the log.
     pub fn queue(self, notifier: &Notifier) {
         let subject = self.subject.clone();
         if notifier.0.tell(Message::Queue(self)).is_err() {
@@ -107,7 +144,7 @@ impl Delivery {
 #[derive(Clone, Debug)]
 pub struct Notifier(Pid<Message>);
 
-/// Starts a supervised notifier for each name.
+/// Starts a supervised notifier for each name. Call it once, in [`start_actors`](crate::Framework::start_actors).
 pub async fn start<A: Actor>(names: &[&'static str], ctx: &mut Context<A>) -> Result<Vec<Notifier>, Exit> {
     let supervisor = ctx.supervisor("notifiers").start().await?;
     ctx.link(&supervisor.pid());

@@ -18,6 +18,30 @@
 //!
 //! # Cost
 //! Demands with the same share, role, resources and constraints form a class, and only the first of each class is tried.
+//!
+//! # Example
+//! ```
+//! use mesos_framework::{prelude::*, testing::Harness};
+//!
+//! struct Worker;
+//!
+//! impl Framework for Worker {
+//! #     type Config = ();
+//! #     const DESCRIPTOR: Descriptor = Descriptor::new("worker", "", 7100);
+//! #     fn load(_: &(), _: &Snapshot, _: &mut Step) -> Result<Self, LoadError> { Ok(Worker) }
+//! #     fn on_request(&mut self, call: &Call<'_>, _: &mut Step) -> Result<Response, ApiError> { Err(call.no_route()) }
+//!     fn on_placed(&mut self, _placement: &Placement, _step: &mut Step) -> Option<TaskDraft> {
+//!         Some(TaskDraft::new(CommandInfo::shell("./work")))
+//!     }
+//! #     fn on_task(&mut self, _: &Task, _: Outcome, _: &TaskStatus, _: &mut Step) {}
+//! }
+//!
+//! let mut worker = Harness::<Worker>::new(());
+//! worker.apply(|_, step| step.want("job", Demand::new(Needs::new(2.0, 128.0, 0.0))));
+//! assert!(worker.offer("small", "cpus:1;mem:1024").is_empty());
+//! assert_eq!(worker.offer("large", "cpus:4;mem:1024").len(), 1);
+//! assert_eq!(worker.step().wanted("job"), 0);
+//! ```
 
 mod avoided;
 mod class;
@@ -49,7 +73,6 @@ use mesos_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use self::group::TaskGroup;
 #[doc(hidden)]
 pub use self::subscription::{RoleChange, Subscription, Work};
@@ -166,25 +189,22 @@ impl Demand {
     }
 
     /// Gives the GPUs of a gang's members on each agent to their common executor, which then has all from its start.
-    #[doc(hidden)]
     pub fn pool_gpus(self) -> Demand {
         Demand { pools_gpus: true, ..self }
     }
 
-    /// Launches a task group on this agent. The needs are the sum for its tasks and its executor.
-    #[doc(hidden)]
+    /// Launches a [`TaskGroup`] on this agent. The needs are the sum for its tasks and its executor. A match calls
+    /// [`on_placed_group`](crate::Framework::on_placed_group).
     pub fn task_group(self, agent: AgentId) -> Demand {
         self.task_group_on_any([agent])
     }
 
     /// Like [`task_group`](Self::task_group), on any of these agents. It is not for replicas.
-    #[doc(hidden)]
     pub fn task_group_on_any(self, agents: impl IntoIterator<Item = AgentId>) -> Demand {
         Demand { is_group: true, agents: Some(agents.into_iter().collect()), ..self }
     }
 
     /// Like [`task_group`](Self::task_group), wherever the constraints allow.
-    #[doc(hidden)]
     pub fn task_group_anywhere(self) -> Demand {
         Demand { is_group: true, ..self }
     }

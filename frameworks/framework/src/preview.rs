@@ -2,6 +2,21 @@
 //!
 //! A framework sees agents only through offers, so it states what the change needs. The command line compares that with the
 //! master's list of agents.
+//!
+//! # Example
+//! ```
+//! use mesos_framework::{
+//!     prelude::*,
+//!     preview::{Preview, Rollout},
+//! };
+//! use serde_json::json;
+//!
+//! let mut preview = Preview::new(Some("7".to_owned()));
+//! preview.steps.push("replace backup".to_owned());
+//! preview.rollouts.push(Rollout::new("backup", Demand::new(Needs::new(2.0, 128.0, 0.0))));
+//! preview.compare("backup", json!({ "cpus": 1 }), json!({ "cpus": 2 }));
+//! assert!(preview.diff.iter().any(|line| line.starts_with('+') && line.ends_with(r#""cpus": 2"#)));
+//! ```
 
 use libprocess::time::millis;
 use mesos_driver::placement::{Constraint, Needs};
@@ -14,19 +29,28 @@ use crate::offers::Demand;
 
 const MAX_DIFF_LINES: usize = 2000;
 
+/// What a request would change. Send it as JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Preview {
     /// The version that would be replaced, if the change is to one existing definition.
     pub version: Option<String>,
+    /// Problems that do not make the request fail, such as unknown members.
     pub warnings: Vec<String>,
     /// One line for each effect.
     pub steps: Vec<String>,
     /// Lines that start with `+`, `-` or a space, in hunks that start with `@@`.
     pub diff: Vec<String>,
+    /// The tasks that the change needs resources for.
     pub rollouts: Vec<Rollout>,
 }
 
 impl Preview {
+    /// A preview without effects, of a change to this [version](Self::version).
+    pub fn new(version: Option<String>) -> Preview {
+        Preview { version, ..Preview::default() }
+    }
+
     /// Adds the differences between two versions of a file.
     pub fn compare_text(&mut self, name: &str, before: &str, after: &str) {
         if self.diff.len() > MAX_DIFF_LINES {
@@ -60,23 +84,33 @@ impl Preview {
 
 /// What a change does to the instances of one service or job.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Rollout {
+    /// The name of the service or job.
     pub name: String,
     /// The instances that need resources, including replacements.
     pub starts: u32,
+    #[doc(hidden)]
     pub size: Size,
+    #[doc(hidden)]
     pub role: Role,
     /// The reservations that it may use; all if empty.
+    #[doc(hidden)]
     pub accepted_roles: Vec<Role>,
+    #[doc(hidden)]
     pub constraints: Vec<Constraint>,
+    #[doc(hidden)]
     pub is_one_per_agent: bool,
     /// No old instance stops before a new one runs.
+    #[doc(hidden)]
     pub surges: bool,
     /// The instances that exist now.
+    #[doc(hidden)]
     pub instances: Vec<Instance>,
 }
 
 impl Rollout {
+    /// The launch of a demand's tasks, which replace none.
     pub fn new(name: &str, demand: Demand) -> Rollout {
         Rollout {
             name: name.to_owned(),
@@ -93,6 +127,7 @@ impl Rollout {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct Instance {
     pub name: String,
     pub agent: AgentId,
@@ -103,6 +138,7 @@ pub struct Instance {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[doc(hidden)]
 pub enum Effect {
     Keep,
     Restart,
@@ -111,6 +147,7 @@ pub enum Effect {
 
 /// The resources of one instance.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct Size {
     pub cpus: f64,
     pub mem: f64,
@@ -121,12 +158,14 @@ pub struct Size {
 }
 
 impl Size {
+    /// The resources of one task of a demand.
     pub fn of(Demand { needs, .. }: &Demand) -> Size {
         let [cpus, mem, disk, gpus] =
             [Name::CPUS, Name::MEM, Name::DISK, Name::GPUS].map(|name| needs.amount(&name).as_f64());
         Size { cpus, mem, disk, gpus, ports: needs.host_ports().to_vec() }
     }
 
+    /// The resources in the form that is matched with offers.
     pub fn needs(&self) -> Needs {
         Needs::new(self.cpus, self.mem, self.disk).scalar(Name::GPUS, self.gpus).ports(self.ports.iter().copied())
     }

@@ -1,4 +1,17 @@
 //! Cron expressions and time zones. Times are milliseconds since the Unix epoch.
+//!
+//! Store the next time of a schedule, and set a [timer](crate::Step::wake_at) for it.
+//!
+//! # Example
+//! ```
+//! use mesos_framework::schedule::{Cron, time_zone};
+//!
+//! const HOUR: i64 = 3_600_000;
+//! let now = 1_767_225_600_000; // 2026-01-01T00:00:00Z
+//! let daily = Cron::parse("0 9 * * *", time_zone("Europe/Berlin").unwrap(), now).unwrap();
+//! assert_eq!(daily.after(now), Some(now + 8 * HOUR));
+//! assert_eq!(daily.latest(now), Some(now - 16 * HOUR));
+//! ```
 
 mod zone;
 
@@ -23,12 +36,15 @@ pub struct Cron {
 }
 
 impl Cron {
-    /// Five fields, with an optional leading one for seconds. It must match a time after `since`.
+    /// Parses five fields, with an optional leading one for seconds.
+    ///
+    /// # Errors
+    /// The expression is invalid, or matches no time after `since`.
     pub fn parse(text: &str, zone: TimeZone, since: i64) -> Result<Cron, String> {
         Cron::parse_with(CronParser::builder(), text, zone, since)
     }
 
-    /// Quartz's form: seconds come first, Sunday is 1, and a year may follow.
+    /// Like [`parse`](Self::parse), for Quartz's form: seconds come first, Sunday is 1, and a year may follow.
     pub fn parse_quartz(text: &str, zone: TimeZone, since: i64) -> Result<Cron, String> {
         Cron::parse_with(CronParser::builder().seconds(Seconds::Required).alternative_weekdays(true), text, zone, since)
     }

@@ -171,14 +171,23 @@ impl Step {
         Ok(())
     }
 
-    /// A request for `bytes` of the state that [`check_capacity`](Self::check_capacity) limits.
-    #[doc(hidden)]
-    pub fn capacity(&self, bytes: usize) -> Capacity {
-        Capacity { unit: "bytes of state", limit: MAX_ADMITTED_BYTES, used: self.stored_bytes, requested: bytes }
+    /// The size of the stored state, with the writes so far.
+    pub fn stored_bytes(&self) -> usize {
+        self.stored_bytes
     }
 
-    /// Checks that `bytes` more for a role leave room for the other teams. `items` lists what the role's team stores.
-    #[doc(hidden)]
+    /// The limit that [`check_capacity`](Self::check_capacity) applies to the [stored state](Self::stored_bytes).
+    pub fn max_stored_bytes(&self) -> usize {
+        MAX_ADMITTED_BYTES
+    }
+
+    /// Checks that `bytes` more for a role leave capacity for the other teams. A team is a top-level role with those below it.
+    ///
+    /// `items` lists the name and [size](Self::stored_size) of everything that the role's team stores, and is called only if
+    /// capacity is scarce. Leave out the names that the caller may not see.
+    ///
+    /// # Errors
+    /// Status 507, with the team's largest items. A caller that may act for all roles is never refused.
     pub fn check_share<N: Display>(
         &self,
         approver: &Approver,
@@ -189,12 +198,13 @@ impl Step {
         if approver.serves_all_roles() {
             return Ok(());
         }
-        let checked = self.capacity(bytes).check_share(format_args!("role {}", role.top_level()), items);
+        let capacity =
+            Capacity { unit: "bytes of state", limit: MAX_ADMITTED_BYTES, used: self.stored_bytes, requested: bytes };
+        let checked = capacity.check_share(format_args!("role {}", role.top_level()), items);
         checked.map_err(|why| ApiError::new(507, why))
     }
 
     /// What a key, and those below `KEY/`, count towards the capacity.
-    #[doc(hidden)]
     pub fn stored_size(&self, key: &str) -> usize {
         // `0` follows `/`.
         let below = self.sizes.range(format!("{key}/")..format!("{key}0")).map(|(_, size)| size);
@@ -256,7 +266,6 @@ impl Step {
     }
 
     /// The active tasks on an agent.
-    #[doc(hidden)]
     pub fn tasks_on<'a>(&'a self, agent: &AgentId) -> impl Iterator<Item = &'a Task> + use<'a> {
         self.tasks.on_agent(agent)
     }
@@ -298,15 +307,13 @@ impl Step {
         self.record(Task { is_kill_held: false, ..task });
     }
 
-    /// Sends a request after the commit, unless one with this key is in progress, and passes the result to
+    /// Sends an HTTP request after the commit, unless one with this key is in progress, and passes the result to
     /// [`on_fetched`](crate::Framework::on_fetched). A new leader does not repeat it.
-    #[doc(hidden)]
     pub fn fetch(&mut self, key: impl Into<String>, fetch: Fetch) {
         self.fetches.add(key.into(), fetch);
     }
 
     /// Whether a [request](Self::fetch) with this key is in progress.
-    #[doc(hidden)]
     pub fn is_fetching(&self, key: &str) -> bool {
         self.fetches.contains(key)
     }

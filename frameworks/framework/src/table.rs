@@ -12,6 +12,31 @@
 //! | `mesos/rollout/<group>` | The progress of a group's update, as JSON |
 //! | `mesos/role/<role>` | A role that may have the replicas' reservations, as JSON |
 //! | `destroy/<id>` | A [request](crate::volumes::requests) to destroy a replica's reservation |
+//!
+//! # Example
+//! ```
+//! use mesos_framework::{prelude::*, testing::Harness};
+//!
+//! struct Queue {
+//!     commands: Table<String>,
+//! }
+//!
+//! impl Framework for Queue {
+//! #     type Config = ();
+//! #     const DESCRIPTOR: Descriptor = Descriptor::new("queue", "", 7100);
+//!     fn load(_config: &(), stored: &Snapshot, _step: &mut Step) -> Result<Queue, LoadError> {
+//!         Ok(Queue { commands: Table::load(stored, "command/")? })
+//!     }
+//! #     fn on_request(&mut self, call: &Call<'_>, _: &mut Step) -> Result<Response, ApiError> { Err(call.no_route()) }
+//! #     fn on_placed(&mut self, _: &Placement, _: &mut Step) -> Option<TaskDraft> { None }
+//! #     fn on_task(&mut self, _: &Task, _: Outcome, _: &TaskStatus, _: &mut Step) {}
+//! }
+//!
+//! let mut harness = Harness::<Queue>::new(());
+//! harness.apply(|queue, step| queue.commands.insert("hello", "echo hello".to_owned(), step)).unwrap();
+//! harness.fail_over();
+//! assert_eq!(harness.framework().commands.rows()["hello"], "echo hello");
+//! ```
 
 mod batches;
 

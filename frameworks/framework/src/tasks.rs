@@ -4,6 +4,17 @@
 //! After each subscription, the library reconciles the recorded tasks and repeats their kills. It kills any running task that
 //! is not recorded, such as one that was given up with its agent and has returned. Only a task on a volume that
 //! the stored state does not know keeps running.
+//!
+//! # Example
+//! ```
+//! use mesos_framework::prelude::*;
+//! use mesos_protocol::status::Source;
+//!
+//! let status = TaskStatus::new(TaskId::new("job-1").unwrap(), TaskState::Unreachable, Source::Master);
+//! let outcome = Outcome::of(&status, true);
+//! assert_eq!(outcome, Outcome::Lost);
+//! assert!(outcome.is_final());
+//! ```
 
 #[cfg(test)]
 mod tests;
@@ -122,8 +133,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// A task for [`Framework::stored_tasks`](crate::Framework::stored_tasks).
-    #[doc(hidden)]
+    /// A task that has not started, for [`Framework::stored_tasks`](crate::Framework::stored_tasks). Set the other fields after.
     pub fn new(id: TaskId, owner: &str, agent: AgentId, role: Role) -> Task {
         Task {
             id,

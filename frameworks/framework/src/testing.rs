@@ -1,4 +1,30 @@
 //! Runs a framework without a cluster, for unit tests of its policy.
+//!
+//! # Example
+//! ```
+//! use mesos_framework::{prelude::*, testing::Harness};
+//!
+//! struct Worker;
+//!
+//! impl Framework for Worker {
+//! #     type Config = ();
+//! #     const DESCRIPTOR: Descriptor = Descriptor::new("worker", "", 7100);
+//! #     fn load(_: &(), _: &Snapshot, _: &mut Step) -> Result<Self, LoadError> { Ok(Worker) }
+//! #     fn on_request(&mut self, call: &Call<'_>, _: &mut Step) -> Result<Response, ApiError> { Err(call.no_route()) }
+//!     fn on_placed(&mut self, _placement: &Placement, _step: &mut Step) -> Option<TaskDraft> {
+//!         Some(TaskDraft::new(CommandInfo::shell("./work")))
+//!     }
+//! #     fn on_task(&mut self, _: &Task, _: Outcome, _: &TaskStatus, _: &mut Step) {}
+//! }
+//!
+//! let mut worker = Harness::<Worker>::new(());
+//! worker.apply(|_, step| step.want("job", Demand::new(Needs::new(1.0, 128.0, 0.0))));
+//! let task = worker.offer("host1", "cpus:1;mem:128").remove(0);
+//! worker.update(&task.task_id, TaskState::Running);
+//! worker.fail_over();
+//! worker.apply(|_, step| step.cancel("job"));
+//! assert_eq!(worker.killed, [task.task_id]);
+//! ```
 
 use std::{collections::BTreeMap, iter::from_fn, mem::take, time::Duration};
 
@@ -44,7 +70,6 @@ pub struct Harness<F: Framework> {
     /// The offers that were declined.
     pub declined: Vec<Offer>,
     /// The requests that have been sent and not [answered](Self::fetched), by key.
-    #[doc(hidden)]
     pub fetches: BTreeMap<String, Fetch>,
     /// The tasks whose state the framework has asked for.
     #[doc(hidden)]
@@ -120,8 +145,9 @@ impl<F: Framework> Harness<F> {
         (status, serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into()))
     }
 
-    /// Posts the bodies for 0, 1, … as a [member](Approver::of_member) until one is refused. Returns its number and the refusal.
-    #[doc(hidden)]
+    /// Sends the requests for 0, 1, … until one is refused, to test a limit. Returns its number and the body of the refusal.
+    ///
+    /// The caller is the user `member`, who belongs to the role with that name and may run tasks as `www`.
     pub fn post_until_refused(&mut self, member: &str, mut request: impl FnMut(usize) -> Request) -> (usize, String) {
         let approver = Approver::of_member(member);
         let responses = (0..).map(|number| (number, self.request(&request(number), &approver)));
@@ -174,8 +200,7 @@ impl<F: Framework> Harness<F> {
         self.commit();
     }
 
-    /// Answers a request of the framework.
-    #[doc(hidden)]
+    /// Delivers the result of one of the framework's [HTTP requests](Step::fetch).
     pub fn fetched(&mut self, key: &str, result: Result<Fetched, String>) {
         self.fetches.remove(key).expect("the request was sent");
         self.instance.on_fetched(key, result);

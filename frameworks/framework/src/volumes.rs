@@ -18,6 +18,26 @@
 //!
 //! # Assumptions
 //! Owner ids are never reused, and no other framework in the role uses or destroys labelled reservations.
+//!
+//! # Example
+//! ```
+//! use mesos_framework::volumes::{LabelKeys, NewVolume};
+//! use mesos_protocol::{offer::Offer, resources::Resources, roles::Role};
+//! # use mesos_protocol::ids::{AgentId, FrameworkId, OfferId};
+//!
+//! const KEYS: LabelKeys = LabelKeys::new("db_framework_id", "db_owner");
+//!
+//! let resources: Resources = "cpus:1;mem:128".parse().unwrap();
+//! let disk: Resources = "disk:100".parse().unwrap();
+//! # let offered: Resources = "cpus:1;mem:128;disk:100".parse().unwrap();
+//! # let offer = Offer::of(OfferId::new("o").unwrap(), FrameworkId::new("f").unwrap(), AgentId::new("a").unwrap(), offered);
+//! # let offer = Offer { role: Role::new("db").unwrap(), ..offer };
+//! let volume = NewVolume::new("db-0-data", "data", disk.iter().next().unwrap().clone());
+//! let (ownership, reserved, _operations) = KEYS.reserve(&offer, "db-0", None, &resources, vec![volume]).unwrap();
+//!
+//! // A later offer has the reserved resources.
+//! assert!(ownership.matches(&KEYS.offered(&reserved)["db-0"]));
+//! ```
 
 mod claims;
 #[doc(hidden)]

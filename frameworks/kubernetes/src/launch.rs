@@ -148,7 +148,7 @@ impl Launch<'_> {
             containers,
             failure: None,
         };
-        Ok((TaskGroup { executor: self.executor(executor_id), tasks }, record))
+        Ok((TaskGroup::new(self.executor(executor_id), tasks), record))
     }
 
     fn hostname(&self) -> String {

@@ -56,7 +56,7 @@ impl Rig {
     /// Answers a request of this kind, and returns its body.
     fn answer(&mut self, kind: &str, response: &Value) -> Option<Value> {
         let (key, fetch) = self.0.fetches.clone().into_iter().find(|(key, _)| key.starts_with(kind))?;
-        self.0.fetched(&key, Ok(Fetched { status: 200, body: response.to_string(), ..Fetched::default() }));
+        self.0.fetched(&key, Ok(Fetched::new(200, response.to_string())));
         Some(fetch.body.unwrap_or_default())
     }
 

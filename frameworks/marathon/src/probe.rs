@@ -112,7 +112,7 @@ async fn run(Probe { host, port, scheme, path, timeout, .. }: &Probe) -> ProbeRe
     fetch.timeout = timeout.saturating_mul(2);
     fetch.max_bytes = MAX_BODY_BYTES;
     fetch.is_insecure = true;
-    let Fetched { status, content_type, body } = fetch.send().await?;
+    let Fetched { status, content_type, body, .. } = fetch.send().await?;
     Ok(ProbeResponse { status, content_type, body })
 }
 

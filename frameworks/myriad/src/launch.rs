@@ -111,5 +111,5 @@ pub(crate) fn placeholder_group(
 fn group(executor: ExecutorInfo, task: TaskDraft, needs: Needs, placement: &Placement) -> TaskGroup {
     let task =
         task.label(TaskLabel::Drain.key(), COOPERATIVE).on(placement.member().agent.clone(), placement.task_id.clone());
-    TaskGroup { executor, tasks: vec![(task, needs)] }
+    TaskGroup::new(executor, vec![(task, needs)])
 }

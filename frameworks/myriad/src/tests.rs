@@ -27,7 +27,7 @@ fn flex(myriad: &mut Harness<Myriad>, action: &str, instances: u32, constraints:
 }
 
 fn respond(myriad: &mut Harness<Myriad>, key: &str, body: Value) {
-    myriad.fetched(key, Ok(Fetched { status: 200, body: body.to_string(), ..Fetched::default() }));
+    myriad.fetched(key, Ok(Fetched::new(200, body.to_string())));
 }
 
 /// One round, in which an application waits for a master of this size.

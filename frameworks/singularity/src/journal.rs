@@ -59,8 +59,7 @@ pub(crate) struct Journal {
 
 impl Journal {
     pub(crate) fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Journal, LoadError> {
-        let retention =
-            |per_owner, mebibytes: usize| Retention { per_owner, bytes: mebibytes << 20, age: config.history_age };
+        let retention = |per_owner, mebibytes: usize| Retention::new(per_owner, mebibytes << 20, config.history_age);
         Ok(Journal {
             tasks: History::load(stored, storage::TASK_HISTORY, retention(1000, 8))?,
             deploys: History::load(stored, storage::DEPLOY_HISTORY, retention(100, 4))?,
@@ -126,8 +125,8 @@ impl Journal {
         let subject = format!("[Singularity] {subject}");
         for to in entry.record.definition.owners.iter().flat_map(|owner| notify::recipients(owner)) {
             let (mailer, parts) = (mailer.clone(), (to.clone(), subject.clone(), text.clone()));
-            let send = Arc::new(move || mailer.send(&parts.0, parts.1.clone(), parts.2.clone()));
-            let delivery = Delivery { subject: subject.clone(), to, role: entry.record.scope.role.clone(), send };
+            let send = move || mailer.send(&parts.0, parts.1.clone(), parts.2.clone());
+            let delivery = Delivery::new(subject.clone(), to, entry.record.scope.role.clone(), send);
             let notifier = notifier.clone();
             step.after_commit(move || delivery.queue(&notifier));
         }

@@ -102,7 +102,7 @@ impl Rig {
     }
 
     fn respond(&mut self, key: &str, status: u16, body: Value) {
-        self.0.fetched(key, Ok(Fetched { status, body: body.to_string(), ..Fetched::default() }));
+        self.0.fetched(key, Ok(Fetched::new(status, body.to_string())));
     }
 }
 

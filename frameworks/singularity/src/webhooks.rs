@@ -17,7 +17,7 @@ use crate::{
 /// The prefix of the keys of timers and HTTP requests. The webhook's id follows.
 pub(crate) const KEY: &str = "webhook:";
 const MAX_WEBHOOKS: usize = 32;
-const RETENTION: Retention = Retention { per_owner: 1000, bytes: 4 << 20, age: mins(7 * 24 * 60) };
+const RETENTION: Retention = Retention::new(1000, 4 << 20, mins(7 * 24 * 60));
 
 names!(WebhookType { Request, Deploy, Task });
 

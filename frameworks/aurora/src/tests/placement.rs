@@ -163,7 +163,7 @@ fn coordinator_releases_each_task() {
     let group = key("web").group();
     let answer = |rig: &mut Rig, instance: u32, body: &str| {
         assert_eq!(rig.harness.fetches[&group].url, format!("http://127.0.0.1/check?task=www/prod/web/{instance}"));
-        rig.harness.fetched(&group, Ok(Fetched { status: 200, body: body.into(), ..Fetched::default() }));
+        rig.harness.fetched(&group, Ok(Fetched::new(200, body)));
     };
     answer(&mut rig, 0, r#"{"drain": true}"#);
     answer(&mut rig, 1, r#"{"ok": true}"#);

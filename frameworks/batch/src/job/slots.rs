@@ -339,7 +339,8 @@ impl Job {
         self.progress.set(position, Cell { status: if timed_out { Status::TimedOut } else { Status::Failed }, ..cell });
         tail.truncate(tail.floor_char_boundary(MAX_TAIL_BYTES));
         // Output is also in the sandbox, so it is the first thing to give up when the store fills.
-        let has_capacity = self.tails.len() < MAX_TAILS && !tail.is_empty() && step.capacity(tail.len()).is_plentiful();
+        let has_capacity =
+            self.tails.len() < MAX_TAILS && !tail.is_empty() && storage::capacity(tail.len(), step).is_plentiful();
         if has_capacity && step.try_put(item_key(storage::TAIL, self.id, position), &tail).is_ok() {
             self.tails.insert(position, tail);
         }

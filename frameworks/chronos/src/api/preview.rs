@@ -41,12 +41,9 @@ pub(super) fn of(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Result<Preview, E
     };
     new.redefine(definition, schedule, now);
 
-    let mut preview = Preview {
-        version: old.map(version),
-        warnings: unknown_members(&document).iter().map(ToString::to_string).collect(),
-        rollouts: vec![Rollout::new(&name, new.definition.demand(&jobs.config))],
-        ..Preview::default()
-    };
+    let mut preview = Preview::new(old.map(version));
+    preview.warnings = unknown_members(&document).iter().map(ToString::to_string).collect();
+    preview.rollouts.push(Rollout::new(&name, new.definition.demand(&jobs.config)));
     preview.compare(&name, json!(old.map(|old| &old.definition)), json!(new.definition));
     let verb = if old.is_some() { "replace" } else { "add" };
     preview.steps.push(format!("{verb} {name}, which {}", next_run(&new, now)));

@@ -13,6 +13,7 @@ use super::{Fetch, Opened, builder, root_cause};
 
 /// Takes requests whose `url` is only a path with a query. Simulated tests implement it in memory.
 pub trait Service: Debug + Send + Sync {
+    /// Sends a request, and returns once the head of the response has arrived.
     fn open(&self, fetch: Fetch) -> BoxFuture<'_, Result<Opened, String>>;
 }
 

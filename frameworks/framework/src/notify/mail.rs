@@ -19,6 +19,7 @@ use reqwest::Url;
 
 use super::{Failure, TIMEOUT};
 
+/// An SMTP client, made by [`MailFlags::mailer`](super::MailFlags::mailer).
 pub struct Mailer {
     host: String,
     port: u16,
@@ -66,7 +67,7 @@ impl Mailer {
         Ok(Mailer { host, port, from, login, greeting: greeting(hostname), encryption, tls })
     }
 
-    /// Blocks until the server has answered.
+    /// Sends plain text. It blocks until the server has replied, so call it in a [`Delivery`](super::Delivery).
     pub fn send(&self, to: &str, subject: String, text: String) -> Result<(), Failure> {
         let headers = Message::builder().from(self.from.clone()).to(to.parse()?).subject(subject).message_id(None);
         let mail = headers.header(ContentType::TEXT_PLAIN).body(text)?;

@@ -10,8 +10,9 @@ use mesos_protocol::{
 
 use super::Placement;
 
-/// What [`on_placed_group`](crate::Framework::on_placed_group) returns.
+/// Tasks that start together under one executor. [`on_placed_group`](crate::Framework::on_placed_group) returns it.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct TaskGroup {
     /// The library makes it a default executor, and gives it the resources that the tasks leave, including the ports.
     /// To add tasks to a running executor, repeat [its resources](Self::executor_resources), and leave none.
@@ -21,6 +22,11 @@ pub struct TaskGroup {
 }
 
 impl TaskGroup {
+    /// Each task needs its own id, such as one from [`Step::new_id`](crate::Step::new_id), and the placement's agent.
+    pub fn new(executor: ExecutorInfo, tasks: Vec<(TaskInfo, Needs)>) -> TaskGroup {
+        TaskGroup { executor, tasks }
+    }
+
     /// The resources that a new executor gets from a placement, with their reservations.
     pub fn executor_resources(&self, placement: &Placement) -> Resources {
         let mut available = Available::from(placement.resources.clone());

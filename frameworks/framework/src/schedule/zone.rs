@@ -34,7 +34,7 @@ const SHORT_IDS: [(&str, &str); 28] = [
     ("VST", "Asia/Ho_Chi_Minh"),
 ];
 
-/// A name such as `Europe/Berlin`, `PST` or `GMT+8`.
+/// The time zone with a name such as `Europe/Berlin`, `PST` or `GMT+8`.
 pub fn parse(name: &str) -> Option<TimeZone> {
     if let Some(offset) = name.strip_prefix("GMT").and_then(offset) {
         return Some(TimeZone::fixed(offset));

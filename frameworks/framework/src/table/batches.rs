@@ -15,7 +15,6 @@ pub fn put(key: impl Into<String>, value: &impl Serialize) -> Write {
 }
 
 /// The bytes of the value that [`put`] stores.
-#[doc(hidden)]
 pub fn size(value: &impl Serialize) -> usize {
     encode(value).len()
 }

@@ -2,6 +2,14 @@
 //!
 //! A request waits for its reservation to be offered. If it expires first, the reservation becomes unknown and is kept.
 //! `now` is always the time since the Unix epoch.
+//!
+//! # Example
+//! ```
+//! use mesos_framework::{prelude::secs, volumes::requests};
+//!
+//! let write = requests::record("db-0", secs(1_767_225_600));
+//! assert_eq!(write.key, "destroy/db-0");
+//! ```
 
 use std::time::Duration;
 

@@ -26,11 +26,8 @@ impl Call {
         let file = self.body()?;
         let catalog = &self.state.catalog;
         let id = input::read_id(FileKind::of(&file).1, &Id::root()).ok();
-        let mut preview = Preview {
-            version: id.and_then(|id| catalog.get(&id)).map(|current| current.version.to_string()),
-            warnings: unknown_members(&file).iter().map(ToString::to_string).collect(),
-            ..Preview::default()
-        };
+        let mut preview = Preview::new(id.and_then(|id| catalog.get(&id)).map(|current| current.version.to_string()));
+        preview.warnings = unknown_members(&file).iter().map(ToString::to_string).collect();
         let plan = self.change_with(false, true, move |catalog, rights| edits(catalog, rights, &file)).await?;
         for new in &plan.changed {
             let old = catalog.get(&new.id).map(|old| &**old);

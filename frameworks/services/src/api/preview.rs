@@ -10,7 +10,8 @@ use crate::{
 
 pub(super) fn of(stack: &Deployment, next: &Revision, set: &Options, steps: Vec<String>) -> Preview {
     let current = stack.revisions.get(&stack.state.revision);
-    let mut preview = Preview { version: current.map(|_| stack.state.revision.to_string()), steps, ..Preview::default() };
+    let mut preview = Preview::new(current.map(|_| stack.state.revision.to_string()));
+    preview.steps = steps;
     if let Some(current) = current {
         preview.compare_text(stack.name(), &current.record.source, &next.record.source);
     }
