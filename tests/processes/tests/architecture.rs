@@ -55,7 +55,10 @@ const EDGES: &[(&str, &[&str])] = &[
         "frameworks/services",
         &["frameworks/framework", "frameworks/driver", "executors", "slave/fetcher", "protocol", "libprocess"],
     ),
-    ("frameworks/kubernetes", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
+    (
+        "frameworks/kubernetes",
+        &["frameworks/framework", "frameworks/daemon", "frameworks/driver", "executors", "protocol", "libprocess"],
+    ),
     ("frameworks/singularity", &["frameworks/framework", "frameworks/driver", "protocol", "libprocess"]),
     ("frameworks/aurora", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
     ("frameworks/myriad", &["frameworks/framework", "frameworks/driver", "protocol", "libprocess"]),
@@ -277,6 +280,83 @@ fn frameworks_and_cli_use_plain_statements() {
         }
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+/// The texts of the Rust files below a folder, by path.
+fn sources(folder: &str) -> BTreeMap<String, String> {
+    let files = source::files(&workspace::root().join(folder)).unwrap();
+    files.iter().map(|file| (file.display().to_string(), fs::read_to_string(file).unwrap())).collect()
+}
+
+fn words(text: &str) -> Vec<&str> {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()).collect()
+}
+
+/// The name that a line gives to an item, or the types that it re-exports.
+fn declared_names(line: &str) -> Vec<&str> {
+    let words = words(line);
+    if line.starts_with("pub use ") {
+        return words.into_iter().filter(|word| word.starts_with(char::is_uppercase)).collect();
+    }
+    let is_keyword = |word: &str| ["fn", "struct", "enum", "trait", "type", "mod", "const"].contains(&word);
+    match words.windows(2).find(|pair| is_keyword(pair[0]) && !is_keyword(pair[1])) {
+        Some(pair) => vec![pair[1]],
+        None => Vec::new(),
+    }
+}
+
+/// The names that the framework library marks `#[doc(hidden)]`, and those of its other `pub` items.
+fn hidden_and_other_names() -> (BTreeSet<String>, BTreeSet<String>) {
+    let mut hidden = BTreeSet::new();
+    let mut others = BTreeSet::new();
+    for text in sources("frameworks/framework/src").values() {
+        let mut is_hidden = false;
+        for line in text.lines().map(str::trim) {
+            if line == "#[doc(hidden)]" {
+                is_hidden = true;
+            } else if !line.starts_with("#[") && !line.starts_with("//") {
+                let names = declared_names(line).into_iter().map(str::to_owned);
+                if is_hidden {
+                    hidden.extend(names);
+                } else if line.starts_with("pub ") {
+                    others.extend(names);
+                }
+                is_hidden = false;
+            }
+        }
+    }
+    (hidden, others)
+}
+
+/// Chronos and batch show that the library's public API is enough for a framework.
+///
+/// The test compares names, so it misses fields, and methods that share their name with another function.
+#[test]
+fn chronos_and_batch_use_no_hidden_items() {
+    let (hidden, others) = hidden_and_other_names();
+    assert!(hidden.contains("daemon") && others.contains("want"), "{hidden:?}");
+    let mut wrong = BTreeSet::new();
+    for folder in ["frameworks/chronos", "frameworks/batch"] {
+        let sources = sources(folder);
+        let is_own = |name: &str| sources.values().any(|text| text.contains(&format!("fn {name}(")));
+        let methods = Vec::from_iter(hidden.difference(&others).filter(|name| !is_own(name.as_str())));
+        for (path, text) in &sources {
+            for rest in text.split("mesos_framework::").skip(1) {
+                let imported = rest.split([';', '(', '`']).next().unwrap_or_default();
+                for name in words(imported) {
+                    if hidden.contains(name) {
+                        wrong.insert(format!("{path}: {name}"));
+                    }
+                }
+            }
+            for name in &methods {
+                if text.contains(&format!(".{name}(")) || text.contains(&format!("::{name}(")) {
+                    wrong.insert(format!("{path}: {name}"));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "mesos-framework hides these items; publish them, or use others: {wrong:#?}");
 }
 
 /// The packages that a build compiles, each with its version and features.
