@@ -45,7 +45,6 @@ pub mod maintenance;
 pub mod notify;
 pub mod offers;
 pub mod preview;
-#[allow(clippy::needless_for_each)]
 pub mod replicas;
 #[doc(hidden)]
 pub mod sandbox;

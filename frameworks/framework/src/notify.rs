@@ -33,7 +33,7 @@ use std::{error::Error, fmt, io, sync::Arc, time::Duration};
 
 use clap::Args;
 use lettre::message::Mailbox;
-use libprocess::os::blocking;
+use libprocess::{Node, os::blocking};
 use mesos_driver::{
     Backoff,
     access::{Slot, Slots},

@@ -1,5 +1,58 @@
 //! Keeps a number of instances running: placement, back-off, rolling updates, stable homes, and moving off drained agents.
 //!
+//! # The states of a replica
+//! A replica has a *membership*, a *stage*, and up to two tasks. It is *ready* while it is not `Outside` and one of its tasks
+//! is `Up`. It begins `Outside` and `Starting`.
+//!
+//! ```text
+//! Membership
+//!                    joined                told to leave
+//!        Outside ─────────────▶ Joined ───────────────────▶ Leaving
+//!           ▲                                                  │
+//!           └─────────────── left, or wanted again ────────────┘
+//!
+//! Stage
+//!                    watched               entered the batch
+//!       Starting ─────────────▶ Steady ─────────────────────────▶ Updating
+//!          │  ▲                   ▲                                │ ▲  │
+//!          │  │                   └─ watched, or update abandoned ─┘ │  │
+//!          └──│───────────────── entered the batch ──────────────────┘  │
+//!             └──────────────── update abandoned, if it is new ─────────┘
+//!
+//! Task
+//!              command runs            passes its checks
+//!    Launched ─────────────▶ Unready ◀───────────────────▶ Up
+//!        │                      │        fails a check      │
+//!        └──────────────────────┴──── killed ───────────────┴──▶ Stopping
+//! ```
+//!
+//! - A replica *joins* when its task is launched, or with [`Policy::joins`] when the framework says so.
+//! - It has been *watched* once it has stayed ready for [`Policy::watch`], or for at most a second outside an update.
+//! - A task can end in any state. The replica keeps its membership and stage, and gets a new task after a back-off.
+//! - A replica that gives up its reservation is `Outside` and `Starting` again.
+//! - A surplus replica whose tasks have ended is deleted. If it has a volume, it is *parked* instead: it is `Starting`, and
+//!   `Outside` unless the whole group has stopped. One that is wanted again while `Leaving` counts as new too.
+//!
+//! # The states of a rollout
+//! ```text
+//!           new version              too many failures, or timeout
+//!     Idle ─────────────▶ Running ────────────────────────────────▶ Paused
+//!      ▲                   │   ▲                                     │  │
+//!      ├──── converged ────┘   └────── resumed, or new version ──────┘  │
+//!      └───────────────────────── converged ────────────────────────────┘
+//! ```
+//!
+//! # Strategies
+//! | Choice | Strategy | Selected by |
+//! |---|---|---|
+//! | Replacing a task | Surge: the new task starts, and the old one serves until the new one has been watched | The default |
+//! | | In place: the old task stops first | [`Policy::is_stateful`], or no [`Policy::surges`] |
+//! | Ending a batch | Rolling: each replica leaves the batch alone | The default |
+//! | | All at once: the replicas leave it together | [`Policy::switches_together`] |
+//! | Scaling down | At once | The default |
+//! | | One at a time, from the highest index | [`Policy::is_stateful`] |
+//! | | One at a time, and each leaves its group first | [`Policy::leaves`] |
+//!
 //! # Flow
 //! A framework whose descriptor has [`runs_replicas`](crate::Descriptor::runs_replicas) keeps one [`Replicas`] for each service.
 //! It passes on the callbacks whose owner [`group_of`] maps to that service, and the timer with the group's name. After any of
@@ -14,16 +67,68 @@
 //! - A replica with a volume runs only on that volume, which is destroyed only by [`Step::destroy_volume`].
 //! - A new leader continues where the last commit left off. Only back-off delays and timeouts start again.
 //!
+//! # Example
+//! ```
+//! use mesos_framework::{
+//!     prelude::*,
+//!     replicas::{Policy, Replicas, Target},
+//!     testing::Harness,
+//! };
+//!
+//! struct Web(Replicas);
+//!
+//! impl Framework for Web {
+//!     type Config = ();
+//!     const DESCRIPTOR: Descriptor = Descriptor::new("web", "Keeps two servers running", 7000).runs_replicas();
+//!
+//!     fn load(_: &(), stored: &Snapshot, step: &mut Step) -> Result<Web, LoadError> {
+//!         Replicas::load("web", stored, step).map(Web)
+//!     }
+//!
+//!     fn on_request(&mut self, call: &Call<'_>, _: &mut Step) -> Result<Response, ApiError> {
+//!         Err(call.no_route())
+//!     }
+//!
+//!     fn on_placed(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft> {
+//!         let task = TaskDraft::new(CommandInfo::shell("./serve"));
+//!         self.0.on_placed(placement, step, |_, _, _, _| Ok((task, String::new())))
+//!     }
+//!
+//!     fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
+//!         self.0.on_task(task, outcome, status, step);
+//!     }
+//!
+//!     fn before_commit(&mut self, step: &mut Step) {
+//!         let demand = |_version| Demand::new(Needs::new(1.0, 0.0, 0.0));
+//!         self.0.advance(&Target::new(1, 2, &Policy::default(), &demand), step);
+//!     }
+//! }
+//!
+//! let mut harness = Harness::<Web>::new(());
+//! let tasks = harness.offer("agent", "cpus:8");
+//! assert_eq!(tasks.len(), 2);
+//!
+//! harness.update(&tasks[0].task_id, TaskState::Failed);
+//! harness.advance(secs(2));
+//! assert_eq!(harness.offer("agent", "cpus:7").len(), 1);
+//! ```
+//!
 //! # Cost
 //! One call of `advance` visits each replica of its group.
 
 mod autoscale;
+mod homes;
 mod launches;
 mod membership;
-mod order;
+mod plan;
 mod policy;
 mod replica;
 mod rollout;
+mod run;
+mod site;
+#[cfg(test)]
+mod tests;
+mod update;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,12 +139,18 @@ use std::{
 use libprocess::time::secs;
 use mesos_protocol::status::TaskStatus;
 
-use self::rollout::Rollout;
 pub use self::{
     autoscale::Autoscaler,
-    order::Order,
     policy::{Policy, Target},
-    replica::{Home, Replica, Run, Site},
+    replica::Replica,
+    run::Run,
+    site::{Home, Site},
+    update::Order,
+};
+use self::{
+    plan::Plan,
+    replica::VolumeFate,
+    rollout::{Record, Rollout},
 };
 use crate::{
     Step,
@@ -66,6 +177,39 @@ pub fn index_of(owner: &str) -> Option<u32> {
     owner.rsplit_once('/')?.1.parse().ok()
 }
 
+/// The earliest time at which `advance` has something to do.
+#[derive(Default)]
+struct Alarm(Option<Duration>);
+
+impl Alarm {
+    fn set(&mut self, time: Duration) {
+        self.0 = Some(self.0.map_or(time, |earlier| earlier.min(time)));
+    }
+
+    /// Returns whether `time` has come. If not, it sets the alarm for then.
+    fn check(&mut self, time: Duration, step: &Step) -> bool {
+        if time > step.now {
+            self.set(time);
+        }
+        time <= step.now
+    }
+}
+
+/// The numbers of replicas in service that are not known to be ready.
+#[derive(Default)]
+struct Unavailable {
+    /// Those that have been ready.
+    established: u32,
+    /// Those that have not been ready since they entered service.
+    new: u32,
+}
+
+impl Unavailable {
+    fn total(&self) -> u32 {
+        self.established + self.new
+    }
+}
+
 /// The replicas of one service, by index. Those beyond the target's count are leaving, or keep a volume.
 pub struct Replicas {
     group: String,
@@ -75,8 +219,7 @@ pub struct Replicas {
     count: u32,
     /// The replicas whose records have to be written.
     edited: BTreeSet<u32>,
-    /// The earliest time at which `advance` has something to do.
-    wake_at: Option<Duration>,
+    alarm: Alarm,
     /// A replica is to be stopped as far as `max_unavailable` allows.
     is_disrupting: bool,
     awaits_switch: bool,
@@ -87,14 +230,13 @@ pub struct Replicas {
 impl Replicas {
     /// A group without replicas. Its name must not contain `/`.
     pub fn new(group: &str) -> Replicas {
-        let (replicas, edited) = (BTreeMap::new(), BTreeSet::new());
         Replicas {
             group: group.to_owned(),
-            replicas,
+            replicas: BTreeMap::new(),
             rollout: Rollout::default(),
             count: 0,
-            edited,
-            wake_at: None,
+            edited: BTreeSet::new(),
+            alarm: Alarm::default(),
             is_disrupting: false,
             awaits_switch: false,
             needs_approval: false,
@@ -104,7 +246,7 @@ impl Replicas {
     /// Reads a group's stored replicas. Call [`review`](Self::review) before the first `advance`.
     pub fn load(group: &str, stored: &Snapshot, step: &mut Step) -> Result<Replicas, LoadError> {
         let mut loaded = Replicas::new(group);
-        loaded.rollout = stored.get(&format!("{ROLLOUT_PREFIX}{group}"))?.unwrap_or_default();
+        loaded.rollout = stored.get::<Record>(&format!("{ROLLOUT_PREFIX}{group}"))?.unwrap_or_default().into();
         let prefix = format!("{PREFIX}{group}/");
         for (index, mut replica) in stored.list::<Replica>(&prefix)? {
             let index = index.parse().map_err(|error| LoadError::new(format!("{prefix}{index}"), error))?;
@@ -142,13 +284,13 @@ impl Replicas {
 
     /// Whether any task is active.
     pub fn has_tasks(&self) -> bool {
-        self.replicas.values().any(|replica| replica.runs().next().is_some())
+        self.replicas.values().any(Replica::has_tasks)
     }
 
     /// Whether exactly the target's replicas run, and all are current and ready.
     pub fn has_converged(&self, target: &Target<'_>) -> bool {
         let is_done = |(index, replica): (&u32, &Replica)| {
-            let Some(version) = target.version_of(*index) else { return replica.runs().next().is_none() };
+            let Some(version) = target.version_of(*index) else { return !replica.has_tasks() };
             replica.is_current(version) && replica.is_ready() && replica.is_steady()
         };
         let exists = |index| target.version_of(index).is_none() || self.replicas.contains_key(&index);
@@ -157,21 +299,25 @@ impl Replicas {
 
     /// Works towards the target: queues launches, kills tasks, and sets the timer with the group's name.
     pub fn advance(&mut self, target: &Target<'_>, step: &mut Step) {
-        (self.count, self.wake_at, self.is_disrupting) = (target.count, None, false);
+        let plan = Plan::of(target);
+        self.count = target.count;
         self.needs_approval = target.policy.needs_approval;
-        self.begin_rollout(target, step);
-        self.add_replicas(target, step);
-        self.finish_watches(target, step);
-        self.remove_surplus(target, step);
-        self.leave_agents(target, step);
-        match &target.order {
-            Some(order) => self.update_in_order(target, order, step),
-            None => self.update(target, step),
-        }
-        self.queue_launches(target, step);
-        self.check_rollout(target, step);
+        self.alarm = Alarm::default();
+        self.is_disrupting = false;
+        self.awaits_switch = false;
+
+        self.begin_rollout(&plan, step);
+        self.add_replicas(&plan, step);
+        self.finish_watches(&plan, step);
+        // Departures and drains come before the update, so they have the first claim on `max_unavailable`.
+        self.remove_surplus(&plan, step);
+        self.leave_agents(&plan, step);
+        self.update(&plan, step);
+        self.give_up_missing_homes(step);
+        self.queue_launches(&plan, step);
+        self.check_rollout(&plan, step);
         self.save(step);
-        match self.wake_at {
+        match self.alarm.0 {
             Some(time) => step.wake_at(&self.group, time),
             None => step.cancel_timer(&self.group),
         }
@@ -181,23 +327,26 @@ impl Replicas {
     pub fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
         let Some(index) = index_of(&task.owner) else { return };
         let Some(replica) = self.replicas.get_mut(&index) else { return };
-        if !outcome.is_final() {
-            let run = replica.runs_mut().find(|run| run.task == task.id);
-            if run.is_some_and(|run| run.apply(status, step.now)) {
-                self.edited.insert(index);
+        if outcome.is_final() {
+            if let Some(version) = replica.on_task_ended(task, outcome, status, step) {
+                let message = replica.describe_failure(index);
+                self.count_failure(version, message, step);
             }
-        } else if let Some(version) = replica.end_task(task, outcome, status, step) {
-            let message = format!("instance {index} failed: {}", replica.message.as_deref().unwrap_or_default());
-            self.count_failure(version, message, step);
+            self.edited.insert(index);
+        } else if let Some(run) = replica.find_run(&task.id)
+            && run.on_status(status, step.now)
+        {
+            self.edited.insert(index);
         }
-        self.edited.extend(outcome.is_final().then_some(index));
         self.save(step);
     }
 
     /// Marks the tasks that have to be restarted although their version stays. The marks are not stored.
     pub fn review(&mut self, mut is_stale: impl FnMut(u32, &Run) -> bool) {
         for (index, replica) in &mut self.replicas {
-            replica.runs_mut().for_each(|run| run.is_stale = is_stale(*index, run));
+            for run in replica.runs_mut() {
+                run.is_stale = is_stale(*index, run);
+            }
         }
     }
 
@@ -216,20 +365,26 @@ impl Replicas {
 
     /// Records that a replica's task has just answered.
     pub fn confirm(&mut self, index: u32, step: &Step) {
-        self.replicas.get_mut(&index).into_iter().for_each(|replica| replica.confirmed_until = step.now + CONFIRMATION_TIME);
+        if let Some(replica) = self.replicas.get_mut(&index) {
+            replica.confirmed_until = step.now + CONFIRMATION_TIME;
+        }
     }
 
     /// Records that a task has passed the framework's own check. See [`Policy::needs_approval`].
     pub fn approve(&mut self, task: &Task, step: &mut Step) {
         let Some(replica) = index_of(&task.owner).and_then(|index| self.edit(index)) else { return };
-        replica.runs_mut().filter(|run| run.task == task.id).for_each(|run| run.approve(step.now));
+        if let Some(run) = replica.find_run(&task.id) {
+            run.on_approved(step.now);
+        }
         self.save(step);
     }
 
     /// Kills one of the group's tasks at once.
     pub fn stop(&mut self, task: &Task, step: &mut Step) {
         let Some(replica) = index_of(&task.owner).and_then(|index| self.replicas.get_mut(&index)) else { return };
-        replica.runs_mut().filter(|run| run.task == task.id).for_each(|run| run.stop(step));
+        if let Some(run) = replica.find_run(&task.id) {
+            run.stop(step);
+        }
     }
 
     /// Makes the next `advance` queue the waiting launches again, because their demand has changed.
@@ -244,15 +399,16 @@ impl Replicas {
     /// Kills a replica's task at once. It starts again without back-off.
     pub fn restart(&mut self, index: u32, step: &mut Step) {
         if let Some(replica) = self.replicas.get_mut(&index) {
-            replica.backoff.reset();
-            replica.run.iter_mut().for_each(|run| run.stop(step));
+            replica.restart(step);
         }
     }
 
     /// Deletes the records of a group without tasks. Its reservations become unknown, unless `destroys_data`.
     pub fn remove(mut self, destroys_data: bool, step: &mut Step) {
         for index in Vec::from_iter(self.replicas.keys().copied()) {
-            self.edit(index).into_iter().for_each(|replica| replica.give_up_home(destroys_data, step));
+            if let Some(replica) = self.edit(index) {
+                replica.give_up_home(VolumeFate::of_request(destroys_data), step);
+            }
             self.delete(index, step);
         }
         self.save(step);
@@ -282,19 +438,19 @@ impl Replicas {
         }
     }
 
-    /// Whether `time` has come. If not, `advance` is due then.
-    fn is_due(wake_at: &mut Option<Duration>, time: Duration, step: &Step) -> bool {
-        if time > step.now {
-            *wake_at = Some(wake_at.map_or(time, |earlier| earlier.min(time)));
+    fn unavailable(&self, plan: &Plan<'_>, step: &Step) -> Unavailable {
+        let mut unavailable = Unavailable::default();
+        for (_, replica) in self.replicas.range(..self.count) {
+            let is_confirmed = !plan.target.policy.confirms || step.now < replica.confirmed_until;
+            if replica.is_ready() && is_confirmed {
+                continue;
+            }
+            if replica.stage().is_new() {
+                unavailable.new += 1;
+            } else {
+                unavailable.established += 1;
+            }
         }
-        time <= step.now
-    }
-
-    /// The number of replicas in service that are not known to be ready, without or with those that never were.
-    fn unavailable(&self, counts_new: bool, policy: &Policy, step: &Step) -> u32 {
-        let is_available =
-            |replica: &Replica| replica.is_ready() && (!policy.confirms || step.now < replica.confirmed_until);
-        let is_down = |replica: &&Replica| !is_available(replica) && (counts_new || !replica.is_new);
-        self.replicas.range(..self.count).map(|(_, replica)| replica).filter(is_down).count() as u32
+        unavailable
     }
 }

@@ -74,6 +74,9 @@ pub struct Harness<F: Framework> {
     /// The tasks whose state the framework has asked for.
     #[doc(hidden)]
     pub reconciled: Vec<TaskId>,
+    /// The answers to offers, with their operations.
+    #[cfg(test)]
+    pub(crate) replies: Vec<crate::offers::Reply>,
     instance: Instance<F>,
     config: F::Config,
     stored: Snapshot,
@@ -97,6 +100,8 @@ impl<F: Framework> Harness<F> {
             declined: Vec::new(),
             fetches: BTreeMap::new(),
             reconciled: Vec::new(),
+            #[cfg(test)]
+            replies: Vec::new(),
             instance: Instance::load(settings, &config, &stored, START, 0)?,
             config,
             stored,
@@ -220,6 +225,8 @@ impl<F: Framework> Harness<F> {
 
     fn commit(&mut self) {
         for reply in self.instance.prepare_commit(self.sequence) {
+            #[cfg(test)]
+            self.replies.push(reply.clone());
             if reply.tasks.is_empty() && reply.operations.is_empty() {
                 self.declined.extend(reply.offers);
             }

@@ -172,7 +172,7 @@ impl Myriad {
         policy.surges = false;
         policy.needs_approval = self.flags.resource_manager.is_some();
         // Decommissioning protects the applications, so any number may stop together.
-        policy.max_unavailable = u32::MAX;
+        policy.max_unavailable = Policy::UNLIMITED;
         policy.batch = MAX_NODES;
 
         // Each node has its own size and constraints, so its index is also its version.

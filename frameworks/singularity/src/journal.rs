@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::{
     Config,
     entry::{DeployState, Entry, Marker, Scope, TaskRecord},
-    model::{Deploy, Request, now},
+    model::{Deploy, now},
     storage, views,
     webhooks::{WebhookType, Webhooks},
 };

@@ -267,9 +267,6 @@ fn frameworks_and_cli_use_plain_statements() {
     let mut wrong = Vec::new();
     for file in files {
         let path = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
-        if path == "frameworks/framework/src/replicas.rs" || path.starts_with("frameworks/framework/src/replicas/") {
-            continue;
-        }
         let text = fs::read_to_string(&file).unwrap();
         let lines = Vec::from_iter(text.lines().map(str::trim));
         for (index, line) in lines.iter().enumerate() {

@@ -68,6 +68,7 @@ impl fmt::Debug for AgentOffers {
 }
 
 /// The answer to the offers of one agent. Without operations and tasks, they are declined.
+#[cfg_attr(test, derive(Clone))]
 pub(crate) struct Reply {
     pub(crate) offers: Vec<Offer>,
     /// They precede the launch.

@@ -150,7 +150,7 @@ impl Default for Policy {
 }
 
 impl Policy {
-    pub(super) fn replaces_in_place(&self) -> bool {
-        self.is_stateful || !self.surges
-    }
+    /// Turns off the limit of [`batch`](Self::batch), [`max_unavailable`](Self::max_unavailable) or
+    /// [`max_failures`](Self::max_failures).
+    pub const UNLIMITED: u32 = u32::MAX;
 }

@@ -1,21 +1,16 @@
-//! The stored record of one replica.
+//! The stored record of one replica, its states, and the transitions between them.
 
 use std::time::Duration;
 
 use libprocess::time::{mins, secs};
-use mesos_driver::{Backoff, placement::Location};
+use mesos_driver::Backoff;
 use mesos_protocol::{
-    checks::CheckStatus,
-    ids::{AgentId, TaskId},
-    offer::Offer,
-    resources::{Name, Resources},
-    roles::Role,
-    status::{Reason, TaskState, TaskStatus},
-    task::TaskInfo,
+    ids::TaskId,
+    status::{Reason, TaskStatus},
 };
 use serde::{Deserialize, Serialize};
 
-use super::launches::Queued;
+use super::{Home, Run, Site, launches::Queued, run::RunState};
 use crate::{
     Step,
     tasks::{Outcome, Task},
@@ -24,140 +19,33 @@ use crate::{
 /// A volume that was never offered probably does not exist, so the record of its release expires soon unless it appears.
 const UNCONFIRMED_RELEASE_TIME: Duration = mins(24 * 60);
 
-/// Where a replica is.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Site {
-    /// The agent's id.
-    pub agent: AgentId,
-    /// The agent's host name and attributes.
-    pub location: Location,
-    /// The agent's IP address, or else its host name.
-    pub host: String,
-    /// The host ports, in the order of the demand.
-    pub ports: Vec<u16>,
+/// Whether the other replicas count this one as their peer. The [module's documentation](super) has the diagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Membership {
+    /// It has not joined yet, or has left.
+    Outside,
+    Joined,
+    /// It has been told to leave, and is a member until it has left.
+    Leaving,
 }
 
-impl Site {
-    pub(crate) fn of(offer: &Offer, ports: Vec<u16>) -> Site {
-        Site::new(offer.agent_id.clone(), Location::of(offer), offer.address.as_deref(), ports)
-    }
-
-    /// Stands for a site that the stored state has lost. Nothing answers at its address.
-    pub(super) fn unknown(ports: usize) -> Site {
-        let agent = AgentId::new("unknown").expect("the id is valid");
-        Site { agent, location: Location::of_host("unknown"), host: "0.0.0.0".to_owned(), ports: vec![1; ports] }
-    }
-
-    /// `address` is the agent's, as `host:port`.
-    pub(crate) fn new(agent: AgentId, location: Location, address: Option<&str>, ports: Vec<u16>) -> Site {
-        let host = address.and_then(|address| address.rsplit_once(':')).map_or(location.hostname(), |(host, _)| host);
-        Site { agent, host: host.trim_matches(['[', ']']).to_owned(), location, ports }
-    }
+/// Whether a replica has to be watched. The [module's documentation](super) has the diagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// It has not been ready since it entered service.
+    Starting,
+    /// It has been watched. It stays in this stage when its task fails and is launched again.
+    Steady,
+    /// It belongs to the current batch of an update, or is moving off an agent.
+    Updating {
+        /// It was `Starting` when it entered the batch.
+        is_new: bool,
+    },
 }
 
-/// The reservation of a stateful replica.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Home {
-    /// `GROUP.INDEX.UNIQUE`, which is also the volume's persistence id.
-    pub id: String,
-    /// Where it was last offered.
-    pub site: Site,
-    /// The role that it is reserved for.
-    pub role: Role,
-    /// The size of its volume, in MiB.
-    pub volume: Option<f64>,
-    /// It has been offered, so it is known to exist.
-    pub(super) is_confirmed: bool,
-}
-
-impl Home {
-    pub(crate) fn new(id: String, site: Site, role: Role, volume: &Resources) -> Home {
-        Home { id, site, role, volume: volume.scalar(&Name::DISK).map(|size| size.as_f64()), is_confirmed: false }
-    }
-}
-
-/// An active task of a replica.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Run {
-    /// The task's id.
-    pub task: TaskId,
-    /// The version that it was launched from.
-    pub version: u64,
-    /// Whatever the framework needs to tell whether the task is [stale](super::Replicas::review).
-    pub configuration: String,
-    /// Where it runs.
-    pub site: Site,
-    /// Its command has started.
-    pub is_running: bool,
-    is_healthy: bool,
-    pub(super) passes_check: bool,
-    /// Since when it has been running, healthy and passing its check.
-    pub(super) up_since: Option<Duration>,
-    pub(super) has_been_up: bool,
-    /// It has been killed.
-    #[serde(skip)]
-    pub is_stopping: bool,
-    #[serde(skip)]
-    pub(super) is_stale: bool,
-}
-
-impl Run {
-    pub(super) fn new(info: &TaskInfo, version: u64, configuration: String, site: Site) -> Run {
-        Run {
-            task: info.task_id.clone(),
-            version,
-            configuration,
-            site,
-            is_running: false,
-            is_healthy: info.health_check.is_none(),
-            passes_check: info.check.is_none(),
-            up_since: None,
-            has_been_up: false,
-            is_stopping: false,
-            is_stale: false,
-        }
-    }
-
-    /// Whether it runs, passes its checks and has not been killed.
-    pub fn is_up(&self) -> bool {
-        self.up_since.is_some() && !self.is_stopping
-    }
-
-    pub(super) fn stop(&mut self, step: &mut Step) {
-        if !self.is_stopping {
-            self.is_stopping = true;
-            step.kill(&self.task);
-        }
-    }
-
-    /// Returns whether anything has changed. An update without the results of checks leaves those as they are.
-    pub(super) fn apply(&mut self, status: &TaskStatus, now: Duration) -> bool {
-        let before = (self.is_running, self.is_healthy, self.passes_check);
-        // The master's answer to a reconciliation can overtake an update that says STARTING.
-        self.is_running = status.state == TaskState::Running || (self.is_running && status.state != TaskState::Killing);
-        self.is_healthy = status.healthy.unwrap_or(self.is_healthy);
-        if let Some(result) = &status.check_status {
-            self.passes_check = matches!(
-                result,
-                CheckStatus::Command(Some(0)) | CheckStatus::Http(Some(200..400)) | CheckStatus::Tcp(Some(true))
-            );
-        }
-        self.note_whether_up(now);
-        before != (self.is_running, self.is_healthy, self.passes_check)
-    }
-
-    pub(super) fn approve(&mut self, now: Duration) {
-        self.passes_check = true;
-        self.note_whether_up(now);
-    }
-
-    fn note_whether_up(&mut self, now: Duration) {
-        let is_up = self.is_running && self.is_healthy && self.passes_check;
-        self.up_since = self.up_since.or(Some(now)).filter(|_| is_up);
-        self.has_been_up |= is_up;
+impl Stage {
+    pub(super) fn is_new(self) -> bool {
+        matches!(self, Stage::Starting | Stage::Updating { is_new: true })
     }
 }
 
@@ -175,14 +63,15 @@ pub struct Replica {
     pub home: Option<Home>,
     /// Where it was before its reservation was given up.
     pub replaced: Option<Site>,
+    // The next four fields store `Membership` and `Stage`, and show them to frameworks. Only `set_membership` and `set_stage`
+    // write them.
     /// It has joined its group and has not left.
     pub has_joined: bool,
     /// It has been told to leave.
     pub is_leaving: bool,
     /// It has not been ready since it entered service.
     pub is_new: bool,
-    /// It belongs to the current batch of an update, or is moving.
-    pub(super) is_updating: bool,
+    is_updating: bool,
     /// The tasks that have failed since it was last ready.
     pub failures: u32,
     /// The tasks that have ended without a request.
@@ -225,6 +114,37 @@ impl Replica {
         }
     }
 
+    pub(super) fn membership(&self) -> Membership {
+        match (self.has_joined, self.is_leaving) {
+            (false, _) => Membership::Outside,
+            (true, false) => Membership::Joined,
+            (true, true) => Membership::Leaving,
+        }
+    }
+
+    fn set_membership(&mut self, membership: Membership) {
+        self.has_joined = membership != Membership::Outside;
+        self.is_leaving = membership == Membership::Leaving;
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        match (self.is_updating, self.is_new) {
+            (false, true) => Stage::Starting,
+            (false, false) => Stage::Steady,
+            (true, is_new) => Stage::Updating { is_new },
+        }
+    }
+
+    fn set_stage(&mut self, stage: Stage) {
+        self.is_new = stage.is_new();
+        self.is_updating = matches!(stage, Stage::Updating { .. });
+    }
+
+    /// The state of its newer task, if it has one.
+    pub(super) fn run_state(&self) -> Option<RunState> {
+        self.run.as_ref().map(Run::state)
+    }
+
     /// Its active tasks, the newer first.
     pub fn runs(&self) -> impl Iterator<Item = &Run> {
         self.run.iter().chain(&self.old)
@@ -234,9 +154,26 @@ impl Replica {
         self.run.iter_mut().chain(&mut self.old)
     }
 
+    pub(super) fn find_run(&mut self, task: &TaskId) -> Option<&mut Run> {
+        self.runs_mut().find(|run| run.task == *task)
+    }
+
+    pub(super) fn has_tasks(&self) -> bool {
+        self.run.is_some() || self.old.is_some()
+    }
+
+    pub(super) fn is_member(&self) -> bool {
+        self.membership() != Membership::Outside
+    }
+
     /// Whether it has joined, and one of its tasks is up.
     pub fn is_ready(&self) -> bool {
-        self.has_joined && self.runs().any(Run::is_up)
+        self.is_member() && self.runs().any(Run::is_up)
+    }
+
+    /// Like [`is_ready`](Self::is_ready), but a task that is being replaced does not count.
+    pub(super) fn is_ready_by_newer_task(&self) -> bool {
+        self.is_member() && self.run.as_ref().is_some_and(Run::is_up)
     }
 
     /// Whether it has this version, and its task is not stale.
@@ -247,27 +184,163 @@ impl Replica {
     /// Whether it belongs to the current batch of an update.
     #[doc(hidden)]
     pub fn is_updating(&self) -> bool {
-        self.is_updating
+        matches!(self.stage(), Stage::Updating { .. })
+    }
+
+    pub(super) fn has_volume(&self) -> bool {
+        self.home.as_ref().is_some_and(Home::has_volume)
     }
 
     /// Whether it has a volume on which a task may have run.
     #[doc(hidden)]
     pub fn may_have_data(&self) -> bool {
-        self.home.as_ref().is_some_and(|home| home.volume.is_some() && home.is_confirmed)
+        self.home.as_ref().is_some_and(|home| home.has_volume() && home.is_confirmed)
     }
 
     /// Whether it has been ready, and is not being replaced.
     pub fn is_steady(&self) -> bool {
-        !self.is_new && !self.is_updating && self.old.is_none()
+        self.stage() == Stage::Steady && self.old.is_none()
+    }
+}
+
+// Transitions of the membership.
+impl Replica {
+    /// `Outside` → `Joined`.
+    pub(super) fn on_joined(&mut self) {
+        if self.membership() == Membership::Outside {
+            self.set_membership(Membership::Joined);
+        }
+    }
+
+    /// `Joined` → `Leaving`.
+    pub(super) fn on_told_to_leave(&mut self) {
+        self.set_membership(Membership::Leaving);
+    }
+
+    /// `Leaving` → `Outside`.
+    pub(super) fn on_left(&mut self, step: &mut Step) {
+        self.set_membership(Membership::Outside);
+        self.stop_all_tasks(step);
+    }
+
+    /// `Leaving` → `Outside`, and it is new again. The restart ends the attempt to leave, and joining undoes its effects.
+    pub(super) fn on_wanted_again(&mut self, step: &mut Step) {
+        self.set_stage(if self.is_updating() { Stage::Updating { is_new: true } } else { Stage::Starting });
+        self.on_left(step);
+    }
+}
+
+// Transitions of the stage.
+impl Replica {
+    /// Any stage → `Updating`.
+    pub(super) fn on_entered_batch(&mut self) {
+        self.set_stage(Stage::Updating { is_new: self.stage().is_new() });
+    }
+
+    /// `Updating` → the stage that it had before, because its update has failed or is no longer wanted.
+    pub(super) fn on_update_abandoned(&mut self) {
+        self.set_stage(if self.stage().is_new() { Stage::Starting } else { Stage::Steady });
+    }
+
+    /// Any stage → `Steady`, because its newer task has been up for long enough.
+    pub(super) fn on_watched(&mut self, step: &mut Step) {
+        self.set_stage(Stage::Steady);
+        self.failures = 0;
+        self.message = None;
+        if let Some(old) = &mut self.old {
+            old.stop(step);
+        }
+    }
+}
+
+// Transitions of both.
+impl Replica {
+    /// Any stage → `Starting`, for a surplus replica that keeps its volume and has no task. Returns whether it has changed.
+    ///
+    /// It stays `Joined` only if the whole group has stopped. Otherwise it would be started again in order to leave.
+    pub(super) fn on_parked(&mut self, has_group_stopped: bool) -> bool {
+        let membership = match self.membership() {
+            Membership::Joined if has_group_stopped => Membership::Joined,
+            _ => Membership::Outside,
+        };
+        if self.stage().is_new() && self.membership() == membership {
+            return false;
+        }
+        self.set_membership(membership);
+        self.set_stage(Stage::Starting);
+        true
+    }
+
+    /// Any state → `Outside` and `Starting`, if it has a reservation. One without a volume is always released.
+    pub(super) fn give_up_home(&mut self, volume: VolumeFate, step: &mut Step) {
+        let Some(home) = self.home.take() else { return };
+        if volume == VolumeFate::Destroy || !home.has_volume() {
+            step.destroy_volume(&home.id, &home.role);
+        } else {
+            step.disown(&home.id, &home.role);
+            if home.is_confirmed {
+                step.release_volume(&home.id);
+            } else {
+                step.release_until(&home.id, step.now + UNCONFIRMED_RELEASE_TIME);
+            }
+        }
+        if self.is_member() {
+            self.replaced = Some(home.site);
+        }
+        self.set_membership(Membership::Outside);
+        self.set_stage(Stage::Starting);
+        self.backoff.reset();
+    }
+}
+
+/// What becomes of the volume in a reservation that is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum VolumeFate {
+    /// It becomes an unknown volume, which can be adopted.
+    Keep,
+    Destroy,
+}
+
+impl VolumeFate {
+    pub(super) fn of_request(destroys_data: bool) -> VolumeFate {
+        if destroys_data { VolumeFate::Destroy } else { VolumeFate::Keep }
+    }
+}
+
+// Tasks.
+impl Replica {
+    /// Stops its newer task.
+    pub(super) fn stop_task(&mut self, step: &mut Step) {
+        if let Some(run) = &mut self.run {
+            run.stop(step);
+        }
+    }
+
+    pub(super) fn stop_all_tasks(&mut self, step: &mut Step) {
+        for run in self.runs_mut() {
+            run.stop(step);
+        }
+    }
+
+    /// Stops its newer task. The next one starts without back-off.
+    pub(super) fn restart(&mut self, step: &mut Step) {
+        self.backoff.reset();
+        self.stop_task(step);
     }
 
     /// Removes a task that has ended. Returns its version if that counts as a failure.
-    pub(super) fn end_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) -> Option<u64> {
+    pub(super) fn on_task_ended(
+        &mut self,
+        task: &Task,
+        outcome: Outcome,
+        status: &TaskStatus,
+        step: &mut Step,
+    ) -> Option<u64> {
         self.old.take_if(|old| old.task == task.id);
         let run = self.run.take_if(|run| run.task == task.id)?;
         let has_lost_agent = outcome == Outcome::Lost || status.reason == Some(Reason::AgentDraining);
-        if has_lost_agent && self.home.as_ref().is_some_and(|home| home.volume.is_none()) {
-            self.give_up_home(true, step);
+        if has_lost_agent && !self.has_volume() {
+            self.give_up_home(VolumeFate::Keep, step);
         }
         if task.is_killing || outcome == Outcome::NeverStarted {
             return None;
@@ -279,33 +352,19 @@ impl Replica {
             self.message = Some(message);
             return None;
         }
-        self.fail(message, step.now);
+        self.on_failed(message, step.now);
         Some(run.version)
     }
 
-    pub(super) fn fail(&mut self, message: String, now: Duration) {
+    /// Counts a task that has failed or could not be described, and delays the next one.
+    pub(super) fn on_failed(&mut self, message: String, now: Duration) {
         self.failures = self.failures.saturating_add(1);
         self.message = Some(message);
         self.backoff.fail(now);
     }
 
-    /// The replica starts again as a new member. A reservation without a volume is always released.
-    pub(super) fn give_up_home(&mut self, destroys_data: bool, step: &mut Step) {
-        let Some(home) = self.home.take() else { return };
-        if destroys_data || home.volume.is_none() {
-            step.destroy_volume(&home.id, &home.role);
-        } else {
-            step.disown(&home.id, &home.role);
-            if home.is_confirmed {
-                step.release_volume(&home.id);
-            } else {
-                step.release_until(&home.id, step.now + UNCONFIRMED_RELEASE_TIME);
-            }
-        }
-        if self.has_joined {
-            self.replaced = Some(home.site);
-        }
-        (self.has_joined, self.is_leaving, self.is_new, self.is_updating) = (false, false, true, false);
-        self.backoff.reset();
+    /// The cause that a rollout reports for this replica's last failure.
+    pub(super) fn describe_failure(&self, index: u32) -> String {
+        format!("instance {index} failed: {}", self.message.as_deref().unwrap_or_default())
     }
 }

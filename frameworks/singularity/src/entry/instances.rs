@@ -96,13 +96,13 @@ impl Entry {
         let (definition, is_deploying) = (self.definition_of(version), self.record.pending.is_some());
         let bounce = self.record.expiring.get(&ExpiringKind::Bounce);
         let mut policy = Policy::default();
-        policy.batch = u32::MAX;
+        policy.batch = Policy::UNLIMITED;
         policy.switches_together = is_deploying || bounce.is_some_and(|bounce| bounce.action.incremental != Some(true));
         policy.needs_approval = true;
         policy.watch = secs(0);
         policy.timeout = self.deploy_timeout();
         // The deploy counts failures itself, for each step.
-        policy.max_failures = u32::MAX;
+        policy.max_failures = Policy::UNLIMITED;
         policy.is_one_per_agent = definition.agent_placement > Some(AgentPlacement::Optimistic);
         policy.counts_replaced = definition.agent_placement == Some(AgentPlacement::SeparateByRequest)
             || (policy.is_one_per_agent && !is_deploying && definition.allow_bounce_to_same_host != Some(true));
