@@ -1,6 +1,6 @@
 name: hdfs
 package:
-  version: "1.0.0"
+  version: "1.0.1"
   description: The Hadoop Distributed File System, with a standby NameNode and automatic failover
   tags: [storage, filesystem, hadoop]
   tested: Hadoop 3.4.1 from Maven Central, without the shell scripts of its distribution
@@ -252,6 +252,18 @@ services:
           done
         }
 
+        # A failover controller stores its host's name in ZooKeeper, and the other one takes over only if it can resolve that.
+        # With this hosts file, the name is the IP address. The other names are for entries that are stored already.
+        controller_hosts() {
+          local server
+          for server in "${servers[@]}"; do
+            echo "${server%:*} ${server%:*}"
+            getent hosts "${server%:*}" || true
+          done
+          echo "$SERVICE_HOST $(uname -n)"
+          echo "127.0.0.1 localhost"
+        }
+
         # The task ends with the NameNode or with its failover controller.
         name_start() {
           trap 'kill $(jobs -p) 2>/dev/null; wait' EXIT
@@ -260,7 +272,8 @@ services:
           {
             # This fails if the election's node exists in ZooKeeper.
             hdfs zkfc -formatZK -nonInteractive || true
-            exec hdfs zkfc
+            controller_hosts >controller-hosts
+            HADOOP_OPTS="${HADOOP_OPTS:-} -Djdk.net.hosts.file=controller-hosts" exec hdfs zkfc
           } &
           follow_leaving &
           wait -n
