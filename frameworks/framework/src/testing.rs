@@ -153,6 +153,7 @@ impl<F: Framework> Harness<F> {
     /// Sends the requests for 0, 1, … until one is refused, to test a limit. Returns its number and the body of the refusal.
     ///
     /// The caller is the user `member`, who belongs to the role with that name and may run tasks as `www`.
+    #[doc(hidden)]
     pub fn post_until_refused(&mut self, member: &str, mut request: impl FnMut(usize) -> Request) -> (usize, String) {
         let approver = Approver::of_member(member);
         let responses = (0..).map(|number| (number, self.request(&request(number), &approver)));

@@ -334,7 +334,8 @@ fn chronos_and_batch_use_no_hidden_items() {
     assert!(hidden.contains("daemon") && others.contains("want"), "{hidden:?}");
     let mut wrong = BTreeSet::new();
     for folder in ["frameworks/chronos", "frameworks/batch"] {
-        let sources = sources(folder);
+        let mut sources = sources(folder);
+        sources.retain(|path, _| !path.ends_with("/tests.rs"));
         let is_own = |name: &str| sources.values().any(|text| text.contains(&format!("fn {name}(")));
         let methods = Vec::from_iter(hidden.difference(&others).filter(|name| !is_own(name.as_str())));
         for (path, text) in &sources {

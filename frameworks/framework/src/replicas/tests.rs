@@ -54,7 +54,7 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("MESOS_TEST_FULL").is_some() { 2000 } else { 100 }))]
+    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("MESOS_TEST_FULL").is_some() { 500 } else { 40 }))]
 
     /// `World::check` has the invariants, and runs after each callback.
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     Step,
-    replicas::{Replicas, Target, replica::Stage, run::RunState},
+    replicas::{Replica, Replicas, Target, replica::Stage, rollout::Rollout, run::RunState},
 };
 
 enum Batch {
@@ -15,6 +15,15 @@ enum Batch {
     Up {
         since: Duration,
     },
+}
+
+/// The new replicas of a rollout belong to its batch too. `version` is the one that the replica should have.
+pub(super) fn is_in_batch(replica: &Replica, version: u64, rollout: &Rollout) -> bool {
+    match replica.stage() {
+        Stage::Updating { .. } => true,
+        Stage::Starting => !rollout.is_idle() && version == rollout.version,
+        Stage::Steady => false,
+    }
 }
 
 impl Replicas {
@@ -36,17 +45,11 @@ impl Replicas {
         }
     }
 
-    /// The replicas that a rollout adds belong to its batch too.
     fn batch(&self, target: &Target<'_>) -> Batch {
         let mut last_up = None;
         for (index, replica) in &self.replicas {
             let Some(version) = target.version_of(*index) else { continue };
-            let is_in_batch = match replica.stage() {
-                Stage::Updating { .. } => true,
-                Stage::Starting => !self.rollout.is_idle() && version == target.version,
-                Stage::Steady => false,
-            };
-            if !is_in_batch {
+            if !is_in_batch(replica, version, &self.rollout) {
                 continue;
             }
             let Some(run) = replica.run.as_ref().filter(|run| run.version == version) else { return Batch::Incomplete };

@@ -1,11 +1,11 @@
 //! Keeps the batch filled with outdated replicas: the canaries first, and among the others those that are not ready.
 
-use super::{in_place, surge};
+use super::{all_at_once, in_place, surge};
 use crate::{
     Step,
     replicas::{
         Replica, Replicas,
-        plan::{Limit, Plan, Replacement},
+        plan::{Batching, Limit, Plan, Replacement},
         replica::Stage,
         run::RunState,
     },
@@ -68,11 +68,11 @@ impl Replicas {
                     self.edited.insert(index);
                 }
                 Need::Turn => {
-                    candidates.push(Candidate {
-                        is_outside_batch: !replica.is_updating(),
-                        is_ready: replica.is_ready(),
-                        index,
-                    });
+                    let is_in_batch = match plan.batching {
+                        Batching::AllAtOnce { .. } => all_at_once::is_in_batch(replica, version, &self.rollout),
+                        _ => replica.is_updating(),
+                    };
+                    candidates.push(Candidate { is_outside_batch: !is_in_batch, is_ready: replica.is_ready(), index });
                 }
             }
         }
