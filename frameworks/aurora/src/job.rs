@@ -225,9 +225,11 @@ impl Job {
         policy.surges = false;
         policy.batch = update.map_or(Policy::UNLIMITED, Update::capacity);
         policy.watch = update.map_or(Duration::ZERO, Update::watch);
-        policy.max_failures = update.map_or(Policy::UNLIMITED, |update| update.settings.max_failed_instances.saturating_add(1));
+        policy.max_failures =
+            update.map_or(Policy::UNLIMITED, |update| update.settings.max_failed_instances.saturating_add(1));
         // This paces the drains that the master announces.
-        policy.max_unavailable = sla_policy.as_ref().map_or(Policy::UNLIMITED, |policy| sla::max_unavailable(policy, tasks.len()));
+        policy.max_unavailable =
+            sla_policy.as_ref().map_or(Policy::UNLIMITED, |policy| sla::max_unavailable(policy, tasks.len()));
 
         let version_of = |instance| {
             update.and_then(|update| update.version_of(instance)).or_else(|| state.instances.get(&instance).copied())
