@@ -27,9 +27,14 @@
 //! ```
 //!
 //! - A replica *joins* when its task is launched, or with [`Policy::joins`] when the framework says so.
-//! - It has been *watched* once it has stayed ready for [`Policy::watch`], or for at most a second outside an update.
-//! - A task can end in any state. The replica keeps its membership and stage, and gets a new task after a back-off.
-//! - A replica that gives up its reservation is `Outside` and `Starting` again.
+//! - It has been *watched* once it has stayed ready for [`Policy::watch`], or as a canary for [`Policy::canary_watch`].
+//!   Outside an update, a second is enough.
+//! - A task's checks include the framework's [approval](Policy::needs_approval). A task without any is `Up` as soon as its
+//!   command runs. One that Mesos kills without our request counts as `Launched` until it ends.
+//! - A task can end in any state. The replica keeps its membership and stage, and gets a new task, after a back-off if the
+//!   last one has failed.
+//! - A replica that gives up its reservation is `Outside` and `Starting` again. It gives up one without a volume when its
+//!   agent is lost or drained.
 //! - A surplus replica whose tasks have ended is deleted. If it has a volume, it is *parked* instead: it is `Starting`, and
 //!   `Outside` unless the whole group has stopped. One that is wanted again while `Leaving` counts as new too.
 //!
@@ -42,6 +47,8 @@
 //!      └───────────────────────── converged ────────────────────────────┘
 //! ```
 //!
+//! A new version or [`Replicas::resume`] also clears the failures of a `Running` rollout.
+//!
 //! # Strategies
 //! | Choice | Strategy | Selected by |
 //! |---|---|---|
@@ -49,6 +56,7 @@
 //! | | In place: the old task stops first | [`Policy::is_stateful`], or no [`Policy::surges`] |
 //! | Ending a batch | Rolling: each replica leaves the batch alone | The default |
 //! | | All at once: the replicas leave it together | [`Policy::switches_together`] |
+//! | | Ordered: replicas enter strictly by index, and the framework sets the pace | Only Aurora |
 //! | Scaling down | At once | The default |
 //! | | One at a time, from the highest index | [`Policy::is_stateful`] |
 //! | | One at a time, and each leaves its group first | [`Policy::leaves`] |
@@ -62,8 +70,9 @@
 //! A *version* is a number by which the framework finds a description of tasks. To roll back, target the previous one again.
 //!
 //! # Guarantees
-//! - An update, a drain or a departure stops no ready replica in place while [`Policy::max_unavailable`] are not ready.
-//!   For a stale task, that leaves out added replicas, and replaced ones after [`Policy::timeout`].
+//! - An update that is not ordered, a drain or a departure stops no ready replica in place while [`Policy::max_unavailable`]
+//!   are not ready. For the restart of a stale task, added replicas do not count, and replacements count only until
+//!   [`Policy::timeout`].
 //! - A replica with a volume runs only on that volume, which is destroyed only by [`Step::destroy_volume`].
 //! - A new leader continues where the last commit left off. Only back-off delays and timeouts start again.
 //!
@@ -198,9 +207,9 @@ impl Alarm {
 /// The numbers of replicas in service that are not known to be ready.
 #[derive(Default)]
 struct Unavailable {
-    /// Those that have been ready.
+    /// Those that have been watched.
     established: u32,
-    /// Those that have not been ready since they entered service.
+    /// Those that have not been watched since they entered service.
     new: u32,
 }
 
@@ -220,7 +229,7 @@ pub struct Replicas {
     /// The replicas whose records have to be written.
     edited: BTreeSet<u32>,
     alarm: Alarm,
-    /// A replica is to be stopped as far as `max_unavailable` allows.
+    /// A stop is subject to `max_unavailable`, so confirmations are needed.
     is_disrupting: bool,
     awaits_switch: bool,
     /// From the policy of the last target.

@@ -21,7 +21,7 @@ pub(super) enum Batching<'a> {
     /// The batch is filled in the same way, but its replicas leave it together. See `update/all_at_once.rs`.
     AllAtOnce {
         /// The framework does not allow the switch yet.
-        is_held: bool,
+        holds_switch: bool,
     },
     /// Replicas enter strictly by index, and may fail one by one. See `update/ordered.rs`.
     Ordered(&'a Order<'a>),
@@ -77,7 +77,7 @@ impl<'a> Plan<'a> {
         let replacement = if policy.surges && !policy.is_stateful { Replacement::Surge } else { Replacement::InPlace };
         let batching = match &target.order {
             Some(order) => Batching::Ordered(order),
-            None if policy.switches_together => Batching::AllAtOnce { is_held: target.holds_switch },
+            None if policy.switches_together => Batching::AllAtOnce { holds_switch: target.holds_switch },
             None => Batching::Rolling,
         };
         let removal = if target.count == 0 || target.skips_leaving {

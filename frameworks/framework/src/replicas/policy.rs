@@ -27,7 +27,8 @@ pub struct Target<'a> {
     pub skips_canaries: bool,
     /// Removes surplus replicas at once, without [leaving](super::Replicas::leaving). A count of 0 does that too.
     pub skips_leaving: bool,
-    /// The version of each index below `count`, if not all should have `version`. `None` leaves the index empty.
+    /// The version of each index below `count`, if not all should have `version`. `None` leaves the index empty,
+    /// which is not supported for replicas that join, leave or have a volume.
     pub versions: Option<&'a dyn Fn(u32) -> Option<u64>>,
     /// A batch that [switches together](Policy::switches_together) waits, with its old tasks, even when it
     /// [could switch](super::Replicas::awaits_switch).
@@ -86,13 +87,14 @@ pub struct Policy {
     pub spread: Vec<String>,
     /// No agent gets two replicas.
     pub is_one_per_agent: bool,
-    /// For that, a task that is being replaced counts too.
+    /// With `is_one_per_agent`, a task that is being replaced still occupies its agent.
     pub counts_replaced: bool,
     /// Each replica reserves its resources and ports, and always runs there. The role must not be `*`.
     pub is_stateful: bool,
     /// The size of a stateful replica's volume, in MiB.
     pub volume: Option<f64>,
-    /// A new replica starts when those before it are ready.
+    /// A new replica starts when the new ones before it have been watched. Do not combine it with `switches_together`, which
+    /// watches them only once all run.
     pub starts_in_order: bool,
     /// A new replica is ready only after it has [joined](super::Replicas::joining).
     pub joins: bool,
@@ -107,7 +109,8 @@ pub struct Policy {
     pub surges: bool,
     /// The number of replicas that are updated at one time.
     pub batch: u32,
-    /// A batch ends when all its replicas, and all new ones, have been watched. Only then do its old tasks stop.
+    /// A batch ends when all its replicas, and all new ones, have been watched. Only then do its old tasks stop. It
+    /// does not wait for them to join.
     pub switches_together: bool,
     /// A task is up only once the framework has [approved](super::Replicas::approve) it. It must have no check of its own.
     pub needs_approval: bool,

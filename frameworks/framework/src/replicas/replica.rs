@@ -32,11 +32,11 @@ pub(super) enum Membership {
 /// Whether a replica has to be watched. The [module's documentation](super) has the diagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It has not been ready since it entered service.
+    /// It has not been watched since it entered service.
     Starting,
     /// It has been watched. It stays in this stage when its task fails and is launched again.
     Steady,
-    /// It belongs to the current batch of an update, or is moving off an agent.
+    /// It belongs to the current batch of an update, or is surging off a drained agent.
     Updating {
         /// It was `Starting` when it entered the batch.
         is_new: bool,
@@ -69,7 +69,7 @@ pub struct Replica {
     pub has_joined: bool,
     /// It has been told to leave.
     pub is_leaving: bool,
-    /// It has not been ready since it entered service.
+    /// It has not been watched since it entered service.
     pub is_new: bool,
     is_updating: bool,
     /// The tasks that have failed since it was last ready.
@@ -197,7 +197,7 @@ impl Replica {
         self.home.as_ref().is_some_and(|home| home.has_volume() && home.is_confirmed)
     }
 
-    /// Whether it has been ready, and is not being replaced.
+    /// Whether it has been watched, and is not being replaced.
     pub fn is_steady(&self) -> bool {
         self.stage() == Stage::Steady && self.old.is_none()
     }
@@ -223,7 +223,7 @@ impl Replica {
         self.stop_all_tasks(step);
     }
 
-    /// `Leaving` → `Outside`, and it is new again. The restart ends the attempt to leave, and joining undoes its effects.
+    /// `Leaving` → `Outside`, and it is new again. Its task is killed to abort the departure, and the next one joins.
     pub(super) fn on_wanted_again(&mut self, step: &mut Step) {
         self.set_stage(if self.is_updating() { Stage::Updating { is_new: true } } else { Stage::Starting });
         self.on_left(step);
@@ -255,7 +255,7 @@ impl Replica {
 
 // Transitions of both.
 impl Replica {
-    /// Any stage → `Starting`, for a surplus replica that keeps its volume and has no task. Returns whether it has changed.
+    /// Makes a surplus replica new again that keeps its volume and has no task. Returns whether it has changed.
     ///
     /// It stays `Joined` only if the whole group has stopped. Otherwise it would be started again in order to leave.
     pub(super) fn on_parked(&mut self, has_group_stopped: bool) -> bool {

@@ -19,7 +19,7 @@ enum State {
     #[default]
     Idle,
     Running(Progress),
-    /// The update has failed, so no further replica gets the version.
+    /// The update has failed, so no existing replica gets the version any more.
     Paused {
         progress: Progress,
         cause: String,
@@ -89,7 +89,7 @@ impl Rollout {
         *self = Rollout::new(self.version, State::Idle);
     }
 
-    /// `Running` → `Paused`. A paused rollout keeps its first cause.
+    /// `Running` → `Paused`. An ordered update can also fail while `Idle`. A paused rollout keeps its first cause.
     pub(super) fn on_failed(&mut self, cause: String) {
         self.state = match take(&mut self.state) {
             State::Idle => State::Paused { progress: Progress::default(), cause },

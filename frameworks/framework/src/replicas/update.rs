@@ -38,8 +38,8 @@ impl Replicas {
         let target = plan.target;
         let is_at_canaries = self.rollout.remaining_canaries(plan) > 0;
         let watch = if is_at_canaries { target.policy.canary_watch } else { target.policy.watch };
-        if let Batching::AllAtOnce { is_held } = plan.batching
-            && !self.check_switch(target, watch, is_held, step)
+        if let Batching::AllAtOnce { holds_switch } = plan.batching
+            && !self.check_switch(target, watch, holds_switch, step)
         {
             return;
         }

@@ -33,14 +33,14 @@ impl Replicas {
     }
 
     /// Returns whether the batch may end now. If not, it records what the batch waits for.
-    pub(super) fn check_switch(&mut self, target: &Target<'_>, watch: Duration, is_held: bool, step: &Step) -> bool {
+    pub(super) fn check_switch(&mut self, target: &Target<'_>, watch: Duration, holds_switch: bool, step: &Step) -> bool {
         match self.batch(target) {
             Batch::Empty => true,
             Batch::Incomplete => false,
             Batch::Up { since } => {
                 let is_watched = self.alarm.check(since + watch, step);
-                self.awaits_switch = is_watched && is_held;
-                is_watched && !is_held
+                self.awaits_switch = is_watched && holds_switch;
+                is_watched && !holds_switch
             }
         }
     }

@@ -41,7 +41,7 @@ fn need(replica: &Replica, version: u64, is_paused: bool) -> Need {
     } else if replica.run.is_some() || replica.failures > 0 {
         Need::Turn
     } else {
-        // Its next task is about to be launched, and is updated after that.
+        // It has neither a task nor failures. It is launched with its old version, and updated later.
         Need::Nothing
     }
 }
