@@ -77,6 +77,6 @@ export function attentionCard(cluster, group) {
 export const attentionPage = () => ({
   title: "Needs attention",
   parents: [["Overview", "#/"]],
-  subtitle: "Disconnected agents and frameworks, unhealthy and unreachable tasks, and the failures of the last hour",
+  subtitle: "Disconnected agents and frameworks, drains, unhealthy and unreachable tasks, and the last hour's failures",
   content: pagedTable({ path: PATH, noun: "problems", columns: COLUMNS, empty: empty("Nothing needs attention") }),
 });

@@ -154,8 +154,12 @@ impl Pass {
     /// Takes a whole reservation, after growing or shrinking it to what its replica now needs.
     fn resize(&mut self, claim: &Claim, needs: &Needs, step: &Step) -> Result<(usize, Matched), Option<String>> {
         let Claim { id, hostname, ports, has_volume } = claim;
-        let waits =
-            || format!("waiting for {hostname} to offer its reservation; if that agent is gone, replace the instance");
+        let waits = || {
+            format!(
+                "waiting for {hostname} to offer its reservation; reactivate that agent if it is drained, or replace the \
+                 instance if it is gone for good"
+            )
+        };
         let (index, mut held) = self.reservations.get(id).cloned().ok_or_else(waits)?;
         let held_ports = held.ranges(&Name::PORTS);
         if (*has_volume && held.persistent_volumes().is_empty()) || !ports.iter().all(|port| held_ports.has((*port).into()))

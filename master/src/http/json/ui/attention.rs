@@ -1,4 +1,4 @@
-//! What an operator should look at: lost agents and frameworks, and tasks that fail or are unhealthy.
+//! What an operator should look at: lost agents and frameworks, unfinished drains, and tasks that fail or are unhealthy.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,6 +12,8 @@ use super::{Renderer, group};
 
 /// Older failures are left out.
 const RECENT: Duration = Duration::from_secs(3600);
+/// A drain names this many of its tasks.
+const MAX_NAMED: usize = 3;
 
 /// `now` is the time since the Unix epoch.
 pub(super) fn rows(renderer: Renderer<'_>, now: Duration) -> Vec<Value> {
@@ -27,8 +29,36 @@ pub(super) fn rows(renderer: Renderer<'_>, now: Duration) -> Vec<Value> {
     for framework in view.live_frameworks().filter(|framework| !framework.connected) {
         rows.push(lost("framework", framework.id.as_str(), &framework.info.name));
     }
+    rows.extend(drains(renderer));
     rows.extend(task_groups(renderer, now));
     rows
+}
+
+/// One row for each draining agent that still has tasks.
+fn drains(renderer: Renderer<'_>) -> Vec<Value> {
+    let view = renderer.view;
+    let draining = view.agents.values().filter(|agent| agent.drain.is_some_and(|drain| !drain.drained));
+    let mut remaining = BTreeMap::from_iter(draining.map(|agent| (&agent.id, (&agent.info.hostname, Vec::new()))));
+    if remaining.is_empty() {
+        return Vec::new();
+    }
+    view.tasks.for_each(&mut |entry| {
+        if !entry.task.state.is_terminal()
+            && let Some((_, tasks)) = remaining.get_mut(&entry.task.agent_id)
+        {
+            tasks.push(entry.task.task_id.as_str());
+        }
+    });
+    remaining.retain(|_, (_, tasks)| !tasks.is_empty());
+    let rows = remaining.into_iter().map(|(id, (hostname, tasks))| {
+        let mut named = tasks[..tasks.len().min(MAX_NAMED)].join(", ");
+        if tasks.len() > MAX_NAMED {
+            named += &format!(" and {} more", tasks.len() - MAX_NAMED);
+        }
+        let message = format!("waiting for {named}; `mesos drain start {id} --force` kills what remains");
+        json!({ "kind": "agent", "id": id, "name": hostname, "state": "draining", "message": message })
+    });
+    rows.collect()
 }
 
 fn updated(task: &Task) -> Option<Duration> {

@@ -97,6 +97,9 @@ fn member_can_neither_read_another_roles_volume_nor_hold_up_a_drain() {
     let mut drain = site.start(KEY, &words(&format!("drain start {agent} --max-grace-period 2secs --wait")));
     drain.wait_for("--force kills it", TIMEOUT);
     drain.wait_for("waiting for db", TIMEOUT);
+    let status = site.run(KEY, "status");
+    expect(&status, 0, "waiting for db");
+    expect(&status, 0, &format!("mesos drain start {agent} --force"));
     expect(&site.run(KEY, &format!("drain start {agent} --force --wait")), 0, "killing the task db");
     expect(&drain.wait(TIMEOUT), 0, "draining");
 }
