@@ -4,7 +4,7 @@ use mesos_driver::prelude::*;
 pub(crate) struct Hello {
     driver: Driver,
     left: u32,
-    unfinished: u32,
+    running: u32,
 }
 
 impl Actor for Hello {
@@ -12,23 +12,23 @@ impl Actor for Hello {
     type Message = Event;
 
     async fn start(n: u32, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Hello { driver: Driver::subscribe(FrameworkInfo::named("hello"), ctx).await?, left: n, unfinished: n })
+        Ok(Hello { driver: Driver::subscribe(FrameworkInfo::named("hello"), ctx).await?, left: n, running: 0 })
     }
 
     async fn handle(&mut self, event: Event, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        if let Event::Offers(offers) = event {
-            for offer in offers {
-                if self.left == 0 {
-                    self.driver.decline(offer, Filters::forever());
-                } else {
-                    self.driver.launch(offer, [TaskInfo::command("echo hello from $(hostname)").cpus(0.1).mem(MiB(32))]);
-                    self.left -= 1;
+        match event {
+            Event::Offers(offers) => offers.into_iter().for_each(|offer| match self.left {
+                0 => self.driver.decline(offer, Filters::forever()),
+                _ => {
+                    let task = TaskInfo::command("echo hello from $(hostname)").cpus(0.1).mem(MiB(32));
+                    self.driver.launch(offer, [task]);
+                    (self.left, self.running) = (self.left - 1, self.running + 1);
                 }
-            }
-        } else if matches!(event, Event::Update(update) if update.state.is_terminal()) {
-            self.unfinished -= 1;
+            }),
+            Event::Update(update) if update.state.is_terminal() => self.running -= 1,
+            _ => {}
         }
-        if self.unfinished == 0 {
+        if self.left + self.running == 0 {
             ctx.exit(Exit::Normal);
         }
         Ok(())
