@@ -33,7 +33,9 @@ def cluster_with_workers(workers, cpus, kind=Cluster, **arguments):
     for n in range(1, workers + 1):
         flags = [f"--hostname=worker{n}", f"--executor_environment_variables={json.dumps({'PATH': os.environ['PATH']})}"]
         cluster.agents.append(kind.AGENT(cluster, n, f"127.0.0.{n + 1}", f"cpus({ROLE}):{cpus};mem({ROLE}):4096", flags))
-    cluster.name_hosts({f"worker{n}": cluster.agents[n].ip for n in range(1, workers + 1)})
+    # YARN's daemons and clients address each other by their hosts' names.
+    names = [cluster.agents[0].name, *(f"worker{n}" for n in range(1, workers + 1))]
+    cluster.name_hosts({name: agent.ip for name, agent in zip(names, cluster.agents, strict=True)})
     return cluster
 
 

@@ -9,6 +9,7 @@ package:
     Clients need this configuration in HADOOP_CONF_DIR:
       curl -sSf "http://$(mesos service endpoints STACK.manager --port http)/conf" |
         tee core-site.xml hdfs-site.xml mapred-site.xml > yarn-site.xml
+    The agents and the clients must be able to resolve each agent's host name. Otherwise a submitted job hangs.
     YARN has no authentication: anyone who reaches it can run code as the stack's user.
     A restart of the ResourceManager ends the running jobs. Changing its configuration or replacing a NameNode restarts it.
     Unless the agents have the cluster key, set `join_token_secret` as for the package marathon.
