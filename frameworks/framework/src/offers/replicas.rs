@@ -156,8 +156,8 @@ impl Pass {
         let Claim { id, hostname, ports, has_volume } = claim;
         let waits = || {
             format!(
-                "waiting for {hostname} to offer its reservation; reactivate that agent if it is drained, or replace the \
-                 instance if it is gone for good"
+                "waiting for {hostname} to offer its reservation; if `mesos drain` lists that agent, an administrator can \
+                 reactivate it; if the agent or the volume is lost for good, replace the instance"
             )
         };
         let (index, mut held) = self.reservations.get(id).cloned().ok_or_else(waits)?;

@@ -170,7 +170,11 @@ impl Call {
 /// What keeps an instance from being ready.
 fn obstacle(instance: &Instance) -> Option<String> {
     if instance.keeps_its_place() && !instance.is_live() {
-        let advice = "if they are lost for good, give them up with `mesos app volumes destroy`";
+        let advice = format!(
+            "if `mesos drain` lists that agent, an administrator can reactivate it; if the volumes are lost for good, \
+             `mesos app volumes destroy {}` starts the instance empty",
+            instance.id
+        );
         return Some(format!("waiting for volumes on {}; {advice}", instance.host()));
     }
     if instance.is_ready() || !instance.is_live() {

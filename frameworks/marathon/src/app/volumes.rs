@@ -221,7 +221,10 @@ impl AppActor {
             let adopted =
                 if size < wanted { Err(format!("they have {size} MiB, not {wanted}")) } else { self.adopt(unknown) };
             adopted.map_err(|why| {
-                let advice = format!("run `mesos app remove {} --keep-data`, and deploy it as it was", self.id);
+                let advice = format!(
+                    "run `mesos app remove {} --keep-data`, and deploy it as it was; for other volumes, use another id",
+                    self.id
+                );
                 format!("it cannot use its volumes of {instance}: {why}; {advice}")
             })?;
             self.balance_volumes();

@@ -55,7 +55,10 @@ fn drains(renderer: Renderer<'_>) -> Vec<Value> {
         if tasks.len() > MAX_NAMED {
             named += &format!(" and {} more", tasks.len() - MAX_NAMED);
         }
-        let message = format!("waiting for {named}; `mesos drain start {id} --force` kills what remains");
+        let message = format!(
+            "waiting for {named}; a service keeps a task while too many of its others are down, so see `mesos service ps`; an \
+             administrator can kill what remains with `mesos drain start {id} --force`"
+        );
         json!({ "kind": "agent", "id": id, "name": hostname, "state": "draining", "message": message })
     });
     rows.collect()
