@@ -507,7 +507,11 @@ impl Leader {
     }
 
     fn tell_agent(&mut self, id: &AgentId, message: Outgoing, ctx: &mut Context<Self>) {
-        if let Some(address) = self.links.tell_agent(id, message, ctx) {
+        // One principal may register many frameworks, so they have one share of the agent's backlog.
+        let framework = message.framework().and_then(|id| self.master.state.frameworks.get(id));
+        let sender = framework
+            .and_then(|framework| framework.info.principal.as_deref().or(framework.info.id.as_ref().map(|id| id.as_str())));
+        if let Some(address) = self.links.tell_agent(id, message, sender, ctx) {
             self.master.on_agent_lost(id, &address);
         }
     }

@@ -6,13 +6,16 @@ use libprocess::prelude::*;
 use libprocess::{Outbox, Room};
 use mesos_access::secrets::messages as secrets;
 use mesos_access::shares::{Slot, Slots};
-use mesos_protocol::ids::AgentId;
+use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::messages::{executors, master_agent, operations};
 
 use super::{Leader, Message};
 
 /// An agent with more queued messages is disconnected.
-const MAX_QUEUED: usize = 10_000;
+const MAX_QUEUED: usize = 20_000;
+/// The parts of the queue that frameworks can fill. The rest is for the master's own messages.
+const MAX_FRAMEWORK_MESSAGES: usize = 5_000;
+const MAX_TASK_MESSAGES: usize = 10_000;
 
 pub(super) enum Outgoing {
     Base(master_agent::ToAgent),
@@ -21,31 +24,71 @@ pub(super) enum Outgoing {
     Secrets(secrets::ToAgent),
 }
 
+impl Outgoing {
+    /// The framework whose call has caused the message. The protocol tolerates the loss of all such messages.
+    pub(super) fn framework(&self) -> Option<&FrameworkId> {
+        match self {
+            Outgoing::Base(message) => framework_of_base(message),
+            Outgoing::Executors(message) => framework_of_executor(message),
+            Outgoing::Secrets(secrets::ToAgent::Launch { launch, .. }) => match launch {
+                secrets::Launch::Command(message) => framework_of_base(message),
+                secrets::Launch::Executor(message) => framework_of_executor(message),
+            },
+            Outgoing::Secrets(_) | Outgoing::Operations(_) => None,
+        }
+    }
+}
+
+fn framework_of_base(message: &master_agent::ToAgent) -> Option<&FrameworkId> {
+    use master_agent::ToAgent;
+    match message {
+        ToAgent::RunTask { framework, .. } | ToAgent::UpdateFramework { framework, .. } => framework.id.as_ref(),
+        ToAgent::KillTask { framework_id, .. }
+        | ToAgent::Acknowledge { framework_id, .. }
+        | ToAgent::FrameworkMessage { framework_id, .. }
+        | ToAgent::ShutdownExecutor { framework_id, .. } => Some(framework_id),
+        _ => None,
+    }
+}
+
+fn framework_of_executor(message: &executors::ToAgent) -> Option<&FrameworkId> {
+    match message {
+        executors::ToAgent::Launch { launch, .. } => launch.framework.id.as_ref(),
+        _ => None,
+    }
+}
+
 /// The messages behind the one that an outbox is sending.
 struct Backlog {
     queue: VecDeque<(Outgoing, Option<Slot>)>,
-    /// A framework can send its executors any number of messages. They may fill half of the queue.
+    /// These have their own limit, so that they cannot displace their framework's launches.
     framework_messages: Slots,
+    /// Launches, kills, acknowledgements and the like.
+    task_messages: Slots,
 }
 
 impl Backlog {
     fn new() -> Backlog {
-        Backlog { queue: VecDeque::new(), framework_messages: Slots::new("queued framework messages", MAX_QUEUED / 2) }
+        Backlog {
+            queue: VecDeque::new(),
+            framework_messages: Slots::new("queued framework messages", MAX_FRAMEWORK_MESSAGES),
+            task_messages: Slots::new("queued messages about tasks", MAX_TASK_MESSAGES),
+        }
     }
 
-    /// Returns false if the queue has overflowed. A framework's message beyond its share is dropped instead, because its
-    /// delivery is best-effort.
-    fn push(&mut self, message: Outgoing) -> bool {
-        let mut slot = None;
-        if let Outgoing::Base(master_agent::ToAgent::FrameworkMessage { framework_id, .. }) = &message {
-            match self.framework_messages.take_for(Some(framework_id.as_str()), 1) {
-                Ok(taken) => slot = Some(taken),
-                Err(why) => {
-                    tracing::debug!(why, "dropping a framework's message for a slow agent");
-                    return true;
-                }
+    /// Returns false if the queue has overflowed. A message beyond its sender's share is dropped instead.
+    fn push(&mut self, message: Outgoing, sender: Option<&str>) -> bool {
+        let slots = match message {
+            Outgoing::Base(master_agent::ToAgent::FrameworkMessage { .. }) => &self.framework_messages,
+            _ => &self.task_messages,
+        };
+        let slot = match sender.map(|sender| slots.take_for(Some(sender), 1)).transpose() {
+            Ok(slot) => slot,
+            Err(why) => {
+                tracing::debug!(why, "dropping a framework's message for a slow agent");
+                return true;
             }
-        }
+        };
         if self.queue.len() >= MAX_QUEUED {
             return false;
         }
@@ -95,10 +138,10 @@ impl AgentLink {
         self.base.is_empty() && self.operations.is_empty() && self.executors.is_empty() && self.secrets.is_empty()
     }
 
-    /// Returns the agent's address if the message was dropped.
-    pub(super) fn tell(&mut self, message: Outgoing, ctx: &mut Context<Leader>) -> Option<Address> {
+    /// Returns the agent's address if the message was dropped. A message with a `sender` counts towards that one's share.
+    pub(super) fn tell(&mut self, message: Outgoing, sender: Option<&str>, ctx: &mut Context<Leader>) -> Option<Address> {
         let accepted = match message {
-            message if !self.is_idle() => self.backlog.push(message),
+            message if !self.is_idle() => self.backlog.push(message, sender),
             Outgoing::Base(message) => self.base.post(message, ctx),
             Outgoing::Operations(message) => self.operations.post(message, ctx),
             Outgoing::Executors(message) => self.executors.post(message, ctx),
@@ -117,32 +160,42 @@ impl AgentLink {
             && let Some(message) = self.backlog.pop()
         {
             // The monitor reports an agent that is gone.
-            self.tell(message, ctx);
+            self.tell(message, None, ctx);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use mesos_protocol::ids::{ExecutorId, FrameworkId};
+    use mesos_protocol::ids::{ExecutorId, TaskId};
 
     use super::*;
 
+    /// Returns the number of messages that were queued.
+    fn flood(backlog: &mut Backlog, sender: &str, message: &master_agent::ToAgent) -> usize {
+        let before = backlog.queue.len();
+        for _ in 0..MAX_QUEUED {
+            let message = Outgoing::Base(message.clone());
+            assert!(message.framework().is_some());
+            assert!(backlog.push(message, Some(sender)));
+        }
+        backlog.queue.len() - before
+    }
+
     #[test]
-    fn framework_messages_cannot_overflow_the_backlog() {
-        let mut backlog = Backlog::new();
-        let mut flood = |framework: &str| {
-            let before = backlog.queue.len();
-            for _ in 0..2 * MAX_QUEUED {
-                assert!(backlog.push(Outgoing::Base(master_agent::ToAgent::FrameworkMessage {
-                    term: Default::default(),
-                    framework_id: FrameworkId::new(framework).unwrap(),
-                    executor_id: ExecutorId::new("executor").unwrap(),
-                    data: Default::default(),
-                })));
-            }
-            backlog.queue.len() - before
+    fn frameworks_cannot_overflow_the_backlog() {
+        let (term, framework_id) = (Default::default(), FrameworkId::new("framework").unwrap());
+        let data = master_agent::ToAgent::FrameworkMessage {
+            term,
+            framework_id: framework_id.clone(),
+            executor_id: ExecutorId::new("executor").unwrap(),
+            data: Default::default(),
         };
-        assert_eq!([flood("greedy"), flood("other")], [4375, 546]);
+        let kill =
+            master_agent::ToAgent::KillTask { term, framework_id, task_id: TaskId::new("task").unwrap(), kill_policy: None };
+        let mut backlog = Backlog::new();
+        assert_eq!(["greedy", "other"].map(|sender| flood(&mut backlog, sender, &data)), [4375, 546]);
+        assert_eq!(["greedy", "other"].map(|sender| flood(&mut backlog, sender, &kill)), [8750, 1093]);
+        assert!(backlog.push(Outgoing::Base(master_agent::ToAgent::Ping { term, seq: 1, connected: true }), None));
     }
 }

@@ -118,8 +118,14 @@ impl Links {
     }
 
     /// Sends to an agent. Returns its address if the message was dropped, so that the caller can disconnect it.
-    pub(super) fn tell_agent(&mut self, id: &AgentId, message: Outgoing, ctx: &mut Context<Leader>) -> Option<Address> {
-        self.agents.get_mut(id)?.tell(message, ctx)
+    pub(super) fn tell_agent(
+        &mut self,
+        id: &AgentId,
+        message: Outgoing,
+        sender: Option<&str>,
+        ctx: &mut Context<Leader>,
+    ) -> Option<Address> {
+        self.agents.get_mut(id)?.tell(message, sender, ctx)
     }
 
     /// Sends to a framework. Returns its address if the message was dropped, so that the caller can disconnect it.
