@@ -1,4 +1,5 @@
 //! Stored records of what has ended, such as tasks and updates. The oldest are dropped to stay within a [`Retention`].
+//! With [`History::add_for`], they are taken from the team that holds the most.
 //!
 //! # Example
 //! ```
@@ -38,6 +39,7 @@ use std::{
     time::Duration,
 };
 
+use mesos_protocol::roles::Role;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -72,10 +74,49 @@ impl Retention {
 struct Record<T> {
     owner: String,
     id: String,
+    /// A top-level role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    team: Option<String>,
     added_millis: u64,
     value: T,
     #[serde(skip)]
     bytes: usize,
+}
+
+/// The records of each team among those that share a limit.
+#[derive(Default, PartialEq)]
+struct Holdings {
+    /// The sum of the records' sizes, and their numbers.
+    by_team: BTreeMap<Option<String>, (usize, BTreeSet<u64>)>,
+    by_size: BTreeSet<(usize, Option<String>)>,
+}
+
+impl Holdings {
+    fn insert(&mut self, team: &Option<String>, number: u64, size: usize) {
+        let (held, numbers) = self.by_team.entry(team.clone()).or_default();
+        self.by_size.remove(&(*held, team.clone()));
+        *held += size;
+        numbers.insert(number);
+        self.by_size.insert((*held, team.clone()));
+    }
+
+    fn remove(&mut self, team: &Option<String>, number: u64, size: usize) {
+        shrink(&mut self.by_team, team, |(held, numbers)| {
+            self.by_size.remove(&(*held, team.clone()));
+            *held -= size;
+            numbers.remove(&number);
+            if !numbers.is_empty() {
+                self.by_size.insert((*held, team.clone()));
+            }
+        });
+    }
+
+    /// The oldest record of the team that holds the most. An older record without a team goes first, so that the records of
+    /// an earlier release do not keep a share.
+    fn next_to_drop(&self) -> Option<u64> {
+        let (_, largest) = self.by_size.last()?;
+        [largest, &None].into_iter().filter_map(|team| self.by_team.get(team)?.1.first().copied()).min()
+    }
 }
 
 /// Records in the order of their addition. Each has an owner, and an id that is unique within the history.
@@ -86,13 +127,16 @@ pub struct History<T> {
     by_id: BTreeMap<String, u64>,
     by_owner: BTreeMap<String, BTreeSet<u64>>,
     bytes: usize,
+    team_bytes: Holdings,
+    /// For each owner.
+    team_counts: BTreeMap<String, Holdings>,
 }
 
 impl<T: Serialize + DeserializeOwned> History<T> {
     /// Reads the keys that start with `prefix`, such as `history/task/`.
     pub fn load(stored: &Snapshot, prefix: &'static str, retention: Retention) -> Result<History<T>, LoadError> {
-        let (records, by_id, by_owner) = Default::default();
-        let mut history = History { prefix, retention, records, by_id, by_owner, bytes: 0 };
+        let (records, by_id, by_owner, team_bytes, team_counts) = Default::default();
+        let mut history = History { prefix, retention, records, by_id, by_owner, bytes: 0, team_bytes, team_counts };
         for (name, value) in stored.bytes(prefix) {
             let error = |why: String| LoadError::new(format!("{prefix}{name}"), why);
             let number = name.parse::<u64>().map_err(|why| error(why.to_string()))?;
@@ -124,30 +168,41 @@ impl<T: Serialize + DeserializeOwned> History<T> {
 
     /// Adds a record, in place of the one with this id, and drops those beyond the retention.
     pub fn add(&mut self, owner: &str, id: &str, value: T, step: &mut Step) {
+        self.insert(None, owner, id, value, step);
+    }
+
+    /// Like [`add`](Self::add), for a record of a role's team. At a limit, the team that holds the most loses its oldest record.
+    pub fn add_for(&mut self, role: &Role, owner: &str, id: &str, value: T, step: &mut Step) {
+        self.insert(Some(role.top_level().to_string()), owner, id, value, step);
+    }
+
+    fn insert(&mut self, team: Option<String>, owner: &str, id: &str, value: T, step: &mut Step) {
         let number = self.records.last_key_value().map_or(0, |(last, _)| last + 1);
         self.remove(id, step);
         let added_millis = step.now.as_millis() as u64;
-        let mut record = Record { owner: owner.to_owned(), id: id.to_owned(), added_millis, value, bytes: 0 };
+        let mut record = Record { owner: owner.to_owned(), id: id.to_owned(), team, added_millis, value, bytes: 0 };
         let write = table::put(self.key(number), &record);
         record.bytes = write.value.as_ref().map_or(0, |value| value.len());
         step.write(write);
         self.index(number, record);
 
-        while let Some(own) = self.by_owner.get(owner).filter(|own| own.len() > self.retention.per_owner) {
-            if let Some(oldest) = own.first().copied() {
-                self.drop_record(oldest, step);
-            }
+        while self.by_owner.get(owner).is_some_and(|own| own.len() > self.retention.per_owner)
+            && let Some(next) = self.team_counts.get(owner).and_then(Holdings::next_to_drop)
+        {
+            self.drop_record(next, step);
         }
-        let mut expired = 0;
-        while let Some((&oldest, record)) = self.records.first_key_value() {
-            let age = Duration::from_millis(added_millis.saturating_sub(record.added_millis));
-            // History gives way to the rest of the state, so that it cannot fill the namespace.
-            let is_too_large = self.bytes > self.retention.bytes || step.check_capacity(1).is_err();
-            if !is_too_large && (age <= self.retention.age || expired >= MAX_EXPIRED) {
-                break;
-            }
-            expired += 1;
-            self.drop_record(oldest, step);
+        let max_age = self.retention.age;
+        let is_expired =
+            |record: &Record<T>| Duration::from_millis(added_millis.saturating_sub(record.added_millis)) > max_age;
+        let oldest = self.records.iter().take(MAX_EXPIRED);
+        for expired in Vec::from_iter(oldest.take_while(|(_, record)| is_expired(record)).map(|(number, _)| *number)) {
+            self.drop_record(expired, step);
+        }
+        // History gives way to the rest of the state, so that it cannot fill the namespace.
+        while (self.bytes > self.retention.bytes || step.check_capacity(1).is_err())
+            && let Some(next) = self.team_bytes.next_to_drop()
+        {
+            self.drop_record(next, step);
         }
     }
 
@@ -171,6 +226,8 @@ impl<T: Serialize + DeserializeOwned> History<T> {
 
     fn index(&mut self, number: u64, record: Record<T>) {
         self.bytes += record.bytes;
+        self.team_bytes.insert(&record.team, number, record.bytes);
+        self.team_counts.entry(record.owner.clone()).or_default().insert(&record.team, number, 1);
         self.by_id.insert(record.id.clone(), number);
         self.by_owner.entry(record.owner.clone()).or_default().insert(number);
         self.records.insert(number, record);
@@ -179,6 +236,8 @@ impl<T: Serialize + DeserializeOwned> History<T> {
     fn drop_record(&mut self, number: u64, step: &mut Step) {
         let Some(record) = self.records.remove(&number) else { return };
         self.bytes -= record.bytes;
+        self.team_bytes.remove(&record.team, number, record.bytes);
+        shrink(&mut self.team_counts, &record.owner, |counts| counts.remove(&record.team, number, 1));
         self.by_id.remove(&record.id);
         shrink(&mut self.by_owner, &record.owner, |numbers| _ = numbers.remove(&number));
         step.delete(self.key(number));
@@ -214,5 +273,27 @@ mod tests {
         step.stored_bytes += 56 << 20;
         history.add("c", "6", "6".to_owned(), &mut step);
         assert_eq!(history.all().count(), 0);
+    }
+
+    #[test]
+    fn a_team_that_floods_drops_only_its_own_records() {
+        let by_count = Retention { per_owner: 10, bytes: 1 << 20, age: secs(60) };
+        let by_size = Retention { per_owner: 1000, bytes: 1000, age: secs(60) };
+        for retention in [by_count, by_size] {
+            let stored = Snapshot::default();
+            let mut step = Step::new(&Descriptor::new("test", "", 1), Settings::default(), &stored, secs(0), 0);
+            let mut history = History::<u32>::load(&stored, "history/", retention).unwrap();
+            history.add("hook", "without-team", 0, &mut step);
+            history.add_for(&"ops".parse().unwrap(), "hook", "quiet", 1, &mut step);
+            for number in 2..100 {
+                let role = format!("eng/job{number}").parse().unwrap();
+                history.add_for(&role, "hook", &number.to_string(), number, &mut step);
+            }
+            let kept = ["without-team", "quiet", "2", "99"].map(|id| history.get(id).is_some());
+            assert_eq!(kept, [false, true, false, true]);
+
+            history.forget("hook", &mut step);
+            assert!(history.team_bytes == Holdings::default() && history.team_counts.is_empty());
+        }
     }
 }

@@ -88,21 +88,23 @@ impl Journal {
         let request = views::request(&entry.record.definition);
         let body =
             json!({ "createdAt": now(step), "user": user, "eventType": event, "request": request, "message": message });
-        self.webhooks.publish(WebhookType::Request, [entry.id(), "", ""], || body.clone(), step);
-        self.requests.add(entry.id(), &step.new_id(), Event { scope: entry.scope(), body }, step);
+        let role = &entry.record.scope.role;
+        self.webhooks.publish(WebhookType::Request, role, [entry.id(), "", ""], || body.clone(), step);
+        self.requests.add_for(role, entry.id(), &step.new_id(), Event { scope: entry.scope(), body }, step);
     }
 
-    pub(crate) fn deploy_started(&mut self, marker: &Marker, deploy: &Deploy, step: &mut Step) {
+    pub(crate) fn deploy_started(&mut self, role: &Role, marker: &Marker, deploy: &Deploy, step: &mut Step) {
         let body = || json!({ "deployMarker": views::marker(&deploy.request_id, marker), "deploy": deploy, "eventType": "STARTING" });
-        self.webhooks.publish(WebhookType::Deploy, [&deploy.request_id, &deploy.id, ""], body, step);
+        self.webhooks.publish(WebhookType::Deploy, role, [&deploy.request_id, &deploy.id, ""], body, step);
     }
 
     pub(crate) fn deploy_ended(&mut self, scope: Scope, marker: &Marker, deploy: &Deploy, result: Value, step: &mut Step) {
         let request = &deploy.request_id;
         let body = json!({ "deployMarker": views::marker(request, marker), "deploy": deploy, "deployResult": result });
         let event = || views::with(body.clone(), json!({ "eventType": "FINISHED" }));
-        self.webhooks.publish(WebhookType::Deploy, [request, &deploy.id, ""], event, step);
-        self.deploys.add(request, &format!("{request}/{}", deploy.id), Event { scope, body }, step);
+        let role = scope.role.clone();
+        self.webhooks.publish(WebhookType::Deploy, &role, [request, &deploy.id, ""], event, step);
+        self.deploys.add_for(&role, request, &format!("{request}/{}", deploy.id), Event { scope, body }, step);
     }
 
     /// Publishes a task's last update.
@@ -111,12 +113,13 @@ impl Journal {
             let update = task.updates.last().map(|update| views::update(task, update));
             json!({ "task": views::active_task(entry, task), "taskUpdate": update })
         };
-        self.webhooks.publish(WebhookType::Task, [entry.id(), &task.deploy_id, task.id.as_str()], body, step);
+        let ids = [entry.id(), &task.deploy_id, task.id.as_str()];
+        self.webhooks.publish(WebhookType::Task, &entry.record.scope.role, ids, body, step);
     }
 
     pub(crate) fn task_ended(&mut self, task: TaskRecord, step: &mut Step) {
-        let (request, id) = (task.request_id.clone(), task.id.clone());
-        self.tasks.add(&request, id.as_str(), task, step);
+        let (role, request, id) = (task.scope.role.clone(), task.request_id.clone(), task.id.clone());
+        self.tasks.add_for(&role, &request, id.as_str(), task, step);
     }
 
     pub(crate) fn mail(&self, entry: &Entry, subject: String, text: String, step: &mut Step) {

@@ -80,11 +80,18 @@ impl Webhooks {
     }
 
     /// `ids` are those of the request, the deploy and the task. They need no escaping.
-    pub(crate) fn publish(&mut self, kind: WebhookType, ids: [&str; 3], body: impl Fn() -> Value, step: &mut Step) {
+    pub(crate) fn publish(
+        &mut self,
+        kind: WebhookType,
+        role: &Role,
+        ids: [&str; 3],
+        body: impl Fn() -> Value,
+        step: &mut Step,
+    ) {
         for webhook in Vec::from_iter(self.table.rows().values().filter(|webhook| webhook.r#type == Some(kind)).cloned()) {
             let url = webhook.uri.replace("$REQUEST_ID", ids[0]).replace("$DEPLOY_ID", ids[1]).replace("$TASK_ID", ids[2]);
             let id = step.new_id();
-            self.outbox.add(&webhook.id, &id, Queued { id: id.clone(), url, body: body() }, step);
+            self.outbox.add_for(role, &webhook.id, &id, Queued { id: id.clone(), url, body: body() }, step);
             if !self.sending.contains_key(&webhook.id) {
                 self.send_next(&webhook.id, step);
             }

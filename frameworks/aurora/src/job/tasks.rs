@@ -152,7 +152,8 @@ impl Job {
 
         let mut record = self.scheduled_task(instance, &task);
         record.assigned_task.task = Arc::new(config.abridged());
-        archive.tasks.add(&self.group, &task.id, Ended { role: self.state.role.clone(), record }, step);
+        let role = &self.state.role;
+        archive.tasks.add_for(role, &self.group, &task.id, Ended { role: role.clone(), record }, step);
 
         // The next `sync_tasks` gives the successor its status, or drops it.
         let successor = TaskRecord {

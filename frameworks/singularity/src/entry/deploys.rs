@@ -91,7 +91,7 @@ impl Entry {
         step.try_put(storage::deploy(self.id(), self.record.sequence + 1), &deploy)?;
 
         let marker = Marker { version: self.next_number(), deploy_id: deploy.id.clone(), timestamp: now(step), by };
-        shared.journal.deploy_started(&marker, &deploy, step);
+        shared.journal.deploy_started(&self.record.scope.role, &marker, &deploy, step);
         let count = updated_request.as_ref().unwrap_or(&self.record.definition).count();
         let target = deploy.steps().size.min(count);
         self.deploys.insert(marker.version, deploy);

@@ -152,7 +152,8 @@ impl Job {
             self.settle_instances(&mut update, next, step);
             update.set_status(next, user, message, step);
             let record = self.update_details(&update, |config| Arc::new(config.abridged()));
-            archive.updates.add(&self.group, &update.summary.key.id, Ended { role: self.state.role.clone(), record }, step);
+            let role = &self.state.role;
+            archive.updates.add_for(role, &self.group, &update.summary.key.id, Ended { role: role.clone(), record }, step);
             step.delete(self.key(storage::UPDATES));
             return step.cancel_timer(&self.timer(PULSE_TIMER));
         }
