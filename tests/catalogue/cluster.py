@@ -299,6 +299,13 @@ class Cluster:
     def api(self, path):
         return get_json(f"http://{self.IP}:7080/v1/{path}", self.headers)
 
+    def enrol(self, principal):
+        """Lets a package's framework join, as its notes describe. Returns the options for the package."""
+        token = self.mesos("cluster", "token", "--role", "framework", "--principal", principal)
+        secret = f"services/{principal}-token"
+        self.mesos("secret", "put", secret, input=token)
+        return {"master": self.master_list, "join_token_secret": secret}
+
     def install(self, package, **options):
         step(f"install {package}")
         self.mesos("package", "install", package, *settings(options), "--wait", timeout=2 * TIMEOUT)

@@ -2,7 +2,8 @@
 
 import json
 
-from cluster import Cluster, run, step, wait_for
+from cluster import run, step, wait_for
+from separate_hosts import SeparateHosts
 
 written = set()
 
@@ -39,8 +40,13 @@ def shards_on(node, index):
     return [shard for shard in shards if shard["node"] == node]
 
 
-# Beyond loopback, Elasticsearch demands kernel limits that a test cannot raise from inside its namespaces.
-with Cluster(agents=5) as cluster:
+class LoopbackHosts(SeparateHosts):
+    """On other addresses, Elasticsearch demands kernel limits that a test cannot raise from inside its namespaces."""
+
+    IP = "127.1.0.254"
+
+
+with LoopbackHosts(agents=5) as cluster:
     # The disk that holds the test may be nearly full.
     config = {"cluster.routing.allocation.disk.threshold_enabled": "false"}
     cluster.install("elasticsearch", nodes=3, mem=768, java_options="-XX:TieredStopAtLevel=1 -Xverify:none", config=config)

@@ -63,6 +63,13 @@ while :; do sleep 1000; done
 """
 
 
+# Lets addresses in 127.0.0.0/8, apart from 127.0.0.1, belong to other hosts.
+ROUTE_LOOPBACK = """
+ip address flush dev lo && ip address add 127.0.0.1/32 dev lo
+echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet
+"""
+
+
 def join_token(printed, daemon):
     """The token for a daemon in the output of `mesos cluster init` or `join-commands`."""
     return re.search(rf"host1\.{daemon}\.\S+", printed).group()
@@ -94,6 +101,8 @@ class Host:
         run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "address", self.mac, "netns", self.pid)
         run("ip", "link", "set", link, "master", "switch", "up")
         self.run("ip link set lo up && ip link set eth0 up")
+        if self.ip.startswith("127."):
+            self.run(ROUTE_LOOPBACK)
         self.set_address(self.ip)
 
     def enter(self):
@@ -130,7 +139,7 @@ class Network:
 
     SWITCH = "10.0.0.254"
 
-    def __init__(self, directory=None):
+    def __init__(self, directory=None, switch=SWITCH):
         if os.getpid() != 1:
             sys.exit("this test needs namespaces of its own; run it with tests/run systems")
         os.umask(0o022)
@@ -144,7 +153,9 @@ class Network:
             (programs / name).write_text(script)
             (programs / name).chmod(0o755)
         run("ip", "link", "add", "switch", "address", "02:00:00:00:01:00", "up", "type", "bridge")
-        run("ip", "address", "add", f"{self.SWITCH}/24", "dev", "switch")
+        if switch.startswith("127."):
+            run("sh", "-ec", f"ip link set lo up {ROUTE_LOOPBACK}")
+        run("ip", "address", "add", f"{switch}/24", "dev", "switch")
 
     def add(self, name, ip):
         self.hosts[name] = Host(self, name, ip)

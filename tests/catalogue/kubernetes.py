@@ -4,8 +4,13 @@ import json
 
 from cluster import Failed, get_json, run, step, wait_for
 from kubernetes_cluster import IMAGE, KubernetesCluster
+from separate_hosts import SeparateHosts
 
 PASSWORD = "correct-horse"
+
+
+class KubernetesOnHosts(KubernetesCluster, SeparateHosts):
+    pass
 
 
 def container(script, name="main", **members):
@@ -49,8 +54,9 @@ def deployment(version):
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec}
 
 
-def curl(*arguments):
-    return run("curl", "-sSf", "--noproxy", "*", "--max-time", 20, *arguments)
+def curl(*arguments, agent=None):
+    """A pod's own address answers only on its agent."""
+    return run(*(agent.host.enter() if agent else []), "curl", "-sSf", "--noproxy", "*", "--max-time", 20, *arguments)
 
 
 def refusal(function, *arguments):
@@ -76,8 +82,10 @@ def serving(count, version):
         pods = cluster.read("pods", "-l", "app=web", "--field-selector=status.phase!=Failed")["items"]
         if len(pods) != count or cluster.read("deployment", "web")["status"]["readyReplicas"] != count:
             raise Failed(cluster.kubectl("get", "pods"))
-        for ip in (each["status"]["podIP"] for each in pods):
-            page = curl(f"http://{ip}:8080/")
+        for status in (each["status"] for each in pods):
+            ip = status["podIP"]
+            (agent,) = [agent for agent in cluster.agents if agent.ip == status["hostIP"]]
+            page = curl(f"http://{ip}:8080/", agent=agent)
             if page != f"{version} {ip} hello hello {PASSWORD} {PASSWORD}\n":
                 raise Failed(page)
         return len(web_tasks()) == count and pods
@@ -136,7 +144,7 @@ def containers():
     mounts = [{"name": "state", "mountPath": "/state"}]
     fourth_succeeds = "echo >> /state/runs; n=`wc -l < /state/runs`; echo run $n; [ $n = 4 ] || exit 7"
     probe = {"exec": {"command": ["false"]}, "periodSeconds": 1}
-    ports = [{"containerPort": 80, "hostPort": 20999}]
+    ports = [{"containerPort": 80, "hostPort": 31999}]
     token_server = container("httpd -f -h /var/run/secrets/kubernetes.io/serviceaccount", ports=ports)
     cluster.apply(
         pod("retries", container(fourth_succeeds, volumeMounts=mounts), **state),
@@ -148,13 +156,13 @@ def containers():
     (status,) = in_phase("retries", "Succeeded")["containerStatuses"]
     assert (status["restartCount"], status["lastState"]["terminated"]["exitCode"]) == (3, 7), status
     assert cluster.kubectl("logs", "retries", "--previous") == "run 3\n"
-    sandboxes = "agent*/slaves/*-*/frameworks/*/executors/default.retries.*/runs/latest/containers/*"
+    sandboxes = "agent*/data/slaves/*-*/frameworks/*/executors/default.retries.*/runs/latest/containers/*"
     assert len(list(cluster.directory.glob(sandboxes))) in (2, 3)
     in_phase("hangs", "Failed")
     expect_event("hangs", "Health check failed")
     assert in_phase("greedy", "Failed")["containerStatuses"][0]["state"]["terminated"]["reason"] == "OOMKilled"
     expect_event("no-image", "missing:1")
-    token = until("the token", lambda: curl("http://127.0.0.1:20999/token"))
+    token = until("the token", lambda: curl(f"http://{cluster.agents[0].ip}:31999/token"))
     server = f"https://{cluster.endpoints('kubernetes.api')[0]}/api"
     assert "v1" in curl("--cacert", cluster.directory / "ca.pem", "-H", f"Authorization: Bearer {token}", server)
     cluster.kubectl("delete", "pod", "retries", "hangs", "greedy", "token", "no-image")
@@ -188,9 +196,11 @@ def rights():
 
 def authentication():
     step("etcd and the kubelet port take only the API server's certificates")
-    port = cluster.read("nodes")["items"][0]["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"]
+    node = cluster.read("nodes")["items"][0]["status"]
+    (ip,) = [each["address"] for each in node["addresses"] if each["type"] == "InternalIP"]
+    port = node["daemonEndpoints"]["kubeletEndpoint"]["Port"]
     urls = {
-        "kubelet": f"https://127.0.0.1:{port}/containerLogs/default/slow/main",
+        "kubelet": f"https://{ip}:{port}/containerLogs/default/slow/main",
         "etcd": f"https://{cluster.endpoints('kubernetes.etcd')[0]}/version",
     }
     for name, url in urls.items():
@@ -208,10 +218,13 @@ def restarts():
     busy = {cluster.agent_with_id(task["slave_id"]) for task in cluster.tasks() if task["id"] in before}
     # After its restart, an agent without a running pod has only the sandboxes to tell it about the bridge.
     idle = next(agent for agent in cluster.agents if agent not in busy)
-    cluster.apply(pod("ended", container("echo kept"), nodeName=f"127.0.0.1-{idle.port}"))
+    cluster.apply(pod("ended", container("echo kept"), nodeName=idle.ip))
     in_phase("ended", "Succeeded")
-    containers_url = f"http://127.0.0.1:{idle.port}/containers"
-    wait_for("its executor to end", lambda: not any(".ended." in each["executor_id"] for each in get_json(containers_url)))
+
+    def executors():
+        return [each["executor_id"] for each in get_json(f"http://{idle.ip}:{idle.port}/containers", cluster.headers)]
+
+    wait_for("its executor to end", lambda: not any(".ended." in executor for executor in executors()))
     cluster.mesos("service", "restart", "kubernetes.bridge", "--wait")
     for agent in (busy.pop(), idle):
         agent.signal(9)
@@ -226,7 +239,7 @@ def restarts():
 
 def lost_agent():
     agent = cluster.agent_of("kubernetes.etcd-0")
-    cluster.apply(pod("pinned", container("sleep 1000"), nodeName=f"127.0.0.1-{agent.port}"))
+    cluster.apply(pod("pinned", container("sleep 1000"), nodeName=agent.ip))
     in_phase("pinned", "Running")
     if cluster.agent_of("kubernetes.api-0") is agent:
         cluster.use_api_server("kubernetes.api-1")
@@ -249,7 +262,7 @@ def scaling():
     until("the tasks to end", lambda: not web_tasks())
 
 
-with KubernetesCluster() as cluster:
+with KubernetesOnHosts() as cluster:
     cluster.install_kubernetes(namespaces={"default": "*:root", "shop": "eng:nobody=65534"})
     for part in (deployments, jobs_and_logs, containers, rights, authentication, restarts, lost_agent, scaling):
         part()

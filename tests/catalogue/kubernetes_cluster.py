@@ -53,7 +53,7 @@ class KubernetesCluster(Cluster):
             agent.flags += [
                 "--image_providers=docker",
                 f"--docker_registry={images}",
-                f"--docker_store_dir={self.directory / 'store'}",
+                f"--docker_store_dir={agent.work_dir}/store",
                 "--isolation=cgroups/mem",
                 f"--cgroups_root={self.directory.name}-{agent.name}",
             ]
@@ -74,9 +74,7 @@ class KubernetesCluster(Cluster):
         authority = run(*"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=kubernetes -keyout -".split())
         (self.directory / "ca.pem").write_text(authority)
         self.mesos("secret", "put", "services/kubernetes-ca", input=authority)
-        token = self.mesos("cluster", "token", "--role", "framework", "--principal", "kubernetes")
-        self.mesos("secret", "put", "services/kubernetes-token", input=token)
-        self.install("kubernetes", path=program, join_token_secret="services/kubernetes-token", **options)
+        self.install("kubernetes", path=program, **self.enrol("kubernetes"), **options)
         self.use_api_server("kubernetes.api-0")
         wait_for("the Nodes", lambda: self.kubectl("get", "nodes").count(" Ready ") == len(self.agents), interval=1)
         wait_for("the controllers", lambda: self.kubectl("get", "serviceaccount/default", "cm/kube-root-ca.crt"), interval=1)

@@ -13,7 +13,8 @@ WITHOUT_KEY = {"MESOS_CLUSTER_KEY": None}
 
 class HostAgent(Agent):
     def __init__(self, cluster, index, ip, resources, flags):
-        super().__init__(cluster, index, f"10.0.0.{index + 1}", resources, flags)
+        subnet = cluster.IP.rpartition(".")[0]
+        super().__init__(cluster, index, f"{subnet}.{index + 1}", resources, flags)
         self.host = None
 
     def place(self, index):
@@ -43,7 +44,7 @@ class SeparateHosts(Cluster):
         return {**super().key_variables(), "MESOS_CLUSTER_KEY": str(self.directory / "cluster-key")}
 
     def _start(self):
-        self.network = Network(self.directory)
+        self.network = Network(self.directory, self.IP)
         self.mesos("cluster", "new-key", self.env["MESOS_CLUSTER_KEY"], env=WITHOUT_KEY)
         self.env["MESOS_MASTER"] = self.master_list
         super()._start()
@@ -58,9 +59,5 @@ class SeparateHosts(Cluster):
         self.log_in("admin", PASSWORD)
 
     def enrol(self, principal):
-        """Lets a package's framework join, as its notes describe. Returns the options for the package."""
         self.mesos("user", "add", principal, "--framework", "--no-password")
-        token = self.mesos("cluster", "token", "--role", "framework", "--principal", principal)
-        secret = f"services/{principal}-token"
-        self.mesos("secret", "put", secret, input=token)
-        return {"master": self.master_list, "join_token_secret": secret}
+        return super().enrol(principal)
