@@ -1,9 +1,14 @@
-//! The agents and their unused resources, for a framework that presents them to another scheduler.
+//! Reads the agents and their unused resources from the master.
 
 use std::net::SocketAddr;
 
-use libprocess::{Exit, Node, time::secs};
-use mesos_protocol::{agent::Domain, attributes::Attributes, ids::AgentId, resources::Resources};
+use libprocess::{Exit, Node, time::secs, wire::address::escape};
+use mesos_protocol::{
+    agent::{Domain, Unavailability},
+    attributes::Attributes,
+    ids::AgentId,
+    resources::Resources,
+};
 use serde::Deserialize;
 
 /// An element of `/master/capacity`.
@@ -18,6 +23,7 @@ pub struct Agent {
     pub is_connected: bool,
     /// It is connected, and neither deactivated nor draining.
     pub is_active: bool,
+    pub unavailability: Option<Unavailability>,
     pub total: Resources,
     /// What no task or executor uses. It may be offered at the moment.
     pub unused: Resources,
@@ -25,5 +31,25 @@ pub struct Agent {
 
 /// The registered agents in the masters' region. The node needs the cluster key or the grant `framework`.
 pub async fn agents(node: &Node) -> Result<Vec<Agent>, Exit> {
-    mesos_driver::read_master(node, "/master/capacity", secs(10)).await
+    read_pages(node, "local").await
+}
+
+/// Like [`agents`], in all regions.
+pub(crate) async fn all_agents(node: Node) -> Result<Vec<Agent>, Exit> {
+    read_pages(&node, "all").await
+}
+
+async fn read_pages(node: &Node, regions: &str) -> Result<Vec<Agent>, Exit> {
+    let mut agents = Vec::<Agent>::new();
+    loop {
+        let after = agents.last().map_or("", |agent| agent.id.as_str());
+        let path = format!("/master/capacity?regions={regions}&after={}", escape(after));
+        let mut page: Vec<Agent> = mesos_driver::read_master(node, &path, secs(10)).await?;
+        // A master of release 0.3.0 ignores `after`.
+        page.retain(|agent| agent.id.as_str() > after);
+        if page.is_empty() {
+            return Ok(agents);
+        }
+        agents.append(&mut page);
+    }
 }

@@ -15,7 +15,7 @@ use mesos_protocol::task::KillPolicy;
 use serde_json::{Value, json};
 
 use crate::{
-    Framework, Settings, Step,
+    Framework, Settings, Step, capacity,
     fetch::Fetched,
     http::{self, Answer, ApiError, Callback, Work},
     instance::Instance,
@@ -75,6 +75,7 @@ enum Input {
     Resumed(HttpCall, Option<Box<dyn Any + Send>>, Slot),
     Fetched(String, Result<Fetched, String>),
     Listed(Result<Listing, Exit>),
+    Agents(Result<Vec<capacity::Agent>, Exit>),
     /// A [`Change`] from a [`Handle`].
     Apply(Box<dyn Any + Send>),
     Wake,
@@ -197,6 +198,7 @@ impl<F: Framework> Actor for Host<F> {
             }
             Input::Fetched(key, result) => self.instance.on_fetched(&key, result),
             Input::Listed(result) => self.instance.on_listing(result),
+            Input::Agents(result) => self.instance.on_agents(result),
             Input::Apply(change) => {
                 if let Ok(change) = change.downcast::<Change<F>>() {
                     self.instance.apply(*change);
@@ -210,7 +212,7 @@ impl<F: Framework> Actor for Host<F> {
         if is_wake || ctx.waiting() == 0 || self.uncommitted >= MAX_UNCOMMITTED {
             self.commit().await?;
             self.start_deferred(ctx);
-            self.start_listing(ctx);
+            self.start_listings(ctx);
             let next = self.instance.step.timers.next();
             sleep = next.map_or(MAX_SLEEP, |time| time.saturating_sub(ctx.clock().since_epoch()).min(MAX_SLEEP));
         }
@@ -271,13 +273,17 @@ impl<F: Framework> Host<F> {
         }
     }
 
-    fn start_listing(&mut self, ctx: &mut Context<Self>) {
+    fn start_listings(&mut self, ctx: &mut Context<Self>) {
         let step = &mut self.instance.step;
         let Some(framework) = &step.framework_id else { return };
         if step.claims.lost.inventory.start(step.now) {
             let (node, keys, framework) = (self.node.clone(), step.claims.keys, framework.clone());
             let read = async move { Listing::read(&node, keys, &framework).await };
             ctx.on_own_time(|ctx| ctx.pipe(read, |result| Message(Input::Listed(result))));
+        }
+        if step.agents.start_read(step.now) {
+            let read = capacity::all_agents(self.node.clone());
+            ctx.on_own_time(|ctx| ctx.pipe(read, |result| Message(Input::Agents(result))));
         }
     }
 

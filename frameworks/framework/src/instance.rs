@@ -16,7 +16,7 @@ use mesos_protocol::{
 };
 
 use crate::{
-    Framework, Settings, Step,
+    Framework, Settings, Step, capacity,
     fetch::Fetched,
     http::{self, Answer, Call, Callback},
     offers::{self, Pool, Reply},
@@ -171,6 +171,11 @@ impl<F: Framework> Instance<F> {
     pub(crate) fn on_listing(&mut self, result: Result<Listing, Exit>) {
         self.apply(|_, step| step.on_listing(result));
         // The groups that waited must see the list before the next offer is matched.
+        self.advance_to(self.step.now);
+    }
+
+    pub(crate) fn on_agents(&mut self, result: Result<Vec<capacity::Agent>, Exit>) {
+        self.step.on_agents(result, F::DESCRIPTOR.uses_gpus);
         self.advance_to(self.step.now);
     }
 

@@ -27,6 +27,7 @@
 
 #![warn(clippy::needless_for_each)]
 
+mod agents;
 #[doc(hidden)]
 pub mod capacity;
 pub mod container;

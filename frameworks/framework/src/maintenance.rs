@@ -61,7 +61,11 @@ impl Maintenance {
 
     /// The phase of an offer's agent.
     pub(crate) fn phase_of(&self, offer: &Offer, now: Duration) -> Option<Phase> {
-        Phase::of(offer.unavailability?, now, self.lead)
+        self.phase_of_window(offer.unavailability, now)
+    }
+
+    pub(crate) fn phase_of_window(&self, window: Option<Unavailability>, now: Duration) -> Option<Phase> {
+        Phase::of(window?, now, self.lead)
     }
 
     /// Whether no agent has to be left.

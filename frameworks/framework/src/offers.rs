@@ -115,6 +115,8 @@ pub struct Demand {
 pub(crate) enum Kind {
     /// A launch away from the other replicas of its group.
     Launch { group: String },
+    /// A launch on this agent.
+    OnAgent(AgentId),
     /// A reservation away from the others, with a volume of this size.
     Reserve { group: String, volume: Option<f64>, data_set: Option<String> },
     /// A launch on its reservation.
@@ -246,6 +248,12 @@ impl Demand {
 
     fn unit_weight(&self) -> u64 {
         weight(self.needs.amount(&Name::CPUS), self.needs.amount(&Name::MEM)).saturating_mul(self.unit().into())
+    }
+
+    /// Whether its constraints allow a first task at this location.
+    #[doc(hidden)]
+    pub fn allows(&self, location: &Location) -> bool {
+        self.violated_at(location, &Placed::default()).is_none()
     }
 
     fn violated_at(&self, location: &Location, placed: &Placed) -> Option<&Constraint> {

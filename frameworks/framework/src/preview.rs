@@ -101,6 +101,10 @@ pub struct Rollout {
     pub constraints: Vec<Constraint>,
     #[doc(hidden)]
     pub is_one_per_agent: bool,
+    /// Each agent that satisfies the constraints needs an instance. `starts` then counts only the replacements.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_every_agent: bool,
     /// No old instance stops before a new one runs.
     #[doc(hidden)]
     pub surges: bool,
@@ -120,6 +124,7 @@ impl Rollout {
             accepted_roles: Vec::new(),
             constraints: demand.constraints,
             is_one_per_agent: false,
+            is_on_every_agent: false,
             surges: false,
             instances: Vec::new(),
         }

@@ -57,6 +57,8 @@
 //! | Ending a batch | Rolling: each replica leaves the batch alone | The default |
 //! | | All at once: the replicas leave it together | [`Policy::switches_together`] |
 //! | | Ordered: replicas enter strictly by index, and the framework sets the pace | Only Aurora |
+//! | Choosing agents | Spread over the offered agents | The default |
+//! | | One replica on every agent | [`Target::is_on_every_agent`] |
 //! | Scaling down | At once | The default |
 //! | | One at a time, from the highest index | [`Policy::is_stateful`] |
 //! | | One at a time, and each leaves its group first | [`Policy::leaves`] |
@@ -123,9 +125,11 @@
 //! ```
 //!
 //! # Cost
-//! One call of `advance` visits each replica of its group.
+//! One call of `advance` visits each replica of its group. A group on every agent also visits all agents when their list has
+//! changed. The scheduler reads that list every 5 s while it has such a group.
 
 mod autoscale;
+mod every_agent;
 mod homes;
 mod launches;
 mod membership;
@@ -157,6 +161,7 @@ pub use self::{
     update::Order,
 };
 use self::{
+    every_agent::Coverage,
     plan::Plan,
     replica::VolumeFate,
     rollout::{Record, Rollout},
@@ -226,6 +231,8 @@ pub struct Replicas {
     rollout: Rollout,
     /// The count of the last target.
     count: u32,
+    /// The agent of each index, if the last target was on every agent.
+    coverage: Option<Coverage>,
     /// The replicas whose records have to be written.
     edited: BTreeSet<u32>,
     alarm: Alarm,
@@ -244,6 +251,7 @@ impl Replicas {
             replicas: BTreeMap::new(),
             rollout: Rollout::default(),
             count: 0,
+            coverage: None,
             edited: BTreeSet::new(),
             alarm: Alarm::default(),
             is_disrupting: false,
@@ -298,9 +306,12 @@ impl Replicas {
 
     /// Whether exactly the target's replicas run, and all are current and ready.
     pub fn has_converged(&self, target: &Target<'_>) -> bool {
+        if self.coverage.is_some() {
+            return self.has_converged_on_every_agent(target);
+        }
         let is_done = |(index, replica): (&u32, &Replica)| {
             let Some(version) = target.version_of(*index) else { return !replica.has_tasks() };
-            replica.is_current(version) && replica.is_ready() && replica.is_steady()
+            replica.is_in_place(version)
         };
         let exists = |index| target.version_of(index).is_none() || self.replicas.contains_key(&index);
         self.replicas.iter().all(is_done) && (0..target.count).all(exists)
@@ -308,10 +319,20 @@ impl Replicas {
 
     /// Works towards the target: queues launches, kills tasks, and sets the timer with the group's name.
     pub fn advance(&mut self, target: &Target<'_>, step: &mut Step) {
+        self.alarm = Alarm::default();
+        if target.follows_agents() {
+            return self.advance_on_every_agent(target, step);
+        }
+        if self.coverage.take().is_some() {
+            step.agents.unwatch(&self.group);
+        }
+        self.advance_indexes(target, step);
+    }
+
+    fn advance_indexes(&mut self, target: &Target<'_>, step: &mut Step) {
         let plan = Plan::of(target);
         self.count = target.count;
         self.needs_approval = target.policy.needs_approval;
-        self.alarm = Alarm::default();
         self.is_disrupting = false;
         self.awaits_switch = false;
 
@@ -424,6 +445,7 @@ impl Replicas {
         step.delete(format!("{ROLLOUT_PREFIX}{}", self.group));
         step.cancel_timer(&self.group);
         step.spreads.remove(&self.group);
+        step.agents.unwatch(&self.group);
     }
 
     fn edit(&mut self, index: u32) -> Option<&mut Replica> {

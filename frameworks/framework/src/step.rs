@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use crate::{
     Descriptor, Settings,
+    agents::AgentList,
     fetch::{Fetch, Fetches},
     http::ApiError,
     maintenance::Maintenance,
@@ -65,6 +66,7 @@ pub struct Step {
     pub(crate) spreads: BTreeMap<String, Spread>,
     pub(crate) claims: Claims,
     pub(crate) maintenance: Maintenance,
+    pub(crate) agents: AgentList,
     pub(crate) timers: Timers,
     pub(crate) fetches: Fetches,
     pub(crate) writes: Batches,
@@ -99,6 +101,7 @@ impl Step {
             spreads: BTreeMap::new(),
             claims: Claims::new(descriptor.name),
             maintenance: Maintenance::new(MAINTENANCE_LEAD),
+            agents: AgentList::default(),
             timers: Timers::default(),
             fetches: Fetches::default(),
             writes: Batches::default(),

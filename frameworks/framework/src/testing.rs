@@ -44,7 +44,7 @@ use mesos_protocol::{
 use serde_json::Value;
 
 use crate::{
-    Framework, Settings, Step,
+    Framework, Settings, Step, capacity,
     fetch::{Fetch, Fetched},
     instance::Instance,
     step::Effect,
@@ -187,6 +187,25 @@ impl<F: Framework> Harness<F> {
         self.instance.on_offers(offers);
         self.commit();
         self.launched[before..].to_vec()
+    }
+
+    /// Delivers the master's list of agents to the replicas that already run [on every
+    /// agent](crate::replicas::Target::is_on_every_agent). Each host is also its agent's id.
+    pub fn list_agents(&mut self, hosts: &[&str]) {
+        let agent = |host: &&str| capacity::Agent {
+            id: AgentId::new(host).expect("a host name is a valid id"),
+            hostname: (*host).to_owned(),
+            address: ([127, 0, 0, 1], 5051).into(),
+            attributes: Default::default(),
+            domain: None,
+            is_connected: true,
+            is_active: true,
+            unavailability: None,
+            total: "cpus:1".parse().expect("valid resources"),
+            unused: Default::default(),
+        };
+        self.instance.on_agents(Ok(hosts.iter().map(agent).collect()));
+        self.commit();
     }
 
     /// Reports a task's state.

@@ -73,7 +73,7 @@ pub(super) enum Page {
     /// With the time since the Unix epoch, in whole minutes, so that reads can share a rendering.
     Attention(u64),
     Volumes,
-    Capacity,
+    Capacity(CapacityQuery),
     Reservations(ReservationQuery),
     Map,
     Agents(DomainFilter),
@@ -82,6 +82,13 @@ pub(super) enum Page {
     Frameworks,
     Offers,
     Tasks,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct CapacityQuery {
+    /// The id of the last agent of the previous page. Release 0.3.0 sends none, and gets all agents at once.
+    pub(super) after: Option<String>,
+    pub(super) has_all_regions: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -186,11 +193,13 @@ fn require_framework(node: &Node, request: &Request, alternative: &str) -> Resul
     mesos_http::require_method(request, &["GET"])
 }
 
-/// For a framework that presents the agents to another scheduler.
+/// For a framework that presents the agents to another scheduler, or runs a task on each of them.
 pub(super) async fn capacity(services: Services, request: Request) -> Result<Response, Response> {
     crate::operator::trusted::require_trusted(&services.node, &request)?;
     mesos_http::require_method(&request, &["GET"])?;
-    render(&services, &request, Page::Capacity, Listing::parse(&request)?).await
+    let has_all_regions = request.query.get("regions").is_some_and(|regions| regions == "all");
+    let query = CapacityQuery { after: request.query.get("after").cloned(), has_all_regions };
+    render(&services, &request, Page::Capacity(query), Listing::parse(&request)?).await
 }
 
 async fn render(services: &Services, request: &Request, page: Page, listing: Listing) -> Result<Response, Response> {

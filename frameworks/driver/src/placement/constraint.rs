@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use mesos_protocol::{attributes::AttributeValue, offer::Offer};
+use mesos_protocol::{
+    agent::Domain,
+    attributes::{AttributeValue, Attributes},
+    offer::Offer,
+};
 use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
@@ -17,11 +21,17 @@ pub struct Location(BTreeMap<String, String>);
 impl Location {
     /// The location of an offer's agent.
     pub fn of(offer: &Offer) -> Location {
-        let Location(mut fields) = Location::of_host(&offer.hostname);
-        if let Some(domain) = &offer.domain {
+        Location::of_agent(&offer.hostname, &offer.attributes, offer.domain.as_ref())
+    }
+
+    /// The location of an agent that the master lists.
+    #[doc(hidden)]
+    pub fn of_agent(hostname: &str, attributes: &Attributes, domain: Option<&Domain>) -> Location {
+        let Location(mut fields) = Location::of_host(hostname);
+        if let Some(domain) = domain {
             fields.extend([("@region".to_owned(), domain.region.clone()), ("@zone".to_owned(), domain.zone.clone())]);
         }
-        for attribute in &offer.attributes {
+        for attribute in attributes {
             fields.entry(attribute.name().to_owned()).or_insert_with(|| match attribute.value() {
                 AttributeValue::Scalar(number) => rounded(number.as_f64()).to_string(),
                 AttributeValue::Ranges(ranges) => ranges.to_string().replace(' ', ""),
@@ -116,6 +126,12 @@ impl Constraint {
     /// Its operator, in upper case.
     pub fn operator(&self) -> &str {
         &self.parts[1]
+    }
+
+    /// Whether it depends on where the other tasks are.
+    #[doc(hidden)]
+    pub fn counts_tasks(&self) -> bool {
+        matches!(self.rule, Rule::Cluster | Rule::MaxPer(_) | Rule::GroupBy(_))
     }
 
     /// Whether one more task may run at `location`.

@@ -49,6 +49,7 @@ fn parts(constraints: &[Constraint]) -> Vec<Vec<String>> {
 enum ReplicaKey {
     Launch { group: String },
     Reserve { group: String, volume_bits: Option<u64>, data_set: Option<String> },
+    OnAgent(AgentId),
     OnReservation(Claim),
 }
 
@@ -59,6 +60,7 @@ impl ReplicaKey {
             Kind::Reserve { group, volume, data_set } => {
                 ReplicaKey::Reserve { group, volume_bits: volume.map(f64::to_bits), data_set }
             }
+            Kind::OnAgent(agent) => ReplicaKey::OnAgent(agent),
             Kind::OnReservation(claim) => ReplicaKey::OnReservation(claim),
         }
     }

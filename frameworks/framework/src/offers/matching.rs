@@ -70,6 +70,7 @@ pub(super) struct Slot {
 }
 
 pub(super) struct Pass {
+    /// Sorted by agent and role.
     pub(super) slots: Vec<Slot>,
     /// The offered reservations of replicas, each with its slot.
     pub(super) reservations: BTreeMap<String, (usize, Resources)>,

@@ -2,6 +2,7 @@
 
 use mesos_driver::placement::{Available, Matched, Missing, Needs};
 use mesos_protocol::{
+    ids::AgentId,
     operation::Operation,
     resources::{Name, Resources},
     roles::Role,
@@ -52,6 +53,7 @@ impl Pass {
         let needs = &waiting.demand.needs;
         let found = match kind {
             Kind::Launch { group } => self.spread(waiting, group, step, |offered, random| offered.take(needs, random))?,
+            Kind::OnAgent(agent) => self.take_on(agent, waiting)?,
             Kind::OnReservation(claim) => self.resize(claim, needs, step)?,
             Kind::Reserve { group, .. } if step.claims.lost.holds(group) => return Err(None),
             Kind::Reserve { group, volume, data_set } => {
@@ -70,6 +72,27 @@ impl Pass {
         step.queue.satisfy(owner);
         self.launch(owner, waiting, vec![found], framework, step);
         Ok(())
+    }
+
+    fn take_on(&mut self, agent: &AgentId, waiting: &Waiting) -> Result<(usize, Matched), Option<String>> {
+        let found = self.slots.binary_search_by_key(&(agent, &waiting.role), |slot| {
+            let offer = slot.offers.offer();
+            (&offer.agent_id, &offer.role)
+        });
+        let Ok(index) = found else { return Err(None) };
+        if !self.is_open(&self.slots[index], &waiting.role) {
+            return Err(None);
+        }
+        let random = self.next_random();
+        let offers = &mut self.slots[index].offers;
+        let matched = offers.available.take(&waiting.demand.needs, random).map_err(|missing| describe(&missing, offers))?;
+        Ok((index, matched))
+    }
+
+    /// Agents on one host may offer the same ports, so each replica starts at another one.
+    fn next_random(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(STRIDE);
+        self.random
     }
 
     /// Takes resources from the offer that has the fewest of the group's replicas near it.
@@ -109,9 +132,7 @@ impl Pass {
                 continue;
             }
             let mut rest = available.clone();
-            // Agents on one host may offer the same ports, so each replica starts at another one.
-            self.random = self.random.wrapping_add(STRIDE);
-            match take(&mut rest, self.random) {
+            match take(&mut rest, self.next_random()) {
                 Ok(taken) => best = Some((score, index, rest, taken)),
                 Err(missing) if closest.as_ref().is_none_or(|(fewest, _)| missing.len() < fewest.len()) => {
                     closest = Some((missing, index));

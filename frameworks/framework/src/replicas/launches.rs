@@ -83,6 +83,8 @@ impl Replicas {
                 Some(Kind::Reserve { group: self.group.clone(), volume: policy.volume, data_set })
             } else if (is_new && new_ones_wait) || !self.alarm.check(launch_at, step) {
                 None
+            } else if let Some(agent) = self.coverage.as_ref().and_then(|coverage| coverage.agent(index)) {
+                Some(Kind::OnAgent(agent.clone()))
             } else {
                 Some(launch_on(replica.home.as_ref(), &self.group))
             };

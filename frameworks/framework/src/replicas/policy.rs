@@ -15,6 +15,12 @@ pub struct Target<'a> {
     pub version: u64,
     /// The number of replicas.
     pub count: u32,
+    /// Runs one replica on each agent that satisfies the constraints, up to `count`. The indexes can then have gaps.
+    ///
+    /// The framework needs the cluster key or the grant `framework`. The constraints must not count tasks, as `UNIQUE` does.
+    /// It has no effect on [stateful](Policy::is_stateful) replicas. Otherwise it overrides `versions`, `constraints` and
+    /// [`Policy::leaves`].
+    pub is_on_every_agent: bool,
     /// How to get there.
     pub policy: &'a Policy,
     /// The resources, constraints, role and user of one replica of a version.
@@ -54,6 +60,7 @@ impl<'a> Target<'a> {
         Target {
             version,
             count,
+            is_on_every_agent: false,
             policy,
             demand,
             is_held: false,
@@ -68,6 +75,10 @@ impl<'a> Target<'a> {
             data_set: None,
             waiting: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn follows_agents(&self) -> bool {
+        self.is_on_every_agent && !self.policy.is_stateful && self.count > 0
     }
 
     /// The version that a replica should have, or `None` if it should not run.

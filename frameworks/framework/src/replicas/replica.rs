@@ -197,6 +197,11 @@ impl Replica {
         self.home.as_ref().is_some_and(|home| home.has_volume() && home.is_confirmed)
     }
 
+    /// Whether nothing is left to do for this version.
+    pub(super) fn is_in_place(&self, version: u64) -> bool {
+        self.is_current(version) && self.is_ready() && self.is_steady()
+    }
+
     /// Whether it has been watched, and is not being replaced.
     pub fn is_steady(&self) -> bool {
         self.stage() == Stage::Steady && self.old.is_none()

@@ -75,7 +75,8 @@ impl Replicas {
 
     /// Moves replicas off the agents that are being drained. A replica with a volume cannot move, so it stops at the last moment.
     pub(super) fn leave_agents(&mut self, plan: &Plan<'_>, step: &mut Step) {
-        if step.maintenance.is_empty() {
+        // The replica of a group on every agent has nowhere to move, so it is removed instead.
+        if step.maintenance.is_empty() || self.coverage.is_some() {
             return;
         }
         let mut unavailable = self.unavailable(plan, step).total();

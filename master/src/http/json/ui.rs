@@ -1,6 +1,7 @@
 //! Pages of the legacy endpoints' objects, with the names and states that the web UI shows.
 
 mod attention;
+mod capacity;
 mod reservations;
 mod volumes;
 
@@ -40,7 +41,7 @@ pub(super) fn render(renderer: Renderer<'_>, process: &Process, snapshot: &Snaps
         Page::History => snapshot.history.to_json(),
         Page::Attention(minutes) => listing.page(attention::rows(renderer, Duration::from_mins(*minutes))),
         Page::Volumes => listing.page(volumes::rows(view)),
-        Page::Capacity => view.agents.values().filter_map(|agent| renderer.capacity(agent, process)).collect(),
+        Page::Capacity(wanted) => capacity::page(wanted, view, process),
         Page::Reservations(wanted) => reservations::page(wanted, query.framework.as_deref(), process, snapshot),
         Page::Map => renderer.map(listing),
         Page::Agents(filter) => {
@@ -90,30 +91,6 @@ impl<'a> Renderer<'a> {
             "links": links.take(LINKS_MAX).collect::<Value>(),
         });
         merge(self.master(process, snapshot), members)
-    }
-
-    /// `None` for an agent in another region.
-    fn capacity(self, agent: &AgentView, process: &Process) -> Option<Value> {
-        let info = &agent.info;
-        if process.domain.as_ref().zip(info.domain.as_ref()).is_some_and(|(own, other)| own.region != other.region) {
-            return None;
-        }
-        let mut used = agent.sums(&self.view.usage_on(&agent.id)).used;
-        used.unallocate();
-        let total = info.resources.scalars().non_revocable();
-        let mut unused = total.clone();
-        unused.subtract_what_is_there(&used);
-        Some(json!({
-            "id": agent.id,
-            "hostname": info.hostname,
-            "address": agent.address.node,
-            "attributes": info.attributes,
-            "domain": info.domain,
-            "is_connected": agent.connected,
-            "is_active": agent.is_active(),
-            "total": total,
-            "unused": unused,
-        }))
     }
 
     fn agent_row(self, agent: &AgentView) -> Value {

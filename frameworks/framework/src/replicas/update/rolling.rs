@@ -60,6 +60,9 @@ impl Replicas {
                 surge::restore(replica, version, step);
                 self.edited.insert(index);
             }
+            if self.coverage.as_ref().is_some_and(|coverage| coverage.keeps_task(index)) {
+                continue;
+            }
             match need(replica, version, self.rollout.is_paused()) {
                 Need::Nothing => {}
                 Need::Restart => {
