@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     revision::{Identity, Record, Revision, Spec},
     service::{self, Service},
-    stack::Options,
+    stack::{Instances, Options, max_instances},
     storage,
 };
 
@@ -101,12 +101,12 @@ impl Deployment {
     }
 
     /// The number of instances that a service has after switching to `next`. Scaling lasts until `instances` changes, or its
-    /// option is among those that the request has `set`.
+    /// option is among those that the request has `set`. For a service on every agent, this is the limit.
     pub(crate) fn count_after(&self, name: &str, next: &Revision, set: &Options) -> u32 {
         let service = &next.services[name].service;
-        let written = service.instances.get();
+        let Instances::Count(written) = service.instances.get() else { return max_instances(service) };
         let before = self.revisions.get(&self.state.revision).and_then(|revision| revision.services.get(name));
-        let is_unchanged = before.is_some_and(|before| before.service.instances.get() == written);
+        let is_unchanged = before.is_some_and(|before| before.service.instances.get() == Instances::Count(written));
         let count = match self.services.get(name) {
             Some(running) if is_unchanged && !next.services[name].is_counted_by(set) => running.state.count,
             _ => written,

@@ -158,6 +158,8 @@ pub struct RevisionView {
 pub struct ServiceView {
     pub name: String,
     pub stateful: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub every_agent: bool,
     pub wanted: u32,
     pub ready: u32,
     /// The instances that have the stack's revision and the current members.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
+    service::calls::Purpose,
     stack::{Options, Package, Param, Program, Service, StackFile, Start, Text},
     template,
 };
@@ -63,7 +64,9 @@ pub(crate) struct Spec {
     pub(crate) program: Program,
     pub(crate) options: Arc<Options>,
     pub(crate) policy: Policy,
-    constraints: Vec<Constraint>,
+    pub(crate) constraints: Vec<Constraint>,
+    /// One of its templates mentions `peers`, including those of hooks and probes.
+    pub(crate) uses_peers: bool,
     /// The names that the template of `instances` mentions.
     count_mentions: BTreeSet<String>,
     /// The names that the templates of its tasks mention.
@@ -94,7 +97,7 @@ impl Revision {
             service.resolve(&stack.name, &context).map_err(at)?;
             let constraints =
                 service.placement.constraints.iter().map(|parts| Constraint::new(parts.iter().map(|part| &part.0)));
-            let spec = Spec {
+            let mut spec = Spec {
                 stack: stack.clone(),
                 name: name.clone(),
                 revision: number,
@@ -104,10 +107,14 @@ impl Revision {
                 policy: policy(&service),
                 mentions: task_templates(&service).flat_map(|text| template::mentions(&text.0)).collect(),
                 count_mentions,
+                uses_peers: false,
                 program: program.clone(),
                 options: options.clone(),
                 service,
             };
+            let scripts = Purpose::ALL.map(|purpose| purpose.script(&spec));
+            let has_script = scripts.iter().flatten().any(|script| template::mentions(&script.0).contains("peers"));
+            spec.uses_peers = has_script || spec.mentions.contains("peers");
             services.insert(name, Arc::new(spec));
         }
         Ok(Revision { record, package: file.package, options, services })
@@ -180,7 +187,12 @@ impl Spec {
 
     /// Whether a change of its members, or of its dependencies' members, can affect its tasks.
     pub(crate) fn follows_members(&self) -> bool {
-        self.mentions.contains("peers") || self.mentions.contains("dependencies")
+        self.follows_peers() || self.mentions.contains("dependencies")
+    }
+
+    /// Whether a change of its own members can affect its tasks. A stateless service can only reload its files.
+    pub(crate) fn follows_peers(&self) -> bool {
+        self.mentions.contains("peers") && (self.service.stateful || self.service.hooks.reload.is_some())
     }
 
     /// Whether one of these options decides its number of instances.

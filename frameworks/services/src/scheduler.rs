@@ -251,7 +251,7 @@ impl Services {
 
         let (spec, has_stopped) = (service.spec.clone(), conditions.stops && !service.replicas.has_tasks());
         let has_new_readiness = service.state.ready_version != ready_version;
-        if (has_dependents || spec.service.stateful) && service.note_members() {
+        if (has_dependents || spec.service.stateful || spec.follows_peers()) && service.note_members() {
             self.on_members_changed(group, step);
         }
         if has_new_readiness {

@@ -28,7 +28,7 @@ use crate::{recovery::Search, revision::Spec, storage};
 /// The stored part of a service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct State {
-    /// The number of instances while it is not being stopped.
+    /// The number of instances while it is not being stopped. For a service on every agent, it is the limit.
     pub(crate) count: u32,
     /// The number of requests to restart it.
     pub(crate) restarts: u64,
@@ -132,8 +132,14 @@ impl Service {
             || self.replicas.all().range(..self.wanted()).any(|(_, replica)| replica.failures > 0)
     }
 
+    /// The instances in service have indexes below this.
     pub(crate) fn wanted(&self) -> u32 {
         if self.conditions.stops { 0 } else { self.state.count }
+    }
+
+    /// The number of instances in service.
+    pub(crate) fn instance_count(&self) -> u32 {
+        if self.spec.service.is_on_every_agent() { self.replicas.wanted() } else { self.wanted() }
     }
 
     pub(crate) fn change(&mut self, step: &mut Step, change: impl FnOnce(&mut State)) {
@@ -149,6 +155,7 @@ impl Service {
         let (spec, versions) = (&self.spec, &self.versions);
         let demand = |version| versions.get(&version).unwrap_or(spec).demand();
         let mut target = Target::new(self.version, self.wanted(), &spec.policy, &demand);
+        target.is_on_every_agent = spec.service.is_on_every_agent();
         target.is_held = conditions.is_held;
         target.may_fail = conditions.may_fail;
         target.skips_canaries = conditions.is_rolling_back;
@@ -157,7 +164,7 @@ impl Service {
         target.waiting.clone_from(&self.search.waiting);
         self.replicas.advance(&target, step);
         self.has_converged = self.replicas.has_converged(&target);
-        self.reloads.retain(|index, _| *index < target.count);
+        self.reloads.retain(|index, _| *index < target.count && self.replicas.all().contains_key(index));
         if conditions.stops {
             self.change(step, |state| state.ready_version = None);
         } else if self.has_converged {
@@ -184,6 +191,9 @@ impl Service {
     pub(crate) fn note_members(&mut self) -> bool {
         let mut hasher = DefaultHasher::new();
         self.members().hash(&mut hasher);
+        if self.spec.follows_peers() {
+            self.peers(&self.spec).hash(&mut hasher);
+        }
         let digest = hasher.finish();
         self.digest.replace(digest).is_some_and(|before| before != digest)
     }
@@ -198,17 +208,14 @@ impl Service {
         let (spec, versions, state) = (&self.spec, &self.versions, &self.state);
         self.replicas.on_placed(placement, step, |replicas, index, version, site| {
             let spec = versions.get(&version).unwrap_or(spec);
-            let peers = if spec.service.stateful { peers(spec, replicas, state.count) } else { Vec::new() };
-            let surroundings = Surroundings::new(spec, &peers, dependencies);
-            let rendered = Rendered::new(spec, &context(spec, &surroundings, replicas, index, site))?;
-            let configuration = rendered.configuration(state.restarts).text();
-            Ok((rendered.task(spec, &Member::at(spec, index, site), dependencies), configuration))
+            let surroundings = Surroundings::new(spec, &peers(spec, versions, replicas, state.count), dependencies);
+            let (rendered, configuration) = render(spec, &surroundings, replicas, index, site, state.restarts)?;
+            Ok((rendered.task(spec, &Member::at(spec, index, site), dependencies), configuration.text()))
         })
     }
 
     pub(crate) fn surroundings(&self, spec: &Spec, dependencies: &Dependencies) -> Surroundings {
-        let peers = if spec.service.stateful { peers(spec, &self.replicas, self.state.count) } else { Vec::new() };
-        Surroundings::new(spec, &peers, dependencies)
+        Surroundings::new(spec, &self.peers(spec), dependencies)
     }
 
     /// Finds the tasks that must be restarted or reloaded. Without an entry in `surroundings`, a version's tasks are
@@ -220,10 +227,9 @@ impl Service {
         for (index, replica) in self.replicas.all().range(..self.state.count) {
             for run in replica.runs() {
                 let (spec, had) = (self.spec_of(run.version).clone(), Configuration::parse(&run.configuration));
-                let render = |around| Rendered::new(&spec, &context(&spec, around, &self.replicas, *index, &run.site)).ok();
+                let render = |around| render(&spec, around, &self.replicas, *index, &run.site, self.state.restarts).ok();
                 // A task that could not be launched again is better left running.
-                let wanted =
-                    surroundings.get(&run.version).and_then(render).map(|now| now.configuration(self.state.restarts));
+                let wanted = surroundings.get(&run.version).and_then(render).map(|(_, configuration)| configuration);
                 match wanted.filter(|wanted| *wanted != had) {
                     _ if had.restarts != restarts => stale.push(run.task.clone()),
                     Some(wanted) if wanted.process == had.process && spec.service.hooks.reload.is_some() => {
@@ -237,6 +243,28 @@ impl Service {
         stale.sort();
         self.replicas.review(|_, run| stale.binary_search(&run.task).is_ok());
     }
+}
+
+/// Renders an instance's task, and returns it with its configuration.
+fn render(
+    spec: &Spec,
+    surroundings: &Surroundings,
+    replicas: &Replicas,
+    index: u32,
+    site: &Site,
+    restarts: u64,
+) -> Result<(Rendered, Configuration), String> {
+    let rendered = Rendered::new(spec, &context(spec, surroundings, replicas, index, site))?;
+    let mut configuration = rendered.configuration(restarts);
+    // Each restart of a stateless instance changes its address. If that restarted its peers, the restarts would never end.
+    if let Some(alone) = surroundings.alone() {
+        let without_peers = Rendered::new(spec, &context(spec, &alone, replicas, index, site))?.configuration(restarts);
+        configuration.process = without_peers.process;
+        if spec.service.hooks.reload.is_none() {
+            configuration.files = without_peers.files;
+        }
+    }
+    Ok((rendered, configuration))
 }
 
 fn context(spec: &Spec, surroundings: &Surroundings, replicas: &Replicas, index: u32, site: &Site) -> minijinja::Value {

@@ -15,7 +15,7 @@ pub(crate) use self::{
     options::number,
     parse::suggestion,
     validate::{check_name, max_instances},
-    values::{Dependencies, Param, Port, Text, Time},
+    values::{Dependencies, Instances, Param, Port, Text, Time},
 };
 pub use self::{
     options::{OptionKind, OptionSpec, Options},
@@ -89,8 +89,8 @@ pub(crate) struct Service {
     pub(crate) image: Option<String>,
     /// URIs to fetch into the sandbox.
     pub(crate) fetch: Vec<String>,
-    /// The number of instances.
-    pub(crate) instances: Param<u32>,
+    /// The number of instances, or every_agent.
+    pub(crate) instances: Param<Instances>,
     /// CPUs of each instance.
     pub(crate) cpus: Param<f64>,
     /// Memory of each instance, in MiB.
@@ -139,13 +139,19 @@ pub(crate) struct Service {
     pub(crate) settle: Time,
 }
 
+impl Service {
+    pub(crate) fn is_on_every_agent(&self) -> bool {
+        self.instances.get() == Instances::EveryAgent
+    }
+}
+
 impl Default for Service {
     fn default() -> Service {
         Service {
             command: None,
             image: None,
             fetch: Vec::new(),
-            instances: Param::Value(1),
+            instances: Param::Value(Instances::Count(1)),
             cpus: Param::Value(0.1),
             mem: Param::Value(128.0),
             disk: Param::Value(0.0),

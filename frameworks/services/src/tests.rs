@@ -1,5 +1,6 @@
 //! The API and the stack file, without a cluster. `tests/simulated` has the behaviour over time.
 
+mod every_agent;
 mod templates;
 
 use std::collections::BTreeMap;
@@ -70,7 +71,14 @@ fn errors_name_the_place_and_the_fix() {
         ("ready: {http: /, tcp: a}", "set one of command, http and tcp"),
         ("ports: [a-b, a_b]", "a_b occurs twice"),
         ("files: {../x: y}", "must be a path in the sandbox"),
-        ("files: {x: '{{ peers[0].host }}'}", "only a stateful service has peers"),
+        ("instances: 2\n    files: {x: '{{ peers[1].host }}'}", "a stateless instance may be its only peer"),
+        ("instances: every-agent", r#"or every_agent, found "every-agent""#),
+        ("instances: every_agent\n    stateful: true\n    volume: 5", "web.volume: cannot be combined with every_agent"),
+        ("instances: every_agent\n    stateful: true", "web.stateful: cannot be combined"),
+        ("instances: every_agent\n    autoscale: {min: 1, max: 3, cpu: 1}", "web.autoscale: cannot be combined"),
+        ("instances: every_agent\n    hooks: {leave: x}", "web.hooks.leave: cannot be combined"),
+        ("instances: every_agent\n    placement: {spread: [rack]}", "web.placement.spread: cannot be combined"),
+        ("instances: every_agent\n    placement: {constraints: [[rack, UNIQUE]]}", "UNIQUE cannot be combined"),
         ("hooks: {join: '{{ instance.port }}'}", "services.web.hooks.join: undefined value"),
         ("env: {A B: c}", "is not a valid name"),
         ("secrets: {KEY: ops/key}", "the stack's role eng may not use ops/key"),

@@ -1,5 +1,6 @@
 //! Stacks on a simulated cluster. The ledger shows what really ran.
 
+mod every_agent;
 mod restore;
 mod stateful;
 mod stateless;
@@ -127,6 +128,13 @@ impl Rig {
         let moments = moments.filter(|time| (from..=self.now()).contains(time)).chain([from]);
         let counts = BTreeSet::from_iter(moments.map(|time| starts.iter().filter(|start| is_up(start, time)).count()));
         (*counts.first().unwrap(), *counts.last().unwrap())
+    }
+
+    /// The number of running tasks on each agent.
+    fn tasks_per_agent(&self) -> Vec<usize> {
+        let running = self.cluster.ledger().running();
+        let on = |agent: &mesos_kit::Agent| running.iter().filter(|start| start.agent == agent.node.address()).count();
+        self.cluster.agents().iter().map(on).collect()
     }
 
     fn now(&self) -> Duration {

@@ -6,7 +6,10 @@ use std::{
 };
 
 use mesos_driver::placement::{Available, Location, Placed};
-use mesos_framework::preview::{Effect, Rollout, Size};
+use mesos_framework::{
+    offers::Demand,
+    preview::{Effect, Rollout, Size},
+};
 use mesos_protocol::{
     resources::Resources,
     values::{Range, Ranges},
@@ -92,7 +95,7 @@ pub(super) fn estimate(listing: &Value, rollouts: &[Rollout]) -> Vec<Fit> {
                 agent.free.add(&resources(size));
             }
         }
-        if rollout.starts == 0 {
+        if rollout.starts == 0 && !rollout.is_on_every_agent {
             continue;
         }
         let mut fit = place(&mut agents, rollout, rollout.starts);
@@ -102,7 +105,9 @@ pub(super) fn estimate(listing: &Value, rollouts: &[Rollout]) -> Vec<Fit> {
             fit.fitting = 0;
             fit.reason = Some(format!("the update starts a new instance before it stops an old one, and {obstacle}"));
         }
-        fits.push(fit);
+        if fit.wanted > 0 || fit.reason.is_some() {
+            fits.push(fit);
+        }
     }
     fits
 }
@@ -115,11 +120,33 @@ fn resources(Size { cpus, mem, disk, gpus, ports }: &Size) -> Resources {
     format!("cpus:{cpus};mem:{mem};disk:{disk};gpus:{gpus}").parse::<Resources>().unwrap_or_default().ports(ranges)
 }
 
+fn place_on_every_agent(agents: &mut Agents, rollout: &Rollout, occupied: &BTreeSet<String>) -> Fit {
+    let demand = Demand::new(rollout.size.needs()).constraints(rollout.constraints.clone());
+    let mut fit = Fit { name: rollout.name.clone(), wanted: 0, fitting: 0, reason: None };
+    for (id, agent) in agents {
+        if occupied.contains(id) || !demand.allows(&agent.location) {
+            continue;
+        }
+        fit.wanted += 1;
+        match agent.take(rollout, &Placed::default(), false) {
+            Ok(()) => fit.fitting += 1,
+            Err(missing) => fit.reason = Some(format!("none fits on {}: {}", agent.location.hostname(), missing.join("; "))),
+        }
+    }
+    if fit.wanted == 0 && occupied.is_empty() {
+        fit.reason = Some("no active agent satisfies the constraints".to_owned());
+    }
+    fit
+}
+
 /// Goes round the agents until all instances are placed, or a round places none.
 fn place(agents: &mut Agents, rollout: &Rollout, wanted: u32) -> Fit {
     let staying = rollout.instances.iter().filter(|instance| instance.frees.is_none()).map(|one| one.agent.to_string());
     let mut placed = Placed::new(&rollout.constraints, staying.clone().filter_map(|id| Some(&agents.get(&id)?.location)));
     let mut occupied: BTreeSet<String> = staying.collect();
+    if rollout.is_on_every_agent {
+        return place_on_every_agent(agents, rollout, &occupied);
+    }
     let mut fit = Fit { name: rollout.name.clone(), wanted, fitting: 0, reason: None };
     loop {
         let before = fit.fitting;

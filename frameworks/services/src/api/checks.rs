@@ -20,6 +20,8 @@ use crate::{
 };
 
 const MAX_SERVICES: usize = 50;
+/// The templates of a service on every agent are checked with this many instances.
+const EXAMPLE_AGENTS: u32 = 3;
 
 pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, next: &Revision) -> Result<(), ApiError> {
     if !(1..=MAX_SERVICES).contains(&next.services.len()) {
@@ -29,7 +31,10 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
     for (name, spec) in &next.services {
         check_name("service", name).map_err(ApiError::bad_request)?;
         spec.program.validate().map_err(|why| ApiError::bad_request(format!("program: {why}")))?;
-        let checked = spec.service.validate(&spec.program, &spec.stack.role).and_then(|()| checker.check_templates(spec));
+        let checked = spec
+            .service
+            .validate(&spec.program, &spec.stack.role, &spec.constraints)
+            .and_then(|()| checker.check_templates(spec));
         checked.map_err(|why| ApiError::bad_request(format!("services.{name}.{why}")))?;
         checker.check_for_cycle(spec)?;
         checker.check_fixed_members(spec)?;
@@ -90,7 +95,10 @@ impl Checker<'_> {
 
     /// Renders every template for the first and the last instance, with made-up addresses.
     fn check_templates(&self, spec: &Spec) -> Result<(), String> {
-        let examples = |spec: &Spec, count: u32| Vec::from_iter((0..count.max(1)).map(|index| Member::example(spec, index)));
+        let examples = |spec: &Spec, count: u32| {
+            let count = if spec.service.is_on_every_agent() { EXAMPLE_AGENTS } else { count.max(1) };
+            Vec::from_iter((0..count).map(|index| Member::example(spec, index)))
+        };
         let mut dependencies = Dependencies::new();
         for (alias, group) in &spec.service.depends_on.0 {
             let is_visible = |(other, _): &(&Arc<Spec>, u32)| {
@@ -103,7 +111,7 @@ impl Checker<'_> {
         }
         let members = examples(spec, self.stack.count_after(&spec.name, self.next, &Options::new()));
         let surroundings = Surroundings::new(spec, &members, &dependencies);
-        let render = |member: &Member| -> Result<(), String> {
+        let render = |surroundings: &Surroundings, member: &Member| -> Result<(), String> {
             let context = surroundings.context(member, None);
             Rendered::new(spec, &context)?;
             for purpose in Purpose::ALL {
@@ -113,15 +121,11 @@ impl Checker<'_> {
             }
             Ok(())
         };
-        let add_advice = |why: String| {
-            if why.contains("peers") && !spec.service.stateful {
-                format!("{why}; only a stateful service has peers")
-            } else {
-                why
-            }
-        };
         for member in members.first().into_iter().chain(members.last()) {
-            render(member).map_err(add_advice)?;
+            render(&surroundings, member)?;
+            if let Some(alone) = surroundings.alone() {
+                render(&alone, member).map_err(|why| format!("{why}; a stateless instance may be its only peer"))?;
+            }
         }
         Ok(())
     }

@@ -94,6 +94,9 @@ fn scale(services: &mut Services, call: &Call<'_>, group: &str, step: &mut Step)
     if service.spec.service.autoscale.is_some() {
         return Err(conflict("the service scales by itself; change min and max in its autoscale"));
     }
+    if service.spec.service.is_on_every_agent() {
+        return Err(conflict("the service runs on every agent; change its instances or constraints in the stack file"));
+    }
     let max = max_instances(&service.spec.service);
     if instances > max {
         return Err(ApiError::bad_request(format!("instances: at most {max} are allowed")));

@@ -1,5 +1,7 @@
 //! The details of a dry run: how the stack file differs, and what happens to each instance.
 
+use std::collections::BTreeSet;
+
 use mesos_framework::preview::{Effect, Instance, Preview, Rollout, Size};
 
 use crate::{
@@ -29,12 +31,21 @@ fn rollout(stack: &Deployment, spec: &Spec, count: u32, version: Option<u64>) ->
     rollout.size.disk += spec.policy.volume.unwrap_or(0.0);
     rollout.is_one_per_agent = spec.policy.is_one_per_agent;
     rollout.surges = spec.policy.surges && !spec.policy.is_stateful;
+    rollout.is_on_every_agent = spec.service.is_on_every_agent() && count > 0;
+    if rollout.is_on_every_agent {
+        rollout.starts = 0;
+    }
+    let demand = spec.demand();
+    let mut covered = BTreeSet::new();
     let Some(service) = stack.services.get(&spec.name) else { return rollout };
     for (index, replica) in service.replicas.all() {
         let run = replica.run.as_ref();
         let Some(site) = run.map(|run| &run.site).or(replica.home.as_ref().map(|home| &home.site)) else { continue };
+        let is_first_on_agent = covered.insert(&site.agent);
+        let is_surplus =
+            if rollout.is_on_every_agent { !is_first_on_agent || !demand.allows(&site.location) } else { *index >= count };
         let effect = match run {
-            Some(_) if *index >= count => Effect::Stop,
+            Some(_) if is_surplus => Effect::Stop,
             Some(run) if Some(run.version) != version => Effect::Restart,
             _ => Effect::Keep,
         };
@@ -45,7 +56,9 @@ fn rollout(stack: &Deployment, spec: &Spec, count: u32, version: Option<u64>) ->
             }
             _ => None,
         };
-        if *index < count && frees.is_none() {
+        if rollout.is_on_every_agent {
+            rollout.starts += u32::from(effect == Effect::Restart);
+        } else if !is_surplus && frees.is_none() {
             rollout.starts -= 1;
         }
         let name = format!("{}-{index}", spec.group());

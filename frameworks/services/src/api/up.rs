@@ -213,14 +213,22 @@ fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &
         let Some(running) = stack.services.get(name).filter(|service| !service.conditions.stops) else {
             let kept = stack.services.get(name).map_or(0, |service| service.replicas.all().range(..count).count());
             let volumes = if kept > 0 { format!(", {kept} on their kept volumes") } else { String::new() };
-            changes.push(format!("start {name} with {count} {instances}{volumes}"));
+            if spec.service.is_on_every_agent() {
+                changes.push(format!("start {name} on every agent"));
+            } else {
+                changes.push(format!("start {name} with {count} {instances}{volumes}"));
+            }
             if kept == 0 && recovery::lost_volumes(&spec.group(), step).iter().any(|one| one.offer.role == spec.stack.role) {
                 changes.push(format!("use the volumes that {name} had before the restore, and restart the tasks on them"));
             }
             continue;
         };
-        if count != running.state.count {
-            changes.push(format!("scale {name} from {} to {count} {instances}", running.state.count));
+        if spec.service.is_on_every_agent() {
+            if !running.spec.service.is_on_every_agent() {
+                changes.push(format!("scale {name} to one instance on every agent"));
+            }
+        } else if count != running.state.count {
+            changes.push(format!("scale {name} from {} to {count} {instances}", running.instance_count()));
         }
         let (before, after) = (running.spec.task_members(), spec.task_members());
         let members = BTreeSet::from_iter(before.keys().chain(after.keys()));

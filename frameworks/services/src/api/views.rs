@@ -85,10 +85,12 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
         let (index, _) = active(service).find(|(index, replica)| *index < service.wanted() && !replica.is_ready())?;
         Some(format!("waiting for instance {index} to be ready"))
     };
+    let incomplete = service.replicas.why_incomplete(step).map(str::to_owned);
     ServiceView {
         name: service.spec.name.clone(),
         stateful: service.spec.service.stateful,
-        wanted: service.wanted(),
+        every_agent: service.spec.service.is_on_every_agent(),
+        wanted: service.instance_count(),
         ready: in_service().filter(|replica| replica.is_ready()).count() as u32,
         current: in_service().filter(|replica| replica.is_current(service.version)).count() as u32,
         failures: active(service)
@@ -96,7 +98,7 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
             .max()
             .unwrap_or(0),
         is_failing: service.is_failing(step),
-        message: first_message.or(awaited.map(|group| format!("waiting for {group}"))).or_else(unready),
+        message: first_message.or(incomplete).or(awaited.map(|group| format!("waiting for {group}"))).or_else(unready),
         ports: service.spec.port_names().cloned().collect(),
         dns: service.spec.dns_name(&services.name),
         instances: active(service)
@@ -112,7 +114,11 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
     }
     let Some(run) = &replica.run else {
         let owner = service.replicas.owner(index);
-        let waiting = step.why_waiting(&owner).or((step.wanted(&owner) > 0).then_some("waiting for offers"));
+        let no_offer = match service.replicas.assigned_agent(index, step) {
+            Some((_, hostname)) => format!("waiting for {hostname} to offer resources"),
+            None => "waiting for offers".to_owned(),
+        };
+        let waiting = step.why_waiting(&owner).or((step.wanted(&owner) > 0).then_some(no_offer.as_str()));
         let failure = if replica.failures > 0 { replica.message.as_deref() } else { None };
         return failure.or(waiting).or(replica.message.as_deref()).map(str::to_owned);
     };
@@ -137,6 +143,7 @@ fn instance(service: &Service, index: u32, replica: &Replica, step: &Step) -> In
     let site = run.map(|run| &run.site).or(replica.home.as_ref().map(|home| &home.site));
     let spec = service.spec_of(run.map_or(replica.version, |run| run.version));
     let member = site.map(|site| Member::at(spec, index, site));
+    let agent = site.map(|site| (&site.agent, site.location.hostname())).or(service.replicas.assigned_agent(index, step));
     InstanceView {
         name: format!("{}-{index}", spec.group()),
         stack: spec.stack.name.clone(),
@@ -146,8 +153,8 @@ fn instance(service: &Service, index: u32, replica: &Replica, step: &Step) -> In
         role: run.and_then(|run| service.calls.role(&run.task)),
         address: member.as_ref().and_then(|member| member.first_address().cloned()),
         addresses: member.map(|member| member.addresses).unwrap_or_default(),
-        agent: site.map(|site| site.agent.clone()),
-        hostname: site.map(|site| site.location.hostname().to_owned()),
+        agent: agent.map(|(id, _)| id.clone()),
+        hostname: agent.map(|(_, hostname)| hostname.to_owned()),
         task: run.map(|run| run.task.clone()).or(replica.last_task.clone()),
         failed_task: if replica.failures > 0 { replica.last_task.clone() } else { None },
         restarts: replica.restarts,

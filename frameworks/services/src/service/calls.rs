@@ -5,11 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use mesos_executors::command::requests::{Reply, Request};
 use mesos_framework::{prelude::*, replicas::Run};
 
-use super::{
-    Service, context,
-    launch::{Rendered, prologue},
-    members::Surroundings,
-};
+use super::{Service, context, launch::prologue, members::Surroundings, render};
 use crate::{
     revision::Spec,
     stack::{Text, Time},
@@ -218,12 +214,13 @@ impl Service {
         let is_hook = purpose.interval(&self.spec).is_none();
         let mut script = prologue(spec) + if is_hook { "exec 2>&1\nset -e\n" } else { "" };
         if purpose == Purpose::Reload {
-            let rendered = Rendered::new(spec, &context)?;
+            let (rendered, configuration) =
+                render(spec, around, &self.replicas, call.index, &run.site, self.state.restarts)?;
             let (write_files, contents) = rendered.write_files();
             script += &write_files;
             environment.extend(contents);
             // Other files need another run.
-            let configuration = Some(rendered.configuration(self.state.restarts).text());
+            let configuration = Some(configuration.text());
             if call.value != configuration {
                 call.value = configuration;
                 call.run = None;

@@ -1,6 +1,6 @@
 //! What templates see of an instance, its peers and its dependencies.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use mesos_framework::replicas::{Replicas, Site};
 use minijinja::{Value, value::Serde};
@@ -66,17 +66,39 @@ pub(crate) struct Dependency {
 /// By alias.
 pub(crate) type Dependencies = BTreeMap<String, Dependency>;
 
-/// The instances of a stateful service that have a place, in order.
-pub(crate) fn peers(spec: &Spec, replicas: &Replicas, count: u32) -> Vec<Member> {
-    let homes = replicas.all().range(..count).filter_map(|(index, replica)| Some((index, replica.home.as_ref()?)));
-    homes.map(|(index, home)| Member::at(spec, *index, &home.site)).collect()
+/// The instances that have a place, in order. A stateless one need not be ready, because that may depend on its peers.
+pub(crate) fn peers(spec: &Spec, versions: &BTreeMap<u64, Arc<Spec>>, replicas: &Replicas, count: u32) -> Vec<Member> {
+    let in_service = replicas.all().range(..count);
+    if spec.service.stateful {
+        let homes = in_service.filter_map(|(index, replica)| Some((index, replica.home.as_ref()?)));
+        return homes.map(|(index, home)| Member::at(spec, *index, &home.site)).collect();
+    }
+    let mut peers = Vec::new();
+    if !spec.uses_peers {
+        return peers;
+    }
+    for (index, replica) in in_service {
+        // While a replacement starts, the old task is the one that serves.
+        let run = replica.runs().find(|run| run.is_up()).or(replica.runs().find(|run| !run.is_stopping));
+        let Some(run) = run else { continue };
+        let peer = Member::at(versions.get(&run.version).map_or(spec, Arc::as_ref), *index, &run.site);
+        // A task of another revision may lack a port that the templates name.
+        if spec.port_names().all(|name| peer.ports.contains_key(name)) {
+            peers.push(peer);
+        }
+    }
+    peers
 }
 
 impl Service {
+    pub(crate) fn peers(&self, spec: &Spec) -> Vec<Member> {
+        peers(spec, &self.versions, &self.replicas, self.state.count)
+    }
+
     /// What dependents see: the placed instances of a stateful service, or else the ready ones.
     pub(crate) fn members(&self) -> Vec<Member> {
         if self.spec.service.stateful {
-            return peers(&self.spec, &self.replicas, self.state.count);
+            return self.peers(&self.spec);
         }
         let ready = self.replicas.all().range(..self.state.count).filter(|(_, replica)| replica.is_ready());
         let serving = ready.filter_map(|(index, replica)| Some((index, replica.runs().find(|run| run.is_up())?)));
@@ -85,7 +107,11 @@ impl Service {
 }
 
 /// The part of a context that all instances share.
-pub(crate) struct Surroundings(BTreeMap<&'static str, Value>);
+pub(crate) struct Surroundings {
+    values: BTreeMap<&'static str, Value>,
+    /// The peers of a stateless service, by index. A new task is not among them yet, so each context adds its own instance.
+    stateless_peers: Option<BTreeMap<u32, Value>>,
+}
 
 impl Surroundings {
     pub(crate) fn new(spec: &Spec, peers: &[Member], dependencies: &Dependencies) -> Surroundings {
@@ -97,16 +123,29 @@ impl Surroundings {
             ("service", Serde(service).into()),
             ("dependencies", Serde(dependencies).into()),
         ]);
+        let mut stateless_peers = None;
         if spec.service.stateful {
             values.insert("peers", Serde(peers).into());
+        } else if spec.uses_peers {
+            stateless_peers = Some(peers.iter().map(|peer| (peer.index, Serde(peer).into())).collect());
         }
-        Surroundings(values)
+        Surroundings { values, stateless_peers }
+    }
+
+    /// For a stateless service that uses `peers`: the surroundings of an instance that is the only one.
+    pub(crate) fn alone(&self) -> Option<Surroundings> {
+        let alone = || Surroundings { values: self.values.clone(), stateless_peers: Some(BTreeMap::new()) };
+        self.stateless_peers.is_some().then(alone)
     }
 
     pub(crate) fn context(&self, instance: &Member, replaces: Option<Member>) -> Value {
         let mut described = json!(instance);
         described["replaces"] = json!(replaces);
-        let mut values = self.0.clone();
+        let mut values = self.values.clone();
+        if let Some(mut peers) = self.stateless_peers.clone() {
+            peers.insert(instance.index, Serde(instance).into());
+            values.insert("peers", peers.into_values().collect());
+        }
         values.insert("instance", Serde(described).into());
         values.into()
     }

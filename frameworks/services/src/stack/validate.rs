@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mesos_driver::access::SecretName;
+use mesos_driver::{access::SecretName, placement::Constraint};
 use mesos_protocol::roles::Role;
 
-use super::{Autoscale, Check, Program, Service, Time, suggestion};
+use super::{Autoscale, Check, Instances, Program, Service, Time, suggestion};
 
 const MAX_NAME_BYTES: usize = 30;
 const MAX_PORTS: usize = 32;
@@ -60,14 +60,17 @@ fn is_path_character(c: char) -> bool {
 }
 
 impl Service {
-    pub(crate) fn validate(&self, program: &Program, role: &Role) -> Result<(), String> {
+    pub(crate) fn validate(&self, program: &Program, role: &Role, constraints: &[Constraint]) -> Result<(), String> {
         if self.command.is_none() {
             require(self.image.is_some() || !program.image.is_empty(), || "command: a service needs a command or an image")?;
             let needs_shell = !self.files.is_empty() || self.hooks.init.is_some();
             require(!needs_shell, || "command: files and the hook init need a command")?;
         }
         let max = max_instances(self);
-        require(self.instances.get() <= max, || format!("instances: at most {max} are allowed"))?;
+        match self.instances.get() {
+            Instances::Count(count) => require(count <= max, || format!("instances: at most {max} are allowed"))?,
+            Instances::EveryAgent => self.validate_every_agent(constraints)?,
+        }
         let sizes = [("cpus", Some(&self.cpus), 0.001), ("mem", Some(&self.mem), 1.0), ("disk", Some(&self.disk), 0.0)];
         for (member, size, least) in sizes.into_iter().chain([("volume", self.volume.as_ref(), 1.0)]) {
             let is_valid = size.is_none_or(|size| (least..=1e9).contains(&size.get()));
@@ -96,6 +99,28 @@ impl Service {
         }
         if let Some(autoscale) = &self.autoscale {
             autoscale.validate(max)?;
+        }
+        Ok(())
+    }
+
+    fn validate_every_agent(&self, constraints: &[Constraint]) -> Result<(), String> {
+        let conflicts = [
+            ("volume", self.volume.is_some()),
+            ("stateful", self.stateful),
+            ("autoscale", self.autoscale.is_some()),
+            ("hooks.leave", self.hooks.leave.is_some()),
+            ("placement.spread", !self.placement.spread.is_empty()),
+        ];
+        for (member, is_set) in conflicts {
+            require(!is_set, || {
+                format!("{member}: cannot be combined with every_agent; remove it, or set instances to a number")
+            })?;
+        }
+        for constraint in constraints {
+            require(!constraint.counts_tasks(), || {
+                let operator = constraint.operator();
+                format!("placement.constraints: {operator} cannot be combined with every_agent; use IS, LIKE or UNLIKE")
+            })?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Members of a stack file that can be written in several ways.
 
-use std::{borrow::Cow, collections::BTreeMap, fmt, str::FromStr, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, fmt, num::ParseIntError, str::FromStr, time::Duration};
 
 use mesos_protocol::units::parse_duration;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -59,6 +59,25 @@ impl From<Time> for String {
     }
 }
 
+/// A number of instances, or every_agent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Instances {
+    /// One on each agent that satisfies the constraints.
+    #[default]
+    EveryAgent,
+    #[serde(untagged)]
+    Count(u32),
+}
+
+impl FromStr for Instances {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Instances, ParseIntError> {
+        if text == "every_agent" { Ok(Instances::EveryAgent) } else { text.parse().map(Instances::Count) }
+    }
+}
+
 /// A value, or a template of the options that gives one.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
@@ -87,6 +106,10 @@ impl Scalar for u16 {
 
 impl Scalar for u32 {
     const EXPECTED: &str = "a whole number that is not negative";
+}
+
+impl Scalar for Instances {
+    const EXPECTED: &str = "a whole number that is not negative, or every_agent";
 }
 
 impl Scalar for f64 {

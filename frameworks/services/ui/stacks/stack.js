@@ -47,13 +47,13 @@ function services(stack) {
   const name = (/** @type {Row} */ service) =>
     stacked(
       link(stackHref(stack.name, { service: service.name }), service.name),
-      service.stateful ? "stateful" : "stateless",
+      service.stateful ? "stateful" : `stateless${service.every_agent ? ", on every agent" : ""}`,
     );
   const buttons = (/** @type {Row} */ service) =>
     h(
       "div.tools",
       !isDown(stack) && [
-        button("Scale", () => scale(stack, service), "small"),
+        !service.every_agent && button("Scale", () => scale(stack, service), "small"),
         button("Restart", () => restartService(stack, service), "small"),
       ],
     );

@@ -95,22 +95,17 @@ fn instances_spread_over_racks_and_leave_lost_and_drained_agents() {
         rig.up(json!({"web": service(json!({"instances": 9, "max_unavailable": 1, "placement": {"spread": ["rack"]}}))}))
             .await;
         rig.becomes("ready").await;
-        let counts = || {
-            let running = rig.cluster.ledger().running();
-            let on = |agent: &mesos_kit::Agent| running.iter().filter(|start| start.agent == agent.node.address()).count();
-            Vec::from_iter(rig.cluster.agents().iter().map(on))
-        };
-        assert_eq!(counts(), [1, 1, 1, 3, 3]);
+        assert_eq!(rig.tasks_per_agent(), [1, 1, 1, 3, 3]);
 
         let begun = rig.now();
         rig.operate("DRAIN_AGENT", 4).await;
         rig.cluster.until("the agent is drained", async |_| rig.drained_agents().await == 1).await;
-        assert_eq!((rig.range_up("web", begun).0, counts()[4]), (9, 0));
+        assert_eq!((rig.range_up("web", begun).0, rig.tasks_per_agent()[4]), (9, 0));
 
         rig.cluster.reboot_agent(3);
         rig.becomes("degraded").await;
         rig.becomes("ready").await;
-        assert_eq!(counts(), [3, 3, 3, 0, 0]);
+        assert_eq!(rig.tasks_per_agent(), [3, 3, 3, 0, 0]);
     });
 }
 
