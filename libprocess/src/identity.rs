@@ -13,6 +13,8 @@ mod enrolment;
 mod login;
 mod refresh;
 mod store;
+#[doc(hidden)]
+pub mod tasks;
 mod token;
 
 use std::{
@@ -55,6 +57,8 @@ pub(crate) struct Options {
     pub(crate) token: Option<JoinToken>,
     pub(crate) masters: Option<Masters>,
     pub(crate) directory: Option<PathBuf>,
+    /// The node is an executor's that can get a task certificate.
+    pub(crate) is_task: bool,
 }
 
 /// The credentials of a bound node, and whom it admits.
@@ -68,6 +72,7 @@ pub(crate) struct Identity {
     /// The secret of the node's own key. A holder of the cluster key has one only if it is stored.
     secret: Option<[u8; 32]>,
     trust: Mutex<Trust>,
+    task_grant: Mutex<Option<tls::enrolment::Grant>>,
     admission: Mutex<admission::Admission>,
     /// Changes with the authorities and the revocations.
     version: AtomicU64,
@@ -84,7 +89,8 @@ impl Identity {
         options: Options,
         valid: Duration,
     ) -> Arc<Identity> {
-        let generated = || matches!(trust, Trust::Enrolled(_)).then(|| *ClusterKey::generate().bytes());
+        let needs_key = options.is_task || matches!(trust, Trust::Enrolled(_));
+        let generated = || needs_key.then(|| *ClusterKey::generate().bytes());
         Arc::new(Identity {
             core: Arc::downgrade(core),
             role: core.role,
@@ -93,6 +99,7 @@ impl Identity {
             options: Options { directory: options.directory.filter(|_| stored.is_some()), ..options },
             secret: stored.as_ref().map(|stored| stored.secret).or_else(generated),
             trust: Mutex::new(trust),
+            task_grant: Mutex::default(),
             admission: Mutex::new(admission::Admission::new(stored.map(|stored| stored.revoked).unwrap_or_default())),
             version: AtomicU64::new(tls::random_u64()),
             check_password: OnceLock::new(),
@@ -115,7 +122,10 @@ impl Identity {
         let now = core.clock.since_epoch();
         let (configs, issuer) = tls::configs(trust, self.secret.as_ref(), self.role, self.address, now, self.valid)?;
         *core.issuer.lock() = Some(Arc::new(issuer));
-        Ok(configs)
+        match &self.secret {
+            Some(secret) if self.options.is_task => configs.for_task(self.task_grant.lock().as_ref(), secret),
+            _ => Ok(configs),
+        }
     }
 
     /// Uses other credentials for new connections, or with `None` a new certificate from the same key.

@@ -14,6 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use libprocess_wire::codec;
 use serde::{Deserialize, Serialize};
 
@@ -206,6 +207,12 @@ impl ClusterKey {
         }
     }
 
+    /// The id of the signing key, as in [`Node::cluster_key_ids`].
+    #[doc(hidden)]
+    pub fn id(&self) -> io::Result<String> {
+        Ok(tls::enrolment::PublicKey::of_cluster(self)?[0].id())
+    }
+
     pub(crate) fn bytes(&self) -> &[u8; 32] {
         &self.signing
     }
@@ -222,7 +229,7 @@ fn user_file() -> io::Result<PathBuf> {
 
 /// Lets an executor connect to the issuing node, and no other.
 ///
-/// Pass it through an inherited file descriptor, never in the environment, a file or an argument.
+/// Pass it through an inherited file descriptor, so that the executor's children cannot read it.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ExecutorCredential {
     pub(crate) node: SocketAddr,
@@ -269,6 +276,18 @@ impl ExecutorCredential {
     /// It exceeds the codec's size limit, which an issued credential never does.
     pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
         codec::encode(self).map_err(io::Error::other)
+    }
+
+    /// Encodes a credential that every process of a container may use, for an environment variable.
+    #[doc(hidden)]
+    pub fn to_text(&self) -> io::Result<String> {
+        Ok(URL_SAFE_NO_PAD.encode(self.to_bytes()?))
+    }
+
+    /// The inverse of [`to_text`](Self::to_text).
+    #[doc(hidden)]
+    pub fn from_text(text: &str) -> io::Result<ExecutorCredential> {
+        ExecutorCredential::from_bytes(&URL_SAFE_NO_PAD.decode(text).map_err(io::Error::other)?)
     }
 
     /// Decodes a credential.

@@ -251,6 +251,13 @@ impl Node {
         sent.map_err(|_| ClusterError::NotStarted(SpawnError::ShuttingDown))
     }
 
+    /// Removes a member that is known to have ended, without waiting for its silence. A live one refutes this.
+    #[doc(hidden)]
+    pub async fn remove_member(&self, member: SocketAddr) -> Result<(), ClusterError> {
+        let sent = self.core.speaker().await?.send(Message::Remove(member)).await;
+        sent.map_err(|_| ClusterError::NotStarted(SpawnError::ShuttingDown))
+    }
+
     /// Ignores the gossip of nodes that `admits` refuses. Otherwise every node that can connect, except an executor, may join
     /// the cluster and its groups. Members trust each other's gossip, so call this on every node, before it joins. Only the
     /// first call counts.

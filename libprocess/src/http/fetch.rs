@@ -131,7 +131,9 @@ fn with_identity(core: &NodeCore, mut request: Request, sender: &Sender) -> (Req
     request.headers.remove(PEER_PRINCIPAL);
     request.headers.extend(sender.principal().map(|principal| (PEER_PRINCIPAL.to_owned(), principal.to_owned())));
     request.headers.extend(sender.is_login().then(|| (PEER_LOGIN.to_owned(), String::new())));
-    let role = Some(sender.role);
+    // The agent of a task's node relays the requests that a master has authorised, including those that control actors.
+    let is_own_agent = core.trusts_tasks() && (core.role, sender.role) == (Role::Executor, Role::Agent);
+    let role = Some(if is_own_agent { Role::Operator } else { sender.role });
     let asker = sender.address.map(|address| address.to_string());
     // An --insecure network authenticates no peer, so every peer has full access.
     let insecure = role == Some(Role::Anyone) && core.role == Role::Anyone;
@@ -139,7 +141,7 @@ fn with_identity(core: &NodeCore, mut request: Request, sender: &Sender) -> (Req
     // An executor's only peer is its agent, which relays inspection requests.
     let anonymous =
         if (core.role, sender.role) == (Role::Executor, Role::Agent) { AnonymousAccess::Read } else { anonymous };
-    let relayed = request.headers.remove(ON_BEHALF_OF).filter(|_| sender.role == Role::Master);
+    let relayed = request.headers.remove(ON_BEHALF_OF).filter(|_| sender.role == Role::Master || is_own_agent);
     let principal = relayed.map(|name| Principal { value: Some(name), claims: Default::default() });
     (Request { role, asker, stream: None, principal, ..request }, anonymous)
 }

@@ -33,6 +33,10 @@ impl Admission {
         if self.revoked.get(&claims.principal).is_some_and(|revoked| claims.token_issued <= *revoked) {
             return Err(format!("the principal {} was revoked; create a new token", claims.principal));
         }
+        self.check_address(address)
+    }
+
+    fn check_address(&self, address: SocketAddr) -> Result<(), String> {
         if self.reserved.contains(&address) {
             return Err(format!("{address} is the address of a master; choose another port"));
         }
@@ -43,15 +47,20 @@ impl Admission {
 impl NodeCore {
     /// Whether this peer may be the node at `address`.
     pub(crate) fn admit_peer(&self, peer: &PeerIdentity, address: SocketAddr) -> Result<(), String> {
+        self.task_peers.check(peer, address)?;
         match (self.identity.get(), peer.claims()) {
+            (Some(identity), None) if peer.is_task() => identity.admission.lock().check_address(address),
             (Some(identity), Some(claims)) => identity.admission.lock().check(claims, address),
             _ => Ok(()),
         }
     }
 
     /// An enrolled peer cannot link to actors, forward requests, or reply to forwarded ones. Instances of one framework are
-    /// exempt.
+    /// exempt. Nor can a task, unless this node trusts tasks.
     pub(crate) fn restricts(&self, peer: &PeerIdentity) -> bool {
+        if peer.is_task() {
+            return !self.trusts_tasks();
+        }
         let own =
             || self.identity.get()?.principal().filter(|_| (self.role, peer.role) == (Role::Framework, Role::Framework));
         peer.claims().is_some_and(|claims| own().as_ref() != Some(&claims.principal))
@@ -59,11 +68,11 @@ impl NodeCore {
 }
 
 impl Identity {
-    /// The connections to all nodes but executors.
+    /// The connections to all nodes but this node's own executors.
     pub(super) fn links(&self) -> Vec<(Arc<Peer>, Arc<dyn Link>)> {
         let peers = self.network().map(|network| network.all()).unwrap_or_default();
         let links = peers.into_iter().filter_map(|peer| peer.link().map(|link| (peer, link)));
-        links.filter(|(_, link)| link.proof().role != Role::Executor).collect()
+        links.filter(|(_, link)| link.proof().role != Role::Executor || link.proof().is_task()).collect()
     }
 
     /// Returns whether any of them is new. Revocations only grow, so a master that lags behind cannot undo one.
@@ -94,10 +103,15 @@ impl Identity {
         }
     }
 
-    fn disconnect_refused(&self) {
+    pub(super) fn disconnect_refused(&self) {
         let Ok(core) = self.core() else { return };
         for (peer, link) in self.links() {
             if let Err(why) = core.admit_peer(link.proof(), peer.address) {
+                if link.proof().is_task() {
+                    // The task has ended. It may have handled the pending requests, so they must not fail as refused.
+                    peer.lost(&core, Loss::Refused);
+                    continue;
+                }
                 core.refusals.note(peer.address, &why);
                 peer.lost(&core, Loss::Denied);
             }

@@ -82,7 +82,11 @@ impl Target {
 
 /// This node, then the peers that accept reads from its role.
 fn neighbours(node: &Node) -> Vec<Target> {
-    let readable = |role| matches!(node.role(), Role::Master | Role::Operator | Role::Anyone) || role == Role::Executor;
+    let readable = |role| match node.role() {
+        Role::Master | Role::Operator | Role::Anyone => true,
+        Role::Agent => role == Role::Executor,
+        Role::Framework | Role::Executor => false,
+    };
     let mut peers: Vec<_> = node.connections().into_iter().filter(|peer| peer.linked && readable(peer.role)).collect();
     let order = [Role::Master, Role::Framework, Role::Agent];
     peers.sort_by_key(|peer| (order.iter().position(|role| *role == peer.role).unwrap_or(order.len()), peer.peer));
@@ -105,21 +109,33 @@ async fn relay(node: Node, request: Request) -> Result<Response, Response> {
     let target = neighbours(&node).into_iter().find(|target| address.parse() == Ok(target.address));
     let target = target.ok_or_else(|| not_connected(address))?.address;
     let inner = Request { path: format!("/inspect/{rest}"), query: request.query.clone(), ..Request::get("/") };
-    let streams = view.starts_with("trace") || view == "deadletters/follow";
-    let response = match streams {
-        _ if target == node.address() => Ok(node.core.read_as(&request, inner).await),
-        true => node.fetch_stream(target, inner.on_behalf_of(&request), RELAY_TIMEOUT).await,
-        false => node.fetch(target, inner.on_behalf_of(&request), RELAY_TIMEOUT).await,
-    };
-    let response = response.map_err(|error| Response::error(502, &format!("{address} did not respond: {error}")))?;
-    // Another node's response must not become a page of this origin.
-    let content_type = match (response.is_success(), streams) {
+    if target == node.address() {
+        return Ok(as_data(node.core.read_as(&request, inner).await));
+    }
+    Ok(node.relay_inspection(target, view, inner.on_behalf_of(&request)).await)
+}
+
+impl Node {
+    /// Passes a request that this node has authorised to another node. `view` is the end of its path, such as `trace/NAME`.
+    #[doc(hidden)]
+    pub async fn relay_inspection(&self, to: SocketAddr, view: &str, request: Request) -> Response {
+        let response = match view.starts_with("trace") || view == "deadletters/follow" {
+            true => self.fetch_stream(to, request, RELAY_TIMEOUT).await,
+            false => self.fetch(to, request, RELAY_TIMEOUT).await,
+        };
+        response.map_or_else(|error| Response::error(502, &format!("{to} did not respond: {error}")), as_data)
+    }
+}
+
+/// Another node's response must not become a page of this origin.
+fn as_data(response: Response) -> Response {
+    let content_type = match (response.is_success(), response.stream.is_some()) {
         (true, true) => "application/x-ndjson",
         (true, false) => "application/json",
         (false, _) => "text/plain; charset=utf-8",
     };
     let headers = [("x-content-type-options".to_owned(), "nosniff".to_owned())].into();
-    Ok(Response { content_type: content_type.to_owned(), headers, ..response })
+    Response { content_type: content_type.to_owned(), headers, ..response }
 }
 
 /// All nodes, or the one that `wanted` names. An agent comes with its executors.

@@ -95,6 +95,8 @@ pub(crate) enum Message {
     Join(Vec<Seed>),
     /// Like `Join`, and forgets the earlier seeds.
     ReplaceSeeds(Vec<Seed>),
+    /// Marks another member as left.
+    Remove(SocketAddr),
     /// The result of resolving a seed's host name.
     Found(Seed, std::io::Result<Vec<SocketAddr>>),
     /// Leaves the cluster.
@@ -146,6 +148,7 @@ impl std::fmt::Debug for Message {
             Message::Retry => f.write_str("Retry"),
             Message::Join(seeds) => write!(f, "Join({seeds:?})"),
             Message::ReplaceSeeds(seeds) => write!(f, "ReplaceSeeds({seeds:?})"),
+            Message::Remove(node) => write!(f, "Remove({node})"),
             Message::Found(seed, found) => write!(f, "Found({seed}: {found:?})"),
             Message::Leave(_) => f.write_str("Leave"),
             Message::Enter { kind, key, actor, .. } => write!(f, "Enter({kind:?} {key}: {actor})"),
@@ -245,6 +248,7 @@ impl Actor for Membership {
                 self.seeds = Seeds::default();
                 self.on_join(seeds, ctx);
             }
+            Message::Remove(node) => self.mark(&node, MemberState::Left, ctx),
             Message::Found(seed, found) => self.on_found(seed, found),
             Message::Leave(reply) => self.on_leave(reply, ctx),
             Message::Enter { kind, key, actor, lost, reply } => {

@@ -169,6 +169,13 @@ impl Builder {
         self
     }
 
+    /// Like [`Builder::executor`], for a node that can get a [task certificate](crate::identity::tasks).
+    #[doc(hidden)]
+    pub fn task(mut self, credential: ExecutorCredential) -> Self {
+        self.identity.is_task = true;
+        self.role(Role::Executor).executor(credential)
+    }
+
     /// Sets a hook that makes the memory allocator release free memory. Idle workers call it after many actors have exited,
     /// and the node's system thread calls it twice a second. It must be fast when there is nothing to release.
     pub fn when_idle(mut self, do_this: fn()) -> Self {
@@ -380,7 +387,7 @@ impl Builder {
             }
             let threads = match self.minimal {
                 true => Threads::start_minimal(self.shared_thread.take())?,
-                false => Threads::start(self.threads, role == Role::Executor)?,
+                false => Threads::start(self.threads, role == Role::Executor && !self.identity.is_task)?,
             };
             self.http.is_silent = self.minimal || role == Role::Executor;
             let leave = {
@@ -426,7 +433,7 @@ impl Builder {
                 let io_threads = self.io_threads.unwrap_or(1);
                 let carrier = Quic::start(threads, io_threads, purpose, core, udp, identity.configure(&trust)?).await?;
                 identity.join(carrier.clone(), self.role != Role::Operator).await?;
-                let network = Network::start(core, carrier.clone(), self.settings);
+                let network = Network::start(core, carrier, self.settings);
                 identity.refresh(core, &network);
                 core.bind(advertised, network.clone());
                 let anonymous = match trust {
@@ -434,7 +441,7 @@ impl Builder {
                     Trust::Nobody => AnonymousAccess::Read,
                     Trust::Cluster(_) | Trust::Enrolled(_) | Trust::Executor(_) => AnonymousAccess::Nothing,
                 };
-                renewal::start(core, &network, carrier, trust, advertised, valid);
+                renewal::start(core, &network, trust, valid);
                 (tcp, anonymous)
             }
             None => (None, AnonymousAccess::All),

@@ -71,6 +71,7 @@ pub(crate) struct NodeCore {
     pub(crate) issuer: parking_lot::Mutex<Option<Arc<crate::transport::tls::Issuer>>>,
     /// Set when the node is bound to real sockets.
     pub(crate) identity: OnceLock<Arc<crate::identity::Identity>>,
+    pub(crate) task_peers: crate::identity::tasks::TaskPeers,
     address: OnceLock<SocketAddr>,
     transport: OnceLock<Arc<dyn Transport>>,
     counter: AtomicU64,
@@ -137,6 +138,7 @@ impl NodeCore {
             refusals: crate::transport::refusals::Refusals::new(clock.clone()),
             issuer: parking_lot::Mutex::default(),
             identity: OnceLock::new(),
+            task_peers: Default::default(),
             address: OnceLock::new(),
             transport: OnceLock::new(),
             counter: AtomicU64::new(0),

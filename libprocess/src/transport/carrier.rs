@@ -42,7 +42,7 @@ pub(crate) struct PeerIdentity {
     pub(crate) seen_at: Option<SocketAddr>,
     /// The executor run in the certificate, if the peer is an executor.
     pub(crate) executor: Option<Arc<str>>,
-    /// `None` without peer authentication, and for executors.
+    /// `None` without peer authentication, and for executors without a task certificate.
     pub(crate) certificate: Option<Arc<Certificate>>,
 }
 
@@ -50,6 +50,11 @@ impl PeerIdentity {
     /// What an enrolled node's token granted.
     pub(crate) fn claims(&self) -> Option<&Claims> {
         self.certificate.as_ref()?.claims.as_ref()
+    }
+
+    /// Whether the peer has presented a task certificate.
+    pub(crate) fn is_task(&self) -> bool {
+        self.certificate.as_ref().is_some_and(|certificate| certificate.task.is_some())
     }
 
     /// Whether this peer may claim the address `node`.

@@ -101,7 +101,7 @@ pub(super) async fn greet(
     let slow = || DialError::Unreachable("timed out".to_owned());
     let dialled = within(core, HELLO, network.carrier.dial(peer.reach())).await;
     let link = dialled.unwrap_or_else(|| Err(slow()))?;
-    if !peer.may_be(link.proof().role) {
+    if !peer.may_be(link.proof()) {
         link.close(IN_ITS_PLACE);
         return Err(DialError::Denied(IN_ITS_PLACE.to_owned()));
     }
@@ -317,7 +317,7 @@ fn answer(
         return Err(Goodbye::Renamed);
     }
     let peer = network.peer_of(core, theirs.node, &**link).ok_or(Goodbye::Full)?;
-    if !peer.may_be(link.proof().role) {
+    if !peer.may_be(link.proof()) {
         core.refusals.note(theirs.node, IN_ITS_PLACE);
         return Err(Goodbye::Identity);
     }

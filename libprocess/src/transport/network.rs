@@ -221,9 +221,8 @@ impl Network {
     /// Like [`Network::peer`], for the node of an accepted link. An unused entry that conflicts with its role is replaced,
     /// because ports are reused.
     pub(crate) fn peer_of(self: &Arc<Self>, core: &Arc<NodeCore>, node: SocketAddr, link: &dyn Link) -> Option<Arc<Peer>> {
-        let role = link.proof().role;
         let mut peers = self.peers.lock();
-        let is_former = peers.get(&node).is_some_and(|peer| !peer.may_be(role) && is_unused(peer));
+        let is_former = peers.get(&node).is_some_and(|peer| !peer.may_be(link.proof()) && is_unused(peer));
         let former = if is_former { peers.remove(&node) } else { None };
         drop(peers);
         if let Some(former) = former {

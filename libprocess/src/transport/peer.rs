@@ -190,11 +190,16 @@ impl Peer {
         self.state.lock().known.is_some()
     }
 
-    /// Whether a node with this authenticated role may be this peer. An executor's untrusted task could take over a dead
-    /// node's port, so an executor is accepted only if the peer was one before, or is new and dialled in itself.
-    pub(crate) fn may_be(&self, role: Role) -> bool {
+    /// Whether a node with this identity may be this peer. An executor's untrusted task could take over a dead
+    /// node's port, so an executor is accepted only if the peer was one before, or is new and dialled in itself. A node
+    /// with a task certificate may also be dialled.
+    pub(crate) fn may_be(&self, proof: &super::carrier::PeerIdentity) -> bool {
         let state = self.state.lock();
-        role != Role::Executor || state.known.map_or(!state.sought, |known| known == Role::Executor)
+        match state.known {
+            _ if proof.role != Role::Executor => true,
+            Some(known) => known == Role::Executor,
+            None => !state.sought || proof.is_task(),
+        }
     }
 
     /// The most recent link id, and the two halves of the association id.

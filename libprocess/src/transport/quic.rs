@@ -100,8 +100,8 @@ impl Quic {
         socket: UdpSocket,
         configs: Configs,
     ) -> io::Result<Arc<Quic>> {
-        let Configs { server, client, reader } = configs;
-        let shown = QuicConfigs::new(server, client, role)?;
+        let reader = configs.reader.clone();
+        let shown = QuicConfigs::new(configs, role)?;
         let workers = (0..io_threads.max(1)).map(|_| threads.io_thread()).collect::<io::Result<Arc<[_]>>>()?;
         let strays = Arc::new(AtomicU64::new(0));
         let counted = strays.clone();
@@ -135,7 +135,7 @@ impl Quic {
 
     /// Replaces the TLS configuration for new connections. Existing ones are unaffected.
     pub(crate) fn show(&self, configs: Configs) -> io::Result<()> {
-        let shown = Arc::new(QuicConfigs::new(configs.server, configs.client, self.role)?);
+        let shown = Arc::new(QuicConfigs::new(configs, self.role)?);
         *self.shown.lock() = shown;
         Ok(())
     }

@@ -8,7 +8,6 @@
 use std::{
     future::poll_fn,
     io,
-    net::SocketAddr,
     ops::Range,
     sync::{Arc, Weak},
     task::Poll,
@@ -20,8 +19,7 @@ use libprocess_wire::Runtime;
 use super::{
     Boxed,
     network::Network,
-    quic::Quic,
-    tls::{self, ExecutorCredentials, Trust},
+    tls::{ExecutorCredentials, Trust},
 };
 use crate::{engine::Job, keys::ExecutorCredential, node::NodeCore};
 
@@ -31,21 +29,14 @@ const SOONEST: Duration = Duration::from_millis(200);
 /// The wall clock polling interval. After a clock change, a node may present an invalid certificate for this long.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
-/// Keeps renewing the certificate that `quic` presents, for the node's lifetime.
-pub(crate) fn start(
-    core: &Arc<NodeCore>,
-    network: &Arc<Network>,
-    quic: Arc<Quic>,
-    trust: Trust,
-    node: SocketAddr,
-    valid: Duration,
-) {
+/// Keeps renewing the certificate that the node presents, for the node's lifetime.
+pub(crate) fn start(core: &Arc<NodeCore>, network: &Arc<Network>, trust: Trust, valid: Duration) {
     let weak = Arc::downgrade(core);
     let worker = core.engine.main_worker();
     match trust {
         Trust::Executor(credential) => {
             let Some(ends) = credential.ends() else { return };
-            let at = Arc::new(Executor { core: weak.clone(), network: Arc::downgrade(network), quic, credential, node });
+            let at = Arc::new(Executor { core: weak.clone(), network: Arc::downgrade(network), credential });
             let renew = move || -> Boxed<Option<Duration>> {
                 let at = at.clone();
                 Box::pin(async move { noted(&at.core, at.ask().await) })
@@ -107,9 +98,7 @@ fn make(weak: &Weak<NodeCore>, valid: Duration) -> io::Result<Duration> {
 struct Executor {
     core: Weak<NodeCore>,
     network: Weak<Network>,
-    quic: Arc<Quic>,
     credential: ExecutorCredential,
-    node: SocketAddr,
 }
 
 impl Executor {
@@ -120,10 +109,7 @@ impl Executor {
         let proof = network.renew(&core, self.credential.node()).await?;
         let renewed = self.credential.clone().with(proof);
         let ends = renewed.ends().ok_or_else(|| io::Error::other("the agent sent no certificate"))?;
-        // The time and validity arguments are unused, because the certificate states both.
-        let (configs, _) =
-            tls::configs(&Trust::Executor(renewed), None, core.role, self.node, Duration::ZERO, Duration::ZERO)?;
-        self.quic.show(configs)?;
+        core.identity.get().ok_or_else(gone)?.present(Some(Trust::Executor(renewed)))?;
         Ok(ends)
     }
 }

@@ -247,6 +247,7 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
     };
     match control {
         Control::Undeliverable { ask, cause } => answered(peer, core, ask, Err(cause)),
+        Control::Renew if at.link.proof().is_task() => return Err("only a master renews a task certificate".to_owned()),
         Control::Renew => {
             let run = at.link.proof().executor.clone();
             peer.on_renew(core, run.ok_or("only executors can request a certificate")?);
@@ -308,7 +309,7 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
 
 pub(crate) fn answered(peer: &Peer, core: &NodeCore, question: u64, result: Result<&[u8], libprocess_wire::AskError>) {
     // An executor or an enrolled node may reply only to requests that were sent to it.
-    if peer.role() == Role::Executor || peer.is_restricted() {
+    if core.confines(peer.role()) || peer.is_restricted() {
         core.pending.complete_from(peer.address, question, result);
     } else {
         core.pending.complete(question, result);

@@ -12,6 +12,7 @@
 
 pub(crate) mod certificate;
 pub(crate) mod enrolment;
+mod task;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -90,6 +91,8 @@ pub(crate) struct ExecutorCredentials {
 pub(crate) struct Configs {
     pub(crate) server: rustls::ServerConfig,
     pub(crate) client: rustls::ClientConfig,
+    /// Replaces `client` when the node of a task dials its agent.
+    pub(crate) to_agent: Option<(SocketAddr, rustls::ClientConfig)>,
     pub(crate) reader: IdentityReader,
 }
 
@@ -280,10 +283,13 @@ impl IdentityReader {
         let certificate = certificate.ok_or("peer presented no certificate")?;
         let parsed = Arc::new(Certificate::parse(certificate).ok_or("malformed peer certificate")?);
         let (role, who) = parsed.common_name.split_once(' ').ok_or("peer certificate has no role")?;
-        let role = Role::from_word(role).ok_or("peer certificate has an unknown role")?;
+        let is_task = role == task::TASK && parsed.task.is_some();
+        let role = if is_task { Some(Role::Executor) } else { Role::from_word(role) };
+        let role = role.ok_or("peer certificate has an unknown role")?;
         let proof = if role == Role::Executor {
             // An executor picks its port after its certificate is issued, so it may claim only its source address.
-            PeerIdentity { role, node: None, seen_at: Some(seen_at), executor: Some(who.into()), certificate: None }
+            let certificate = is_task.then(|| parsed.clone());
+            PeerIdentity { role, node: None, seen_at: Some(seen_at), executor: Some(who.into()), certificate }
         } else {
             let node = who.parse().map_err(|_| "peer certificate has no address".to_owned())?;
             PeerIdentity { role, node: Some(node), seen_at: None, executor: None, certificate: Some(parsed.clone()) }
@@ -411,7 +417,7 @@ impl Configs {
         // A resumed session would skip the certificate of the client.
         server.send_tls13_tickets = 0;
         client.resumption = rustls::client::Resumption::disabled();
-        Ok(Configs { server, client, reader })
+        Ok(Configs { server, client, to_agent: None, reader })
     }
 }
 

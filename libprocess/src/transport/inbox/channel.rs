@@ -84,7 +84,8 @@ pub(crate) fn find_port(core: &NodeCore, name: &str, protocol: (&str, u16), role
         let there = core.registry.get(name).is_some();
         return Err(if there { AskError::NotUnderstood } else { AskError::NoSuchActor });
     };
-    if !port.admits(role) {
+    let is_open_to_all = port.roles.is_none() && core.trusts_tasks();
+    if !is_open_to_all && !port.admits(role) {
         return Err(AskError::Refused);
     }
     if port.version != protocol.1 { Err(AskError::NotUnderstood) } else { Ok(port) }

@@ -185,7 +185,7 @@ impl Reading {
         let sender = Sender { pid, role, executor, address: Some(peer.address), certificate, node: Some(core.clone()) };
         // Start with a stale counter, so that the first message looks up the port.
         let port = Mutex::new((core.ports.changes().wrapping_sub(1), Err(AskError::NoSuchActor)));
-        let asks_for_itself = role == Role::Executor || peer.is_restricted();
+        let asks_for_itself = core.confines(role) || peer.is_restricted();
         let channel = Arc::new(Channel { receiver, life, protocol, version, sender, asks_for_itself, origin, port });
         let open = Open { channel, granted, next: 0, touched: 0 };
         open.name(peer, number);

@@ -150,7 +150,7 @@ impl Peer {
             }
         };
         // Only executors are restricted. Watches from other roles are harmless.
-        if self.role() == Role::Executor && !core.ports.admit(name, Role::Executor) {
+        if core.confines(self.role()) && !core.ports.admit(name, Role::Executor) {
             return refuse(Exit::NoSuchActor);
         }
         if !room {

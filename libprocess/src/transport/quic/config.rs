@@ -8,6 +8,7 @@ use quinn::{
 };
 use quinn_proto::RandomConnectionIdGenerator;
 
+use super::Configs;
 use super::ack_delay::LongAckDelay;
 use crate::{node::role::Role, transport::interval::IntervalRole};
 
@@ -86,21 +87,30 @@ impl Kind {
 pub(super) struct QuicConfigs {
     servers: [Arc<ServerConfig>; 3],
     clients: [ClientConfig; 2],
+    to_agent: Option<(SocketAddr, ClientConfig)>,
 }
 
 impl QuicConfigs {
-    pub(super) fn new(server: rustls::ServerConfig, client: rustls::ClientConfig, role: Role) -> io::Result<QuicConfigs> {
+    pub(super) fn new(tls: Configs, role: Role) -> io::Result<QuicConfigs> {
+        let Configs { server, client, to_agent, .. } = tls;
         let client: Arc<QuicClientConfig> = Arc::new(client.try_into().map_err(cannot_configure)?);
         let server: Arc<QuicServerConfig> = Arc::new(server.try_into().map_err(cannot_configure)?);
-        let clients = [Kind::Remote, Kind::Loopback].map(|kind| {
-            let mut config = ClientConfig::new(client.clone());
+        let configure = |client: Arc<QuicClientConfig>, kind: Kind| {
+            let mut config = ClientConfig::new(client);
             config.transport_config(kind.transport(role));
             if Priority::of(role) == Priority::High {
                 let first_id = || RandomConnectionIdGenerator::new(HIGH_PRIORITY_ID_LEN).generate_cid();
                 config.initial_dst_cid_provider(Arc::new(first_id));
             }
             config
-        });
+        };
+        let clients = [Kind::Remote, Kind::Loopback].map(|kind| configure(client.clone(), kind));
+        let to_agent = match to_agent {
+            Some((agent, client)) => {
+                Some((agent, configure(Arc::new(client.try_into().map_err(cannot_configure)?), Kind::dialled(agent))))
+            }
+            None => None,
+        };
         let servers = [Kind::Remote, Kind::Loopback, Kind::Crowded].map(|kind| {
             let mut config = match kind {
                 Kind::Crowded => ServerConfig::with_crypto(Arc::new(LongAckDelay(server.clone()))),
@@ -109,7 +119,7 @@ impl QuicConfigs {
             config.transport_config(kind.transport(role));
             Arc::new(config)
         });
-        Ok(QuicConfigs { servers, clients })
+        Ok(QuicConfigs { servers, clients, to_agent })
     }
 
     pub(super) fn server(&self, kind: Kind) -> Arc<ServerConfig> {
@@ -117,7 +127,10 @@ impl QuicConfigs {
     }
 
     pub(super) fn client(&self, to: SocketAddr) -> ClientConfig {
-        self.clients[Kind::dialled(to) as usize].clone()
+        match &self.to_agent {
+            Some((agent, client)) if *agent == to => client.clone(),
+            _ => self.clients[Kind::dialled(to) as usize].clone(),
+        }
     }
 }
 

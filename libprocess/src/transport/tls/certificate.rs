@@ -10,6 +10,8 @@ const PRINCIPAL: &str = "libprocess:principal:";
 const TOKEN_ISSUED: &str = "libprocess:token-issued:";
 const ADDRESS: &str = "libprocess:address:";
 const LOGIN: &str = "libprocess:login";
+const GROUP: &str = "libprocess:group:";
+const REACHES: &str = "libprocess:reaches:";
 /// The id of the cluster key that signed.
 pub(super) const ISSUER: &str = "libprocess:issuer:";
 /// In an executor's certificate, the digest of its agent's public key.
@@ -35,12 +37,29 @@ impl Claims {
     }
 }
 
+/// What a task certificate grants. The names are ASCII, and mean nothing to this crate.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TaskClaims {
+    /// The task's own group.
+    pub group: String,
+    /// The other groups that it may talk to.
+    pub reaches: Vec<String>,
+}
+
+impl TaskClaims {
+    pub(super) fn uris(&self) -> Vec<String> {
+        let reaches = self.reaches.iter().map(|group| format!("{REACHES}{group}"));
+        reaches.chain([format!("{GROUP}{}", self.group)]).collect()
+    }
+}
+
 /// The contents of a certificate. Parsing does not verify it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Certificate {
     pub(crate) common_name: String,
     /// `None` for holders of the cluster key and for executors.
     pub(crate) claims: Option<Claims>,
+    pub(crate) task: Option<TaskClaims>,
     pub(crate) key_id: String,
     /// `None` if a released node signed it.
     pub(crate) issuer: Option<String>,
@@ -55,12 +74,13 @@ impl Certificate {
     pub(crate) fn parse(der: &[u8]) -> Option<Certificate> {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
         let names = parsed.subject_alternative_name().ok()?.map_or(&[][..], |names| &names.value.general_names[..]);
-        let uri = |prefix: &str| {
-            names.iter().find_map(|name| match name {
+        let uris = |prefix: &'static str| {
+            names.iter().filter_map(move |name| match name {
                 GeneralName::URI(uri) => uri.strip_prefix(prefix).map(str::to_owned),
                 _ => None,
             })
         };
+        let uri = |prefix| uris(prefix).next();
         let claims = match uri(PRINCIPAL) {
             Some(principal) => Some(Claims {
                 principal,
@@ -76,6 +96,7 @@ impl Certificate {
         Some(Certificate {
             common_name,
             claims,
+            task: uri(GROUP).map(|group| TaskClaims { group, reaches: uris(REACHES).collect() }),
             key_id: key_id(key),
             issuer: uri(ISSUER),
             key_digest: digest(key),

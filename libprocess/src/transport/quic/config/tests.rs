@@ -27,7 +27,7 @@ impl End {
     fn new(address: &str, role: Role) -> End {
         let address = address.parse().unwrap();
         let (tls, _) = tls::configs(&Trust::Nobody, None, role, address, Duration::ZERO, tls::VALID).unwrap();
-        let configs = QuicConfigs::new(tls.server, tls.client, role).unwrap();
+        let configs = QuicConfigs::new(tls, role).unwrap();
         let endpoint = Endpoint::new(Arc::default(), Some(configs.server(Kind::Remote)), true, None);
         End { address, configs, endpoint, connection: None }
     }
