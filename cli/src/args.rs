@@ -371,6 +371,9 @@ pub(crate) struct NodesArgs {
     /// Query this node and its cluster members instead of the master, agents and frameworks.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) node: Option<String>,
+    /// Query only the actor nodes of this stack, STACK.SERVICE, task or framework.
+    #[arg(conflicts_with = "node")]
+    pub(crate) name: Option<String>,
 }
 
 impl NodesArgs {
@@ -378,7 +381,7 @@ impl NodesArgs {
     pub(crate) fn remote(&self) -> RemoteFlags {
         match &self.node {
             Some(node) => self.remote.clone().of_node(node),
-            None => self.remote.clone(),
+            None => RemoteFlags { only_tasks: self.name.clone(), ..self.remote.clone() },
         }
     }
 }
@@ -401,7 +404,7 @@ pub(crate) struct TopArgs {
 pub(crate) struct TraceArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
-    /// Name of an actor on the master, or name@host:port for any node.
+    /// Name of an actor on the master, TASK/name as in ping.node-0/counter, or name@host:port for any node.
     pub(crate) actor: String,
     /// Show only messages that have or wrap this type, such as Register or Accept.
     #[arg(long = "type", value_name = "TYPE")]
@@ -484,7 +487,7 @@ pub(crate) struct LogLevelArgs {
 pub(crate) struct ActorArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
-    /// Name of an actor on the master, or name@host:port for any node.
+    /// Name of an actor on the master, TASK/name as in ping.node-0/counter, or name@host:port for any node.
     pub(crate) actor: String,
 }
 

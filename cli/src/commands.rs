@@ -1,7 +1,7 @@
 //! Dispatches the commands that inspect or control a cluster, each in its own file.
 
 pub(crate) mod access;
-mod actor;
+pub(crate) mod actor;
 mod agents;
 pub(crate) mod app;
 pub(crate) mod batch;

@@ -4,9 +4,10 @@ mod leader;
 pub(crate) mod names;
 mod operations;
 mod stuck;
+mod task_nodes;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     future::{Future, poll_fn},
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -35,6 +36,9 @@ use crate::{
 /// Timeout for a node's reply.
 pub(crate) const ANSWER_MAX: Duration = millis(4000);
 
+/// Longer than the master waits for a task's node, so that an error names the node that is silent.
+const RELAYED_ANSWER_MAX: Duration = secs(8);
+
 /// Timeout for the master's agent list when querying all nodes.
 const AGENTS_WITHIN: Duration = millis(1000);
 
@@ -59,6 +63,9 @@ pub(crate) struct RemoteFlags {
     /// A node to ask in place of the master. It may belong to no cluster.
     #[arg(skip)]
     pub(crate) only_node: Option<String>,
+    /// The stable name of the tasks' nodes to inspect, in place of all nodes.
+    #[arg(skip)]
+    pub(crate) only_tasks: Option<String>,
 }
 
 /// The cluster that [`RemoteFlags`] select.
@@ -78,7 +85,7 @@ impl Selected {
 impl RemoteFlags {
     /// The flags for these masters. A context that has one of them supplies the login.
     pub(crate) fn new(master: String, key: KeyFlags) -> RemoteFlags {
-        RemoteFlags { master: Some(master), context: None, key, only_node: None }
+        RemoteFlags { master: Some(master), context: None, key, only_node: None, only_tasks: None }
     }
 
     /// Like [`new`](Self::new), but no saved login is used.
@@ -115,7 +122,14 @@ impl RemoteFlags {
     pub(crate) async fn connect(&self) -> Result<Remote, Failure> {
         let mut remote = self.open().await?;
         if remote.is_node {
-            remote.get(remote.master, "/health").await?;
+            let health = remote.node.fetch(remote.master, Request::get("/health"), ANSWER_MAX).await;
+            if matches!(health, Err(AskError::Refused))
+                && let Some(through_master) = self.connect_to_task(remote.master).await
+            {
+                remote.close().await;
+                return Ok(through_master);
+            }
+            remote.checked(remote.master, "/health", health)?;
         } else {
             remote.master = remote.find_any_master(leader::CONNECT_TIMEOUT).await?;
             *remote.leader() = remote.master;
@@ -123,12 +137,24 @@ impl RemoteFlags {
         Ok(remote)
     }
 
+    /// Reaches the cluster, if it has a task's node at this address.
+    async fn connect_to_task(&self, address: SocketAddr) -> Option<Remote> {
+        let flags = RemoteFlags { only_node: None, only_tasks: Some(address.to_string()), ..self.clone() };
+        let remote = Box::pin(flags.connect()).await.ok()?;
+        remote.task_nodes_named(&address.to_string()).await.ok()?;
+        Some(remote)
+    }
+
     /// Starts the command's node without contacting the cluster, unless it has to enrol.
     pub(crate) async fn open(&self) -> Result<Remote, Failure> {
         let selected = self.select()?;
         let target = self.only_node.as_deref().unwrap_or(selected.masters_or_default());
         let node = selected.key.operator(node_at(target)?).await?;
-        Ok(Remote { is_node: self.only_node.is_some(), ..Remote::new(node, target, selected.key.clone())? })
+        Ok(Remote {
+            is_node: self.only_node.is_some(),
+            only_tasks: self.only_tasks.clone(),
+            ..Remote::new(node, target, selected.key.clone())?
+        })
     }
 }
 
@@ -150,13 +176,26 @@ pub(crate) struct Remote {
     key: KeyFlags,
     /// One node was named in place of a master.
     pub(crate) is_node: bool,
+    /// See [`RemoteFlags::only_tasks`].
+    pub(crate) only_tasks: Option<String>,
+    /// The last listing, by address.
+    task_nodes: Arc<Mutex<BTreeMap<SocketAddr, task_nodes::TaskNode>>>,
 }
 
 impl Remote {
     /// A connection from a node that is already running.
     pub(crate) fn new(node: Node, masters: &str, key: KeyFlags) -> Result<Remote, Failure> {
         let (master, detector) = (node_at(masters)?, Detector::new(masters).map_err(Failure::new)?);
-        Ok(Remote { node, master, detector, leader: Arc::new(Mutex::new(master)), key, is_node: false })
+        Ok(Remote {
+            node,
+            master,
+            detector,
+            leader: Arc::new(Mutex::new(master)),
+            key,
+            is_node: false,
+            only_tasks: None,
+            task_nodes: Arc::default(),
+        })
     }
 
     fn leader(&self) -> MutexGuard<'_, SocketAddr> {
@@ -177,7 +216,11 @@ impl Remote {
         if at == self.master && !self.is_node && request.path.starts_with("/master/") {
             return self.fetch_from_leader(request).await;
         }
+        let (to, request) = self.route(at, request);
         let path = request.path.clone();
+        if to != at {
+            return self.checked(to, &path, self.node.fetch(to, request, RELAYED_ANSWER_MAX).await);
+        }
         self.checked(at, &path, self.node.fetch(at, request, ANSWER_MAX).await)
     }
 
@@ -199,6 +242,7 @@ impl Remote {
 
     /// Sends a request to a node and streams the reply.
     pub(crate) async fn stream(&self, at: SocketAddr, request: Request) -> Result<Reader, Failure> {
+        let (at, request) = self.route(at, request);
         let path = request.path.clone();
         let answer = self.node.fetch_stream(at, request, ANSWER_MAX).await;
         let stream = self.checked(at, &path, answer)?.stream;
@@ -226,11 +270,25 @@ impl Remote {
         }
     }
 
-    /// The nodes to inspect: the named node and its cluster's members, or else all masters, agents and frameworks.
+    /// The nodes to inspect: the named node and its cluster's members, the named tasks, or else all nodes.
     pub(crate) async fn nodes(&self) -> Result<Vec<SocketAddr>, Failure> {
         if self.is_node {
             return self.nodes_around(self.master, &["/inspect/cluster"], Vec::new()).await;
         }
+        if let Some(name) = &self.only_tasks {
+            return Ok(self.task_nodes_named(name).await?.iter().map(|node| node.address).collect());
+        }
+        let daemons = self.daemons().await;
+        let leader = *self.leader();
+        let of_tasks = self.all_task_nodes(leader).await;
+        // A member may inspect its tasks, but not the daemons.
+        let mut nodes = if of_tasks.is_empty() { daemons? } else { daemons.unwrap_or_default() };
+        nodes.extend(of_tasks.iter().map(|node| node.address));
+        Ok(nodes)
+    }
+
+    /// All masters, agents and frameworks.
+    async fn daemons(&self) -> Result<Vec<SocketAddr>, Failure> {
         let mut master = *self.leader();
         let mut agents = self.agents(master).await;
         let members = self.detector.members();

@@ -171,7 +171,13 @@ fn loses_quoting(words: &[String]) -> Option<&String> {
 
 impl RunArgs {
     fn remote(&self) -> RemoteFlags {
-        RemoteFlags { master: self.master.clone(), context: self.context.clone(), key: self.key.clone(), only_node: None }
+        RemoteFlags {
+            master: self.master.clone(),
+            context: self.context.clone(),
+            key: self.key.clone(),
+            only_node: None,
+            only_tasks: None,
+        }
     }
 
     /// Each instance, without what it takes of the offer.

@@ -1,22 +1,26 @@
 //! Writing an executor as an actor. `examples/words.rs` is a complete one.
 //!
 //! The actor receives [`Event`]s and reports through a [`Driver`], which subscribes, retries updates and reconnects to a
-//! restarted agent.
+//! restarted agent. The executor is a node in a group of its framework, so it can be inspected and reached by PID.
 
 mod actor;
 mod http;
 
-use std::{process::ExitCode, time::Duration};
+use std::{fmt, net::SocketAddr, process::ExitCode, time::Duration};
 
 use libprocess::{os::blocking, prelude::*};
 use mesos_protocol::{
     executor::ExecutorInfo,
     framework::FrameworkInfo,
-    ids::{AgentId, TaskId},
+    ids::{AgentId, ContainerId, TaskId},
     messages::agent_executor::ToAgent,
     status::{Source, TaskState, TaskStatus},
     task::{KillPolicy, TaskInfo},
     values::Blob,
+};
+use mesos_task::{
+    link::{self, Link, Stage},
+    results,
 };
 
 pub(crate) use self::actor::Message;
@@ -67,8 +71,19 @@ pub struct Subscription {
 }
 
 /// An executor's handle to its agent. Calls do not wait for the agent, and fail only once the driver has exited.
-#[derive(Clone, Debug)]
-pub struct Driver(Pid<Message>);
+#[derive(Clone)]
+pub struct Driver {
+    actor: Pid<Message>,
+    node: Node,
+    /// Set if the node reaches its agent directly. It then joins its group only when it asks for the scheduler.
+    direct: Option<(SocketAddr, ContainerId)>,
+}
+
+impl fmt::Debug for Driver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Driver").field(&self.actor).finish()
+    }
+}
 
 impl Driver {
     /// Reports a task's new state.
@@ -78,12 +93,37 @@ impl Driver {
 
     /// Sends a status update, and retries until the agent has stored it. Adds a uuid and a timestamp if they are missing.
     pub async fn update(&self, status: TaskStatus) -> Result<(), Exit> {
-        Ok(self.0.send(Message::Update(Box::new(status))).await?)
+        Ok(self.actor.send(Message::Update(Box::new(status))).await?)
     }
 
     /// Sends opaque data to the scheduler. Delivery is best-effort.
     pub async fn send_message(&self, data: Blob) -> Result<(), Exit> {
-        Ok(self.0.send(Message::Send(data)).await?)
+        Ok(self.actor.send(Message::Send(data)).await?)
+    }
+
+    /// Reports TASK_FINISHED with a result, which the scheduler reads with `mesos_framework::tasks::result_of`. Like any update,
+    /// it is resent until a scheduler has acknowledged it. A result of more than 1 MiB makes the task fail instead.
+    pub async fn finish_with<T: Wire>(&self, task_id: &TaskId, result: &T) -> Result<(), Exit> {
+        let status = |state| TaskStatus::new(task_id.clone(), state, Source::Executor);
+        let finished = results::attach(status(TaskState::Finished), result);
+        self.update(finished.unwrap_or_else(|why| status(TaskState::Failed).message(why))).await
+    }
+
+    /// The PID of an actor on the node of the leading scheduler. A framework's own actor has the name in its `Descriptor`.
+    ///
+    /// The PID changes with a failover, so get it again for each exchange. Only the first call waits for the master.
+    ///
+    /// # Errors
+    /// The agent or the master is older than 0.4.0, or no master has answered for a minute.
+    pub async fn scheduler<M: Wire + fmt::Debug>(&self, actor: &str) -> Result<Pid<M>, Exit> {
+        let link = match (Link::of(&self.node), self.direct.clone()) {
+            (Some(link), _) => link,
+            (None, Some((agent, container_id))) => Link::start(&self.node, agent, container_id, Stage::Ready).await?,
+            (None, None) => return Err(Exit::failed("this executor has no identity; upgrade its agent to 0.4.0 or later")),
+        };
+        let scheduler = link.confirmed(link::JOIN_TIMEOUT).await?;
+        let scheduler = scheduler.ok_or_else(|| Exit::failed("no scheduler has subscribed with the leading master yet"))?;
+        Ok(self.node.pid(&Address::new(actor.to_owned(), scheduler)))
     }
 }
 
@@ -92,7 +132,7 @@ impl Driver {
 /// Returns when the actor has exited and the agent has its last update. The exit status is 0 after [`Exit::Normal`].
 pub fn main<E: Actor<Args = Driver, Message: From<Event>>>() -> ExitCode {
     let outcome = blocking::wait(async {
-        let node = Node::builder().start().await.map_err(Exit::failed)?;
+        let node = start_node().await?;
         let outcome = run_over_http::<E>(&node, |driver| driver).await;
         node.shut_down(secs(1)).await;
         outcome
@@ -104,6 +144,16 @@ pub fn main<E: Actor<Args = Driver, Message: From<Event>>>() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Running tasks needs no address, so an executor that cannot get one goes on without.
+async fn start_node() -> Result<Node, Exit> {
+    match link::start_node(Node::builder(), Stage::Ready).await {
+        Ok(Some((node, _))) => return Ok(node),
+        Ok(None) => {}
+        Err(cause) => eprintln!("warning: this executor cannot be inspected or reached by PID: {cause}"),
+    }
+    Node::builder().start().await.map_err(Exit::failed)
 }
 
 /// Like [`main`], on the caller's node. It is not a stable interface.
@@ -137,9 +187,10 @@ async fn connect<E: Actor<Message: From<Event>>>(
     args: impl FnOnce(Driver) -> E::Args,
 ) -> Result<(), Exit> {
     let identity = Identity::of(&environment).map_err(Exit::failed)?;
+    let direct = agent.is_none().then(|| (identity.agent, identity.container_id.clone()));
     let agent = agent.unwrap_or_else(|| node.pid(&Address::new("agent", identity.agent)));
     let driver = node.spawn::<actor::DriverActor<E::Message>>(NAME, (identity, environment, agent)).await?;
-    node.spawn::<E>(EXECUTOR, args(Driver(driver.clone()))).await?;
+    node.spawn::<E>(EXECUTOR, args(Driver { actor: driver.clone(), node: node.clone(), direct })).await?;
     let (reply, exit) = Reply::pair();
     driver.send(Message::Attach(reply)).await?;
     match exit.await? {

@@ -13,7 +13,7 @@ use crate::metrics::Metrics;
 use crate::replicated::Replica;
 use crate::scheduler_api::SchedulerApi;
 use crate::work_dir::WorkDir;
-use crate::{Flags, allocator, backups, framework_state, master_actor, registrar, start_failure};
+use crate::{Flags, allocator, backups, framework_state, master_actor, registrar, start_failure, task_nodes};
 
 #[derive(Clone)]
 pub(crate) struct Args {
@@ -244,6 +244,7 @@ async fn start_leader(
     let domain = policy.domain.clone();
     let args = http::Args { master: master.clone(), events, flags, domain, enforcing_agents, restored_at };
     leader.child::<Views>("views", args).spread().start().await.map_err(start_failure)?;
+    task_nodes::start(&leader, master.clone(), replica.clone(), &policy).await.map_err(start_failure)?;
     let args = allocator::Args {
         master,
         options,

@@ -16,6 +16,7 @@
 //!        ├─ schedulers  /api/v1/scheduler; has one child per event stream
 //!        ├─ events      has one actor per operator event stream
 //!        ├─ views       /api/v1, /state, /tasks, ...
+//!        ├─ task-nodes  certificates, groups and stable names for the actor nodes of tasks
 //!        ├─ allocator   decides on offers
 //!        ├─ state       serves framework state
 //!        └─ backups     writes periodic backups
@@ -59,6 +60,7 @@ mod registrar;
 mod replicated;
 mod scheduler_api;
 mod state;
+mod task_nodes;
 mod validation;
 mod view;
 mod work_dir;

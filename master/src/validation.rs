@@ -150,6 +150,7 @@ pub(crate) fn launch(
             return Err(format!("task {} has nothing to run; give it a command or a custom executor", info.task_id));
         }
         task(info, on)?;
+        crate::task_nodes::check_labels(info, executor)?;
         container::validate(info.container.as_deref(), &format!("task {}", info.task_id), root_submissions)?;
     }
     container::limits(tasks, is_group)

@@ -60,6 +60,18 @@ pub enum TaskLabel {
     ///
     /// Set by any framework.
     Lifecycle,
+    /// `GROUP` or `GROUP.SERVICE`: the actor nodes of this command task get an identity in that group.
+    ///
+    /// Set by any framework. Groups of different roles or principals are distinct.
+    Group,
+    /// The other groups that the task's nodes may talk to, separated by commas.
+    ///
+    /// Set by any framework.
+    Reaches,
+    /// With the value `true`, the task may enrol a framework under its group's principal.
+    ///
+    /// Set by any framework. In a cluster with users, an administrator must have created that principal.
+    RunsFramework,
 }
 
 impl TaskLabel {
@@ -69,6 +81,9 @@ impl TaskLabel {
             TaskLabel::Drain => "mesos.drain",
             TaskLabel::Requests => "mesos.requests",
             TaskLabel::Lifecycle => "mesos.lifecycle.v1",
+            TaskLabel::Group => "mesos.group",
+            TaskLabel::Reaches => "mesos.group.reaches",
+            TaskLabel::RunsFramework => "mesos.group.framework",
         }
     }
 }
@@ -106,6 +121,10 @@ pub enum StatusLabel {
     ///
     /// Set by the task's actor.
     ExitCode,
+    /// `NAME/VERSION` of the type of the result in the status' data.
+    ///
+    /// Set by a custom executor's driver.
+    Result,
 }
 
 impl StatusLabel {
@@ -115,6 +134,7 @@ impl StatusLabel {
             StatusLabel::User => "mesos.user",
             StatusLabel::LifecycleReport => "mesos.lifecycle.report.v1",
             StatusLabel::ExitCode => "mesos.lifecycle.exit_code",
+            StatusLabel::Result => "mesos.result",
         }
     }
 }

@@ -64,3 +64,7 @@ pub const UI_NAVIGATION: (&str, &str) = ("navigation.js", include_str!("../ui/na
 /// The same for the module that follows the leading master.
 #[doc(hidden)]
 pub const UI_FAILOVER: (&str, &str) = ("failover.js", include_str!("../ui/failover.js"));
+
+/// The same for the module that shows the actor nodes of tasks.
+#[doc(hidden)]
+pub const UI_TASK_NODES: (&str, &str) = ("task-nodes.js", include_str!("../ui/task-nodes.js"));

@@ -15,6 +15,8 @@ pub mod master_agent;
 pub mod master_scheduler;
 pub mod operations;
 pub mod state;
+#[doc(hidden)]
+pub mod task_nodes;
 
 #[cfg(test)]
 mod tests;

@@ -21,6 +21,21 @@ pub(crate) fn admits(sender: &Sender, executor_id: &ExecutorId, container_id: &C
     sender.executor.as_deref().is_none_or(|authenticated| authenticated == run(executor_id, container_id))
 }
 
+/// The credential for a container's actor nodes, as text. It does not let them act as the executor.
+pub(crate) fn issue_for_nodes(node: &Node, container_id: &ContainerId) -> Option<String> {
+    executor_credential(node, &nodes_of(container_id)).and_then(|credential| credential.to_text()).ok()
+}
+
+/// Whether the sender presented that credential.
+pub(crate) fn admits_node(sender: &Sender, container_id: &ContainerId) -> bool {
+    sender.executor.as_deref().is_none_or(|authenticated| authenticated == nodes_of(container_id))
+}
+
+/// It has no slash, so it is never the name of a run. The nodes read the container id from its last word.
+fn nodes_of(container_id: &ContainerId) -> String {
+    format!("nodes of {container_id}")
+}
+
 /// What a credential names. Container ids are made by the agent and hold no separator, so two runs never have one name.
 fn run(executor_id: &ExecutorId, container_id: &ContainerId) -> String {
     format!("{executor_id}/{container_id}")

@@ -1,7 +1,7 @@
 //! The agent: offers the resources of a machine and runs tasks on it.
 //!
 //! ```text
-//!  agent node (one_for_all): checkpoint, status_updates, containers, gc, agent
+//!  agent node (one_for_all): checkpoint, status_updates, containers, gc, agent, task-nodes
 //!
 //!              doors   ┌────────────────────────────┐ Launch, Destroy     ┌───────────────┐
 //!   master ───────────▶│ agent                      │────────────────────▶│ containerizer │─▶ container(id)
@@ -23,6 +23,7 @@
 //! | What is stored, and when? | `checkpoint.rs`, `agent/commit.rs` |
 //! | Where are the values of secrets? | `agent/secrets.rs` |
 //! | What happens after a restart? | `agent/recover.rs` |
+//! | How does a task's actor node reach the master? | `task_nodes.rs` |
 //! | How are logs archived? | `archive.rs` |
 //! | What does the agent offer? | `resources.rs` |
 //! | What does an executor find in its environment? | `environment.rs` |
@@ -47,6 +48,7 @@ mod resources;
 mod snapshot;
 mod state;
 mod status_updates;
+mod task_nodes;
 
 use std::{sync::Arc, time::Duration};
 
@@ -147,7 +149,8 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
             checkpoint,
             archive,
         };
-        supervisor.child::<agent::Agent>("agent", args).start().await
+        let agent = supervisor.child::<agent::Agent>("agent", args).start().await?;
+        supervisor.child::<task_nodes::Relay>(mesos_protocol::messages::task_nodes::ACTOR, agent).start().await
     };
     if let Err(why) = started.await {
         node.stop(&supervisor.pid(), CONTAINERS_END_WITHIN).await;

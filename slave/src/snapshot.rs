@@ -8,7 +8,12 @@ use std::{
 use libprocess::Reply;
 use mesos_containerizer::SandboxPath;
 use mesos_protocol::{
-    container::ContainerStatus, executor::ExecutorInfo, messages::operations::Record, prelude::*, task::Task,
+    container::ContainerStatus,
+    executor::ExecutorInfo,
+    messages::operations::Record,
+    messages::task_nodes::{Origin, Refusal},
+    prelude::*,
+    task::Task,
 };
 
 use crate::{
@@ -32,6 +37,8 @@ pub(crate) enum Query {
     Snapshot(Reply<Snapshot>),
     /// The containers of the executors that have not terminated.
     Containers(Reply<Vec<ExecutorContainer>>),
+    /// The executor in a container that has not terminated, and the leading master.
+    Origin(ContainerId, Reply<Result<(Origin, std::net::SocketAddr), Refusal>>),
     /// Total and used resources.
     Resources(Reply<(Resources, Resources)>),
 }

@@ -300,7 +300,7 @@ class Cluster:
         return get_json(f"http://{self.IP}:7080/v1/{path}", self.headers)
 
     def enrol(self, principal):
-        """Lets a package's framework join, as its notes describe. Returns the options for the package."""
+        """Lets a package's framework join with a token. Returns the options for the package."""
         token = self.mesos("cluster", "token", "--role", "framework", "--principal", principal)
         secret = f"services/{principal}-token"
         self.mesos("secret", "put", secret, input=token)

@@ -59,5 +59,6 @@ class SeparateHosts(Cluster):
         self.log_in("admin", PASSWORD)
 
     def enrol(self, principal):
-        self.mesos("user", "add", principal, "--framework", "--no-password")
-        return super().enrol(principal)
+        """As the package's notes describe, with the identity of its tasks."""
+        self.mesos("user", "add", f"task/services/{principal}", "--framework", "--no-password")
+        return {}

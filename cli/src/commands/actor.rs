@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The name of an actor of the node that was reached, typed alone or as a whole address.
-pub(super) fn name_of(actor: &str, node: SocketAddr) -> Result<String, Failure> {
+pub(crate) fn name_of(actor: &str, node: SocketAddr) -> Result<String, Failure> {
     let Some((name, _)) = actor.rsplit_once('@') else { return Ok(actor.to_owned()) };
     let address: Address = format!("{name}@{node}").parse().map_err(Failure::new)?;
     Ok(address.name.to_string())
@@ -44,12 +44,12 @@ impl ActorCommand {
 }
 
 pub(super) async fn run(cluster: &Remote, command: &ActorCommand, as_json: bool) -> Result<(), Failure> {
-    let name = name_of(&command.target().actor, cluster.master)?;
+    let (node, name) = cluster.locate_actor(&command.target().actor).await?;
     let mut request = Request { method: "POST".into(), ..Request::get(&path(command, &name)) };
     if let Some((_, life)) = command.target().actor.rsplit_once('@').and_then(|(_, node)| node.split_once('#')) {
         request.query.insert("life".into(), life.into());
     }
-    let done = cluster.ask(cluster.master, request).await?;
+    let done = cluster.ask(node, request).await?;
     if as_json { output::json(&done) } else { output::line(describe(command, &done)) }
 }
 

@@ -84,24 +84,30 @@ pub(super) fn run(command: EventsCommand, shown: ShownFlags, as_json: bool) -> R
         EventsCommand::Publish(args) => nodes::with(&args.service, async |client| publish(client, &args, as_json).await),
         EventsCommand::Tail(args) => nodes::with(&args.service, async |client| tail(client, &args, as_json).await),
         EventsCommand::Api { daemon, config } => {
-            serve("events-api", &daemon, shown, as_json, async |node| api::start(node, &daemon.master, config).await)
+            serve("events-api", daemon, shown, as_json, async |node, masters| api::start(node, masters, config).await)
         }
         EventsCommand::Backend { daemon, config } => {
-            serve("events-backend", &daemon, shown, as_json, async |node| backend::start(node, &daemon.master, config).await)
+            serve("events-backend", daemon, shown, as_json, async |node, masters| {
+                backend::start(node, masters, config).await
+            })
         }
     }
 }
 
 fn serve(
     name: &str,
-    daemon: &DaemonFlags,
+    mut daemon: DaemonFlags,
     shown: ShownFlags,
     as_json: bool,
-    start: impl AsyncFnOnce(&Node) -> Result<Pid, Exit>,
+    start: impl AsyncFnOnce(&Node, &str) -> Result<Pid, Exit>,
 ) -> Result<(), Failure> {
+    let enrolment = daemon.enrol_task_in_group()?;
     let node = daemon.start_node(&[], shown, TlsFlags::apply)?;
     mesos_http::daemon::serve_version(&node);
-    let top = blocking::wait(start(&node))?;
+    let top = blocking::wait(start(&node, &daemon.master))?;
+    if let Some(enrolment) = &enrolment {
+        blocking::wait(enrolment.join_group(&node))?;
+    }
     announce(as_json, name, &node)?;
     Ok(run_until_stopped(name, &node, &top)?)
 }

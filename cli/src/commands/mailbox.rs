@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{actor::name_of, handles, list, text};
+use super::{handles, list, text};
 use crate::{
     args::ActorArgs,
     failure::Failure,
@@ -12,8 +12,8 @@ use crate::{
 };
 
 pub(super) async fn show(cluster: &Remote, args: &ActorArgs, as_json: bool) -> Result<(), Failure> {
-    let name = name_of(&args.actor, cluster.master)?;
-    let answer = cluster.json(cluster.master, &format!("/inspect/mailbox/{}", escaped(&name))).await?;
+    let (node, name) = cluster.locate_actor(&args.actor).await?;
+    let answer = cluster.json(node, &format!("/inspect/mailbox/{}", escaped(&name))).await?;
     if as_json {
         return output::json(&answer);
     }

@@ -1,4 +1,4 @@
-//! `mesos new framework`: creates a crate from the framework library's example.
+//! `mesos new`: creates a crate from an example in the sources.
 //!
 //! The crate needs the Mesos sources to build, so its files come from there too, and always match the library.
 
@@ -19,6 +19,7 @@ Examples:
   mesos new framework render --source ~/src/mesos";
 
 /// Paths in the sources.
+const ACTORS_EXAMPLE: &str = "frameworks/task/examples/ping";
 const EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
 const EXAMPLE_TESTS: &str = "tests/simulated/tests/contract/queue.rs";
 
@@ -29,27 +30,49 @@ const RESERVED: &[&str] =
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NewCommand {
+    /// Create a Rust crate with actors that run on every agent, their stack file, a client and tests.
+    #[command(after_help = "Examples:\n  mesos new actors ping && cd ping && cargo test")]
+    Actors(NewArgs),
     /// Create a Rust crate with a highly available job queue and its tests, to build your own framework from.
     #[command(after_help = EXAMPLES)]
-    Framework(NewFrameworkArgs),
+    Framework(NewArgs),
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct NewFrameworkArgs {
-    /// Name of the framework, and of the directory to create. Its program is mesos-NAME.
+pub(crate) struct NewArgs {
+    /// Name of the directory to create, and of the stack or framework. A framework's program is mesos-NAME.
     name: String,
     /// Checkout of Mesos whose crates it depends on [default: the one that this program was built from].
     #[arg(long, value_name = "DIR")]
     source: Option<PathBuf>,
 }
 
-pub(super) fn run(NewCommand::Framework(args): NewCommand, as_json: bool) -> Result<(), Failure> {
-    let NewFrameworkArgs { name, source } = args;
-    let source = source.unwrap_or_else(own_source);
-    create(Path::new(&name), &files(&name, &source)?)?;
+/// Each file of a crate, with its text.
+type Files = Vec<(String, String)>;
+
+pub(super) fn run(command: NewCommand, as_json: bool) -> Result<(), Failure> {
+    let (NewCommand::Actors(NewArgs { name, source }) | NewCommand::Framework(NewArgs { name, source })) = &command;
+    let (kind, program) = match command {
+        NewCommand::Actors(_) => ("stack", name.clone()),
+        NewCommand::Framework(_) => ("framework", format!("mesos-{name}")),
+    };
+    check_spelling(kind, name)?;
+    let sources = Sources::open(&source.clone().unwrap_or_else(own_source))?;
+    let mut files = match command {
+        NewCommand::Actors(_) => actor_files(name, &sources)?,
+        NewCommand::Framework(_) => framework_files(name, &sources)?,
+    };
+    // Cargo keeps the locked versions that the crate needs, and drops the others.
+    let lock = sources.read("Cargo.lock")?;
+    if lock.contains(&format!("name = \"{program}\"")) {
+        return Err(reserved("Mesos itself", name));
+    }
+    files.push(("Cargo.lock".to_owned(), lock));
+    files.push((".rustfmt.toml".to_owned(), sources.read(".rustfmt.toml")?));
+    create(Path::new(name), &files)?;
     match as_json {
-        true => output::json(&json!({ "directory": name, "program": format!("mesos-{name}") })),
-        false => output::line(format!("Created the crate mesos-{name}. Next: cd {name} && cargo test")),
+        true => output::json(&json!({ "directory": name, "program": program })),
+        false => output::line(format!("Created the crate {program}. Next: cd {name} && cargo test")),
     }
 }
 
@@ -58,60 +81,97 @@ fn own_source() -> PathBuf {
     cli.parent().unwrap_or(cli).to_owned()
 }
 
-/// Each file of the crate, with its text.
-fn files(name: &str, source: &Path) -> Result<Vec<(&'static str, String)>, Failure> {
-    check_spelling(name)?;
-    let no_sources = |path: &Path, error| {
-        let fix = "clone the repository of Mesos, and set --source to that directory";
-        Failure::new(format!("cannot find the Mesos sources: {}: {error}; {fix}", path.display()))
-    };
-    let source = source.canonicalize().map_err(|error| no_sources(source, error))?;
-    let read = |path: &str| fs::read_to_string(source.join(path)).map_err(|error| no_sources(&source.join(path), error));
+/// The absolute path of a checkout.
+struct Sources(String);
 
-    let main = read(EXAMPLE)?.replacen(r#"Descriptor::new("queue""#, &format!(r#"Descriptor::new("{name}""#), 1);
-    // Cargo keeps the locked versions that the crate needs, and drops the others.
-    let lock = read("Cargo.lock")?;
-    let program = format!("mesos-{name}");
-    if RESERVED.contains(&name) || crate::daemon(&program).is_some() || lock.contains(&format!("name = \"{program}\"")) {
-        return Err(Failure::new(format!("Mesos itself uses the name {name}; choose another")).with_code(2));
+impl Sources {
+    fn open(path: &Path) -> Result<Sources, Failure> {
+        let path = path.canonicalize().map_err(|error| no_sources(path, &error))?;
+        match path.to_str().filter(|path| !path.contains(char::is_control)) {
+            Some(path) => Ok(Sources(path.to_owned())),
+            None => Err(Failure::new(format!("Cargo cannot use the path {path:?}; move the sources, and set --source"))),
+        }
     }
-    Ok(vec![
-        ("Cargo.toml", manifest(name, &source)?),
-        ("Cargo.lock", lock),
-        ("README.md", include_str!("new/README.md.in").replace("{name}", name)),
-        (".gitignore", "/target\n".to_owned()),
-        (".rustfmt.toml", read(".rustfmt.toml")?),
-        ("src/main.rs", format!("{main}\n#[cfg(test)]\nmod tests;\n")),
-        ("src/tests.rs", read(EXAMPLE_TESTS)?),
-    ])
+
+    fn read(&self, file: &str) -> Result<String, Failure> {
+        let path = Path::new(&self.0).join(file);
+        fs::read_to_string(&path).map_err(|error| no_sources(&path, &error))
+    }
+
+    /// A crate's path for a manifest. Without control characters, a JSON string is also a TOML string.
+    fn quoted(&self, directory: &str) -> String {
+        json!(format!("{}/{directory}", self.0)).to_string()
+    }
 }
 
-fn check_spelling(name: &str) -> Result<(), Failure> {
+fn no_sources(path: &Path, error: &std::io::Error) -> Failure {
+    let fix = "clone the repository of Mesos, and set --source to that directory";
+    Failure::new(format!("cannot find the Mesos sources: {}: {error}; {fix}", path.display()))
+}
+
+fn reserved(by: &str, name: &str) -> Failure {
+    Failure::new(format!("{by} uses the name {name}; choose another")).with_code(2)
+}
+
+fn actor_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
+    if ["build", "deps", "examples", "incremental"].contains(&name) {
+        return Err(reserved("Cargo", name));
+    }
+    if ["journal", "stderr", "stdout"].contains(&name) {
+        return Err(reserved("a task's sandbox", name));
+    }
+    let manifest = format!(
+        include_str!("new/actors/Cargo.toml.in"),
+        name = name,
+        libprocess = sources.quoted("libprocess"),
+        task = sources.quoted("frameworks/task"),
+    );
+    let mut files = vec![
+        ("Cargo.toml".to_owned(), manifest),
+        ("README.md".to_owned(), include_str!("new/actors/README.md.in").replace("{name}", name)),
+        (format!("{name}.yaml"), include_str!("new/actors/stack.yaml.in").replace("{name}", name)),
+        (".gitignore".to_owned(), "/journal\n/target\n".to_owned()),
+    ];
+    for file in ["main.rs", "actors.rs", "client.rs", "tests.rs"] {
+        let text = sources.read(&format!("{ACTORS_EXAMPLE}/{file}"))?;
+        files.push((format!("src/{file}"), text.replace("\"ping.request\"", &format!("\"{name}.request\""))));
+    }
+    Ok(files)
+}
+
+fn framework_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
+    let main = sources.read(EXAMPLE)?.replacen(r#"Descriptor::new("queue""#, &format!(r#"Descriptor::new("{name}""#), 1);
+    if RESERVED.contains(&name) || crate::daemon(&format!("mesos-{name}")).is_some() {
+        return Err(reserved("Mesos itself", name));
+    }
+    let manifest = format!(
+        include_str!("new/framework/Cargo.toml.in"),
+        name = name,
+        libprocess = sources.quoted("libprocess"),
+        framework = sources.quoted("frameworks/framework"),
+        kit = sources.quoted("tests/kit"),
+    );
+    let files = [
+        ("Cargo.toml", manifest),
+        ("README.md", include_str!("new/framework/README.md.in").replace("{name}", name)),
+        (".gitignore", "/target\n".to_owned()),
+        ("src/main.rs", format!("{main}\n#[cfg(test)]\nmod tests;\n")),
+        ("src/tests.rs", sources.read(EXAMPLE_TESTS)?),
+    ];
+    Ok(files.map(|(path, text)| (path.to_owned(), text)).into())
+}
+
+fn check_spelling(kind: &str, name: &str) -> Result<(), Failure> {
     let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
     if name.starts_with(|c: char| c.is_ascii_lowercase()) && name.split('-').all(is_word) && name.len() <= MAX_NAME_LENGTH {
         return Ok(());
     }
     let rule = format!("use up to {MAX_NAME_LENGTH} lower-case letters, digits and inner hyphens, and start with a letter");
-    Err(Failure::new(format!("invalid framework name {name:?}; {rule}")).with_code(2))
-}
-
-fn manifest(name: &str, source: &Path) -> Result<String, Failure> {
-    let Some(source) = source.to_str().filter(|path| !path.contains(char::is_control)) else {
-        return Err(Failure::new(format!("Cargo cannot use the path {source:?}; move the sources, and set --source")));
-    };
-    // Without control characters, a JSON string is also a TOML string.
-    let path = |directory: &str| json!(format!("{source}/{directory}"));
-    Ok(format!(
-        include_str!("new/Cargo.toml.in"),
-        name = name,
-        libprocess = path("libprocess"),
-        framework = path("frameworks/framework"),
-        kit = path("tests/kit"),
-    ))
+    Err(Failure::new(format!("invalid {kind} name {name:?}; {rule}")).with_code(2))
 }
 
 /// Leaves nothing behind if it fails.
-fn create(directory: &Path, files: &[(&str, String)]) -> Result<(), Failure> {
+fn create(directory: &Path, files: &Files) -> Result<(), Failure> {
     let shown = directory.display();
     fs::create_dir(directory).map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => Failure::new(format!("{shown} exists already; remove it, or choose another name")),

@@ -19,7 +19,8 @@ use crate::{
 };
 
 pub(super) fn run(args: FrameworkArgs, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
-    let FrameworkArgs { framework, daemon, legacy, start } = args;
+    let FrameworkArgs { framework, mut daemon, legacy, start } = args;
+    daemon.enrol_task()?;
     let node = match legacy {
         Some(legacy) => legacy.start_node(&daemon, &framework.routes(), shown)?,
         None => daemon.start_node(&framework.routes(), shown, TlsFlags::apply)?,

@@ -1,6 +1,5 @@
 //! `mesos state`: an actor's self-reported state, as JSON.
 
-use super::actor::name_of;
 use crate::{
     args::ActorArgs,
     failure::Failure,
@@ -9,8 +8,8 @@ use crate::{
 };
 
 pub(super) async fn show(cluster: &Remote, args: &ActorArgs) -> Result<(), Failure> {
-    let name = name_of(&args.actor, cluster.master)?;
-    let state = cluster.json(cluster.master, &format!("/inspect/state/{}", escaped(&name))).await?;
+    let (node, name) = cluster.locate_actor(&args.actor).await?;
+    let state = cluster.json(node, &format!("/inspect/state/{}", escaped(&name))).await?;
     if state.is_null() {
         return Err(Failure::new(format!("{name} exposes no state; `mesos mailbox {}` shows its mailbox", args.actor)));
     }

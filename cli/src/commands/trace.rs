@@ -11,7 +11,6 @@ use libprocess::{
     http::{Reader, Request},
 };
 
-use super::actor::name_of;
 use crate::{
     args::TraceArgs,
     failure::Failure,
@@ -34,8 +33,8 @@ fn path(name: &str, args: &TraceArgs) -> String {
 }
 
 pub(super) async fn show(cluster: &Remote, args: &TraceArgs, as_json: bool) -> Result<(), Failure> {
-    let name = name_of(&args.actor, cluster.master)?;
-    let stream = cluster.stream(cluster.master, Request::get(&path(&name, args))).await?;
+    let (node, name) = cluster.locate_actor(&args.actor).await?;
+    let stream = cluster.stream(node, Request::get(&path(&name, args))).await?;
     while_read(print(&stream, |line| if as_json { line } else { describe(&line) })).await
 }
 

@@ -10,6 +10,7 @@ use crate::{
     failure::Failure,
     output,
     remote::{Remote, all},
+    table::printable,
 };
 
 /// Queries `path` on each selected node. A failing node is listed with its error; the call fails only if all do.
@@ -26,6 +27,14 @@ pub(crate) async fn of_nodes(cluster: &Remote, path: &str) -> Result<Vec<(Socket
     Ok(nodes.iter().copied().zip(answers).collect())
 }
 
+/// Adds the task's description to the reply of a task's node.
+fn add_task(cluster: &Remote, (node, answer): &mut (SocketAddr, Value)) {
+    if let Some((task, members)) = cluster.task_node(*node).zip(answer.as_object_mut()) {
+        let task = json!({ "name": task.name, "role": task.role, "hostname": task.hostname, "state": task.state });
+        members.insert("task".to_owned(), task);
+    }
+}
+
 /// Answers of several nodes as one value.
 pub(super) fn as_one(answers: &[(SocketAddr, Value)]) -> Value {
     let nodes = answers.iter().map(|(node, answer)| json!({ "address": node.to_string(), "answer": answer }));
@@ -37,7 +46,8 @@ pub(super) async fn show(cluster: &Remote, as_json: bool) -> Result<(), Failure>
     nodes.extend(other_frameworks(cluster, &nodes).await);
     let executors = all(nodes.iter().map(|(node, answer)| executors(cluster, *node, answer))).await;
     let mut answers = Vec::new();
-    for (node, executors) in nodes.into_iter().zip(executors) {
+    for (mut node, executors) in nodes.into_iter().zip(executors) {
+        add_task(cluster, &mut node);
         answers.push(node);
         answers.extend(executors);
     }
@@ -57,6 +67,9 @@ async fn other_frameworks(cluster: &Remote, known: &[(SocketAddr, Value)]) -> Ve
         return Vec::new();
     }
     let Some((leader, _)) = known.first() else { return Vec::new() };
+    if cluster.task_node(*leader).is_some() {
+        return Vec::new();
+    }
     // The master may be the actor that is stuck.
     let summary = cluster.node.fetch(*leader, Request::get("/master/state-summary"), secs(1)).await;
     let summary: Value = summary.ok().and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default();
@@ -74,7 +87,8 @@ async fn executors(cluster: &Remote, agent: SocketAddr, answer: &Value) -> Vec<(
     }
     let peers = cluster.json(agent, "/inspect/connections").await.unwrap_or_default();
     let executors = list_of(&peers).filter(|peer| peer["linked"] == true && peer["role"] == "Executor");
-    let executors: Vec<SocketAddr> = executors.filter_map(|peer| peer["peer"].as_str()?.parse().ok()).collect();
+    let mut executors: Vec<SocketAddr> = executors.filter_map(|peer| peer["peer"].as_str()?.parse().ok()).collect();
+    executors.retain(|executor| cluster.task_node(*executor).is_none());
     let tree = |executor: SocketAddr| async move {
         let mut tree = tree_at(cluster, agent, &format!("/inspect/node/{executor}/tree")).await;
         if let Some(members) = tree.as_object_mut() {
@@ -87,6 +101,11 @@ async fn executors(cluster: &Remote, agent: SocketAddr, answer: &Value) -> Vec<(
 
 fn draw(node: SocketAddr, answer: &Value) -> String {
     let node = match (answer["agent"].as_str(), answer["node"]["role"].as_str()) {
+        _ if answer["task"].is_object() => {
+            let [name, hostname, role, state] =
+                ["name", "hostname", "role", "state"].map(|field| text(&answer["task"], field));
+            printable(&format!("{node} ({name} on {hostname}, role {role}, {state})"))
+        }
         (Some(agent), _) => format!("{node} (executor on {agent})"),
         (None, Some("framework" | "operator")) => format!("{node} (framework)"),
         _ => node.to_string(),
@@ -100,7 +119,7 @@ fn draw(node: SocketAddr, answer: &Value) -> String {
     let width = lines.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
     let drawn = lines.iter().map(|(name, state)| {
         let room = " ".repeat(width - name.chars().count());
-        format!("{name}{room}  {state}").trim_end().to_owned()
+        printable(format!("{name}{room}  {state}").trim_end())
     });
     let others = answer["left_out"].as_u64().filter(|others| *others > 0);
     let others = others.map(|others| format!("{others} less busy actors are not shown"));

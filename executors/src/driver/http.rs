@@ -89,7 +89,7 @@ impl Actor for HttpAgent {
     type Message = Message;
 
     async fn start(identity: Identity, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.port(|_, call| Message::Call(call));
+        ctx.port_for(&[], |_, call| Message::Call(call));
         let client = blocking::run(|| local_client().timeout(None).build().map_err(io::Error::other)).await?;
         Ok(HttpAgent { identity, client, streaming: false, framework: None, tasks: BTreeMap::new() })
     }

@@ -15,19 +15,23 @@ use libprocess::{
         blocking,
         signals::{self, ENDING},
     },
+    time::secs,
 };
 use mesos_access::security::Security;
 use mesos_detector::{Detector, local_ip_towards};
 use mesos_driver::login::Options;
+use mesos_task::daemon::Enrolment;
 
 use super::{KeyFlags, LogFlags, LoopbackFlags, TlsFlags, UpkeepFlags, config::ConfigFlags};
+
+const DEFAULT_MASTER: &str = "127.0.0.1:5050";
 
 /// Flags of a framework daemon's node.
 #[derive(Args, Clone, Debug)]
 #[group(id = "framework_daemon")]
 pub struct DaemonFlags {
     /// The Mesos masters, separated by commas, any one of them, or a zk:// URL [default port: 5050].
-    #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT", default_value = "127.0.0.1:5050")]
+    #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT", default_value = DEFAULT_MASTER)]
     pub master: String,
     /// IP address to listen on [default: the local address that routes to the master].
     #[arg(long = "ip", alias = "http_address", value_name = "IP")]
@@ -49,6 +53,9 @@ pub struct DaemonFlags {
     /// Directory that keeps the certificate from --join_token, so that only the first start needs the token.
     #[arg(long = "identity_dir", value_name = "DIR")]
     identity_dir: Option<PathBuf>,
+    /// In a task that may run a framework: use the task's masters, and enrol as its principal unless there is a key or token.
+    #[arg(long = "task_identity", env = "MESOS_TASK_IDENTITY")]
+    task_identity: bool,
 
     #[command(flatten)]
     pub key: KeyFlags,
@@ -61,6 +68,30 @@ pub struct DaemonFlags {
 }
 
 impl DaemonFlags {
+    /// Applies `--task_identity`. Call it before [`start_node`](Self::start_node).
+    pub fn enrol_task(&mut self) -> Result<(), String> {
+        if let Some(enrolment) = self.enrol_task_in_group()? {
+            blocking::wait(enrolment.node.shut_down(secs(1)));
+        }
+        Ok(())
+    }
+
+    /// Like [`enrol_task`](Self::enrol_task), for a daemon that goes on to gossip with its group.
+    pub fn enrol_task_in_group(&mut self) -> Result<Option<Enrolment>, String> {
+        if !self.task_identity {
+            return Ok(None);
+        }
+        hold_signals_back()?;
+        let enrolment = blocking::wait(mesos_task::daemon::enrol()).map_err(super::describe)?.ok_or(
+            "--task_identity needs a task with an identity; set `framework: true` in its service, and upgrade the agent to 0.4.0",
+        )?;
+        if self.master == DEFAULT_MASTER {
+            self.master.clone_from(&enrolment.masters);
+        }
+        self.key = self.key.of_task(&enrolment, self.address()?.ip().is_loopback())?;
+        Ok(Some(enrolment))
+    }
+
     /// Holds the signals back, and starts the node of a framework that serves `routes`. `shown` is for `/flags`.
     pub fn start_node(
         &self,
@@ -68,7 +99,7 @@ impl DaemonFlags {
         shown: BTreeMap<String, String>,
         apply_tls: impl FnOnce(&TlsFlags, Builder) -> Result<Builder, String>,
     ) -> Result<Node, String> {
-        signals::hold_back(&ENDING).map_err(|error| format!("signals cannot be held back: {error}"))?;
+        hold_signals_back()?;
         let key = self.key.of_framework(&self.master, self.identity_dir.clone());
         let login = Options { config_root: Some(&self.config.config_root), ..key.options() }.daemon_login(&self.master);
         let address = self.address()?;
@@ -105,4 +136,9 @@ impl DaemonFlags {
             Ok(())
         }))
     }
+}
+
+/// Threads inherit this, so it must precede the first node.
+fn hold_signals_back() -> Result<(), String> {
+    signals::hold_back(&ENDING).map_err(|error| format!("signals cannot be held back: {error}"))
 }

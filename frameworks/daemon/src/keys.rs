@@ -8,10 +8,11 @@ use std::{
 };
 
 use clap::Args;
-use libprocess::{Builder, Node, Role, http::Credential, identity::JoinToken};
+use libprocess::{Builder, Node, Role, http::Credential, identity::JoinToken, keys::ClusterKey};
 use mesos_access::security::Security;
 use mesos_detector::local_ip_towards;
 use mesos_driver::login::{Context, Login, Options};
+use mesos_task::daemon::Enrolment;
 
 use super::{LoopbackFlags, secrets};
 
@@ -65,6 +66,20 @@ impl KeyFlags {
     /// The flags of a framework, which may keep its identity in a directory.
     pub(super) fn of_framework(&self, masters: &str, identity_dir: Option<PathBuf>) -> KeyFlags {
         KeyFlags { identity_dir, ..self.enrol_at(masters) }
+    }
+
+    /// Adds the identity of a task, unless there is another. A framework that has used the cluster key must keep doing so,
+    /// because it cannot change its principal.
+    pub(super) fn of_task(&self, enrolment: &Enrolment, is_loopback: bool) -> Result<KeyFlags, String> {
+        let is_of_cluster = |key: ClusterKey| key.id().is_ok_and(|id| enrolment.key_ids.contains(&id));
+        let holds_key = || ClusterKey::resolve(None, is_loopback).is_ok_and(|key| key.is_some_and(is_of_cluster));
+        if self.options().has_identity || self.credential.is_some() || holds_key() {
+            return Ok(self.clone());
+        }
+        if enrolment.key_ids.is_empty() {
+            return Ok(KeyFlags { insecure: true, ..self.clone() });
+        }
+        Ok(KeyFlags { join_token: Some(enrolment.token.clone()?), ..self.clone() })
     }
 
     /// Flags that authenticate with this context's login.

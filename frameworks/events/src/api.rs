@@ -29,8 +29,9 @@ pub struct Config {
     /// The name of the service, which all its nodes share.
     #[arg(long, env = "MESOS_EVENTS_NAME", default_value = "events")]
     pub(crate) name: String,
-    /// The back ends, separated by commas. Those that another API node knows are found too.
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', required_unless_present = "backends_file")]
+    /// The back ends, separated by commas. Those that another API node knows are found too. With --task_identity, the
+    /// master supplies them.
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', required_unless_present_any = ["backends_file", "task_identity"])]
     pub(crate) backends: Vec<Seed>,
     /// A file with that list, which is read again every second.
     #[arg(long = "backends_file", value_name = "FILE", conflicts_with = "backends")]
@@ -117,7 +118,10 @@ impl Actor for Api {
     type Message = Message;
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.node().replace_seeds(args.seeds.clone()).await?;
+        // In a task, the seeds come from the master.
+        if !args.seeds.is_empty() {
+            ctx.node().replace_seeds(args.seeds.clone()).await?;
+        }
         let pool = ctx.pool::<Handler>("handlers", args.service.clone(), args.handlers);
         let handlers = pool.routing(Routing::RoundRobin).start().await?;
         ctx.link(&handlers.pid());

@@ -61,6 +61,8 @@ fn run<F: Framework>(
     if let Err(error) = libprocess::os::limits::raise_open_files() {
         tracing::warn!("cannot raise the open files limit: {error}");
     }
+    let mut daemon = daemon.clone();
+    daemon.enrol_task()?;
     let node = daemon.start_node(&routes(&F::DESCRIPTOR), loaded.values(), TlsFlags::apply)?;
     let top = blocking::wait(framework.start(&node, &daemon.master)).map_err(describe)?;
     announce(common.json, name, &node).map_err(|error| format!("cannot write to stdout: {error}"))?;

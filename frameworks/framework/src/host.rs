@@ -15,7 +15,7 @@ use mesos_protocol::task::KillPolicy;
 use serde_json::{Value, json};
 
 use crate::{
-    Framework, Settings, Step, capacity,
+    Framework, Origin, Settings, Step, capacity,
     fetch::Fetched,
     http::{self, Answer, ApiError, Callback, Work},
     instance::Instance,
@@ -78,6 +78,8 @@ enum Input {
     Agents(Result<Vec<capacity::Agent>, Exit>),
     /// A [`Change`] from a [`Handle`].
     Apply(Box<dyn Any + Send>),
+    /// The framework has a port that its tasks may use.
+    AdmitTasks,
     Wake,
 }
 
@@ -96,6 +98,26 @@ impl<F: Framework> Handle<F> {
     /// A handle to this leader. Call it in [`Framework::start_actors`].
     pub fn new(ctx: &Context<Host<F>>) -> Handle<F> {
         Handle(ctx.me(), PhantomData)
+    }
+
+    /// Accepts messages of type `M` at the leading actor, and runs `callback` for each. Call it in [`Framework::start_actors`].
+    ///
+    /// They may come from the framework's own executors and tasks, and from callers that may write to its routes. Other
+    /// messages are dropped. Send a reply that depends on stored state from [`Step::after_commit`].
+    pub fn serve<M: libprocess::Wire + std::fmt::Debug>(
+        ctx: &mut Context<Host<F>>,
+        callback: fn(&mut F, &Origin, M, &mut Step),
+    ) -> Pid<M> {
+        ctx.after(secs(0), Key("admit"), Message(Input::AdmitTasks));
+        let node = ctx.node();
+        ctx.port_for(&libprocess::Role::ALL, move |sender, message| {
+            let admitted = Origin::admit(&node, &F::DESCRIPTOR, sender);
+            let change: Change<F> = Box::new(move |framework, step| match admitted {
+                Ok(origin) => callback(framework, &origin, message, step),
+                Err(why) => tracing::info!(target: "audit", protocol = M::NAME, why, "denied"),
+            });
+            Message(Input::Apply(Box::new(change)))
+        })
     }
 
     /// Runs a callback, and returns its result after the commit. Fails if the leader steps down first.
@@ -146,6 +168,7 @@ pub struct Host<F> {
     /// The names of the gauges that have been set.
     gauges: BTreeSet<String>,
     measured_at: Duration,
+    admits_tasks: bool,
     node: Node,
 }
 
@@ -180,6 +203,7 @@ impl<F: Framework> Actor for Host<F> {
             updates: Vec::new(),
             gauges: BTreeSet::new(),
             measured_at: Duration::ZERO,
+            admits_tasks: false,
             node,
         })
     }
@@ -203,6 +227,10 @@ impl<F: Framework> Actor for Host<F> {
                 if let Ok(change) = change.downcast::<Change<F>>() {
                     self.instance.apply(*change);
                 }
+            }
+            Input::AdmitTasks => {
+                self.admits_tasks = true;
+                self.admit_tasks();
             }
             Input::Wake => {}
         }
@@ -259,6 +287,12 @@ impl<F: Framework> Host<F> {
         }
     }
 
+    fn admit_tasks(&self) {
+        if let (true, Some(framework_id)) = (self.admits_tasks, &self.instance.step.framework_id) {
+            mesos_task::link::admit_tasks_of(&self.node, framework_id);
+        }
+    }
+
     fn start_deferred(&mut self, ctx: &mut Context<Self>) {
         for (call, work, slot) in take(&mut self.deferred) {
             let running = call.reply.while_wanted(work(self.node.clone()));
@@ -293,6 +327,7 @@ impl<F: Framework> Host<F> {
         match event {
             Event::Subscribed { framework_id, .. } => {
                 self.instance.on_subscribed(framework_id);
+                self.admit_tasks();
                 // A task that is recorded but not launched yet would be reported as unknown.
                 self.commit().await?;
                 self.driver

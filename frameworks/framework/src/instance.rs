@@ -1,6 +1,6 @@
 //! A framework together with its queue, tasks and timers. It does no I/O: the host and the test harness drive it.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::{
     Exit,
@@ -10,9 +10,9 @@ use libprocess::{
 use mesos_driver::access::Approver;
 use mesos_protocol::{
     agent::Unavailability,
-    ids::{AgentId, ExecutorId, FrameworkId},
+    ids::{AgentId, ExecutorId, FrameworkId, TaskId},
     offer::{Filters, Offer},
-    status::{TaskState, TaskStatus},
+    status::{Source, TaskState, TaskStatus},
 };
 
 use crate::{
@@ -29,12 +29,16 @@ use crate::{
 const MAX_TIMERS: usize = 500;
 /// How often held offers and preemption are reviewed.
 const REVIEW_INTERVAL: Duration = secs(1);
+/// Longer than an agent's longest interval between two retries of an update.
+const RESULT_TIMEOUT: Duration = libprocess::time::mins(11);
 
 pub(crate) struct Instance<F> {
     pub(crate) framework: F,
     pub(crate) step: Step,
     pub(crate) pool: Pool,
     reviewed_at: Duration,
+    /// The tasks that have finished with a result that has not arrived yet, each with the time at which it counts as lost.
+    awaited_results: BTreeMap<TaskId, Duration>,
 }
 
 impl<F: Framework> Instance<F> {
@@ -66,7 +70,7 @@ impl<F: Framework> Instance<F> {
         // Last, so that a migration which needs several batches is repeated if it is interrupted.
         step.put(table::FORMAT_KEY, &F::DESCRIPTOR.format);
         step.end_transaction();
-        Ok(Instance { framework, step, pool: Pool::default(), reviewed_at: now })
+        Ok(Instance { framework, step, pool: Pool::default(), reviewed_at: now, awaited_results: BTreeMap::new() })
     }
 
     /// Runs a callback as one transaction.
@@ -86,6 +90,7 @@ impl<F: Framework> Instance<F> {
         if now.abs_diff(self.reviewed_at) >= REVIEW_INTERVAL {
             self.reviewed_at = now;
             self.pool.review();
+            self.give_up_results(now);
             self.step.review_claims();
             for agent in self.step.maintenance.expire(now) {
                 self.on_maintenance(&agent);
@@ -132,6 +137,13 @@ impl<F: Framework> Instance<F> {
         })
     }
 
+    fn give_up_results(&mut self, now: Duration) {
+        for (task_id, _) in Vec::from_iter(self.awaited_results.extract_if(.., |_, deadline| *deadline <= now)) {
+            let lost = TaskStatus::new(task_id, TaskState::Lost, Source::Master);
+            self.on_update(&lost.message("The task finished, but its agent has not delivered its result"));
+        }
+    }
+
     /// Returns the outcome, if the task is recorded.
     pub(crate) fn on_update(&mut self, status: &TaskStatus) -> Option<Outcome> {
         let Some(mut task) = self.step.task(&status.task_id).cloned() else {
@@ -140,6 +152,12 @@ impl<F: Framework> Instance<F> {
             }
             return None;
         };
+        // A reconciliation has overtaken the update, which the agent resends until it is acknowledged.
+        if mesos_task::results::is_missing(status) {
+            self.awaited_results.entry(task.id).or_insert(self.step.now + RESULT_TIMEOUT);
+            return None;
+        }
+        self.awaited_results.remove(&task.id);
         let outcome = Outcome::of(status, task.has_started);
         if outcome.is_final() {
             self.step.forget(&task.id);

@@ -43,6 +43,7 @@ pub mod http;
 mod instance;
 #[doc(hidden)]
 pub mod maintenance;
+mod messages;
 pub mod notify;
 pub mod offers;
 pub mod preview;
@@ -64,6 +65,7 @@ pub use daemon::main;
 pub use descriptor::Descriptor;
 pub use framework::Framework;
 pub use host::{Handle, Host, start};
+pub use messages::Origin;
 pub use settings::Settings;
 pub use step::Step;
 #[doc(hidden)]

@@ -66,6 +66,7 @@ use std::{
 
 use mesos_driver::placement::{Constraint, Location, Needs, Placed};
 use mesos_protocol::{
+    executor::ExecutorInfo,
     ids::{AgentId, TaskId},
     resources::{Name, Resources},
     roles::Role,
@@ -100,6 +101,7 @@ pub struct Demand {
     is_preemptible: bool,
     pub(crate) spreads_over_regions: bool,
     pools_gpus: bool,
+    executor: Option<Arc<ExecutorInfo>>,
     pub(crate) constraints: Vec<Constraint>,
     lenient_constraints: Vec<Constraint>,
     pub(crate) role: Option<Role>,
@@ -146,6 +148,7 @@ impl Demand {
             is_preemptible: false,
             spreads_over_regions: false,
             pools_gpus: false,
+            executor: None,
             constraints: Vec::new(),
             lenient_constraints: Vec::new(),
             role: None,
@@ -188,6 +191,13 @@ impl Demand {
     #[doc(hidden)]
     pub fn lenient_constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
         Demand { lenient_constraints: constraints.into_iter().collect(), ..self }
+    }
+
+    /// Also needs this executor's resources, on each agent where it does not run yet. Name the same executor in
+    /// [`TaskDraft::by`](mesos_protocol::task::TaskDraft::by). Its resources are taken as they are written, so they are
+    /// unreserved unless they name a reservation. It is not for replicas and task groups.
+    pub fn executor(self, executor: &ExecutorInfo) -> Demand {
+        Demand { executor: Some(Arc::new(executor.clone())), ..self }
     }
 
     /// Gives the GPUs of a gang's members on each agent to their common executor, which then has all from its start.
@@ -238,7 +248,7 @@ impl Demand {
     }
 
     pub(crate) fn for_replica(self, kind: Kind) -> Demand {
-        Demand { count: 1, is_gang: false, holds_offers: false, replica: Some(kind), ..self }
+        Demand { count: 1, is_gang: false, holds_offers: false, executor: None, replica: Some(kind), ..self }
     }
 
     /// The number of tasks that are launched together.

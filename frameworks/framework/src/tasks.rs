@@ -28,6 +28,8 @@ use mesos_protocol::{
     roles::Role,
     status::{Reason, TaskState, TaskStatus},
 };
+#[doc(inline)]
+pub use mesos_task::results::result_of;
 use serde::{Deserialize, Serialize};
 
 use crate::offers::{Rank, weight_of};

@@ -9,17 +9,16 @@ package:
       openssl rand -base64 32 | tee events.key | mesos secret put services/events-key
     Then try `echo hello | mesos events publish demo` and `mesos events tail demo`.
     For HTTPS, put a PEM file with a key and its certificate into a secret, and set `tls_secret`.
-    Unless the agents have the cluster key, the nodes need a join token, which is valid for 90 days by default:
-      mesos cluster token --role framework --principal events | mesos secret put services/events-token
-    Then set `join_token_secret` to that name. In a cluster with users, the principal must be a user with the grant `framework`.
+    In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
+      mesos user add task/services/events --framework --no-password
 
 options:
   kafka: { type: string, default: kafka, description: The stack of the package kafka }
   key_secret: { type: string, default: services/events-key, description: The secret with the key that encrypts events }
   other_keys_secret: { type: string, default: "", description: "A secret with keys that only decrypt, one on each line" }
   tls_secret: { type: string, default: "", description: A secret with the PEM key and certificate chain for HTTPS }
-  join_token_secret: { type: string, default: "", description: "A secret in the stack's role that holds a join token" }
-  master: { type: string, default: "127.0.0.1:5050", description: "The masters, separated by commas, or a zk:// URL" }
+  join_token_secret: { type: string, default: "", description: "A secret with a join token, for another principal than the task's" }
+  master: { type: string, default: "127.0.0.1:5050", description: "Not needed, since the default stands for the task's own masters" }
   api_nodes: { type: integer, default: 2, minimum: 1, maximum: 100, description: Number of API nodes }
   backends: { type: integer, default: 2, minimum: 1, maximum: 100, description: Number of back ends }
   partitions: { type: integer, default: 4, minimum: 1, maximum: 1000, description: Number of partitions of a new topic }
@@ -37,12 +36,13 @@ services:
     ports: [http]
     depends_on: { kafka: "{{ options.kafka }}.broker" }
     kill_grace: 15s
+    framework: true
     secrets:
       MESOS_JOIN_TOKEN: "{{ options.join_token_secret }}"
-    # Only an API node can find a new back end, so the old one stays until they have had the time.
+    # The old back end stays until the API nodes have had the time to find the new one.
     update: { watch: 10s }
     command: |
-      # Without a token or /etc/mesos/cluster-key, it uses the key of `mesos local`, which is in the home directory.
+      # On `mesos local` it uses that cluster's key, which is in the home directory.
       export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d : -f 6)}"
       exec mesos events backend --master={{ options.master }} --ip="$SERVICE_HOST" --port="$PORT" --name={{ stack.name }} \
         --kafka="$KAFKA_ADDRESSES" --partitions={{ options.partitions }} --buffer_memory={{ service.mem // 4 }} \
@@ -57,24 +57,19 @@ services:
     mem: "{{ options.mem }}"
     ports: [http]
     depends_on: [backend]
-    settle: 1s
+    framework: true
     secrets:
       MESOS_JOIN_TOKEN: "{{ options.join_token_secret }}"
       MESOS_PAYLOAD_KEY: "{{ options.key_secret }}"
       MESOS_OTHER_PAYLOAD_KEYS: "{{ options.other_keys_secret }}"
       TLS_PEM: "{{ options.tls_secret }}"
-    files:
-      backends: "{{ dependencies.backend.instances | map(attribute='addresses.http') | join(',') }}"
-    # The node reads the file every second.
-    hooks: { reload: "true" }
     command: |
       export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d : -f 6)}"
       if [ -n "${TLS_PEM:-}" ]; then
           (umask 077 && printf '%s\n' "$TLS_PEM" >tls.pem)
           set -- --ssl_cert_file=tls.pem --ssl_key_file=tls.pem
       fi
-      exec mesos events api --master={{ options.master }} --ip="$SERVICE_HOST" --port="$PORT" --name={{ stack.name }} \
-        --backends_file=backends "$@"
+      exec mesos events api --master={{ options.master }} --ip="$SERVICE_HOST" --port="$PORT" --name={{ stack.name }} "$@"
     ready:
       command: curl -sSf --noproxy '*' "http://$SERVICE_HOST:$PORT/events/ready"
     health: *health

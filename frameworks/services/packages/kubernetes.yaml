@@ -9,14 +9,13 @@ package:
       openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=kubernetes -days 3650 -keyout - | mesos secret put services/kubernetes-ca
     Each API server has the administrator's configuration for kubectl in its sandbox, as admin.conf.
     Agents need root, --image_providers=docker and the CNI plug-ins. Uninstalling leaves pods running, so delete them first.
-    Unless the agents have the cluster key, the bridge needs a join token, which is valid for 90 days by default:
-      mesos cluster token --role framework --principal kubernetes | mesos secret put services/kubernetes-token
-    Then set `join_token_secret` to that name. In a cluster with users, the principal must be a user with the grant `framework`.
+    In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
+      mesos user add task/services/kubernetes --framework --no-password
 
 options:
   ca_secret: { type: string, default: services/kubernetes-ca, description: The secret with the authority's PEM key and certificate }
-  join_token_secret: { type: string, default: "", description: "A secret in the stack's role that holds a join token" }
-  master: { type: string, default: "127.0.0.1:5050", description: "The masters, separated by commas, or a zk:// URL" }
+  join_token_secret: { type: string, default: "", description: "A secret with a join token, for another principal than the task's" }
+  master: { type: string, default: "127.0.0.1:5050", description: "Not needed, since the default stands for the task's own masters" }
   namespaces: { type: map, default: {}, description: "For each namespace that may run pods: ROLE:USER[=UID],… If it is empty, `default` runs in the role * as the stack's user." }
   network: { type: string, default: mesos-bridge, description: The CNI network of the pods }
   etcd_members: { type: integer, default: 3, minimum: 1, maximum: 7, description: Number of etcd members. A majority must be running. }
@@ -307,6 +306,7 @@ services:
     ports: [http]
     placement: *placement
     depends_on: [api]
+    framework: true
     secrets:
       AUTHORITY: "{{ options.ca_secret }}"
       MESOS_JOIN_TOKEN: "{{ options.join_token_secret }}"
@@ -344,7 +344,7 @@ services:
             --request PATCH --header 'Content-Type: application/apply-patch+yaml' --data-binary "@$kind.yaml" >/dev/null
         done
         rm admin.pem
-        # Without a token or /etc/mesos/cluster-key, it uses the key of `mesos local`, which is in the home directory.
+        # On `mesos local` it uses that cluster's key, which is in the home directory.
         export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d : -f 6)}"
         exec mesos start kubernetes --master={{ options.master }} --pod_network={{ options.network }} \
           --api_servers="https://$(sed 's|,|,https://|g' servers)" --api_ca_file=ca.crt --api_cert_file=bridge.pem \

@@ -10,8 +10,10 @@ package:
     Every agent needs Spark 3 in the same directory, and libmesos.so. Spark 4 cannot run on Mesos.
     A job cannot set spark.executor.uri, spark.mesos.executor.home or an image, because of a bug in Spark (SPARK-39617).
     The dispatcher has no authentication: anyone who reaches it can run code as the stack's user.
-    Unless the agents have the cluster key, set `join_token_secret` as for the package marathon, and give each job
-    spark.mesos.principal and spark.mesos.secret.
+    Unless the agents have the cluster key, give each job spark.mesos.principal and spark.mesos.secret, and set
+    `join_token_secret` to a secret with a join token, which is valid for 90 days by default:
+      mesos cluster token --role framework --principal spark | mesos secret put services/spark-token
+    In a cluster with users, the principal must be a user with the grant `framework`.
     Uninstalling leaves the jobs running. To end them, tear down the framework that has the stack's name.
 
 options:

@@ -12,13 +12,14 @@ package:
     The agents and the clients must be able to resolve each agent's host name. Otherwise a submitted job hangs.
     YARN has no authentication: anyone who reaches it can run code as the stack's user.
     A restart of the ResourceManager ends the running jobs. Changing its configuration or replacing a NameNode restarts it.
-    Unless the agents have the cluster key, set `join_token_secret` as for the package marathon.
+    In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
+      mesos user add task/services/yarn --framework --no-password
     Uninstalling leaves the NodeManagers running. First set min_nodes and max_nodes to 0, and flex the others down.
 
 options:
   hdfs: { type: string, default: hdfs, description: "The stack of the package hdfs. If it is empty, set fs.defaultFS in `config`." }
-  master: { type: string, default: "127.0.0.1:5050", description: "The masters, separated by commas, or a zk:// URL" }
-  join_token_secret: { type: string, default: "", description: "A secret in the stack's role that holds a join token" }
+  master: { type: string, default: "127.0.0.1:5050", description: "Not needed, since the default stands for the task's own masters" }
+  join_token_secret: { type: string, default: "", description: "A secret with a join token, for another principal than the task's" }
   min_nodes: { type: integer, default: 0, minimum: 0, maximum: 500, description: Least number of automatic NodeManagers }
   max_nodes: { type: integer, default: 10, minimum: 0, maximum: 500, description: Greatest number of automatic NodeManagers }
   profile: { type: string, default: zero, description: Their profile. Those of the profile zero grow and shrink in place. }
@@ -140,6 +141,7 @@ services:
     mem: 256
     ports: [http]
     depends_on: { manager: manager, hdfs: *hdfs }
+    framework: true
     secrets:
       MESOS_JOIN_TOKEN: "{{ options.join_token_secret }}"
     env:
@@ -155,7 +157,7 @@ services:
         esac
         set -- nodemanager $NODE_MANAGER_OPTIONS
     command: |
-      # Without a token or /etc/mesos/cluster-key, it uses the key of `mesos local`, which is in the home directory.
+      # On `mesos local` it uses that cluster's key, which is in the home directory.
       export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d : -f 6)}"
       export HADOOP_SITE="$(cat site.xml)"
       exec mesos start myriad --master={{ options.master }} --role={{ options.node_role }} \

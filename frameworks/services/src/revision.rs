@@ -218,7 +218,7 @@ impl Spec {
             "ports": Vec::from_iter(self.port_names().zip(self.port_numbers())), "depends_on": service.depends_on,
             "health": service.health, "ready": service.ready, "kill_grace": service.kill_grace, "hooks.init": service.hooks.init,
             "stateful": service.stateful, "volume": service.volume, "max_unavailable": self.holds_up_drains(),
-            "placement": placement,
+            "placement": placement, "actors": service.actors, "framework": service.framework,
         });
         for (name, value) in self.options.iter() {
             let member = format!("options.{name}");

@@ -97,6 +97,10 @@ pub(crate) struct Service {
     pub(crate) mem: Param<f64>,
     /// Sandbox space of each instance, in MiB.
     pub(crate) disk: Param<f64>,
+    /// Whether the program is a node of libprocess actors, which joins the group of its stack.
+    pub(crate) actors: bool,
+    /// Whether the program is a Mesos framework, which enrols as the principal task/ROLE/STACK.
+    pub(crate) framework: bool,
     /// Host ports. Clients use the first.
     pub(crate) ports: Vec<Port>,
     /// Environment variables.
@@ -155,6 +159,8 @@ impl Default for Service {
             cpus: Param::Value(0.1),
             mem: Param::Value(128.0),
             disk: Param::Value(0.0),
+            actors: false,
+            framework: false,
             ports: Vec::new(),
             env: BTreeMap::new(),
             files: BTreeMap::new(),

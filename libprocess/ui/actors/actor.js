@@ -23,22 +23,12 @@ import {
   tags,
   time,
 } from "../lib/widgets.js";
-import { actorLink, addressOf, millis, nodePath, shortKind, stateBadge } from "./common.js";
+import { STUCK_MS, actorLink, addressOf, millis, nodePath, shortKind, stateBadge, stateOf } from "./common.js";
 import { controlButton } from "./control.js";
 import { relations } from "./relations.js";
 import { trace } from "./trace.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
-
-/** The same threshold as the server's lists use. */
-const STUCK_MS = 5000;
-
-/** @param {Row} actor */
-function stateOf(actor) {
-  if (actor.suspended) return "suspended";
-  if (Math.max(actor.current_ms, actor.oldest_ms) >= STUCK_MS) return "stuck";
-  return actor.current ? "running" : "idle";
-}
 
 /** @param {string} node @param {Row} actor */
 function diagnosis(node, actor) {

@@ -5,16 +5,28 @@ import { badge, link, mono, muted, stacked } from "../lib/widgets.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
+let relay = "";
+
+/** Names the server's route that reaches the nodes whose ids have the form `KEY@ADDRESS`, at `ROUTE/KEY`.
+ * @param {string} path */
+export function relayThrough(path) {
+  relay = path;
+}
+
+/** The prefix of such a node's endpoints. It is empty for other nodes.
+ * @param {string} node */
+export const relayPath = (node) => (/^\w+@/.test(node) ? `${relay}/${node.split("@")[0]}` : "");
+
 /** The prefix of a node's views. An executor's id is `AGENT/EXECUTOR`.
  * @param {string} node */
-export const nodePath = (node) =>
-  `/inspect${node
-    .split("/")
-    .map((hop) => `/node/${encodeURIComponent(hop)}`)
-    .join("")}`;
+export function nodePath(node) {
+  if (relayPath(node)) return `${relayPath(node)}/inspect`;
+  const hops = node.split("/").map((hop) => `/node/${encodeURIComponent(hop)}`);
+  return `/inspect${hops.join("")}`;
+}
 
 /** @param {string} node */
-export const addressOf = (node) => node.slice(node.lastIndexOf("/") + 1);
+export const addressOf = (node) => node.replace(/.*[/@]/, "");
 
 /** @param {string} node @param {string} id */
 export const actorLink = (node, id) => link(href(["actors", node, id]), id);
@@ -22,6 +34,16 @@ export const actorLink = (node, id) => link(href(["actors", node, id]), id);
 /** @param {Row} row */
 export const nodeCell = (row) =>
   stacked(link(href(["actors"], { node: row.node }), mono(addressOf(row.node))), row.node_role);
+
+/** The same threshold as the server's lists use. */
+export const STUCK_MS = 5000;
+
+/** @param {Row} actor */
+export function stateOf(actor) {
+  if (actor.suspended) return "suspended";
+  if (Math.max(actor.current_ms, actor.oldest_ms) >= STUCK_MS) return "stuck";
+  return actor.current ? "running" : "idle";
+}
 
 /** @param {Row} actor */
 export const needsAttention = (actor) => actor.state === "stuck" || actor.state === "suspended";

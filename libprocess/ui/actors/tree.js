@@ -12,6 +12,7 @@ import { actorLink, addressOf, currentMessage, needsAttention, stateBadge } from
 import { viewPath } from "./lists.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
+/** @typedef {(id: string) => import("../lib/dom.js").Child} Linker */
 
 /** Larger families start collapsed, unless one of their actors needs attention. */
 const EXPANDED_MAX = 12;
@@ -19,8 +20,9 @@ const EXPANDED_MAX = 12;
 /** @param {Row} actor @returns {boolean} */
 const hasProblem = (actor) => needsAttention(actor) || list(actor.children).some(hasProblem);
 
-/** @param {string} node @param {Row} actor @param {Map<string, boolean>} toggled @returns {import("../lib/dom.js").Child} */
-function branch(node, actor, toggled) {
+/** @param {string} node @param {Row} actor @param {Map<string, boolean>} toggled @param {Linker} toActor
+ * @returns {import("../lib/dom.js").Child} */
+function branch(node, actor, toggled, toActor) {
   const [key, children] = [`${node} ${actor.id}`, list(actor.children)];
   const open = toggled.get(key) ?? (children.length <= EXPANDED_MAX || children.some(hasProblem));
   const onclick = () => {
@@ -34,7 +36,7 @@ function branch(node, actor, toggled) {
       "div.branch",
       { class: needsAttention(actor) && "attention", "data-row": true },
       children.length > 0 ? h("button.plain", toggle, icon("chevron")) : h("span.leaf"),
-      actorLink(node, actor.id),
+      toActor(actor.id),
       actor.strategy && tags([words(actor.strategy)]),
       !open && muted(plural(children.length, "actor")),
       actor.only_in_top && muted(`${actor.only_in_top} more below`),
@@ -50,13 +52,20 @@ function branch(node, actor, toggled) {
       children.length > 0 &&
       h(
         "ul",
-        children.map((child) => branch(node, child, toggled)),
+        children.map((child) => branch(node, child, toggled, toActor)),
       ),
   );
 }
 
-export function tree() {
+/** One node's tree.
+ * @param {string} node @param {Row[]} roots @param {number} more The actors that are left out. @param {Linker} toActor */
+export function branches(node, roots, more, toActor) {
   const toggled = local("tree", () => new Map());
+  const drawn = roots.map((actor) => branch(node, actor, toggled, toActor));
+  return [h("ul.tree", drawn), more > 0 && h("div.footnote", `${plural(more, "less busy actor")} not shown.`)];
+}
+
+export function tree() {
   const nodeTree = (/** @type {Row} */ { node, node_role: role, tree: roots, error, left_out: more }) =>
     h(
       "section.node",
@@ -66,13 +75,7 @@ export function tree() {
         link(href(["actors"], { node }), mono(addressOf(node))),
         node.includes("/") && muted(`on ${node.split("/")[0]}`),
       ),
-      error
-        ? h("p.error", error)
-        : h(
-            "ul.tree",
-            list(roots).map((actor) => branch(node, actor, toggled)),
-          ),
-      more > 0 && h("div.footnote", `${plural(more, "less busy actor")} not shown.`),
+      error ? h("p.error", error) : branches(node, list(roots), more, (id) => actorLink(node, id)),
     );
   return pagedList({ path: viewPath("tree"), noun: "nodes", limit: 20, empty: empty("No nodes") }, (page) =>
     h("div.forest", page.rows.map(nodeTree)),

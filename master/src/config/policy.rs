@@ -39,6 +39,10 @@ pub(crate) struct PolicyFlags {
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     pub(crate) require_agent_domain: bool,
 
+    /// Lifetime of the certificates of tasks' actor nodes, which renew them after a third of it [default: 1days].
+    #[arg(long, env = "MESOS_TASK_CERTIFICATE_LIFETIME", value_name = "DURATION", value_parser = lifetime)]
+    pub(crate) task_certificate_lifetime: Option<Duration>,
+
     /// Smallest offer: alternatives separated by `|`, each a list separated by `;` [default: cpus:0.01|mem:32].
     #[arg(long, env = "MESOS_MIN_ALLOCATABLE_RESOURCES", value_name = "RESOURCES", value_parser = Minimum::parse)]
     min_allocatable_resources: Option<Minimum>,
@@ -92,6 +96,14 @@ fn weight(text: &str) -> Result<(Role, f64), String> {
     let (role, weight) = text.trim().rsplit_once('=').ok_or(expected)?;
     let weight = weight.parse().ok().filter(|weight: &f64| weight.is_normal() && *weight > 0.0).ok_or(expected)?;
     Ok((Role::new(role).map_err(|error| error.to_string())?, weight))
+}
+
+fn lifetime(text: &str) -> Result<Duration, String> {
+    let lifetime = parse_duration(text)?;
+    match (5..=365 * 24 * 3600).contains(&lifetime.as_secs()) {
+        true => Ok(lifetime),
+        false => Err("expected a duration from 5secs to 365days".to_owned()),
+    }
 }
 
 fn fraction(text: &str) -> Result<f64, &'static str> {

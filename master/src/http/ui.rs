@@ -24,6 +24,7 @@ const LABEL_MAX: usize = 64;
 
 const ASSETS: &[Asset] = ui_assets![
     "cluster/actions.js",
+    "cluster/actors.js",
     "cluster/agents.js",
     "cluster/attention.js",
     "cluster/common.js",
@@ -55,7 +56,7 @@ const ASSETS: &[Asset] = ui_assets![
 /// Serves the pages on this master, whether or not it leads.
 pub(crate) fn serve_pages(node: &Node, replica: Replica) {
     let masters = move |_: &Node| replica.status().members.into_iter().map(|member| member.address).collect();
-    let shared = [mesos_protocol::UI_NAVIGATION, mesos_protocol::UI_FAILOVER];
+    let shared = [mesos_protocol::UI_NAVIGATION, mesos_protocol::UI_FAILOVER, mesos_protocol::UI_TASK_NODES];
     Ui::new("cluster/main.js", ASSETS.iter().copied().chain(shared)).peers(masters).serve(node);
 }
 

@@ -1,10 +1,10 @@
 // The masters' page.
 
-import { actors } from "../actors/routes.js";
 import { followLeader } from "../failover.js";
 import { route } from "../lib/router.js";
 import { start } from "../lib/shell.js";
 import { sectionOf, sections } from "../navigation.js";
+import { actorSection } from "./actors.js";
 import { agents } from "./agents.js";
 import { attentionPage } from "./attention.js";
 import { summary } from "./common.js";
@@ -44,7 +44,7 @@ start({
     volumes,
     secrets,
     users,
-    actors: (node, id) => actors(node, id, "/master/actors"),
+    actors: actorSection,
   },
   navigation: () => {
     followLeader();

@@ -21,6 +21,7 @@ import {
   time,
   toneOf,
 } from "../lib/widgets.js";
+import { taskNodes } from "../task-nodes.js";
 import { killTask } from "./actions.js";
 import { agentLink, amounts, found, frameworkLink, lookUp, roleLink } from "./common.js";
 import { agentPath, fileBrowser, sandboxOf } from "./files.js";
@@ -113,6 +114,14 @@ const overview = (task) => [
 /** @param {string} agent @param {string} sandbox */
 const logs = (agent, sandbox) => streams((stream, choices) => logViewer(agent, `${sandbox}/${stream}`, choices));
 
+/** Only a task with a group, or with an executor of its own, can have actor nodes.
+ * @param {Row} task @returns {[string, string, () => import("../lib/dom.js").Child][]} */
+function actorsTab(task) {
+  if (task.executor_id === task.id && !list(task.labels).some((label) => label.key === "mesos.group")) return [];
+  const query = { agent_id: task.slave_id, framework_id: task.framework_id, executor_id: task.executor_id };
+  return [["actors", "Actors", () => taskNodes(query)]];
+}
+
 /** @param {string} framework @param {string} id @returns {import("../lib/shell.js").View} */
 export function taskPage(framework, id) {
   // Frameworks link here with `-`, since they name their tasks uniquely.
@@ -135,6 +144,7 @@ export function taskPage(framework, id) {
         ["logs", "Logs", () => inSandbox(task, logs)],
         ["files", "Sandbox", () => inSandbox(task, fileBrowser)],
         ["terminal", "Terminal", () => terminal(task)],
+        ...actorsTab(task),
         ["json", "JSON", () => h("section.card", json(task))],
       ]),
     ]),

@@ -9,6 +9,8 @@ use mesos_containerizer::{
 use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId},
+    labels::TaskLabel,
+    messages::task_nodes::CREDENTIAL_VARIABLE,
     messages::{executors::RunId, master_agent::ToMaster},
     resources::Resources,
     status::{Reason, TaskState, TaskStatus},
@@ -103,11 +105,16 @@ impl Agent {
             },
             flags.executor_environment_variables.as_ref(),
         );
+        let is_custom = run.is_some() && info.command.is_some() && labelled_type.is_none();
+        let is_in_group = run.is_none() && info.labels.get(TaskLabel::Group.key()).is_some();
+        if (is_custom || is_in_group)
+            && let Some(credential) = credential::issue_for_nodes(&ctx.node(), &container_id)
+        {
+            environment.push((CREDENTIAL_VARIABLE.to_owned(), credential));
+        }
         // Built-in executors have a certificate instead.
         if let Some(tokens) = &mesos_http::security::Security::of(&ctx.node()).executor_tokens
-            && run.is_some()
-            && info.command.is_some()
-            && labelled_type.is_none()
+            && is_custom
         {
             let token = tokens.issue(framework_id, &executor_id, &container_id);
             environment.push(("MESOS_EXECUTOR_AUTHENTICATION_TOKEN".to_owned(), token));
@@ -195,6 +202,7 @@ impl Agent {
             // Only an actor of the containerizer has failed.
             return ctx.after(REATTACH_DELAY, ("reattach", container_id), Message::Reattach(container_id.clone()));
         };
+        crate::task_nodes::container_ended(&ctx.node(), container_id);
         self.launches.starting.remove(container_id);
         ctx.cancel(("registration", container_id));
         ctx.cancel(("shutdown", container_id));

@@ -1,10 +1,15 @@
 //! Replies to the queries of the endpoints and metrics.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use libprocess::prelude::*;
 use mesos_containerizer::SandboxPath;
-use mesos_protocol::{agent::AgentInfo, container::ContainerStatus, ids::ContainerId};
+use mesos_protocol::{
+    agent::AgentInfo,
+    container::ContainerStatus,
+    ids::ContainerId,
+    messages::task_nodes::{Origin, Refusal},
+};
 
 use super::{Agent, Phase};
 use crate::{
@@ -25,8 +30,23 @@ impl Agent {
             Query::Run(path, reply) => reply.send(self.find_run(&path)),
             Query::Snapshot(reply) => reply.send(self.snapshot()),
             Query::Containers(reply) => reply.send(self.executor_containers(ctx.node().address().ip())),
+            Query::Origin(container_id, reply) => reply.send(self.origin(&container_id)),
             Query::Resources(reply) => reply.send((self.total_resources().clone(), self.state.used())),
         }
+    }
+
+    fn origin(&self, container_id: &ContainerId) -> Result<(Origin, SocketAddr), Refusal> {
+        let (Phase::Running, Some(agent_id), Some(leader)) = (self.phase, self.membership.agent_id.clone(), self.leader)
+        else {
+            return Err(Refusal::Unavailable("the agent is not registered with a master".to_owned()));
+        };
+        let ended = || Refusal::Denied("the task has ended".to_owned());
+        let (framework_id, executor_id) = self.state.containers.get(container_id).cloned().ok_or_else(ended)?;
+        let executor = self.state.executor_named(&framework_id, &executor_id).ok_or_else(ended)?;
+        if executor.container_id != *container_id || executor.phase() == state::Phase::Terminated {
+            return Err(ended());
+        }
+        Ok((Origin { agent_id, framework_id, executor_id }, leader))
     }
 
     fn find_run(&self, path: &SandboxPath) -> Option<(ContainerId, Ownership)> {

@@ -18,7 +18,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
     ("slave/containerizer", &["slave/fetcher", "slave/images", "protocol", "libprocess"]),
-    ("executors", &["slave/fetcher", "protocol/v1", "protocol", "libprocess"]),
+    ("executors", &["frameworks/task", "slave/fetcher", "protocol/v1", "protocol", "libprocess"]),
     (
         "slave",
         &[
@@ -47,8 +47,12 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("frameworks/driver", &["protocol/access", "protocol/detector", "protocol/v1", "protocol", "libprocess"]),
-    ("frameworks/daemon", &["frameworks/driver", "protocol/access", "protocol/detector", "libprocess"]),
-    ("frameworks/framework", &["frameworks/daemon", "frameworks/driver", "protocol", "libprocess"]),
+    ("frameworks/task", &["frameworks/driver", "protocol/detector", "protocol", "libprocess"]),
+    ("frameworks/daemon", &["frameworks/task", "frameworks/driver", "protocol/access", "protocol/detector", "libprocess"]),
+    (
+        "frameworks/framework",
+        &["protocol/access", "frameworks/task", "frameworks/daemon", "frameworks/driver", "protocol", "libprocess"],
+    ),
     ("frameworks/marathon", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("frameworks/batch", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),
     (
@@ -88,6 +92,7 @@ const EVERYTHING: &[&str] = &[
     "master/allocator",
     "slave/containerizer",
     "executors",
+    "frameworks/task",
     "slave",
     "master",
     "frameworks/driver",

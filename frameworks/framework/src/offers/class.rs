@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use mesos_driver::placement::{Constraint, Needs};
-use mesos_protocol::{ids::AgentId, roles::Role};
+use mesos_protocol::{
+    ids::{AgentId, ExecutorId},
+    roles::Role,
+};
 
 use super::{Claim, Demand, Kind};
 
@@ -15,6 +18,7 @@ pub(super) struct ClassKey {
     share: String,
     role: Role,
     needs: Needs,
+    executor: Option<ExecutorId>,
     unit: u32,
     holds_offers: bool,
     constraints: Vec<Vec<String>>,
@@ -30,6 +34,7 @@ impl ClassKey {
             share: demand.share.clone(),
             role: role.clone(),
             needs: demand.needs.clone(),
+            executor: demand.executor.as_ref().map(|executor| executor.executor_id.clone()),
             unit: demand.unit(),
             holds_offers: demand.holds_offers,
             constraints: parts(&demand.constraints),

@@ -10,7 +10,8 @@ use std::{
 use libprocess::time::{millis, mins, secs};
 use mesos_driver::placement::{Available, Matched, Missing, Placed};
 use mesos_protocol::{
-    ids::{AgentId, TaskId},
+    executor::ExecutorInfo,
+    ids::{AgentId, ExecutorId, TaskId},
     operation::Operation,
     resources::{Name, Resources},
     roles::Role,
@@ -62,11 +63,29 @@ pub(super) struct Slot {
     pub(super) offers: AgentOffers,
     pub(super) operations: Vec<Operation>,
     tasks: Vec<TaskInfo>,
+    /// The executors whose resources this pass has taken from the offers.
+    executors: BTreeSet<ExecutorId>,
     /// What the operations leave should be offered again at once.
     pub(super) wants_rest: bool,
     /// A gang wants the offers, unless a later demand uses them.
     is_collected: bool,
     is_avoided: bool,
+}
+
+impl Slot {
+    fn cost_of(&self, executor: &ExecutorInfo) -> Resources {
+        if self.executors.contains(&executor.executor_id) { Resources::none() } else { self.offers.cost_of(executor) }
+    }
+
+    /// An executor that the demand has not named is still counted against later tasks.
+    fn add_task(&mut self, task: TaskInfo) {
+        if let Some(executor) = &task.executor {
+            let cost = self.cost_of(executor);
+            self.offers.available.take_exactly(&cost);
+            self.executors.insert(executor.executor_id.clone());
+        }
+        self.tasks.push(task);
+    }
 }
 
 pub(super) struct Pass {
@@ -113,6 +132,7 @@ fn match_offers<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut Ste
         offers,
         operations: Vec::new(),
         tasks: Vec::new(),
+        executors: BTreeSet::new(),
         wants_rest: false,
         is_collected: false,
     };
@@ -201,11 +221,18 @@ impl Pass {
         let mut placed = Placed::new(&demand.constraints, []);
         let (mut matches, mut remainders) = (Vec::new(), Vec::<(usize, Available)>::new());
         let (mut violated, mut closest) = (None, None::<(Vec<Missing>, usize)>);
+        let mut unfit_executor = None;
         for (index, slot) in self.slots.iter().enumerate().filter(|(_, slot)| self.is_open(slot, &waiting.role)) {
             if demand.agents.as_ref().is_some_and(|agents| !agents.contains(&slot.offers.offer().agent_id)) {
                 continue;
             }
             let (location, mut available) = (&slot.offers.location, slot.offers.available.clone());
+            if let Some(executor) = &demand.executor
+                && !available.take_exactly(&slot.cost_of(executor))
+            {
+                unfit_executor = Some(executor);
+                continue;
+            }
             while matches.len() < size {
                 if let Some(constraint) = demand.violated_at(location, &placed) {
                     violated = Some(constraint);
@@ -228,6 +255,9 @@ impl Pass {
             if matches.len() == size {
                 for (index, rest) in remainders {
                     self.slots[index].offers.available = rest;
+                    self.slots[index]
+                        .executors
+                        .extend(demand.executor.as_ref().map(|executor| executor.executor_id.clone()));
                 }
                 return Ok(matches);
             }
@@ -238,7 +268,10 @@ impl Pass {
             (None, None) if self.held.iter().any(|(_, role)| *role == waiting.role) => {
                 "the offers are held for work that comes earlier in the queue".to_owned()
             }
-            (None, None) => return Err(None),
+            (None, None) => {
+                let executor = unfit_executor.ok_or(None)?;
+                format!("no offer has {} for the executor {}", executor.resources, executor.executor_id)
+            }
         };
         Err(Some(if size > 1 { format!("{} of {size} members fit; {cause}", matches.len()) } else { cause }))
     }
@@ -318,7 +351,7 @@ impl Pass {
                 let Some(draft) = framework.on_placed(&placement, step) else { continue };
                 let info = draft.resources(placement.resources.clone()).on(agent.clone(), placement.task_id);
                 step.record(record(&info.task_id, placement.resources));
-                slot.tasks.push(info);
+                slot.add_task(info);
             }
             has_launched = true;
         }

@@ -46,6 +46,9 @@ pub(super) fn plan<'a>(
             (None, Some(task)) => (&task.location, Resources::none()),
             (None, None) => continue,
         };
+        if let Some((offered, executor)) = offers.get(agent).zip(demand.executor.as_ref()) {
+            free.subtract_what_is_there(&offered.cost_of(executor));
+        }
         let (before, mut ending) = (plan.fitting, Vec::new());
         while plan.fitting < wanted && demand.violated_at(location, &placed).is_none() {
             let mut available = Available::from(free);

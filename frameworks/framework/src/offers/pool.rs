@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use mesos_driver::placement::{Available, Location};
 use mesos_protocol::{
+    executor::ExecutorInfo,
     ids::{AgentId, OfferId},
     offer::Offer,
     operation::Operation,
@@ -47,6 +48,18 @@ impl AgentOffers {
     /// One of the offers, for the agent's id, host name and address, and for the role.
     pub fn offer(&self) -> &Offer {
         &self.offers[0]
+    }
+
+    /// What an executor takes from these offers, which is nothing if it runs already.
+    pub(super) fn cost_of(&self, executor: &ExecutorInfo) -> Resources {
+        if self.offers.iter().any(|offer| offer.executor_ids.contains(&executor.executor_id)) {
+            return Resources::none();
+        }
+        let mut resources = executor.resources.clone();
+        if let Some(role) = self.offer().resources.iter().find_map(|resource| resource.allocated_to()) {
+            resources.allocate(role);
+        }
+        resources
     }
 
     /// All offers.

@@ -89,6 +89,7 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
     ServiceView {
         name: service.spec.name.clone(),
         stateful: service.spec.service.stateful,
+        actors: service.spec.service.actors,
         every_agent: service.spec.service.is_on_every_agent(),
         wanted: service.instance_count(),
         ready: in_service().filter(|replica| replica.is_ready()).count() as u32,

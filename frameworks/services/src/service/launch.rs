@@ -1,6 +1,9 @@
 //! Renders an instance's templates, and describes its task in the terms of Mesos.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use mesos_driver::access::SecretName;
 use mesos_executors::command::requests;
@@ -122,6 +125,9 @@ impl Rendered {
         if spec.holds_up_drains() {
             draft = draft.label(TaskLabel::Drain.key(), COOPERATIVE);
         }
+        if service.actors || service.framework {
+            draft = with_identity(draft, spec);
+        }
         for (key, value) in &service.labels {
             draft = draft.label(key, &value.0);
         }
@@ -190,6 +196,18 @@ impl Rendered {
     }
 }
 
+fn with_identity(mut draft: TaskDraft, spec: &Spec) -> TaskDraft {
+    let stacks = spec.dependencies().filter_map(|service| service.split('.').next());
+    let others = BTreeSet::from_iter(stacks.filter(|stack| *stack != spec.stack.name));
+    if !others.is_empty() {
+        draft = draft.label(TaskLabel::Reaches.key(), Vec::from_iter(others).join(","));
+    }
+    if spec.service.framework {
+        draft = draft.label(TaskLabel::RunsFramework.key(), "true");
+    }
+    draft.label(TaskLabel::Group.key(), spec.group())
+}
+
 /// The start of every script. The sandbox's path is known only on the agent.
 pub(crate) fn prologue(spec: &Spec) -> String {
     let mut script = "cd \"$MESOS_SANDBOX\" || exit\n".to_owned();
@@ -252,6 +270,7 @@ fn standard_variables(spec: &Spec, member: &Member, dependencies: &Dependencies)
         ("SERVICE_INDEX", Some(member.index.to_string())),
         ("SERVICE_HOST", Some(member.host.clone())),
         ("SERVICE_PROGRAM", program_path(spec).map(str::to_owned)),
+        ("MESOS_TASK_IDENTITY", spec.service.framework.then(|| "true".to_owned())),
         ("PORT", member.first_port().map(|port| port.to_string())),
     ];
     variables.extend(own.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));

@@ -1,5 +1,6 @@
 //! Fills in the members of a service that depend only on the options.
 
+use mesos_protocol::messages::task_nodes::READY_FILE;
 use minijinja::Value;
 
 use super::{Param, Service, values::Scalar};
@@ -64,6 +65,11 @@ impl Service {
         }
         for label in self.labels.values_mut() {
             resolver.text("labels", &mut label.0)?;
+        }
+
+        if self.actors && self.ready.is_none() {
+            let command = Some(super::Text(format!("test -e {READY_FILE}")));
+            self.ready = Some(super::Check { command, ..Default::default() });
         }
 
         let placement = &mut self.placement;

@@ -1,12 +1,14 @@
 // One stack: its state, services and actions.
 
 import { lastFailure } from "../framework/failure.js";
-import { list } from "../lib/api.js";
+import { PREFIX, list } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { number } from "../lib/format.js";
 import { href } from "../lib/router.js";
 import { table } from "../lib/table.js";
 import { button, card, link, loaded, mono, muted, notice, stacked, tabs } from "../lib/widgets.js";
+import { onMaster } from "../navigation.js";
+import { taskNodes } from "../task-nodes.js";
 import { destroyStack, restartService, rollBack, scale, startStack, takeDown } from "./actions.js";
 import {
   STACKS,
@@ -101,6 +103,15 @@ const summary = (stack) => [
   stack.user && ` · User ${stack.user}`,
 ];
 
+/** Only the master knows the nodes, so at the scheduler's own address the tab links there.
+ * @param {Row} stack @returns {[string, string, () => import("../lib/dom.js").Child][]} */
+function actorsTab(stack) {
+  if (!list(stack.services).some((service) => service.actors)) return [];
+  const query = { name: `${stack.role}:${stack.name}` };
+  const elsewhere = () => h("p", link(onMaster(href(["actors", "tasks"], query)), "Show the actors on the master"));
+  return [["actors", "Actors", () => (PREFIX ? taskNodes(query) : elsewhere())]];
+}
+
 /** @param {string} name @returns {import("../lib/shell.js").View} */
 export function stackPage(name) {
   const entry = liveStack(name);
@@ -117,6 +128,7 @@ export function stackPage(name) {
       services(stack),
       tabs([
         ["instances", "Instances", () => [instanceList(stack), notes(stack)]],
+        ...actorsTab(stack),
         ["options", "Options", () => currentOptions(stack)],
         ["volumes", "Volumes", () => volumeList(name)],
         ["revisions", "Revisions", () => revisionList(stack)],

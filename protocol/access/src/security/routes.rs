@@ -43,6 +43,7 @@ const SELF_CHECKED: &[&str] = &[
     "/master/slaves",
     "/master/state",
     "/master/state-summary",
+    "/master/task-nodes",
     "/master/tasks",
     "/master/teardown",
     "/master/terminal/input",

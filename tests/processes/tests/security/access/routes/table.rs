@@ -95,6 +95,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/files", Needs("access_mesos_logs")),
     ("/master/agent", Needs("access_sandboxes")),
     ("/master/actors", Needs("administer")),
+    ("/master/task-nodes", Scoped("access_sandboxes")),
     ("/master/framework", Granted),
     ("/master/terminal", Needs("launch_nested_container_sessions_as_user")),
     ("/master/terminal/input", Granted),
@@ -125,6 +126,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/registrar(1)/registry", Needs("administer")),
     // Agents.
     ("/api/v1/executor", Internal),
+    ("/task-nodes", Internal),
     ("/state", Listing("view_tasks")),
     ("/slave(1)/state", Listing("view_tasks")),
     ("/containers", Listing("get_endpoints")),

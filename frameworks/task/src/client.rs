@@ -1,0 +1,157 @@
+//! Calls the actors of tasks by their stable names.
+
+mod named;
+
+use std::{collections::BTreeSet, fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
+
+use libprocess::{identity::tasks::Candidate, prelude::*};
+use mesos_detector::Detector;
+use mesos_driver::binding::{NodeIdentity, until};
+use mesos_protocol::messages::task_nodes::{ACTOR, Refusal, Request, Response, ToMaster, split_name};
+use parking_lot::Mutex;
+
+pub use self::named::Named;
+use crate::link::{self, JOIN_TIMEOUT, Link, Stage};
+
+/// How long a client uses the addresses of a name before it asks again.
+pub(crate) const CACHE_TIME: Duration = millis(500);
+
+/// Longer than an election of the masters.
+const FIRST_LOOKUP_TIMEOUT: Duration = secs(10);
+const RETRY_DELAY: Duration = millis(100);
+
+/// Why a call has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// No actor has received a message. The text gives the cause.
+    #[error("{0}")]
+    NotDelivered(String),
+    /// The request was sent, and may have been handled.
+    #[error("the request to {name} failed: {cause}")]
+    #[non_exhaustive]
+    Failed {
+        /// The stable name.
+        name: String,
+        /// What went wrong.
+        cause: AskError,
+    },
+}
+
+/// Finds actors by names such as `ping.node/counter`. Cheap to clone.
+#[derive(Clone)]
+pub struct Client {
+    node: Node,
+    /// `None` on the node of a task, which asks through its agent.
+    masters: Option<Arc<Masters>>,
+}
+
+struct Masters {
+    detector: Detector,
+    leader: Mutex<Option<SocketAddr>>,
+    /// The groups that the leader has named, whose nodes this client accepts.
+    groups: Mutex<BTreeSet<String>>,
+}
+
+impl Client {
+    /// Starts a node for a program that only calls actors.
+    ///
+    /// It selects the cluster and the login as the `mesos` command does, from `MESOS_MASTER`, `MESOS_CONTEXT` and
+    /// `mesos login`. In a task that has a group, it uses the task's identity.
+    ///
+    /// # Errors
+    /// The login has ended, or no master answers.
+    pub async fn connect() -> Result<Client, Error> {
+        let failed = |exit: Exit| Error::NotDelivered(exit.to_string());
+        if let Some((node, link)) = link::start_node(Node::builder().threads(1), Stage::Enrolling).await.map_err(failed)? {
+            link.confirmed(JOIN_TIMEOUT).await.map_err(failed)?;
+            return Ok(Client::of(&node));
+        }
+        let mut identity = NodeIdentity::from_environment().map_err(Error::NotDelivered)?;
+        identity.insecure = std::env::var("MESOS_INSECURE").is_ok_and(|value| matches!(value.as_str(), "true" | "1"));
+        let masters = identity.select(std::env::var("MESOS_MASTER").ok().as_deref()).map_err(Error::NotDelivered)?;
+        let masters = masters.as_deref().unwrap_or("127.0.0.1:5050");
+        let node = identity.start(Node::builder().minimal(), masters, None, 0).await.map_err(Error::NotDelivered)?;
+        Client::through_masters(&node, masters)
+    }
+
+    /// A client on the program's own [`node`](crate::node). If the program runs alone, every name selects that node.
+    pub fn of(node: &Node) -> Client {
+        Client { node: node.clone(), masters: None }
+    }
+
+    /// A client on a node that the masters accept, and that has no other purpose.
+    #[doc(hidden)]
+    pub fn through_masters(node: &Node, masters: &str) -> Result<Client, Error> {
+        let detector = Detector::new(masters).map_err(|error| Error::NotDelivered(error.to_string()))?;
+        let masters = Arc::new(Masters { detector, leader: Mutex::default(), groups: Mutex::default() });
+        let known = masters.clone();
+        node.trust_tasks();
+        // Another team's task or client could take the port of a copy that has ended.
+        node.filter_peers(move |candidate| match candidate {
+            Candidate::Task { claims, .. } if known.groups.lock().contains(&claims.group) => Ok(()),
+            _ => Err("it is not a node of a group that this client has looked up".to_owned()),
+        });
+        Ok(Client { node: node.clone(), masters: Some(masters) })
+    }
+
+    /// The client's node, for actors that receive messages from the copies.
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// The actor `NODES/ACTOR`, where `NODES` is a stack, `STACK.SERVICE` or `STACK.SERVICE-INDEX`.
+    ///
+    /// # Errors
+    /// No node that this client may reach has the name, or no master answers.
+    pub async fn actor<M: Wire + Debug>(&self, name: &str) -> Result<Named<M>, Error> {
+        let Some((nodes, actor)) = split_name(name) else {
+            return Err(Error::NotDelivered(format!("{name:?} is not a stable name; write it like ping.node/counter")));
+        };
+        let deadline = self.now() + FIRST_LOOKUP_TIMEOUT;
+        loop {
+            match self.look_up(nodes, FIRST_LOOKUP_TIMEOUT / 2).await {
+                Ok(addresses) => return Ok(Named::new(self.clone(), nodes, actor, addresses)),
+                Err(Refusal::Unavailable(_)) if self.now() < deadline => self.node.sleep(RETRY_DELAY).await,
+                Err(refusal) => return Err(Error::NotDelivered(refusal.to_string())),
+            }
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.node.clock().now()
+    }
+
+    async fn look_up(&self, name: &str, timeout: Duration) -> Result<Vec<SocketAddr>, Refusal> {
+        let response = match (&self.masters, Link::of(&self.node)) {
+            (Some(masters), _) => masters.ask(&self.node, name, timeout).await?,
+            (None, Some(link)) => link.ask(Request::Lookup(name.to_owned()), timeout).await?,
+            (None, None) => return Ok(vec![self.node.address()]),
+        };
+        let Response::Found { group, nodes } = response else {
+            return Err(Refusal::no_reply(AskError::NotUnderstood));
+        };
+        if let Some(masters) = &self.masters {
+            masters.groups.lock().insert(group);
+        }
+        Ok(nodes)
+    }
+}
+
+impl Masters {
+    async fn ask(&self, node: &Node, name: &str, timeout: Duration) -> Result<Response, Refusal> {
+        let known = *self.leader.lock();
+        let leader = match known {
+            Some(leader) => leader,
+            None => {
+                let found = until(node.sleep(timeout), self.detector.find(node)).await;
+                let found = found.ok_or_else(|| Refusal::no_reply(AskError::TimedOut))?;
+                found.map_err(|error| Refusal::Unavailable(error.to_string()))?
+            }
+        };
+        let server = node.pid(&Address::new(ACTOR, leader));
+        let response = server.ask(|reply| ToMaster::Lookup(name.to_owned(), reply), timeout).await;
+        *self.leader.lock() = response.is_ok().then_some(leader);
+        response.map_err(Refusal::no_reply)?
+    }
+}

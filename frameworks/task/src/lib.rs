@@ -1,0 +1,29 @@
+//! Runs a program's actors as a task of a cluster, and calls them by name. The guide is `docs/your-actors.md`.
+//!
+//! ```no_run
+//! fn main() -> std::process::ExitCode {
+//!     mesos_task::main(async |node| {
+//!         node.supervisor("shop").start().await?; // and its children
+//!         Ok(())
+//!     })
+//! }
+//! ```
+//!
+//! In a task, the node gets its address, its certificate and its peers from the cluster. Elsewhere it runs alone on loopback.
+
+mod admission;
+mod client;
+#[doc(hidden)]
+pub mod daemon;
+mod keeper;
+#[doc(hidden)]
+pub mod link;
+mod program;
+#[doc(hidden)]
+pub mod results;
+pub mod testing;
+
+pub use self::{
+    client::{Client, Error, Named},
+    program::{main, node, serve},
+};

@@ -1,0 +1,144 @@
+//! The life cycle of a program that is one node: start, serve, leave and drain.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
+
+use libprocess::{
+    keys::ClusterKey,
+    os::{blocking, signals},
+    prelude::*,
+};
+use mesos_driver::logging;
+use mesos_protocol::{messages::task_nodes::READY_FILE, units::parse_duration};
+
+use crate::{
+    client::CACHE_TIME,
+    link::{self, JOIN_TIMEOUT, Link, Stage},
+};
+
+const DEFAULT_LOG_FILTER: &str = "info,libprocess=warn,actix_server=warn";
+
+/// After leaving, a node keeps serving for this long, until its clients and peers have noticed.
+const LINGER: Duration = CACHE_TIME.saturating_mul(3);
+
+/// Outside a task, and after a supervisor has given up.
+const DEFAULT_DRAIN_TIME: Duration = secs(5);
+
+/// Runs a node as the whole program: [`node`], then `start`, which starts the actors, then [`serve`].
+///
+/// The exit status is 0 after a signal or [`Node::shut_down`], and 1 if `start` fails or a top-level supervisor gives up.
+pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
+    let outcome = blocking::wait(async {
+        let node = node().await?;
+        if let Err(why) = start(&node).await {
+            node.shut_down(DEFAULT_DRAIN_TIME).await;
+            return Err(why);
+        }
+        serve(&node).await
+    });
+    logging::flush();
+    match outcome {
+        Ok(()) => return ExitCode::SUCCESS,
+        Err(Exit::Failed(why)) => eprintln!("error: {why}"),
+        Err(why) => eprintln!("error: {why}"),
+    }
+    ExitCode::FAILURE
+}
+
+/// Starts the program's node, with a log on stderr and a journal. Start the actors, and then call [`serve`].
+///
+/// In a task, the node has joined the task's group. Elsewhere it is alone on loopback. The journal is the directory `journal` in
+/// the service's volume, or else in the sandbox, or else in the working directory. `MESOS_LOG_LEVEL` sets the log's filter.
+///
+/// # Errors
+/// The task has no group, no master has answered for a minute, or the journal cannot be opened.
+pub async fn node() -> Result<Node, Exit> {
+    let filter = env::var("MESOS_LOG_LEVEL").unwrap_or_else(|_| DEFAULT_LOG_FILTER.to_owned());
+    logging::to_stderr(&filter.parse().map_err(|why| Exit::failed(format!("invalid MESOS_LOG_LEVEL: {why}")))?, false);
+    let builder = || Node::builder().ends_with_its_top(DEFAULT_DRAIN_TIME);
+    let node = match link::start_node(builder(), Stage::Starting).await? {
+        Some((node, link)) => {
+            link.confirmed(JOIN_TIMEOUT).await?;
+            node
+        }
+        None if env::var_os("MESOS_SANDBOX").is_some() => {
+            return Err(Exit::failed(
+                "this task has no identity; set `actors: true` in its service, or give it the label mesos.group=NAME; the \
+                 agent must run release 0.4.0 or later",
+            ));
+        }
+        None => {
+            let mut builder = builder().bind("127.0.0.1:0");
+            // The user's key lets the `mesos` command inspect the node.
+            if ClusterKey::resolve(None, true).is_err() {
+                builder = builder.key(ClusterKey::generate());
+            }
+            let node = builder.join([]).start().await?;
+            tracing::info!("running alone; inspect it with `mesos tree --context none --node {}`", node.address());
+            node
+        }
+    };
+    let directory = env::var_os("SERVICE_DATA").or_else(|| env::var_os("MESOS_SANDBOX")).map(PathBuf::from);
+    node.open_journal(directory.unwrap_or_default().join("journal")).await?;
+    Ok(node)
+}
+
+/// Marks the node as ready, and serves until it shuts down or the process gets SIGTERM, SIGINT or SIGHUP.
+///
+/// After a signal the node leaves its group, and its actors handle their queued messages before they stop. A second signal stops
+/// them at once.
+///
+/// # Errors
+/// A top-level supervisor has given up, or the journal has failed.
+pub async fn serve(node: &Node) -> Result<(), Exit> {
+    let (running, signalled) = Reply::<()>::pair();
+    let mut signalled = Some(signalled);
+    let forced = node.clone();
+    signals::watch(&signals::ENDING, move |_| {
+        if signalled.take().is_none() {
+            blocking::wait(forced.shut_down(Duration::ZERO));
+        }
+    })?;
+    let serving = async {
+        mark_ready(node).await?;
+        node.until_ended().await
+    };
+    if let Some(ended) = running.while_wanted(serving).await {
+        return ended;
+    }
+    let grace_period = env::var("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD").ok().and_then(|text| parse_duration(&text).ok());
+    // The node's timers stop with it, so a second signal must also end the wait.
+    let stopping = stop(node, grace_period.map_or(DEFAULT_DRAIN_TIME, |grace_period| grace_period / 2));
+    futures_util::future::select(Box::pin(stopping), Box::pin(node.until_ended())).await;
+    Ok(())
+}
+
+async fn mark_ready(node: &Node) -> Result<(), Exit> {
+    let Some(link) = Link::of(node) else { return Ok(()) };
+    link.announce(Stage::Ready, node).await?;
+    // An update stops an old copy once this one is ready, so clients must be able to find this one first. If no leader
+    // confirms that, no update proceeds either.
+    let _ = link.confirmed(JOIN_TIMEOUT).await;
+    let file = Path::new(&env::var_os("MESOS_SANDBOX").unwrap_or_default()).join(READY_FILE);
+    let created = blocking::run(move || std::fs::write(file, "")).await;
+    created.map_err(|error| Exit::failed(format!("cannot create {READY_FILE} in the sandbox: {error}")))
+}
+
+pub(crate) async fn stop(node: &Node, drain_time: Duration) {
+    let link = Link::of(node);
+    if let Some(link) = &link
+        && link.announce(Stage::Leaving, node).await.is_ok()
+    {
+        let _ = link.confirmed(secs(1)).await;
+    }
+    if link.is_some() || node.members().len() > 1 {
+        node.leave_cluster().await;
+        node.sleep(LINGER).await;
+    }
+    node.drain_all_at_shutdown();
+    node.shut_down(drain_time).await;
+}

@@ -1,0 +1,56 @@
+//! Who may talk to the nodes of a role, and which tasks may run a framework.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use libprocess::{Node, identity::JoinToken, time::mins};
+use mesos_access::{Approver, Denied, acl::Action, security::Security};
+use mesos_protocol::{labels::TaskLabel, messages::task_nodes::Token, roles::Role};
+
+use super::identity::Identity;
+
+/// The task uses its token at once.
+const TOKEN_LIFETIME: Duration = mins(5);
+
+/// Sending to a role's actors and reading their state is like running its tasks and reading their files.
+pub(super) fn check(approver: &Approver, role: &Role) -> Result<(), Denied> {
+    approver.check(Action::RegisterFrameworks, role.as_str())?;
+    approver.check_all_in(Action::AccessSandboxes, Some(role))
+}
+
+/// The principals that may connect to a node. `None` if the cluster restricts none.
+pub(super) fn principals(node: &Node, identity: &Identity) -> Option<BTreeSet<String>> {
+    let approver = Approver::on(node);
+    if !approver.is_enforcing() {
+        return None;
+    }
+    let policy = Security::of(node).policy();
+    let users = policy.users.keys().filter(|name| check(&approver.for_principal(Some(name)), &identity.role).is_ok());
+    // The scheduler need not be allowed to read sandboxes.
+    let may_use_role =
+        |name: &&String| approver.for_principal(Some(name)).allows(Action::RegisterFrameworks, identity.role.as_str());
+    Some(users.chain(identity.principal.iter().filter(may_use_role)).cloned().collect())
+}
+
+/// A join token for the framework that a task runs.
+pub(super) fn token(node: &Node, identity: &Identity) -> Result<Token, String> {
+    let Some(principal) = &identity.own_principal else {
+        return Err(format!("this task may not run a framework; give it the label {}=true", TaskLabel::RunsFramework.key()));
+    };
+    let security = Security::of(node);
+    let policy = security.policy();
+    if policy.enforced && !policy.users.contains_key(principal) {
+        return Err(format!(
+            "this task's principal is not a user; an administrator can run `mesos user add {principal} --framework --no-password`"
+        ));
+    }
+    if !policy.enforced && (security.acls.is_some() || security.authenticate_frameworks || security.requires_users()) {
+        return Err(
+            "the masters restrict frameworks, and have no users that could name this task; set a join token".to_owned()
+        );
+    }
+    let key = node.cluster_key().ok_or("the cluster runs with --insecure")?;
+    let token = JoinToken::issue(&key, libprocess::Role::Framework, principal, TOKEN_LIFETIME, None);
+    let token = token.map_err(|error| format!("{principal} cannot be a principal: {error}; set a join token"))?;
+    tracing::info!(target: "audit", principal, task = identity.name, agent = %identity.agent, "issuing a join token to a task");
+    Ok(Token(token.to_string()))
+}
