@@ -2,6 +2,7 @@
 
 mod backups;
 mod policy;
+mod uploads;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -32,6 +33,9 @@ pub struct Config {
 
     #[command(flatten)]
     backups: BackupFlags,
+
+    #[command(flatten)]
+    pub(crate) uploads: uploads::UploadFlags,
 
     /// All masters of the group, including this one, separated by commas. The list forms the group; afterwards, change it
     /// with `mesos masters add` and `mesos masters remove`.
@@ -67,6 +71,7 @@ impl From<Flags> for Config {
             flags,
             policy: PolicyFlags::default(),
             backups: BackupFlags::default(),
+            uploads: uploads::UploadFlags::default(),
             masters: None,
             zk: None,
             zk_session_timeout: None,
@@ -90,6 +95,14 @@ impl Config {
     #[must_use]
     pub fn initialised(mut self, is_initialised: bool) -> Config {
         self.policy.is_initialised = is_initialised;
+        self
+    }
+
+    /// Stores uploads below this directory if the master has no work directory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn temporary_uploads(mut self, directory: std::path::PathBuf) -> Config {
+        self.uploads.fallback_directory = Some(directory);
         self
     }
 

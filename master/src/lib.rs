@@ -6,6 +6,7 @@
 //!  ├─ fencing       stops this master if the cluster was recovered without it
 //!  ├─ admin         /master/masters, /master/registry/backup
 //!  ├─ files         /files
+//!  ├─ uploads       /master/uploads; stores users' files, and serves them to agents
 //!  ├─ zookeeper     with --zk: finds the other masters and publishes the leader
 //!  ├─ access        /master/users, /master/auth, /master/secrets; publishes the access policy and checks passwords
 //!  ├─ identities    /master/identities; enforces revocations
@@ -59,6 +60,7 @@ mod registrar;
 mod replicated;
 mod scheduler_api;
 mod state;
+mod uploads;
 mod validation;
 mod view;
 mod work_dir;
@@ -142,6 +144,8 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     // Encoding a backup blocks its thread.
     control.child::<http::admin::Admin>("admin", replica.clone()).blocking().start().await.map_err(start_failure)?;
     control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
+    let args = (config.uploads.settings(flags.work_dir.as_deref()), replica.clone());
+    control.child::<uploads::Server>(mesos_protocol::uploads::ACTOR, args).spread().start().await.map_err(start_failure)?;
     if let Some(settings) = config.zookeeper().map_err(Exit::failed)? {
         control
             .child::<zookeeper::ZooKeeper>("zookeeper", (settings, replica.clone(), recovered_cluster))

@@ -17,6 +17,7 @@ mod links;
 mod operator;
 mod secrets;
 mod throttle;
+mod uploads;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -139,6 +140,8 @@ pub(crate) enum Message {
     AccessDue,
     /// A commit of the owners of framework ids has ended.
     BindingsStored(Result<(), CommitError>),
+    /// From the upload store: whether this agent has an active task in the role.
+    RunsRole(Sender, mesos_protocol::roles::Role, Reply<bool>),
     /// A reader wants a snapshot or events.
     View(view::Request),
     /// The node is shutting down: accept no new work.
@@ -311,6 +314,7 @@ impl Actor for Leader {
             }
             Message::AccessDue => self.on_access_due(ctx),
             Message::BindingsStored(outcome) => self.on_bindings_stored(outcome),
+            Message::RunsRole(agent, role, reply) => reply.send(self.runs_role(&agent, &role)),
             Message::View(request) => self.publisher.handle(request, &mut self.master),
             Message::StopAccepting { done } => self.on_stop_accepting(done),
             Message::Drain { done } => self.drained = Some(done),

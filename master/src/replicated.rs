@@ -33,6 +33,9 @@ const RECOVERY_FORMAT: u32 = 5;
 /// Format of a snapshot of a cluster that has had users, secrets or bound framework ids.
 const ACCESS_FORMAT: u32 = 6;
 
+/// Format of a snapshot of a cluster that has had uploads, which an older master would silently drop.
+const UPLOADS_FORMAT: u32 = 7;
+
 pub(crate) type Replica = libprocess_raft::Replica<Replicated>;
 
 /// Everything that survives a failover.
@@ -137,7 +140,9 @@ impl StateMachine for Replicated {
 impl Replicated {
     /// The oldest snapshot format that can hold this state.
     fn format(&self) -> u32 {
-        if self.access.is_used() {
+        if self.access.has_had_uploads() {
+            UPLOADS_FORMAT
+        } else if self.access.is_used() {
             ACCESS_FORMAT
         } else if self.recovery.is_some() {
             RECOVERY_FORMAT
@@ -162,7 +167,7 @@ impl Replicated {
 
     fn from_snapshot(mut bytes: &[u8]) -> Result<Replicated, Damaged> {
         let format = read_u32(&mut bytes)?;
-        if !matches!(format, FORMAT..=ACCESS_FORMAT) {
+        if !matches!(format, FORMAT..=UPLOADS_FORMAT) {
             return Err(Damaged::Format(format));
         }
         let registry = Some(read_frame(&mut bytes)?).filter(|json| !json.is_empty()).map(Registry::from_json).transpose()?;

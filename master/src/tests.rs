@@ -17,4 +17,5 @@ mod restarts;
 mod scheduler_api;
 mod silence;
 mod state;
+mod uploads;
 mod views;

@@ -37,6 +37,8 @@ pub mod roles;
 pub mod status;
 pub mod task;
 pub mod units;
+#[doc(hidden)]
+pub mod uploads;
 pub mod values;
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ mod spec;
 #[cfg(test)]
 mod tests;
 mod updates;
+mod uploads;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
@@ -161,6 +162,8 @@ pub(crate) enum Message {
     WindDown(Reply<()>),
     /// From the endpoints and metrics.
     Query(Query),
+    /// From the fetcher.
+    Download(mesos_protocol::uploads::Download),
     /// An outbox can send again.
     Room(To, Room),
 }
@@ -235,6 +238,7 @@ impl Actor for Agent {
     type Message = Message;
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.port_for(&[], |_, download| Message::Download(download));
         ctx.port(Message::Command);
         ctx.port(Message::Master);
         ctx.port_for(&[Role::Executor], Message::Executor);
@@ -315,6 +319,7 @@ impl Actor for Agent {
             Message::StopAccepting(done) => self.on_stop_accepting(done, ctx),
             Message::Drain(done) => self.on_drain(done),
             Message::WindDown(done) => self.on_wind_down(done, ctx),
+            Message::Download(download) => self.relay_download(download, &ctx.node()),
             Message::Query(query) => self.on_query(query, ctx),
             Message::Room(to, room) => self.on_room(&to, room, ctx),
         }

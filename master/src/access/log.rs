@@ -1,6 +1,7 @@
 //! The log entries and the replicated state for access control. Both are JSON.
 //!
-//! Masters of release 0.2.0 cannot read them. So the first entry is written only when every master supports [`FORMAT`].
+//! Masters of release 0.2.0 cannot read them, and those of 0.3.0 cannot read the entries about uploads. So the first entry
+//! of a format is written only when every master supports that format.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,9 +17,13 @@ use super::secrets::{self, Secrets};
 use super::users::{self, Users};
 use crate::identities::data::{Edit, Identities};
 use crate::replicated::{Command, Replica};
+use crate::uploads::catalogue::{self, Catalogue};
 
 /// The newest format of entries that this master can apply.
-pub(crate) const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = UPLOADS_FORMAT;
+
+const FIRST_FORMAT: u32 = 1;
+pub(crate) const UPLOADS_FORMAT: u32 = 2;
 
 const MEMBER_TIMEOUT: std::time::Duration = secs(2);
 
@@ -32,6 +37,8 @@ pub(crate) struct AccessState {
     /// The member that has written each state namespace. Unlike ownership, it lasts as long as the namespace's keys.
     pub(crate) member_namespaces: BTreeMap<String, String>,
     pub(crate) secrets: Secrets,
+    #[serde(skip_serializing_if = "Catalogue::is_empty")]
+    pub(crate) uploads: Catalogue,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -45,6 +52,7 @@ pub(crate) enum Entry {
         member: Option<String>,
     },
     Secrets(secrets::Edit),
+    Uploads(catalogue::Edit),
 }
 
 /// An [`Entry`] as JSON. `Debug` hides it, because it may hold a password hash.
@@ -69,9 +77,13 @@ impl AccessState {
         self.format > 0
     }
 
+    pub(crate) fn has_had_uploads(&self) -> bool {
+        self.format >= UPLOADS_FORMAT
+    }
+
     /// A refused entry changes nothing else.
     pub(crate) fn apply(&mut self, entry: &Encoded, identities: &mut Identities) -> Result<(), String> {
-        self.format = FORMAT;
+        self.format = self.format.max(FIRST_FORMAT);
         match serde_json::from_str(&entry.0).map_err(|error| format!("the log entry is malformed: {error}"))? {
             Entry::Users(edit) => self.users.apply(edit, identities),
             Entry::FrameworkIds(changes) => {
@@ -80,6 +92,11 @@ impl AccessState {
             }
             Entry::Namespace { name, member } => self.assign_namespace(name, member, identities),
             Entry::Secrets(edit) => self.secrets.apply(edit),
+            Entry::Uploads(edit) => {
+                self.format = self.format.max(UPLOADS_FORMAT);
+                edit.apply(&mut self.uploads);
+                Ok(())
+            }
         }
     }
 
@@ -115,12 +132,8 @@ impl From<CommitError> for Response {
 
 /// Replicates an entry. On return, this master enforces it.
 pub(crate) async fn commit(node: &Node, replica: &Replica, entry: Entry) -> Result<(), CommitError> {
-    if !replica.read(|state| state.access.is_used()) {
-        let others = replica.status().members.into_iter().filter(|member| !member.leader);
-        let remedy = "start it, or remove it with `mesos masters remove`";
-        let checks = join_all(others.map(|member| check_master(node, member.address, remedy))).await;
-        checks.into_iter().try_for_each(|checked| checked.map_err(CommitError::Refused))?;
-    }
+    let format = if matches!(entry, Entry::Uploads(_)) { UPLOADS_FORMAT } else { FIRST_FORMAT };
+    check_members(node, replica, format).await?;
     let output = replica.propose(Command::Access(Encoded::new(&entry))).await;
     if let Some(why) = output.map_err(|error| CommitError::Unavailable(error.to_string()))?.access {
         return Err(CommitError::Refused(why));
@@ -131,12 +144,24 @@ pub(crate) async fn commit(node: &Node, replica: &Replica, entry: Entry) -> Resu
     Ok(())
 }
 
+/// Checks that all masters can apply entries of a format, unless the log has had one.
+pub(crate) async fn check_members(node: &Node, replica: &Replica, format: u32) -> Result<(), CommitError> {
+    if replica.read(|state| state.access.format) >= format {
+        return Ok(());
+    }
+    let others = replica.status().members.into_iter().filter(|member| !member.leader);
+    let remedy = "start it, or remove it with `mesos masters remove`";
+    let checks = join_all(others.map(|member| check_master(node, member.address, format, remedy))).await;
+    checks.into_iter().try_for_each(|checked| checked.map_err(CommitError::Refused))
+}
+
 /// Checks that a master which is about to join the group, or to move, can read the log.
 pub(crate) async fn check_joining(node: &Node, replica: &Replica, master: &str) -> Result<(), libprocess_raft::Error> {
     if !replica.read(|state| state.access.is_used()) {
         return Ok(());
     }
-    check_master(node, master.to_owned(), "start it first").await.map_err(libprocess_raft::Error::Refused)
+    let format = replica.read(|state| state.access.format);
+    check_master(node, master.to_owned(), format, "start it first").await.map_err(libprocess_raft::Error::Refused)
 }
 
 /// A master that is still starting lacks the actor, as one of an older release does.
@@ -151,25 +176,27 @@ async fn log_format(node: &Node, master: std::net::SocketAddr) -> Result<u32, As
     }
 }
 
-/// Checks that the master at `host:port` can apply access entries.
-async fn check_master(node: &Node, master: String, remedy: &str) -> Result<(), String> {
-    let unreachable = |cause: &dyn fmt::Display| {
-        format!("cannot confirm that the master {master} supports users and secrets: {cause}; {remedy}")
-    };
-    let addresses = match master.parse() {
-        Ok(address) => vec![address],
-        Err(_) => {
-            let (host, port) = master.rsplit_once(':').unwrap_or_default();
-            let (host, port) = (host.to_owned(), port.parse().unwrap_or_default());
-            let resolved =
-                node.offload(move || names::addresses_of(&host, port)).await.map_err(|error| unreachable(&error))?;
-            resolved.map_err(|error| unreachable(&error))?
-        }
-    };
+/// Resolves a member's `host:port`.
+pub(crate) async fn addresses_of(node: &Node, master: &str) -> Result<Vec<std::net::SocketAddr>, String> {
+    if let Ok(address) = master.parse() {
+        return Ok(vec![address]);
+    }
+    let (host, port) = master.rsplit_once(':').unwrap_or_default();
+    let (host, port) = (host.to_owned(), port.parse().unwrap_or_default());
+    let resolved = node.offload(move || names::addresses_of(&host, port)).await.map_err(|error| error.to_string())?;
+    resolved.map_err(|error| error.to_string())
+}
+
+/// Checks that the master at `host:port` can apply access entries of the format `needed`.
+async fn check_master(node: &Node, master: String, needed: u32, remedy: &str) -> Result<(), String> {
+    let feature = if needed == UPLOADS_FORMAT { "uploads" } else { "users and secrets" };
+    let unreachable =
+        |cause: &dyn fmt::Display| format!("cannot confirm that the master {master} supports {feature}: {cause}; {remedy}");
+    let addresses = addresses_of(node, &master).await.map_err(|why| unreachable(&why))?;
     let mut failure = unreachable(&"it has no address");
     for address in addresses {
         match log_format(node, address).await {
-            Ok(format) if format >= FORMAT => return Ok(()),
+            Ok(format) if format >= needed => return Ok(()),
             Ok(_) | Err(AskError::NoSuchActor | AskError::NotUnderstood) => {
                 return Err(format!("the master {master} runs an older release; upgrade every master first"));
             }

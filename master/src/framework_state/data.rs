@@ -169,6 +169,14 @@ impl Store {
         (page, false)
     }
 
+    /// The values whose keys start with `prefix`, each with the name of its namespace.
+    pub(crate) fn values_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Blob)> {
+        self.namespaces.iter().flat_map(move |(name, namespace)| {
+            let keys = namespace.keys.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+            keys.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, stored)| (name.as_str(), &stored.value))
+        })
+    }
+
     pub(super) fn lease(&self, namespace: &str) -> Option<&Lease> {
         self.namespaces.get(namespace)?.lease.as_ref()
     }

@@ -82,6 +82,15 @@ impl Monitor {
     pub(crate) fn parent_layout(&self) -> Option<&Layout> {
         self.parent.as_ref()?.layout.get()
     }
+
+    /// The role of the executor that this container is, or is nested in. The resources of other containers come from the
+    /// agent's API, where a caller could name any role.
+    fn executor_role(&self, own: &Layout) -> Option<mesos_protocol::roles::Role> {
+        if self.kind == Kind::Executor {
+            return own.allocation.resources.iter().find_map(|resource| resource.allocated_to()).cloned();
+        }
+        self.parent.as_ref()?.executor_role(self.parent_layout()?)
+    }
 }
 
 /// A container between the creation of its sandbox and the start of its supervisor.
@@ -195,7 +204,9 @@ impl Preparation {
         for uri in &self.order.spec.uris {
             let download = |progress| {
                 let (work_dir, uri, sandbox, user) = (monitor.work_dir.clone(), uri.clone(), sandbox.clone(), user.clone());
-                async move { work_dir.fetcher.download(&uri, &sandbox, user.as_ref(), &progress).await }
+                let role = monitor.executor_role(&self.plan.layout);
+                let uploads = role.map(|role| mesos_fetcher::UploadAccess { node: transfers.node.clone(), role });
+                async move { work_dir.fetcher.download(&uri, &sandbox, user.as_ref(), uploads.as_ref(), &progress).await }
             };
             transfers.run(Subject::File, &mesos_fetcher::display_uri(uri), download).await?;
         }

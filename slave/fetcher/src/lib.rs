@@ -18,6 +18,7 @@ mod single_flight;
 mod source;
 pub mod subprocess;
 pub mod untar;
+mod uploads;
 mod worker;
 
 use std::{
@@ -44,6 +45,9 @@ pub use flags::FetcherFlags;
 pub use progress::Progress;
 pub use single_flight::SingleFlight;
 use source::Sources;
+use uploads::Stored;
+#[doc(hidden)]
+pub use uploads::UploadAccess;
 pub use worker::main;
 use worker::{CacheFile, Request};
 
@@ -87,7 +91,7 @@ impl Fetcher {
     /// Names the first URI that failed, without its password or query.
     pub async fn fetch(&self, uris: &[Uri], sandbox: &Path, user: Option<&Account>) -> io::Result<()> {
         for uri in uris {
-            self.download(uri, sandbox, user, &Progress::default()).await?;
+            self.download(uri, sandbox, user, None, &Progress::default()).await?;
         }
         self.count_success(uris);
         Ok(())
@@ -95,10 +99,17 @@ impl Fetcher {
 
     /// One step of [`fetch`](Self::fetch).
     #[doc(hidden)]
-    pub async fn download(&self, uri: &Uri, sandbox: &Path, user: Option<&Account>, progress: &Progress) -> io::Result<()> {
+    pub async fn download(
+        &self,
+        uri: &Uri,
+        sandbox: &Path,
+        user: Option<&Account>,
+        uploads: Option<&UploadAccess>,
+        progress: &Progress,
+    ) -> io::Result<()> {
         let (sandbox, sources) = (std::path::absolute(sandbox)?, self.sources.clone());
         let request = Request { uri: uri.clone(), sandbox, user: user.cloned(), sources, cache: None };
-        self.fetch_one(&request, progress).await.map_err(|error| {
+        self.fetch_one(&request, uploads, progress).await.map_err(|error| {
             self.failed.fetch_add(1, Relaxed);
             let message = format!("Failed to fetch all URIs: {}: {error}", uri.value);
             io::Error::other(source::redact(&message, &uri.value))
@@ -131,23 +142,55 @@ impl Fetcher {
         self.sources.stall_timeout
     }
 
-    async fn fetch_one(&self, request: &Request, progress: &Progress) -> io::Result<()> {
+    async fn fetch_one(&self, request: &Request, uploads: Option<&UploadAccess>, progress: &Progress) -> io::Result<()> {
+        let stored = Stored::of(&request.uri.value, uploads)?;
+        let stored = stored.as_ref();
         if !request.uri.cache || self.cache.capacity == 0 {
-            return self.run(request, None, progress).await;
+            return self.fetch_uncached(request, stored, progress).await;
         }
-        let key = (request.user.as_ref().map(|user| user.uid), request.uri.value.clone());
+        let key = match stored {
+            Some(stored) => stored.cache_key(),
+            None => (request.user.as_ref().map(|user| user.uid), request.uri.value.clone()),
+        };
         let mut own_result = None;
         let fill = async {
             if self.cached(&key).await.is_none() {
-                own_result = Some(self.fetch_and_cache(request, key.clone(), progress).await);
+                own_result = Some(self.fetch_and_cache(request, stored, key.clone(), progress).await);
             }
         };
         self.downloads.run(key.clone(), fill).await;
-        match own_result {
-            Some(result) => result,
-            // If the shared download failed or did not fit, each task fetches for itself.
-            None => self.run(request, self.cached(&key).await.map(|file| (file, true)), progress).await,
+        if let Some(result) = own_result {
+            return result;
         }
+        match self.cached(&key).await {
+            Some(file) => self.run(request, Some((file, true)), progress).await,
+            // If the shared download failed or did not fit, each task fetches for itself.
+            None => self.fetch_uncached(request, stored, progress).await,
+        }
+    }
+
+    async fn fetch_uncached(&self, request: &Request, stored: Option<&Stored<'_>>, progress: &Progress) -> io::Result<()> {
+        match stored {
+            Some(_) => self.fetch_through_file(request, stored, progress).await.map(drop),
+            None => self.run(request, None, progress).await,
+        }
+    }
+
+    /// Fetches by way of a temporary file in the sandbox, and returns that file.
+    async fn fetch_through_file(
+        &self,
+        request: &Request,
+        stored: Option<&Stored<'_>>,
+        progress: &Progress,
+    ) -> io::Result<File> {
+        let sandbox = request.sandbox.clone();
+        let file = blocking::run(move || tempfile::tempfile_in(sandbox)).await?;
+        if let Some(stored) = stored {
+            let _permit = self.workers.acquire().await;
+            stored.download(file.try_clone()?, progress).await?;
+        }
+        self.run(request, Some((file.try_clone()?, stored.is_some())), progress).await?;
+        Ok(file)
     }
 
     async fn cached(&self, key: &cache::Key) -> Option<File> {
@@ -156,10 +199,15 @@ impl Fetcher {
     }
 
     /// Downloads into the sandbox first, so the cache stays within its limit even if the server announces no size.
-    async fn fetch_and_cache(&self, request: &Request, key: cache::Key, progress: &Progress) -> io::Result<()> {
-        let (sandbox, cache) = (request.sandbox.clone(), self.cache.clone());
-        let file = blocking::run(move || tempfile::tempfile_in(sandbox)).await?;
-        self.run(request, Some((file.try_clone()?, false)), progress).await?;
+    async fn fetch_and_cache(
+        &self,
+        request: &Request,
+        stored: Option<&Stored<'_>>,
+        key: cache::Key,
+        progress: &Progress,
+    ) -> io::Result<()> {
+        let file = self.fetch_through_file(request, stored, progress).await?;
+        let cache = self.cache.clone();
         if let Err(error) = blocking::run(move || cache.insert(key, &file)).await {
             tracing::warn!(%error, "cannot cache a download");
         }

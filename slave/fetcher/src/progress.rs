@@ -57,6 +57,13 @@ pub fn report(line: &str) {
     let _ = io::stdout().write_all(format!("{line}\n").as_bytes());
 }
 
+/// Describes how much of a file has been transferred.
+pub fn megabytes(done: u64, size: Option<u64>) -> String {
+    let megabytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
+    let total = size.map(|size| format!(" of {:.1}", megabytes(size))).unwrap_or_default();
+    format!("{:.1}{total} MB", megabytes(done))
+}
+
 /// Reports the bytes that are written to a file.
 pub(crate) struct Counting<'a> {
     file: &'a mut File,
@@ -73,9 +80,7 @@ impl Counting<'_> {
     }
 
     fn report(&mut self) {
-        let megabytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
-        let total = self.size.map(|size| format!(" of {:.1}", megabytes(size))).unwrap_or_default();
-        report(&format!("{:.1}{total} MB", megabytes(self.written)));
+        report(&megabytes(self.written, self.size));
         // Growing steps keep the output small.
         self.next_report = self.written + STEP.max(self.written / 100);
     }

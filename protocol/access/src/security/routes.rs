@@ -49,6 +49,10 @@ const SELF_CHECKED: &[&str] = &[
     "/master/trusted-frameworks",
     "/master/ui",
     "/master/unreserve",
+    "/master/uploads",
+    "/master/uploads/append",
+    "/master/uploads/begin",
+    "/master/uploads/commit",
     "/master/weights",
     "/state",
 ];

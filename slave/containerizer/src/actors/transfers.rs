@@ -35,7 +35,7 @@ pub struct Transfer {
 /// One container's access to the fetcher and the provisioner.
 #[derive(Clone)]
 pub struct Transfers {
-    pub(super) node: Node,
+    pub(crate) node: Node,
     pub(super) container: ContainerId,
     pub(super) fetcher: Pid<Begin>,
     pub(super) provisioner: Pid<Begin>,

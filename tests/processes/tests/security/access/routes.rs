@@ -88,6 +88,10 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
         "/master/kill" => vec![post(json!({ "task_id": "classified-task" }))],
         "/master/secrets/put" => vec![post(secret("other/db"))],
         "/master/secrets/remove" => vec![post(json!({ "name": "other/db" }))],
+        "/master/uploads/begin" | "/master/uploads/commit" => vec![post(json!({ "role": "other", "files": [] }))],
+        "/master/uploads/append" => {
+            vec![Request { method: "POST".into(), ..get(&format!("?role=other&file={}-1&offset=0", "0".repeat(64))) }]
+        }
         "/master/teardown" => vec![form("frameworkId=unknown".into())],
         "/master/reserve" | "/master/unreserve" => {
             vec![form(format!("slaveId=unknown&resources=[{}]", reserved(Value::Null)))]

@@ -1,0 +1,81 @@
+//! Deletes the files that nothing has used or referenced for the retention time.
+//!
+//! The leader removes them from the catalogue. Each master then deletes its own unused files that the catalogue does not
+//! list, which include abandoned uploads.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use libprocess::time::hours;
+use libprocess_raft::Status;
+use mesos_access::Approver;
+use mesos_protocol::uploads::{FileId, Files, REFERENCES_PREFIX};
+
+use super::catalogue::Edit;
+use super::{Store, api};
+use crate::access::log::{self, Entry};
+
+/// A restored log lacks the files and references that came after its backup. Users have this long to deploy again.
+const RESTORE_GRACE: Duration = hours(24);
+
+/// Keeps a log entry small.
+const MAX_REMOVALS: usize = 1000;
+
+impl Store {
+    pub(super) async fn expire(&self, status: &Status) -> Result<(), String> {
+        // Without a leader, this master's catalogue may be outdated.
+        if status.leader.is_none() || !self.may_delete() {
+            return Ok(());
+        }
+        if status.leading {
+            self.remove_from_catalogue().await?;
+        }
+        for file in self.directory.reserved() {
+            if !self.is_in_catalogue(&file) {
+                self.directory.delete_if_unused(&file, self.settings.retention).await.map_err(|error| error.to_string())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn may_delete(&self) -> bool {
+        let now = self.node.clock().since_epoch();
+        self.replica.read(|state| match &state.recovery {
+            Some(recovery) => now >= Duration::from_micros(recovery.time) + RESTORE_GRACE,
+            // A master that is joining has no state yet.
+            None => state.registry.is_some(),
+        })
+    }
+
+    async fn remove_from_catalogue(&self) -> Result<(), String> {
+        let _editing = self.editing.lock().await;
+        let catalogue = self.catalogue();
+        self.directory.touch(catalogue.intersection(&self.referenced()));
+        let unused = catalogue.into_iter().filter(|file| self.directory.unused_for(file) >= self.settings.retention);
+        let unused = Vec::from_iter(unused.take(MAX_REMOVALS));
+        if unused.is_empty() {
+            return Ok(());
+        }
+        tracing::info!(files = unused.len(), "deleting unused uploads");
+        log::commit(&self.node, &self.replica, Entry::Uploads(Edit::Remove(unused))).await.map_err(|error| error.to_string())
+    }
+
+    /// The files that the state of frameworks refers to.
+    pub(super) fn referenced(&self) -> BTreeSet<FileId> {
+        let values = self.replica.read(|state| {
+            let members = &state.access.member_namespaces;
+            let values = state.store.values_with_prefix(REFERENCES_PREFIX);
+            Vec::from_iter(values.map(|(namespace, value)| (members.get(namespace).cloned(), value.clone())))
+        });
+        let approver = Approver::on(&self.node);
+        let mut referenced = BTreeSet::new();
+        for (member, value) in values {
+            let Ok(files) = serde_json::from_slice::<Files>(&value) else { continue };
+            // A member's own framework must not hold on to the share of another role.
+            if member.is_none() || api::authorize(&approver.for_principal(member.as_deref()), &files.role).is_ok() {
+                referenced.extend(files.ids());
+            }
+        }
+        referenced
+    }
+}
