@@ -118,7 +118,8 @@ impl Embedded {
         };
         if plan.masters == 1 {
             let work_dir = plan.work_dir.as_ref().map(|directory| directory.join("master-1"));
-            mesos_master::start_with(&self.master, config(work_dir)).await?;
+            mesos_master::start_with(&self.master, config(work_dir).temporary_uploads(self.folder.path().join("master-1")))
+                .await?;
             return Ok(());
         }
         for offset in 1..plan.masters as u16 {

@@ -35,9 +35,11 @@ mod security_flags;
 mod setup;
 mod signals;
 mod spelling;
+mod status_line;
 mod table;
 mod tail;
 mod top;
+mod upload;
 mod watch;
 
 use std::{ffi::OsString, process::ExitCode};

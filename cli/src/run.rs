@@ -48,6 +48,7 @@ use crate::{
     output::{GivenUp, Printer, Stream},
     remote::{FAILOVER_TIMEOUT, Remote, RemoteFlags, all},
     signals::{self, Inbox},
+    upload::{self, LocalFile, UploadFlags},
 };
 use framework::{Order, Outcome, Run};
 pub(crate) use inherited::Inherited;
@@ -72,6 +73,7 @@ Examples:
   mesos run 'echo hello from $(hostname)'
   mesos run --cpus 0.5 --mem 64 --instances 3 --env GREETING=hi 'echo $GREETING'
   mesos run --no-shell -- sh -c 'echo one two'
+  mesos run --upload target/release/report ./report
   mesos run --image alpine cat /etc/os-release
   mesos run --master m1,m2,m3 --name web -- python3 -m http.server 8000";
 
@@ -108,6 +110,8 @@ pub(crate) struct RunArgs {
     pub(crate) variables: Vec<(String, String)>,
     #[command(flatten)]
     pub(crate) secrets: secrets::SecretFlags,
+    #[command(flatten)]
+    pub(crate) uploads: UploadFlags,
     /// Run in this Docker or OCI image. Without COMMAND, the image's own command runs. The agent needs root.
     #[arg(long, value_name = "NAME")]
     pub(crate) image: Option<String>,
@@ -175,12 +179,13 @@ impl RunArgs {
     }
 
     /// Each instance, without what it takes of the offer.
-    fn task(&self) -> TaskDraft {
+    fn task(&self, uploads: &[LocalFile]) -> TaskDraft {
         let mut command = match self.command.split_first() {
             Some((program, arguments)) if self.no_shell => CommandInfo::program(program, arguments),
             Some(_) => CommandInfo::shell(self.command.join(" ")),
             None => CommandInfo { value: None, shell: false, ..CommandInfo::shell("") },
         };
+        command.uris.extend(uploads.iter().map(|file| file.upload.uri()));
         let mut container = self.image.clone().map(|name| mesos_framework::container::with_image(name, self.pull, None));
         self.secrets.add_to(&mut command, &mut container);
         self.networks.add_to(&mut container);
@@ -293,6 +298,15 @@ async fn elsewhere(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
 /// Runs the framework on a node until it has ended.
 async fn on(remote: &Remote, mut args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
     crate::identity::apply_member_defaults(remote, &mut args.role, &mut args.user).await;
+    let uploading = async {
+        let files = args.uploads.read().await?;
+        let sent = upload::send(remote, &args.role.clone().unwrap_or_default(), &files).await?;
+        Ok::<_, Failure>((args.task(&files), sent))
+    };
+    let Some(uploaded) = asked.signals.unless_signalled(uploading).await else {
+        return Err(Failure::new("interrupted during the upload"));
+    };
+    let (task, uploads) = uploaded?;
     let node = &remote.node;
     let (outcomes, outcome) = mpsc::channel();
     let given_up = GivenUp::default();
@@ -300,7 +314,7 @@ async fn on(remote: &Remote, mut args: RunArgs, asked: Asked) -> Result<Outcome,
     let stderr = node.spawn::<Printer>("stderr", (Stream::Err, given_up.clone())).blocking().await;
     let order = Order {
         info: args.info(),
-        task: args.task(),
+        task,
         needs: args.needs(),
         instances: args.instances,
         has_image: args.image.is_some(),
@@ -314,7 +328,7 @@ async fn on(remote: &Remote, mut args: RunArgs, asked: Asked) -> Result<Outcome,
         outcome: outcomes,
     };
     let flags = Flags { user: args.user, ..Flags::of_master(remote.master_list()) };
-    let ended = mesos_driver::run_with_farewell::<Run>(node, flags, order, FAREWELL_MAX).await;
+    let ended = uploads.keep_during(remote, mesos_driver::run_with_farewell::<Run>(node, flags, order, FAREWELL_MAX)).await;
     given_up.give_up();
     match (outcome.try_recv(), ended) {
         (Ok(outcome), _) => Ok(outcome),

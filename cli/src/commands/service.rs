@@ -3,6 +3,7 @@
 pub(super) mod client;
 mod logs;
 pub(super) mod up;
+mod uploads;
 pub(super) mod views;
 mod wait;
 pub(super) mod why;
@@ -230,11 +231,14 @@ pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure>
 
 impl StackArgs {
     async fn up(&self, client: &Client, dry_run: bool, wait: &WaitFlags, as_json: bool) -> Result<(), Failure> {
-        let source = self.file.as_deref().map(read_text).transpose()?;
-        if let Some((file, source)) = self.file.as_ref().zip(source.as_ref()) {
-            model::StackFile::parse(source).map_err(|why| Failure::new(format!("{}: {why}", file.display())))?;
+        let mut request = UpRequest { dry_run, ..self.names.request(&self.options) };
+        if let Some(file) = &self.file {
+            let source = read_text(file)?;
+            let stack =
+                model::StackFile::parse(&source).map_err(|why| Failure::new(format!("{}: {why}", file.display())))?;
+            request.source = Some(source);
+            uploads::attach(client, file, &stack, &mut request).await?;
         }
-        let request = UpRequest { source, dry_run, ..self.names.request(&self.options) };
         up::submit(client, &request, wait, as_json).await
     }
 }

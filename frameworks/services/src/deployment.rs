@@ -211,8 +211,8 @@ impl Deployment {
                 kept.extend(versions.map(|version| service.spec_of(version).revision));
             }
         }
-        for (number, _) in self.revisions.extract_if(.., |number, _| !kept.contains(number)) {
-            step.delete(storage::revision(&self.state.identity.name, number));
+        for (number, revision) in self.revisions.extract_if(.., |number, _| !kept.contains(number)) {
+            delete_revision(&self.state.identity.name, number, &revision, step);
         }
         self.link_specs();
     }
@@ -236,8 +236,15 @@ impl Deployment {
     /// Deletes the records of a stack without services.
     pub(crate) fn delete(self, step: &mut Step) {
         step.delete(storage::stack(self.name()));
-        for number in self.revisions.keys() {
-            step.delete(storage::revision(self.name(), number));
+        for (number, revision) in &self.revisions {
+            delete_revision(self.name(), *number, revision, step);
         }
+    }
+}
+
+fn delete_revision(stack: &str, number: u64, revision: &Revision, step: &mut Step) {
+    step.delete(storage::revision(stack, number));
+    if !revision.record.uploads.is_empty() {
+        step.delete(storage::upload_references(stack, number));
     }
 }

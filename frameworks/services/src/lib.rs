@@ -24,6 +24,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod ui;
+mod uploads;
 
 pub use scheduler::Services;
 

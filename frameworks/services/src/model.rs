@@ -29,7 +29,11 @@
 use std::collections::BTreeMap;
 
 use mesos_framework::preview::Preview;
-use mesos_protocol::ids::{AgentId, TaskId};
+use mesos_protocol::{
+    ids::{AgentId, TaskId},
+    roles::Role,
+    uploads::Upload,
+};
 use serde::{Deserialize, Serialize};
 
 pub use crate::stack::{MAX_SOURCE_BYTES, OptionKind, OptionSpec, Options, Package, StackFile, schema};
@@ -56,6 +60,9 @@ pub struct UpRequest {
     pub dry_run: bool,
     /// Refuses the change unless the stack has this revision.
     pub if_revision: Option<u64>,
+    /// The files for the paths in `upload`. A path that is omitted keeps its current file.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub uploads: BTreeMap<String, Upload>,
 }
 
 /// What a request changes.
@@ -70,6 +77,9 @@ pub struct Plan {
     /// Only for a dry run: the differences, and the effect on each instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview: Option<Preview>,
+    /// Only for a dry run with uploads: the role in which the masters must have them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upload_role: Option<Role>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

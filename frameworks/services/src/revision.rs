@@ -7,7 +7,7 @@ use std::{
 
 use mesos_driver::placement::{Constraint, Needs};
 use mesos_framework::{offers::Demand, replicas::Policy};
-use mesos_protocol::roles::Role;
+use mesos_protocol::{roles::Role, uploads::Upload};
 use minijinja::value::Serde;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -16,6 +16,7 @@ use crate::{
     service::calls::Purpose,
     stack::{Options, Package, Param, Program, Service, StackFile, Start, Text},
     template,
+    uploads::Uploads,
 };
 
 /// What stays the same for as long as a stack has its data.
@@ -45,6 +46,8 @@ pub(crate) struct Record {
     pub(crate) created: u64,
     pub(crate) author: Option<String>,
     pub(crate) has_succeeded: bool,
+    #[serde(default, skip_serializing_if = "Uploads::is_empty")]
+    pub(crate) uploads: Uploads,
 }
 
 pub(crate) struct Revision {
@@ -62,6 +65,7 @@ pub(crate) struct Spec {
     pub(crate) revision: u64,
     pub(crate) service: Service,
     pub(crate) program: Program,
+    pub(crate) uploads: Vec<Upload>,
     pub(crate) options: Arc<Options>,
     pub(crate) policy: Policy,
     pub(crate) constraints: Vec<Constraint>,
@@ -109,6 +113,7 @@ impl Revision {
                 count_mentions,
                 uses_peers: false,
                 program: program.clone(),
+                uploads: service.upload.iter().filter_map(|path| record.uploads.get(path)).cloned().collect(),
                 options: options.clone(),
                 service,
             };
@@ -155,8 +160,8 @@ fn policy(service: &Service) -> Policy {
 impl Spec {
     /// Whether both get their programs from the same places.
     pub(crate) fn has_same_program(&self, other: &Spec) -> bool {
-        let [own, other] = [self, other].map(|Spec { program, service, .. }| {
-            (&program.image, &program.sha256, &program.path, &service.image, &service.fetch)
+        let [own, other] = [self, other].map(|Spec { program, service, uploads, .. }| {
+            (&program.image, &program.sha256, &program.path, &service.image, &service.fetch, uploads)
         });
         own == other
     }
@@ -220,6 +225,9 @@ impl Spec {
             "stateful": service.stateful, "volume": service.volume, "max_unavailable": self.holds_up_drains(),
             "placement": placement,
         });
+        for upload in &self.uploads {
+            members[format!("upload {}", upload.name)] = json!(upload);
+        }
         for (name, value) in self.options.iter() {
             let member = format!("options.{name}");
             if self.mentions.contains(&member) || self.mentions.contains("options.*") {

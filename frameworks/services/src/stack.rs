@@ -89,6 +89,8 @@ pub(crate) struct Service {
     pub(crate) image: Option<String>,
     /// URIs to fetch into the sandbox.
     pub(crate) fetch: Vec<String>,
+    /// Local files and directories, relative to the stack file. Each appears in the sandbox under its base name.
+    pub(crate) upload: Vec<String>,
     /// The number of instances, or every_agent.
     pub(crate) instances: Param<Instances>,
     /// CPUs of each instance.
@@ -151,6 +153,7 @@ impl Default for Service {
             command: None,
             image: None,
             fetch: Vec::new(),
+            upload: Vec::new(),
             instances: Param::Value(Instances::Count(1)),
             cpus: Param::Value(0.1),
             mem: Param::Value(128.0),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `stack/<stack>` | [`crate::deployment::State`] |
 //! | `revision/<stack>/<number>` | [`crate::revision::Record`] |
+//! | `upload-references/v1/<stack>/<number>` | The uploads of that revision, if it has any. The masters read it. |
 //! | `service/<stack>.<service>` | [`crate::service::State`] |
 //! | `repository/<name>` | Its origin |
 //! | `package/<repository>/<number>` | The text of a package |
@@ -18,6 +19,10 @@ pub(crate) fn stack(name: &str) -> String {
 /// With an empty `number`, the prefix of all revisions of a stack.
 pub(crate) fn revision(stack: &str, number: impl std::fmt::Display) -> String {
     format!("revision/{stack}/{number}")
+}
+
+pub(crate) fn upload_references(stack: &str, number: u64) -> String {
+    format!("{}{stack}/{number}", mesos_protocol::uploads::REFERENCES_PREFIX)
 }
 
 pub(crate) fn service(group: &str) -> String {

@@ -2,6 +2,7 @@
 
 mod every_agent;
 mod templates;
+mod uploads;
 
 use std::collections::BTreeMap;
 

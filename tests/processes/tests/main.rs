@@ -37,6 +37,7 @@ mod security;
 mod services;
 mod start;
 mod task_text;
+mod uploads;
 mod vm;
 mod workloads;
 mod zookeeper;

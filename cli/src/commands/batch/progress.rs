@@ -1,7 +1,7 @@
 //! The progress of a job that a command waits for: an estimate, the polling interval and the display.
 
 use std::{
-    io::{self, IsTerminal, Write},
+    io::{self, Write},
     time::Duration,
 };
 
@@ -9,13 +9,16 @@ use libprocess::time::{millis, secs};
 use mesos_batch::model::{Counts, JobState, JobView};
 
 use super::views::shown_state;
-use crate::{commands::exits::since, table::printable};
+use crate::{
+    commands::exits::since,
+    status_line::{self, StatusLine},
+    table::printable,
+};
 
 const MIN_PAUSE: Duration = millis(50);
 const MAX_PAUSE: Duration = secs(1);
 /// Polling adds at most about one part in this many to the time of a wait.
 const PAUSE_DIVISOR: u32 = 20;
-const BAR_WIDTH: u64 = 20;
 /// Without a terminal, the time before the first line. It doubles after each line, up to [`MAX_LINE_INTERVAL`].
 const MIN_LINE_INTERVAL: Duration = secs(2);
 const MAX_LINE_INTERVAL: Duration = secs(60);
@@ -73,27 +76,21 @@ impl Pace {
 
 /// Shows progress on stderr: one line that is redrawn on a terminal, and otherwise occasional lines.
 pub(super) struct Display {
-    is_terminal: bool,
-    /// What the terminal shows.
-    drawn: String,
+    line: Option<StatusLine>,
     next_line: Duration,
     interval: Duration,
 }
 
 impl Display {
     pub(super) fn new(now: Duration) -> Display {
-        let is_terminal = io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb");
-        Display { is_terminal, drawn: String::new(), next_line: now + MIN_LINE_INTERVAL, interval: MIN_LINE_INTERVAL }
+        Display { line: StatusLine::on_terminal(), next_line: now + MIN_LINE_INTERVAL, interval: MIN_LINE_INTERVAL }
     }
 
     pub(super) fn update(&mut self, now: Duration, job: &JobView, remaining: Option<Duration>) {
         let status = status(job, remaining);
-        if self.is_terminal {
-            // A line that wraps could not be redrawn.
-            let size = ratatui::crossterm::terminal::window_size().ok().filter(|size| size.columns > 0);
-            let width = size.map_or(80, |size| usize::from(size.columns));
-            let line = if job.state == JobState::Running { format!("{} {status}", bar(job.counts)) } else { status };
-            self.draw(line.chars().take(width - 1).collect());
+        if let Some(line) = &mut self.line {
+            let text = if job.state == JobState::Running { format!("{} {status}", bar(job.counts)) } else { status };
+            line.draw(&text);
         } else if now >= self.next_line {
             self.interval = (self.interval * 2).min(MAX_LINE_INTERVAL);
             self.next_line = now + self.interval;
@@ -101,24 +98,10 @@ impl Display {
             let _ = writeln!(io::stderr(), "job {}: {status}", job.id);
         }
     }
-
-    fn draw(&mut self, line: String) {
-        if line != self.drawn {
-            let _ = io::stderr().write_all(format!("\r{line}\u{1b}[K").as_bytes());
-            self.drawn = line;
-        }
-    }
-}
-
-impl Drop for Display {
-    fn drop(&mut self) {
-        self.draw(String::new());
-    }
 }
 
 fn bar(counts: Counts) -> String {
-    let filled = (u64::from(done(counts)) * BAR_WIDTH / u64::from(counts.total.max(1))).min(BAR_WIDTH);
-    format!("[{}{}]", "#".repeat(filled as usize), "-".repeat((BAR_WIDTH - filled) as usize))
+    status_line::bar(done(counts).into(), counts.total.into())
 }
 
 fn status(job: &JobView, remaining: Option<Duration>) -> String {

@@ -34,6 +34,7 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
         let checked = spec
             .service
             .validate(&spec.program, &spec.stack.role, &spec.constraints)
+            .and_then(|()| crate::uploads::check(spec))
             .and_then(|()| checker.check_templates(spec));
         checked.map_err(|why| ApiError::bad_request(format!("services.{name}.{why}")))?;
         checker.check_for_cycle(spec)?;

@@ -44,7 +44,8 @@ pub(super) fn check_bytes(
     let size = |stack: &Deployment| {
         let revisions = stack.revisions.keys().map(|number| storage::revision(stack.name(), number));
         let states = stack.services.values().map(|service| storage::service(&service.spec.group()));
-        let keys = revisions.chain(states).chain([storage::stack(stack.name())]);
+        let references = stack.revisions.keys().map(|number| storage::upload_references(stack.name(), *number));
+        let keys = revisions.chain(references).chain(states).chain([storage::stack(stack.name())]);
         let replicas = stack.services.values().map(|service| service.replicas.stored_size(step));
         keys.map(|key| step.stored_size(&key)).chain(replicas).sum()
     };

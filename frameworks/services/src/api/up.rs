@@ -18,7 +18,7 @@ use crate::{
     revision::{Identity, Record, Revision},
     scheduler::default_role,
     stack::{Options, StackFile, check_name},
-    storage,
+    storage, uploads,
 };
 
 /// The lenient reader drops nulls, which here restore the defaults of options.
@@ -58,9 +58,11 @@ pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, s
         created: step.now().as_secs(),
         author: Caller::of(call.request).name().map(str::to_owned),
         has_succeeded: false,
+        uploads: uploads::choose(&file, &request.uploads, current).map_err(ApiError::bad_request)?,
     };
     let is_same = current.is_some_and(|Revision { record: old, .. }| {
         (&old.source, &old.options, &old.package) == (&record.source, &record.options, &record.package)
+            && old.uploads == record.uploads
     });
     let last = stack.revisions.keys().last().copied().unwrap_or(0);
     let number = if is_same { stack.state.revision } else { last + 1 };
@@ -73,11 +75,15 @@ pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, s
     let plan = plan(stack, &next, number, &request.options, step);
     if request.dry_run {
         let preview = preview::of(stack, &next, &request.options, plan.changes.clone());
-        return Ok(Plan { preview: Some(preview), ..plan });
+        let upload_role = if next.record.uploads.is_empty() { None } else { Some(identity.role.clone()) };
+        return Ok(Plan { preview: Some(preview), upload_role, ..plan });
     }
 
     if !is_same {
         step.try_put(storage::revision(&name, number), &next.record)?;
+        if !next.record.uploads.is_empty() {
+            step.put(storage::upload_references(&name, number), &uploads::references(&identity.role, &next.record.uploads));
+        }
     }
     let stack = services.stacks.entry(name.clone()).or_insert(new);
     stack.revisions.entry(number).or_insert(next);
@@ -243,7 +249,7 @@ fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &
         changes.push("store the revision, which restarts no instance".to_owned());
     }
     let notes = next.package.as_ref().and_then(|package| package.notes.clone());
-    Plan { stack: stack.name().to_owned(), revision: number, changes, notes, preview: None }
+    Plan { stack: stack.name().to_owned(), revision: number, changes, notes, preview: None, upload_role: None }
 }
 
 fn option_changes(before: &Options, after: &Options) -> Vec<String> {

@@ -186,6 +186,7 @@ impl Rendered {
             command.uris.push(uri(format!("{}#sha256={}", spec.program.url, spec.program.sha256), true));
         }
         command.uris.extend(spec.service.fetch.iter().map(|value| uri(value.clone(), false)));
+        command.uris.extend(spec.uploads.iter().map(|upload| upload.uri()));
         command
     }
 }

@@ -1,5 +1,7 @@
 //! `mesos cluster init` and `mesos cluster join`, on hosts that are network namespaces with a directory each.
 
+mod uploads;
+
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
 use mesos_conformance::{Program, Room, docker};

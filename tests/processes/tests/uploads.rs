@@ -1,0 +1,73 @@
+//! `mesos run --upload`. `security/setup/uploads.rs` has a stack with uploads.
+
+use std::{fs, time::Duration};
+
+use mesos_conformance::{Room, clusters::Local, http};
+use serde_json::Value;
+
+use crate::deploy::shell;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[test]
+fn files_and_directories_arrive_unchanged() {
+    let room = Room::default();
+    shell(
+        &room,
+        "mkdir -p in/site/empty in/site/bin; cd in; echo 'echo ran' >tool; chmod +x tool; cp tool site/bin
+        ln -s bin/tool site/link; : >nothing; head -c 1500000 /dev/urandom >not-unpacked.tgz",
+    );
+    let uploads = ["--upload=in/tool", "--upload=in/site/", "--upload=in/nothing", "--upload=in/not-unpacked.tgz"];
+    let script = format!(
+        "./tool && site/link && test -L site/link -a ! -x nothing && diff -r -x 'std*' -x '.*' . {}",
+        room.path("in").display()
+    );
+    let ended = room.run(&[&["run"], &uploads[..], &[&script]].concat(), TIMEOUT);
+    assert_eq!((ended.status, ended.stdout.as_str()), (0, "ran\nran\n"), "{ended:?}");
+}
+
+#[test]
+fn store_keeps_one_copy_and_refuses_early() {
+    let cluster = Local::start(1, &["--upload_limit=1MB", "--fetcher_cache_size=0B"]);
+    shell(
+        &cluster.room,
+        "mkdir site; echo hello >site/page; mkfifo pipe; : >stdout; truncate -s 1M big; truncate -s 3G huge",
+    );
+    cluster.expect("run --upload site cat site/page", 0, &["hello"]);
+    shell(&cluster.room, "touch -d 2020-01-01 site site/page");
+    cluster.expect("run --upload site cat site/page", 0, &["hello"]);
+    for (path, cause) in [
+        ("big", "--upload_limit is 1MB"),
+        ("huge", "larger than 2 GiB"),
+        ("absent", "absent: it does not exist"),
+        ("pipe", "neither a regular file nor a directory"),
+        ("stdout", "cannot have the name"),
+    ] {
+        cluster.expect(&format!("run --upload {path} true"), 125, &[cause]);
+    }
+    assert_eq!(stored(&cluster).len(), 1);
+}
+
+#[test]
+fn cached_file_is_not_given_to_another_role() {
+    let cluster = Local::start(1, &[]);
+    fs::write(cluster.room.path("page"), "hello").unwrap();
+    cluster.expect("run --role eng --upload page cat page", 0, &["hello"]);
+    let sha256 = stored(&cluster)[0]["sha256"].as_str().unwrap().to_owned();
+    let upload = serde_json::json!({ "value": format!("upload://{sha256}-5"), "cache": true, "output_file": "page" });
+    let task = serde_json::json!({
+        "name": "t", "task_id": { "value": "t" }, "agent_id": { "value": "" },
+        "resources": [{ "name": "cpus", "type": "SCALAR", "scalar": { "value": 0.1 } }],
+        "command": { "value": "cat page", "uris": [upload] },
+    });
+    fs::write(cluster.room.path("task.json"), task.to_string()).unwrap();
+    let execute = format!("execute --task=file://{}", cluster.room.path("task.json").display());
+    cluster.expect(&format!("{execute} --role=eng"), 0, &["TASK_FINISHED"]);
+    cluster.expect(&format!("{execute} --role=ops"), 1, &["the masters have no upload", "of role ops"]);
+}
+
+fn stored(cluster: &Local) -> Vec<Value> {
+    let listing: Value =
+        serde_json::from_str(&http::get(&cluster.master, "/master/uploads", TIMEOUT).unwrap().body).unwrap();
+    listing["uploads"].as_array().unwrap().clone()
+}
