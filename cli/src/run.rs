@@ -33,6 +33,7 @@ use libprocess::{
 use mesos_driver::Flags;
 use mesos_protocol::{
     framework::{FrameworkCapability, FrameworkInfo},
+    labels::TaskLabel,
     resources::Resources,
     roles::Role,
     task::{CommandInfo, TaskDraft},
@@ -90,6 +91,9 @@ pub(crate) struct RunArgs {
     /// Display name of the framework and its tasks.
     #[arg(long, default_value = "run")]
     pub(crate) name: String,
+    /// Give the command's actor nodes an identity in this group.
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
     /// CPUs per instance.
     #[arg(long, default_value = "0.1", value_parser = parse_cpus)]
     pub(crate) cpus: Scalar,
@@ -196,6 +200,9 @@ impl RunArgs {
         self.secrets.add_to(&mut command, &mut container);
         self.networks.add_to(&mut container);
         let mut task = TaskDraft::new(command).name(self.name.clone());
+        if let Some(group) = &self.group {
+            task = task.label(TaskLabel::Group.key(), group);
+        }
         if let Some(container) = container {
             task = task.container(container);
         }

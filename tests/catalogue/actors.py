@@ -106,7 +106,7 @@ def keep_the_other_team_out():
         assert "not authorized" in laptop.run(f"{get}/{node}/{path} -u 'bob:{PASSWORD}'")
 
     # Only the role and the principal keep this task's group apart.
-    task = f"mesos run --label mesos.group=ping --upload {PING} './ping ping.node/counter'"
+    task = f"mesos run --group ping --mem 128 --upload {PING} './ping ping.node/counter'"
     laptop.refuses(task, "no actor node", home="bob")
 
 

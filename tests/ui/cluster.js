@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 export const REPOSITORY = fileURLToPath(new URL("../..", import.meta.url));
-const MESOS = process.env.CONFORMANCE_PROGRAM ?? join(REPOSITORY, "target/debug/mesos");
+export const MESOS = process.env.CONFORMANCE_PROGRAM ?? join(REPOSITORY, "target/debug/mesos");
 
 /** A daemon binds its port some time after it was chosen, so each worker has its own range, and tries no port twice. */
 const PORTS_PER_WORKER = 1000;

@@ -2,7 +2,7 @@
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { call, eventually } from "./cluster.js";
+import { MESOS, call, eventually } from "./cluster.js";
 import { checkLayout, checkOwnerLinks, click, confirm, expect, follow, rows, status, test as base } from "./fixtures.js";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -313,6 +313,40 @@ test("install a package from an added repository with its form, and upgrade it",
 
 test.describe(() => {
   test.use({ httpCredentials: { username: "member", password: PASSWORD } });
+
+  test("a member inspects, suspends and resumes the actors of its stack", async ({ cluster, page, services }) => {
+    const node = { command: `exec '${join(MESOS, "../examples/ping")}'`, actors: true, instances: "every_agent" };
+    await call("POST", `${services}/v1/stacks`, { name: "ping", role: "eng", source: JSON.stringify({ services: { node } }) });
+    const section = await cluster.onMaster("services");
+    const file = join(cluster.directory, "password");
+    writeFileSync(file, PASSWORD);
+    await cluster.run("user", "add", "member", "--role=eng", `--password-file=${file}`);
+    try {
+      await eventually(async () => expect((await fetch(`${services}/v1/stacks`)).status).toBe(401));
+      await page.goto(`${section}#/stacks/ping`);
+      await expectReady(page, 1);
+      await expect(page.getByRole("button", { name: "Scale" })).toHaveCount(0);
+      await page.locator(".tabs").getByText("Actors").click();
+      await follow(page, "ping.node-1");
+      await expect(page.getByText("Actors of ping.node-1")).toBeVisible();
+      await checkLayout(page, "stack-actors");
+      await follow(page, "counter");
+      await confirm(page, "Suspend", "Suspend actor");
+      await expect(rows(page).first()).toContainText("Ping");
+
+      await page.goto(`${section}#/stacks/ping`);
+      await follow(page, "node-1");
+      await expect(page).toHaveURL(/#\/tasks/);
+      await page.locator(".tabs").getByText("Actors").click();
+      await expect(page.locator(".branch.attention")).toContainText(/counter.*suspended/);
+      await follow(page, "counter");
+      await click(page, "Resume actor");
+      await expect(page.getByText("The mailbox is empty")).toBeVisible();
+    } finally {
+      await cluster.disablePolicy("member", services);
+      await call("DELETE", `${services}/v1/stacks/ping?destroy_data=true`);
+    }
+  });
 
   test("a member sees only the stacks of its roles", async ({ cluster, page, services, expectedErrors }) => {
     const source = "services: { main: { command: 'true', cpus: 64 } }";

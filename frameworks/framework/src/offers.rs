@@ -45,6 +45,8 @@
 
 mod avoided;
 mod class;
+#[cfg(test)]
+mod executor_tests;
 mod group;
 mod matching;
 mod plan;

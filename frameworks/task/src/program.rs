@@ -67,8 +67,8 @@ pub async fn node() -> Result<Node, Exit> {
         }
         None if env::var_os("MESOS_SANDBOX").is_some() => {
             return Err(Exit::failed(
-                "this task has no identity; set `actors: true` in its service, or give it the label mesos.group=NAME; the \
-                 agent must run release 0.4.0 or later",
+                "this task has no identity; set `actors: true` in its service, or give it the label mesos.group=NAME, \
+                 as `mesos run --group NAME` does; the agent must run release 0.4.0 or later",
             ));
         }
         None => {

@@ -167,3 +167,6 @@ impl Node {
         Ok(certificate.expires.saturating_sub(certificate.issued))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -24,6 +24,9 @@ use crate::{
 /// Timeout for the exchange of hellos.
 const HELLO: Duration = Duration::from_secs(5);
 
+/// The reason for closing a second connection to a peer.
+pub(super) const DUPLICATE: &str = "duplicate connection";
+
 /// The reason for refusing an executor that took over a dead node's port.
 const IN_ITS_PLACE: &str = "an executor replied on behalf of another node";
 
@@ -110,8 +113,8 @@ pub(super) async fn greet(
         return Err(DialError::Denied(why));
     }
     if purpose == Purpose::Carry && peer.is_linked() {
-        link.close("duplicate connection");
-        return Err(DialError::Unreachable("duplicate connection".to_owned()));
+        link.close(DUPLICATE);
+        return Err(DialError::Unreachable(DUPLICATE.to_owned()));
     }
     let mut decoder = Decoder::default();
     let number = core.engine.random().max(1);
@@ -181,7 +184,7 @@ pub(crate) async fn dial(
                 return Ok(());
             }
             Err(match why {
-                Goodbye::OtherLink => DialError::Unreachable("duplicate connection".to_owned()),
+                Goodbye::OtherLink => DialError::Unreachable(DUPLICATE.to_owned()),
                 Goodbye::Renamed => DialError::Denied("peer rejects its own address".to_owned()),
                 Goodbye::Renewed => DialError::Renewed,
                 Goodbye::Full => DialError::Unreachable("peer has reached its connection limit".to_owned()),

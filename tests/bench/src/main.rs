@@ -53,6 +53,8 @@ enum Suite {
     Soak,
     /// Tasks on a cluster.
     Tasks,
+    /// Users' own actors as tasks: deployment, membership and identities.
+    Actors,
     /// Batch jobs of short tasks, and ordinary tasks in few slots.
     Batch,
     /// Stacks of services on emulated agents, and Singularity beside the original server.

@@ -1,5 +1,6 @@
 //! The suites: which figures there are, and one round of each.
 
+mod actors;
 mod allocator;
 mod batch;
 mod containers;
@@ -76,6 +77,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Sim => sim::plans(quick),
         Suite::Soak => soak::plans(quick),
         Suite::Tasks => return tasks::figures(quick, only).map_err(|error| error.to_string()),
+        Suite::Actors => return actors::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Batch => return batch::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Platform => return platform::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Spark => return spark::figures(quick, only).map_err(|error| error.to_string()),
@@ -176,7 +178,7 @@ pub(crate) fn round(words: &[String]) -> Result<Vec<f64>, String> {
     let numbers: Vec<u64> = words.iter().skip(1).filter_map(|word| word.parse().ok()).collect();
     let n = numbers.first().copied().unwrap_or(1);
     let with_daemons = ha::round(name, n).or_else(|| services::round(name, n)).or_else(|| platform::round(name, n));
-    if let Some(values) = with_daemons.or_else(|| scale::round(words)) {
+    if let Some(values) = with_daemons.or_else(|| scale::round(words)).or_else(|| actors::round(words)) {
         return values;
     }
     runtime.block_on(async {

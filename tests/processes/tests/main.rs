@@ -31,6 +31,7 @@ mod new_framework;
 mod nodes;
 mod old_commands;
 mod operator_api;
+mod own_actors;
 mod refusals;
 mod run;
 mod security;

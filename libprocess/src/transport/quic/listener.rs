@@ -95,6 +95,8 @@ impl Listener {
                     refused.into_inner().close("the accept queue is full");
                 }
             }
+            // Both nodes have dialled at once, and the peer keeps the other connection.
+            Ok(Err(why)) if why == crate::transport::handshake::DUPLICATE => {}
             Ok(Err(why)) => self.refused(from, &why),
             Err(_) => self.refused(from, "handshake timed out"),
         }

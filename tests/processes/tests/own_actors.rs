@@ -1,0 +1,111 @@
+//! The examples `ping` and `crawler` on `mesos local`. `tests/catalogue/actors.py` has separate hosts and two teams.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::{Arc, RwLock},
+    time::Duration,
+};
+
+use libprocess::{http, os::blocking::wait};
+use mesos_conformance::{Room, clusters::Local, mock_server::MockServer, ports};
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use crate::services::Cluster;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn example(room: &Room, name: &str) -> PathBuf {
+    let path = Path::new(&room.mesos()).with_file_name(format!("examples/{name}"));
+    assert!(path.exists(), "run `cargo build --workspace --example {name}` first");
+    path
+}
+
+#[test]
+fn generated_stack_runs_on_every_agent() {
+    let cluster = Cluster::with("services", 2);
+    let room = &cluster.room;
+    cluster.expect("new actors ping", 0, &["cd ping"]);
+    // The crate has the example's sources. `tests/new-framework` compiles it.
+    fs::create_dir_all(room.path("ping/target/release")).unwrap();
+    fs::copy(example(room, "ping"), room.path("ping/target/release/ping")).unwrap();
+    cluster.expect("service up ping/ping.yaml --wait", 0, &["2/2 ready"]);
+    cluster.expect("mailbox ping.node-0/counter", 0, &["counter@"]);
+    cluster.expect("tree", 0, &["(ping.node-1 on ", "registrar"]);
+    cluster.expect("mailbox pong/counter", 1, &["no actor node", "actors: true"]);
+    assert!(room.eventually(TIMEOUT, || cluster.expect("state ping.node-1/counter", 0, &[]).contains("127.0.0.1")));
+
+    let mut client = room.command_at(example(room, "ping"), &["ping.node/counter"]);
+    client.env("MESOS_MASTER", &cluster.master);
+    let ended = room.launch(client).wait(TIMEOUT);
+    assert!(ended.status == 0 && ended.stdout.contains("has counted"), "{ended:?}");
+
+    let run = format!("run --mem=256 --role=services {}", example(room, "ping").display());
+    cluster.expect(&format!("{run} ping.node/counter --group=ping"), 0, &["has counted"]);
+    cluster.expect(&format!("{run} ping.node/counter --group=other"), 1, &["no actor node"]);
+    cluster.expect(&run, 1, &["this task has no identity"]);
+}
+
+#[test]
+fn program_runs_alone() {
+    let room = Room::default();
+    let mut program = room.launch(room.command_at(example(&room, "ping"), &[]));
+    program.wait_until("it says how to inspect it", TIMEOUT, |program| program.stderr().ends_with("`\n"));
+    let log = program.stderr();
+    let command = Vec::from_iter(log.split('`').nth(1).unwrap().split(' ').skip(1));
+    assert!(room.eventually(TIMEOUT, || room.run(&command, TIMEOUT).stdout.contains("counter")));
+    program.signal(Signal::SIGTERM);
+    assert_eq!(program.wait(TIMEOUT).status, 0);
+}
+
+#[test]
+fn crawler_keeps_the_results_that_finish_without_a_scheduler() {
+    let gate = Arc::new(RwLock::new(()));
+    let closed = gate.write().unwrap();
+    let site = MockServer::start({
+        let gate = gate.clone();
+        move |exchange| {
+            let page = match exchange.path.strip_prefix("/slow/") {
+                Some(number) => {
+                    drop(gate.read());
+                    format!(r#"<a href="../leaf/{number}#top"> <a href="mailto:nobody">"#)
+                }
+                None => (1..=4).map(|number| format!(r#"<a href="/slow/{number}">"#)).collect(),
+            };
+            exchange.reply("200 OK", page);
+        }
+    });
+    // The executor leaves CPUs for three tasks.
+    let cluster = Local::start(1, &["--resources=cpus:2;mem:1024"]);
+    let room = &cluster.room;
+    let client = http::Client::start().unwrap();
+    let start_scheduler = || {
+        let port = ports::free().to_string();
+        let scheduler =
+            room.launch(room.command_at(example(room, "crawler"), &["--master", &cluster.master, "--port", &port]));
+        (scheduler, format!("http://127.0.0.1:{port}"))
+    };
+    let call = |url: &str, request| -> Value {
+        let response = wait(client.send(url, request, TIMEOUT));
+        response.ok().and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default()
+    };
+    let root = format!("http://{}/", site.address);
+
+    let (scheduler, url) = start_scheduler();
+    assert!(room.eventually(TIMEOUT, || call(&url, http::Request::post("/pages", &root))["pages"].is_object()));
+    assert!(room.eventually(TIMEOUT, || site.requests("/slow/") == 3), "{}", scheduler.stderr());
+    assert!(call(&url, http::Request::get("/pages"))["turns"].as_u64().unwrap() > 0, "no executor reached it by PID");
+    cluster.expect("tree crawler", 0, &["(fetcher on ", "executor", "driver"]);
+    cluster.expect("mailbox fetcher/executor", 0, &["executor@"]);
+
+    scheduler.signal(Signal::SIGKILL);
+    drop(closed);
+    assert!(room.eventually(TIMEOUT, || cluster.expect("state fetcher/driver", 0, &[]).contains("\"tasks\": 0")));
+    let (scheduler, url) = start_scheduler();
+    let pages = || call(&url, http::Request::get("/pages"))["pages"].as_object().cloned().unwrap_or_default();
+    let is_done = || pages().values().filter(|page| page["Ok"].is_array()).count() == 9;
+    assert!(room.eventually(TIMEOUT, is_done), "{:?}\n{}", pages(), scheduler.stderr());
+    assert_eq!(pages()[&format!("{root}slow/2")]["Ok"], json!([format!("{root}leaf/2")]));
+    assert_eq!((site.requests("/slow/"), site.requests("/leaf/")), (4, 4));
+}

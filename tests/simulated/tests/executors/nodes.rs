@@ -1,0 +1,183 @@
+//! The actor nodes of tasks: groups, stable names and their clients. Simulated nodes have no certificates.
+
+use libprocess::{Address, Node, Reply, Wire};
+use mesos_protocol::messages::task_nodes::{ACTOR, Caller, Origin, Refusal, Request, ToMaster};
+use mesos_task::{
+    Client,
+    link::{Link, Stage},
+};
+
+use super::*;
+
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+struct Who(Reply<String>);
+
+impl Wire for Who {
+    const NAME: &'static str = "test.who";
+    const VERSION: u16 = 1;
+}
+
+/// Replies slowly with the name of its task.
+struct Echo(String);
+
+impl Actor for Echo {
+    type Args = String;
+    type Message = Who;
+
+    async fn start(task: String, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.serve();
+        Ok(Echo(task))
+    }
+
+    async fn handle(&mut self, Who(reply): Who, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        ctx.node().sleep(millis(10)).await;
+        reply.send(self.0.clone());
+        Ok(())
+    }
+}
+
+fn in_group(task: &str, group: &str) -> TaskDraft {
+    command(task, FOREVER).label("mesos.group", group)
+}
+
+impl Scene {
+    /// Launches a task, and starts a node that speaks for its container.
+    async fn link(&self, task: &str, draft: TaskDraft) -> (Node, Link) {
+        self.launch([draft]).await;
+        let container = self.reaches(task, Running).await.container_status.unwrap().container_id.unwrap();
+        let address = format!("10.9.0.1:{}", 31000 + self.log().updates.len());
+        let node = self.cluster.sim().node(&address).start().await;
+        let link = Link::start(&node, self.cluster.agent(0).node.address(), container, Stage::Starting).await.unwrap();
+        (node, link)
+    }
+
+    async fn copy(&self, task: &str, draft: TaskDraft) -> Node {
+        let (node, link) = self.link(task, draft).await;
+        node.spawn::<Echo>("echo", task.to_owned()).await.unwrap();
+        link.announce(Stage::Ready, &node).await.unwrap();
+        link.confirmed(secs(30)).await.unwrap();
+        node
+    }
+
+    async fn client(&self) -> Client {
+        let node = self.cluster.sim().node("10.9.1.1:9000").start().await;
+        Client::through_masters(&node, self.cluster.master_list()).unwrap()
+    }
+}
+
+async fn pair(sim: &Sim) -> (Scene, Node, Node) {
+    let scene = Scene::start(sim).await;
+    let one = scene.copy("one", in_group("one", "shop.web")).await;
+    let two = scene.copy("two", in_group("two", "shop.web")).await;
+    scene.sleep(3).await;
+    assert_eq!((one.members().len(), two.members().len()), (2, 2));
+    (scene, one, two)
+}
+
+#[test]
+fn ended_task_is_out_before_gossip_notices() {
+    simulate(seeds(20).quick(2), async |sim| {
+        let (scene, one, two) = pair(&sim).await;
+        sim.crash(&two);
+        scene.driver().kill(&id("two"));
+        scene.reaches("two", Killed).await;
+        scene.sleep(2).await;
+        assert_eq!(one.members().len(), 1);
+    });
+}
+
+#[test]
+fn group_and_client_outlive_master_and_agent() {
+    simulate(seeds(20).quick(2), async |sim| {
+        let (mut scene, one, _two) = pair(&sim).await;
+        let echo = scene.client().await.actor::<Who>("shop.web/echo").await.unwrap();
+        scene.cluster.kill_master();
+        for second in 0..100 {
+            match second {
+                5 => scene.restart_agent(5).await,
+                10 => scene.cluster.restart_master().await,
+                _ => scene.sleep(1).await,
+            }
+            echo.ask(Who, secs(2)).await.unwrap();
+            assert_eq!(one.members().len(), 2, "at second {second}");
+        }
+        scene.copy("three", in_group("three", "shop.web")).await;
+        scene.sleep(3).await;
+        assert_eq!((one.members().len(), echo.pids().await.len()), (3, 3));
+    });
+}
+
+#[test]
+fn stopping_copy_fails_no_request() {
+    simulate(seeds(20).quick(2), async |sim| {
+        let (scene, one, _two) = pair(&sim).await;
+        let client = scene.client().await;
+        let echo = client.actor::<Who>("shop/echo").await.unwrap();
+        // These take longer than the copy lingers.
+        let pid = client.actor::<Who>("one/echo").await.unwrap().pid(secs(1)).await.unwrap();
+        let queued = futures_util::future::join_all((0..250).map(|_| pid.ask(Who, secs(10))));
+        let asking = async {
+            for _ in 0..200 {
+                echo.ask(Who, secs(10)).await.unwrap();
+            }
+        };
+        let (queued, ..) = futures_util::future::join3(queued, asking, mesos_task::testing::stop(&one)).await;
+        assert!(queued.iter().all(Result::is_ok), "{queued:?}");
+        assert_eq!(echo.pids().await.len(), 1);
+    });
+}
+
+#[test]
+fn names_resolve_to_ready_nodes_of_reachable_groups() {
+    simulate(seeds(4).quick(1), async |sim| {
+        let (scene, one, _two) = pair(&sim).await;
+        scene.link("starting", in_group("starting", "shop.web")).await.1.confirmed(secs(30)).await.unwrap();
+        let front = scene.copy("front", in_group("front", "site").label("mesos.group.reaches", "shop")).await;
+        let count = async |from: &Node, name: &str| Some(Client::of(from).actor::<Who>(name).await.ok()?.pids().await.len());
+        assert_eq!(count(&front, "shop.web/echo").await, Some(2));
+        assert_eq!(count(&front, "*:two/echo").await, Some(1));
+        assert_eq!(count(&front, "eng:two/echo").await, None);
+        assert_eq!(count(&one, "site/echo").await, None);
+
+        front.join_cluster([one.address()]).unwrap();
+        scene.sleep(10).await;
+        assert_eq!((front.members().len(), one.members().len()), (1, 3));
+    });
+}
+
+#[test]
+fn master_serves_only_the_agent_of_an_active_task_with_a_group() {
+    simulate(seeds(4).quick(1), async |sim| {
+        let (mut scene, ..) = pair(&sim).await;
+        let (_, link) = scene.link("plain", command("plain", FOREVER)).await;
+        assert!(link.confirmed(secs(5)).await.unwrap_err().to_string().contains("no such active task"));
+
+        let offer = scene.offer().await;
+        let other = scene.cluster.add_agent().await;
+        let ask_from = async |agent: &Node| {
+            let (agent_id, framework_id) = (offer.agent_id.clone(), offer.framework_id.clone());
+            let origin = Origin { agent_id, framework_id, executor_id: ExecutorId::new("one").unwrap() };
+            let caller = Caller { origin, key: [1; 32], address: agent.address() };
+            let master = agent.pid(&Address::new(ACTOR, scene.cluster.master().address()));
+            master.ask(|reply| ToMaster::Relayed { caller, request: Request::Token, reply }, secs(5)).await.unwrap()
+        };
+        let own = &scene.cluster.agent(0).node;
+        assert!(format!("{:?}", ask_from(own).await.unwrap()).contains("may not run a framework"));
+        assert!(matches!(ask_from(&other.node).await, Err(Refusal::Denied(_))));
+        scene.driver().kill(&id("one"));
+        scene.reaches("one", Killed).await;
+        assert!(matches!(ask_from(own).await, Err(Refusal::Denied(_))));
+    });
+}
+
+#[test]
+fn labels_that_give_no_identity_are_refused() {
+    simulate(seeds(1), async |sim| {
+        let scene = Scene::start(&sim).await;
+        scene.launch([in_group("a", "two words"), command("b", FOREVER).label("mesos.group.reaches", "db")]).await;
+        scene.launch_group([in_group("c", "pod")]).await;
+        for (task, cause) in [("a", "not the name of a group"), ("b", "names no group"), ("c", "only a command task")] {
+            assert!(scene.reaches(task, Error).await.message.unwrap().contains(cause));
+        }
+    });
+}
