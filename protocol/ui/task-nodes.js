@@ -3,7 +3,6 @@
 import { stateOf } from "./actors/common.js";
 import { branches } from "./actors/tree.js";
 import { PREFIX, list, withQuery } from "./lib/api.js";
-import { h } from "./lib/dom.js";
 import { number } from "./lib/format.js";
 import { liveOnOrigin } from "./lib/live.js";
 import { href, hrefWith, route } from "./lib/router.js";
@@ -23,7 +22,7 @@ function actorsOf(node) {
   // An actor's page is the master's, also when this one is a framework's.
   const toActor = (/** @type {string} */ id) => link(`${PREFIX ? "/" : ""}${href(["actors", key, id])}`, id);
   const tree = loaded(liveOnOrigin(`${TASK_NODES}/${node.id}/inspect/tree?limit=500`), (data) =>
-    h("div.forest", h("section.node", branches(key, list(data.tree).map(withState), data.left_out, toActor))),
+    branches(key, list(data.tree).map(withState), data.left_out, toActor),
   );
   return card(`Actors of ${node.name}`, tree);
 }

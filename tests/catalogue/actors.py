@@ -120,6 +120,14 @@ def call_from_another_stack():
     as_user("ann", "mesos service down web")
 
 
+def refuse_an_unknown_framework():
+    step("a task runs no framework until an administrator has created its principal")
+    service = {"command": f"exec '{PROGRAM}' start batch", "framework": True}
+    (laptop.disk / "ann/own.yaml").write_text(json.dumps({"name": "own", "services": {"scheduler": service}}))
+    laptop.refuses("mesos service up own.yaml --wait", "mesos user add task/eng/own", home="ann")
+    as_user("ann", "mesos service down own")
+
+
 def roll_out():
     step("an update fails no request, and one that crashes is rolled back")
     program, before = laptop.disk / "ann" / PING, set(nodes().values())
@@ -129,7 +137,7 @@ def roll_out():
         await_group(3)
         assert not before & set(nodes().values())
         as_user("ann", f"mv {PING} good && cp /bin/false {PING}")
-        laptop.refuses("mesos service up ping/ping.yaml --wait", "roll", home="ann")
+        laptop.refuses("mesos service up ping/ping.yaml --wait", "back at revision 2", home="ann")
         as_user("ann", f"mv good {PING}")
         await_group(3)
 
@@ -161,8 +169,8 @@ def follow_the_agents():
     with client():
         add_agent(4)
         await_group(4)
-        agents = json.loads(master.run("mesos agents --json"))
-        master.run(f"mesos drain {agents[0]['id']}")
+        agents = json.loads(master.run("mesos agents --json"))["slaves"]
+        master.run(f"mesos drain start {agents[0]['id']}")
         await_group(3)
 
 
@@ -194,6 +202,7 @@ with Network() as network:
     inspect_and_control()
     keep_the_other_team_out()
     call_from_another_stack()
+    refuse_an_unknown_framework()
     roll_out()
     outlive_certificates_and_daemons()
     follow_the_agents()

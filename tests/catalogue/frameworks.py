@@ -1,8 +1,8 @@
-"""The packages marathon, chronos and batch enrol with a join token, and keep their work when a leader is lost."""
+"""The packages marathon, chronos and batch enrol, and keep their work when a leader is lost."""
 
 import json
 
-from cluster import PROGRAM, step, wait_for
+from cluster import PROGRAM, Cluster, step, wait_for
 from separate_hosts import SeparateHosts
 
 # For each package, the flag that shortens a failover.
@@ -11,6 +11,15 @@ FRAMEWORKS = {
     "chronos": {"zk_timeout": 3000},
     "batch": {"lease_ttl": "3secs"},
 }
+# The others use the identity of their tasks.
+WITH_TOKEN = "chronos"
+
+
+def enrol(cluster, name):
+    if name != WITH_TOKEN:
+        return cluster.enrol(name)
+    cluster.mesos("user", "add", name, "--framework", "--no-password")
+    return Cluster.enrol(cluster, name)
 
 
 def leader(cluster, name):
@@ -19,7 +28,7 @@ def leader(cluster, name):
     def subscribed():
         for framework in cluster.get("/frameworks")["frameworks"]:
             if framework["name"] == name and framework["connected"]:
-                assert framework["principal"] == name, framework
+                assert framework["principal"] == (name if name == WITH_TOKEN else f"task/services/{name}"), framework
                 instances = cluster.instances(f"{name}.")
                 return next((each for each in instances if framework["pid"].endswith(f"@{each['address']}")), None)
 
@@ -45,7 +54,7 @@ with SeparateHosts() as cluster:
     (program / "bin").mkdir(parents=True)
     (program / "bin/mesos").symlink_to(PROGRAM)
     for name, config in FRAMEWORKS.items():
-        cluster.install(name, path=program, **cluster.enrol(name), config=config)
+        cluster.install(name, path=program, **enrol(cluster, name), config=config)
     submit(cluster, "before")
 
     for name in FRAMEWORKS:

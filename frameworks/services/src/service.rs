@@ -129,17 +129,17 @@ impl Service {
     pub(crate) fn is_failing(&self, step: &Step) -> bool {
         let is_recent = |failure: &Failure| failure.version == self.version && step.now() < failure.time + secs(30);
         self.last_failure.as_ref().is_some_and(is_recent)
-            || self.replicas.all().range(..self.wanted()).any(|(_, replica)| replica.failures > 0)
+            || self.replicas.all().range(..self.index_limit()).any(|(_, replica)| replica.failures > 0)
     }
 
     /// The instances in service have indexes below this.
-    pub(crate) fn wanted(&self) -> u32 {
+    pub(crate) fn index_limit(&self) -> u32 {
         if self.conditions.stops { 0 } else { self.state.count }
     }
 
     /// The number of instances in service.
     pub(crate) fn instance_count(&self) -> u32 {
-        if self.spec.service.is_on_every_agent() { self.replicas.wanted() } else { self.wanted() }
+        if self.spec.service.is_on_every_agent() { self.replicas.wanted() } else { self.index_limit() }
     }
 
     pub(crate) fn change(&mut self, step: &mut Step, change: impl FnOnce(&mut State)) {
@@ -154,7 +154,7 @@ impl Service {
         self.conditions = conditions;
         let (spec, versions) = (&self.spec, &self.versions);
         let demand = |version| versions.get(&version).unwrap_or(spec).demand();
-        let mut target = Target::new(self.version, self.wanted(), &spec.policy, &demand);
+        let mut target = Target::new(self.version, self.index_limit(), &spec.policy, &demand);
         target.is_on_every_agent = spec.service.is_on_every_agent();
         target.is_held = conditions.is_held;
         target.may_fail = conditions.may_fail;
@@ -184,7 +184,7 @@ impl Service {
 
     /// Whether its members cannot be called final yet.
     pub(crate) fn is_being_placed(&self) -> bool {
-        self.spec.service.stateful && !self.replicas.is_placed(self.wanted())
+        self.spec.service.stateful && !self.replicas.is_placed(self.index_limit())
     }
 
     /// Returns whether the members differ from those at the last call.

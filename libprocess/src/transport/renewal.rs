@@ -169,7 +169,7 @@ mod tests {
     fn an_executor_that_renews_shows_a_valid_certificate_at_any_time_of_a_year_and_one_that_does_not_stands_outside() {
         simulate(seeds(2).quick(1).time_max(hours(24 * 400)), async |sim| {
             let node = sim.node("10.0.0.1:1").start().await;
-            let agent: SocketAddr = "10.0.0.7:5051".parse().unwrap();
+            let agent: std::net::SocketAddr = "10.0.0.7:5051".parse().unwrap();
             let trust = Trust::Cluster(ClusterKey::generate());
             let core = node.core.clone();
             let now = move || core.clock.since_epoch();

@@ -112,7 +112,7 @@ pub struct Caller {
 }
 
 /// What a node asks of the leader.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum Request {
     /// Returns a [`Response::Roster`] once the group differs from what the node knows.
     Sync(Sync),
@@ -123,7 +123,7 @@ pub enum Request {
 }
 
 /// Registers a node, and watches its group.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sync {
     /// Grows with each request, since a late one must not undo a newer one.
     pub sequence: u64,
@@ -161,7 +161,7 @@ pub struct Version {
 }
 
 /// The leader's reply.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum Response {
     /// The node's group.
     Roster(Box<Roster>),
@@ -184,7 +184,7 @@ pub enum Response {
 }
 
 /// The text of a join token, which mailbox listings must not show.
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 pub struct Token(pub String);
 
 impl fmt::Debug for Token {
@@ -220,7 +220,7 @@ impl Refusal {
 }
 
 /// A group, or its changes.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct Roster {
     /// For the next [`Sync`].
     pub version: Version,

@@ -49,9 +49,18 @@ const EDGES: &[(&str, &[&str])] = &[
     ("frameworks/driver", &["protocol/access", "protocol/detector", "protocol/v1", "protocol", "libprocess"]),
     ("frameworks/task", &["frameworks/driver", "protocol/detector", "protocol", "libprocess"]),
     ("frameworks/daemon", &["frameworks/task", "frameworks/driver", "protocol/access", "protocol/detector", "libprocess"]),
+    // Only its example uses the executors.
     (
         "frameworks/framework",
-        &["protocol/access", "frameworks/task", "frameworks/daemon", "frameworks/driver", "protocol", "libprocess"],
+        &[
+            "executors",
+            "protocol/access",
+            "frameworks/task",
+            "frameworks/daemon",
+            "frameworks/driver",
+            "protocol",
+            "libprocess",
+        ],
     ),
     ("frameworks/marathon", &["frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"]),
     ("frameworks/batch", &["frameworks/framework", "frameworks/driver", "executors", "protocol", "libprocess"]),

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{http, os::blocking::wait};
+use libprocess::{http, os::blocking::wait, prelude::*};
 use mesos_conformance::{Room, clusters::Local, mock_server::MockServer, ports};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -108,4 +108,32 @@ fn crawler_keeps_the_results_that_finish_without_a_scheduler() {
     assert!(room.eventually(TIMEOUT, is_done), "{:?}\n{}", pages(), scheduler.stderr());
     assert_eq!(pages()[&format!("{root}slow/2")]["Ok"], json!([format!("{root}leaf/2")]));
     assert_eq!((site.requests("/slow/"), site.requests("/leaf/")), (4, 4));
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct TakeTurn(Reply<Duration>);
+
+impl Wire for TakeTurn {
+    const NAME: &'static str = "crawler.take_turn";
+    const VERSION: u16 = 1;
+}
+
+#[test]
+fn typed_messages_to_a_framework_obey_the_policy() {
+    let cluster = Local::start(1, &[]);
+    let room = &cluster.room;
+    cluster.expect("user add admin --administrator --no-password", 0, &[]);
+    cluster.expect("user add member --role=eng --no-password", 0, &[]);
+    let port = ports::free();
+    let flags = ["--master", &cluster.master, "--port", &port.to_string()];
+    let _scheduler = room.launch(room.command_at(example(room, "crawler"), &flags));
+    let [admin, member] = ["admin", "member"].map(|user| {
+        let token = cluster.expect(&format!("cluster token --role=operator --principal={user}"), 0, &[]);
+        let master = cluster.master.parse().unwrap();
+        let builder = Node::builder().bind("127.0.0.1:0").join_token(token.parse().unwrap());
+        wait(builder.enrol_at(move || Ok(vec![master])).start()).unwrap()
+    });
+    let ask = |node: &Node| wait(node.pid(&Address::new("crawler", ([127, 0, 0, 1], port).into())).ask(TakeTurn, TIMEOUT));
+    assert!(room.eventually(TIMEOUT, || ask(&admin).is_ok()));
+    assert_eq!(ask(&member), Err(AskError::Unanswered));
 }

@@ -83,7 +83,7 @@ pub(super) fn change_service(
 
 fn check_index(service: &Service, index: u32) -> Result<u32, ApiError> {
     let is_active =
-        service.replicas.all().get(&index).is_some_and(|replica| index < service.wanted() || replica.run.is_some());
+        service.replicas.all().get(&index).is_some_and(|replica| index < service.index_limit() || replica.run.is_some());
     let unknown = || format!("{} has no instance {index}; `mesos service ps` lists its instances", service.spec.group());
     is_active.then_some(index).ok_or_else(|| ApiError::not_found(unknown()))
 }
@@ -138,7 +138,7 @@ fn replace(service: &mut Service, call: &Call<'_>, step: &mut Step) -> Result<()
 
 /// An instance with another volume gets the data from the other instances, so one of those must have been ready.
 pub(super) fn may_have_only_copy(service: &Service, index: u32) -> bool {
-    let in_service = || service.replicas.all().range(..service.wanted());
+    let in_service = || service.replicas.all().range(..service.index_limit());
     let has_data = in_service().any(|(own, replica)| *own == index && replica.may_have_data());
     has_data && in_service().all(|(other, replica)| *other == index || replica.is_new)
 }

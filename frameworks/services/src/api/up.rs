@@ -204,7 +204,7 @@ fn assign_versions(stack: &Deployment, next: &mut Revision, number: u64) {
 
 fn added_instances(stack: &Deployment, next: &Revision, set: &Options) -> usize {
     let added = |name: &String| {
-        let running = stack.services.get(name).map_or(0, |service| service.wanted());
+        let running = stack.services.get(name).map_or(0, |service| service.index_limit());
         stack.count_after(name, next, set).saturating_sub(running) as usize
     };
     next.services.keys().map(added).sum()
@@ -243,7 +243,8 @@ fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &
             changes.push(format!("update the instances of {name}, for {}", changed.join(", ")));
         }
     }
-    let omitted = stack.services.iter().filter(|(name, service)| !next.services.contains_key(*name) && service.wanted() > 0);
+    let omitted =
+        stack.services.iter().filter(|(name, service)| !next.services.contains_key(*name) && service.index_limit() > 0);
     changes.extend(omitted.map(|(name, _)| format!("stop {name}")));
     if changes.is_empty() && number != stack.state.revision {
         changes.push("store the revision, which restarts no instance".to_owned());

@@ -46,7 +46,7 @@ pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool
 fn state(stack: &Deployment) -> StackState {
     let is_changing = |service: &Service| {
         let is_in_place = |(index, replica): (&u32, &Replica)| {
-            if *index < service.wanted() {
+            if *index < service.index_limit() {
                 replica.is_current(service.version) && replica.is_steady()
             } else {
                 replica.run.is_none()
@@ -70,11 +70,11 @@ fn state(stack: &Deployment) -> StackState {
 /// The replicas that are in service or have tasks.
 fn active(service: &Service) -> impl Iterator<Item = (u32, &Replica)> {
     let all = service.replicas.all().iter().map(|(index, replica)| (*index, replica));
-    all.filter(|(index, replica)| *index < service.wanted() || replica.runs().next().is_some() || replica.is_leaving)
+    all.filter(|(index, replica)| *index < service.index_limit() || replica.runs().next().is_some() || replica.is_leaving)
 }
 
 fn service(services: &Services, service: &Service, max_instances: usize, step: &Step) -> ServiceView {
-    let in_service = || service.replicas.all().range(..service.wanted()).map(|(_, replica)| replica);
+    let in_service = || service.replicas.all().range(..service.index_limit()).map(|(_, replica)| replica);
     let hook_failures =
         |replica: &Replica| replica.run.as_ref().and_then(|run| service.calls.failure(&run.task)).map(|(n, _)| n);
     let first_message = active(service).find_map(|(index, replica)| {
@@ -82,7 +82,7 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
     });
     let awaited = if service.has_converged || service.conditions.stops { None } else { services.awaited(&service.spec) };
     let unready = || {
-        let (index, _) = active(service).find(|(index, replica)| *index < service.wanted() && !replica.is_ready())?;
+        let (index, _) = active(service).find(|(index, replica)| *index < service.index_limit() && !replica.is_ready())?;
         Some(format!("waiting for instance {index} to be ready"))
     };
     let incomplete = service.replicas.why_incomplete(step).map(str::to_owned);

@@ -37,7 +37,7 @@ pub(super) fn list(services: &Services, call: &Call<'_>, step: &Step) -> Vec<Vol
             let Some((home, size)) = replica.home.as_ref().and_then(|home| Some((home, home.volume?))) else { continue };
             volumes.push(VolumeView {
                 id: home.id.clone(),
-                state: if *index < service.wanted() || replica.run.is_some() { "used" } else { "kept" }.to_owned(),
+                state: if *index < service.index_limit() || replica.run.is_some() { "used" } else { "kept" }.to_owned(),
                 role: home.role.to_string(),
                 hostname: home.site.location.hostname().to_owned(),
                 agent: home.site.agent.clone(),

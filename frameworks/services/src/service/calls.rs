@@ -146,7 +146,7 @@ impl Service {
         if service.role_probe.is_some() {
             wanted.extend(all.keys().map(|index| (*index, Purpose::Role)));
         }
-        let ready = all.range(..self.wanted()).filter(|(_, replica)| replica.is_ready()).map(|(index, _)| *index);
+        let ready = all.range(..self.index_limit()).filter(|(_, replica)| replica.is_ready()).map(|(index, _)| *index);
         if self.replicas.needs_confirmations(&self.spec.policy) {
             wanted.extend(ready.clone().map(|index| (index, Purpose::Ping)));
         }

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
 
-use serde::de::{Deserializer, Error as _, Visitor, value::Error};
+use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor, value::Error};
 use serde::{Deserialize, Serialize, forward_to_deserialize_any};
 
 use super::*;
@@ -45,7 +45,7 @@ impl<'de> Deserializer<'de> for VariantsOf<'_> {
     }
 }
 
-fn variants<M: Wire>() -> Vec<&'static str> {
+fn variants<M: DeserializeOwned>() -> Vec<&'static str> {
     let mut names = Vec::new();
     let _ = M::deserialize(VariantsOf(&mut names));
     names
@@ -84,23 +84,31 @@ fn variant_of(message: &impl Debug) -> String {
 }
 
 fn bytes_are_golden<M: Wire + PartialEq + Debug>(messages: &[M]) {
+    variants_are_golden(M::NAME, M::VERSION, messages);
+}
+
+pub(super) fn variants_are_golden<M: Serialize + DeserializeOwned + PartialEq + Debug>(
+    name: &str,
+    version: u16,
+    messages: &[M],
+) {
     let named: Vec<String> = messages.iter().map(variant_of).collect();
-    assert_eq!(named, variants::<M>(), "{}: one sample for each variant, in their order", M::NAME);
+    assert_eq!(named, variants::<M>(), "{}: one sample for each variant, in their order", name);
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        let mut text = format!("# {} version {}\n", M::NAME, M::VERSION);
+        let mut text = format!("# {} version {}\n", name, version);
         for message in messages {
             let _ = write!(text, "{}\n{}", variant_of(message), hex(&codec::encode(message).unwrap()));
         }
-        fs::write(file(M::NAME), text).unwrap();
+        fs::write(file(name), text).unwrap();
     }
-    let golden = golden(M::NAME);
-    assert_eq!(golden.len(), named.len(), "{}: {:?}", M::NAME, golden.keys());
+    let golden = golden(name);
+    assert_eq!(golden.len(), named.len(), "{}: {:?}", name, golden.keys());
     for (message, variant) in messages.iter().zip(named) {
         let kept = &golden[&variant];
         assert!(
             &codec::encode(message).unwrap() == kept,
             "{} {variant} is written otherwise than before; it was\n{}and is\n{}",
-            M::NAME,
+            name,
             hex(kept),
             hex(&codec::encode(message).unwrap())
         );
