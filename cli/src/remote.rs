@@ -219,7 +219,9 @@ impl Remote {
         let (to, request) = self.route(at, request);
         let path = request.path.clone();
         if to != at {
-            return self.checked(to, &path, self.node.fetch(to, request, RELAYED_ANSWER_MAX).await);
+            let response = self.checked(to, &path, self.node.fetch(to, request, RELAYED_ANSWER_MAX).await);
+            // The task chooses the text of its errors.
+            return response.map_err(|failure| Failure::new(crate::table::printable(&failure.why)));
         }
         self.checked(at, &path, self.node.fetch(at, request, ANSWER_MAX).await)
     }

@@ -225,6 +225,12 @@ impl Node {
         self.core.transport()?.peer_role(peer)
     }
 
+    /// Whether a connection to `peer` is established now.
+    #[doc(hidden)]
+    pub fn is_connected(&self, peer: std::net::SocketAddr) -> bool {
+        self.core.transport().is_some_and(|transport| transport.is_linked(peer))
+    }
+
     /// Whether the last attempt to connect to `peer` failed because a certificate was expired or not yet valid. Usually the
     /// two clocks differ. Check this after [`AskError::Refused`](crate::AskError::Refused), before blaming the key.
     pub fn refused_for_dates(&self, peer: std::net::SocketAddr) -> bool {

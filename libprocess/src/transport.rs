@@ -77,6 +77,8 @@ pub(crate) trait Transport: Send + Sync + 'static {
     fn peers(&self) -> Vec<Arc<peer::Peer>>;
     /// The role of a known peer.
     fn peer_role(&self, address: SocketAddr) -> Option<crate::Role>;
+    /// Whether there is an established link to this peer.
+    fn is_linked(&self, address: SocketAddr) -> bool;
     /// The underlying carrier.
     #[cfg(test)]
     fn carrier(&self) -> Arc<dyn carrier::Carrier>;

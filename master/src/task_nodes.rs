@@ -41,6 +41,9 @@ const SWEEP_INTERVAL: Duration = secs(1);
 /// Once its agent has registered with a new leader, a node registers within this time.
 const REGISTRATION_TIME: Duration = POLL_INTERVAL.saturating_mul(3);
 
+/// For this long, a new leader takes an unknown name for one whose nodes have not registered yet.
+const WARM_UP_TIME: Duration = secs(15);
+
 /// Requests that wait for the task list.
 const MAX_UNCHECKED: usize = 10_000;
 const MAX_INSPECTIONS: usize = 1024;
@@ -97,6 +100,7 @@ struct Server {
     next_sweep: Duration,
     /// From this time on, a node that has not registered is taken to have ended.
     complete_from: Duration,
+    started: Duration,
     policy: Arc<Policy>,
     shared: Shared,
     inspections: Slots,
@@ -133,6 +137,7 @@ impl Actor for Server {
             awaits_view: false,
             next_sweep: Duration::ZERO,
             complete_from: ctx.clock().now() + REGISTRATION_TIME,
+            started: ctx.clock().now(),
             policy: Arc::default(),
             shared: Shared::default(),
             inspections: Slots::new("inspections in progress", MAX_INSPECTIONS),
@@ -245,7 +250,7 @@ impl Server {
                 let own = &identity.claims;
                 let may_reach =
                     |other: &Identity| other.claims.group == own.group || own.reaches.contains(&other.claims.group);
-                reply.send(lookup::resolve(&self.directory, &name, may_reach));
+                reply.send(self.resolve(&name, may_reach));
             }
             Request::Token => {
                 // A lone master may have changed its address since it wrote the list.
@@ -367,14 +372,21 @@ impl Server {
         }
     }
 
+    fn resolve(&self, name: &str, may_reach: impl Fn(&Identity) -> bool) -> Result<Response, Refusal> {
+        match lookup::resolve(&self.directory, name, may_reach) {
+            Err(Refusal::Denied(why)) if self.node.clock().now() < self.started + WARM_UP_TIME => {
+                Err(Refusal::Unavailable(why))
+            }
+            resolved => resolved,
+        }
+    }
+
     fn resolve_for(&self, client: &Sender, name: &str) -> Result<Response, Refusal> {
         let principal = Security::of(&self.node).authenticate(client, None).map_err(Refusal::Denied)?;
         let caller = mesos_access::Caller::of_sender(client, principal.as_deref());
         let approver = Approver::on(&self.node).for_caller(&caller);
         // Nodes accept every holder of the cluster key, whatever the ACLs say.
-        lookup::resolve(&self.directory, name, |identity| {
-            caller.holds_key() || rights::check(&approver, &identity.role).is_ok()
-        })
+        self.resolve(name, |identity| caller.holds_key() || rights::check(&approver, &identity.role).is_ok())
     }
 
     fn on_http(&self, request: http::Request, reply: Reply<http::Response>) {

@@ -190,7 +190,8 @@ impl Relay {
     fn relay_inspection(&self, request: http::Request, reply: Reply<http::Response>, node: &Node) {
         // Without peer authentication, a master has the role `Anyone`.
         if !matches!(request.role, Some(Role::Master | Role::Anyone)) {
-            return reply.send(http::Response::error(403, "only masters may use this endpoint; use /master/task-nodes"));
+            let status = if request.role.is_some() { 403 } else { 404 };
+            return reply.send(http::Response::error(status, "only masters may use this endpoint; use /master/task-nodes"));
         }
         let (id, path) = request.rest.trim_start_matches('/').split_once('/').unwrap_or_default();
         let Some(address) = self.nodes.get(id).filter(|node| node.speaker.is_some()).map(|node| node.address) else {

@@ -164,6 +164,15 @@ def outlive_certificates_and_daemons():
     assert int(hosts["a1"].run(failures)) == int(failed_before)
 
 
+def freeze_a_copy():
+    step("a frozen copy is not ready, and returns to the group")
+    hosts["a1"].run("pkill -STOP -x ping")
+    wait_for("the failed check", lambda: "to serve actors" in as_user("ann", "mesos service ps ping --json"))
+    await_group(2)
+    hosts["a1"].run("pkill -CONT -x ping")
+    await_group(3)
+
+
 def follow_the_agents():
     step("a new agent gets a copy, and a drained one leaves the group")
     with client():
@@ -205,5 +214,6 @@ with Network() as network:
     refuse_an_unknown_framework()
     roll_out()
     outlive_certificates_and_daemons()
+    freeze_a_copy()
     follow_the_agents()
     revoke_the_member()

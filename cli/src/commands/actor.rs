@@ -11,6 +11,7 @@ use crate::{
     failure::Failure,
     output,
     remote::{Remote, escaped},
+    table::printable,
 };
 
 /// The name of an actor of the node that was reached, typed alone or as a whole address.
@@ -50,7 +51,7 @@ pub(super) async fn run(cluster: &Remote, command: &ActorCommand, as_json: bool)
         request.query.insert("life".into(), life.into());
     }
     let done = cluster.ask(node, request).await?;
-    if as_json { output::json(&done) } else { output::line(describe(command, &done)) }
+    if as_json { output::json(&done) } else { output::line(printable(&describe(command, &done))) }
 }
 
 fn describe(command: &ActorCommand, done: &Value) -> String {

@@ -15,7 +15,7 @@ use crate::{
     failure::Failure,
     output,
     remote::{Remote, all},
-    table::Table,
+    table::{Table, printable},
 };
 
 pub(super) async fn show(cluster: &Remote, args: &DeadLettersArgs, as_json: bool) -> Result<(), Failure> {
@@ -52,7 +52,7 @@ async fn follow(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
 }
 
 fn describe(node: SocketAddr, line: &str, as_json: bool) -> String {
-    let Ok(mut letter) = serde_json::from_str::<Value>(line) else { return line.to_owned() };
+    let Ok(mut letter) = serde_json::from_str::<Value>(line) else { return printable(line) };
     if as_json {
         letter["node"] = node.to_string().into();
         return letter.to_string();
@@ -60,7 +60,7 @@ fn describe(node: SocketAddr, line: &str, as_json: bool) -> String {
     let of = |field: &str| text(&letter, field);
     match letter["lost"].as_u64() {
         Some(lost) => format!("{node}  ({lost} more were dropped from this feed)"),
-        None => format!("{node}  {} <- {}  {}  {}", of("to"), of("from"), of("why"), of("message")),
+        None => printable(&format!("{node}  {} <- {}  {}  {}", of("to"), of("from"), of("why"), of("message"))),
     }
 }
 

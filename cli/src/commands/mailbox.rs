@@ -36,7 +36,7 @@ fn describe(answer: &Value, colours: bool) -> String {
             begins,
         ]);
     }
-    let mut parts = vec![head];
+    let mut parts = vec![table::printable(&head)];
     parts.extend((!table.is_empty()).then(|| table.text(colours)));
     let times = times(answer);
     parts.extend((!times.is_empty()).then(|| times.text(colours)));

@@ -16,6 +16,7 @@ use crate::{
     failure::Failure,
     output::{self, READER_GONE},
     remote::{Remote, escaped},
+    table::printable,
 };
 
 /// The endpoint with the filter.
@@ -35,7 +36,7 @@ fn path(name: &str, args: &TraceArgs) -> String {
 pub(super) async fn show(cluster: &Remote, args: &TraceArgs, as_json: bool) -> Result<(), Failure> {
     let (node, name) = cluster.locate_actor(&args.actor).await?;
     let stream = cluster.stream(node, Request::get(&path(&name, args))).await?;
-    while_read(print(&stream, |line| if as_json { line } else { describe(&line) })).await
+    while_read(print(&stream, |line| if as_json { line } else { printable(&describe(&line)) })).await
 }
 
 /// Prints the lines of a stream as they come, each as `shown` says.

@@ -35,7 +35,7 @@ impl Remote {
         if nodes.is_empty() {
             return Err(Failure::new(printable(&format!(
                 "no actor node in your roles is named {name}; `mesos tree` lists the nodes, and a service has them only with \
-                 `actors: true`"
+                 `actors: true`, once its program has called mesos_task::main"
             ))));
         }
         Ok(nodes)

@@ -162,6 +162,9 @@ impl KeyFlags {
                 ErrorKind::PermissionDenied if role == Role::Operator && !self.options().has_identity => {
                     format!("{error}; with a user's password, run `mesos login ADDRESS` instead")
                 }
+                ErrorKind::PermissionDenied if role == Role::Framework && !self.options().has_identity => {
+                    format!("{error}; to run it as a user, run `mesos login ADDRESS` and set --credential")
+                }
                 _ => error.to_string(),
             }),
         }

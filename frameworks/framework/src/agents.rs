@@ -37,6 +37,7 @@ pub(crate) struct AgentList {
     /// The groups whose timers are run after a change.
     watchers: BTreeSet<String>,
     is_reading: bool,
+    requested_at: Duration,
     read_at: Duration,
 }
 
@@ -63,18 +64,19 @@ impl AgentList {
         let is_due = !self.watchers.is_empty() && !self.is_reading && now.abs_diff(self.read_at) >= READ_INTERVAL;
         if is_due {
             self.is_reading = true;
+            self.requested_at = now;
         }
         is_due
     }
 }
 
 impl Step {
-    /// A failed read keeps the previous list.
-    pub(crate) fn on_agents(&mut self, result: Result<Vec<capacity::Agent>, Exit>, uses_gpus: bool) {
+    /// A failed read keeps the previous list. Returns the agents whose drain or maintenance is over.
+    pub(crate) fn on_agents(&mut self, result: Result<Vec<capacity::Agent>, Exit>, uses_gpus: bool) -> Vec<AgentId> {
         self.agents.is_reading = false;
         self.agents.read_at = self.now;
         self.agents.failure = result.as_ref().err().map(|cause| format!("cannot list the agents: {cause}"));
-        let Ok(listed) = result else { return };
+        let Ok(listed) = result else { return Vec::new() };
 
         let mut connected = BTreeMap::new();
         for agent in listed.into_iter().filter(|agent| agent.is_connected) {
@@ -86,13 +88,16 @@ impl Step {
             };
             connected.insert(agent.id, described);
         }
-        if self.agents.connected.as_ref() == Some(&connected) {
-            return;
+        let takes_tasks = |agent: &AgentId| connected.get(agent).is_some_and(|agent| agent.takes_tasks);
+        let returned = self.maintenance.note_listed(self.agents.requested_at, takes_tasks);
+        if returned.is_empty() && self.agents.connected.as_ref() == Some(&connected) {
+            return returned;
         }
         self.agents.connected = Some(connected);
         self.agents.generation += 1;
         for group in &self.agents.watchers {
             self.timers.set(group.clone(), self.now);
         }
+        returned
     }
 }

@@ -193,7 +193,9 @@ impl<F: Framework> Instance<F> {
     }
 
     pub(crate) fn on_agents(&mut self, result: Result<Vec<capacity::Agent>, Exit>) {
-        self.step.on_agents(result, F::DESCRIPTOR.uses_gpus);
+        for agent in self.step.on_agents(result, F::DESCRIPTOR.uses_gpus) {
+            self.on_maintenance(&agent);
+        }
         self.advance_to(self.step.now);
     }
 

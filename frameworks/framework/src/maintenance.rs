@@ -90,6 +90,12 @@ impl Maintenance {
         self.agents.extract_if(.., |_, (_, renewed)| now >= *renewed + FORGET_AFTER).map(|(agent, _)| agent).collect()
     }
 
+    /// Forgets and returns the agents that take tasks again, according to a list that was requested at `listed_at`.
+    pub(crate) fn note_listed(&mut self, listed_at: Duration, takes_tasks: impl Fn(&AgentId) -> bool) -> Vec<AgentId> {
+        let ended = self.agents.extract_if(.., |agent, (_, renewed)| *renewed < listed_at && takes_tasks(agent));
+        ended.map(|(agent, _)| agent).collect()
+    }
+
     /// Forgets and returns the agents that are offered for use again. Call it before placing tasks there.
     pub fn note_available(&mut self, offers: &[Offer], now: Duration) -> Vec<AgentId> {
         let mut ended = Vec::new();

@@ -25,6 +25,9 @@ const DEFAULT_LOG_FILTER: &str = "info,libprocess=warn,actix_server=warn";
 /// After leaving, a node keeps serving for this long, until its clients and peers have noticed.
 const LINGER: Duration = CACHE_TIME.saturating_mul(3);
 
+/// Shows the readiness check that the process is not frozen.
+const TOUCH_INTERVAL: Duration = secs(4);
+
 /// Outside a task, and after a supervisor has given up.
 const DEFAULT_DRAIN_TIME: Duration = secs(5);
 
@@ -124,8 +127,23 @@ async fn mark_ready(node: &Node) -> Result<(), Exit> {
     // confirms that, no update proceeds either.
     let _ = link.confirmed(JOIN_TIMEOUT).await;
     let file = Path::new(&env::var_os("MESOS_SANDBOX").unwrap_or_default()).join(READY_FILE);
-    let created = blocking::run(move || std::fs::write(file, "")).await;
-    created.map_err(|error| Exit::failed(format!("cannot create {READY_FILE} in the sandbox: {error}")))
+    touch(file.clone())
+        .await
+        .map_err(|error| Exit::failed(format!("cannot create {READY_FILE} in the sandbox: {error}")))?;
+    let running = node.clone();
+    node.run_beside(async move {
+        loop {
+            running.sleep(TOUCH_INTERVAL).await;
+            if let Err(error) = touch(file.clone()).await {
+                tracing::warn!(%error, "cannot update {READY_FILE}, so this copy will count as not ready");
+            }
+        }
+    });
+    Ok(())
+}
+
+async fn touch(file: PathBuf) -> std::io::Result<()> {
+    blocking::run(move || std::fs::write(file, "")).await
 }
 
 pub(crate) async fn stop(node: &Node, drain_time: Duration) {

@@ -425,6 +425,11 @@ impl Transport for Network {
         Some(peer.role())
     }
 
+    fn is_linked(&self, address: SocketAddr) -> bool {
+        let peer = self.peers.lock().get(&address).cloned();
+        peer.is_some_and(|peer| peer.is_linked())
+    }
+
     #[cfg(test)]
     fn carrier(&self) -> Arc<dyn Carrier> {
         self.carrier.clone()

@@ -30,17 +30,23 @@ pub(super) fn resolve(
 ) -> Result<task_nodes::Response, Refusal> {
     let mut found = directory.named(name);
     found.retain(|(_, entry)| may_reach(&entry.identity));
+    // A group of mere clients must not make the name of a serving group ambiguous.
+    if found.iter().any(|(_, entry)| entry.member.stage == Stage::Ready) {
+        found.retain(|(_, entry)| entry.member.stage == Stage::Ready);
+    }
     let Some((_, first)) = found.first() else {
         return Err(Refusal::Denied(format!(
-            "no actor node that this caller may reach is named {name:.100}; `mesos tree` lists the nodes, and a service \
-             reaches another stack only through depends_on"
+            "no actor node that this caller may reach is named {name:.100}; `mesos tree` lists the nodes, and a task \
+             reaches another group only through depends_on or mesos.group.reaches, within its role and its framework's principal"
         )));
     };
     let group = first.identity.claims.group.clone();
     if found.iter().any(|(_, entry)| entry.identity.claims.group != group) {
         let roles = BTreeSet::from_iter(found.iter().map(|(_, entry)| entry.identity.role.as_str()));
         let fix = match roles.len() {
-            1 => "rename one of them".to_owned(),
+            1 => {
+                format!("their frameworks have different principals, so name a service, as in {name}.SERVICE, or rename one")
+            }
             _ => format!("put a role in front, as in {}:{name}", first.identity.role),
         };
         return Err(Refusal::Denied(format!("several groups have nodes named {name}; {fix}")));

@@ -25,7 +25,7 @@ pub const ACTOR: &str = "task-nodes";
 /// The variable with the credential that authenticates a container's nodes to their agent.
 pub const CREDENTIAL_VARIABLE: &str = "MESOS_NODE_CREDENTIAL";
 
-/// A node creates this file in its sandbox once it is [`Stage::Ready`].
+/// A node creates this file in its sandbox once it is [`Stage::Ready`], and then keeps its modification time current.
 pub const READY_FILE: &str = ".actors-ready";
 
 /// The leader's route: the list of nodes, and `/<id>/<path>` for an endpoint of one node.

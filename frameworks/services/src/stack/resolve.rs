@@ -38,7 +38,17 @@ impl Resolver<'_> {
     }
 }
 
+/// Succeeds if an actor node has touched its file in the last 20 seconds.
+fn node_check() -> String {
+    format!("test -e {READY_FILE} && test $(($(date +%s) - $(date -r {READY_FILE} +%s))) -lt 20")
+}
+
 impl Service {
+    /// Whether the program's actor node decides its readiness.
+    pub(crate) fn has_node_check(&self) -> bool {
+        self.ready.as_ref().and_then(|check| check.command.as_ref()).is_some_and(|command| command.0 == node_check())
+    }
+
     /// Also turns each dependency into an alias and `STACK.SERVICE`. An error starts with the member's name.
     pub(crate) fn resolve(&mut self, stack: &str, context: &Value) -> Result<(), String> {
         let resolver = Resolver(context);
@@ -68,8 +78,7 @@ impl Service {
         }
 
         if self.actors && self.ready.is_none() {
-            let command = Some(super::Text(format!("test -e {READY_FILE}")));
-            self.ready = Some(super::Check { command, ..Default::default() });
+            self.ready = Some(super::Check { command: Some(super::Text(node_check())), ..Default::default() });
         }
 
         let placement = &mut self.placement;

@@ -123,7 +123,12 @@ impl<M: Wire + Debug> Named<M> {
                     Ok(pid) => return Ok(pid),
                     Err(cause) => {
                         self.avoid(node);
-                        self.not_delivered(format_args!("{cause} (at {node})"))
+                        self.not_delivered(match cause {
+                            AskError::TimedOut => {
+                                format!("{node} does not answer; check the route and firewall for UDP and TCP")
+                            }
+                            cause => format!("{cause} (at {node})"),
+                        })
                     }
                 },
                 None => self.not_delivered("no copy is ready"),
@@ -146,7 +151,7 @@ impl<M: Wire + Debug> Named<M> {
     async fn connect(&self, to: SocketAddr, timeout: Duration) -> Result<Pid<M>, AskError> {
         let node = &self.client.node;
         let address = Address::new(self.actor.clone(), to);
-        if node.peer_role(to).is_none() {
+        if !node.is_connected(to) {
             match until(node.sleep(timeout), node.connect::<M>(address.to_string())).await {
                 Some(Ok(_)) => {}
                 Some(Err(ConnectError::Failed { cause, .. })) => return Err(cause),

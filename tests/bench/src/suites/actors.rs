@@ -94,6 +94,8 @@ impl Site {
         let site = Site { client: Client::through_masters(&node, cluster.list())?, _daemons: daemons, cluster };
         wait_for("the agents", || (site.cluster.master_metric("master/slaves_active")? == COPIES as f64).then_some(()))?;
         wait_for("the scheduler", || site.mesos("service list", &[]).ok())?;
+        // A new leader makes clients wait for unknown names, and they would poll too slowly for a measurement.
+        sleep(secs(15));
         Ok(site)
     }
 

@@ -108,6 +108,33 @@ fn group_and_client_outlive_master_and_agent() {
 }
 
 #[test]
+fn new_client_waits_for_the_nodes_to_register_with_a_new_leader() {
+    simulate(seeds(20).quick(2), async |sim| {
+        let (mut scene, ..) = pair(&sim).await;
+        scene.cluster.kill_master();
+        scene.cluster.restart_master().await;
+        let echo = scene.client().await.actor::<Who>("two/echo").await.unwrap();
+        assert_eq!(echo.ask(Who, secs(5)).await.unwrap(), "two");
+    });
+}
+
+#[test]
+fn requests_avoid_a_killed_copy_that_is_still_listed() {
+    simulate(seeds(20).quick(2), async |sim| {
+        let (scene, one, _two) = pair(&sim).await;
+        let client = scene.client().await;
+        let (any, first) = (client.actor("shop/echo").await.unwrap(), client.actor("one/echo").await.unwrap());
+        first.ask(Who, secs(5)).await.unwrap();
+        sim.kill(&one);
+        sim.clock().advance(secs(2)).await;
+        for _ in 0..4 {
+            assert_eq!(any.ask(Who, secs(5)).await.unwrap(), "two");
+        }
+        assert!(matches!(first.ask(Who, secs(1)).await, Err(mesos_task::Error::NotDelivered(_))));
+    });
+}
+
+#[test]
 fn stopping_copy_fails_no_request() {
     simulate(seeds(20).quick(2), async |sim| {
         let (scene, one, _two) = pair(&sim).await;

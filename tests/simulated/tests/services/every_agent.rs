@@ -30,6 +30,8 @@ fn instances_follow_new_drained_and_lost_agents() {
             rig.has_instances(2).await;
             assert_eq!(rig.column("index").await, [1, 2]);
             rig.operate("REACTIVATE_AGENT", drained).await;
+            rig.pass(secs(15)).await;
+            assert_eq!(rig.tasks_per_agent(), [1, 1, 1]);
             rig.has_instances(3).await;
 
             rig.cluster.reboot_agent(2);
