@@ -33,7 +33,7 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
         figures.push(Figure::new("member_out", ours, "s").beside("gossip alone", gossip).goal(Goal::WithinPeer(0.25)));
     }
     if "identity_cost".starts_with(only) {
-        let command = format!("'{}' --round start_node", env::current_exe()?.display());
+        let command = format!("'{}' actors --round start_node", env::current_exe()?.display());
         let with = || site.launch_rate(tasks, &["--group=rate", &format!("exec {command}")]);
         let without = || site.launch_rate(tasks, &[&format!("unset MESOS_SANDBOX; exec {command}")]);
         let (with, without) = in_turns(rounds, with, without)?;
@@ -92,7 +92,7 @@ impl Site {
         let key = ClusterKey::load(cluster.path("key"))?;
         let node = wait(Node::builder().bind("127.0.0.1:0").role(Role::Operator).key(key).start())?;
         let site = Site { client: Client::through_masters(&node, cluster.list())?, _daemons: daemons, cluster };
-        wait_for("the agents", || (site.cluster.master_metric("master/slaves_active")? == COPIES as f64).then_some(()))?;
+        wait_for("the agents", || (site.cluster.master_metric("slaves_active")? == COPIES as f64).then_some(()))?;
         wait_for("the scheduler", || site.mesos("service list", &[]).ok())?;
         // A new leader makes clients wait for unknown names, and they would poll too slowly for a measurement.
         sleep(secs(15));
@@ -112,7 +112,7 @@ impl Site {
         };
         let pids = self.cluster.path("pid-");
         let command =
-            format!("echo $$ >'{}'$SERVICE_INDEX; exec '{}' --round ping_in_task", pids.display(), program.display());
+            format!("echo $$ >'{}'$SERVICE_INDEX; exec '{}' actors --round ping_in_task", pids.display(), program.display());
         let node = json!({ "upload": upload, "command": command, "actors": true, "instances": "every_agent" });
         Ok(fs::write(self.cluster.path("ping.yaml"), json!({ "name": "ping", "services": { "node": node } }).to_string())?)
     }
@@ -162,7 +162,7 @@ impl Site {
         let nodes = Vec::from_iter((0..COPIES).map(|_| SocketAddr::from(([127, 0, 0, 1], ports::free()))));
         let start = |address: &SocketAddr| {
             let mut command = Command::new(env::current_exe()?);
-            command.args(["--round", "ping_with_gossip", &address.to_string(), &nodes[0].to_string()]);
+            command.args(["actors", "--round", "ping_with_gossip", &address.to_string(), &nodes[0].to_string()]);
             Process::spawn(command.env("MESOS_CLUSTER_KEY", self.cluster.path("key")))
         };
         let copies = nodes.iter().map(start).collect::<Outcome<Vec<_>>>()?;
