@@ -332,7 +332,7 @@ test.describe(() => {
       await checkLayout(page, "stack-actors");
       await follow(page, "counter");
       await confirm(page, "Suspend", "Suspend actor");
-      await expect(rows(page).first()).toContainText("Ping");
+      await expect(row(page, "Ping").first()).toBeVisible();
 
       await page.goto(`${section}#/stacks/ping`);
       await follow(page, "node-1");

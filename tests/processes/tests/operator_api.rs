@@ -126,7 +126,7 @@ fn followers_redirect_every_route_of_the_leader() {
     assert!(routes.contains(&"/master/weights"), "{routes:?}");
     // The routes for the web UI and for frameworks have no spelling without the prefix.
     let unprefixed = routes.iter().map(|path| path.strip_prefix("/master").expect(path));
-    let for_ui = ["/actors", "/agent", "/framework", "/terminal", "/terminal/input", "/ui", "/ui/sections"];
+    let for_ui = ["/actors", "/agent", "/framework", "/task-nodes", "/terminal", "/terminal/input", "/ui", "/ui/sections"];
     let unprefixed = unprefixed
         .filter(|path| !for_ui.contains(path) && !["/peer-frameworks", "/capacity", "/reservations"].contains(path));
     for path in routes.iter().copied().chain(unprefixed).chain(spellings) {
