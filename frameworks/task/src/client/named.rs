@@ -115,6 +115,7 @@ impl<M: Wire + Debug> Named<M> {
     pub async fn pid(&self, timeout: Duration) -> Result<Pid<M>, Error> {
         let deadline = self.client.now().saturating_add(timeout);
         let time_left = || deadline.saturating_sub(self.client.now());
+        let mut earlier = None;
         loop {
             self.refresh(REFRESH_TIMEOUT.min(time_left() / 2)).await;
             let next = self.cache.lock().next(self.client.now());
@@ -134,8 +135,10 @@ impl<M: Wire + Debug> Named<M> {
                 None => self.not_delivered("no copy is ready"),
             };
             if time_left() <= RETRY_DELAY {
-                return Err(error);
+                // The deadline may have cut the last attempt short, and then its error says nothing about the cause.
+                return Err(earlier.unwrap_or(error));
             }
+            earlier = Some(error);
             self.client.node.sleep(RETRY_DELAY).await;
         }
     }
