@@ -86,7 +86,7 @@ impl Wire for ToMaster {
 
 /// The executor in whose container a node runs. A command executor has its task's id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[allow(missing_docs)]
+#[allow(missing_docs, reason = "the types of the fields say what they are")]
 pub struct Origin {
     pub agent_id: AgentId,
     pub framework_id: FrameworkId,
