@@ -11,7 +11,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use libprocess::prelude::*;
 use mesos_protocol::{
     ids::{ContainerId, TaskId, UpdateUuid},
-    messages::agent_executor::{ToAgent, ToExecutor},
+    messages::{
+        agent_executor::{ToAgent, ToExecutor},
+        task_nodes::CREDENTIAL_VARIABLE,
+    },
     status::{Source, TaskState, TaskStatus},
     task::TaskInfo,
 };
@@ -23,7 +26,7 @@ use crate::{
     entry::Identity,
     lifecycle::{self, Lifecycle},
     runner::Runners,
-    session::variable,
+    session::{name_nodes, variable},
 };
 
 const CONTAINER_IP: &str = "MESOS_CONTAINER_IP";
@@ -102,7 +105,7 @@ impl Actor for DefaultExecutor {
     async fn start((driver, mut environment, runners): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let identity = Identity::of(&environment).map_err(Exit::failed)?;
         let ip = variable(&environment, CONTAINER_IP).map_or_else(|| identity.agent.ip().to_string(), str::to_owned);
-        environment.retain(|(name, _)| name == "PATH");
+        environment.retain(|(name, _)| name == "PATH" || name == CREDENTIAL_VARIABLE);
         let port = ctx.port_for(&[], Message::Task);
         Ok(DefaultExecutor {
             driver,
@@ -192,6 +195,7 @@ impl DefaultExecutor {
         let container_id = self.identity.container_id.child(&name).map_err(Exit::failed)?;
         let sandbox = self.identity.sandbox.join("tasks").join(task_id.as_str());
         let mut environment = self.environment.clone();
+        name_nodes(&mut environment, &task.info.name);
         environment.push((CONTAINER_IP.into(), self.ip.clone()));
         environment.push(("MESOS_SANDBOX".into(), sandbox.to_string_lossy().into_owned()));
         if let Some(runs) = &mut task.runs {

@@ -8,7 +8,10 @@ use std::{
 use libprocess::{Outbox, Room, prelude::*};
 use mesos_protocol::{
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
-    messages::agent_executor::ToAgent,
+    messages::{
+        agent_executor::ToAgent,
+        task_nodes::{CREDENTIAL_VARIABLE, NAME_VARIABLE, node_name},
+    },
     status::{Reason, Source, TaskStatus},
     units::parse_duration,
 };
@@ -24,6 +27,13 @@ pub(crate) const ABANDONED: &str = "the agent did not return within --recovery_t
 
 pub(crate) fn variable<'a>(environment: &'a [(String, String)], name: &str) -> Option<&'a str> {
     environment.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+}
+
+/// Names the actor nodes of one of an executor's commands, if the executor is in a group.
+pub(crate) fn name_nodes(environment: &mut Vec<(String, String)>, name: &str) {
+    if variable(environment, CREDENTIAL_VARIABLE).is_some() {
+        environment.push((NAME_VARIABLE.to_owned(), node_name(name)));
+    }
 }
 
 /// Part of the state of the actor `A`.

@@ -17,8 +17,8 @@ use libprocess::{
 };
 use mesos_access::{Approver, policy::Policy, security::Security, shares::Slots};
 use mesos_protocol::messages::task_nodes::{
-    ACTOR, Caller, MASTER_ROUTE, MAX_NODES_PER_TASK, Member, POLL_INTERVAL, Refusal, Request, Response, Settings, Sync,
-    ToMaster, Version,
+    ACTOR, Caller, MASTER_ROUTE, MAX_NODES_PER_EXECUTOR, Member, POLL_INTERVAL, Refusal, Request, Response, Settings, Sync,
+    ToMaster, Version, check_node_name,
 };
 
 pub(crate) use self::identity::check_labels;
@@ -231,7 +231,7 @@ impl Server {
             self.sweep(&view, now);
         }
         for relayed in requests {
-            self.serve(Identity::of(&relayed.caller.origin, &view), relayed);
+            self.serve(Identity::of(&relayed.caller.origin, &view, None), relayed);
         }
     }
 
@@ -265,9 +265,15 @@ impl Server {
     }
 
     fn on_sync(&mut self, id: String, caller: Caller, identity: Identity, sync: &Sync, reply: Responder) {
+        if let Some(Err(why)) = sync.name.as_deref().map(check_node_name) {
+            return reply.send(Err(Refusal::Denied(why)));
+        }
         match self.directory.nodes.get(&id) {
             Some(entry) if entry.sequence > sync.sequence => return,
-            None if self.directory.of_origin(&caller.origin).count() >= MAX_NODES_PER_TASK => {
+            Some(entry) if entry.own_name != sync.name => {
+                return reply.send(Err(Refusal::Denied("a node cannot change its name".to_owned())));
+            }
+            None if self.directory.of_origin(&caller.origin).count() >= MAX_NODES_PER_EXECUTOR => {
                 return reply.send(Err(Refusal::too_many_nodes()));
             }
             _ => {}
@@ -282,7 +288,8 @@ impl Server {
         }
         let group = identity.claims.group.clone();
         let member = Member { gossip: sync.gossip, stage: sync.stage };
-        self.insert(&id, Entry { origin, identity, address, member, sequence: sync.sequence });
+        let identity = identity.named(sync.name.as_deref());
+        self.insert(&id, Entry { origin, identity, own_name: sync.name.clone(), address, member, sequence: sync.sequence });
         let Some(mut roster) = self.directory.roster(&id, sync.known, self.node.clock().since_epoch()) else { return };
         if sync.wants_certificate || sync.known != Some(roster.version) {
             roster.certificate = certificate;
@@ -322,10 +329,11 @@ impl Server {
     fn sweep(&mut self, view: &View, now: Duration) {
         let mut changed = Vec::new();
         for (id, entry) in &self.directory.nodes {
-            let identity = Identity::of(&entry.origin, view).filter(|new| new.claims.group == entry.identity.claims.group);
+            let identity = Identity::of(&entry.origin, view, Some(&entry.identity.role))
+                .filter(|new| new.claims.group == entry.identity.claims.group)
+                .map(|new| new.named(entry.own_name.as_deref()));
             if identity.as_ref() != Some(&entry.identity) {
-                changed
-                    .push((id.clone(), identity.map(|identity| Entry { identity, origin: entry.origin.clone(), ..*entry })));
+                changed.push((id.clone(), identity.map(|identity| Entry { identity, ..entry.clone() })));
             }
         }
         for (id, entry) in changed {

@@ -2,6 +2,8 @@
 //!
 //! There is one enum for each type that carries them. Their keys are sent and stored, so they never change.
 
+pub mod group;
+
 /// The prefix of all labels here. Stack files cannot set labels that have it.
 pub const PREFIX: &str = "mesos.";
 
@@ -60,7 +62,8 @@ pub enum TaskLabel {
     ///
     /// Set by any framework.
     Lifecycle,
-    /// `GROUP` or `GROUP.SERVICE`: the actor nodes of this command task get an identity in that group.
+    /// `GROUP` or `GROUP.SERVICE`: the actor nodes of this task get an identity in that group. A task that is not a
+    /// command task needs this label and the next two on [its executor](group).
     ///
     /// Set by any framework. Groups of different roles or principals are distinct.
     Group,

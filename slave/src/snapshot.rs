@@ -8,12 +8,8 @@ use std::{
 use libprocess::Reply;
 use mesos_containerizer::SandboxPath;
 use mesos_protocol::{
-    container::ContainerStatus,
-    executor::ExecutorInfo,
-    messages::operations::Record,
-    messages::task_nodes::{Origin, Refusal},
-    prelude::*,
-    task::Task,
+    container::ContainerStatus, executor::ExecutorInfo, messages::operations::Record, messages::task_nodes::Refusal,
+    prelude::*, task::Task,
 };
 
 use crate::{
@@ -38,7 +34,7 @@ pub(crate) enum Query {
     /// The containers of the executors that have not terminated.
     Containers(Reply<Vec<ExecutorContainer>>),
     /// The executor in a container that has not terminated, and the leading master.
-    Origin(ContainerId, Reply<Result<(Origin, std::net::SocketAddr), Refusal>>),
+    Origin(ContainerId, Reply<Result<crate::task_nodes::Location, Refusal>>),
     /// Total and used resources.
     Resources(Reply<(Resources, Resources)>),
 }

@@ -13,14 +13,14 @@ use libprocess::{
 use mesos_protocol::{
     ids::ContainerId,
     messages::task_nodes::{
-        ACTOR, AGENT_ROUTE, Caller, MAX_NAME_BYTES, MAX_NODES_PER_TASK, Origin, POLL_INTERVAL, Refusal, Request, ToAgent,
-        ToMaster,
+        ACTOR, AGENT_ROUTE, Caller, MAX_NAME_BYTES, MAX_NODES_PER_TASK, Origin, POLL_INTERVAL, Refusal, Request, Sync,
+        ToAgent, ToMaster, check_node_name,
     },
 };
 
 use crate::{agent, credential, snapshot::Query};
 
-/// Requests of one container that may be in progress.
+/// Requests of one container that may be in progress, besides one for each of its nodes.
 const MAX_REQUESTS: usize = 4 * MAX_NODES_PER_TASK;
 
 /// How long a node that was lost may take to return, while its container lives.
@@ -30,12 +30,21 @@ const RETURN_TIMEOUT: Duration = secs(5);
 pub(crate) enum Message {
     Request(Sender, ToAgent),
     /// The agent has looked up the container of a request.
-    Located(Pid, ToAgent, Result<(Origin, SocketAddr), Refusal>),
+    Located(Pid, ToAgent, Result<Location, Refusal>),
     Finished(ContainerId),
     ContainerEnded(ContainerId),
     /// The node with this id has not returned.
     NotReturned(String),
     Inspect(http::Request, Reply<http::Response>),
+}
+
+/// What the agent knows about the container of a request.
+#[derive(Debug)]
+pub(crate) struct Location {
+    pub(crate) origin: Origin,
+    pub(crate) leader: SocketAddr,
+    /// The number of its tasks.
+    pub(crate) tasks: usize,
 }
 
 struct TaskNode {
@@ -110,9 +119,13 @@ impl Relay {
         if matches!(&call.request, Request::Lookup(name) if name.len() > MAX_NAME_BYTES) {
             return Err(Refusal::Denied(format!("a name has at most {MAX_NAME_BYTES} bytes")));
         }
+        if let Request::Sync(Sync { name: Some(name), .. }) = &call.request {
+            check_node_name(name).map_err(Refusal::Denied)?;
+        }
         let requests = self.requests.entry(call.container_id.clone()).or_default();
-        if *requests >= MAX_REQUESTS {
-            return Err(Refusal::Unavailable(format!("this task has {MAX_REQUESTS} requests in progress; retry later")));
+        let nodes = self.nodes.values().filter(|node| node.container_id == call.container_id);
+        if *requests >= MAX_REQUESTS + nodes.count() {
+            return Err(Refusal::Unavailable(format!("this task has {requests} requests in progress; retry later")));
         }
         *requests += 1;
         Ok(speaker)
@@ -137,12 +150,12 @@ impl Relay {
         &mut self,
         speaker: Pid,
         ToAgent { container_id, key, request, reply }: ToAgent,
-        located: Result<(Origin, SocketAddr), Refusal>,
+        located: Result<Location, Refusal>,
         ctx: &mut Context<Self>,
     ) {
-        let located = located.and_then(|(origin, leader)| {
+        let located = located.and_then(|Location { origin, leader, tasks }| {
             let id = node_id(&origin.to_string(), &key);
-            self.check_capacity(&id, &container_id)?;
+            self.check_capacity(&id, &container_id, tasks)?;
             Ok((id, origin, leader))
         });
         let (id, origin, leader) = match located {
@@ -169,9 +182,9 @@ impl Relay {
         ctx.pipe(relayed, |()| Message::Finished(container_id));
     }
 
-    fn check_capacity(&self, id: &str, container_id: &ContainerId) -> Result<(), Refusal> {
+    fn check_capacity(&self, id: &str, container_id: &ContainerId, tasks: usize) -> Result<(), Refusal> {
         let in_container = self.nodes.values().filter(|node| node.container_id == *container_id);
-        if self.nodes.contains_key(id) || in_container.count() < MAX_NODES_PER_TASK {
+        if self.nodes.contains_key(id) || in_container.count() < MAX_NODES_PER_TASK * tasks.max(1) {
             return Ok(());
         }
         Err(Refusal::too_many_nodes())

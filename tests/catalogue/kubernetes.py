@@ -1,8 +1,9 @@
 """The package kubernetes runs what kubectl applies as task groups, through restarts, scaling and the loss of an agent."""
 
 import json
+from pathlib import Path
 
-from cluster import Failed, get_json, run, step, wait_for
+from cluster import PROGRAM, Failed, get_json, run, step, wait_for
 from kubernetes_cluster import IMAGE, KubernetesCluster
 from separate_hosts import SeparateHosts
 
@@ -237,6 +238,21 @@ def restarts():
     assert before < web_tasks()
 
 
+def actors():
+    step("the containers of a pod are actor nodes in one group")
+    cluster.add_image("ping:1", Path(PROGRAM).parent / "examples/ping")
+    nodes = [container("exec /opt/ping", name, image="ping:1") for name in ("a", "b")]
+    for name, group in (("actors", "shop"), ("misnamed", "two words")):
+        definition = pod(name, *nodes)
+        definition["metadata"]["annotations"] = {"mesos.group": group}
+        cluster.apply(definition)
+    expect_event("misnamed", "not the name of a group")
+    address = in_phase("actors", "Running")["podIP"]
+    until("a peer's reply", lambda: f'"{address}:' in cluster.mesos("state", "shop.a.actors/counter"))
+    assert "counter@" in cluster.mesos("mailbox", "shop.b.actors.default/counter")
+    cluster.kubectl("delete", "pod", "actors", "misnamed")
+
+
 def lost_agent():
     agent = cluster.agent_of("kubernetes.etcd-0")
     cluster.apply(pod("pinned", container("sleep 1000"), nodeName=agent.ip))
@@ -264,5 +280,5 @@ def scaling():
 
 with KubernetesOnHosts() as cluster:
     cluster.install_kubernetes(namespaces={"default": "*:root", "shop": "eng:nobody=65534"})
-    for part in (deployments, jobs_and_logs, containers, rights, authentication, restarts, lost_agent, scaling):
+    for part in (deployments, jobs_and_logs, containers, actors, rights, authentication, restarts, lost_agent, scaling):
         part()

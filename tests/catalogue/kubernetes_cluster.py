@@ -29,13 +29,13 @@ def archive(files, links=()):
     return data.getvalue()
 
 
-def busybox_image():
+def busybox_image(tag=IMAGE, files=None):
     """As `docker save` writes it."""
     links = [f"bin/{name}" for name in run("/bin/busybox", "--list").split() if name != "busybox"]
-    layer = archive({"bin/busybox": Path("/bin/busybox").read_bytes()}, links)
+    layer = archive({"bin/busybox": Path("/bin/busybox").read_bytes()} | (files or {}), links)
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
     config = {"os": "linux", "config": {"Cmd": ["sh"], "Env": ["PATH=/bin"]}, "rootfs": rootfs}
-    manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]
+    manifest = [{"Config": "config.json", "RepoTags": [tag], "Layers": ["layer.tar"]}]
     texts = {"config.json": config, "manifest.json": manifest}
     return archive({"layer.tar": layer} | {name: json.dumps(value).encode() for name, value in texts.items()})
 
@@ -66,6 +66,12 @@ class KubernetesCluster(Cluster):
                 for path, _, _ in os.walk(root, topdown=False):
                     with contextlib.suppress(OSError):
                         os.rmdir(path)
+
+    def add_image(self, tag, program):
+        """BusyBox, with the program in /opt and its libraries."""
+        files = {path[1:]: Path(path).read_bytes() for path in run("ldd", program).split() if path.startswith("/")}
+        files[f"opt/{program.name}"] = program.read_bytes()
+        (self.directory / f"images/{tag}.tar").write_bytes(busybox_image(tag, files))
 
     def install_kubernetes(self, **options):
         program = self.directory / "program"

@@ -31,6 +31,7 @@ use crate::{
     entry::Identity,
     kill_policy::SHUTDOWN_RESERVE,
     runner::TaskCommand,
+    session::name_nodes,
 };
 
 /// The executor exits if a connected agent sends no task within this time.
@@ -82,6 +83,7 @@ pub(super) enum Phase {
 
 pub(super) struct Task {
     pub(super) id: TaskId,
+    instance: u32,
     pub(super) driver: Driver,
     pub(super) host: Arc<dyn Host>,
     pub(super) description: Description,
@@ -226,6 +228,7 @@ impl ThermosExecutor {
         };
         Ok(Task {
             id: info.task_id.clone(),
+            instance: assignment.instance,
             driver: self.driver.clone(),
             host: self.host.clone(),
             template,
@@ -287,7 +290,8 @@ impl Task {
                 directory: has_files.then(|| format!(".logs/{}/{number}", process.name)),
                 console: matches!(destination, Destination::Console | Destination::Both),
             };
-            let command = TaskCommand { command: CommandInfo::shell(&process.cmdline), ..self.template.clone() };
+            let mut command = TaskCommand { command: CommandInfo::shell(&process.cmdline), ..self.template.clone() };
+            name_nodes(&mut command.environment, &format!("{}.{}", self.instance, process.name));
             let args = run::Args { executor: ctx.me(), position, host: self.host.clone(), command, logs };
             self.host.log(&format!("starting process {}, run {number}", process.name));
             ctx.spawn::<Run>(format!("process({}.{number})", process.name), args).await?;

@@ -6,6 +6,7 @@ use mesos_executors::thermos::{self, Assignment};
 use mesos_framework::{container, prelude::*};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, DockerNetwork, Visibility},
+    labels::group,
     resources::Name,
     task::Uri,
     values::Labels,
@@ -141,6 +142,9 @@ pub(crate) fn task(
     for metadata in &config.metadata {
         draft = draft.label(format!("{METADATA_PREFIX}{}", metadata.key), &metadata.value);
     }
+    let metadata = config.metadata.iter().fold(Labels::none(), |labels, one| labels.with(&one.key, &one.value));
+    group::check(&metadata).map_err(|why| format!("the task's metadata: {why}"))?;
+    draft = draft.group_labels(&group::select(&metadata));
     let id = TaskId::new(id).map_err(|error| error.to_string())?;
     Ok(draft.id(id).name(config.job.to_string()).discovery(discovery(config, ports)))
 }

@@ -55,6 +55,10 @@ pub struct JobSpec {
     pub array: Option<Indexes>,
     /// This many tasks, which start together. With lines, there is one line for each member.
     pub gang: Option<u32>,
+    /// `GROUP` or `GROUP.SERVICE`: the tasks' actor nodes get an identity in that group.
+    // Release 0.3.0 refuses the member, so only the jobs that use it have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
     /// What is uploaded after the submission. The job waits for it.
     pub input: Input,
     /// Jobs that must succeed first.
@@ -98,6 +102,7 @@ impl Default for JobSpec {
             command: String::new(),
             array: None,
             gang: None,
+            group: None,
             input: Input::default(),
             after: Vec::new(),
             cpus: 1.0,

@@ -13,8 +13,9 @@ use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, LinuxInfo, NetworkInfo, PortMapping},
     executor::ExecutorInfo,
     ids::ExecutorId,
+    labels::{TaskLabel, group},
     resources::{Name, ResourceLimits},
-    values::Scalar,
+    values::{Labels, Scalar},
 };
 use serde_json::json;
 
@@ -55,7 +56,18 @@ pub(crate) fn admit<'a>(pod: &Pod, namespaces: &'a BTreeMap<String, Mapping>) ->
     for container in pod.spec.all_containers() {
         mapping.chosen_user(pod, container).map_err(|cause| Problem::new("Forbidden", cause))?;
     }
+    group::check(&group_labels(pod)).map_err(|why| Problem::new("Unsupported", format!("the pod's annotations: {why}")))?;
+    if group_labels(pod).get(TaskLabel::RunsFramework.key()).is_some() {
+        // A user of Kubernetes need not be a member of the role whose principal the framework would get.
+        let message = format!("a pod cannot enrol a framework; remove the annotation {}", TaskLabel::RunsFramework.key());
+        return Err(Problem::new("Forbidden", message));
+    }
     Ok(mapping)
+}
+
+/// The annotations that give the pod's actor nodes an identity.
+fn group_labels(pod: &Pod) -> Labels {
+    group::select(&pod.metadata.annotations.iter().fold(Labels::none(), |labels, (key, value)| labels.with(key, value)))
 }
 
 /// What the pod takes from its role.
@@ -172,7 +184,7 @@ impl Launch<'_> {
             networks: vec![network],
             ..ContainerInfo::new(ContainerKind::Mesos)
         };
-        ExecutorInfo { container: Some(Box::new(container)), ..ExecutorInfo::new(id) }
+        ExecutorInfo { container: Some(Box::new(container)), labels: group_labels(self.pod), ..ExecutorInfo::new(id) }
     }
 
     fn task(&self, container: &Container, is_init: bool, budget: &mut Budget, step: &Step) -> Result<TaskDraft, String> {

@@ -27,6 +27,10 @@ pub(crate) use self::{
 
 pub(crate) type Labels = BTreeMap<String, String>;
 
+pub(crate) fn mesos_labels(labels: &Labels) -> mesos_protocol::values::Labels {
+    labels.iter().fold(mesos_protocol::values::Labels::none(), |all, (key, value)| all.with(key, value))
+}
+
 /// What an id stands for.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -27,6 +27,8 @@ pub(crate) struct Args {
     pub(crate) agent: Pid<ToAgent>,
     pub(crate) container_id: ContainerId,
     pub(crate) key: [u8; 32],
+    /// The node's name within its container.
+    pub(crate) name: Option<String>,
     /// Shared with the node's connection filter.
     pub(crate) group: Arc<Mutex<Group>>,
     /// Outlives a restart of the actor.
@@ -166,6 +168,7 @@ impl Keeper {
             // Without a version, the leader replies at once.
             known: if self.is_confirmed { self.known } else { None },
             wants_certificate: self.wants_certificate,
+            name: self.args.name.clone(),
         };
         let asked = self.ask(Request::Sync(sync.clone()));
         ctx.on_own_time(|ctx| ctx.pipe(asked, |response| Message::Synced(sync, response)));

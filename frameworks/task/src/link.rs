@@ -6,7 +6,9 @@ use libprocess::{Builder, identity::tasks::Candidate, keys::ExecutorCredential, 
 pub use mesos_protocol::messages::task_nodes::Stage;
 use mesos_protocol::{
     ids::{ContainerId, FrameworkId},
-    messages::task_nodes::{ACTOR, CREDENTIAL_VARIABLE, Refusal, Request, Response, scheduler_group},
+    messages::task_nodes::{
+        ACTOR, CREDENTIAL_VARIABLE, NAME_VARIABLE, Refusal, Request, Response, check_node_name, scheduler_group,
+    },
 };
 use parking_lot::Mutex;
 
@@ -33,6 +35,7 @@ pub async fn start_node(builder: Builder, stage: Stage) -> Result<Option<(Node, 
     // MESOS_CONTAINER_ID would name a nested container in a process that `mesos exec` has started.
     let container_id = credential.executor().rsplit(' ').next().and_then(|id| ContainerId::new(id).ok());
     let container_id = container_id.ok_or_else(|| invalid(CREDENTIAL_VARIABLE))?;
+    let name = own_name()?;
     let agent = credential.node();
     let address = SocketAddr::new(mesos_detector::local_ip_towards(agent), 0);
     let group = Arc::default();
@@ -42,8 +45,15 @@ pub async fn start_node(builder: Builder, stage: Stage) -> Result<Option<(Node, 
         Ok(())
     });
     let node = builder.start().await?;
-    let link = Link::start_with(&node, agent, container_id, stage, group).await?;
+    let link = Link::start_with(&node, agent, container_id, name, stage, group).await?;
     Ok(Some((node, link)))
+}
+
+/// The node's name within its container, if it has one.
+pub(crate) fn own_name() -> Result<Option<String>, Exit> {
+    let name = std::env::var_os(NAME_VARIABLE).unwrap_or_default().to_string_lossy().into_owned();
+    check_node_name(&name).map_err(Exit::failed)?;
+    Ok(if name.is_empty() { None } else { Some(name) })
 }
 
 fn restrict(node: &Node, group: Arc<Mutex<Group>>, agent: SocketAddr) {
@@ -78,13 +88,14 @@ impl Link {
     pub async fn start(node: &Node, agent: SocketAddr, container_id: ContainerId, stage: Stage) -> Result<Link, Exit> {
         let group = Arc::default();
         restrict(node, Arc::clone(&group), agent);
-        Link::start_with(node, agent, container_id, stage, group).await
+        Link::start_with(node, agent, container_id, None, stage, group).await
     }
 
     async fn start_with(
         node: &Node,
         agent: SocketAddr,
         container_id: ContainerId,
+        name: Option<String>,
         stage: Stage,
         group: Arc<Mutex<Group>>,
     ) -> Result<Link, Exit> {
@@ -93,6 +104,7 @@ impl Link {
             container_id,
             // A simulated node has no key.
             key: node.task_key().unwrap_or_else(|| std::array::from_fn(|_| node.random().bits() as u8)),
+            name,
             group,
             goal: Arc::new(Mutex::new(Goal { stage, gossip: node.clone() })),
         };

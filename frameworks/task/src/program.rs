@@ -55,7 +55,8 @@ pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
 /// Starts the program's node, with a log on stderr and a journal. Start the actors, and then call [`serve`].
 ///
 /// In a task, the node has joined the task's group. Elsewhere it is alone on loopback. The journal is the directory `journal` in
-/// the service's volume, or else in the sandbox, or else in the working directory. `MESOS_LOG_LEVEL` sets the log's filter.
+/// the service's volume, or else in the sandbox, or else in the working directory. A node with a `MESOS_NODE_NAME`,
+/// such as a member of a gang, has `journal-NAME` instead. `MESOS_LOG_LEVEL` sets the log's filter.
 ///
 /// # Errors
 /// The task has no group, no master has answered for a minute, or the journal cannot be opened.
@@ -71,7 +72,7 @@ pub async fn node() -> Result<Node, Exit> {
         None if env::var_os("MESOS_SANDBOX").is_some() => {
             return Err(Exit::failed(
                 "this task has no identity; set `actors: true` in its service, or give it the label mesos.group=NAME, \
-                 as `mesos run --group NAME` does; the agent must run release 0.4.0 or later",
+                 as --group does in `mesos run` and `mesos batch submit`; the agent must run release 0.4.0 or later",
             ));
         }
         None => {
@@ -86,7 +87,11 @@ pub async fn node() -> Result<Node, Exit> {
         }
     };
     let directory = env::var_os("SERVICE_DATA").or_else(|| env::var_os("MESOS_SANDBOX")).map(PathBuf::from);
-    node.open_journal(directory.unwrap_or_default().join("journal")).await?;
+    let journal = match link::own_name()? {
+        Some(name) => format!("journal-{name}"),
+        None => "journal".to_owned(),
+    };
+    node.open_journal(directory.unwrap_or_default().join(journal)).await?;
     Ok(node)
 }
 

@@ -13,9 +13,12 @@ use super::identity::Identity;
 /// A node that has missed more changes gets its whole group again.
 const MAX_CHANGES: usize = 256;
 
+#[derive(Clone)]
 pub(super) struct Entry {
     pub(super) origin: Origin,
     pub(super) identity: Identity,
+    /// The node's name within its container.
+    pub(super) own_name: Option<String>,
     pub(super) address: SocketAddr,
     pub(super) member: Member,
     /// Of its latest request.

@@ -7,7 +7,7 @@ use mesos_access::role_of;
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::TaskId,
-    labels::{FrameworkLabel, TaskLabel},
+    labels::{FrameworkLabel, TaskLabel, group},
     messages::task_nodes::{Origin, scheduler_group},
     roles::Role,
     task::TaskInfo,
@@ -16,8 +16,8 @@ use mesos_protocol::{
 
 use crate::view::{FrameworkView, List, View};
 
-const MAX_NAME_BYTES: usize = 200;
-const MAX_REACHED_GROUPS: usize = 32;
+/// Limits the stable names that a node's own name adds.
+const MAX_NAME_PARTS: usize = 4;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Identity {
@@ -25,10 +25,12 @@ pub(super) struct Identity {
     pub(super) role: Role,
     /// The framework's.
     pub(super) principal: Option<String>,
-    /// The task's name, or the executor's id.
+    /// The name in listings.
     pub(super) name: String,
     /// All stable names that select the node.
     pub(super) names: Vec<String>,
+    /// What the node's own name is appended to: `GROUP`, `GROUP.SERVICE`, or else the executor's id.
+    prefix: String,
     pub(super) agent: SocketAddr,
     pub(super) hostname: String,
     pub(super) scheduler: Option<SocketAddr>,
@@ -37,8 +39,10 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// `None` unless `origin` is a custom executor, or an active task with a group, on a registered agent.
-    pub(super) fn of(origin: &Origin, view: &View) -> Option<Identity> {
+    /// `None` unless `origin` is an executor, or an active command task with a group, on a registered agent.
+    ///
+    /// `known_role` saves the search for the role of an executor that has no resources of its own.
+    pub(super) fn of(origin: &Origin, view: &View, known_role: Option<&Role>) -> Option<Identity> {
         let agent = view.agents.get(&origin.agent_id)?;
         let framework = view.frameworks.get(&origin.framework_id).filter(|framework| !framework.is_completed())?;
         let identity = |role: &Role, group: &str, name: &str| Identity {
@@ -47,17 +51,36 @@ impl Identity {
             principal: framework.info.principal.clone(),
             name: name.to_owned(),
             names: vec![name.to_owned()],
+            prefix: name.to_owned(),
             agent: agent.address.node,
             hostname: agent.info.hostname.clone(),
             scheduler: framework.address.as_ref().map(|address| address.node),
             own_principal: None,
         };
+        let from_labels = |role: &Role, labels: &Labels, name: &str| {
+            let service = labels.get(TaskLabel::Group.key())?;
+            let mut identity = identity(role, group_of(service), name);
+            identity.prefix = service.to_owned();
+            identity.names.extend([group_of(service), service, origin.executor_id.as_str()].map(str::to_owned));
+            let reached = group::reached(labels).take(group::MAX_REACHED);
+            identity.claims.reaches.extend(reached.map(|other| group_id(framework, role, group_of(other))));
+            if labels.get(TaskLabel::RunsFramework.key()) == Some("true") && !is_restricted(framework) {
+                identity.own_principal = Some(format!("task/{role}/{}", group_of(service)));
+            }
+            Some(identity)
+        };
 
         let usage = view.usage_on(&origin.agent_id);
         if let Some(executor) = usage.get(&framework.id).and_then(|usage| usage.executors.get(&origin.executor_id)) {
+            let role = match role_of(&executor.resources, &framework.info).or(known_role) {
+                Some(role) => role,
+                None => role_of_tasks(origin, framework)?,
+            };
+            if let Some(identity) = from_labels(role, &executor.labels, origin.executor_id.as_str()) {
+                return Some(identity);
+            }
             // A label cannot have a space, so no task can join this group.
-            let group = format!("executors of {}", framework.id);
-            let mut identity = identity(role_of(&executor.resources, &framework.info)?, &group, origin.executor_id.as_str());
+            let mut identity = identity(role, &format!("executors of {}", framework.id), origin.executor_id.as_str());
             identity.names.push(framework.info.name.clone());
             return Some(identity);
         }
@@ -66,17 +89,29 @@ impl Identity {
         if task.state.is_terminal() || task.agent_id != origin.agent_id {
             return None;
         }
-        let service = task.labels.get(TaskLabel::Group.key())?;
-        let role = role_of(&task.resources, &framework.info)?;
-        let mut identity = identity(role, group_of(service), &task.name);
-        identity.names.extend([group_of(service), service, task.task_id.as_str()].map(str::to_owned));
-        let reached = reached(&task.labels).take(MAX_REACHED_GROUPS);
-        identity.claims.reaches.extend(reached.map(|other| group_id(framework, role, group_of(other))));
-        if task.labels.get(TaskLabel::RunsFramework.key()) == Some("true") && !is_restricted(framework) {
-            identity.own_principal = Some(format!("task/{role}/{}", group_of(service)));
-        }
-        Some(identity)
+        from_labels(role_of(&task.resources, &framework.info)?, &task.labels, &task.name)
     }
+
+    /// Adds the name that a node has within its container. In the group `shop`, `0.web` adds `shop.0` and `shop.0.web`.
+    pub(super) fn named(mut self, own_name: Option<&str>) -> Identity {
+        let Some(own_name) = own_name else { return self };
+        self.name = self.prefix.clone();
+        for part in own_name.splitn(MAX_NAME_PARTS, '.') {
+            self.name = format!("{}.{part}", self.name);
+            // Each request of a node repeats its name.
+            if !self.names.contains(&self.name) {
+                self.names.push(self.name.clone());
+            }
+        }
+        self
+    }
+}
+
+fn role_of_tasks<'a>(origin: &Origin, framework: &'a FrameworkView) -> Option<&'a Role> {
+    let mut running = framework.list(List::Active).filter(|task| !task.state.is_terminal());
+    let task =
+        running.find(|task| task.executor_id.as_ref() == Some(&origin.executor_id) && task.agent_id == origin.agent_id)?;
+    role_of(&task.resources, &framework.info)
 }
 
 /// The name of a group in certificates. A restricted local user has no principal that would keep its groups apart.
@@ -95,33 +130,17 @@ fn group_of(service: &str) -> &str {
     service.split_once('.').map_or(service, |(group, _)| group)
 }
 
-fn reached(labels: &Labels) -> impl Iterator<Item = &str> {
-    labels.get(TaskLabel::Reaches.key()).into_iter().flat_map(|list| list.split(',')).map(str::trim)
-}
-
 /// Refuses the labels of a launch that would give no identity.
 pub(crate) fn check_labels(task: &TaskInfo, executor: Option<&ExecutorInfo>) -> Result<(), String> {
-    let keys = [TaskLabel::Group, TaskLabel::Reaches, TaskLabel::RunsFramework].map(TaskLabel::key);
-    let Some(label) = task.labels.iter().find(|label| keys.contains(&label.key.as_str())) else { return Ok(()) };
-    let refuse = |why: String| Err(format!("task {} has the label {}, but {why}", task.task_id, label.key));
-    if executor.is_some() {
-        return refuse("only a command task can join a group; remove the label or the executor".to_owned());
+    group::check(&task.labels).map_err(|why| format!("the labels of task {}: {why}", task.task_id))?;
+    let Some(executor) = executor else { return Ok(()) };
+    group::check(&executor.labels).map_err(|why| format!("the labels of executor {}: {why}", executor.executor_id))?;
+    let own = group::select(&task.labels);
+    if own.is_empty() || own == group::select(&executor.labels) {
+        return Ok(());
     }
-    let Some(service) = task.labels.get(TaskLabel::Group.key()) else {
-        return refuse(format!("names no group; set {} to a name", TaskLabel::Group.key()));
-    };
-    if reached(&task.labels).count() > MAX_REACHED_GROUPS {
-        return refuse(format!("a task can reach at most {MAX_REACHED_GROUPS} other groups"));
-    }
-    let is_name = |name: &str| {
-        name.len() <= MAX_NAME_BYTES
-            && name.starts_with(|c: char| c.is_ascii_alphanumeric())
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
-    };
-    match reached(&task.labels).chain([service]).find(|name| !is_name(name)) {
-        Some(name) => refuse(format!(
-            "\"{name:.60}\" is not the name of a group; use up to {MAX_NAME_BYTES} letters, digits and inner characters from -_."
-        )),
-        None => Ok(()),
-    }
+    Err(format!(
+        "task {} has the labels {own}, but a task is in the group of its executor; give executor {} the same labels",
+        task.task_id, executor.executor_id
+    ))
 }

@@ -17,13 +17,19 @@ use std::{
 use libprocess_wire::{AskError, Reply, Wire};
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
+use crate::{
+    ids::{AgentId, ContainerId, ExecutorId, FrameworkId},
+    labels::group,
+};
 
 /// The receiving actor on agents and on the leader.
 pub const ACTOR: &str = "task-nodes";
 
 /// The variable with the credential that authenticates a container's nodes to their agent.
 pub const CREDENTIAL_VARIABLE: &str = "MESOS_NODE_CREDENTIAL";
+
+/// The variable that tells the nodes of one container apart. It extends their stable names, and selects their journals.
+pub const NAME_VARIABLE: &str = "MESOS_NODE_NAME";
 
 /// A node creates this file in its sandbox once it is [`Stage::Ready`], and then keeps its modification time current.
 pub const READY_FILE: &str = ".actors-ready";
@@ -37,8 +43,11 @@ pub const AGENT_ROUTE: &str = "/task-nodes";
 /// The leader replies to a [`Sync`] after about this time, even if nothing has changed.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(20);
 
-/// The number of nodes that one task or executor may have.
+/// The number of nodes that a container may have for each of its tasks. The agent enforces it.
 pub const MAX_NODES_PER_TASK: usize = 64;
+
+/// The number of nodes that a container may have, whatever its tasks. The master enforces it.
+pub const MAX_NODES_PER_EXECUTOR: usize = 2048;
 
 /// The most bytes in a name that is looked up.
 pub const MAX_NAME_BYTES: usize = 512;
@@ -135,6 +144,8 @@ pub struct Sync {
     pub known: Option<Version>,
     /// Asks for a certificate, and for an immediate reply.
     pub wants_certificate: bool,
+    /// The value of [`NAME_VARIABLE`].
+    pub name: Option<String>,
 }
 
 /// The life cycle of a node.
@@ -213,9 +224,11 @@ impl Refusal {
         })
     }
 
-    /// The task has [`MAX_NODES_PER_TASK`] nodes already.
+    /// The container has reached a limit on its nodes.
     pub fn too_many_nodes() -> Refusal {
-        Refusal::Denied(format!("a task may have at most {MAX_NODES_PER_TASK} nodes; start one, and share it"))
+        Refusal::Denied(format!(
+            "a task may have at most {MAX_NODES_PER_TASK} nodes, and an executor {MAX_NODES_PER_EXECUTOR}; start one, and share it"
+        ))
     }
 }
 
@@ -260,6 +273,23 @@ pub struct Member {
     pub gossip: SocketAddr,
     /// How far it is.
     pub stage: Stage,
+}
+
+/// Turns any text into a value for [`NAME_VARIABLE`].
+pub fn node_name(text: &str) -> String {
+    let allowed = |character| if group::is_name_character(character) { character } else { '_' };
+    text.chars().map(allowed).take(group::MAX_NAME_BYTES).collect()
+}
+
+/// Checks a value of [`NAME_VARIABLE`].
+///
+/// # Errors
+/// It is too long, or has a character that names cannot have.
+pub fn check_node_name(name: &str) -> Result<(), String> {
+    if node_name(name) == name {
+        return Ok(());
+    }
+    Err(format!("{NAME_VARIABLE} is invalid; use up to {} letters, digits and characters from -_.", group::MAX_NAME_BYTES))
 }
 
 /// Splits `[ROLE:]NODES/ACTOR` before the actor. A role and an actor's name may have slashes too.

@@ -151,6 +151,18 @@ impl TaskDraft {
         self
     }
 
+    /// Adds the [labels of a group](crate::labels::group) to the task, and to its executor if it has one.
+    #[doc(hidden)]
+    pub fn group_labels(mut self, labels: &Labels) -> TaskDraft {
+        for label in labels {
+            self.labels.insert(label.clone());
+            if let Some(executor) = &mut self.executor {
+                executor.labels.insert(label.clone());
+            }
+        }
+        self
+    }
+
     /// Sets the service discovery information.
     pub fn discovery(mut self, discovery: DiscoveryInfo) -> TaskDraft {
         self.discovery = Some(Box::new(discovery));

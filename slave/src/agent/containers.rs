@@ -106,7 +106,7 @@ impl Agent {
             flags.executor_environment_variables.as_ref(),
         );
         let is_custom = run.is_some() && info.command.is_some() && labelled_type.is_none();
-        let is_in_group = run.is_none() && info.labels.get(TaskLabel::Group.key()).is_some();
+        let is_in_group = info.labels.get(TaskLabel::Group.key()).is_some();
         if (is_custom || is_in_group)
             && let Some(credential) = credential::issue_for_nodes(&ctx.node(), &container_id)
         {

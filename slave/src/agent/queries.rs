@@ -1,6 +1,6 @@
 //! Replies to the queries of the endpoints and metrics.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use libprocess::prelude::*;
 use mesos_containerizer::SandboxPath;
@@ -16,6 +16,7 @@ use crate::{
     ownership::Ownership,
     snapshot::{ExecutorContainer, Query, Snapshot},
     state,
+    task_nodes::Location,
 };
 
 impl Agent {
@@ -35,7 +36,7 @@ impl Agent {
         }
     }
 
-    fn origin(&self, container_id: &ContainerId) -> Result<(Origin, SocketAddr), Refusal> {
+    fn origin(&self, container_id: &ContainerId) -> Result<Location, Refusal> {
         let (Phase::Running, Some(agent_id), Some(leader)) = (self.phase, self.membership.agent_id.clone(), self.leader)
         else {
             return Err(Refusal::Unavailable("the agent is not registered with a master".to_owned()));
@@ -46,7 +47,11 @@ impl Agent {
         if executor.container_id != *container_id || executor.phase() == state::Phase::Terminated {
             return Err(ended());
         }
-        Ok((Origin { agent_id, framework_id, executor_id }, leader))
+        let tasks = match self.state.frameworks.get(&framework_id) {
+            Some(framework) if executor.run.is_some() => framework.tasks_in(&executor_id).count(),
+            _ => 1,
+        };
+        Ok(Location { origin: Origin { agent_id, framework_id, executor_id }, leader, tasks })
     }
 
     fn find_run(&self, path: &SandboxPath) -> Option<(ContainerId, Ownership)> {

@@ -39,6 +39,9 @@ pub(crate) struct SubmitArgs {
     /// Run this many tasks that start together. If one fails, the others are killed.
     #[arg(long, value_name = "NUMBER")]
     gang: Option<u32>,
+    /// Give the tasks' actor nodes an identity in this group. The task with index or rank 3 is then named NAME.3.
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
     /// Wait for the job to end, as `mesos batch wait` does.
     #[arg(long)]
     wait: bool,
@@ -63,6 +66,7 @@ impl SubmitArgs {
         let mut submission = self.job.submission(command)?;
         submission.spec.array = self.array.clone();
         submission.spec.gang = self.gang;
+        submission.spec.group = self.group.clone();
         // A wrong flag must not cost the user what a slow producer has written to stdin.
         submission.validate()?;
         if let Some(path) = &self.each_line {

@@ -141,6 +141,7 @@ fn spec_fields(spec: &JobSpec) -> Vec<(&'static str, String)> {
         ("array", joined(&spec.array)),
         ("lines", unless_zero(spec.input.lines.into())),
         ("gang", joined(spec.gang)),
+        ("group", joined(&spec.group)),
         ("after", joined(&spec.after)),
         ("each task", format!("cpus {}, mem {} MB, disk {} MB, gpus {}", spec.cpus, spec.mem, spec.disk, spec.gpus)),
         ("image", joined(&spec.image)),

@@ -5,7 +5,10 @@ use std::time::Duration;
 use mesos_driver::access::SecretName;
 use mesos_executors::batch::protocol::{self, Item, Setup};
 use mesos_framework::{container, prelude::*};
-use mesos_protocol::{executor::ExecutorInfo, ids::ExecutorId, resources::Name, task::Uri};
+use mesos_protocol::{
+    executor::ExecutorInfo, ids::ExecutorId, labels::TaskLabel, messages::task_nodes::NAME_VARIABLE, resources::Name,
+    task::Uri, values::Labels,
+};
 
 use super::{Definition, Job};
 
@@ -29,7 +32,15 @@ impl Definition {
 }
 
 impl Job {
-    pub(super) fn executor_info(&self, id: ExecutorId) -> ExecutorInfo {
+    pub(super) fn slot(&self, executor: ExecutorId) -> TaskDraft {
+        let draft = TaskDraft::by(self.executor_info(executor)).name(format!("{} (job {})", self.spec().name, self.id));
+        match &self.spec().group {
+            Some(group) => draft.group_labels(&Labels::none().with(TaskLabel::Group.key(), group)),
+            None => draft,
+        }
+    }
+
+    fn executor_info(&self, id: ExecutorId) -> ExecutorInfo {
         let spec = self.spec();
         let mut command = spec.env.iter().fold(CommandInfo::shell(""), |command, (name, value)| command.env(name, value));
         command = command.env("MESOS_JOB_ID", &self.owner);
@@ -60,6 +71,9 @@ impl Job {
         ];
         environment.extend(self.input.line(position).map(|line| ("MESOS_ARRAY_LINE".to_owned(), line)));
         environment.extend(self.state.gang.iter().flat_map(|gang| gang.variables(position)));
+        if self.spec().group.is_some() {
+            environment.push((NAME_VARIABLE.to_owned(), self.spec().index_at(position).to_string()));
+        }
         Item { position, attempt, environment }
     }
 }

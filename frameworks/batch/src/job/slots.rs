@@ -142,7 +142,7 @@ impl Job {
         if self.spec().gang.is_some() {
             self.add_member(placement, &id);
         }
-        Some(TaskDraft::by(self.executor_info(id)).id(slot).name(format!("{} (job {})", self.spec().name, self.id)))
+        Some(self.slot(id).id(slot))
     }
 
     fn add_executor(&mut self, member: &Member, step: &mut Step) -> Option<ExecutorId> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mesos_driver::{access::SecretName, json::Error};
+use mesos_protocol::{labels::group, messages::task_nodes::NAME_VARIABLE};
 
 use super::{JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS};
 
@@ -42,6 +43,9 @@ impl JobSpec {
         let is_valid = self.time_limit.is_none_or(|seconds| (0.001..=1e9).contains(&seconds));
         require(is_valid, "/time_limit", "expected seconds, from 0.001 to 1,000,000,000")?;
         require(self.after.len() <= MAX_DEPENDENCIES, "/after", "expected at most 1,000 jobs")?;
+        if let Some(name) = &self.group {
+            group::check_name(name).map_err(|why| Error::at("/group", why))?;
+        }
         self.validate_shape()?;
         self.validate_input()?;
         self.validate_variables()
@@ -86,7 +90,9 @@ impl JobSpec {
                 let (name, path) = (name.as_str(), format!("/{member}/{name:.100}"));
                 let is_valid = !name.is_empty() && !name.contains(['=', '\0']) && !value.contains('\0');
                 require(is_valid, &path, "expected a name without = and NUL, and a value without NUL")?;
-                let is_taken = JOB_VARIABLES.contains(&name) || (self.gang.is_some() && GANG_VARIABLES.contains(&name));
+                let is_taken = JOB_VARIABLES.contains(&name)
+                    || (self.gang.is_some() && GANG_VARIABLES.contains(&name))
+                    || (self.group.is_some() && name == NAME_VARIABLE);
                 require(!is_taken, &path, "each task gets this variable from the scheduler; choose another name")?;
             }
         }

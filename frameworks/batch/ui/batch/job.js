@@ -43,6 +43,7 @@ function overview(job) {
         ["Each task", resources(job.spec)],
         ["Gang", job.spec.gang && plural(job.spec.gang, "member")],
         ["Role", job.role],
+        ["Group of actors", job.spec.group],
         ["User", job.spec.user],
         ["Image", job.spec.image],
         ["After", after.length > 0 && after.map((id, at) => [at > 0 && ", ", link(jobHref(id), `job ${id}`)])],

@@ -12,6 +12,7 @@ use mesos_framework::offers::AgentOffers;
 use mesos_protocol::{
     container::{DiscoveryInfo, DiscoveryPort, Secret, Visibility},
     executor::{ExecutorInfo, ExecutorKind},
+    labels::group,
     prelude::*,
     resources::{Name, ResourceLimits},
     task::{KillPolicy, TaskDraft, Uri},
@@ -25,7 +26,7 @@ use super::{
 };
 use crate::{
     Config,
-    model::{self, App, Definition, Pod, Spec, Time, container::NetworkMode, isolation::Limit},
+    model::{self, App, Definition, Pod, Spec, Time, container::NetworkMode, isolation::Limit, mesos_labels},
 };
 
 /// Stands for the container name in the id of an app's task.
@@ -92,6 +93,7 @@ impl Launch<'_> {
             let mut executor = ExecutorInfo::new(ExecutorId::new(custom_executor_id(&task.id))?);
             executor.command = Some(CommandInfo { value: Some(line), shell: true, arguments: Vec::new(), ..command });
             executor.container = info.container.take();
+            executor.labels = group::select(&info.labels);
             if let Some(own) = app.custom_executor_resources() {
                 let mut available = Available::from(claim.resources.clone());
                 executor.resources = share(&mut available, Needs::new(own.cpus, own.mem, own.disk), claim)?;
@@ -127,7 +129,7 @@ impl Launch<'_> {
             // Includes the ports and the persistent volumes.
             resources: available.resources().clone(),
             container: container::of_pod(whole, ports, self.config),
-            labels: labels(&pod.labels),
+            labels: mesos_labels(&pod.labels),
             ..ExecutorInfo::new(ExecutorId::new(pod_executor_id(&claim.instance, self.attempt))?)
         };
         Ok((tasks, Operation::LaunchGroup { executor: Box::new(executor), tasks: infos }))
@@ -176,7 +178,7 @@ impl Launch<'_> {
             check: checks::check(app, task, &command).map(Box::new),
             limits: limits(app),
             kill_policy: app.task_kill_grace_period_seconds.map(|seconds| KillPolicy::grace(secs(seconds.into()))),
-            labels: labels(&app.labels),
+            labels: mesos_labels(&app.labels),
             discovery: Some(Box::new(discovery(app, task, &name))),
             name,
             ..TaskDraft::new(command).on(self.agent.offer().agent_id.clone(), task.id.clone())
@@ -222,10 +224,6 @@ fn assign_ports(app: &App, host_ports: &[u16]) -> Vec<Port> {
     ports
 }
 
-fn labels(labels: &model::Labels) -> Labels {
-    labels.iter().fold(Labels::none(), |all, (key, value)| all.with(key, value))
-}
-
 fn secret(app: &App, name: &str) -> Secret {
     Secret::Reference { name: app.secrets.get(name).map(|secret| secret.source.clone()).unwrap_or_default(), key: None }
 }
@@ -238,7 +236,8 @@ fn discovery(app: &App, task: &Task, name: &str) -> DiscoveryInfo {
             name: port.name.clone(),
             protocol: Some(protocol.to_owned()),
             visibility: None,
-            labels: labels(&mapping.labels).with("network-scope", if port.host.is_some() { "host" } else { "container" }),
+            labels:
+                mesos_labels(&mapping.labels).with("network-scope", if port.host.is_some() { "host" } else { "container" }),
         }));
     }
     let (visibility, name) = (Visibility::Framework, Some(name.to_owned()));

@@ -5,6 +5,7 @@ mod isolation;
 use std::collections::BTreeSet;
 
 use mesos_driver::placement::Constraint;
+use mesos_protocol::labels::group;
 use serde_json::Value;
 
 use super::{
@@ -13,6 +14,7 @@ use super::{
     checks::Protocol,
     container::{DiskKind, Engine, External, Mode, NetworkMode},
     id::is_dns_label,
+    mesos_labels,
     pod::Scheme,
 };
 use crate::{
@@ -94,6 +96,11 @@ pub(super) fn pod(id: &Id, pod: &Pod, body: &Value, config: &Config) -> Result<(
                 "needs a volume's name and a mountPath",
             );
         }
+        rules.require(
+            group::select(&mesos_labels(&container.labels)).is_empty(),
+            "/labels",
+            "all containers of a pod are in one group; move the mesos.group labels to the pod",
+        );
         rules.task(&container.as_app(pod));
     }
     rules.verdict()
@@ -215,6 +222,9 @@ impl Rules<'_> {
             let is_ordered = after.inactive_after_seconds <= after.expunge_after_seconds;
             self.require(is_ordered, "/unreachableStrategy", "inactiveAfterSeconds must not exceed expungeAfterSeconds");
             self.require(!app.is_resident(), "/unreachableStrategy", "must be \"disabled\" with persistent volumes");
+        }
+        if let Err(why) = group::check(&mesos_labels(&app.labels)) {
+            self.require(false, "/labels", &why);
         }
         for (label, value) in &app.labels {
             let path = format!("/labels/{label}");

@@ -7,7 +7,14 @@ use crate::messages::task_nodes::*;
 fn golden_bytes_are_kept() {
     let address = ([10, 0, 0, 7], 31000).into();
     let version = Version { epoch: 3, changes: 4 };
-    let sync = Sync { sequence: 9, stage: Stage::Ready, gossip: address, known: Some(version), wants_certificate: true };
+    let sync = Sync {
+        sequence: 9,
+        stage: Stage::Ready,
+        gossip: address,
+        known: Some(version),
+        wants_certificate: true,
+        name: Some("0".into()),
+    };
     let requests = [Request::Sync(sync), Request::Lookup("ping.node".into()), Request::Token];
     variants_are_golden("mesos.task_nodes.request", 1, &requests);
 

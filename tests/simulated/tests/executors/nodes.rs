@@ -203,8 +203,39 @@ fn labels_that_give_no_identity_are_refused() {
         let scene = Scene::start(&sim).await;
         scene.launch([in_group("a", "two words"), command("b", FOREVER).label("mesos.group.reaches", "db")]).await;
         scene.launch_group([in_group("c", "pod")]).await;
-        for (task, cause) in [("a", "not the name of a group"), ("b", "names no group"), ("c", "only a command task")] {
+        for (task, cause) in [("a", "not the name of a group"), ("b", "names no group"), ("c", "the group of its executor")]
+        {
             assert!(scene.reaches(task, Error).await.message.unwrap().contains(cause));
         }
+    });
+}
+
+#[test]
+fn task_group_is_in_the_group_of_its_executor() {
+    simulate(seeds(10).quick(2), async |sim| {
+        let mut scene = Scene::start(&sim).await;
+        let one = scene.copy("one", in_group("one", "shop.web")).await;
+        let mut executor = default_executor();
+        executor.labels = executor.labels.with("mesos.group", "shop.pod");
+        scene.driver().launch_group(scene.offer().await, executor, [in_group("member", "shop.pod")]);
+        let nested = scene.reaches("member", Running).await.container_status.unwrap().container_id.unwrap();
+        let node = sim.node("10.9.0.2:31000").start().await;
+        node.spawn::<Echo>("echo", "member".to_owned()).await.unwrap();
+        let agent = scene.cluster.agent(0).node.address();
+        let link = Link::start(&node, agent, nested.parent().unwrap(), Stage::Ready).await.unwrap();
+        link.confirmed(secs(30)).await.unwrap();
+
+        scene.cluster.kill_master();
+        scene.cluster.restart_master().await;
+        scene.sleep(90).await;
+        assert_eq!(one.members().len(), 2);
+        let echo = scene.client().await.actor::<Who>("shop.pod/echo").await.unwrap();
+        assert_eq!(echo.ask(Who, secs(5)).await.unwrap(), "member");
+
+        scene.driver().kill(&id("member"));
+        scene.reaches("member", Killed).await;
+        scene.sleep(10).await;
+        assert!(link.announce(Stage::Ready, &node).await.is_ok());
+        assert!(link.confirmed(secs(5)).await.is_err());
     });
 }

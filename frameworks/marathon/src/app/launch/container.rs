@@ -6,7 +6,7 @@ use mesos_protocol::container::{
     TtyInfo, VolumeSource,
 };
 
-use super::{labels, secret};
+use super::{mesos_labels, secret};
 use crate::{
     Config,
     app::instance::Port,
@@ -143,7 +143,7 @@ fn networks(app: &App, ports: &[Port], config: &Config) -> Vec<NetworkInfo> {
                 port_mappings.extend(mapping.transports().into_iter().map(map));
             }
         }
-        NetworkInfo { name: Some(name), labels: labels(&network.labels), port_mappings, ..NetworkInfo::default() }
+        NetworkInfo { name: Some(name), labels: mesos_labels(&network.labels), port_mappings, ..NetworkInfo::default() }
     };
     app.networks.iter().filter(|network| network.mode != NetworkMode::Host).map(join).collect()
 }
