@@ -1,5 +1,6 @@
 //! One running service: its replicas, and the specifications that they were made from.
 
+mod actor_load;
 pub(crate) mod calls;
 pub(crate) mod launch;
 pub(crate) mod members;

@@ -271,7 +271,7 @@ impl Default for Update {
     }
 }
 
-/// Follows either `cpu`, or `command` with `target`.
+/// Follows `cpu`, or `command` with `target`, or `actor` with one or more of its targets.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Autoscale {
@@ -285,6 +285,21 @@ pub(crate) struct Autoscale {
     pub(crate) command: Option<Text>,
     /// The load that one instance should carry.
     pub(crate) target: Option<Param<f64>>,
+    /// An actor type, such as `Worker` or `shop::Worker`. It needs `actors: true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) actor: Option<String>,
+    /// The messages that should wait for an instance's actors of that type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) mailbox_length: Option<Param<f64>>,
+    /// How long the oldest of those messages should have waited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) oldest_age: Option<Time>,
+    /// The seconds per second that an instance's actors of that type should spend in handlers, such as 0.7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) handler_time: Option<Param<f64>>,
+    /// The restarts per minute that an instance's actors of that type should have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restarts: Option<Param<f64>>,
     /// The time between two measurements. The default is 15s.
     pub(crate) interval: Option<Time>,
     /// How long the load must stay low before instances are removed. The default is 5mins.

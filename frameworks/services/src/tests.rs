@@ -89,6 +89,11 @@ fn errors_name_the_place_and_the_fix() {
         ("depends_on: {zk: zookeeper.server}", r#"no running stack "zookeeper"; install it first"#),
         ("placement: {constraints: [[rack, SPREAD]]}", "unknown operator"),
         ("autoscale: {min: 1, max: 3}", "set either cpu, or command and target"),
+        ("autoscale: {min: 1, max: 3, actor: A, restarts: 1}", "needs actors: true"),
+        ("autoscale: {min: 1, max: 3, actor: A}", "set actor together with"),
+        ("autoscale: {min: 1, max: 3, cpu: 1, mailbox_length: 5}", "set actor together with"),
+        ("autoscale: {min: 1, max: 3, cpu: 1, actor: A, restarts: 1}", "set either cpu"),
+        ("autoscale: {min: 1, max: 3, actor: A, oldest_age: 0s}", "above 0"),
         ("autoscale: {min: 0, max: 3, cpu: 0.5}", "1 <= min <= max"),
     ] {
         let mut rig = Rig::new();

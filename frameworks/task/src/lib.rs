@@ -18,6 +18,7 @@ pub mod daemon;
 mod keeper;
 #[doc(hidden)]
 pub mod link;
+mod load;
 mod program;
 #[doc(hidden)]
 pub mod results;

@@ -1,11 +1,6 @@
 //! The life cycle of a program that is one node: start, serve, leave and drain.
 
-use std::{
-    env,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{env, path::PathBuf, process::ExitCode, time::Duration};
 
 use libprocess::{
     keys::ClusterKey,
@@ -18,6 +13,7 @@ use mesos_protocol::{messages::task_nodes::READY_FILE, units::parse_duration};
 use crate::{
     client::CACHE_TIME,
     link::{self, JOIN_TIMEOUT, Link, Stage},
+    load,
 };
 
 const DEFAULT_LOG_FILTER: &str = "info,libprocess=warn,actix_server=warn";
@@ -131,7 +127,8 @@ async fn mark_ready(node: &Node) -> Result<(), Exit> {
     // An update stops an old copy once this one is ready, so clients must be able to find this one first. If no leader
     // confirms that, no update proceeds either.
     let _ = link.confirmed(JOIN_TIMEOUT).await;
-    let file = Path::new(&env::var_os("MESOS_SANDBOX").unwrap_or_default()).join(READY_FILE);
+    let sandbox = PathBuf::from(env::var_os("MESOS_SANDBOX").unwrap_or_default());
+    let file = sandbox.join(READY_FILE);
     touch(file.clone())
         .await
         .map_err(|error| Exit::failed(format!("cannot create {READY_FILE} in the sandbox: {error}")))?;
@@ -141,6 +138,11 @@ async fn mark_ready(node: &Node) -> Result<(), Exit> {
             running.sleep(TOUCH_INTERVAL).await;
             if let Err(error) = touch(file.clone()).await {
                 tracing::warn!(%error, "cannot update {READY_FILE}, so this copy will count as not ready");
+            }
+            let node = running.clone();
+            let sandbox = sandbox.clone();
+            if let Err(error) = blocking::run(move || load::answer(&node, &sandbox)).await {
+                tracing::warn!(%error, "cannot write the actors' load to the sandbox, so the service will not scale");
             }
         }
     });

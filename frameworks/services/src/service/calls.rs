@@ -4,11 +4,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use mesos_executors::command::requests::{Reply, Request};
 use mesos_framework::{prelude::*, replicas::Run};
+use mesos_protocol::messages::task_nodes::load::Sample;
 
-use super::{Service, context, launch::prologue, members::Surroundings, render};
+use super::{Service, actor_load, context, launch::prologue, members::Surroundings, render};
 use crate::{
     revision::Spec,
-    stack::{Text, Time},
+    stack::{Autoscale, Text, Time},
     template::{Format, Renderer},
 };
 
@@ -26,14 +27,23 @@ pub(crate) enum Purpose {
     Reload,
     Role,
     Load,
+    Actors,
     Cpu,
     /// Any reply shows that the task's agent is alive.
     Ping,
 }
 
 impl Purpose {
-    pub(crate) const ALL: [Purpose; 7] =
-        [Purpose::Join, Purpose::Leave, Purpose::Reload, Purpose::Role, Purpose::Load, Purpose::Cpu, Purpose::Ping];
+    pub(crate) const ALL: [Purpose; 8] = [
+        Purpose::Join,
+        Purpose::Leave,
+        Purpose::Reload,
+        Purpose::Role,
+        Purpose::Load,
+        Purpose::Actors,
+        Purpose::Cpu,
+        Purpose::Ping,
+    ];
 
     /// The member of the stack file, which also names its requests.
     pub(crate) fn name(self) -> &'static str {
@@ -43,6 +53,7 @@ impl Purpose {
             Purpose::Reload => "hooks.reload",
             Purpose::Role => "role_probe.command",
             Purpose::Load => "autoscale.command",
+            Purpose::Actors => "autoscale.actor",
             Purpose::Cpu => "autoscale.cpu",
             Purpose::Ping => "ping",
         }
@@ -56,7 +67,7 @@ impl Purpose {
             Purpose::Reload => service.hooks.reload.as_ref(),
             Purpose::Role => Some(&service.role_probe.as_ref()?.command),
             Purpose::Load => service.autoscale.as_ref()?.command.as_ref(),
-            Purpose::Cpu | Purpose::Ping => None,
+            Purpose::Actors | Purpose::Cpu | Purpose::Ping => None,
         }
     }
 
@@ -66,7 +77,7 @@ impl Purpose {
             Purpose::Join | Purpose::Leave | Purpose::Reload => None,
             Purpose::Ping => Some(secs(1)),
             Purpose::Role => Some(Time::or(spec.service.role_probe.as_ref()?.interval, 10)),
-            Purpose::Load | Purpose::Cpu => Some(Time::or(spec.service.autoscale.as_ref()?.interval, 15)),
+            Purpose::Load | Purpose::Actors | Purpose::Cpu => Some(Time::or(spec.service.autoscale.as_ref()?.interval, 15)),
         }
     }
 }
@@ -85,9 +96,11 @@ struct Call {
     failure: Option<String>,
     /// A probe's last line. For a reload, the configuration that it applies.
     value: Option<String>,
-    /// When the CPU time was last read and its value, then the CPUs that were in use before that.
+    /// When the CPU time was last read and its value.
     sample: Option<(Duration, f64)>,
-    cpus: Option<f64>,
+    actors: Option<Sample>,
+    /// The instance's part of the service's load, in instances.
+    load: Option<f64>,
 }
 
 #[derive(Default)]
@@ -95,7 +108,7 @@ pub(crate) struct Calls {
     calls: BTreeMap<(TaskId, Purpose), Call>,
     /// The time of the timer.
     next: Option<Duration>,
-    next_cpu_review: Duration,
+    next_review: Duration,
 }
 
 impl Calls {
@@ -152,6 +165,7 @@ impl Service {
         }
         match &service.autoscale {
             Some(autoscale) if autoscale.cpu.is_some() => wanted.extend(ready.map(|index| (index, Purpose::Cpu))),
+            Some(autoscale) if autoscale.actor.is_some() => wanted.extend(ready.map(|index| (index, Purpose::Actors))),
             Some(_) => wanted.extend(ready.take(1).map(|index| (index, Purpose::Load))),
             None => {}
         }
@@ -226,6 +240,11 @@ impl Service {
                 call.run = None;
             }
         }
+        if purpose == Purpose::Actors {
+            let actor = self.spec.service.autoscale.as_ref().and_then(|autoscale| autoscale.actor.clone());
+            environment.push((actor_load::TYPE_VARIABLE.to_owned(), actor.unwrap_or_default()));
+            script = actor_load::probe();
+        }
         Ok(Request {
             name: purpose.name().to_owned(),
             run: call.run.get_or_insert_with(|| step.new_id()).clone(),
@@ -260,11 +279,20 @@ impl Service {
             call.due = next_multiple(now, interval);
             call.value = Some(format!("{line:.40}")).filter(|line| has_succeeded && !line.is_empty());
         }
+        let autoscale = self.spec.service.autoscale.as_ref();
+        if purpose == Purpose::Actors
+            && has_succeeded
+            && let Some(autoscale) = autoscale
+        {
+            call.measure_actors(autoscale, &reply.output);
+        }
         if purpose == Purpose::Cpu
             && let Some(seconds) = number
+            && let Some(share) = autoscale.and_then(|autoscale| autoscale.cpu.as_ref())
         {
             let before = call.sample.replace((now, seconds)).filter(|(time, _)| *time < now);
-            call.cpus = before.map(|(time, used)| (seconds - used).max(0.0) / (now - time).as_secs_f64());
+            let cpus = before.map(|(time, used)| (seconds - used).max(0.0) / (now - time).as_secs_f64());
+            call.load = cpus.map(|cpus| cpus / (self.spec.service.cpus.get() * share.get()));
         }
         let (due, applied) = (call.due, call.value.clone());
         self.calls.wake_at(due, &self.spec, step);
@@ -273,7 +301,7 @@ impl Service {
             Purpose::Ping => self.replicas.confirm(index, step),
             _ if !has_succeeded => return false,
             Purpose::Role => return false,
-            Purpose::Cpu => return self.follow_cpu(step),
+            Purpose::Actors | Purpose::Cpu => return self.follow_instances(purpose, step),
             Purpose::Load => {
                 let target = self.spec.service.autoscale.as_ref().and_then(|autoscale| autoscale.target.as_ref());
                 return self.follow(number.zip(target).map(|(load, target)| load / target.get()), step);
@@ -289,24 +317,15 @@ impl Service {
     }
 
     /// Once per interval, when all ready instances have been measured.
-    fn follow_cpu(&mut self, step: &mut Step) -> bool {
-        let service = &self.spec.service;
-        let Some((interval, share)) =
-            Purpose::Cpu.interval(&self.spec).zip(service.autoscale.as_ref().and_then(|a| a.cpu.as_ref()))
-        else {
-            return false;
-        };
-        if step.now() < self.calls.next_cpu_review {
+    fn follow_instances(&mut self, probe: Purpose, step: &mut Step) -> bool {
+        let Some(interval) = probe.interval(&self.spec) else { return false };
+        if step.now() < self.calls.next_review {
             return false;
         }
-        self.calls.next_cpu_review = next_multiple(step.now(), interval);
-        let calls = Vec::from_iter(self.calls.calls.iter().filter(|((_, purpose), _)| *purpose == Purpose::Cpu));
-        let measured = Vec::from_iter(calls.iter().filter_map(|(_, call)| call.cpus));
-        if measured.len() < calls.len() {
-            return false;
-        }
-        let load = measured.iter().sum::<f64>() / (service.cpus.get() * share.get());
-        self.follow(Some(load), step)
+        self.calls.next_review = next_multiple(step.now(), interval);
+        let calls = self.calls.calls.iter().filter(|((_, purpose), _)| *purpose == probe);
+        let load: Option<f64> = calls.map(|(_, call)| call.load).sum();
+        self.follow(load, step)
     }
 
     fn follow(&mut self, load: Option<f64>, step: &mut Step) -> bool {
@@ -319,6 +338,20 @@ impl Service {
 }
 
 impl Call {
+    fn measure_actors(&mut self, autoscale: &Autoscale, output: &str) {
+        let Ok(sample) = serde_json::from_str::<Sample>(output) else {
+            self.failure = Some("autoscale.actor: the node's figures are malformed".to_owned());
+            return;
+        };
+        self.load = actor_load::load(autoscale, self.actors.replace(sample), sample);
+        // Such actors may start later, so this is shown but not counted as a failure.
+        if !sample.has_type
+            && let Some(actor) = &autoscale.actor
+        {
+            self.failure = Some(format!("autoscale.actor: no actor has the type {actor}; `mesos top` shows the types"));
+        }
+    }
+
     fn fail(&mut self, why: String, now: Duration) {
         self.failures = self.failures.saturating_add(1);
         self.failure = Some(why);

@@ -93,6 +93,12 @@ impl Service {
             resolver.param("autoscale.max", &mut autoscale.max)?;
             resolver.optional("autoscale.cpu", &mut autoscale.cpu)?;
             resolver.optional("autoscale.target", &mut autoscale.target)?;
+            resolver.optional("autoscale.mailbox_length", &mut autoscale.mailbox_length)?;
+            resolver.optional("autoscale.handler_time", &mut autoscale.handler_time)?;
+            resolver.optional("autoscale.restarts", &mut autoscale.restarts)?;
+            if let Some(actor) = &mut autoscale.actor {
+                resolver.text("autoscale.actor", actor)?;
+            }
         }
 
         let dependencies = &mut self.depends_on.0;

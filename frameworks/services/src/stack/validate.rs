@@ -8,6 +8,7 @@ use mesos_protocol::roles::Role;
 use super::{Autoscale, Check, Instances, Program, Service, Time, suggestion};
 
 const MAX_NAME_BYTES: usize = 30;
+const MAX_TYPE_BYTES: usize = 500;
 const MAX_PORTS: usize = 32;
 const MAX_DEPENDENCIES: usize = 32;
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -99,6 +100,7 @@ impl Service {
         }
         if let Some(autoscale) = &self.autoscale {
             autoscale.validate(max)?;
+            require(autoscale.actor.is_none() || self.actors, || "autoscale.actor: needs actors: true")?;
         }
         Ok(())
     }
@@ -198,11 +200,24 @@ impl Autoscale {
         let (min, max) = (self.min.get(), self.max.get());
         require(1 <= min && min <= max && max <= limit, || format!("autoscale: expected 1 <= min <= max <= {limit}"))?;
         check_interval("autoscale.interval", self.interval)?;
-        match (&self.cpu, &self.command, &self.target) {
-            (Some(target), None, None) | (None, Some(_), Some(target)) => {
-                require(target.get() > 0.0 && target.get().is_finite(), || "autoscale: cpu and target must be above 0")
+        let numbers = [&self.mailbox_length, &self.handler_time, &self.restarts];
+        let mut targets = Vec::from_iter(numbers.into_iter().flatten().map(|target| target.get()));
+        targets.extend(self.oldest_age.map(|age| age.0.as_secs_f64()));
+        require(
+            self.actor.is_none() == targets.is_empty(),
+            || "autoscale: set actor together with mailbox_length, oldest_age, handler_time or restarts",
+        )?;
+        match (&self.cpu, &self.command, &self.target, &self.actor) {
+            (Some(target), None, None, None) | (None, Some(_), Some(target), None) => targets.push(target.get()),
+            (None, None, None, Some(actor)) => {
+                let is_type = (1..=MAX_TYPE_BYTES).contains(&actor.len()) && !actor.contains(char::is_control);
+                require(is_type, || "autoscale.actor: expected the name of an actor's type, such as Worker")?;
             }
-            _ => Err("autoscale: set either cpu, or command and target".to_owned()),
+            _ => return Err("autoscale: set either cpu, or command and target, or actor".to_owned()),
         }
+        require(
+            targets.iter().all(|target| *target > 0.0 && target.is_finite()),
+            || "autoscale: each target must be above 0",
+        )
     }
 }
