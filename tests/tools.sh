@@ -108,6 +108,24 @@ need_python() {
     export MESOS_TEST_PYTHON=$venv/bin/python
 }
 
+# Debian 12 has promtool only in the package of the server, which would start if it were installed. So it is only unpacked.
+need_promtool() {
+    local prefix=$target/tools/promtool package=prometheus
+    export PATH=$PATH:$prefix/usr/bin
+    ! command -v promtool >/dev/null || return 0
+    if ! command -v apt-get >/dev/null; then
+        echo "tests/run: promtool is missing; install it from Prometheus" >&2
+        return 1
+    fi
+    ! is_root || exclusively apt-get -qq update || return
+    if apt-cache show promtool 2>/dev/null | grep -q '^Version:'; then
+        package=promtool
+    fi
+    rm -rf "$prefix"
+    mkdir -p "$prefix"
+    (cd "$prefix" && apt-get -qq download $package && dpkg-deb --extract ./*.deb .)
+}
+
 need_node() {
     need_debian node=nodejs npm=npm
 }

@@ -7,6 +7,7 @@ mod directory;
 mod identity;
 mod lookup;
 mod rights;
+mod targets;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -126,7 +127,8 @@ impl Actor for Server {
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(Message::Remote);
-        let help = "the actor nodes of tasks: ?name=; /<id>/inspect/<view> and /<id>/operate/<action> reach one of them";
+        let help = "the actor nodes of tasks: ?name=; /<id>/inspect/<view> and /<id>/operate/<action> reach one of them; \
+                    /targets and /<id>/metrics are for Prometheus";
         ctx.route(MASTER_ROUTE, Access::Read, help, Message::Http);
         Ok(Server {
             args,
@@ -401,6 +403,10 @@ impl Server {
         let approver = Approver::of(&self.node, &request);
         if request.rest.is_empty() {
             return reply.send(lookup::list(&self.directory, &approver, &request).unwrap_or_else(|refusal| refusal));
+        }
+        if request.rest.trim_start_matches('/') == "targets" {
+            let listed = targets::list(&self.directory, self.node.address(), &approver, &request);
+            return reply.send(listed.unwrap_or_else(|refusal| refusal));
         }
         let agent = match lookup::agent_for(&self.directory, &approver, &request) {
             Ok(agent) => agent,

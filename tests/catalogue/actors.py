@@ -102,8 +102,14 @@ def keep_the_other_team_out():
     laptop.refuses(f"mesos mailbox counter@{nodes()['ping.node-0']}", "refused", home="bob")
     get = f"curl -sSk https://{master.ip}:5050/master/task-nodes"
     node = json.loads(laptop.run(f"{get} -u 'ann:{PASSWORD}'"))["nodes"][0]["id"]
-    for path in ("inspect/tree", "operate/suspend/counter -X POST"):
+    for path in ("inspect/tree", "metrics", "operate/suspend/counter -X POST"):
         assert "not authorized" in laptop.run(f"{get}/{node}/{path} -u 'bob:{PASSWORD}'")
+    assert json.loads(laptop.run(f"{get}/targets -u 'bob:{PASSWORD}'")) == []
+
+    master.run("mesos user add prometheus --viewer --password-file -", input=PASSWORD)
+    assert node in laptop.run(f"{get}/targets -u 'prometheus:{PASSWORD}'")
+    assert "libprocess_actors" in laptop.run(f"{get}/{node}/metrics -u 'prometheus:{PASSWORD}'")
+    assert "not authorized" in laptop.run(f"{get}/{node}/inspect/tree -u 'prometheus:{PASSWORD}'")
 
     # Only the role and the principal keep this task's group apart.
     task = f"mesos run --group ping --mem 128 --upload {PING} './ping ping.node/counter'"

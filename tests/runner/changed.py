@@ -124,6 +124,8 @@ def select_path(selection: Selection, path: str) -> None:
         case ["frameworks", "libmesos", *_]:
             selection.steps |= RUST_CHECKS | {"java"}
             selection.rust_tests.add(GENERAL_TESTS)
+        case ["docs" | "tests", "alerts.yaml"]:
+            selection.steps.add("alerts")
         case ["docs", *_] | ["README.md" | "CHANGELOG.md"]:
             selection.steps.add("doctests")
             select_mentions(selection, re.escape(Path(path).name))

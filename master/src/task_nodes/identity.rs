@@ -30,7 +30,7 @@ pub(super) struct Identity {
     /// All stable names that select the node.
     pub(super) names: Vec<String>,
     /// What the node's own name is appended to: `GROUP`, `GROUP.SERVICE`, or else the executor's id.
-    prefix: String,
+    pub(super) prefix: String,
     pub(super) agent: SocketAddr,
     pub(super) hostname: String,
     pub(super) scheduler: Option<SocketAddr>,

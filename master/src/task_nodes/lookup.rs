@@ -87,17 +87,21 @@ fn origin_in(request: &Request) -> Result<Origin, Response> {
 
 /// Authorises a request for an endpoint of one node, and returns the node's agent.
 pub(super) fn agent_for(directory: &Directory, approver: &Approver, request: &Request) -> Result<SocketAddr, Response> {
-    let id = request.rest.trim_start_matches('/').split('/').next().unwrap_or_default();
+    let rest = request.rest.trim_start_matches('/');
+    let (id, path) = rest.split_once('/').unwrap_or((rest, ""));
     let unknown = || Response::error(404, &format!("this actor node has ended; {MASTER_ROUTE} lists the nodes"));
     let identity = &directory.nodes.get(id).ok_or_else(unknown)?.identity;
-    rights::check(approver, &identity.role)?;
+    match path {
+        "metrics" => rights::check_metrics(approver, &identity.role)?,
+        _ => rights::check(approver, &identity.role)?,
+    }
     Ok(identity.agent)
 }
 
 pub(super) async fn relay(node: Node, agent: SocketAddr, mut request: Request) -> Result<Response, Response> {
     let rest = request.rest.trim_start_matches('/').to_owned();
     let view = match rest.splitn(3, '/').collect::<Vec<_>>()[..] {
-        [_, "inspect", view] => {
+        [_, "inspect", view] | [_, view @ "metrics"] => {
             mesos_http::require_method(&request, &["GET"])?;
             view
         }
@@ -110,11 +114,18 @@ pub(super) async fn relay(node: Node, agent: SocketAddr, mut request: Request) -
         _ => {
             return Err(Response::error(
                 404,
-                &format!("use {MASTER_ROUTE}/ID/inspect/VIEW or {MASTER_ROUTE}/ID/operate/ACTION"),
+                &format!(
+                    "use {MASTER_ROUTE}/ID/inspect/VIEW, {MASTER_ROUTE}/ID/metrics or {MASTER_ROUTE}/ID/operate/ACTION"
+                ),
             ));
         }
     };
     let path = format!("{AGENT_ROUTE}/{rest}");
     let inner = Request { method: request.method.clone(), path, query: request.query.clone(), ..Request::default() };
-    Ok(node.relay_inspection(agent, view, inner.on_behalf_of(&request)).await)
+    let mut response = node.relay_inspection(agent, view, inner.on_behalf_of(&request)).await;
+    // The relay declares every body as JSON.
+    if view == "metrics" && response.is_success() {
+        response.content_type = "text/plain; version=0.0.4".to_owned();
+    }
+    Ok(response)
 }

@@ -17,6 +17,11 @@ pub(super) fn check(approver: &Approver, role: &Role) -> Result<(), Denied> {
     approver.check_all_in(Action::AccessSandboxes, Some(role))
 }
 
+/// Metrics show no messages and no state, so seeing the role's tasks is enough.
+pub(super) fn check_metrics(approver: &Approver, role: &Role) -> Result<(), Denied> {
+    approver.check_all_in(Action::ViewTasks, Some(role))
+}
+
 /// The principals that may connect to a node. `None` if the cluster restricts none.
 pub(super) fn principals(node: &Node, identity: &Identity) -> Option<BTreeSet<String>> {
     let approver = Approver::on(node);

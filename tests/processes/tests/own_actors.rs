@@ -1,6 +1,7 @@
 //! The examples `ping` and `crawler` on `mesos local`. `tests/catalogue/actors.py` has separate hosts and two teams.
 
 mod frameworks;
+mod metrics;
 
 use std::{
     fs,

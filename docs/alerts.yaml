@@ -1,0 +1,80 @@
+# Prometheus alert rules for a cluster and its actors. See monitoring.md.
+groups:
+  - name: mesos
+    rules:
+      - alert: MesosNoLeader
+        expr: sum by (job) (master_elected) < 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No master leads. Run mesos doctor on a master."
+      - alert: MesosMasterDown
+        expr: up{job="mesos-master"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The master {{ $labels.instance }} does not respond."
+      - alert: MesosFrequentElections
+        expr: sum by (job) (changes(master_elected[10m])) > 4
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader keeps changing. Check the masters' network and disks with mesos doctor."
+      - alert: MesosAgentWithoutMaster
+        expr: slave_registered == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent {{ $labels.instance }} is not registered. Run mesos doctor there."
+      - alert: MesosTasksUnreachable
+        expr: master_tasks_unreachable > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tasks are on agents that the master cannot reach."
+      - alert: MesosContainersFailToStart
+        expr: increase(slave_container_launch_errors[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Containers fail to start on {{ $labels.instance }}. The agent's log has the cause."
+      - alert: MesosRegistryWritesSlow
+        expr: registrar_state_store_ms > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Registry writes on {{ $labels.instance }} take more than a second."
+      - alert: MesosBackupsFail
+        expr: increase(registrar_backup_failures[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A periodic backup has failed on {{ $labels.instance }}."
+  - name: actors
+    rules:
+      - alert: ActorHandlerStuck
+        expr: libprocess_actor_longest_handler_seconds > 60
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A handler of {{ $labels.type }} on {{ $labels.instance }} has run for over a minute. Find the actor with mesos top."
+      - alert: ActorMessagesWait
+        expr: libprocess_actor_oldest_message_age_seconds > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages for {{ $labels.type }} on {{ $labels.instance }} wait for over 30 s. List them with mesos mailbox."
+      - alert: ActorMailboxesLong
+        expr: libprocess_actor_mailbox_length / libprocess_actor_count > 500
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mailboxes of {{ $labels.type }} on {{ $labels.instance }} hold over 500 messages on average."
+      - alert: ActorsSaturated
+        expr: rate(libprocess_actor_handler_seconds_total[5m]) / (libprocess_actor_count > 0) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The actors {{ $labels.type }} on {{ $labels.instance }} are busy over 90% of the time."
+      - alert: ActorsKeepRestarting
+        expr: increase(libprocess_actor_restarts_total[10m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "The actors {{ $labels.type }} on {{ $labels.instance }} keep restarting. See the cause with mesos exits."

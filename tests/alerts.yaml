@@ -1,0 +1,150 @@
+# For `promtool test rules`. Each alert has a case in which it fires, and a similar one in which it must not.
+rule_files: [../docs/alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'master_elected{job="bad"}', values: 0+0x20}
+      - {series: 'master_elected{job="good"}', values: 1+0x20}
+    alert_rule_test:
+      - alertname: MesosNoLeader
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations:
+              summary: "No master leads. Run mesos doctor on a master."
+  - interval: 1m
+    input_series:
+      - {series: 'up{instance="bad",job="mesos-master"}', values: 0+0x20}
+      - {series: 'up{instance="good",job="mesos-master"}', values: 1+0x18 0 1}
+    alert_rule_test:
+      - alertname: MesosMasterDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad, job: mesos-master}
+            exp_annotations:
+              summary: "The master bad does not respond."
+  - interval: 1m
+    input_series:
+      - {series: 'master_elected{job="bad"}', values: 0+0x14 1 0 1 0 1 0}
+      - {series: 'master_elected{job="good"}', values: 0+0x15 1+0x4}
+    alert_rule_test:
+      - alertname: MesosFrequentElections
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad}
+            exp_annotations:
+              summary: "The leader keeps changing. Check the masters' network and disks with mesos doctor."
+  - interval: 1m
+    input_series:
+      - {series: 'slave_registered{instance="bad"}', values: 0+0x20}
+      - {series: 'slave_registered{instance="good"}', values: 1+0x18 0 0}
+    alert_rule_test:
+      - alertname: MesosAgentWithoutMaster
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "The agent bad is not registered. Run mesos doctor there."
+  - interval: 1m
+    input_series:
+      - {series: 'master_tasks_unreachable{instance="bad"}', values: 2+0x20}
+      - {series: 'master_tasks_unreachable{instance="good"}', values: 0+0x18 2 2}
+    alert_rule_test:
+      - alertname: MesosTasksUnreachable
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "Tasks are on agents that the master cannot reach."
+  - interval: 1m
+    input_series:
+      - {series: 'slave_container_launch_errors{instance="bad"}', values: 0+1x20}
+      - {series: 'slave_container_launch_errors{instance="good"}', values: 3+0x20}
+    alert_rule_test:
+      - alertname: MesosContainersFailToStart
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "Containers fail to start on bad. The agent's log has the cause."
+  - interval: 1m
+    input_series:
+      - {series: 'registrar_state_store_ms{instance="bad"}', values: 1500+0x20}
+      - {series: 'registrar_state_store_ms{instance="good"}', values: 20+0x19 1500}
+    alert_rule_test:
+      - alertname: MesosRegistryWritesSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "Registry writes on bad take more than a second."
+  - interval: 1m
+    input_series:
+      - {series: 'registrar_backup_failures{instance="bad"}', values: 0+0x10 1+0x9}
+      - {series: 'registrar_backup_failures{instance="good"}', values: 1+0x20}
+    alert_rule_test:
+      - alertname: MesosBackupsFail
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "A periodic backup has failed on bad."
+  - interval: 1m
+    input_series:
+      - {series: 'libprocess_actor_longest_handler_seconds{instance="bad",type="Worker"}', values: 0+60x20}
+      - {series: 'libprocess_actor_longest_handler_seconds{instance="good",type="Worker"}', values: 5+0x20}
+    alert_rule_test:
+      - alertname: ActorHandlerStuck
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad, type: Worker}
+            exp_annotations:
+              summary: "A handler of Worker on bad has run for over a minute. Find the actor with mesos top."
+  - interval: 1m
+    input_series:
+      - {series: 'libprocess_actor_oldest_message_age_seconds{instance="bad",type="Worker"}', values: 45+0x20}
+      - {series: 'libprocess_actor_oldest_message_age_seconds{instance="good",type="Worker"}', values: 0+0x19 45}
+    alert_rule_test:
+      - alertname: ActorMessagesWait
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad, type: Worker}
+            exp_annotations:
+              summary: "Messages for Worker on bad wait for over 30 s. List them with mesos mailbox."
+  - interval: 1m
+    input_series:
+      - {series: 'libprocess_actor_mailbox_length{instance="bad",type="Worker"}', values: 2000+0x20}
+      - {series: 'libprocess_actor_count{instance="bad",type="Worker"}', values: 2+0x20}
+      - {series: 'libprocess_actor_mailbox_length{instance="good",type="Worker"}', values: 900+0x20}
+      - {series: 'libprocess_actor_count{instance="good",type="Worker"}', values: 2+0x20}
+    alert_rule_test:
+      - alertname: ActorMailboxesLong
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad, type: Worker}
+            exp_annotations:
+              summary: "The mailboxes of Worker on bad hold over 500 messages on average."
+  - interval: 1m
+    input_series:
+      - {series: 'libprocess_actor_handler_seconds_total{instance="bad",type="Worker"}', values: 0+118x20}
+      - {series: 'libprocess_actor_count{instance="bad",type="Worker"}', values: 2+0x20}
+      - {series: 'libprocess_actor_handler_seconds_total{instance="good",type="Worker"}', values: 0+70x20}
+      - {series: 'libprocess_actor_count{instance="good",type="Worker"}', values: 2+0x20}
+    alert_rule_test:
+      - alertname: ActorsSaturated
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad, type: Worker}
+            exp_annotations:
+              summary: "The actors Worker on bad are busy over 90% of the time."
+  - interval: 1m
+    input_series:
+      - {series: 'libprocess_actor_restarts_total{instance="bad",type="Worker"}', values: 0+1x20}
+      - {series: 'libprocess_actor_restarts_total{instance="good",type="Worker"}', values: 50+0x15 0 0 1 1 1}
+    alert_rule_test:
+      - alertname: ActorsKeepRestarting
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad, type: Worker}
+            exp_annotations:
+              summary: "The actors Worker on bad keep restarting. See the cause with mesos exits."
