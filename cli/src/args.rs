@@ -187,7 +187,9 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  mesos tree\n  mesos tree --node 127.0.0.1:5051")]
     Tree(NodesArgs),
     /// Show each node's busiest actors. Interactive on a terminal (press h for help), otherwise a one-second sample.
-    #[command(after_help = "Examples:\n  mesos top\n  mesos top --sort busy --node 127.0.0.1:5051\n  mesos top --plain")]
+    #[command(
+        after_help = "Examples:\n  mesos top\n  mesos top --sort busy --node 127.0.0.1:5051\n  mesos top --plain\n  mesos top --by type"
+    )]
     Top(TopArgs),
     /// Show the messages in an actor's mailbox, even if the actor is stuck.
     #[command(after_help = "Examples:\n  mesos mailbox allocator\n  mesos mailbox agent@127.0.0.1:5051")]
@@ -397,6 +399,9 @@ pub(crate) struct TopArgs {
     /// Column to sort by.
     #[arg(long, value_enum, default_value_t, value_name = "COLUMN")]
     pub(crate) sort: crate::top::Sort,
+    /// What a row stands for.
+    #[arg(long, value_enum, default_value_t, value_name = "UNIT")]
+    pub(crate) by: crate::top::Unit,
 }
 
 /// Which messages.
@@ -459,9 +464,12 @@ pub(crate) enum ActorCommand {
     /// Resume a suspended actor.
     #[command(after_help = "Example:\n  mesos actor resume allocator")]
     Resume(ActorArgs),
-    /// Stop an actor gracefully. Its supervisor may restart it.
+    /// Stop an actor gracefully, and kill it after its shutdown time. Its supervisor may restart it.
     #[command(after_help = "Example:\n  mesos actor stop allocator")]
     Stop(ActorArgs),
+    /// End an actor at once, even in the middle of a handler. Its supervisor may restart it.
+    #[command(after_help = "Example:\n  mesos actor kill ping.node-0/counter")]
+    Kill(ActorArgs),
     /// Change an actor's log level temporarily.
     #[command(
         after_help = "Examples:\n  mesos actor log-level allocator debug --for 5mins\n  mesos actor log-level allocator default"

@@ -1,5 +1,6 @@
 //! A command's connection to a cluster: HTTP endpoints called over QUIC in the operator role.
 
+mod findings;
 mod leader;
 pub(crate) mod names;
 mod operations;
@@ -26,7 +27,7 @@ use mesos_detector::Detector;
 use mesos_driver::login::{NO_CONTEXT, Options, Selection};
 use serde_json::Value;
 
-pub(crate) use self::{leader::FAILOVER_TIMEOUT, stuck::StuckActor};
+pub(crate) use self::{findings::ActorFindings, leader::FAILOVER_TIMEOUT, stuck::StuckActor};
 use crate::{
     commands::{list, list_of},
     failure::Failure,
@@ -36,7 +37,7 @@ use crate::{
 /// Timeout for a node's reply.
 pub(crate) const ANSWER_MAX: Duration = millis(4000);
 
-/// Longer than the master waits for a task's node, so that an error names the node that is silent.
+/// Longer than the master waits for a task's node, or a node for an actor's state, so that their errors arrive.
 const RELAYED_ANSWER_MAX: Duration = secs(8);
 
 /// Timeout for the master's agent list when querying all nodes.
@@ -223,7 +224,8 @@ impl Remote {
             // The task chooses the text of its errors.
             return response.map_err(|failure| Failure::new(crate::table::printable(&failure.why)));
         }
-        self.checked(at, &path, self.node.fetch(at, request, ANSWER_MAX).await)
+        let timeout = if path.starts_with("/inspect/state/") { RELAYED_ANSWER_MAX } else { ANSWER_MAX };
+        self.checked(at, &path, self.node.fetch(at, request, timeout).await)
     }
 
     /// Sends a `GET` to a node.
@@ -363,12 +365,12 @@ impl Remote {
     }
 }
 
-/// The nodes listed in a reply: a master's agents, a member's live peers, or any node's connections. Skips operator clients,
-/// and executors, which talk only to their agent.
+/// The nodes listed in a reply: a master's agents, a member's peers, or any node's connections. Skips operator clients,
+/// and executors, which talk only to their agent. A member that is down stays, so that listings say that it does not answer.
 fn nodes_in(answer: &Value) -> Vec<SocketAddr> {
     let is_one_of = |value: &Value, words: [&str; 2]| value.as_str().is_some_and(|word| words.contains(&word));
     let agents = list(answer, "slaves").map(|agent| &agent["agent_address"]);
-    let members = list(answer, "members").filter(|member| !is_one_of(&member["state"], ["Down", "Left"]));
+    let members = list(answer, "members").filter(|member| member["state"] != "Left");
     let members = members.map(|member| &member["node"]).filter(|node| **node != answer["node"]);
     let peers = list_of(answer).filter(|peer| peer["linked"] == true);
     let peers = peers.filter(|peer| !is_one_of(&peer["role"], ["Operator", "Executor"])).map(|peer| &peer["peer"]);
@@ -416,10 +418,10 @@ mod tests {
         let agents = json!({ "slaves": [{ "id": "c-S0", "agent_address": "10.0.0.7:5051" }] });
         assert_eq!(named(&agents), ["10.0.0.7:5051"]);
         let member = |node: &str, state: &str| json!({ "node": node, "role": "Anyone", "state": state });
-        let members = [("10.0.0.1:1", "Alive"), ("10.0.0.2:1", "Alive"), ("10.0.0.3:1", "Suspect"), ("10.0.0.4:1", "Down")];
+        let members = [("10.0.0.1:1", "Alive"), ("10.0.0.2:1", "Alive"), ("10.0.0.3:1", "Down"), ("10.0.0.4:1", "Left")];
         let members = members.map(|(node, state)| member(node, state));
         let cluster = json!({ "node": "10.0.0.1:1", "members": members, "names": [], "groups": [] });
-        assert_eq!(named(&cluster), ["10.0.0.2:1", "10.0.0.3:1"], "neither itself nor those that are gone");
+        assert_eq!(named(&cluster), ["10.0.0.2:1", "10.0.0.3:1"], "neither itself nor those that have left");
         let peer = |peer: &str, role: &str, linked: bool| json!({ "peer": peer, "role": role, "linked": linked });
         let connections = json!([
             peer("10.0.0.5:1", "Framework", true),

@@ -1,10 +1,12 @@
 //! The [`Actor`] trait and exit reasons. Submodules implement an actor's context, life cycle and ports.
 
+pub(crate) mod awaited;
 pub(crate) mod context;
 pub(crate) mod lifecycle;
 pub(crate) mod message_context;
 pub(crate) mod outbox;
 pub(crate) mod port;
+pub(crate) mod recent_messages;
 pub(crate) mod spawn;
 pub(crate) mod states;
 
@@ -97,7 +99,8 @@ pub trait Actor: Sized + Send + 'static {
         std::future::ready(outcome)
     }
 
-    /// Called once before the actor exits, unless it panicked or was killed.
+    /// Called once before the actor exits, unless it panicked or was killed. [`Context::stop_cause`] says what led to an
+    /// [`Exit::Shutdown`].
     fn stop(&mut self, _why: &Exit, _ctx: &mut Context<Self>) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }

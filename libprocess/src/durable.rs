@@ -56,6 +56,7 @@ use libprocess_wire::{
 
 use crate::{
     Actor, Context, Exit,
+    actor::awaited::{self, Kind},
     journal::{Append, JournalError, Message, Opened},
 };
 
@@ -100,6 +101,7 @@ impl<A: Durable> Context<A> {
     /// # Errors
     /// The node has no readable journal, or the stored events have another type.
     pub async fn recover(&mut self, mut state: A) -> Result<A, Exit> {
+        let _wait = awaited::record(Kind::Journal);
         let journal = self.node().journal().ok_or(JournalError::None)?;
         let (reply, answer) = Reply::pair();
         let open = Message::Open { name: self.name().clone(), events: A::Event::NAME, reply };
@@ -164,6 +166,7 @@ impl<A: Durable> Context<A> {
         journal.send(Message::Append(append)).await.map_err(|_| JournalError::Ended)?;
         // Compaction does not change the recovered state, so cancelling it is harmless.
         let mut writing = Writing { ctx: self, is_over: base && !forget };
+        let _wait = awaited::record(Kind::Journal);
         let written = answer.await;
         writing.is_over = true;
         written.map_err(|_| JournalError::Ended)?

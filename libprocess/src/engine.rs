@@ -49,6 +49,8 @@ pub(crate) enum Placement {
     Pinned,
     /// On a thread where it may block.
     Blocking,
+    /// On the thread that serves inspection, which the program's actors cannot block.
+    Runtime,
 }
 
 /// The workers of a node: threads, or the simulator.

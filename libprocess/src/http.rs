@@ -92,6 +92,8 @@ pub(crate) struct Settings {
     pub(crate) credential: Option<Credential>,
     /// No HTTP server runs, so endpoints are served over QUIC only.
     pub(crate) is_silent: bool,
+    /// The node runs a task's own actors, and may have several threads.
+    pub(crate) runs_task: bool,
     /// See [`crate::Builder::daemon`].
     pub(crate) is_daemon: bool,
 }
@@ -108,6 +110,7 @@ impl Default for Settings {
             https: None,
             credential: None,
             is_silent: false,
+            runs_task: false,
             is_daemon: false,
         }
     }

@@ -3,11 +3,15 @@
 pub(crate) mod control;
 pub(crate) mod handler_times;
 mod listings;
+mod metrics;
 mod nodes;
 pub(crate) mod observers;
 pub(crate) mod preview;
 mod relations;
 pub(crate) mod trace;
+pub(crate) mod types;
+#[doc(hidden)]
+pub mod waits;
 
 use std::{
     collections::BTreeMap,
@@ -53,7 +57,8 @@ pub struct ActorInfo {
     /// The restart strategy, if the actor is a supervisor.
     pub strategy: Option<Strategy>,
     /// Variant of the current message, or one of `(starting)`, `(exit notice)`, `(inspected)`, `(stopping)` and `(ready)`,
-    /// which means waiting to be scheduled. `None` when idle.
+    /// which means waiting to be scheduled. `None` when idle. During a restart back-off, it is a text such as
+    /// `(restarting in 2.0 s, after 3 failures)`.
     pub current: Option<String>,
     /// Milliseconds spent on `current`.
     pub current_ms: Option<f64>,
@@ -103,8 +108,21 @@ impl LifeSizes {
 
 /// The actor's parent, if that incarnation is still alive.
 fn parent(slot: &Arc<dyn AnySlot>) -> Option<Arc<dyn AnySlot>> {
+    let core = &slot.head().node;
+    if let Some(restart) = core.restarts.of(&**slot) {
+        return core.registry.get(&restart.supervisor);
+    }
     let parent = slot.head().family.lock().parent.clone()?;
     parent.slot.upgrade().filter(|slot| slot.counter() == parent.counter)
+}
+
+/// The running actors and those that wait for their restart, by name.
+fn listed(core: &NodeCore) -> Vec<Arc<dyn AnySlot>> {
+    let mut all = core.registry.matching(|_| true);
+    all.extend(core.restarts.slots());
+    all.sort_by(|a, b| a.head().name.cmp(&b.head().name));
+    all.dedup_by(|a, b| a.head().name == b.head().name);
+    all
 }
 
 /// An actor's shallow size in bytes.
@@ -129,7 +147,7 @@ fn info(slot: &Arc<dyn AnySlot>, core: &NodeCore, errors: &BTreeMap<String, Stri
         kind: (head.kind)().to_owned(),
         parent: parent(slot).map(|parent| parent.head().name.to_string()),
         strategy,
-        current: core.variants.name(current),
+        current: core.restarts.of(&**slot).map_or_else(|| core.variants.name(current), |restart| Some(restart.activity())),
         current_ms: lasts.map(|time| time.as_micros() as f64 / 1000.0),
         queue,
         capacity,
@@ -208,7 +226,7 @@ impl Node {
     /// All actors, by name.
     pub fn top(&self) -> Vec<ActorInfo> {
         let errors = self.core.exits.last_errors();
-        self.core.registry.all().iter().map(|slot| info(slot, &self.core, &errors)).collect()
+        listed(&self.core).iter().map(|slot| info(slot, &self.core, &errors)).collect()
     }
 
     /// The actor tree, limited to 50 levels.
@@ -249,7 +267,10 @@ pub(crate) fn name_in(request: &Request) -> Result<String, Response> {
     }
 }
 
-pub(crate) fn nobody(name: &str) -> Response {
+pub(crate) fn nobody(core: &NodeCore, name: &str) -> Response {
+    if let Some(restart) = core.restarts.get(name) {
+        return Response::error(404, &format!("{name} is not running {}; `mesos exits` shows why", restart.activity()));
+    }
     Response::error(404, &format!("no actor named {name} on this node; /inspect/tree lists them"))
 }
 
@@ -258,14 +279,36 @@ fn mailbox(core: &Arc<NodeCore>, request: &Request) -> Response {
         Ok(name) => name,
         Err(response) => return response,
     };
-    match core.registry.get(&name) {
+    match core.registry.get(&name).or_else(|| core.restarts.get(&name).map(|restart| restart.slot)) {
         Some(slot) => {
             let actor = info(&slot, core, &core.exits.last_errors());
             let messages: Vec<_> = slot.peek(SHOWN_MAX).into_iter().map(|waiting| named(core, waiting)).collect();
-            Response::json(&json!({ "actor": actor, "messages": messages, "handler_times": times(&slot, core) }))
+            let awaits = awaits(core, &slot);
+            Response::json(
+                &json!({ "actor": actor, "awaits": awaits, "messages": messages, "handler_times": times(&slot, core) }),
+            )
         }
-        None => nobody(&name),
+        None => nobody(core, &name),
     }
+}
+
+/// What holds up an actor, in phrases such as `awaits a timer (2.0 s)`.
+fn awaits(core: &NodeCore, slot: &Arc<dyn AnySlot>) -> Vec<String> {
+    let Some((name, actor)) = waits::busy_actors(core, std::slice::from_ref(slot)).pop_first() else { return Vec::new() };
+    match actor.blocked_by {
+        Some(blocker) if blocker == name => vec!["blocks its thread".to_owned()],
+        Some(blocker) => vec![format!("shares a thread that {blocker} blocks")],
+        None => actor.awaits.iter().map(ToString::to_string).collect(),
+    }
+}
+
+fn exits(core: &Arc<NodeCore>, request: &Request) -> Response {
+    let Ok(within) = request.query.get("within").map_or(Ok(EXITS_SHOWN), |text| text.parse().map(Duration::from_secs))
+    else {
+        return Response::error(400, "within must be a number of seconds: /inspect/exits?within=600");
+    };
+    let wants_all = request.query.get("all").is_some_and(|all| all != "0");
+    Response::json(&core.exits.detailed(core, within, |exit| wants_all || !exit.is_orderly()))
 }
 
 /// A queued message as JSON, with the sender's name if it is still alive.
@@ -276,7 +319,6 @@ fn named(core: &NodeCore, waiting: crate::Waiting) -> serde_json::Value {
 
 /// Adds the built-in inspection endpoints.
 pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap<String, String>) {
-    let node = Node::from_core(core.clone());
     let weak = || Arc::downgrade(core);
     let gone = || Response::error(503, "the node is shutting down");
     let with = move |me: std::sync::Weak<NodeCore>, answer: fn(&Arc<NodeCore>, &Request) -> Response| {
@@ -312,24 +354,17 @@ pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap
     core.route_fn("/inspect/connections", Access::Read, "connections to other nodes", {
         with(weak(), |core, _| Response::json(&crate::transport::connections::with_states(core)))
     });
-    core.route_fn(
-        "/inspect/exits",
-        Access::Read,
-        "abnormal exits in the last hour or ?within=SECONDS; ?all=1 includes normal exits",
-        {
-            with(weak(), |core, request| {
-                let within =
-                    request.query.get("within").map_or(Ok(EXITS_SHOWN), |text| text.parse().map(Duration::from_secs));
-                match within {
-                    Ok(within) if request.query.get("all").is_some_and(|all| all != "0") => {
-                        Response::json(&core.exits.all_within(within))
-                    }
-                    Ok(within) => Response::json(&core.exits.within(within)),
-                    Err(_) => Response::error(400, "within must be a number of seconds: /inspect/exits?within=600"),
-                }
-            })
-        },
-    );
+    let help = "abnormal exits in the last hour or ?within=SECONDS; ?all=1 includes normal exits";
+    core.route_look("/inspect/exits", Access::Read, help, exits);
+    core.route_look(waits::ROUTE, Access::Read, "the actors that are not idle, and what they await", |core, _| {
+        Response::json(&waits::report(core))
+    });
+    core.route_look("/inspect/types", Access::Read, "queues, handler time and restarts by actor type", |core, _| {
+        Response::json(&json!({ "types": types::by_type(core) }))
+    });
+    core.route_fn("/inspect/log", Access::Read, "the last lines of this process's log", |_| {
+        Response::json(&json!({ "lines": crate::logging::recent_lines() }))
+    });
     core.route_fn("/inspect/cluster", Access::Read, "members, names and groups of the cluster", {
         with(weak(), |core, _| {
             let mut shown = core.directory.shown();
@@ -341,15 +376,12 @@ pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap
     core.route_fn("/help/", Access::Read, "this node's endpoints: /help/<id>/<route>, ?format=json", {
         with(weak(), |core, request| crate::http::help(core, request))
     });
-    core.route_job("/metrics/snapshot", Access::Read, "all metrics, flat JSON; ?timeout=, ?jsonp=", snapshot);
-    core.route_fn("/system/stats.json", Access::Read, "load and memory of the machine", |_| Response::json(&stats()));
     core.route_job("/inspect/trace/", Access::Read, TRACE_HELP, trace);
-    core.route_job("/metrics", Access::Read, "all metrics in Prometheus format; ?timeout=", prometheus);
     core.route_job("/inspect/state/", Access::Read, "an actor's state: /inspect/state/<id>", state);
     let help = "an actor's links and monitors: /inspect/relations/<id>";
     core.route_look("/inspect/relations/", Access::Read, help, relations::list);
     nodes::serve(core);
-    metrics(&node);
+    metrics::serve(core);
 }
 
 /// The only view that needs the actor's cooperation.
@@ -358,82 +390,25 @@ async fn state(core: Arc<NodeCore>, request: Request) -> Response {
         Ok(name) => name,
         Err(response) => return response,
     };
-    let Some(slot) = core.registry.get(&name) else { return nobody(&name) };
+    let Some(slot) = core.registry.get(&name) else { return nobody(&core, &name) };
     let (reply, answer) = Reply::<Inspection>::pair();
     if slot.control(slot.counter(), Control::Inspect(reply)).is_err() {
-        return nobody(&name);
+        return nobody(&core, &name);
     }
     match within(&core, Duration::from_secs(5), answer).await {
         Ok(inspection) => Response::json(&inspection),
-        Err(error) => Response::error(504, &format!("cannot get the state of {name}: {error}")),
-    }
-}
-
-/// Timeout for collecting a metrics snapshot, unless the `timeout` parameter overrides it.
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(10);
-
-/// Half of Prometheus's default scrape timeout of 10 s.
-const SCRAPE_WITHIN: Duration = Duration::from_secs(5);
-
-/// Collects all metrics, subject to the rate limit and the timeout.
-async fn values(core: &Arc<NodeCore>, request: &Request, within: Duration) -> Result<BTreeMap<String, f64>, Response> {
-    let within = match request.query.get("timeout").map(|text| crate::http::limit::duration(text)) {
-        None => within,
-        Some(Some(within)) => within,
-        Some(None) => {
-            let why = format!("timeout must be a number and a unit: {}?timeout=5secs", request.path);
-            return Err(Response::error(400, &why));
-        }
-    };
-    let Some(turn) = core.http().snapshots.next(core.settings().snapshots, core.clock.now()) else {
-        return Err(Response::error(503, "too many metrics requests are queued; retry later"));
-    };
-    core.sleep_until(turn).await;
-    Ok(core.metrics.snapshot_until(core.sleep(within)).await)
-}
-
-async fn prometheus(core: Arc<NodeCore>, request: Request) -> Response {
-    // Use half of the scraper's timeout, and leave the rest for the transfer.
-    let told = request.headers.get("x-prometheus-scrape-timeout-seconds").and_then(|text| text.parse::<f64>().ok());
-    let half = told.and_then(|secs| Duration::try_from_secs_f64(secs / 2.0).ok());
-    match values(&core, &request, half.unwrap_or(SCRAPE_WITHIN)).await {
-        Ok(values) => Response::bytes("text/plain; version=0.0.4", core.metrics.prometheus(&values).into_bytes()),
-        Err(refused) => refused,
-    }
-}
-
-async fn snapshot(core: Arc<NodeCore>, request: Request) -> Response {
-    let jsonp = request.query.get("jsonp").filter(|name| !name.is_empty());
-    if jsonp.is_some_and(|name| !name.chars().all(|c| c.is_ascii_alphanumeric() || "_$.".contains(c))) {
-        return Response::error(400, "jsonp must be a function name");
-    }
-    let response = match values(&core, &request, SNAPSHOT_WITHIN).await {
-        Ok(values) => Response::json(&values),
-        Err(refused) => return refused,
-    };
-    match jsonp {
-        None => response,
-        Some(function) => {
-            let body = String::from_utf8_lossy(&response.body).into_owned();
-            Response::bytes("text/javascript", format!("{function}({body});").into_bytes())
+        Err(error) => {
+            let handler = core.variants.name(slot.head().current.load(Ordering::Relaxed));
+            let facts = Vec::from_iter(
+                handler.map(|name| format!("is still in the handler of {name}")).into_iter().chain(awaits(&core, &slot)),
+            );
+            let why = match facts.is_empty() {
+                true => error.to_string(),
+                false => format!("it {}; `mesos why actor` finds the cause", facts.join(" and ")),
+            };
+            Response::error(504, &format!("cannot get the state of {name}: {why}"))
         }
     }
-}
-
-fn stats() -> BTreeMap<&'static str, f64> {
-    let values = [
-        ("avg_load_1min", load(0)),
-        ("avg_load_5min", load(1)),
-        ("avg_load_15min", load(2)),
-        ("cpus_total", cpus()),
-        ("mem_total_bytes", memory("MemTotal:")),
-        ("mem_free_bytes", memory("MemAvailable:")),
-    ];
-    values.into_iter().filter(|(_, value)| value.is_finite()).collect()
-}
-
-fn cpus() -> f64 {
-    std::thread::available_parallelism().map_or(1.0, |n| n.get() as f64)
 }
 
 const TREE_HELP: &str = "the tree of actors, up to 50 levels; ?sort= and ?limit= as for /inspect/top";
@@ -459,7 +434,7 @@ async fn trace(core: Arc<NodeCore>, request: Request) -> Response {
     let actor = match request.rest.is_empty() {
         true => None,
         false => match name_in(&request) {
-            Ok(name) if core.registry.get(&name).is_none() => return nobody(&name),
+            Ok(name) if core.registry.get(&name).is_none() => return nobody(&core, &name),
             Ok(name) => Some(name),
             Err(response) => return response,
         },
@@ -570,37 +545,4 @@ enum Next<R> {
     Beat,
     Over,
     ReaderGone,
-}
-
-fn metrics(node: &Node) {
-    let pull = |name: &str, value: fn(&NodeCore) -> f64| {
-        let me = Arc::downgrade(&node.core);
-        node.core.metrics.pull(name, move || me.upgrade().map_or(f64::NAN, |core| value(&core)));
-    };
-    pull("libprocess/actors", |core| core.registry.len() as f64);
-    pull("libprocess/dead_letters", |core| core.dead_letters.total() as f64);
-    pull("libprocess/unanswered", |core| core.unanswered.load(Ordering::Relaxed) as f64);
-    pull("libprocess/asks_given_up", |core| core.given_up.load(Ordering::Relaxed) as f64);
-    pull("libprocess/messages_displaced", |core| core.displaced.load(Ordering::Relaxed) as f64);
-    pull("libprocess/pending_asks", |core| core.pending.len() as f64);
-    pull("libprocess/uptime_secs", |core| core.clock.now().as_secs_f64());
-    pull("system/cpus_total", |_| cpus());
-    for (at, name) in ["system/load_1min", "system/load_5min", "system/load_15min"].into_iter().enumerate() {
-        node.core.metrics.pull(name, move || load(at));
-    }
-    for (key, name) in [("MemTotal:", "system/mem_total_bytes"), ("MemAvailable:", "system/mem_free_bytes")] {
-        node.core.metrics.pull(name, move || memory(key));
-    }
-}
-
-fn load(at: usize) -> f64 {
-    let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    text.split(' ').nth(at).and_then(|word| word.parse().ok()).unwrap_or(f64::NAN)
-}
-
-fn memory(key: &str) -> f64 {
-    let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let line = text.lines().find_map(|line| line.strip_prefix(key));
-    let kilobytes = line.and_then(|rest| rest.trim().trim_end_matches("kB").trim().parse::<f64>().ok());
-    kilobytes.map_or(f64::NAN, |n| n * 1024.0)
 }

@@ -32,6 +32,7 @@ mod mutations;
 pub mod names;
 mod node;
 pub mod os;
+mod panics;
 pub mod pool;
 pub mod reliable;
 pub mod router;
@@ -46,7 +47,7 @@ pub mod ui;
 use libprocess_wire::{lock, primitives};
 
 pub use actor::context::{Context, Key, TimerName};
-pub use actor::lifecycle::after_success;
+pub use actor::lifecycle::{StopCause, after_success};
 pub use actor::outbox::{Outbox, Room};
 pub use actor::port::Sender;
 pub use actor::spawn::{Spawn, SpawnError, Spawning};
@@ -60,6 +61,8 @@ pub use inspect::handler_times::HandlerTime;
 pub use inspect::preview::Waiting;
 pub use inspect::trace::{Trace, TraceFilter, TraceRecord};
 pub use inspect::{ActorInfo, Branch};
+#[doc(hidden)]
+pub use inspect::{types::TypeStats, waits};
 pub use libprocess_wire::{
     self as wire, Address, AskError, Life, Name, NodeLife, Pid, Reply, TellError, Untyped, Unwanted, Wire, codec,
 };

@@ -1,7 +1,13 @@
-//! Runtime overrides of the log level, for the process or for one actor.
+//! A log on stderr ([`init`]), and runtime overrides of the log level, for the process or for one actor.
 //!
-//! To honour them, a `tracing` subscriber calls [`wants`] in its filter. Each change rebuilds the callsite cache, so there
-//! is no cost while no override is set.
+//! To honour the overrides, another `tracing` subscriber calls [`wants`] in its filter. Each change rebuilds the callsite
+//! cache, so there is no cost while no override is set.
+
+mod recent;
+mod stderr;
+#[doc(hidden)]
+pub mod subscriber;
+mod tee;
 
 use std::{
     collections::BTreeMap,
@@ -12,6 +18,10 @@ use std::{
 };
 
 use tracing::{Level, level_filters::LevelFilter};
+
+pub(crate) use self::recent::recent_lines;
+#[doc(inline)]
+pub use self::subscriber::init;
 
 /// The most verbose override as a number, or 0 for none.
 static HIGHEST: AtomicU8 = AtomicU8::new(0);

@@ -206,6 +206,10 @@ pub(crate) trait AnySlot: Send + Sync + 'static {
     fn begin(&self, counter: u64, capacity: usize, overflow: Overflow);
     /// Ends the current incarnation. Its queued messages become dead letters with this reason.
     fn discard(&self, why: &Exit);
+    /// Like `discard`, but the messages that were sent to the actor stay for the next incarnation.
+    fn end_and_keep(&self, why: &Exit);
+    /// Turns those messages into dead letters, unless an incarnation has begun.
+    fn discard_kept(&self, why: &Exit);
     /// Queues a control message for that incarnation. Returns the message if it has exited.
     fn control(&self, counter: u64, control: Control) -> Result<(), Control>;
     /// Ends that incarnation without its cooperation.
@@ -228,6 +232,8 @@ pub(crate) trait AnySlot: Send + Sync + 'static {
     fn memory(&self) -> (usize, Option<usize>);
     /// Formats the first queued messages, without the actor's cooperation.
     fn peek(&self, most: usize) -> Vec<Waiting>;
+    /// Calls `visit` with the sender id and the content of queued messages, newest first, while the mailbox is locked.
+    fn visit_newest(&self, most: usize, visit: &mut dyn FnMut(u64, &dyn Debug));
     /// An untyped, name-bound PID.
     fn pid(&self) -> Pid;
     /// The route (`Arc<dyn Route<D>>`) of the actor's own messages if they have this type.

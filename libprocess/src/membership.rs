@@ -142,7 +142,12 @@ impl NodeCore {
         if let Some(speaker) = node.find::<Message>(NAME) {
             return Ok(speaker);
         }
-        let keeper = node.supervisor(SUPERVISOR).with::<Membership>(NAME, Handover::default(), |child| child).start().await;
+        let keeper = node
+            .supervisor(SUPERVISOR)
+            .on_runtime_thread()
+            .with::<Membership>(NAME, Handover::default(), |child| child)
+            .start()
+            .await;
         let why = match keeper {
             Ok(_) => SpawnError::ShuttingDown,
             Err(why) => {

@@ -13,6 +13,8 @@ pub(crate) mod pending_requests;
 mod ports;
 pub(crate) mod registry;
 pub(crate) mod remote_senders;
+mod resolve;
+pub(crate) mod restarts;
 pub(crate) mod role;
 mod sender;
 mod shutdown;
@@ -24,10 +26,12 @@ use libprocess_wire::{Address, AskError, Name, NodeLife, Pid, Reply, Route, Wire
 
 pub(crate) use self::{
     core::{Extension, NodeCore, Options, Parts, nowhere, tell_of_nobody, tell_watcher},
+    exits::Evidence,
     ports::Ports,
     sender::{
         AsSender, MessageFlags, converse, current_name, current_sender, current_slot, enter_worker, has_context, has_turn,
-        in_turn, leave_worker, local_sender, sender_and_traced, set_has_context, with_sender, with_worker, works_at,
+        in_turn, leave_worker, local_sender, sender_and_traced, set_has_context, with_handler, with_sender, with_worker,
+        works_at,
     },
     shutdown::ShutdownState,
 };
@@ -114,12 +118,13 @@ impl Node {
         Supervising::new(self.core.clone(), name.into(), None)
     }
 
-    /// Returns a PID after checking that the actor exists and accepts `M`.
+    /// Returns a PID after checking that the actor exists and accepts `M`. The address is `name@ip:port` or `name@host:port`.
     ///
     /// # Errors
     /// The address is invalid, the node is unreachable, or no such actor accepts `M`.
     pub async fn connect<M: Wire + Debug>(&self, address: impl AsRef<str>) -> Result<Pid<M>, ConnectError> {
-        let address: Address = address.as_ref().parse().map_err(ConnectError::Address)?;
+        let resolving = self.resolve(address.as_ref().to_owned());
+        let address = resolving.await.map_err(ConnectError::Address)?;
         if address.node != self.core.address() {
             let transport = self.core.transport().ok_or_else(|| ConnectError::failed(&address, AskError::ConnectionLost))?;
             let reached = transport.clone().connect(address.clone(), M::NAME, M::VERSION).await;

@@ -21,7 +21,7 @@ mod terminate;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use libprocess_wire::{AskError, Life, Name, Pid, Reply};
+use libprocess_wire::{AskError, Life, Name, Pid, Reply, waits::Need};
 
 use self::{
     children::Child,
@@ -35,7 +35,7 @@ pub use self::{
 pub(crate) use self::{supervision::Supervision, terminate::end_and_wait};
 use crate::{
     actor::{
-        Actor,
+        Actor, awaited,
         spawn::{Spawn, SpawnError, typed},
     },
     engine::Placement,
@@ -96,6 +96,13 @@ impl Supervising {
     /// Starts the supervisor and its children on the next of the node's shared threads.
     pub fn spread(mut self) -> Self {
         self.placement = Placement::Spread;
+        self
+    }
+
+    /// Starts the supervisor and its children on the thread that serves inspection. They must never block.
+    #[doc(hidden)]
+    pub fn on_runtime_thread(mut self) -> Self {
+        self.placement = Placement::Runtime;
         self
     }
 
@@ -193,9 +200,7 @@ impl Supervisor {
     /// # Errors
     /// The supervisor has exited.
     pub async fn list(&self) -> Result<Vec<ChildInfo>, AskError> {
-        let (reply, answer) = Reply::pair();
-        self.pid.send(Request(Asked::List { reply })).await.map_err(|error| error.cause())?;
-        answer.await
+        call(&self.pid, |reply| Asked::List { reply }).await
     }
 
     /// Starts many children of one type concurrently.
@@ -208,10 +213,7 @@ impl Supervisor {
     ) -> Result<(), SpawnError> {
         let child = |(name, args)| Child::new(name, For::<A>::new(args, ChildPolicy::DEFAULT));
         let children = Box::new(each.into_iter().map(child));
-        let (reply, answer) = Reply::pair();
-        let sent = self.pid.send(Request(Asked::StartMany { children, reply })).await;
-        sent.map_err(|_| SpawnError::ShuttingDown)?;
-        answer.await.map_err(|_| SpawnError::ShuttingDown)?
+        call(&self.pid, |reply| Asked::StartMany { children, reply }).await.map_err(|_| SpawnError::ShuttingDown)?
     }
 
     /// Stops and removes a child. Returns false if it does not exist.
@@ -220,10 +222,16 @@ impl Supervisor {
     /// The supervisor has exited.
     pub async fn stop_child(&self, name: impl Into<Name>) -> Result<bool, AskError> {
         let name = name.into();
-        let (reply, answer) = Reply::pair();
-        self.pid.send(Request(Asked::Stop { name, reply })).await.map_err(|error| error.cause())?;
-        answer.await
+        call(&self.pid, |reply| Asked::Stop { name, reply }).await
     }
+}
+
+/// A request without a timeout, since children may take any time to start and to stop.
+async fn call<T: Send + 'static>(supervisor: &Pid<Request>, request: impl FnOnce(Reply<T>) -> Asked) -> Result<T, AskError> {
+    let (reply, answer) = Reply::pair();
+    supervisor.send(Request(request(reply))).await.map_err(|error| error.cause())?;
+    let _wait = awaited::record_for_route(Need::Reply, &**supervisor.route());
+    answer.await
 }
 
 async fn start_child(
@@ -232,10 +240,7 @@ async fn start_child(
     recipe: Box<dyn policy::ChildFactory>,
 ) -> Result<Arc<dyn AnySlot>, SpawnError> {
     let child = Box::new(Child::new(name, recipe));
-    let (reply, answer) = Reply::pair();
-    let sent = supervisor.send(Request(Asked::Start { child, reply })).await;
-    sent.map_err(|_| SpawnError::ShuttingDown)?;
-    answer.await.map_err(|_| SpawnError::ShuttingDown)?
+    call(supervisor, |reply| Asked::Start { child, reply }).await.map_err(|_| SpawnError::ShuttingDown)?
 }
 
 /// A builder for a dynamic child.
@@ -257,6 +262,18 @@ impl<A: Actor> NewChild<A> {
     /// As in [`ChildPolicy::shutdown`].
     pub fn shutdown(mut self, shutdown: impl Into<Shutdown>) -> Self {
         self.policy = self.policy.shutdown(shutdown);
+        self
+    }
+
+    /// As in [`ChildPolicy::start_timeout`].
+    pub fn start_timeout(mut self, timeout: Duration) -> Self {
+        self.policy = self.policy.start_timeout(timeout);
+        self
+    }
+
+    /// As in [`ChildPolicy::keep_mailbox`].
+    pub fn keep_mailbox(mut self) -> Self {
+        self.policy = self.policy.keep_mailbox();
         self
     }
 

@@ -28,10 +28,10 @@
 //! A failing seed prints the command that replays it, then one with a reduced set of faults. The first seed and every tenth
 //! after it run twice to check determinism. A test also fails if a kind of fault that it requested never occurred.
 
+mod deadlocks;
 mod disk;
 mod faults;
 mod network;
-mod panics;
 mod probe;
 mod run;
 mod shrink;

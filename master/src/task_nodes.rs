@@ -8,6 +8,7 @@ mod identity;
 mod lookup;
 mod rights;
 mod targets;
+mod stuck;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -55,6 +56,7 @@ type Responder = Reply<Result<Response, Refusal>>;
 enum Message {
     Remote(Sender, ToMaster),
     Http(http::Request, Reply<http::Response>),
+    FindStuck(http::Request, Reply<http::Response>),
     /// The task list, from after these requests arrived.
     Viewed(Result<View, AskError>, Vec<Relayed>),
     SweepDue,
@@ -130,6 +132,7 @@ impl Actor for Server {
         let help = "the actor nodes of tasks: ?name=; /<id>/inspect/<view> and /<id>/operate/<action> reach one of them; \
                     /targets and /<id>/metrics are for Prometheus";
         ctx.route(MASTER_ROUTE, Access::Read, help, Message::Http);
+        ctx.route(stuck::ROUTE, Access::Read, "deadlocks, blocked threads and crash loops: ?limit=", Message::FindStuck);
         Ok(Server {
             args,
             node: ctx.node(),
@@ -158,6 +161,7 @@ impl Actor for Server {
             }
             Message::Remote(client, ToMaster::Lookup(name, reply)) => reply.send(self.resolve_for(&client, &name)),
             Message::Http(request, reply) => self.on_http(request, reply),
+            Message::FindStuck(request, reply) => self.on_find_stuck(request, reply),
             Message::Viewed(view, requests) => self.on_viewed(view, requests, ctx),
             Message::SweepDue => {}
         }
@@ -412,13 +416,30 @@ impl Server {
             Ok(agent) => agent,
             Err(refusal) => return reply.send(refusal),
         };
-        let slot = match self.inspections.take(&approver) {
+        let relayed = lookup::relay(self.node.clone(), agent, request);
+        self.start_inspection(&approver, reply, async { relayed.await.unwrap_or_else(|refusal| refusal) });
+    }
+
+    fn on_find_stuck(&self, request: http::Request, reply: Reply<http::Response>) {
+        let approver = Approver::of(&self.node, &request);
+        match stuck::Survey::new(&self.directory, &approver, request) {
+            Ok(survey) => self.start_inspection(&approver, reply, survey.run(self.node.clone())),
+            Err(refusal) => reply.send(refusal),
+        }
+    }
+
+    fn start_inspection(
+        &self,
+        approver: &Approver,
+        reply: Reply<http::Response>,
+        response: impl Future<Output = http::Response> + Send + 'static,
+    ) {
+        let slot = match self.inspections.take(approver) {
             Ok(slot) => slot,
             Err(why) => return reply.send(http::Response::error(503, &why)),
         };
-        let relayed = lookup::relay(self.node.clone(), agent, request);
         self.node.run_beside(async move {
-            reply.send(relayed.await.unwrap_or_else(|refusal| refusal));
+            reply.send(response.await);
             drop(slot);
         });
     }

@@ -381,3 +381,18 @@ test.describe(() => {
     }
   });
 });
+
+test("the Overview draws a deadlock", async ({ page, cluster, services }) => {
+  const node = { command: `exec '${join(MESOS, "../examples/deadlock")}'`, actors: true, instances: 3 };
+  await call("POST", `${services}/v1/stacks`, { name: "ring", source: JSON.stringify({ services: { node } }) });
+  try {
+    await page.goto(await cluster.leader());
+    const cycle = page.getByRole("list", { name: "Cycle of waits" });
+    await expect(cycle.getByText("awaits the reply to Balance")).toHaveCount(3, { timeout: 120_000 });
+    await checkLayout(page, "deadlock");
+    await follow(cycle, "ring.node-0/account");
+    await expect(page.locator(".notice")).toContainText("It awaits a reply from account@");
+  } finally {
+    await call("DELETE", `${services}/v1/stacks/ring?destroy_data=true`);
+  }
+});

@@ -1,4 +1,4 @@
-//! `mesos actor`: suspend, resume or stop an actor, or raise its log level.
+//! `mesos actor`: suspend, resume, stop or kill an actor, or raise its log level.
 
 use std::net::SocketAddr;
 
@@ -28,6 +28,7 @@ fn path(command: &ActorCommand, name: &str) -> String {
         ActorCommand::Suspend(_) => format!("/operate/suspend/{name}"),
         ActorCommand::Resume(_) => format!("/operate/resume/{name}"),
         ActorCommand::Stop(_) => format!("/operate/stop/{name}"),
+        ActorCommand::Kill(_) => format!("/operate/kill/{name}"),
         ActorCommand::LogLevel(args) => {
             format!("/operate/loglevel/{name}?level={}&duration={}ms", escaped(&args.level), args.duration.as_millis())
         }
@@ -38,7 +39,10 @@ impl ActorCommand {
     /// Which actor is meant.
     pub(super) fn target(&self) -> &ActorArgs {
         match self {
-            ActorCommand::Suspend(target) | ActorCommand::Resume(target) | ActorCommand::Stop(target) => target,
+            ActorCommand::Suspend(target)
+            | ActorCommand::Resume(target)
+            | ActorCommand::Stop(target)
+            | ActorCommand::Kill(target) => target,
             ActorCommand::LogLevel(args) => &args.target,
         }
     }
@@ -59,7 +63,14 @@ fn describe(command: &ActorCommand, done: &Value) -> String {
     match command {
         ActorCommand::Suspend(_) => format!("{actor} is suspended; `mesos actor resume` resumes it"),
         ActorCommand::Resume(_) => format!("{actor} is resumed"),
+        ActorCommand::Stop(_) | ActorCommand::Kill(_) if done["blocked_by"].is_string() => {
+            format!(
+                "{actor} ends once {} stops blocking their thread; until then, only a restart of the process helps",
+                text(done, "blocked_by")
+            )
+        }
         ActorCommand::Stop(_) => format!("{actor} is stopping; its supervisor may restart it"),
+        ActorCommand::Kill(_) => format!("{actor} is killed; its supervisor may restart it"),
         ActorCommand::LogLevel(_) => match done["for_secs"].as_f64() {
             Some(seconds) => format!("{actor} logs at {} for {seconds} s", text(done, "level")),
             None => format!("{actor} logs at the default level"),

@@ -1,6 +1,7 @@
 //! `mesos doctor`: checks this host and its connections to the cluster, and says how to fix what it finds.
 
 mod actors;
+mod bundle;
 mod capacity;
 mod certificates;
 mod host;
@@ -13,21 +14,32 @@ use libprocess::os::blocking;
 use serde::Serialize;
 use serde_json::json;
 
+use self::bundle::Bundle;
 use crate::{
     args::{self, Command, ConfigCommand, ShownFlags},
     failure::Failure,
     output,
     remote::RemoteFlags,
+    table::printable,
 };
 
 pub(crate) const EXAMPLES: &str = "It reads the daemons' settings from /etc and the environment, and exits with 1 if a \
-    check fails.\n\nExamples:\n  mesos doctor\n  mesos doctor --master a,b,c --work_dir /var/lib/mesos";
+    check fails.\n\nExamples:\n  mesos doctor\n  mesos doctor --master a,b,c --work_dir /var/lib/mesos\n  mesos doctor --bundle";
+
+const MESSAGE_COLUMN: usize = 22;
 
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
     /// Directory whose disk is checked [default: the work directories of this host's master and agent].
     #[arg(long = "work_dir", value_name = "DIR")]
     work_dir: Option<PathBuf>,
+    /// Also write an archive for a bug report, with the actors, logs and settings of all nodes [default:
+    /// mesos-bundle-TIME.tar.gz].
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<Option<PathBuf>>,
+    /// Fill the bundle from this node and its cluster members, without a master.
+    #[arg(long, value_name = "HOST:PORT", requires = "bundle")]
+    node: Option<String>,
     #[command(flatten)]
     remote: RemoteFlags,
 }
@@ -73,12 +85,13 @@ impl Finding {
             Verdict::Warning => "warning",
             Verdict::Failed => "FAILED",
         };
-        let fix = self.fix.as_ref().map(|fix| format!("\n{:22}fix: {fix}", "")).unwrap_or_default();
+        let fix = self.fix.as_ref().map(|fix| format!("\n{:MESSAGE_COLUMN$}fix: {fix}", "")).unwrap_or_default();
         format!("{verdict:8}{:14}{}{fix}", self.check, self.message)
     }
 }
 
 pub(super) fn run(args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
+    let bundle = args.bundle.map(Bundle::create).transpose()?;
     let (mut findings, mut agents_master, mut work_dirs) = (Vec::new(), None, Vec::new());
     let mut agent = ShownFlags::new();
     for daemon in ["master", "agent"] {
@@ -96,11 +109,12 @@ pub(super) fn run(args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
         }
     }
     work_dirs.dedup();
-    let selected = args.remote.select().and_then(|selected| match selected.masters {
-        Some(_) => Ok(selected),
-        None => RemoteFlags { master: agents_master, ..args.remote.clone() }.select(),
-    });
-    let cluster = match selected {
+    let mut remote = RemoteFlags { only_node: args.node, ..args.remote };
+    if remote.select().is_ok_and(|selected| selected.masters.is_none()) {
+        remote.master = agents_master;
+    }
+    let cluster = match remote.select() {
+        Ok(_) if remote.only_node.is_some() => network::Report::default(),
         Ok(selected) => blocking::wait(network::check(selected.masters_or_default(), &selected.key)),
         Err(failure) => network::Report { findings: vec![Finding::error("login", failure.why)], agents: 0 },
     };
@@ -111,8 +125,26 @@ pub(super) fn run(args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
     let work_dirs = args.work_dir.map_or(work_dirs, |directory| vec![directory]);
     findings.extend(work_dirs.iter().map(|path| host::disk(path)));
     findings.extend(capacity::check(&work_dirs));
+    let mut report = json!({ "checks": findings });
+    if let Some(bundle) = bundle {
+        let summary = bundle.write(&remote, &report)?;
+        for error in &summary.errors {
+            findings.push(Finding {
+                verdict: Verdict::Warning,
+                ..Finding::ok("bundle", printable(&format!("missing: {error}")))
+            });
+        }
+        let bundle::Summary { file, nodes, .. } = &summary;
+        findings.push(Finding::ok(
+            "bundle",
+            format!(
+                "wrote {file} (nodes: {nodes}); its logs have what the programs logged, so read them before you share it"
+            ),
+        ));
+        report["bundle"] = json!(summary);
+    }
     if as_json {
-        output::json(&json!({ "checks": findings }))?;
+        output::json(&report)?;
     } else {
         for finding in &findings {
             output::line(finding.text())?;

@@ -1,9 +1,11 @@
 //! `mesos exits`: abnormal actor exits with their reasons, or all exits with `--all`.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::{
-    list_of, show as shown, text,
+    list, list_of, show as shown, text,
     tree::{as_one, of_nodes},
 };
 use crate::{args::ExitsArgs, failure::Failure, remote::Remote, table::Table};
@@ -30,8 +32,31 @@ fn rows(node: &str, answer: &Value, now: f64) -> Vec<[String; 4]> {
         return vec![[node.to_owned(), "-".to_owned(), "-".to_owned(), why.to_owned()]];
     }
     let ago = |exit: &Value| exit["at"].as_f64().map_or(0.0, |at| (now - at).max(0.0));
-    let row = |exit: &Value| [node.to_owned(), since(ago(exit)), text(exit, "actor"), text(exit, "reason")];
-    list_of(answer).map(row).collect()
+    let mut rows = Vec::new();
+    let mut detailed = BTreeSet::new();
+    // From the newest exit back, so that a crash loop shows its messages only once.
+    for exit in Vec::from_iter(list_of(answer)).into_iter().rev() {
+        if detailed.insert([text(exit, "id"), text(exit, "location")]) {
+            rows.extend(
+                last_messages(exit).into_iter().rev().map(|line| [String::new(), String::new(), String::new(), line]),
+            );
+        }
+        let location = exit["location"].as_str().map(|location| format!(" (at {location})")).unwrap_or_default();
+        rows.push([node.to_owned(), since(ago(exit)), text(exit, "actor"), text(exit, "reason") + &location]);
+    }
+    rows.reverse();
+    rows
+}
+
+/// Newest first, with one line for each run of equal messages.
+fn last_messages(exit: &Value) -> Vec<String> {
+    let messages = Vec::from_iter(list(exit, "last_messages"));
+    let line = |(index, run): (usize, &[&Value])| {
+        let when = if index == 0 { "last:  " } else { "before:" };
+        let times = if run.len() > 1 { format!(", {} times", run.len()) } else { String::new() };
+        format!("  {when} {} from {}{times}", text(run[0], "kind"), text(run[0], "from"))
+    };
+    messages.chunk_by(|one, two| one == two).rev().enumerate().map(line).collect()
 }
 
 /// A span of time in the largest unit that leaves two digits.

@@ -37,6 +37,7 @@ fn describe(answer: &Value, colours: bool) -> String {
         ]);
     }
     let mut parts = vec![table::printable(&head)];
+    parts.extend(list(answer, "awaits").filter_map(Value::as_str).map(|wait| format!("  {}", table::printable(wait))));
     parts.extend((!table.is_empty()).then(|| table.text(colours)));
     let times = times(answer);
     parts.extend((!times.is_empty()).then(|| times.text(colours)));

@@ -3,11 +3,11 @@
 use libprocess::http::Request;
 use serde_json::{Value, json};
 
-use super::{amount, list, text};
+use super::{amount, list, text, why};
 use crate::{
     failure::Failure,
     output,
-    remote::{Remote, parsed},
+    remote::{ActorFindings, Remote, parsed},
     rest::{Trusted, json_of},
     table::{self, Table, printable},
 };
@@ -17,16 +17,24 @@ const ATTENTION: &str = "/master/ui/attention?limit=20";
 const MAX_VOLUMES: usize = 20;
 
 pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
-    let status = read(cluster).await?;
+    let mut status = read(cluster).await?;
+    let actors = ActorFindings::read(&cluster.node, cluster.master).await.unwrap_or_default();
     if as_json {
+        status["actors"] = json!(actors);
         return output::json(&status);
     }
     for (name, value) in summary(&status) {
         output::line(format!("{name:12}{}", printable(&value)))?;
     }
+    for gap in actors.gaps() {
+        output::line(format!("{:12}{}", "Actors", printable(&gap)))?;
+    }
+    for finding in &actors.findings {
+        output::line(format!("\n{}", why::actor::text(finding)))?;
+    }
     let table = attention(&status);
     if table.is_empty() {
-        return output::line("\nNothing needs attention.");
+        return if actors.findings.is_empty() { output::line("\nNothing needs attention.") } else { Ok(()) };
     }
     output::line(format!("\nNeeds attention:\n{}", table.text(table::colours())))?;
     match status["attention_omitted"].as_u64() {

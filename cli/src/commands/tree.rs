@@ -42,6 +42,15 @@ pub(super) fn as_one(answers: &[(SocketAddr, Value)]) -> Value {
 }
 
 pub(super) async fn show(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
+    let answers = read_all(cluster).await?;
+    if as_json {
+        return output::json(&as_one(&answers));
+    }
+    output::line(answers.iter().map(|(node, answer)| draw(*node, answer)).collect::<Vec<_>>().join("\n\n"))
+}
+
+/// The trees of the selected nodes and their executors. An executor's has the member `agent`.
+pub(super) async fn read_all(cluster: &Remote) -> Result<Vec<(SocketAddr, Value)>, Failure> {
     let mut nodes = of_nodes(cluster, "/inspect/tree").await?;
     nodes.extend(other_frameworks(cluster, &nodes).await);
     let executors = all(nodes.iter().map(|(node, answer)| executors(cluster, *node, answer))).await;
@@ -51,10 +60,7 @@ pub(super) async fn show(cluster: &Remote, as_json: bool) -> Result<(), Failure>
         answers.push(node);
         answers.extend(executors);
     }
-    if as_json {
-        return output::json(&as_one(&answers));
-    }
-    output::line(answers.iter().map(|(node, answer)| draw(*node, answer)).collect::<Vec<_>>().join("\n\n"))
+    Ok(answers)
 }
 
 async fn tree_at(cluster: &Remote, node: SocketAddr, path: &str) -> Value {

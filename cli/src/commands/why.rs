@@ -1,5 +1,6 @@
-//! `mesos why`: explains why offers are missing, and why work waits.
+//! `mesos why`: explains why offers are missing, why work waits, and why an actor is stuck.
 
+pub(super) mod actor;
 mod work;
 
 use std::ffi::OsString;
@@ -8,6 +9,7 @@ use clap::{Args, Subcommand};
 
 use super::{on, text};
 use crate::{
+    args::ActorArgs,
     failure::Failure,
     output,
     remote::{RemoteFlags, escaped},
@@ -41,6 +43,9 @@ pub(crate) enum WhyCommand {
     Job(super::job::JobArgs),
     /// Explain why a stack or one of its services is not ready.
     Service(super::service::why::WhyArgs),
+    /// Explain why an actor is stuck, by following what it awaits across nodes.
+    #[command(after_help = "Examples:\n  mesos why actor ping.node-0/counter\n  mesos why actor counter@127.0.0.1:7000")]
+    Actor(ActorArgs),
     /// Explain why a framework's work waits.
     #[command(name = IMPLIED_SUBCOMMAND, hide = true, override_usage = "mesos why [OPTIONS] <NAME> [OWNER]")]
     Work(work::WorkArgs),
@@ -67,6 +72,7 @@ pub(super) fn run(command: WhyCommand, as_json: bool) -> Result<(), Failure> {
         WhyCommand::App(app) => return super::app::why(&app, as_json),
         WhyCommand::Job(job) => return super::job::details::why(&job, as_json),
         WhyCommand::Service(args) => return super::service::why::explain(&args, as_json),
+        WhyCommand::Actor(args) => return on(&args.remote(), async |cluster| actor::explain(cluster, &args, as_json).await),
         WhyCommand::Work(args) => return work::explain(&args, as_json),
         WhyCommand::Unparsed(_) => {
             return Err(Failure::new("write the framework's name directly after `mesos why`").with_code(2));

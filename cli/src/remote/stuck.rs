@@ -2,7 +2,7 @@
 
 use std::{fmt, net::SocketAddr, time::Duration};
 
-use libprocess::{Node, http::Request, time::secs};
+use libprocess::{Node, http::Request, time::secs, waits::Explanation};
 use serde::Deserialize;
 
 use super::Remote;
@@ -55,8 +55,12 @@ impl StuckActor {
         let (id, address) = (&self.id, self.address());
         match self.is_suspended() {
             true => format!("run `mesos actor resume '{id}@{address}'`"),
-            false => format!("`mesos mailbox '{id}@{address}'` shows what it is handling"),
+            false => format!("`mesos why actor '{id}@{address}'` finds the cause"),
         }
+    }
+
+    pub(crate) fn is_in(&self, explanation: &Explanation) -> bool {
+        explanation.steps.iter().any(|step| step.actor == self.id && step.node.to_string() == self.address())
     }
 
     fn address(&self) -> &str {

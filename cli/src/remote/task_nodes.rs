@@ -47,6 +47,12 @@ impl Remote {
         response.map(|response| self.remember(&response.body)).unwrap_or_default()
     }
 
+    /// The stable names of the tasks' nodes. Requests to those addresses then go through the leader.
+    pub(crate) async fn task_node_names(&self) -> Vec<(SocketAddr, String)> {
+        let nodes = if self.is_node { Vec::new() } else { self.all_task_nodes(self.master).await };
+        nodes.into_iter().map(|node| (node.address, node.name)).collect()
+    }
+
     fn remember(&self, listing: &[u8]) -> Vec<TaskNode> {
         let nodes = serde_json::from_slice(listing).map_or_else(|_| Vec::new(), |listing: Listing| listing.nodes);
         let by_address = nodes.iter().map(|node| (node.address, node.clone())).collect();

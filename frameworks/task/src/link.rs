@@ -108,7 +108,13 @@ impl Link {
             group,
             goal: Arc::new(Mutex::new(Goal { stage, gossip: node.clone() })),
         };
-        let supervisor = node.supervisor("mesos-task").intensity(100, secs(1)).backoff(millis(50)..=secs(5)).start().await?;
+        let supervisor = node
+            .supervisor("mesos-task")
+            .on_runtime_thread()
+            .intensity(100, secs(1))
+            .backoff(millis(50)..=secs(5))
+            .start()
+            .await?;
         Ok(Link(supervisor.child::<Keeper>(keeper::NAME, args).start().await?))
     }
 

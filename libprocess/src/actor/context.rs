@@ -18,6 +18,7 @@ use crate::{
         lifecycle::panic_text,
         message_context::{self, MessageContext, with_context},
         port::{self, Sender},
+        recent_messages::RecentMessages,
         states::{EVENT_TIMEOUT, States},
     },
     engine::{
@@ -38,6 +39,7 @@ pub struct Context<A: Actor> {
     pub(crate) pace: SliceUsage,
     pub(crate) variants: Option<Box<Variants<A::Message>>>,
     pub(crate) counter: u64,
+    pub(crate) recent: RecentMessages,
     /// Rarely used state, boxed to keep an idle actor small.
     rare: Option<Box<Rare>>,
 }
@@ -75,7 +77,7 @@ pub(crate) struct Rare {
 
 impl<A: Actor> Context<A> {
     pub(crate) fn new(slot: Arc<Slot<A::Message>>, counter: u64) -> Self {
-        Context { slot, pace: SliceUsage::new(), variants: None, counter, rare: None }
+        Context { slot, pace: SliceUsage::new(), variants: None, counter, recent: RecentMessages::default(), rare: None }
     }
 
     fn core(&self) -> &Arc<NodeCore> {
@@ -272,6 +274,7 @@ impl<A: Actor> Drop for Context<A> {
         if let Some(rare) = self.rare.take() {
             rare.close(&self.slot.head);
         }
+        self.recent.leave_for_exit();
     }
 }
 

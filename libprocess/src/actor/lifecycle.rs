@@ -5,7 +5,10 @@
 
 mod children;
 mod current_message;
+mod drop_guard;
+mod kept_mailbox;
 mod links;
+mod stopping;
 mod turn;
 mod watchers;
 
@@ -14,31 +17,35 @@ use std::{
     collections::BTreeMap,
     future::Future,
     pin::Pin,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, Weak, atomic::Ordering},
     task::{Context as TaskContext, Poll},
     time::Duration,
 };
 
 use libprocess_wire::{LetGo, Reply};
 
-pub use self::current_message::after_success;
 use self::{
     children::Terminating,
     current_message::{succeed, take_dropped_requests},
+    drop_guard::DropGuard,
     links::Links,
 };
 pub(crate) use self::{
     children::{Child, adopt, hurry, kill_all, present},
     current_message::let_go,
+    kept_mailbox::KeptMailbox,
     links::{linked_as, untie, with_links},
+    stopping::{limit_start, set_stop_cause},
     turn::turn,
     watchers::{Watcher, watch, when_ended},
 };
+pub use self::{current_message::after_success, stopping::StopCause};
 use crate::{
     Context,
     actor::{
         Actor, Exit, ExitNotice, Inspection,
         message_context::{self, MessageContext, WithContext},
+        recent_messages::Handled,
     },
     engine::Fire,
     inspect::{
@@ -47,7 +54,7 @@ use crate::{
         preview::{EXIT_NOTICE, INSPECTED, READY, STOPPING, Variants},
     },
     mailbox::{AnySlot, BUSY_FROM, Body, Control, Envelope, Found, PlainBatch},
-    supervisor::Strategy,
+    supervisor::{Shutdown, Strategy},
 };
 
 pub(crate) type LifeFuture = Pin<Box<dyn Future<Output = Exit> + Send>>;
@@ -81,6 +88,12 @@ pub(crate) struct Relations {
     succeeded: Vec<Box<dyn FnOnce() + Send>>,
     /// Requests that the current handler dropped without replying.
     let_go: Vec<LetGo>,
+    /// Set if it is not the default.
+    pub(crate) shutdown: Option<Shutdown>,
+    pub(crate) kept_mailbox: Weak<KeptMailbox>,
+    stop_cause: Option<Arc<StopCause>>,
+    /// Replaces [`Exit::Killed`].
+    kill_reason: Option<Box<Exit>>,
 }
 
 /// What an incarnation does next.
@@ -144,11 +157,12 @@ impl<A: Actor> Context<A> {
 
     /// Records the current message, and returns its variant number.
     #[inline]
-    fn note(&mut self, message: &A::Message) -> u32 {
+    fn note(&mut self, message: &A::Message, from: u64) -> u32 {
         let head = &self.slot.head;
         let busy = || head.handled.load(Ordering::Relaxed) >= BUSY_FROM;
         let number = Variants::number(&mut self.variants, message, &head.node.variants, busy);
         head.current.store(number, Ordering::Relaxed);
+        self.recent.record(Handled { variant: number, from });
         number
     }
 
@@ -194,7 +208,7 @@ impl<A: Actor> Context<A> {
     }
 
     fn is_observed(&mut self, message: &A::Message, from: u64, sent_ms: u32) -> bool {
-        let number = self.note(message);
+        let number = self.note(message, from);
         let head = &self.slot.head;
         // A timed turn samples only its first message.
         let timed = self.pace.is_first() && head.worker.times_turn();
@@ -209,7 +223,7 @@ impl<A: Actor> Context<A> {
             return None;
         }
         // Enter the context before observing the message, so that its span joins the right trace.
-        message_context::enter(msg_context);
+        message_context::enter(MessageContext { from, ..msg_context });
         let step = self.begin(message, from, sent_ms);
         // Force the slow path before the next message, to clear this context.
         self.pace.stand();
@@ -272,7 +286,7 @@ pub(crate) fn life<A: Actor>(
 ) -> impl Future<Output = Exit> + Send {
     async move {
         let mut actor = match A::start(args, &mut ctx).await {
-            Ok(actor) => actor,
+            Ok(actor) => DropGuard::new(actor),
             Err(exit) => {
                 started.send(Err(exit.clone()));
                 return exit;
@@ -287,36 +301,39 @@ pub(crate) fn life<A: Actor>(
             let outcome = 'handled: {
                 let message = 'message: {
                     'rest: {
+                        let from;
                         let message = {
                             let Some(plain_batch) = ctx.plain_batch() else { break 'rest };
+                            from = plain_batch.sender();
                             plain_batch.take()
                         };
                         ctx.count();
-                        ctx.note(&message);
+                        ctx.note(&message, from);
                         break 'message message;
                     }
                     break 'handled match NextStep(&mut ctx).await {
                         Step::Message(message) => break 'message message,
-                        Step::Observed(message) => observers::handle(&mut actor, *message, &mut ctx).await,
+                        Step::Observed(message) => observers::handle(actor.get(), *message, &mut ctx).await,
                         Step::Exit(notice) => {
                             if !ctx.any().expects(&notice) {
                                 ctx.goes_unnoticed();
                                 continue 'life;
                             }
                             ctx.slot.head.turn_to(EXIT_NOTICE);
-                            actor.exited(*notice, &mut ctx).await
+                            ctx.recent.record(Handled { variant: EXIT_NOTICE, from: 0 });
+                            actor.get().exited(*notice, &mut ctx).await
                         }
                         Step::Panic(planted) => panic_with(*planted),
                         Step::Inspect(reply) => {
                             ctx.slot.head.turn_to(INSPECTED);
-                            reply.send(actor.inspect());
+                            reply.send(actor.get().inspect());
                             ctx.goes_unnoticed();
                             Ok(())
                         }
                         Step::Stop(exit) => break 'life exit,
                     };
                 };
-                actor.handle(message, &mut ctx).await
+                actor.get().handle(message, &mut ctx).await
             };
             if let Err(exit) = outcome {
                 // The callers learn that the actor failed.
@@ -330,7 +347,7 @@ pub(crate) fn life<A: Actor>(
         // `stop` must not inherit the last request's deadline.
         message_context::leave();
         ctx.slot.head.turn_to(STOPPING);
-        actor.stop(&why, &mut ctx).await;
+        actor.get().stop(&why, &mut ctx).await;
         why
     }
 }
@@ -352,6 +369,7 @@ pub(crate) fn panic_text(payload: &(dyn Any + Send)) -> Arc<str> {
 
 /// Asks a child to stop, and kills it after `timeout`.
 pub(crate) fn end_child(child: &Arc<dyn AnySlot>, counter: u64, timeout: Duration) {
+    set_stop_cause(&**child, counter, &Arc::new(StopCause::Requested));
     if child.control(counter, Control::Stop(Exit::Shutdown)).is_err() {
         return;
     }

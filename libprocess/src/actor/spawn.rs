@@ -8,6 +8,7 @@ use std::{
     pin::Pin,
     sync::{Arc, Weak},
     task::{Context as TaskContext, Poll, ready},
+    time::Duration,
 };
 
 use libprocess_wire::{Answer, AskError, Name, Pid, Reply, Route};
@@ -16,7 +17,8 @@ use crate::{
     Context,
     actor::{
         Actor, Exit,
-        lifecycle::{self, Child, Watcher, watch},
+        awaited::{self, Awaited, Kind},
+        lifecycle::{self, Child, KeptMailbox, Watcher, watch},
     },
     engine::{Placement, Worker},
     mailbox::{self, AnySlot, Overflow, Parent, Slot},
@@ -62,13 +64,26 @@ struct Options {
     capacity: Option<usize>,
     overflow: Overflow,
     shutdown: Shutdown,
+    start_timeout: Option<Duration>,
+    kept_mailbox: Weak<KeptMailbox>,
 }
 
 impl<A: Actor> Spawn<A> {
     pub(crate) fn new(core: Arc<NodeCore>, name: Name, args: A::Args, parent: Option<Arc<Parent>>) -> Self {
         let (placement, overflow) = (Placement::Beside, Overflow::Wait);
         let shutdown = Shutdown::Within(lifecycle::SHUTDOWN);
-        let options = Options { core, name, parent, supervised: false, placement, capacity: None, overflow, shutdown };
+        let options = Options {
+            core,
+            name,
+            parent,
+            supervised: false,
+            placement,
+            capacity: None,
+            overflow,
+            shutdown,
+            start_timeout: None,
+            kept_mailbox: Weak::new(),
+        };
         Spawn { options, args }
     }
 
@@ -79,7 +94,9 @@ impl<A: Actor> Spawn<A> {
     }
 
     /// Declares that the parent tracks and stops its children itself.
-    pub(crate) fn supervised(mut self) -> Self {
+    pub(crate) fn supervised(mut self, start_timeout: Option<Duration>, kept_mailbox: Weak<KeptMailbox>) -> Self {
+        self.options.start_timeout = start_timeout;
+        self.options.kept_mailbox = kept_mailbox;
         self.options.supervised = true;
         self
     }
@@ -123,18 +140,22 @@ impl<A: Actor> Spawn<A> {
 
     pub(crate) fn begin(self) -> Starting {
         let supervised = self.options.supervised.then_some(self.options.shutdown);
-        Starting { state: Some(self.start()), supervised, failed: None }
+        Starting { state: Some(self.start()), supervised, failed: None, wait: None }
     }
 
     fn start(self) -> Result<Started, SpawnError> {
         let new_slot: NewSlot =
             |name, core, worker, tenant| Slot::<A::Message>::new(name, core, worker, std::any::type_name::<A>, tenant);
+        let start_timeout = self.options.start_timeout;
         let (any, life) = self.options.begin_incarnation(TypeId::of::<Slot<A::Message>>(), new_slot)?;
         let slot = typed::<A::Message>(any.clone());
         let (reply, answer) = Reply::pair();
         let ctx = Context::new(slot.clone(), life);
         *slot.future.lock() = Some(Box::pin(lifecycle::life::<A>(ctx, self.args, reply)));
         slot.schedule();
+        if let Some(timeout) = start_timeout {
+            lifecycle::limit_start(&any, life, timeout);
+        }
         Ok((any, life, answer))
     }
 }
@@ -155,7 +176,7 @@ pub(crate) fn typed<M: Debug + Send + 'static>(slot: Arc<dyn AnySlot>) -> Arc<Sl
 impl Options {
     /// Takes the name, opens the mailbox and registers with the parent. The caller supplies the incarnation's future.
     fn begin_incarnation(self, slot_type: TypeId, new_slot: NewSlot) -> Result<Running, SpawnError> {
-        let Options { core, name, parent, supervised, placement, capacity, overflow, shutdown } = self;
+        let Options { core, name, parent, supervised, placement, capacity, overflow, shutdown, kept_mailbox, .. } = self;
         if name.is_empty() || name.len() > 255 {
             return Err(SpawnError::BadName(name));
         }
@@ -170,7 +191,11 @@ impl Options {
         let slot = core.registry.former(&name, slot_type).unwrap_or_else(|| {
             let beside = parent_slot.as_ref().map_or_else(|| core.engine.main_worker(), |slot| &slot.head().worker);
             let tenant = matches!(placement, Placement::Pinned | Placement::Blocking);
-            new_slot(name.clone(), core.clone(), core.engine.worker(placement, beside), tenant)
+            let worker = match placement {
+                Placement::Runtime => core.inspection_worker(),
+                _ => core.engine.worker(placement, beside),
+            };
+            new_slot(name.clone(), core.clone(), worker, tenant)
         });
         let slot = core.registry.hold(slot).ok_or(SpawnError::NameTaken(name))?;
         let counter = core.next_counter();
@@ -190,6 +215,13 @@ impl Options {
             }
             drop(family);
             slot.head().family.lock().parent = Some(parent);
+        }
+        core.type_totals.on_start(slot.head());
+        if shutdown != Shutdown::Within(lifecycle::SHUTDOWN) || kept_mailbox.strong_count() > 0 {
+            let mut family = slot.head().family.lock();
+            let relations = family.relations.get_or_insert_default();
+            relations.shutdown = Some(shutdown);
+            relations.kept_mailbox = kept_mailbox;
         }
         Ok((slot, counter))
     }
@@ -216,19 +248,19 @@ pub(crate) struct Starting {
     /// Set for a supervised child. The supervisor lists it only once it has started, but must stop it if it exits earlier.
     supervised: Option<Shutdown>,
     failed: Option<Failed>,
+    wait: Option<Arc<Awaited>>,
 }
 
 /// An incarnation that failed to start and is still terminating. Its name and its children's names are free afterwards.
 struct Failed {
-    why: SpawnError,
-    ended: Pin<Box<dyn Future<Output = ()> + Send>>,
+    ended: Pin<Box<dyn Future<Output = SpawnError> + Send>>,
     slot: Weak<dyn AnySlot>,
     life: u64,
 }
 
 impl Starting {
     pub(crate) fn refused(error: SpawnError) -> Starting {
-        Starting { state: Some(Err(error)), supervised: None, failed: None }
+        Starting { state: Some(Err(error)), supervised: None, failed: None, wait: None }
     }
 }
 
@@ -237,32 +269,44 @@ impl Future for Starting {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<Self::Output> {
         if let Some(failed) = &mut self.failed {
-            ready!(failed.ended.as_mut().poll(cx));
-            let why = failed.why.clone();
+            let why = ready!(failed.ended.as_mut().poll(cx));
             self.failed = None;
             return Poll::Ready(Err(why));
         }
-        let started = match self.state.as_mut() {
-            Some(Ok((_, _, answer))) => match Pin::new(answer).poll(cx) {
-                Poll::Pending => return Poll::Pending,
+        let Starting { state, wait, .. } = &mut *self;
+        let started = match state {
+            Some(Ok((slot, _, answer))) => match Pin::new(answer).poll(cx) {
+                Poll::Pending => {
+                    if wait.is_none() {
+                        *wait = awaited::record_for(Kind::Start, &**slot);
+                    }
+                    return Poll::Pending;
+                }
                 Poll::Ready(started) => started,
             },
             Some(Err(error)) => return Poll::Ready(Err(error.clone())),
             None => return Poll::Pending,
         };
+        self.wait = None;
         let Some(Ok((slot, life, _))) = self.state.take() else { return Poll::Pending };
         let why = match started {
             Ok(Ok(())) => return Poll::Ready(Ok((slot, life))),
-            Ok(Err(exit)) => SpawnError::Failed(exit),
-            Err(AskError::NoSuchActor) => SpawnError::ShuttingDown,
-            Err(_) => SpawnError::Failed(Exit::failed("panicked or killed during start")),
+            Ok(Err(exit)) => Some(SpawnError::Failed(exit)),
+            Err(AskError::NoSuchActor) => Some(SpawnError::ShuttingDown),
+            // After a panic or a kill, only the exit has the reason.
+            Err(_) => None,
+        };
+        let error = |exit: Option<Exit>| {
+            why.unwrap_or_else(|| {
+                SpawnError::Failed(exit.unwrap_or_else(|| Exit::failed("panicked or killed during start")))
+            })
         };
         let (watcher, ended) = Watcher::outside();
         if watch(&slot, life, watcher).is_err() {
-            return Poll::Ready(Err(why));
+            return Poll::Ready(Err(error(slot.head().node.exits.reason(life))));
         }
-        let ended = Box::pin(async move { drop(ended.await) });
-        self.failed = Some(Failed { why, ended, slot: Arc::downgrade(&slot), life });
+        let ended = Box::pin(async move { error(ended.await.ok()) });
+        self.failed = Some(Failed { ended, slot: Arc::downgrade(&slot), life });
         self.poll(cx)
     }
 }

@@ -39,6 +39,7 @@ pub(crate) struct Limits {
 #[derive(Debug)]
 pub(crate) enum Stuck {
     Deadlock { at: Duration },
+    Cycle { at: Duration, report: String },
     Time { at: Duration, next: Duration },
     Steps { at: Duration, steps: u64 },
 }
@@ -49,6 +50,9 @@ impl fmt::Display for Stuck {
             Stuck::Deadlock { at } => {
                 write!(f, "the run is stuck at {at:?}: deadlock with no runnable actor and no timer")
             }
+            Stuck::Cycle { at, report } => {
+                write!(f, "the run is stuck at {at:?}: {report}\nIf the test intends this, call sim.expect_deadlocks().")
+            }
             Stuck::Time { at, next } => {
                 write!(f, "the run exceeded its limit of virtual time at {at:?} (the next timer is due at {next:?})")
             }
@@ -58,6 +62,9 @@ impl fmt::Display for Stuck {
         }
     }
 }
+
+/// Takes the current time and that of the next timer, and reports actors that await each other.
+pub(crate) type FindDeadlock<'a> = &'a dyn Fn(Duration, Duration) -> Option<String>;
 
 /// All workers of one run.
 pub(crate) struct World {
@@ -129,14 +136,19 @@ impl World {
     }
 
     /// Runs all workers until `body`, which lives on `worker`, is done.
-    pub(crate) fn run<T>(&self, worker: &Arc<Worker>, body: impl Future<Output = T>) -> Result<T, Stuck> {
+    pub(crate) fn run<T>(
+        &self,
+        worker: &Arc<Worker>,
+        body: impl Future<Output = T>,
+        find_deadlock: FindDeadlock<'_>,
+    ) -> Result<T, Stuck> {
         let mut body = std::pin::pin!(body);
         let flag =
             Arc::new(BodyReady { worker: worker.clone(), queued: AtomicBool::new(true), ready: AtomicBool::new(false) });
         worker.enqueue(flag.clone());
         let mut turns = Turns::default();
         loop {
-            self.step(&mut turns)?;
+            self.step(&mut turns, find_deadlock)?;
             if flag.ready.load(Ordering::Relaxed) {
                 flag.ready.store(false, Ordering::Relaxed);
                 let waker = Waker::from(flag.clone());
@@ -148,7 +160,7 @@ impl World {
     }
 
     #[inline]
-    fn step(&self, turns: &mut Turns) -> Result<(), Stuck> {
+    fn step(&self, turns: &mut Turns, find_deadlock: FindDeadlock<'_>) -> Result<(), Stuck> {
         let changes = Some(self.changes.load(Ordering::Relaxed));
         if turns.changes != changes {
             turns.changes = changes;
@@ -158,7 +170,7 @@ impl World {
         let workers = &turns.workers;
         let ready: usize = workers.iter().map(|worker| worker.ready_len()).sum();
         if ready == 0 {
-            return self.pass_time(workers);
+            return self.pass_time(workers, find_deadlock);
         }
         let steps = self.steps();
         self.steps.store(steps + 1, Ordering::Relaxed);
@@ -184,7 +196,7 @@ impl World {
 
     /// Called when nothing is ready. Wakes one task that waits for quiescence, or advances time to the next timers and fires
     /// them.
-    fn pass_time(&self, workers: &[Arc<Worker>]) -> Result<(), Stuck> {
+    fn pass_time(&self, workers: &[Arc<Worker>], find_deadlock: FindDeadlock<'_>) -> Result<(), Stuck> {
         let now = self.clock.now_nanos();
         // The deadline may have passed while its node was stalled.
         let due = next_deadline(workers).map(|due| due.max(now));
@@ -193,6 +205,12 @@ impl World {
         if let Some(waker) = waiting {
             waker.wake();
             return Ok(());
+        }
+        let waits = Arc::strong_count(&self.trace.actor_waits) - 1;
+        if waits >= 2
+            && let Some(report) = find_deadlock(self.clock.now(), due.map_or(Duration::MAX, Duration::from_nanos))
+        {
+            return Err(Stuck::Cycle { at: self.clock.now(), report });
         }
         let Some(due) = due else { return Err(Stuck::Deadlock { at: self.clock.now() }) };
         let next = Duration::from_nanos(due);

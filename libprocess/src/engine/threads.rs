@@ -440,7 +440,7 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 impl Engine for Threads {
     fn worker(&self, placement: Placement, parent: &Arc<Worker>) -> Arc<Worker> {
         match placement {
-            Placement::Beside => parent.clone(),
+            Placement::Beside | Placement::Runtime => parent.clone(),
             Placement::Spread => {
                 let next = self.next.fetch_add(1, Ordering::Relaxed);
                 self.shared[next % self.shared.len()].clone()

@@ -1,6 +1,6 @@
 //! The record of a simulated run: a hash of all steps, an optional step log, and actor panics.
 
-use std::{fmt::Debug, time::Duration};
+use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use crate::{inspect::preview, lock::Lock};
 
@@ -16,7 +16,11 @@ struct Recorded {
 
 /// The record of one simulated run. The run is single-threaded, so formatting under the lock causes no contention.
 #[derive(Default)]
-pub(crate) struct Trace(Lock<Recorded>);
+pub(crate) struct Trace {
+    recorded: Lock<Recorded>,
+    /// Each wait of a handler for an actor holds a clone.
+    pub(crate) actor_waits: Arc<()>,
+}
 
 impl Recorded {
     fn mix(&mut self, value: u64) {
@@ -42,12 +46,15 @@ impl Recorded {
 impl Trace {
     /// `texts`: keep each step as a line, with the text of its message, and hash that too.
     pub(crate) fn new(texts: bool) -> Trace {
-        Trace(Lock::new(Recorded { log: texts.then(Vec::new), ..Recorded::default() }))
+        Trace {
+            recorded: Lock::new(Recorded { log: texts.then(Vec::new), ..Recorded::default() }),
+            actor_waits: Arc::default(),
+        }
     }
 
     /// Records which entry was scheduled at `at`, in ns.
     pub(crate) fn step(&self, at: u64, worker: u32, drawn: usize, of: usize) {
-        let mut recorded = self.0.lock();
+        let mut recorded = self.recorded.lock();
         recorded.mix(at);
         recorded.mix(u64::from(worker) << 48 | (drawn as u64) << 24 | of as u64);
         recorded.log(|| format!("{:?} home {worker} runs entry {drawn} of {of}", Duration::from_nanos(at)));
@@ -55,7 +62,7 @@ impl Trace {
 
     /// Records a handled message.
     pub(crate) fn message(&self, worker: u32, to: u64, from: u64, variant: u32, message: &dyn Debug) {
-        let mut recorded = self.0.lock();
+        let mut recorded = self.recorded.lock();
         recorded.mix(u64::from(worker) << 32 | u64::from(variant));
         recorded.mix(to.rotate_left(32) ^ from);
         if recorded.log.is_some() {
@@ -67,7 +74,7 @@ impl Trace {
 
     /// Records bytes sent through a pipe. `said` describes them for the log.
     pub(crate) fn sent(&self, pipe: u64, bytes: &[u8], said: impl FnOnce() -> String) {
-        let mut recorded = self.0.lock();
+        let mut recorded = self.recorded.lock();
         recorded.mix(pipe);
         recorded.mix_bytes(bytes);
         recorded.log(|| format!("  {} ({} bytes)", said(), bytes.len()));
@@ -75,24 +82,24 @@ impl Trace {
 
     /// Records another event, such as a fault or crash.
     pub(crate) fn event(&self, what: &str) {
-        let mut recorded = self.0.lock();
+        let mut recorded = self.recorded.lock();
         recorded.mix_bytes(what.as_bytes());
         recorded.log(|| format!("  {what}"));
     }
 
     pub(crate) fn panicked(&self, text: String) {
-        self.0.lock().panics.push(text);
+        self.recorded.lock().panics.push(text);
     }
 
     pub(crate) fn panics(&self) -> Vec<String> {
-        self.0.lock().panics.clone()
+        self.recorded.lock().panics.clone()
     }
 
     pub(crate) fn hash(&self) -> u64 {
-        self.0.lock().hash
+        self.recorded.lock().hash
     }
 
     pub(crate) fn take_log(&self) -> Vec<String> {
-        self.0.lock().log.take().unwrap_or_default()
+        self.recorded.lock().log.take().unwrap_or_default()
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use libprocess_wire::{Scope, TimerKey};
 
 use super::{ClockSource, Fire, Trace, clock::nanos, handoff::Handoff, timers::Timers};
-use crate::lock::Lock;
+use crate::{actor::awaited::Waits, lock::Lock};
 
 /// Mean number of turns between timing samples. A sample covers the turn's first message.
 const TIMED_TURN: u64 = 16;
@@ -63,6 +63,7 @@ pub(crate) struct Worker {
     busy_nanos: AtomicU64,
     works_since: AtomicU64,
     pub(crate) handoff: Handoff,
+    pub(crate) waits: Waits,
     /// The next turn to time, and the random state that picks the following one.
     timed_turn: AtomicU64,
     draws: AtomicU64,
@@ -107,6 +108,7 @@ impl Worker {
             busy_nanos: AtomicU64::new(0),
             works_since: AtomicU64::new(0),
             handoff: Handoff::default(),
+            waits: Waits::default(),
             timed_turn: AtomicU64::new(1),
             draws: AtomicU64::new(u64::from(index)),
             gives_back: AtomicBool::new(false),

@@ -206,8 +206,10 @@ const MAILBOX: &str = "/inspect/mailbox";
 /// Other endpoints that expose the same data, and whose authorisation callbacks therefore apply too.
 fn shown_elsewhere(route: &str) -> &'static [&'static str] {
     match route {
-        "/__processes__" | "/inspect/trace" | "/inspect/deadletters" => &[MAILBOX],
+        "/__processes__" | "/inspect/trace" | "/inspect/deadletters" | "/inspect/log" => &[MAILBOX],
         "/inspect/deadletters/follow" => &[MAILBOX, "/inspect/deadletters"],
+        "/inspect/waits" => &[MAILBOX, "/inspect/top"],
+        "/inspect/types" => &["/inspect/top"],
         _ => &[],
     }
 }
@@ -254,7 +256,8 @@ impl Node {
     /// body is read only afterwards.
     ///
     /// The callback for `/inspect/mailbox` also guards the other endpoints that show messages: `/inspect/trace`,
-    /// `/inspect/deadletters`, `/inspect/deadletters/follow` and `/__processes__`. The request's `path` tells them apart.
+    /// `/inspect/deadletters`, `/inspect/deadletters/follow`, `/inspect/waits`, `/inspect/log` and `/__processes__`.
+    /// The request's `path` tells them apart.
     /// `/inspect/state` and endpoints added by actors need their own callbacks; `/help` lists them all.
     pub fn authorize(&self, path: &str, may: impl Fn(&Request) -> Deciding<bool> + Send + Sync + 'static) {
         self.core.http().guards.callbacks.write().insert(trimmed(path).to_owned(), Arc::new(may));

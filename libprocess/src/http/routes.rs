@@ -222,8 +222,9 @@ impl Node {
         crate::inspect::control::serve(&self.core);
         crate::ui::serve(&self.core);
         let fetcher = self.spawn::<Fetcher>(FETCHER, ());
-        // An actor that blocks its thread must not block inspection. Executors and minimal nodes save that thread.
-        let is_apart = listener.is_some() && !self.core.settings().is_silent;
+        // An actor that blocks its thread must not block inspection. Minimal nodes and plain executors save that thread.
+        let settings = self.core.settings();
+        let is_apart = settings.runs_task || (listener.is_some() && !settings.is_silent);
         let fetcher = if is_apart { fetcher.pinned() } else { fetcher };
         fetcher.await.map_err(std::io::Error::other)?;
         if let Some(listener) = listener {

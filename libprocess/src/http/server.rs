@@ -70,11 +70,10 @@ impl Handle {
         Handle::Silent(Mutex::new(Some(listener)))
     }
 
-    /// Stops accepting and closes open connections, without waiting.
-    pub(crate) fn stop(&self) {
+    /// Closes the port. Open connections are closed too, without waiting for them.
+    pub(crate) async fn stop(&self) {
         match self {
-            // `stop` takes effect at once. Its future would only wait for completion.
-            Handle::Server(server) => drop(server.stop(false)),
+            Handle::Server(server) => server.stop(false).await,
             Handle::Silent(listener) => drop(listener.lock().take()),
         }
     }

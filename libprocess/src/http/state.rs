@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 
 use super::{Gate, Guards, Settings, availability::Availability, limit::Turns, routes::Routes, server::Handle};
@@ -42,10 +43,12 @@ impl Extension for State {
         self.routes.close(counter, &self.availability);
     }
 
-    fn stop(&self) {
-        if let Some(server) = self.server.get() {
-            server.stop();
-        }
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if let Some(server) = self.server.get() {
+                server.stop().await;
+            }
+        })
     }
 }
 

@@ -198,7 +198,7 @@ async fn http_clients_get_the_same_answers() {
     assert!(nothing.starts_with("HTTP/1.1 404"), "{nothing}");
     assert!(foreign.starts_with("HTTP/1.1 403"), "{foreign}");
     assert!(garbage.starts_with("HTTP/1.1 400"), "{garbage}");
-    server.stop();
+    server.stop().await;
 }
 
 #[tokio::test]
@@ -218,7 +218,7 @@ async fn a_browser_is_shown_pages_where_command_lines_get_json() {
     assert!(curl.contains("application/json") && curl.contains("\"id\":\"a <b>\""), "{curl}");
     assert!(browser.contains("text/html") && browser.contains("</html>"), "{browser}");
     assert!(browser.contains("<a href=\"/inspect/mailbox/a%20%3Cb%3E\">a &lt;b&gt;</a>"), "{browser}");
-    server.stop();
+    server.stop().await;
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Operator control of actors: suspend, resume, stop and log level, with an audit log.
+//! Operator control of actors: suspend, resume, stop, kill and log level, with an audit log.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -7,12 +7,14 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    actor::Exit,
+    actor::lifecycle::{StopCause, present, set_stop_cause},
+    engine::Job,
     http::{Access, Request, Response, fetch::FETCHER},
     journal::is_journal,
     logging,
     mailbox::{AnySlot, Control},
     node::{Node, NodeCore},
+    supervisor::end_and_wait,
 };
 
 /// Capacity of the audit log.
@@ -58,28 +60,30 @@ impl Node {
     }
 }
 
-/// The handler of a control request.
-type Answer = fn(&NodeCore, &Request) -> Response;
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Suspend,
+    Resume,
+    Stop,
+    Kill,
+}
+
+const ACTIONS: [(&str, Action, &str); 4] = [
+    ("suspend", Action::Suspend, "POST /operate/suspend/<id>: suspends an actor; its messages stay queued"),
+    ("resume", Action::Resume, "POST /operate/resume/<id>: resumes an actor"),
+    ("stop", Action::Stop, "POST /operate/stop/<id>: stops an actor, and kills it after its shutdown time"),
+    ("kill", Action::Kill, "POST /operate/kill/<id>: ends an actor at once; its supervisor may restart it"),
+];
 
 /// Adds the operator control endpoints.
 pub(crate) fn serve(core: &Arc<NodeCore>) {
-    let acts: [(&str, &'static str, Answer); 3] = [
-        ("/operate/suspend/", "POST /operate/suspend/<id>: suspends an actor; its messages stay queued", |core, request| {
-            steer(core, request, "suspend", Control::Suspend)
-        }),
-        ("/operate/resume/", "POST /operate/resume/<id>: resumes an actor", |core, request| {
-            steer(core, request, "resume", Control::Resume)
-        }),
-        (
-            "/operate/stop/",
-            "POST /operate/stop/<id>: stops an actor gracefully; its supervisor may restart it",
-            |core, request| steer(core, request, "stop", Control::Stop(Exit::Shutdown)),
-        ),
-    ];
-    for (path, help, act) in acts {
+    for (verb, action, help) in ACTIONS {
         let me = Arc::downgrade(core);
-        core.route_fn(path, Access::Operate, help, move |request| {
-            me.upgrade().map_or_else(|| Response::error(503, "the node is shutting down"), |core| act(&core, request))
+        core.route_fn(&format!("/operate/{verb}/"), Access::Operate, help, move |request| {
+            me.upgrade().map_or_else(
+                || Response::error(503, "the node is shutting down"),
+                |core| apply(&core, request, verb, action),
+            )
         });
     }
     let me = Arc::downgrade(core);
@@ -105,8 +109,8 @@ fn target(core: &NodeCore, request: &Request) -> Result<(String, Arc<dyn AnySlot
         return Err(Response::error(405, "this endpoint requires POST"));
     }
     let name = crate::inspect::name_in(request)?;
-    let slot = core.registry.get(&name).ok_or_else(|| crate::inspect::nobody(&name))?;
-    let life = libprocess_wire::Life { node: core.life, counter: slot.counter() };
+    let slot = core.registry.get(&name).ok_or_else(|| crate::inspect::nobody(core, &name))?;
+    let life = libprocess_wire::Life { node: core.life, counter: present(&*slot) };
     if let Some(meant) = request.query.get("life").filter(|meant| **meant != life.to_string()) {
         let why = format!("{name} is incarnation {life}, not {meant}; omit the incarnation to address the current one");
         return Err(Response::error(404, &why));
@@ -124,21 +128,43 @@ fn why_needed(name: &str, slot: &dyn AnySlot) -> Option<String> {
     is_journal(slot).then(|| format!("durable actors write through the actor {name}: {why}"))
 }
 
-fn steer(core: &NodeCore, request: &Request, act: &str, control: Control) -> Response {
+fn apply(core: &NodeCore, request: &Request, verb: &str, action: Action) -> Response {
     let (name, slot, counter) = match target(core, request) {
         Ok(target) => target,
         Err(refused) => return refused,
     };
-    if !matches!(control, Control::Resume)
+    if action != Action::Resume
         && let Some(why) = why_needed(&name, &*slot)
     {
         return Response::error(409, &why);
     }
-    core.acted(request, act, &name);
-    match slot.control(counter, control) {
-        Ok(()) => Response::json(&json!({ "actor": name, "act": act })),
-        Err(_) => crate::inspect::nobody(&name),
+    core.acted(request, verb, &name);
+    let actor = super::waits::busy_actors(core, std::slice::from_ref(&slot)).remove(&name);
+    match action {
+        Action::Suspend | Action::Resume => {
+            let control = if action == Action::Suspend { Control::Suspend } else { Control::Resume };
+            if slot.control(counter, control).is_err() {
+                return crate::inspect::nobody(core, &name);
+            }
+        }
+        Action::Stop => stop(slot, counter),
+        Action::Kill => slot.kill(counter),
     }
+    let mut done = json!({ "actor": name, "act": verb });
+    if let Some(blocker) = actor.and_then(|actor| actor.blocked_by) {
+        done["blocked_by"] = blocker.into();
+    }
+    Response::json(&done)
+}
+
+fn stop(slot: Arc<dyn AnySlot>, counter: u64) {
+    set_stop_cause(&*slot, counter, &Arc::new(StopCause::Operator));
+    // Sent here as well, so that the actor takes no further message once the operator has the response.
+    let _exited = slot.control(counter, Control::Stop(crate::Exit::Shutdown));
+    let core = slot.head().node.clone();
+    Job::start(&core.inspection_worker(), async move {
+        let _exited = end_and_wait(&core, &slot, counter, slot.head().shutdown()).await;
+    });
 }
 
 fn duration_in(request: &Request) -> Result<Option<Duration>, Response> {

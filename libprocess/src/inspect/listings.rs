@@ -11,7 +11,7 @@ use libprocess_wire::Name;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{ActorInfo, Branch, SHOWN_MAX, grow, info, node_info, parent, taken_by};
+use super::{ActorInfo, Branch, SHOWN_MAX, grow, info, listed, node_info, parent, taken_by};
 use crate::{
     http::{Request, Response, fetch::body_max},
     inspect::preview::STOPPING,
@@ -95,8 +95,7 @@ fn shown(core: &Arc<NodeCore>, request: &Request, show: fn(&Arc<NodeCore>, &Sort
         Ok(wanted) => wanted,
         Err(refused) => return refused,
     };
-    let mut weighed: Vec<_> =
-        core.registry.all().into_iter().map(|slot| (Reverse(sort.weight(&slot, core)), slot)).collect();
+    let mut weighed: Vec<_> = listed(core).into_iter().map(|slot| (Reverse(sort.weight(&slot, core)), slot)).collect();
     // The sort is stable, so ties stay in name order.
     weighed.sort_by_key(|(weight, _)| *weight);
     let all: Vec<_> = weighed.into_iter().map(|(_, slot)| slot).collect();

@@ -15,12 +15,25 @@ use serde_json::{Value, json};
 
 use crate::{
     http::{Access, Request, Response},
-    node::{Node, NodeCore, role::Role},
+    node::{Node, NodeCore, restarts::RESTARTING, role::Role},
     ui::Listing,
 };
 
 /// The views that are relayed.
-const VIEWS: [&str; 9] = ["connections", "deadletters", "exits", "mailbox", "relations", "state", "top", "trace", "tree"];
+const VIEWS: [&str; 12] = [
+    "connections",
+    "deadletters",
+    "exits",
+    "log",
+    "mailbox",
+    "relations",
+    "state",
+    "top",
+    "trace",
+    "tree",
+    "types",
+    "waits",
+];
 
 /// Nodes that one request asks.
 const NODES_MAX: usize = 100;
@@ -116,6 +129,12 @@ async fn relay(node: Node, request: Request) -> Result<Response, Response> {
 }
 
 impl Node {
+    /// This node and the daemons that it can inspect: masters first, then frameworks, then agents.
+    #[doc(hidden)]
+    pub fn inspectable_daemons(&self) -> Vec<SocketAddr> {
+        neighbours(self).iter().filter(|target| target.role != Role::Operator).map(|target| target.address).collect()
+    }
+
     /// Passes a request that this node has authorised to another node. `view` is the end of its path, such as `trace/NAME`.
     #[doc(hidden)]
     pub async fn relay_inspection(&self, to: SocketAddr, view: &str, request: Request) -> Response {
@@ -234,6 +253,7 @@ fn with_states(actors: Value) -> Vec<Value> {
         let number = |name: &str| actor[name].as_f64().unwrap_or(0.0);
         let (state, rank) = match () {
             () if actor["suspended"] == true => ("suspended", 2.0),
+            () if actor["current"].as_str().is_some_and(|current| current.starts_with(RESTARTING)) => ("restarting", 1.0),
             () if number("current_ms").max(number("oldest_ms")) >= STUCK_MS => ("stuck", 2.0),
             () if actor["current"].is_string() => ("running", 0.0),
             () => ("idle", 0.0),

@@ -27,7 +27,7 @@ pub(super) fn list(core: &Arc<NodeCore>, request: &Request) -> Response {
         (Ok(name), Ok(listing)) => (name, listing),
         (Err(refusal), _) | (_, Err(refusal)) => return refusal,
     };
-    let Some(slot) = core.registry.get(&name) else { return super::nobody(&name) };
+    let Some(slot) = core.registry.get(&name) else { return super::nobody(core, &name) };
     let mut rows = Vec::new();
     if let Some(relations) = &slot.head().family.lock().relations {
         rows.extend(relations.links.ends().map(|(actor, node)| row(LINKED, Some(actor), node)));

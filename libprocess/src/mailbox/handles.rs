@@ -2,6 +2,7 @@
 
 use std::{
     any::{Any, TypeId},
+    collections::VecDeque,
     fmt::Debug,
     sync::{Arc, atomic::Ordering},
     task::Poll,
@@ -53,7 +54,7 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
         let mut senders = self.senders.lock();
         senders.capacity = u32::try_from(capacity.max(1)).unwrap_or(u32::MAX);
         senders.overflow = overflow;
-        senders.room = senders.capacity;
+        senders.room = senders.capacity.saturating_sub(self.head.remaining.load(Ordering::Relaxed));
         (senders.parked, senders.shared) = (false, 0);
         self.head.killed.store(false, Ordering::Relaxed);
         self.head.held_up.store(0, Ordering::Relaxed);
@@ -66,14 +67,27 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
 
     fn discard(&self, why: &Exit) {
         let (left, control) = self.end();
-        dropping_because(Dropped::NoSuchActor, || {
-            for envelope in left {
-                if let Some(message) = envelope.body.into_message() {
-                    self.dead_letter(message, envelope.from, why.to_owned());
-                }
-            }
-            drop(control);
-        });
+        self.drop_entries(left, control, why);
+    }
+
+    fn end_and_keep(&self, why: &Exit) {
+        let (left, control) = self.end();
+        let (kept, others): (VecDeque<_>, _) = left.into_iter().partition(|envelope| envelope.body.is_sent());
+        self.head.remaining.store(kept.len() as u32, Ordering::Release);
+        *self.batch.lock() = kept;
+        self.drop_entries(others, control, why);
+    }
+
+    fn discard_kept(&self, why: &Exit) {
+        let mut batch = self.batch.lock();
+        let senders = self.senders.lock();
+        if self.counter() != 0 {
+            return;
+        }
+        let kept = std::mem::take(&mut *batch);
+        self.head.remaining.store(0, Ordering::Relaxed);
+        drop((senders, batch));
+        self.drop_entries(kept, Vec::new(), why);
     }
 
     fn control(&self, counter: u64, control: Control) -> Result<(), Control> {
@@ -165,6 +179,18 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
         batch.iter().chain(senders.queue.iter()).take(most).map(|envelope| preview::waiting(envelope, now)).collect()
     }
 
+    fn visit_newest(&self, most: usize, visit: &mut dyn FnMut(u64, &dyn Debug)) {
+        let batch = self.batch.lock();
+        let senders = self.senders.lock();
+        for envelope in batch.iter().chain(&senders.queue).rev().take(most) {
+            match &envelope.body {
+                Body::Message(message) => visit(envelope.from, message),
+                Body::WithContext(contextual) => visit(envelope.from, &contextual.message),
+                _ => {}
+            }
+        }
+    }
+
     fn pid(&self) -> Pid {
         Pid::from_route(self.shared() as Arc<dyn Route<M>>).erase()
     }
@@ -248,6 +274,17 @@ impl<M: Debug + Send + 'static> Route<M> for Slot<M> {
 }
 
 impl<M: Debug + Send + 'static> Slot<M> {
+    fn drop_entries(&self, entries: VecDeque<Envelope<M>>, control: Vec<Control>, why: &Exit) {
+        dropping_because(Dropped::NoSuchActor, || {
+            for envelope in entries {
+                if let Some(message) = envelope.body.into_message() {
+                    self.dead_letter(message, envelope.from, why.to_owned());
+                }
+            }
+            drop(control);
+        });
+    }
+
     #[inline(always)]
     fn tell(&self, life: Option<Life>, message: &mut Option<M>, sender: WhenFull) -> Result<(), AskError> {
         let (from, msg_context) = message_context::sender();

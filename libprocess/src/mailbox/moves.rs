@@ -67,6 +67,12 @@ impl<'a, M> PlainBatch<'a, M> {
         matches!(batch.front(), Some(Envelope { body: Body::Message(_), .. })).then_some(PlainBatch { batch, remaining })
     }
 
+    /// The sender id of the first message.
+    #[inline(always)]
+    pub(crate) fn sender(&self) -> u64 {
+        self.batch.front().map_or(0, |envelope| envelope.from)
+    }
+
     /// Removes the first message.
     #[inline(always)]
     pub(crate) fn take(mut self) -> M {

@@ -390,6 +390,7 @@ impl Builder {
                 false => Threads::start(self.threads, role == Role::Executor && !self.identity.is_task)?,
             };
             self.http.is_silent = self.minimal || role == Role::Executor;
+            self.http.runs_task = self.identity.is_task && !self.minimal;
             let leave = {
                 let threads = threads.clone();
                 Box::new(move |worker: &crate::engine::Worker| threads.leave(worker))

@@ -36,8 +36,8 @@ use crate::{
 pub(crate) trait Extension: Any + Send + Sync {
     /// Called when an incarnation that served routes has exited.
     fn actor_exited(&self, counter: u64);
-    /// Called at shutdown, after the transport has closed.
-    fn stop(&self);
+    /// Called at shutdown, after the transport has closed. Resolves when the TCP port is free.
+    fn stop(&self) -> futures_util::future::BoxFuture<'_, ()>;
 }
 
 /// A node's shared state.
@@ -53,6 +53,8 @@ pub(crate) struct NodeCore {
     pub(crate) extension: OnceLock<Box<dyn Extension>>,
     pub(crate) dead_letters: DeadLetters,
     pub(crate) exits: Exits,
+    pub(crate) restarts: super::restarts::Restarts,
+    pub(crate) type_totals: crate::inspect::types::TypeTotals,
     pub(crate) variants: VariantNames,
     pub(crate) observers: crate::inspect::observers::Observers,
     pub(crate) remote_senders: crate::node::remote_senders::RemoteSenders,
@@ -115,6 +117,8 @@ impl NodeCore {
     pub(crate) fn new(parts: Parts) -> Arc<NodeCore> {
         let Parts { role, clock, engine, disk, options, leave } = parts;
         let Options { capacity, slice, when_idle, ends_with_top } = options;
+        crate::panics::install_hook();
+        libprocess_wire::waits::set_recorder(crate::actor::awaited::record_for_route);
         let life = engine.random();
         let simulated = engine.main_worker().trace.is_some();
         let core = Arc::new_cyclic(|me| NodeCore {
@@ -126,6 +130,8 @@ impl NodeCore {
             extension: OnceLock::new(),
             dead_letters: DeadLetters::new(me.clone(), clock.clone()),
             exits: Exits::new(clock.clone(), life),
+            restarts: Default::default(),
+            type_totals: Default::default(),
             variants: VariantNames::default(),
             observers: crate::inspect::observers::Observers::new(simulated),
             remote_senders: crate::node::remote_senders::RemoteSenders::default(),

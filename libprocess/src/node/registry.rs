@@ -169,11 +169,19 @@ impl Registry {
 
     /// All live mailboxes, by name.
     pub(crate) fn all(&self) -> Vec<Arc<dyn AnySlot>> {
+        let mut all = self.matching(|_| true);
+        all.sort_by(|a, b| a.head().name.cmp(&b.head().name));
+        all
+    }
+
+    /// The live mailboxes that `is_wanted` accepts, in no fixed order.
+    pub(crate) fn matching(&self, is_wanted: impl Fn(&dyn AnySlot) -> bool) -> Vec<Arc<dyn AnySlot>> {
         let mut all = Vec::with_capacity(self.len());
         for shard in &self.live {
             all.extend(shard.lock().iter().cloned());
         }
-        all.sort_by(|a, b| a.head().name.cmp(&b.head().name));
+        // Outside the shards' locks, because the test may lock a mailbox.
+        all.retain(|slot| is_wanted(&**slot));
         all
     }
 

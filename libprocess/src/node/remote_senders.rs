@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use crate::node::NodeCore;
 
 /// The first id of a remote sender.
-const ELSEWHERE: u64 = 1 << 63;
+pub(super) const ELSEWHERE: u64 = 1 << 63;
 
 /// Capacity of the name lookup cache.
 const SEARCHED_MAX: usize = 4096;

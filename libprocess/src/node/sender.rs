@@ -17,7 +17,7 @@ use crate::{
         port::Sender,
     },
     engine::Worker,
-    mailbox::AnySlot,
+    mailbox::{AnySlot, Head},
     sync::scoped::Scoped,
 };
 
@@ -81,6 +81,11 @@ fn with_current<R>(ask: impl FnOnce(u64, &dyn AnySlot) -> R) -> Option<R> {
 /// The actor whose code runs on this thread.
 pub(crate) fn current_slot() -> Option<(u64, Arc<dyn AnySlot>)> {
     with_current(|counter, slot| (counter, slot.arc()))
+}
+
+/// Calls `ask` with the actor whose turn is running on this thread. Its background futures do not count.
+pub(crate) fn with_handler<R>(ask: impl FnOnce(u64, &Head) -> R) -> Option<R> {
+    with_current(|counter, slot| has_turn(std::ptr::from_ref(slot).cast()).then(|| ask(counter, slot.head())))?
 }
 
 /// Calls `ask` with the node of the actor that is running on this thread.

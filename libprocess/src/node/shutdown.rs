@@ -335,7 +335,7 @@ impl Node {
         }
         // Close the port last: peers take a refused connection as proof that this node will send nothing more.
         if let Some(extension) = core.extension.get() {
-            extension.stop();
+            extension.stop().await;
         }
     }
 

@@ -20,6 +20,10 @@ impl Child {
         Child { name, recipe, running: None }
     }
 
+    pub(super) fn slot(&self) -> Option<&Arc<dyn AnySlot>> {
+        self.running.as_ref()
+    }
+
     pub(super) fn runs(&self) -> bool {
         self.running.is_some()
     }

@@ -1,6 +1,9 @@
 //! Restart strategies and child policies.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use libprocess_wire::Name;
 use serde::Serialize;
@@ -9,6 +12,7 @@ use super::supervision::Supervision;
 use crate::{
     actor::{
         Actor,
+        lifecycle::KeptMailbox,
         spawn::{Spawn, Starting},
     },
     engine::Placement,
@@ -66,6 +70,8 @@ pub struct ChildPolicy {
     pub(super) capacity: Option<std::num::NonZeroU32>,
     pub(super) overflow: Overflow,
     pub(super) shutdown: Shutdown,
+    start_timeout: Option<Duration>,
+    keeps_mailbox: bool,
 }
 
 impl Default for ChildPolicy {
@@ -81,6 +87,8 @@ impl ChildPolicy {
         capacity: None,
         overflow: Overflow::Wait,
         shutdown: Shutdown::Within(crate::actor::lifecycle::SHUTDOWN),
+        start_timeout: None,
+        keeps_mailbox: false,
     };
 
     /// Sets when the child is restarted. Default: [`Restart::Permanent`].
@@ -94,6 +102,26 @@ impl ChildPolicy {
     #[must_use]
     pub fn shutdown(mut self, shutdown: impl Into<Shutdown>) -> Self {
         self.shutdown = shutdown.into();
+        self
+    }
+
+    /// Kills the child if its `start` takes longer, which counts as a failed start. Default: no limit.
+    ///
+    /// A `start` that blocks its thread cannot be interrupted.
+    #[must_use]
+    pub fn start_timeout(mut self, timeout: Duration) -> Self {
+        self.start_timeout = Some(timeout);
+        self
+    }
+
+    /// Passes the messages that are queued when the child exits to its next incarnation, even those sent to a pinned PID. If
+    /// the child is not restarted, they become dead letters, as they do by default.
+    ///
+    /// The message that failed is not repeated. Timers, stashed messages and the results of `pipe` and `request` end with
+    /// their incarnation. Until the restart, new messages are refused with `NoSuchActor`.
+    #[must_use]
+    pub fn keep_mailbox(mut self) -> Self {
+        self.keeps_mailbox = true;
         self
     }
 
@@ -143,20 +171,27 @@ pub(super) trait ChildFactory: Send {
 pub(super) struct For<A: Actor> {
     args: A::Args,
     /// `None` for the default policy, which saves memory with a million children.
-    policy: Option<Box<ChildPolicy>>,
+    custom: Option<Box<Custom>>,
+}
+
+struct Custom {
+    policy: ChildPolicy,
+    kept_mailbox: Option<Arc<KeptMailbox>>,
 }
 
 impl<A: Actor> For<A> {
     pub(super) fn new(args: A::Args, policy: ChildPolicy) -> Box<For<A>> {
-        Box::new(For { args, policy: (policy != ChildPolicy::DEFAULT).then(|| Box::new(policy)) })
+        let kept_mailbox = policy.keeps_mailbox.then(Arc::default);
+        Box::new(For { args, custom: (policy != ChildPolicy::DEFAULT).then(|| Box::new(Custom { policy, kept_mailbox })) })
     }
 }
 
 impl<A: Actor> ChildFactory for For<A> {
     fn start(&self, core: &Arc<NodeCore>, name: &Name, parent: Arc<Parent>) -> Starting {
         let policy = self.policy();
+        let kept_mailbox = self.custom.as_ref().and_then(|custom| custom.kept_mailbox.as_ref());
         Spawn::<A>::new(core.clone(), name.clone(), self.args.clone(), Some(parent))
-            .supervised()
+            .supervised(policy.start_timeout, kept_mailbox.map_or_else(Weak::new, Arc::downgrade))
             .overflow(policy.overflow)
             .placed(policy.placement, policy.capacity.map(|n| n.get() as usize))
             .shutdown(policy.shutdown)
@@ -164,7 +199,7 @@ impl<A: Actor> ChildFactory for For<A> {
     }
 
     fn policy(&self) -> ChildPolicy {
-        self.policy.as_deref().copied().unwrap_or(ChildPolicy::DEFAULT)
+        self.custom.as_ref().map_or(ChildPolicy::DEFAULT, |custom| custom.policy)
     }
 
     fn again(&self) -> Box<dyn ChildFactory> {

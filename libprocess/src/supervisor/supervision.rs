@@ -21,9 +21,11 @@ use crate::{
     Context,
     actor::{
         Actor, Exit, ExitNotice, Inspection, Relation,
+        lifecycle::{StopCause, set_stop_cause},
         spawn::{SpawnError, Starting},
     },
     mailbox::AnySlot,
+    node::restarts::ExitedChild,
 };
 
 /// Maximum number of children starting concurrently in a bulk start.
@@ -96,6 +98,8 @@ pub(crate) struct Supervision {
     restarts: VecDeque<Duration>,
     /// The backoff state of failed children, if backoff is enabled.
     setbacks: BTreeMap<Name, FailureStreak>,
+    /// The children that wait for their restart.
+    exited: BTreeMap<Name, ExitedChild>,
 }
 
 impl Actor for Supervision {
@@ -105,16 +109,22 @@ impl Actor for Supervision {
     async fn start(settings: Settings, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.slot.head.family.lock().relations.get_or_insert_default().strategy = Some(settings.strategy);
         let first = settings.first.iter().map(|(name, recipe)| (name.clone(), recipe.again())).collect::<Vec<_>>();
-        let mut supervision =
-            Supervision { settings, children: Children::default(), restarts: VecDeque::new(), setbacks: BTreeMap::new() };
+        let mut supervision = Supervision {
+            settings,
+            children: Children::default(),
+            restarts: VecDeque::new(),
+            setbacks: BTreeMap::new(),
+            exited: BTreeMap::new(),
+        };
         for (name, recipe) in first {
             let child = Child::new(name, recipe);
             let starting = start(&child, ctx);
             match starting.await {
                 Ok(running) => supervision.children.push(child, running),
                 Err(error) => {
-                    supervision.end_from(0, ctx).await;
-                    return Err(Exit::failed(format_args!("{} did not start: {error}", child.name)));
+                    let why = Exit::failed(format_args!("{} did not start: {error}", child.name));
+                    supervision.stop(&why, ctx).await;
+                    return Err(why);
                 }
             }
         }
@@ -136,7 +146,7 @@ impl Actor for Supervision {
         let Some(life) = notice.pid.life().filter(|_| notice.relation == Relation::Child) else { return Ok(()) };
         // Ignore incarnations that this supervisor stopped itself, which are no longer listed.
         let Some(at) = self.children.of_life(life.counter) else { return Ok(()) };
-        drop(self.children.take_life(at));
+        let Some((slot, _)) = self.children.take_life(at) else { return Ok(()) };
         let Some(child) = self.children.get(at) else { return Ok(()) };
         let again = match child.recipe.policy().restart {
             Restart::Permanent => true,
@@ -149,11 +159,13 @@ impl Actor for Supervision {
             }
             return Ok(());
         }
+        self.exited.insert(child.name.clone(), ExitedChild(slot));
         self.restart(at, &notice.reason, ctx).await
     }
 
-    async fn stop(&mut self, _why: &Exit, ctx: &mut Context<Self>) {
-        self.end_from(0, ctx).await;
+    async fn stop(&mut self, why: &Exit, ctx: &mut Context<Self>) {
+        self.exited.clear();
+        self.end_from(0, ctx.slot.head.cause_for_children(why), ctx).await;
     }
 
     fn inspect(&self) -> Inspection {
@@ -215,13 +227,13 @@ impl Supervision {
             let Some((child, starting)) = begun.pop_front() else { break };
             match starting.await {
                 Ok(running) => self.children.push(child, running),
-                Err(error) => drop(failed.get_or_insert(error)),
+                Err(error) => drop(failed.get_or_insert((child.name, error))),
             }
         }
         match failed {
             None => reply.send(Ok(())),
-            Some(error) => {
-                self.end_from(first, ctx).await;
+            Some((name, error)) => {
+                self.end_from(first, Arc::new(StopCause::SiblingExited(name, Exit::failed(&error))), ctx).await;
                 self.children.truncate(first);
                 reply.send(Err(error));
             }
@@ -233,9 +245,10 @@ impl Supervision {
         if let Some(at) = found {
             let running = self.children.take_life(at);
             self.setbacks.remove(name);
+            self.exited.remove(name);
             ctx.cancel((RESTART, name));
             if let Some(child) = self.children.remove(at) {
-                end(running, child.recipe.policy().shutdown, ctx).await;
+                end(running, child.recipe.policy().shutdown, &Arc::new(StopCause::Requested), ctx).await;
             }
         }
         reply.send(found.is_some());
@@ -298,17 +311,44 @@ impl Supervision {
         tracing::warn!(supervisor = %ctx.name(), child = %name, %why, "restarting child");
         let group = strategy != Strategy::OneForOne;
         if group {
-            self.end_from(if strategy == Strategy::OneForAll { 0 } else { at + 1 }, ctx).await;
+            let first = if strategy == Strategy::OneForAll { 0 } else { at + 1 };
+            self.hold_siblings(first);
+            self.end_from(first, Arc::new(StopCause::SiblingExited(name.clone(), why.clone())), ctx).await;
             // Temporary siblings that were just stopped are not restarted.
             self.children.retain(|child| child.runs() || child.recipe.policy().restart != Restart::Temporary);
         }
         let wait = self.wait_of(&name, now).unwrap_or_default();
         // Jitter, so that children do not restart in step.
         let delay = wait / 2 + ctx.random().duration(wait / 2);
+        if !delay.is_zero() {
+            self.list_restart(&name, delay, ctx);
+        }
         let child = self.children.place(at).filter(|_| !group).map(|place| (name, place));
         let timer = (RESTART, child.as_ref().map_or("", |(name, _)| name)).into();
         ctx.arm(delay, timer, Request(Asked::Restart { child }));
         Ok(())
+    }
+
+    /// Keeps the mailboxes of the children from `first` on, which are about to be restarted.
+    fn hold_siblings(&mut self, first: usize) {
+        for child in (first..self.children.end()).filter_map(|at| self.children.get(at)) {
+            if let Some(slot) = child.slot().filter(|_| child.recipe.policy().restart != Restart::Temporary) {
+                self.exited.insert(child.name.clone(), ExitedChild(slot.clone()));
+            }
+        }
+    }
+
+    /// Makes a failed child, and the siblings that restart with it, visible to inspection.
+    fn list_restart(&self, failed: &Name, delay: Duration, ctx: &Context<Self>) {
+        let due = ctx.clock().now().saturating_add(delay);
+        if self.settings.strategy != Strategy::OneForOne {
+            for sibling in self.exited.values() {
+                sibling.list(ctx.name().clone(), 0, due);
+            }
+        }
+        if let (Some(child), Some(streak)) = (self.exited.get(failed), self.setbacks.get(failed)) {
+            child.list(ctx.name().clone(), streak.failures, due);
+        }
     }
 
     /// The restart delay for a child that has just failed. It doubles with each failure soon after a restart.
@@ -327,6 +367,9 @@ impl Supervision {
         let last = if self.settings.strategy == Strategy::OneForOne { first + 1 } else { self.children.end() };
         for at in first..last {
             let Some(child) = self.children.get(at).filter(|child| !child.runs()) else { continue };
+            if let Some(ExitedChild(slot)) = self.exited.get(&child.name) {
+                ctx.slot.head.node.type_totals.on_restart(slot.head());
+            }
             let (name, starting) = (child.name.clone(), start(child, ctx));
             match starting.await {
                 Ok(running) => {
@@ -334,6 +377,7 @@ impl Supervision {
                     if let Some(setback) = self.setbacks.get_mut(&name) {
                         setback.started = Some(ctx.clock().now());
                     }
+                    self.exited.remove(&name);
                     self.children.runs_again(at, running);
                 }
                 // A failed start, including a name conflict, counts as a failure and is retried.
@@ -345,11 +389,11 @@ impl Supervision {
     }
 
     /// Ends the children from `first` on, in reverse order.
-    async fn end_from(&mut self, first: usize, ctx: &mut Context<Self>) {
+    async fn end_from(&mut self, first: usize, cause: Arc<StopCause>, ctx: &mut Context<Self>) {
         for at in (first..self.children.end()).rev() {
             let running = self.children.take_life(at);
             let Some(shutdown) = self.children.get(at).map(|child| child.recipe.policy().shutdown) else { continue };
-            end(running, shutdown, ctx).await;
+            end(running, shutdown, &cause, ctx).await;
         }
     }
 }
@@ -371,9 +415,15 @@ impl Drop for TerminatingChild<'_> {
 }
 
 /// Stops one child and waits for its exit.
-async fn end(running: Option<(Arc<dyn AnySlot>, u64)>, shutdown: Shutdown, ctx: &Context<Supervision>) {
+async fn end(
+    running: Option<(Arc<dyn AnySlot>, u64)>,
+    shutdown: Shutdown,
+    cause: &Arc<StopCause>,
+    ctx: &Context<Supervision>,
+) {
     let Some((slot, counter)) = running else { return };
     let mut ending = TerminatingChild(Some((&slot, counter, shutdown)));
+    set_stop_cause(&*slot, counter, cause);
     crate::actor::lifecycle::await_end(&slot, counter);
     let _ = end_and_wait(&ctx.slot.head.node, &slot, counter, shutdown).await;
     ending.0 = None;

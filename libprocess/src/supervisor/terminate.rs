@@ -14,6 +14,7 @@ use super::Shutdown;
 use crate::{
     actor::{
         Exit,
+        awaited::{self, Kind},
         lifecycle::{Watcher, kill_all, present, watch},
     },
     engine::Job,
@@ -32,6 +33,7 @@ pub(crate) async fn end_and_wait(
     if watch(slot, counter, watcher).is_err() {
         return Ok(());
     }
+    let _wait = awaited::record_for(Kind::Exit, &**slot);
     match shutdown {
         Shutdown::Brutal => kill_all(slot, counter),
         Shutdown::Within(_) | Shutdown::Unlimited => {

@@ -8,8 +8,12 @@ use std::{
     time::Duration,
 };
 
-use super::{Faults, Sim, faults::Allowed, panics, shrink};
-use crate::engine::sim::Limits;
+use super::{Faults, Sim, faults::Allowed, shrink};
+use crate::{
+    actor::lifecycle::panic_text,
+    engine::sim::{Limits, Stuck},
+    panics,
+};
 
 /// The default base for deriving seeds. `MESOS_SEED_BASE` overrides it.
 const BASE: u64 = 0x6d65_736f_735f_0001;
@@ -139,7 +143,7 @@ impl std::fmt::Debug for Failure {
 
 impl Failure {
     fn text(&self) -> std::sync::Arc<str> {
-        crate::actor::lifecycle::panic_text(&*self.panic)
+        panic_text(&*self.panic)
     }
 
     /// The failure's signature across runs: the words of its first sentence that contain no digits.
@@ -307,13 +311,16 @@ fn allowed() -> Allowed {
 
 fn run<B: AsyncFn(Sim)>(seed: u64, limits: Limits, texts: bool, allowed: &Allowed, body: &B) -> Run {
     let sim = Sim::new(seed, limits, texts, Faults::allowing(allowed.clone()));
-    let (outcome, at) =
-        panics::noted(|| catch_unwind(AssertUnwindSafe(|| sim.world().run(sim.worker(), body(sim.clone())))));
+    let find_deadlock = |now, next| sim.find_deadlock(now, next);
+    let (outcome, at) = panics::noted(|| {
+        catch_unwind(AssertUnwindSafe(|| sim.world().run(sim.worker(), body(sim.clone()), &find_deadlock)))
+    });
     let unexpected = sim.unexpected_panics();
     let waiting = sim.who_waits();
     sim.close();
     let outcome = match outcome {
         Err(panic) => Err(panic),
+        Ok(Err(stuck @ Stuck::Cycle { .. })) => Err(Box::new(stuck.to_string()) as Box<dyn Any + Send>),
         Ok(Err(stuck)) => Err(Box::new(format!("{stuck}{waiting}")) as Box<dyn Any + Send>),
         Ok(Ok(())) => Ok(()),
     };
@@ -326,6 +333,10 @@ fn run<B: AsyncFn(Sim)>(seed: u64, limits: Limits, texts: bool, allowed: &Allowe
             outcome
         }
     };
+    let outcome = outcome.map_err(|panic| match sim.last_cycle() {
+        Some(cycle) => Box::new(format!("{}\n{cycle}", panic_text(&*panic))),
+        None => panic,
+    });
     let world = sim.world();
     Run {
         seed,

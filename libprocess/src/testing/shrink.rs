@@ -1,6 +1,7 @@
 //! Shrinks a failing run to the faults that it needs.
 
-use super::{Faults, faults::Allowed, panics::quietly};
+use super::{Faults, faults::Allowed};
+use crate::panics::quietly;
 
 /// Maximum number of runs spent on shrinking.
 const RUNS_MAX: u32 = 40;

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use super::{
     DiskFaults, Faults, Network,
+    deadlocks::Deadlocks,
     network::{FilterOf, Filters},
 };
 use crate::{
@@ -50,6 +51,7 @@ struct Inner {
     faults: Faults,
     network: Network,
     expected: Mutex<Vec<String>>,
+    deadlocks: Mutex<Deadlocks>,
 }
 
 /// A handle to one simulated run: its nodes, clock, network, disks and faults. Cheap to clone.
@@ -69,7 +71,15 @@ impl Sim {
             filters: Filters::new(world.rng("filters"), &faults),
         };
         connect(&test.core, address, &network);
-        Sim(Arc::new(Inner { world, test, nodes: Mutex::default(), faults, network, expected: Mutex::default() }))
+        Sim(Arc::new(Inner {
+            world,
+            test,
+            nodes: Mutex::default(),
+            faults,
+            network,
+            expected: Mutex::default(),
+            deadlocks: Mutex::default(),
+        }))
     }
 
     pub(crate) fn world(&self) -> &Arc<World> {
@@ -138,6 +148,23 @@ impl Sim {
     /// Actors may panic with a text that contains this; all other panics fail the run.
     pub fn expect_panics(&self, text: impl Into<String>) {
         self.0.expected.lock().push(text.into());
+    }
+
+    /// Lets actors await each other until their timeouts. By default, a deadlock that lasts for a second fails the run.
+    pub fn expect_deadlocks(&self) {
+        self.0.deadlocks.lock().are_expected = true;
+    }
+
+    pub(super) fn find_deadlock(&self, now: Duration, next: Duration) -> Option<String> {
+        self.0.deadlocks.lock().check(|| [self.running_nodes(), vec![self.0.test.clone()]].concat(), now, next)
+    }
+
+    pub(super) fn last_cycle(&self) -> Option<String> {
+        self.0.deadlocks.lock().last_seen.take()
+    }
+
+    fn running_nodes(&self) -> Vec<Node> {
+        self.0.nodes.lock().values().filter_map(|placed| placed.running.clone()).collect()
     }
 
     /// Makes an actor's next handler panic with this text, without failing the run. Returns false if the actor has exited.
@@ -261,7 +288,7 @@ impl Sim {
 
     /// Lists the actors with suspended handlers, for a stuck run's error message.
     pub(crate) fn who_waits(&self) -> String {
-        let nodes: Vec<Node> = self.0.nodes.lock().values().filter_map(|placed| placed.running.clone()).collect();
+        let nodes = self.running_nodes();
         let busy = nodes.iter().flat_map(|node| node.top()).filter_map(|actor| {
             let message = actor.current?;
             Some(format!("\n  {} waits in {message}, {} messages behind it", actor.pid, actor.queue))

@@ -3,6 +3,7 @@
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket},
+    os::fd::{AsRawFd, RawFd},
 };
 
 use socket2::{Domain, Protocol, Socket, Type};
@@ -44,6 +45,16 @@ pub(crate) fn adopt(udp: UdpSocket, advertise: Option<SocketAddr>) -> io::Result
     udp.set_nonblocking(true)?;
     let local = udp.local_addr()?;
     Ok(Bound { udp, tcp: None, local, advertised: advertised(local, advertise)? })
+}
+
+/// Closes the socket behind an open descriptor, and puts one in its place that has no address and receives nothing.
+#[allow(unsafe_code, reason = "the safe wrappers of dup3 need to own the descriptor")]
+pub(super) fn unbind(descriptor: RawFd) -> io::Result<()> {
+    let unbound = std::os::unix::net::UnixDatagram::unbound()?;
+    unbound.set_nonblocking(true)?;
+    // SAFETY: the call takes no pointers, and `descriptor` stays open for its owner.
+    let result = unsafe { libc::dup3(unbound.as_raw_fd(), descriptor, libc::O_CLOEXEC) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
 fn free(wanted: SocketAddr, port_flag: &str) -> io::Result<(TcpListener, UdpSocket)> {

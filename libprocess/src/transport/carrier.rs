@@ -156,6 +156,8 @@ pub(crate) trait Carrier: Send + Sync + 'static {
     fn watch(&self, node: SocketAddr, probe: Probe) -> Boxed<Watched>;
     /// Closes all links and accepts no more.
     fn shut_down(&self) -> Boxed<()>;
+    /// Frees the port after the shutdown, although handles of the node may live on.
+    fn release_port(&self) {}
 }
 
 /// A test filter's decision about a message.

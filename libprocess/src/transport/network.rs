@@ -394,6 +394,7 @@ impl Transport for Network {
             // QUIC's draining period, about 80 ms, would be most of the run time of a command.
             let drain = if core.role == Role::Operator { OPERATOR_DRAIN } else { DRAIN };
             handshake::within(&core, drain, me.carrier.shut_down()).await;
+            me.carrier.release_port();
             me.peers.lock().clear();
         })
     }

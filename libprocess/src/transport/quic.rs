@@ -17,6 +17,7 @@ use std::{
     future::{Future, poll_fn},
     io,
     net::{SocketAddr, UdpSocket},
+    os::fd::{AsRawFd, RawFd},
     pin::pin,
     sync::{
         Arc, Weak,
@@ -84,6 +85,8 @@ pub(crate) struct Quic {
     /// The first one runs the endpoint.
     workers: Arc<[Arc<Worker>]>,
     endpoint: Endpoint,
+    /// Open for as long as `endpoint` exists.
+    descriptor: RawFd,
     shown: Arc<Mutex<Arc<QuicConfigs>>>,
     role: Role,
     reader: IdentityReader,
@@ -100,6 +103,7 @@ impl Quic {
         socket: UdpSocket,
         configs: Configs,
     ) -> io::Result<Arc<Quic>> {
+        let descriptor = socket.as_raw_fd();
         let reader = configs.reader.clone();
         let shown = QuicConfigs::new(configs, role)?;
         let workers = (0..io_threads.max(1)).map(|_| threads.io_thread()).collect::<io::Result<Arc<[_]>>>()?;
@@ -130,7 +134,15 @@ impl Quic {
             })
         });
         let endpoint = endpoint.await.map_err(|_| io::Error::other("cannot start the QUIC thread"))??;
-        Ok(Arc::new(Quic { workers, endpoint, shown, role, reader, accepted: Arc::new(tokio::sync::Mutex::new(accepted)) }))
+        Ok(Arc::new(Quic {
+            workers,
+            endpoint,
+            descriptor,
+            shown,
+            role,
+            reader,
+            accepted: Arc::new(tokio::sync::Mutex::new(accepted)),
+        }))
     }
 
     /// Replaces the TLS configuration for new connections. Existing ones are unaffected.
@@ -254,6 +266,13 @@ impl Carrier for Quic {
                 Err(_) => Watched::Unknown,
             }
         })
+    }
+
+    fn release_port(&self) {
+        // quinn closes its socket only with the last handle of the endpoint and of each connection, and any PID may hold one.
+        if let Err(error) = super::bind::unbind(self.descriptor) {
+            tracing::warn!(%error, "cannot free the node's UDP port");
+        }
     }
 
     fn shut_down(&self) -> Boxed<()> {

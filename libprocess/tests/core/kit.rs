@@ -197,3 +197,11 @@ pub(crate) async fn puppet(node: &Node, name: &'static str, journal: &Journal) -
 }
 
 pub(crate) const NODE: &str = "10.0.0.1:5050";
+
+pub(crate) async fn get(node: &Node, path: &str) -> String {
+    String::from_utf8(node.serve(libprocess::http::Request::get(path)).await.body).unwrap()
+}
+
+pub(crate) async fn view(node: &Node, path: &str) -> serde_json::Value {
+    serde_json::from_str(&get(node, path).await).unwrap()
+}

@@ -23,15 +23,15 @@ import {
   tags,
   time,
 } from "../lib/widgets.js";
-import { STUCK_MS, actorLink, addressOf, millis, nodePath, shortKind, stateBadge, stateOf } from "./common.js";
+import { STUCK_MS, actorLink, addressOf, exitReason, millis, nodePath, shortKind, stateBadge, stateOf } from "./common.js";
 import { controlButton } from "./control.js";
 import { relations } from "./relations.js";
 import { trace } from "./trace.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
-/** @param {string} node @param {Row} actor */
-function diagnosis(node, actor) {
+/** @param {string} node @param {Row} data */
+function diagnosis(node, { actor, awaits }) {
   if (actor.suspended) {
     const command = h("code", `mesos actor resume ${actor.id}@${addressOf(node)}`);
     return notice(
@@ -47,8 +47,12 @@ function diagnosis(node, actor) {
     h(
       "p",
       actor.current_ms >= STUCK_MS
-        ? `It has been handling ${actor.current} for ${millis(actor.current_ms)}. It may be awaiting another actor.`
+        ? `It has been handling ${actor.current} for ${millis(actor.current_ms)}.`
         : `Its oldest message has waited for ${millis(actor.oldest_ms)}.`,
+      list(awaits).map((phrase) => ` It ${phrase}.`),
+      " To find the cause, run ",
+      h("code", `mesos why actor ${actor.id}@${addressOf(node)}`),
+      ".",
     ),
   );
 }
@@ -114,7 +118,7 @@ const failures = (node, id) =>
         ? empty("This actor has not failed")
         : table(
             [
-              { title: "Reason", class: "text", cell: (exit) => exit.reason },
+              { title: "Reason", class: "text", cell: exitReason },
               { title: "Exited", class: "number", cell: (exit) => time(exit.at) },
             ],
             exits,
@@ -154,7 +158,7 @@ export function actorPage(node, id, control) {
     subtitle: actor && `${shortKind(actor.kind)} on ${addressOf(node)}`,
     actions: actor && control && controlButton(control, node, actor),
     content: loaded(entry, (data) => [
-      diagnosis(node, actor),
+      diagnosis(node, data),
       h(
         "div.stats",
         stat("Queue", number(actor.queue), `of ${number(actor.capacity)}`),

@@ -1,3 +1,4 @@
+import { list } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { duration } from "../lib/format.js";
 import { href } from "../lib/router.js";
@@ -41,12 +42,13 @@ export const STUCK_MS = 5000;
 /** @param {Row} actor */
 export function stateOf(actor) {
   if (actor.suspended) return "suspended";
+  if (String(actor.current).startsWith("(restarting")) return "restarting";
   if (Math.max(actor.current_ms, actor.oldest_ms) >= STUCK_MS) return "stuck";
   return actor.current ? "running" : "idle";
 }
 
 /** @param {Row} actor */
-export const needsAttention = (actor) => actor.state === "stuck" || actor.state === "suspended";
+export const needsAttention = (actor) => ["stuck", "suspended", "restarting"].includes(actor.state);
 
 /** @param {Row} actor */
 export const stateBadge = (actor) => (needsAttention(actor) ? badge(actor.state, "bad") : badge(actor.state));
@@ -57,6 +59,16 @@ export const millis = (value) => duration(value === null ? null : value / 1000);
 /** @param {Row} actor */
 export const currentMessage = (actor) =>
   actor.current && h("span", mono(actor.current), actor.current_ms !== null && muted(` ${millis(actor.current_ms)}`));
+
+/** The reason of an exit, with the panic's location and the last messages.
+ * @param {Row} exit */
+export function exitReason(exit) {
+  const messages = list(exit.last_messages).map((message) => h("li", mono(message.kind), ` from ${message.from}`));
+  return [
+    stacked(exit.reason, exit.location && mono(`at ${exit.location}`)),
+    messages.length > 0 && h("details", h("summary", "Last messages, oldest first"), h("ol", messages)),
+  ];
+}
 
 /** A Rust type without its module paths.
  * @param {string} kind */

@@ -7,7 +7,7 @@ import { NONE, bytes, duration, number, percent, plural } from "../lib/format.js
 import { route } from "../lib/router.js";
 import { pagedList, table } from "../lib/table.js";
 import { badge, empty, mono, muted, stacked, time } from "../lib/widgets.js";
-import { actorLink, currentMessage, millis, needsAttention, nodeCell, shortKind, stateBadge } from "./common.js";
+import { actorLink, currentMessage, exitReason, millis, needsAttention, nodeCell, shortKind, stateBadge } from "./common.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 /** @typedef {import("../lib/table.js").Column} Column */
@@ -104,7 +104,7 @@ export const restarts = () =>
     [
       { title: "Actor", sort: "id", cell: (exit) => stacked(actorLink(exit.node, exit.id), shortKind(exit.kind)) },
       NODE,
-      { title: "Reason", sort: "reason", class: "text", cell: (exit) => exit.reason },
+      { title: "Reason", sort: "reason", class: "text", cell: exitReason },
       { title: "Exited", sort: "at", class: "number", cell: (exit) => time(exit.at) },
     ],
   );

@@ -119,7 +119,8 @@ pub struct AddressError {
 }
 
 impl AddressError {
-    fn new(text: &str, why: &'static str) -> Self {
+    #[doc(hidden)]
+    pub fn new(text: &str, why: &'static str) -> Self {
         AddressError { text: text.to_owned(), why }
     }
 }

@@ -18,7 +18,7 @@ pub enum TellError<M> {
     TooLarge(M),
     /// The receiver does not understand messages of this type.
     NotUnderstood(M),
-    /// The receiver does not admit the sender's role.
+    /// The receiver does not admit the sender, or a handler would wait for its own full mailbox.
     Refused(M),
 }
 
@@ -88,8 +88,11 @@ pub enum AskError {
     /// The mailbox or the table of pending requests is full.
     #[error("the mailbox is full")]
     Full,
-    /// The receiver does not admit the caller's role.
-    #[error("the actor does not admit this sender")]
+    /// The receiver does not admit the caller, or is the caller's own actor. A warning in the log names the cause.
+    #[error(
+        "the actor does not admit this sender (wrong role or key, or clocks over a day apart), or it would await itself; \
+         the log says which"
+    )]
     Refused,
     /// The receiver does not accept this message type, or decoding failed.
     #[error("the message is not understood")]

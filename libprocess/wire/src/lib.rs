@@ -22,6 +22,8 @@ mod pid;
 pub mod primitives;
 mod reply;
 mod scope;
+#[doc(hidden)]
+pub mod waits;
 
 pub use address::{Address, AddressError, Life, Name, NodeLife};
 pub use error::{AskError, TellError};

@@ -17,6 +17,7 @@ use crate::{
     Address, Answer, AskError, Life, Reply, TellError, Wire, codec,
     oneshot::{Dropped, dropping_because},
     scope,
+    waits::{self, Need, Record},
 };
 
 /// The message type of an untyped [`Pid`], which supports everything except sending.
@@ -172,10 +173,11 @@ impl<M: 'static> Pid<M> {
         }
     }
 
-    /// Sends a message, waiting for mailbox capacity if necessary.
+    /// Sends a message, waiting for mailbox capacity if necessary. A handler that would wait for its own mailbox gets
+    /// [`TellError::Refused`] at once.
     #[inline]
     pub fn send(&self, message: M) -> Send<'_, M> {
-        Send { pid: self, message: Some(message) }
+        Send { pid: self, message: Some(message), wait: None }
     }
 
     /// Sends the request that `question` builds from a [`Reply`], and waits up to `timeout`. Dropping the future cancels
@@ -206,7 +208,7 @@ impl<M: 'static> Pid<M> {
         if failed.is_some() {
             dropping_because(Dropped::TakenBack, || drop(message));
         }
-        Ask { answer, failed, ends: term.ends, timer: None, route }
+        Ask { answer, failed, ends: term.ends, timer: None, route, wait: None }
     }
 }
 
@@ -295,6 +297,20 @@ impl<M: 'static> Route<Untyped> for Erased<M> {
 pub struct Send<'a, M> {
     pid: &'a Pid<M>,
     message: Option<M>,
+    wait: Option<Record>,
+}
+
+impl<M: 'static> Send<'_, M> {
+    #[cold]
+    fn wait_for_capacity(&mut self) -> Poll<Result<(), TellError<M>>> {
+        if self.wait.is_none() {
+            self.wait = waits::record(Need::Capacity, &*self.pid.route);
+        }
+        if self.pid.route.runs_now() {
+            return Poll::Ready(refused(AskError::Refused, self.message.take()));
+        }
+        Poll::Pending
+    }
 }
 
 impl<M> Unpin for Send<'_, M> {}
@@ -310,7 +326,7 @@ impl<M: 'static> Future for Send<'_, M> {
                 Ok(()) => return Poll::Ready(Ok(())),
                 Err(AskError::Full) => match this.pid.route.poll_room(this.pid.life, this.message.as_ref(), cx) {
                     Poll::Ready(()) => {}
-                    Poll::Pending => return Poll::Pending,
+                    Poll::Pending => return this.wait_for_capacity(),
                 },
                 Err(cause) => return Poll::Ready(refused(cause, this.message.take())),
             }
@@ -325,6 +341,7 @@ pub struct Ask<M: 'static, T> {
     ends: Duration,
     timer: Option<TimerKey>,
     route: Arc<dyn Route<M>>,
+    wait: Option<Record>,
 }
 
 impl<M: 'static, T> Unpin for Ask<M, T> {}
@@ -338,6 +355,7 @@ impl<M: 'static, T> Ask<M, T> {
 
     fn fail(&mut self, cause: AskError) -> Poll<Result<T, AskError>> {
         self.failed = Some(cause);
+        self.wait = None;
         self.answer.give_up();
         Poll::Ready(Err(cause))
     }
@@ -356,6 +374,7 @@ impl<M: 'static, T> Future for Ask<M, T> {
         }
         if let Poll::Ready(result) = Pin::new(&mut this.answer).poll(cx) {
             this.disarm();
+            this.wait = None;
             return Poll::Ready(result);
         }
         if this.timer.is_some() {
@@ -364,8 +383,11 @@ impl<M: 'static, T> Future for Ask<M, T> {
             if this.route.runtime().now() >= this.ends {
                 return this.fail(AskError::TimedOut);
             }
-        } else if this.route.runs_now() {
-            return this.fail(AskError::Refused);
+        } else {
+            this.wait = waits::record(Need::Reply, &*this.route);
+            if this.route.runs_now() {
+                return this.fail(AskError::Refused);
+            }
         }
         this.timer = Some(this.route.runtime().arm(this.ends, cx.waker().clone()));
         Poll::Pending

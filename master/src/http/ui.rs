@@ -42,6 +42,7 @@ const ASSETS: &[Asset] = ui_assets![
     "cluster/sandbox.js",
     "cluster/search.js",
     "cluster/secrets.js",
+    "cluster/stuck.js",
     "cluster/task.js",
     "cluster/tasks.js",
     "cluster/terminal-keys.js",

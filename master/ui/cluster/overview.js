@@ -12,6 +12,7 @@ import { attentionCard } from "./attention.js";
 import { RESOURCES, countOf, failedCount, summary } from "./common.js";
 import { logViewer } from "./log.js";
 import { agentMap } from "./map.js";
+import { actorFindings } from "./stuck.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
@@ -126,7 +127,7 @@ function stuckActors(leader) {
   const page = live(`/inspect/all/top?node=${encodeURIComponent(leader)}&sort=attention&order=desc&limit=5`).data;
   const actors = list(page?.rows).filter(needsAttention);
   const line = (/** @type {Row} */ actor) =>
-    h("p", actorLink(actor.node, actor.id), actor.state === "suspended" ? " is suspended." : " looks stuck.");
+    h("p", actorLink(actor.node, actor.id), actor.state === "stuck" ? " looks stuck." : ` is ${actor.state}.`);
   return actors.length > 0 && notice("bad", "An actor of the leader is not handling its messages", actors.map(line));
 }
 
@@ -155,6 +156,7 @@ export function overview() {
         ),
       group?.disk_full && notice("bad", "The leader's disk is full", h("p", String(group.disk_full))),
       group?.leader && stuckActors(group.leader),
+      actorFindings(),
       cluster ? [counters(cluster), attention, charts(cluster, history)] : [loaded(entry, () => null), null, null],
       h("div.columns", cluster && capacity(cluster), group && masters(group)),
       cluster && map,

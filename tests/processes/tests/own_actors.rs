@@ -1,4 +1,4 @@
-//! The examples `ping` and `crawler` on `mesos local`. `tests/catalogue/actors.py` has separate hosts and two teams.
+//! The examples `ping`, `deadlock` and `crawler` on `mesos local`. `tests/catalogue/actors.py` has separate hosts and two teams.
 
 mod frameworks;
 mod metrics;
@@ -48,6 +48,38 @@ fn generated_stack_runs_on_every_agent() {
     cluster.expect(&format!("{run} ping.node/counter --group=ping"), 0, &["has counted"]);
     cluster.expect(&format!("{run} ping.node/counter --group=other"), 1, &["no actor node"]);
     cluster.expect(&run, 1, &["this task has no identity"]);
+}
+
+#[test]
+fn deadlock_across_tasks_is_explained_bundled_and_ended() {
+    let cluster = Cluster::with("services", 1);
+    let room = &cluster.room;
+    let node = json!({ "command": example(room, "deadlock"), "actors": true, "instances": 3 });
+    fs::write(room.path("ring.yaml"), json!({ "name": "ring", "services": { "node": node } }).to_string()).unwrap();
+    cluster.expect("service up ring.yaml --wait", 0, &[]);
+    let cycle = ["deadlock: 3 actors", "handles Audit and awaits the reply to Balance from ring.node-"];
+    assert!(room.eventually(TIMEOUT, || cluster.expect("status", 0, &[]).contains(cycle[1])));
+    cluster.expect("mailbox ring.node-0/account", 0, &["awaits a reply from account@"]);
+    let types = cluster.expect("top --by type", 0, &[]);
+    let first_row =
+        Vec::from_iter(types.lines().find(|line| line.ends_with("deadlock::Account")).unwrap().split_whitespace());
+    assert_eq!(first_row[..2], ["3", "3"]);
+
+    cluster.expect("doctor --bundle report.tar.gz", 1, &cycle);
+    cluster.expect("doctor --bundle report.tar.gz", 1, &["report.tar.gz exists"]);
+    let unpacked = std::process::Command::new("tar").arg("-xzvOf").arg(room.path("report.tar.gz")).output().unwrap();
+    let [names, contents] = [unpacked.stderr, unpacked.stdout].map(|bytes| String::from_utf8(bytes).unwrap());
+    assert!(
+        ["/ring.node-2-", "/master-", "flags.json", "log.txt", "exits.json"].iter().all(|name| names.contains(name)),
+        "{names}"
+    );
+    assert!(contents.contains(r#""kind": "Balance""#) && !contents.contains("open-sesame"));
+
+    let explanation = cluster.expect("why actor ring.node-0/account", 0, &cycle);
+    let advice = explanation.split('`').nth(1).unwrap();
+    cluster.expect(advice.strip_prefix("mesos ").unwrap(), 0, &["is killed"]);
+    assert!(room.eventually(TIMEOUT, || !cluster.expect("status", 0, &[]).contains("deadlock")));
+    cluster.expect("exits ring", 0, &["killed", "last: "]);
 }
 
 #[test]

@@ -1,25 +1,51 @@
-//! The check for suspended and stuck actors.
+//! The check for deadlocked, suspended and stuck actors.
 
 use std::net::SocketAddr;
 
-use libprocess::Node;
+use futures_util::future::join;
+use libprocess::{
+    Node,
+    waits::{Cause, Explanation},
+};
 
-use super::Finding;
-use crate::remote::StuckActor;
+use super::{Finding, MESSAGE_COLUMN};
+use crate::{
+    remote::{ActorFindings, StuckActor},
+    table::printable,
+};
 
-/// Checks a master and the nodes connected to it.
+/// Checks a master and the nodes connected to it. For a member, those are only the nodes of its roles' tasks.
 pub(super) async fn check(node: &Node, master: SocketAddr) -> Vec<Finding> {
-    let Some(actors) = StuckActor::find(node, master).await else {
+    let (explained, slow) = join(ActorFindings::read(node, master), StuckActor::find(node, master)).await;
+    if explained.is_none() && slow.is_none() {
         let message = format!("the master at {master} does not list its actors");
         return vec![Finding::warning("actors", message, "run `mesos top` to see why")];
-    };
-    if actors.is_empty() {
-        return vec![Finding::ok("actors", "none is suspended or stuck")];
     }
-    // An actor that looks stuck may only be slow.
-    let finding = |actor: &StuckActor| match actor.is_suspended() {
-        true => Finding::failed("actors", actor, actor.fix()),
-        false => Finding::warning("actors", actor, actor.fix()),
-    };
-    actors.iter().map(finding).collect()
+    let explained = explained.unwrap_or_default();
+    let mut findings = Vec::from_iter(explained.findings.iter().map(with_cause));
+    for actor in slow.iter().flatten() {
+        if actor.is_suspended() {
+            findings.push(Finding::failed("actors", actor, actor.fix()));
+        } else if !explained.findings.iter().any(|explanation| actor.is_in(explanation)) {
+            // An actor that looks stuck may only be slow.
+            findings.push(Finding::warning("actors", actor, actor.fix()));
+        }
+    }
+    for gap in explained.gaps() {
+        findings.push(Finding::warning("actors", printable(&gap), "`mesos tree` asks each node"));
+    }
+    match slow {
+        _ if !findings.is_empty() => findings,
+        Some(_) => vec![Finding::ok("actors", "none is suspended or stuck")],
+        None => vec![Finding::ok("actors", "your roles' tasks have no deadlock, blocked thread or crash loop")],
+    }
+}
+
+fn with_cause(explanation: &Explanation) -> Finding {
+    let lines = Vec::from_iter(explanation.lines().iter().map(|line| printable(line)));
+    let message = lines.join(&format!("\n{:MESSAGE_COLUMN$}", ""));
+    match explanation.cause {
+        Cause::Deadlock => Finding::failed("actors", message, printable(&explanation.fix)),
+        _ => Finding::warning("actors", message, printable(&explanation.fix)),
+    }
 }

@@ -10,18 +10,22 @@ use std::{
 
 use libprocess_wire::TimerKey;
 
-use crate::node::NodeCore;
+use crate::{
+    actor::awaited::{self, Awaited, Kind},
+    node::NodeCore,
+};
 
 /// A future that sleeps on the node's clock.
 pub(crate) struct SleepUntil {
     core: Arc<NodeCore>,
     at: Duration,
     key: Option<TimerKey>,
+    wait: Option<Arc<Awaited>>,
 }
 
 impl NodeCore {
     pub(crate) fn sleep_until(self: &Arc<Self>, at: Duration) -> SleepUntil {
-        SleepUntil { core: self.clone(), at, key: None }
+        SleepUntil { core: self.clone(), at, key: None, wait: None }
     }
 
     pub(crate) fn sleep(self: &Arc<Self>, time: Duration) -> SleepUntil {
@@ -38,7 +42,11 @@ impl Future for SleepUntil {
             self.core.disarm(key);
         }
         if self.core.clock.now() >= self.at {
+            self.wait = None;
             return Poll::Ready(());
+        }
+        if self.wait.is_none() {
+            self.wait = awaited::record(Kind::Timer);
         }
         let key = self.core.arm(self.at, cx.waker().clone());
         self.key = Some(key);

@@ -90,6 +90,12 @@ impl Head {
         self.current.load(Ordering::Relaxed) == STARTING
     }
 
+    /// The sender of the request whose handler is suspended.
+    pub(crate) fn asked_by(&self) -> Option<u64> {
+        let context = self.family.lock().relations.as_ref()?.msg_context?;
+        context.asked.then_some(context.from)
+    }
+
     /// Records a current activity other than a message. 0 means idle.
     pub(super) fn turn_to(&self, what: u32) {
         self.current.store(what, Ordering::Relaxed);

@@ -147,7 +147,7 @@ fn an_idle_actor_takes_few_bytes() {
     let slot = size_of::<Slot<Payload>>() + 2 * size_of::<usize>();
     let life = size_of_life::<Sum, _>(life::<Sum>);
     assert!(slot <= 256, "the slot takes {slot} bytes");
-    assert!(life <= 160, "the life takes {life} bytes");
+    assert!(life <= 192, "the life takes {life} bytes");
 }
 
 #[test]

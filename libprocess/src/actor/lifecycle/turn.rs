@@ -13,14 +13,14 @@ use libprocess_wire::{Dropped, Life, dropping_because};
 use super::{
     LifeFuture, children,
     current_message::{put_aside, settle, take_dropped_requests, take_up},
-    panic_text,
+    panic_text, set_stop_cause,
 };
 use crate::{
-    actor::{Exit, ExitNotice, Relation, message_context},
+    actor::{Exit, ExitNotice, Relation, message_context, recent_messages::RecentMessages},
     engine::Job,
     lock::Lock,
     mailbox::{AnySlot, Family, Head, Slot},
-    node::{in_turn, tell_watcher, with_sender},
+    node::{Evidence, in_turn, tell_watcher, with_sender},
 };
 
 /// Polls the incarnation of a slot once, and ends it if that is due.
@@ -38,7 +38,7 @@ fn poll_once(slot: &dyn AnySlot, head: &Head, future: &Lock<Option<LifeFuture>>,
     worker.running.store(counter, Ordering::Release);
     let exit = with_sender(counter, slot, || {
         if head.is_killed() {
-            return Some(Exit::Killed);
+            return Some(head.kill_reason());
         }
         take_up(head);
         let mut cx = TaskContext::from_waker(waker);
@@ -76,15 +76,21 @@ fn poll_once(slot: &dyn AnySlot, head: &Head, future: &Lock<Option<LifeFuture>>,
 fn finish(slot: &dyn AnySlot, counter: u64, exit: Exit) {
     let head = slot.head();
     let node = &head.node;
-    log(slot, &exit);
+    let evidence = Evidence::collect(node, &exit, &RecentMessages::take_for_exit());
+    log(slot, &exit, evidence.location.as_deref());
     // Settle the requests that were dropped during termination.
     if exit.is_orderly() {
         settle(head);
     }
     drop(take_dropped_requests(head));
-    node.exits.note(&head.name, (head.kind)(), counter, &exit);
+    node.exits.note(&head.name, (head.kind)(), counter, &exit, evidence);
     let hurried = head.family.lock().part(counter);
-    slot.discard(&exit);
+    let kept_mailbox = head.family.lock().relations.as_ref().and_then(|relations| relations.kept_mailbox.upgrade());
+    match kept_mailbox {
+        Some(kept) => kept.end_incarnation(slot, &exit),
+        None => slot.discard(&exit),
+    }
+    node.type_totals.on_exit(head);
     let mut family = head.family.lock();
     let (serves, joins) = family.relations.as_ref().map_or((false, false), |relations| (relations.serves, relations.joins));
     let children = family.children_left();
@@ -99,6 +105,10 @@ fn finish(slot: &dyn AnySlot, counter: u64, exit: Exit) {
         drop(hurried);
         return tell(slot, counter, exit);
     }
+    let cause = head.cause_for_children(&exit);
+    for (child, life, _) in &children {
+        set_stop_cause(&**child, *life, &cause);
+    }
     let (slot, ended) = (slot.arc(), children::end_all(node.clone(), children, hurried));
     Job::start(&head.worker, async move {
         ended.await;
@@ -106,11 +116,11 @@ fn finish(slot: &dyn AnySlot, counter: u64, exit: Exit) {
     });
 }
 
-fn log(slot: &dyn AnySlot, exit: &Exit) {
+fn log(slot: &dyn AnySlot, exit: &Exit, location: Option<&str>) {
     let head = slot.head();
     match exit {
         Exit::Panic(text) => {
-            tracing::error!(target: LOG_TARGET, actor = %head.name, %text, "an actor panicked");
+            tracing::error!(target: LOG_TARGET, actor = %head.name, %text, location, "an actor panicked");
             if let Some(trace) = &head.worker.trace {
                 trace.panicked(format!("{} panicked: {text}", slot.pid()));
             }

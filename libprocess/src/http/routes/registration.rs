@@ -138,8 +138,25 @@ impl NodeCore {
         self.put_own_route(path, access, help, deliver);
     }
 
-    /// Serves a path by scanning all actors. The scan runs inline, so a blocked worker cannot delay it, or off the actors'
-    /// threads if there are many actors.
+    /// Runs a scan of all actors inline, so a blocked worker cannot delay it, or off the actors' threads if there are many.
+    pub(crate) fn scan<T: Send + 'static>(
+        self: &Arc<Self>,
+        reply: Reply<T>,
+        scan: impl FnOnce(&Arc<NodeCore>) -> T + Send + 'static,
+    ) {
+        if self.registry.len() < MANY {
+            return reply.send(scan(self));
+        }
+        let core = self.clone();
+        self.engine.offload_look(Box::new(move || {
+            // The caller may have given up while the scan was queued.
+            if reply.is_wanted() {
+                reply.send(scan(&core));
+            }
+        }));
+    }
+
+    /// Serves a path with a [`NodeCore::scan`].
     pub(crate) fn route_look(
         self: &Arc<Self>,
         path: &str,
@@ -150,17 +167,7 @@ impl NodeCore {
         let me = Arc::downgrade(self);
         let deliver: Deliver = Arc::new(move |request, reply: Reply<Response>| {
             let core = me.upgrade().ok_or(AskError::NoSuchActor)?;
-            if core.registry.len() < MANY {
-                reply.send(look(&core, &request));
-                return Ok(());
-            }
-            let engine = core.engine.clone();
-            engine.offload_look(Box::new(move || {
-                // The caller may have given up while the scan was queued.
-                if reply.is_wanted() {
-                    reply.send(look(&core, &request));
-                }
-            }));
+            core.scan(reply, move |core| look(core, &request));
             Ok(())
         });
         self.put_own_route(path, access, help, deliver);

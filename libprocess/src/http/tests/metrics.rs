@@ -84,7 +84,9 @@ fn prometheus_is_told_the_metrics_that_a_snapshot_shows() {
         let plain = |name: &String| name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         let shown: BTreeSet<String> = shown.keys().map(plain).collect();
         let told = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next().map(str::to_owned));
-        assert_eq!(told.collect::<BTreeSet<String>>(), shown);
+        // A snapshot has no labels, so the series by actor type are only for Prometheus.
+        let (by_type, others): (BTreeSet<String>, _) = told.partition(|name| name.starts_with("libprocess_actor_"));
+        assert_eq!((by_type.len(), &others), (7, &shown));
         assert!(shown.contains("test_roles_a_b_share") && !shown.contains("test_late"), "{shown:?}");
         assert!(text.contains("# TYPE test_count counter\ntest_count 2\n"), "{text}");
         assert_eq!(body(&node, "/metrics?timeout=soon").await.0, 400);

@@ -181,7 +181,7 @@ async fn the_writer_of_a_stream_learns_that_its_http_client_has_gone() {
     while gone.value() == 0 {
         node.sleep(millis(10)).await;
     }
-    server.stop();
+    server.stop().await;
 }
 
 #[tokio::test]
@@ -210,7 +210,7 @@ async fn a_long_body_is_handed_over_as_it_comes() {
     assert!(counted.ends_with(&format!("{LENGTH} bytes, streamed true")), "{counted}");
     assert!(refused.is_empty() || refused.starts_with("HTTP/1.1 413"), "{refused}");
     tap.ask(ToTap::Watch, secs(5)).await.unwrap();
-    server.stop();
+    server.stop().await;
 }
 
 #[test]

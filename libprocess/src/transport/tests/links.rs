@@ -63,7 +63,7 @@ async fn the_end_of_a_node_ends_watches_and_questions_at_once() {
     a.run_beside(async move { reply.send(watching.ended(&watched).await) });
     there.ask(|reply| Word::Notes { reply }, SOON).await.unwrap();
     // Simulate a killed process: no `Bye`, and its sockets are closed.
-    b.core.http().server.get().unwrap().stop();
+    b.core.http().server.get().unwrap().stop().await;
     b.core.vanish();
     assert_eq!(answer.await, Ok(Exit::NodeLost));
     assert_eq!(asked.await, Err(AskError::ConnectionLost));

@@ -43,6 +43,7 @@ const SELF_CHECKED: &[&str] = &[
     "/master/slaves",
     "/master/state",
     "/master/state-summary",
+    "/master/stuck-actors",
     "/master/task-nodes",
     "/master/tasks",
     "/master/teardown",
@@ -70,6 +71,7 @@ pub(super) fn is_public(route: &str) -> bool {
 pub(super) fn check(security: &Security, approver: &Approver, route: &str, request: &Request) -> Result<(), Denied> {
     match unprefixed(route) {
         "/flags" => approver.check_all(Action::ViewFlags),
+        "/inspect/log" => approver.check_all(Action::Administer).and_then(|()| approver.check_all(Action::AccessMesosLogs)),
         "/logging/toggle" if request.headers.contains_key(SET_LOGGING_LEVEL) => approver.check_all(Action::SetLogLevel),
         "/logging/toggle" => approver.check(Action::GetEndpoints, "/logging/toggle"),
         "/metrics" | "/metrics/snapshot" => approver.check(Action::GetEndpoints, "/metrics/snapshot"),

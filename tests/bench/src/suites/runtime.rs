@@ -34,7 +34,7 @@ pub(super) fn plans(quick: bool) -> Vec<Plan> {
         plan("ask_p99", "ns", ("ask", 1), asks, true, &[AtMost(5_000.0)]),
         plan("ask_p50_across", "ns", ("ask_across", 0), across, true, &[]),
         plan("ask_p99_across", "ns", ("ask_across", 1), across, true, &[]),
-        plan("idle_actor", "B", ("million", 0), 1_000_000, false, &[AtMost(600.0)]),
+        plan("idle_actor", "B", ("million", 0), 1_000_000, false, &[AtMost(640.0)]),
         plan("spawn", "/s", ("million", 1), 1_000_000, false, &[AtLeast(0.8e6)]),
         plan("million", "MB", ("million", 2), 1_000_000, false, &[AtMost(700.0)]),
         plan("million_time", "s", ("million", 3), 1_000_000, false, &[AtMost(5.0)]),

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::output::Output;
+use crate::os::output::Output;
 use parking_lot::{Condvar, Mutex};
 
 /// Buffer capacity in bytes; further lines are dropped.

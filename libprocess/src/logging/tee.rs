@@ -5,9 +5,12 @@ use std::io::{self, Write};
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 
-use super::{Level, install, stderr::Stderr};
+use super::{
+    stderr::Stderr,
+    subscriber::{Level, install},
+};
 
-/// Like [`to_stderr`](super::to_stderr), without colours, and also passes each line to `copy`. Lines that are more verbose than
+/// Like [`to_stderr`](super::subscriber::to_stderr), without colours, and also passes each line to `copy`. Lines that are more verbose than
 /// `stderr_level` go to `copy` only.
 pub fn to_stderr_and(
     level: &Level,

@@ -1,0 +1,174 @@
+//! `mesos doctor --bundle`: one archive with the inspection views of all nodes, for a bug report.
+//!
+//! The contents of messages and the states of actors are users' data, so they are left out. Nodes hide their secret flags.
+
+use std::{
+    io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use flate2::{Compression, write::GzEncoder};
+use libprocess::os::blocking;
+use serde::Serialize;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use crate::{
+    commands::{list, tree},
+    failure::Failure,
+    remote::{Remote, RemoteFlags, all, escaped},
+};
+
+const VIEWS: [&str; 6] = ["connections", "deadletters", "exits", "log", "types", "waits"];
+const NODES_AT_ONCE: usize = 16;
+/// For each node.
+const MAX_MAILBOXES: usize = 50;
+
+pub(super) struct Bundle {
+    path: PathBuf,
+    /// Only its owner can read the file, which gets its name once it is complete.
+    archive: tar::Builder<GzEncoder<NamedTempFile>>,
+    time: u64,
+}
+
+#[derive(Default, Serialize)]
+pub(super) struct Summary {
+    pub(super) file: String,
+    pub(super) nodes: usize,
+    /// What could not be read, and why.
+    pub(super) errors: Vec<String>,
+}
+
+impl Bundle {
+    pub(super) fn create(path: Option<PathBuf>) -> Result<Bundle, Failure> {
+        let now = jiff::Timestamp::now();
+        let path = path.unwrap_or_else(|| format!("mesos-bundle-{}.tar.gz", now.strftime("%Y%m%d-%H%M%S")).into());
+        if path.symlink_metadata().is_ok() {
+            return Err(Failure::new(format!("{} exists; give --bundle the name of a new file", path.display())));
+        }
+        let file =
+            NamedTempFile::new_in(path.parent().unwrap_or(Path::new("."))).map_err(|error| unwritable(&path, &error))?;
+        let archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
+        Ok(Bundle { path, archive, time: now.as_second().unsigned_abs() })
+    }
+
+    /// A cluster that cannot be reached still gives a bundle, with the checks and the error.
+    pub(super) fn write(mut self, remote: &RemoteFlags, checks: &Value) -> Result<Summary, Failure> {
+        let mut summary = Summary { file: self.path.display().to_string(), ..Summary::default() };
+        self.add_json("doctor", checks)?;
+        blocking::wait(async {
+            match remote.connect().await {
+                Ok(cluster) => {
+                    let added = self.add_nodes(&cluster, &mut summary).await;
+                    cluster.disconnect().await;
+                    return added;
+                }
+                Err(failure) => summary.errors.push(failure.why),
+            }
+            Ok(())
+        })?;
+        let index =
+            json!({ "format": 1, "version": env!("CARGO_PKG_VERSION"), "nodes": summary.nodes, "errors": summary.errors });
+        self.add_json("bundle", &index)?;
+        let file = self.archive.into_inner().and_then(GzEncoder::finish).map_err(|error| unwritable(&self.path, &error))?;
+        file.persist_noclobber(&self.path).map_err(|failed| unwritable(&self.path, &failed.error))?;
+        Ok(summary)
+    }
+
+    async fn add_nodes(&mut self, cluster: &Remote, summary: &mut Summary) -> Result<(), Failure> {
+        let mut reachable = Vec::new();
+        match tree::read_all(cluster).await {
+            Ok(trees) => {
+                for (node, tree) in trees {
+                    match tree["error"].as_str() {
+                        Some(why) => summary.errors.push(format!("{node}: {why}")),
+                        None => reachable.push((node, tree)),
+                    }
+                }
+            }
+            Err(failure) => summary.errors.push(failure.why),
+        }
+        summary.nodes = reachable.len();
+        for nodes in reachable.chunks(NODES_AT_ONCE) {
+            let views = all(nodes.iter().map(|(node, tree)| read_views(cluster, *node, tree))).await;
+            for ((node, tree), views) in nodes.iter().zip(views) {
+                let directory = directory_of(*node, tree);
+                self.add_json(&format!("{directory}/tree"), tree)?;
+                for (view, content) in views {
+                    match content {
+                        Ok(log) if view == "log" => {
+                            let lines = list(&log, "lines").filter_map(Value::as_str).flat_map(|line| [line, "\n"]);
+                            self.add(&format!("{directory}/log.txt"), &String::from_iter(lines))?;
+                        }
+                        Ok(content) => self.add_json(&format!("{directory}/{view}"), &content)?,
+                        Err(failure) => summary.errors.push(format!("{view} of {node}: {}", failure.why)),
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_json(&mut self, name: &str, content: &Value) -> Result<(), Failure> {
+        self.add(&format!("{name}.json"), &format!("{content:#}\n"))
+    }
+
+    fn add(&mut self, name: &str, content: &str) -> Result<(), Failure> {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(content.len() as u64);
+        header.set_mode(0o600);
+        header.set_mtime(self.time);
+        let added = self.archive.append_data(&mut header, format!("mesos-bundle/{name}"), content.as_bytes());
+        added.map_err(|error| unwritable(&self.path, &error))
+    }
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Failure {
+    Failure::new(format!("cannot write {}: {}; give --bundle a file in a writable directory", path.display(), error.kind()))
+}
+
+fn directory_of(node: SocketAddr, tree: &Value) -> String {
+    let name = tree["task"]["name"].as_str().or(tree["node"]["role"].as_str()).unwrap_or("node");
+    format!("{name:.60}-{node}").replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-")
+}
+
+async fn read_views(cluster: &Remote, node: SocketAddr, tree: &Value) -> Vec<(&'static str, Result<Value, Failure>)> {
+    let is_task = cluster.task_node(node).is_some();
+    let agent: Option<SocketAddr> = tree["agent"].as_str().and_then(|agent| agent.parse().ok()).filter(|_| !is_task);
+    let read = async |view: String| {
+        let content = match agent {
+            Some(agent) => cluster.json(agent, &format!("/inspect/node/{node}/{view}")).await,
+            None => cluster.json(node, &format!("/inspect/{view}")).await,
+        };
+        content.map(without_message_contents)
+    };
+    let mut views = Vec::from_iter(VIEWS.into_iter().zip(all(VIEWS.map(|view| read(view.to_owned()))).await));
+    if let Some((_, Ok(waits))) = views.iter().find(|(view, _)| *view == "waits") {
+        let mut busy = Vec::from_iter(waits["actors"].as_object().into_iter().flatten());
+        busy.sort_by_key(|(_, actor)| std::cmp::Reverse(actor["queue"].as_u64()));
+        let mut mailboxes = Vec::new();
+        for (name, _) in busy.into_iter().take(MAX_MAILBOXES) {
+            // The actor may have exited since.
+            let mailbox = read(format!("mailbox/{}", escaped(name))).await;
+            mailboxes.push(mailbox.unwrap_or_else(|failure| json!({ "error": failure.why })));
+        }
+        views.push(("mailboxes", Ok(mailboxes.into())));
+    }
+    if agent.is_none() && !is_task {
+        views.push(("flags", cluster.json(node, "/flags").await));
+        views.push(("version", cluster.json(node, "/version").await));
+    }
+    views
+}
+
+/// For mailboxes and dead letters.
+fn without_message_contents(mut view: Value) -> Value {
+    for (list, member) in [("messages", "text"), ("newest", "message")] {
+        let messages = view.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        for message in messages.filter_map(Value::as_object_mut) {
+            message.remove(member);
+        }
+    }
+    view
+}
