@@ -13,7 +13,10 @@
 
 pub mod address;
 pub mod codec;
+mod conversions;
 mod error;
+#[doc(hidden)]
+pub mod layout;
 pub mod lock;
 #[cfg(test)]
 mod mutations;
@@ -24,23 +27,35 @@ mod reply;
 mod scope;
 #[doc(hidden)]
 pub mod waits;
+mod wire_type;
 
 pub use address::{Address, AddressError, Life, Name, NodeLife};
+pub use conversions::{Conversions, Down, Unconverted};
 pub use error::{AskError, TellError};
 pub use oneshot::{Answer, Dropped, dropping_because};
 pub use pid::{AnyRoute, Ask, Encode, Far, FarAway, Path, Pid, Protocol, Route, Runtime, Send, Term, TimerKey, Untyped};
 pub use reply::{LetGo, Reply, Token, Unwanted};
 pub use scope::{Asked, Exported, Scope, enter_scope, with_scope};
+pub use wire_type::WireType;
 
 use serde::{Serialize, de::DeserializeOwned};
 
 /// A message type that can cross the network.
 ///
 /// A protocol is identified by its name and version. Variants are encoded by position, so add new ones at the end. An older
-/// peer treats an unknown variant as a dead letter.
+/// peer treats an unknown variant as a dead letter. After any other change, data of the old type is refused unless
+/// [`Wire::conversions`] converts it.
 pub trait Wire: Serialize + DeserializeOwned + std::marker::Send + 'static {
     /// Name of the protocol, unique in a cluster: `mesos.agent-to-master`.
     const NAME: &'static str;
     /// Protocol version. Increase it on incompatible changes.
     const VERSION: u16;
+    /// Valid texts for fields that are parsed from a string. Needed only if a warning says that a field rejects every sample
+    /// value, so that changes of this type cannot be detected.
+    const SAMPLES: &'static [&'static str] = &[];
+
+    /// Conversions from and to older versions of this type.
+    fn conversions() -> Conversions<Self> {
+        Conversions::new()
+    }
 }

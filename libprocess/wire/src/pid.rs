@@ -1,12 +1,14 @@
 //! [`Pid`]: an actor's address and the route to it.
 
+mod visitor;
+
 use std::{
     any::{Any, TypeId},
     fmt,
     future::Future,
     marker::PhantomData,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -14,9 +16,8 @@ use std::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    Address, Answer, AskError, Life, Reply, TellError, Wire, codec,
+    Address, Answer, AskError, Life, Reply, TellError, Wire, WireType, codec,
     oneshot::{Dropped, dropping_because},
-    scope,
     waits::{self, Need, Record},
 };
 
@@ -413,6 +414,17 @@ pub trait Path: std::marker::Send + Sync + 'static {
     /// # Errors
     /// Why nothing was sent.
     fn tell(&self, to: &Address, protocol: Protocol, ends: Option<Duration>, encode: Encode<'_>) -> Result<(), AskError>;
+    /// Like [`Path::tell`], with the layout and conversions of the message's type.
+    #[doc(hidden)]
+    fn tell_typed(
+        &self,
+        to: &Address,
+        wire: &'static WireType,
+        ends: Option<Duration>,
+        encode: Encode<'_>,
+    ) -> Result<(), AskError> {
+        self.tell(to, wire.protocol(), ends, encode)
+    }
     /// Wakes the task when there may be capacity again for such messages to that receiver.
     fn poll_room(&self, to: &Address, protocol: Protocol, cx: &mut Context<'_>) -> Poll<()>;
     /// The last known incarnation of the named actor.
@@ -425,13 +437,15 @@ pub trait Path: std::marker::Send + Sync + 'static {
 pub struct Far<M> {
     address: Address,
     path: Arc<dyn Path>,
+    /// Looked up at the first message.
+    wire: OnceLock<&'static WireType>,
     message: PhantomData<fn(M)>,
 }
 
 impl<M: Wire> Far<M> {
     /// Creates a name-bound route.
     pub fn new(address: Address, path: Arc<dyn Path>) -> Self {
-        Far { address: address.with_life(None), path, message: PhantomData }
+        Far { address: address.with_life(None), path, wire: OnceLock::new(), message: PhantomData }
     }
 }
 
@@ -439,7 +453,13 @@ impl<M: Wire> Far<M> {
     fn put(&self, life: Option<Life>, message: &mut Option<M>, ends: Option<Duration>) -> Result<(), AskError> {
         let Some(held) = message.as_ref() else { return Ok(()) };
         let to = self.address.clone().with_life(life);
-        self.path.tell(&to, (M::NAME, M::VERSION), ends, &mut |out| codec::encode_into(held, out))?;
+        let wire = self.wire.get_or_init(|| {
+            let wire = WireType::of::<M>();
+            // Tracing runs user code, so do it before the transport needs the layout under its locks.
+            let _ = wire.layout();
+            wire
+        });
+        self.path.tell_typed(&to, wire, ends, &mut |out| codec::encode_into(held, out))?;
         *message = None;
         Ok(())
     }
@@ -488,15 +508,15 @@ impl<M: 'static> Serialize for Pid<M> {
 
 impl<'de, M: Wire> Deserialize<'de> for Pid<M> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let address = Address::deserialize(deserializer)?;
-        let scope = scope::current().map_err(serde::de::Error::custom)?;
-        let life = address.life;
-        let local = scope.local(&address, TypeId::of::<M>()).and_then(|any| any.downcast::<Arc<dyn Route<M>>>().ok());
-        let route = match local {
-            Some(route) => *route,
-            None => Arc::new(Far::<M>::new(address.clone(), scope.path(&address))) as Arc<dyn Route<M>>,
-        };
-        Ok(Pid { route, life })
+        visitor::deserialize(deserializer, |scope, address| {
+            let life = address.life;
+            let local = scope.local(&address, TypeId::of::<M>()).and_then(|any| any.downcast::<Arc<dyn Route<M>>>().ok());
+            let route = match local {
+                Some(route) => *route,
+                None => Arc::new(Far::<M>::new(address.clone(), scope.path(&address))) as Arc<dyn Route<M>>,
+            };
+            Pid { route, life }
+        })
     }
 }
 
@@ -540,8 +560,6 @@ impl Pid {
 
 impl<'de> Deserialize<'de> for Pid {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let address = Address::deserialize(deserializer)?;
-        let scope = scope::current().map_err(serde::de::Error::custom)?;
-        Ok(scope.untyped(&address))
+        visitor::deserialize(deserializer, |scope, address| scope.untyped(&address))
     }
 }

@@ -1,9 +1,12 @@
 //! [`Reply`]: the return channel of a local or remote request.
 
+mod adapted;
+
 use std::{
     cell::Cell,
     fmt,
     future::{Future, poll_fn},
+    marker::PhantomData,
     net::SocketAddr,
     pin::{Pin, pin},
     sync::Arc,
@@ -13,8 +16,10 @@ use std::{
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, ser::Error as _};
 
+use self::adapted::{AdaptedPort, AnyUnwanted};
 use crate::{
     AskError, NodeLife, TimerKey, codec,
+    layout::tracer,
     oneshot::{Answer, Dropped, OneShot, dropped},
     scope::{self, Asked, Exported, Scope},
 };
@@ -34,6 +39,7 @@ enum Port<T> {
     Local(Arc<OneShot<T>>),
     /// Boxed, so that a reply takes two words in a message.
     Far(Box<FarPort<T>>),
+    Adapted(Box<AdaptedPort<T>>),
 }
 
 struct FarPort<T> {
@@ -60,6 +66,7 @@ impl<T> Port<T> {
                 far.scope.settled(&far.asked);
                 (far.send)(result);
             }
+            Port::Adapted(adapted) => adapted.0.finish(result),
         }
     }
 
@@ -67,6 +74,7 @@ impl<T> Port<T> {
         match self {
             Port::Local(shot) => shot.is_wanted(),
             Port::Far(far) => is_wanted(&far.scope, &far.asked, far.deadline),
+            Port::Adapted(adapted) => adapted.0.is_wanted(),
         }
     }
 }
@@ -110,6 +118,7 @@ impl<T: Send + 'static> Reply<T> {
                 timer: None,
                 attended: None,
             },
+            Some(Port::Adapted(adapted)) => Watch::Adapted(adapted.0.unwanted()),
             None => Watch::Over,
         };
         self.port.set(port);
@@ -194,6 +203,7 @@ pub struct Unwanted<T>(Watch<T>);
 enum Watch<T> {
     Local(Arc<OneShot<T>>),
     Far { scope: Arc<dyn Scope>, asked: Asked, deadline: Option<Duration>, timer: Option<TimerKey>, attended: Option<u64> },
+    Adapted(AnyUnwanted),
     Over,
 }
 
@@ -218,6 +228,7 @@ impl<T> Future for Unwanted<T> {
         self.disarm();
         match &mut self.0 {
             Watch::Local(shot) => shot.poll_unwanted(cx),
+            Watch::Adapted(original) => original.as_mut().poll(cx),
             Watch::Over => Poll::Ready(()),
             Watch::Far { scope, asked, deadline, timer, attended } => {
                 // Register before checking, so that a cancellation in between is not missed.
@@ -243,12 +254,15 @@ fn is_wanted(scope: &Arc<dyn Scope>, asked: &Asked, deadline: Option<Duration>) 
     deadline.is_none_or(|at| scope.runtime().now() < at) && scope.is_wanted(asked)
 }
 
+fn decode_result<T: DeserializeOwned>(result: Result<&[u8], AskError>) -> Result<T, AskError> {
+    codec::decode(result?).map_err(|_| AskError::NotUnderstood)
+}
+
 struct Pending<T>(Arc<OneShot<T>>);
 
 impl<T: DeserializeOwned + Send> Exported for Pending<T> {
     fn complete(self: Box<Self>, result: Result<&[u8], AskError>) {
-        let result = result.and_then(|bytes| codec::decode(bytes).map_err(|_| AskError::NotUnderstood));
-        self.0.complete(result);
+        self.0.complete(decode_result(result));
     }
 
     fn is_wanted(&self) -> bool {
@@ -265,6 +279,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Serialize for Reply<T> {
                 token
             }
             Some(Port::Far(far)) => far.asked.token,
+            Some(Port::Adapted(adapted)) => scope::export(adapted).map_err(S::Error::custom)?.1,
             None => return Err(S::Error::custom("a reply can be serialised only once")),
         };
         token.serialize(serializer)
@@ -273,6 +288,30 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Serialize for Reply<T> {
 
 impl<'de, T: Serialize + DeserializeOwned + Send + 'static> Deserialize<'de> for Reply<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_newtype_struct(tracer::REPLY, ReplyVisitor(PhantomData))
+    }
+}
+
+/// See [`tracer::REPLY`].
+struct ReplyVisitor<T>(PhantomData<T>);
+
+impl<'de, T: Serialize + DeserializeOwned + Send + 'static> serde::de::Visitor<'de> for ReplyVisitor<T> {
+    type Value = Reply<T>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a reply")
+    }
+
+    fn visit_none<E>(self) -> Result<Reply<T>, E> {
+        Ok(Reply { port: Cell::new(None) })
+    }
+
+    fn visit_some<D: Deserializer<'de>>(self, tracer: D) -> Result<Reply<T>, D::Error> {
+        T::deserialize(tracer)?;
+        self.visit_none()
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<Reply<T>, D::Error> {
         let token = Token::deserialize(deserializer)?;
         let answers = scope::current().map_err(serde::de::Error::custom)?;
         let asked = answers.asked(token).map_err(serde::de::Error::custom)?;

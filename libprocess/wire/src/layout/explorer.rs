@@ -1,0 +1,225 @@
+//! Steers the runs of a type's `Deserialize` until every part of the type is known.
+//!
+//! Each run follows the route from the root to one unknown node, and stops there. serde reaches a field only after it has a
+//! value for each earlier field, so those are built, as simply as possible.
+
+use std::{
+    fmt,
+    ops::Range,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use super::{
+    Shape,
+    graph::{Form, Graph, ROOT, TypeName},
+    render,
+    samples::Samples,
+};
+
+/// Maximum number of runs to reach one node.
+const RUNS_MAX: usize = 500;
+
+/// Maximum number of nodes.
+const NODES_MAX: usize = 20_000;
+
+/// Why a run ends early.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Stop {
+    /// The type's own error.
+    #[error("{0}")]
+    Rejected(String),
+    /// The explorer has learned what this run can show.
+    #[error("the run is over")]
+    Done,
+}
+
+impl serde::de::Error for Stop {
+    fn custom<T: fmt::Display>(cause: T) -> Stop {
+        Stop::Rejected(cause.to_string())
+    }
+}
+
+/// A node that is being deserialised.
+#[derive(Clone, Copy)]
+struct Frame {
+    node: usize,
+    /// The child that leads to the run's target. Without one, a value is being built.
+    towards: Option<usize>,
+    /// Selects the samples.
+    attempt: usize,
+}
+
+pub(super) struct Explorer {
+    graph: Graph,
+    pub(super) samples: Samples,
+    /// The rest of the route, with the target first.
+    route: Vec<usize>,
+    stack: Vec<Frame>,
+    last_rejection: Option<String>,
+    /// Why the type cannot be traced.
+    failure: Option<String>,
+}
+
+/// Traces the type that `deserialize` reads.
+pub(super) fn explore(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Shape, String> {
+    let mut explorer =
+        Explorer { graph: Graph::new(), samples, route: Vec::new(), stack: Vec::new(), last_rejection: None, failure: None };
+    let mut target = ROOT;
+    while target < explorer.graph.nodes.len() {
+        let reached = catch_unwind(AssertUnwindSafe(|| explorer.reach(target, deserialize)));
+        reached.map_err(|_| "its `Deserialize` panicked on a sample value; return an error instead")??;
+        target += 1;
+    }
+    Ok(render::shape(&explorer.graph))
+}
+
+impl Explorer {
+    fn reach(&mut self, target: usize, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<(), String> {
+        self.last_rejection = None;
+        for _ in 0..RUNS_MAX {
+            if self.graph.nodes[target].form != Form::Unknown {
+                return Ok(());
+            }
+            self.route = self.graph.ancestry(target);
+            self.stack.clear();
+            // Both results only say whether the run goes on.
+            let _ = self.enter(ROOT);
+            let stop = deserialize(self);
+            let _ = self.leave(stop.as_ref());
+            if let Some(failure) = self.failure.take() {
+                return Err(failure);
+            }
+        }
+        let unreachable = || format!("`{}` follows a field that can have no value", self.graph.place(target));
+        Err(self.last_rejection.take().unwrap_or_else(unreachable))
+    }
+
+    fn top(&self) -> Frame {
+        self.stack[self.stack.len() - 1]
+    }
+
+    pub(super) fn attempt(&self) -> usize {
+        self.top().attempt
+    }
+
+    /// Begins to deserialise a node.
+    pub(super) fn enter(&mut self, node: usize) -> Result<(), Stop> {
+        if self.stack.iter().any(|frame| frame.node == node && frame.towards.is_none()) {
+            return Err(self.avoid_recursion());
+        }
+        let parent = self.stack.last().copied();
+        let mut towards = None;
+        if parent.is_none_or(|parent| parent.towards == Some(node)) {
+            self.route.pop();
+            towards = self.route.last().copied();
+        }
+        // A type may validate its fields together, so they follow its attempts until they reject a sample themselves.
+        let attempt = match (self.graph.nodes[node].rejections, parent) {
+            (0, Some(parent)) if parent.towards.is_none() => parent.attempt,
+            (rejections, _) => rejections,
+        };
+        self.stack.push(Frame { node, towards, attempt });
+        Ok(())
+    }
+
+    /// Ends the node that was entered last.
+    pub(super) fn leave(&mut self, stop: Option<&Stop>) -> Result<(), Stop> {
+        let node = self.top().node;
+        self.stack.pop();
+        match stop {
+            Some(Stop::Rejected(cause)) => Err(self.note_rejection(node, cause)),
+            Some(Stop::Done) => Err(Stop::Done),
+            None => {
+                if self.graph.nodes[node].form == Form::Unknown {
+                    self.graph.define(node, Form::UNIT, None);
+                }
+                let was_on_route = self.stack.last().is_some_and(|parent| parent.towards == Some(node));
+                if was_on_route { Err(Stop::Done) } else { Ok(()) }
+            }
+        }
+    }
+
+    fn note_rejection(&mut self, node: usize, cause: &str) -> Stop {
+        let place = self.graph.place(node);
+        let fix = "if it is parsed from text, add a valid text to Wire::SAMPLES";
+        self.last_rejection = Some(format!("`{place}` rejects every sample value ({cause}); {fix}"));
+        self.graph.nodes[node].rejections += 1;
+        if self.graph.nodes[node].rejections >= self.samples.max_attempts() {
+            return self.choose_other_variants();
+        }
+        Stop::Done
+    }
+
+    fn avoid_recursion(&mut self) -> Stop {
+        // The cause is a variant, or an attempt that fills a list or an option.
+        for frame in self.stack.iter().filter(|frame| frame.towards.is_none()) {
+            let rejections = &mut self.graph.nodes[frame.node].rejections;
+            if fills_wrappers(*rejections) {
+                *rejections += 1;
+            }
+        }
+        self.choose_other_variants()
+    }
+
+    fn choose_other_variants(&mut self) -> Stop {
+        self.graph.choose_variants(self.samples.max_attempts());
+        Stop::Done
+    }
+
+    /// Gives up on the type because of the current node.
+    pub(super) fn fail(&mut self, cause: &str) -> Stop {
+        self.failure = Some(format!("`{}` {cause}", self.graph.place(self.top().node)));
+        Stop::Done
+    }
+
+    /// Records the form of the current node, and returns its children.
+    pub(super) fn found(&mut self, form: Form, name: Option<TypeName>) -> Result<Range<usize>, Stop> {
+        let node = self.top().node;
+        if self.graph.nodes.len() > NODES_MAX || matches!(form, Form::Tuple(length) if length > NODES_MAX) {
+            return Err(self.fail("has too many fields; split the type"));
+        }
+        match self.graph.nodes[node].form {
+            Form::Unknown => self.graph.define(node, form, name),
+            known if known == form => {}
+            _ => return Err(self.fail("has a type that depends on earlier values; use an enum")),
+        }
+        Ok(self.graph.nodes[node].children.clone())
+    }
+
+    /// Like [`Explorer::found`], for a form that may be empty. Returns only the children to deserialise in this run.
+    pub(super) fn found_optional(&mut self, form: Form) -> Result<Range<usize>, Stop> {
+        let children = self.found(form, None)?;
+        let frame = self.top();
+        if frame.towards.is_some() || fills_wrappers(frame.attempt) { Ok(children) } else { Ok(0..0) }
+    }
+
+    /// The position of the variant to deserialise in this run.
+    pub(super) fn choose_variant(&mut self, variants: &Range<usize>) -> Result<usize, Stop> {
+        let frame = self.top();
+        match frame.towards {
+            Some(variant) => Ok(variant - variants.start),
+            None if variants.is_empty() => Err(self.choose_other_variants()),
+            None => Ok(self.graph.nodes[frame.node].simplest_variant),
+        }
+    }
+
+    /// Records fields that the type did not read.
+    pub(super) fn absent_fields(&mut self, fields: Range<usize>) {
+        for field in fields {
+            if self.graph.nodes[field].form == Form::Unknown {
+                self.graph.define(field, Form::Absent, None);
+            }
+        }
+    }
+
+    /// Records that the enum has no variant at the position of the current node.
+    pub(super) fn absent_variant(&mut self) -> Stop {
+        self.graph.define(self.top().node, Form::Absent, None);
+        self.choose_other_variants()
+    }
+}
+
+/// Every second attempt offers one element in place of none.
+fn fills_wrappers(attempt: usize) -> bool {
+    attempt % 2 == 1
+}

@@ -1,0 +1,71 @@
+//! Deserialises a PID, for the codec and for the tracer of layouts.
+
+use std::{
+    any::Any,
+    fmt,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use serde::{Deserialize, Deserializer, de};
+
+use super::{AnyRoute, Pid, Route, Runtime};
+use crate::{Address, AskError, Life, Scope, layout::tracer, scope};
+
+/// Finds the route to an address.
+type Resolve<M> = fn(&dyn Scope, Address) -> Pid<M>;
+
+pub(super) fn deserialize<'de, D: Deserializer<'de>, M: 'static>(input: D, resolve: Resolve<M>) -> Result<Pid<M>, D::Error> {
+    input.deserialize_newtype_struct(tracer::PID, PidVisitor(resolve))
+}
+
+struct PidVisitor<M>(Resolve<M>);
+
+impl<'de, M: 'static> de::Visitor<'de> for PidVisitor<M> {
+    type Value = Pid<M>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a PID")
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<Pid<M>, D::Error> {
+        let address = Address::deserialize(deserializer)?;
+        let scope = scope::current().map_err(de::Error::custom)?;
+        Ok(self.0(&*scope, address))
+    }
+
+    fn visit_none<E>(self) -> Result<Pid<M>, E> {
+        Ok(Pid::from_route(Arc::new(Placeholder)))
+    }
+}
+
+/// The route of a PID in a value that the tracer builds and drops.
+struct Placeholder;
+
+impl AnyRoute for Placeholder {
+    fn address(&self) -> Address {
+        Address::new("placeholder", ([0, 0, 0, 0], 0).into())
+    }
+
+    fn life(&self) -> Option<Life> {
+        None
+    }
+
+    fn runtime(&self) -> &dyn Runtime {
+        panic!("a PID cannot be used while its layout is traced")
+    }
+
+    fn into_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync> {
+        self
+    }
+}
+
+impl<M> Route<M> for Placeholder {
+    fn offer(&self, _life: Option<Life>, _message: &mut Option<M>) -> Result<(), AskError> {
+        Err(AskError::NoSuchActor)
+    }
+
+    fn poll_room(&self, _life: Option<Life>, _message: Option<&M>, _cx: &mut Context<'_>) -> Poll<()> {
+        Poll::Ready(())
+    }
+}

@@ -1,0 +1,191 @@
+//! [`WireType`]: what the runtime knows about a [`Wire`] type, and its decision to read, convert or refuse data.
+
+use std::{
+    any::{TypeId, type_name},
+    borrow::Cow,
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, OnceLock, PoisonError, RwLock},
+};
+
+use crate::{
+    Protocol, Wire,
+    codec::{self, CodecError},
+    conversions::{Down, Up},
+    layout::{Layout, LayoutError, Layouts, Shape, tracer},
+};
+
+/// Maximum size of a layout's text. It must fit in a control frame.
+const TEXT_MAX: usize = 60 << 10;
+
+/// The types that this process has used.
+static TYPES: RwLock<BTreeMap<TypeId, &'static WireType>> = RwLock::new(BTreeMap::new());
+
+/// The name, version, layout and conversions of a [`Wire`] type.
+pub struct WireType {
+    name: &'static str,
+    version: u16,
+    rust_name: &'static str,
+    trace: fn() -> Result<Shape, String>,
+    layout: OnceLock<Result<Arc<Layout>, LayoutError>>,
+    ups: Vec<Up>,
+    downs: Vec<Down>,
+}
+
+impl fmt::Debug for WireType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} version {}", self.name, self.version)
+    }
+}
+
+impl WireType {
+    /// Describes `M`. Its layout is traced when it is first needed, once in a process.
+    pub fn of<M: Wire>() -> &'static WireType {
+        Self::cached(TypeId::of::<M>(), || {
+            let conversions = M::conversions();
+            WireType {
+                name: M::NAME,
+                version: M::VERSION,
+                rust_name: type_name::<M>(),
+                trace: || tracer::trace::<M>(M::SAMPLES),
+                layout: OnceLock::new(),
+                ups: conversions.ups,
+                downs: conversions.downs,
+            }
+        })
+    }
+
+    fn cached(id: TypeId, describe: fn() -> WireType) -> &'static WireType {
+        if let Some(known) = TYPES.read().unwrap_or_else(PoisonError::into_inner).get(&id) {
+            return known;
+        }
+        // Without the lock, because conversions look up their older types.
+        let described = describe();
+        TYPES.write().unwrap_or_else(PoisonError::into_inner).entry(id).or_insert_with(|| Box::leak(Box::new(described)))
+    }
+
+    pub(crate) fn find_traced(text: &str) -> Option<Arc<Layout>> {
+        let types = TYPES.read().unwrap_or_else(PoisonError::into_inner);
+        let mut traced = types.values().filter_map(|known| known.layout.get()?.as_ref().ok());
+        traced.find(|layout| layout.text() == text).cloned()
+    }
+
+    /// [`Wire::NAME`].
+    #[inline]
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// [`Wire::VERSION`].
+    #[inline]
+    pub fn version(&self) -> u16 {
+        self.version
+    }
+
+    fn trace_layout(&self) -> Result<Arc<Layout>, String> {
+        let layout = Layout::new(self.name, self.version, (self.trace)()?);
+        if layout.text().len() > TEXT_MAX {
+            return Err(format!("its layout is larger than {TEXT_MAX} bytes; split the type"));
+        }
+        Ok(Arc::new(layout))
+    }
+
+    fn up(&self, version: u16) -> Option<&Up> {
+        self.ups.iter().find(|up| up.older.version == version)
+    }
+
+    /// Checks that data of this version and layout is read as it was meant.
+    fn check_layout(&self, version: u16, written: &Layout) -> Result<(), LayoutError> {
+        let up = self.up(version);
+        let reader = up.map_or(self, |up| up.older);
+        let Ok(read) = reader.layout() else { return Ok(()) };
+        let Some(difference) = written.difference(read) else { return Ok(()) };
+        let fix = if version == self.version {
+            "undo the change, or raise VERSION and convert the old type in Wire::conversions".to_owned()
+        } else if up.is_some() {
+            format!("restore `{}` to what it was in version {version}", reader.rust_name)
+        } else {
+            format!("convert version {version} with `up` in Wire::conversions")
+        };
+        Err(LayoutError(format!("{}: {difference}; {fix}", self.cannot_read(version))))
+    }
+
+    fn cannot_read(&self, version: u16) -> String {
+        format!("cannot read {} version {version} as `{}` of version {}", self.name, self.rust_name, self.version)
+    }
+}
+
+/// For the runtime.
+#[doc(hidden)]
+impl WireType {
+    #[inline]
+    pub fn protocol(&self) -> Protocol {
+        (self.name, self.version)
+    }
+
+    /// The layout. If it cannot be traced, the first call logs a warning.
+    pub fn layout(&self) -> Result<&Arc<Layout>, &LayoutError> {
+        let trace = || {
+            self.trace_layout().map_err(|cause| {
+                let error = format!("cannot detect changes of `{}` ({}): {cause}", self.rust_name, self.name);
+                tracing::warn!("{error}");
+                LayoutError(error)
+            })
+        };
+        self.layout.get_or_init(trace).as_ref()
+    }
+
+    /// The conversions to older versions, newest first.
+    #[inline]
+    pub fn downs(&self) -> &[Down] {
+        &self.downs
+    }
+
+    /// Whether `version` is the current one, or has a conversion to it.
+    pub fn accepts(&self, version: u16) -> bool {
+        version == self.version || self.up(version).is_some()
+    }
+
+    /// Checks a sender's version, and its layout if it has declared one.
+    pub fn check_sent(&self, version: u16, layout: Option<&Layout>) -> Result<(), LayoutError> {
+        if !self.accepts(version) {
+            let fix = if version < self.version {
+                format!("upgrade the sender, or convert version {version} with `up` in Wire::conversions")
+            } else {
+                format!(
+                    "upgrade this node, or convert to version {} with `down` in the sender's Wire::conversions",
+                    self.version
+                )
+            };
+            return Err(LayoutError(format!("{}; {fix}", self.cannot_read(version))));
+        }
+        match layout {
+            Some(layout) => self.check_layout(version, layout),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks stored data of this or an older version against the layouts that the store has for that version.
+    pub fn check_stored(&self, version: u16, stored: &Layouts) -> Result<(), LayoutError> {
+        stored.of(self.name, version).try_for_each(|layout| self.check_layout(version, layout))
+    }
+
+    /// Decodes checked data of any version. Without a conversion, it is read as the current version.
+    #[inline]
+    pub fn decode<M: Wire>(version: u16, bytes: &[u8]) -> Result<M, CodecError> {
+        if version != M::VERSION
+            && let Some(up) = Self::of::<M>().up(version)
+        {
+            return Ok(*(up.decode)(bytes)?.downcast().expect("the conversions of `M` return an `M`"));
+        }
+        codec::decode(bytes)
+    }
+
+    /// Like [`WireType::decode`], but returns the encoding of the current version.
+    pub fn transcode<'a>(&self, version: u16, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, CodecError> {
+        match self.up(version) {
+            Some(up) => (up.transcode)(bytes).map(Cow::Owned),
+            None => Ok(Cow::Borrowed(bytes)),
+        }
+    }
+}
