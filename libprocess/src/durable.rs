@@ -49,11 +49,14 @@
 //! # Ok(()) }
 //! ```
 
+mod reader;
+
 use libprocess_wire::{
-    Reply, Wire,
+    Reply, Wire, WireType,
     codec::{self, CodecError},
 };
 
+use self::reader::Reader;
 use crate::{
     Actor, Context, Exit,
     actor::awaited::{self, Kind},
@@ -63,7 +66,7 @@ use crate::{
 /// An event-sourced actor. Its node needs a journal: see [`Node::open_journal`](crate::Node::open_journal).
 pub trait Durable: Actor {
     /// The stored event type. Add variants only at the end, and do not change fields. For other changes, raise
-    /// [`Wire::VERSION`] and implement [`Durable::older`].
+    /// [`Wire::VERSION`] and implement [`Wire::conversions`], or recovery fails. See [`upgrades`](crate::upgrades).
     type Event: Wire;
 
     /// Applies an event to the state. It also runs during recovery, so it must be deterministic and have no side effects.
@@ -74,24 +77,14 @@ pub trait Durable: Actor {
         None
     }
 
-    /// Decodes an event of an older version.
+    /// Decodes an event of an older version that [`Wire::conversions`] does not list. Prefer that method, because the
+    /// stored layout cannot be checked against what an implementation of this one decodes.
     ///
     /// # Errors
-    /// By default, if the bytes do not match the current type. The actor then fails to start.
+    /// By default, if the stored layout or the bytes do not match the current type. The actor then fails to start.
     fn older(version: u16, bytes: &[u8]) -> Result<Self::Event, CodecError> {
         let _ = version;
-        codec::decode(bytes)
-    }
-}
-
-fn read<A: Durable>(version: u16, bytes: &[u8]) -> Result<A::Event, CodecError> {
-    let newest = A::Event::VERSION;
-    match version.cmp(&newest) {
-        std::cmp::Ordering::Equal => codec::decode(bytes),
-        std::cmp::Ordering::Less => A::older(version, bytes),
-        std::cmp::Ordering::Greater => Err(CodecError::Malformed(format!(
-            "it has version {version}, but this program supports up to {newest}: run the newer program"
-        ))),
+        reader::decode_unchanged(bytes)
     }
 }
 
@@ -99,16 +92,20 @@ impl<A: Durable> Context<A> {
     /// Replays this actor's events onto an initial state. Call it first in `start`.
     ///
     /// # Errors
-    /// The node has no readable journal, or the stored events have another type.
+    /// The node has no readable journal, or the stored events have another type or layout.
     pub async fn recover(&mut self, mut state: A) -> Result<A, Exit> {
         let _wait = awaited::record(Kind::Journal);
         let journal = self.node().journal().ok_or(JournalError::None)?;
         let (reply, answer) = Reply::pair();
-        let open = Message::Open { name: self.name().clone(), events: A::Event::NAME, reply };
+        let wire = WireType::of::<A::Event>();
+        let open = Message::Open { name: self.name().clone(), events: wire, reply };
         journal.send(open).await.map_err(|_| JournalError::Ended)?;
-        let Opened { stream, history } = answer.await.map_err(|_| JournalError::Ended)??;
+        let Opened { stream, history, layouts } = answer.await.map_err(|_| JournalError::Ended)??;
+        let mut reader = Reader::new(wire, &layouts);
+        // Checked even without a history, because this actor could not write beside the events of the others.
+        reader.check(wire.version()).map_err(|why| JournalError::Event(self.name().clone(), why.to_string()))?;
         for stored in &history {
-            let event = read::<A>(stored.version, &stored.bytes);
+            let event = reader.read::<A>(stored);
             let event =
                 event.map_err(|why| JournalError::Event(self.name().clone(), format!("number {}: {why}", stored.seq)))?;
             state.apply(&event);

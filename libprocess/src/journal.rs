@@ -20,11 +20,13 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use libprocess_wire::{Name, Pid, Reply};
+use libprocess_wire::{Name, Pid, Reply, WireType, layout::Layouts};
 
 pub mod contents;
 mod folder;
 mod format;
+#[doc(hidden)]
+pub mod layouts;
 mod recall;
 mod retry;
 
@@ -32,6 +34,7 @@ pub use folder::JournalError;
 pub(crate) use folder::Stored;
 use folder::{Found, Stream};
 use format::{Kind, Record};
+use layouts::{EventLayouts, NewLayouts};
 use recall::Recall;
 
 use crate::{
@@ -54,7 +57,7 @@ const GROWN_PART: u64 = 128;
 
 pub(crate) enum Message {
     /// Gives an actor its history.
-    Open { name: Name, events: &'static str, reply: Reply<Result<Opened, JournalError>> },
+    Open { name: Name, events: &'static WireType, reply: Reply<Result<Opened, JournalError>> },
     /// Adds events to a stream, or replaces its history by them.
     Append(Append),
     /// The result of writing the current batch.
@@ -84,6 +87,7 @@ impl fmt::Debug for Message {
 pub(crate) struct Opened {
     pub(crate) stream: u32,
     pub(crate) history: Vec<Stored>,
+    pub(crate) layouts: Arc<Layouts>,
 }
 
 /// One actor's events, to be written atomically.
@@ -142,8 +146,8 @@ pub(crate) struct Place {
     on_stall: Option<retry::OnStall>,
 }
 
-/// A pending open: the actor's name, its event type name and the reply.
-type Opening = (Name, &'static str, Reply<Result<Opened, JournalError>>);
+/// A pending open: the actor's name, its event type and the reply.
+type Opening = (Name, &'static WireType, Reply<Result<Opened, JournalError>>);
 
 /// An append that waits for its batch: the stream id, whether the history is being deleted, and the reply.
 type Waiting = (u32, bool, Reply<Result<bool, JournalError>>);
@@ -157,6 +161,7 @@ pub(crate) struct Journal {
     streams: BTreeMap<u32, Stream>,
     by_name: BTreeMap<Name, u32>,
     next_stream: u32,
+    layouts: EventLayouts,
     /// Length of each segment.
     segments: BTreeMap<u64, u64>,
     /// Live bytes by segment.
@@ -182,7 +187,7 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    fn new(place: Place, disk: Arc<dyn Disk>, mut found: Found) -> Journal {
+    fn new(place: Place, disk: Arc<dyn Disk>, mut found: Found, layouts: Layouts) -> Journal {
         let segment = found.segments.keys().next_back().copied().unwrap_or(1);
         let offset = found.segments.get(&segment).copied().unwrap_or(0);
         let next_stream = found.streams.keys().next_back().map_or(1, |last| last + 1);
@@ -198,6 +203,7 @@ impl Journal {
             by_name: found.streams.iter().map(|(id, stream)| (stream.name.clone(), *id)).collect(),
             streams: found.streams,
             next_stream,
+            layouts: EventLayouts::new(layouts),
             segments: found.segments,
             live,
             queue: VecDeque::new(),
@@ -267,11 +273,15 @@ impl Journal {
         self.batches += 1;
         let (disk, file, end) = (self.disk.clone(), self.head.file.clone(), self.head.offset);
         let (path, room_to) = (folder::path(&self.place.folder, self.head.segment), self.place.segment_max);
+        let layouts = self.layouts.take_unsaved(&self.place.folder);
         if let Some(on_stall) = self.place.on_stall.clone() {
-            let write = retry::Write { disk, path, preallocate: room_to, bytes, end };
+            let write = retry::Write { disk, path, preallocate: room_to, bytes, end, layouts };
             return ctx.pipe(write.run(file, ctx.node(), on_stall), Message::Written);
         }
         let written = async move {
+            if let Some(layouts) = layouts {
+                layouts.save(&*disk).await?;
+            }
             let file = match file {
                 Some(file) => file,
                 None => disk.open_append(&path, room_to).await?,
@@ -294,6 +304,14 @@ impl Journal {
         let Some(stream) = self.streams.get_mut(&id) else {
             return reply.send(Err(JournalError::NotRecovered(format!("stream {id}").into())));
         };
+        if !events.is_empty()
+            && let Some(wire) = stream.unrecorded
+        {
+            if let Err(why) = self.layouts.record(wire) {
+                return reply.send(Err(JournalError::Event(stream.name.clone(), why.to_string())));
+            }
+            stream.unrecorded = None;
+        }
         let begun = out.len();
         name(id, stream, self.head.segment, out);
         let (live, segment, first) = (&mut self.live, self.head.segment, stream.next);
@@ -383,16 +401,17 @@ impl Journal {
             let id = *self.by_name.entry(name.clone()).or_insert_with(|| {
                 let id = self.next_stream;
                 self.next_stream += 1;
-                self.streams.insert(id, Stream::new(name.clone(), events.to_owned()));
+                self.streams.insert(id, Stream::new(name.clone(), events.name().to_owned()));
                 id
             });
             let Some(stream) = self.streams.get_mut(&id) else { continue };
-            if stream.events != events {
-                reply.send(Err(JournalError::OtherEvents(name, stream.events.clone(), events)));
+            if stream.events != events.name() {
+                reply.send(Err(JournalError::OtherEvents(name, stream.events.clone(), events.name())));
                 continue;
             }
+            stream.unrecorded = Some(events);
             match stream.warm.take() {
-                Some(history) => reply.send(Ok(Opened { stream: id, history })),
+                Some(history) => reply.send(Ok(Opened { stream: id, history, layouts: self.layouts.all.clone() })),
                 None => drop(self.cold.insert(id, reply)),
             }
         }
@@ -413,7 +432,7 @@ impl Journal {
             recall.add(id, stream, &self.segments, reply);
         }
         self.recalling = true;
-        ctx.pipe(recall.read(ctx.node(), self.place.folder.clone()), |()| Message::Recalled);
+        ctx.pipe(recall.read(ctx.node(), self.place.folder.clone(), self.layouts.all.clone()), |()| Message::Recalled);
     }
 
     // --- cleaning ---------------------------------------------------------------------------------------------------
@@ -490,7 +509,8 @@ impl Actor for Journal {
     async fn start(place: Place, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let disk = folder::keep_alone(&ctx.node(), &place.folder).await?;
         let found = folder::recover(&*disk, &place.folder).await?;
-        Ok(Journal::new(place, disk, found))
+        let layouts = layouts::load(&*disk, &place.folder).await?;
+        Ok(Journal::new(place, disk, found, layouts))
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {

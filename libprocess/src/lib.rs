@@ -14,6 +14,8 @@
 //! and *room* is capacity.
 
 mod actor;
+#[cfg(test)]
+mod changed_types;
 mod durable;
 mod engine;
 pub mod groups;
@@ -64,7 +66,8 @@ pub use inspect::{ActorInfo, Branch};
 #[doc(hidden)]
 pub use inspect::{types::TypeStats, waits};
 pub use libprocess_wire::{
-    self as wire, Address, AskError, Life, Name, NodeLife, Pid, Reply, TellError, Untyped, Unwanted, Wire, codec,
+    self as wire, Address, AskError, Conversions, Life, Name, NodeLife, Pid, Reply, TellError, Untyped, Unwanted, Wire,
+    WireType, codec,
 };
 pub use mailbox::{CAPACITY, Overflow};
 pub use node::builder::Builder;
@@ -76,6 +79,9 @@ pub use transport::connections::{ConnectionInfo, ReceiverRoom, ReceiverWindow};
 
 #[doc = include_str!("../docs/guide.md")]
 pub mod guide {}
+
+#[doc = include_str!("../docs/upgrades.md")]
+pub mod upgrades {}
 
 /// Shorthand constructors for durations.
 pub mod time {

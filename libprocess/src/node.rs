@@ -127,7 +127,7 @@ impl Node {
         let address = resolving.await.map_err(ConnectError::Address)?;
         if address.node != self.core.address() {
             let transport = self.core.transport().ok_or_else(|| ConnectError::failed(&address, AskError::ConnectionLost))?;
-            let reached = transport.clone().connect(address.clone(), M::NAME, M::VERSION).await;
+            let reached = transport.clone().connect(address.clone(), crate::WireType::of::<M>()).await;
             let reached = reached.map_err(|error| ConnectError::failed(&address, error))?;
             return Ok(self.core.typed(&reached));
         } else {

@@ -31,6 +31,7 @@
 mod deadlocks;
 mod disk;
 mod faults;
+mod layouts;
 mod network;
 mod probe;
 mod run;
@@ -39,6 +40,7 @@ mod sim;
 
 pub use disk::DiskFaults;
 pub use faults::Faults;
+pub use layouts::pin_layout;
 pub use network::{Network, Passing, Verdict};
 pub use probe::{Heard, Probe};
 #[cfg(test)]

@@ -39,7 +39,7 @@ pub(crate) mod tls;
 
 use std::{future::Future, net::SocketAddr, pin::Pin, sync::Arc};
 
-use libprocess_wire::{Address, AskError, Path, Token};
+use libprocess_wire::{Address, AskError, Path, Token, WireType};
 
 use crate::{
     actor::{Relation, lifecycle::Watcher},
@@ -57,8 +57,8 @@ pub(crate) trait Transport: Send + Sync + 'static {
     fn answer(&self, token: Token, result: Result<Vec<u8>, AskError>);
     /// Cancels a request to `node`.
     fn give_up(&self, node: SocketAddr, question: u64);
-    /// Checks that the actor exists and accepts the protocol. Returns its address as its node advertises it.
-    fn connect(self: Arc<Self>, to: Address, protocol: &'static str, version: u16) -> Boxed<Result<Address, AskError>>;
+    /// Checks that the actor exists and accepts the type. Returns its address as its node advertises it.
+    fn connect(self: Arc<Self>, to: Address, wire: &'static WireType) -> Boxed<Result<Address, AskError>>;
     /// Watches one incarnation of a remote actor: the given one, or the name's current holder. For a link, the remote actor
     /// is also notified of the watcher's exit.
     fn watch(&self, target: Address, watcher: Watcher);

@@ -9,7 +9,7 @@ use std::{
     task::{Context as TaskContext, Poll},
 };
 
-use libprocess_wire::{Address, AnyRoute, AskError, Life, Pid, Route, Runtime, Term, Wire, codec};
+use libprocess_wire::{Address, AnyRoute, AskError, Life, Pid, Route, Runtime, Term, Wire, WireType, codec};
 
 use crate::{
     actor::{
@@ -69,6 +69,13 @@ impl Sender {
     }
 }
 
+/// A message in a version that its port accepts.
+#[derive(Clone, Copy)]
+pub(crate) struct Encoded<'a> {
+    pub(crate) version: u16,
+    pub(crate) bytes: &'a [u8],
+}
+
 /// The transport's interface to a port.
 pub(crate) trait Inlet: Send + Sync {
     /// Reserves a mailbox slot, or wakes the task when one is free.
@@ -79,12 +86,12 @@ pub(crate) trait Inlet: Send + Sync {
     fn deliver(
         &self,
         life: Option<Life>,
-        bytes: &[u8],
+        encoded: Encoded<'_>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
     ) -> Result<(), AskError>;
     /// Decodes without delivering; for [`Inlet::put`], on any thread.
-    fn decode(&self, bytes: &[u8], msg_context: Option<MessageContext>) -> Result<Box<dyn Any + Send>, AskError>;
+    fn decode(&self, encoded: Encoded<'_>, msg_context: Option<MessageContext>) -> Result<Box<dyn Any + Send>, AskError>;
     /// Delivers a decoded message and its context into the slot reserved for that incarnation.
     fn put(
         &self,
@@ -108,8 +115,7 @@ pub(crate) trait Inlet: Send + Sync {
 /// A port's entry in the node's table.
 #[derive(Clone)]
 pub(crate) struct Entry {
-    pub(crate) protocol: &'static str,
-    pub(crate) version: u16,
+    pub(crate) wire: &'static WireType,
     pub(crate) message: TypeId,
     /// The roles admitted from remote nodes; `None` for every role but [`Role::Executor`].
     pub(crate) roles: Option<Arc<[Role]>>,
@@ -143,7 +149,7 @@ pub(crate) fn open<M: Debug + Send + 'static, D: Wire + Debug>(
     let core = slot.head.node.clone();
     let port = Arc::new_cyclic(|me| Port { me: me.clone(), slot: slot.clone(), map: Box::new(map) });
     let (message, roles) = (TypeId::of::<D>(), roles.map(Arc::from));
-    let entry = Entry { protocol: D::NAME, version: D::VERSION, message, roles, inlet: port.clone() };
+    let entry = Entry { wire: WireType::of::<D>(), message, roles, inlet: port.clone() };
     core.ports.open(&slot.head.name, entry);
     Pid::from_route(port as Arc<dyn Route<D>>)
 }
@@ -151,15 +157,15 @@ pub(crate) fn open<M: Debug + Send + 'static, D: Wire + Debug>(
 /// Opens an actor's own message type to other nodes.
 pub(crate) fn serve<M: Wire + Debug>(slot: &Arc<Slot<M>>) {
     let inlet = Arc::new(Own(slot.clone()));
-    let entry = Entry { protocol: M::NAME, version: M::VERSION, message: TypeId::of::<M>(), roles: None, inlet };
+    let entry = Entry { wire: WireType::of::<M>(), message: TypeId::of::<M>(), roles: None, inlet };
     slot.head.node.ports.open(&slot.head.name, entry);
 }
 
 /// Decodes a message, and passes the caller's deadline to the replies in it.
-fn decode<D: Wire>(bytes: &[u8], msg_context: Option<MessageContext>) -> Result<D, AskError> {
+fn decode<D: Wire>(encoded: Encoded<'_>, msg_context: Option<MessageContext>) -> Result<D, AskError> {
     let decoded = match msg_context {
-        Some(msg_context) => with_context(msg_context, || codec::decode(bytes)),
-        None => codec::decode(bytes),
+        Some(msg_context) => with_context(msg_context, || WireType::decode(encoded.version, encoded.bytes)),
+        None => WireType::decode(encoded.version, encoded.bytes),
     };
     decoded.map_err(|error| match error {
         codec::CodecError::TooLarge => AskError::TooLarge,
@@ -255,19 +261,19 @@ impl<W: Adapter> Inlet for W {
     fn deliver(
         &self,
         life: Option<Life>,
-        bytes: &[u8],
+        encoded: Encoded<'_>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
     ) -> Result<(), AskError> {
-        enter(self, life, || decode(bytes, msg_context), from, msg_context)
+        enter(self, life, || decode(encoded, msg_context), from, msg_context)
     }
 
     fn give_back(&self) {
         self.slot().give_back();
     }
 
-    fn decode(&self, bytes: &[u8], msg_context: Option<MessageContext>) -> Result<Box<dyn Any + Send>, AskError> {
-        decode::<W::Wired>(bytes, msg_context).map(|message| Box::new(message) as Box<dyn Any + Send>)
+    fn decode(&self, encoded: Encoded<'_>, msg_context: Option<MessageContext>) -> Result<Box<dyn Any + Send>, AskError> {
+        decode::<W::Wired>(encoded, msg_context).map(|message| Box::new(message) as Box<dyn Any + Send>)
     }
 
     fn put(

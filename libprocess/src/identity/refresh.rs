@@ -309,4 +309,9 @@ mod tests {
             node.shut_down(Duration::ZERO).await;
         }
     }
+
+    #[test]
+    fn protocol_has_a_layout() {
+        crate::WireType::of::<Poll>().layout().unwrap();
+    }
 }

@@ -11,6 +11,7 @@ use super::{
     LOCK,
     folder::{JournalError, damaged, number, path},
     format::{self, Kind, NotASegment, Rest},
+    layouts,
 };
 
 /// A journal.
@@ -93,6 +94,9 @@ pub fn read(folder: &Path) -> Result<Contents, JournalError> {
     if numbers.is_empty() && !was_opened {
         return Err(damaged(folder, "it contains no journal segment (journal-….log)"));
     }
+    // A node refuses a journal whose layouts it cannot parse.
+    let layouts_file = layouts::path(folder);
+    layouts::parse(&layouts_file, std::fs::read(&layouts_file))?;
     numbers.sort_unstable();
     let last = numbers.last().copied();
     let (mut segments, mut streams) = (Vec::new(), BTreeMap::new());

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::Name;
+use libprocess_wire::{Name, WireType};
 
 use super::{
     LOCK,
@@ -87,6 +87,8 @@ pub(super) struct Stream {
     pub(super) name: Name,
     /// Name of the type of its events.
     pub(super) events: String,
+    /// The event type of the actor that has opened the stream, until its first event has put the layout into the journal.
+    pub(super) unrecorded: Option<&'static WireType>,
     pub(super) next: u64,
     /// Events with smaller numbers are superseded.
     pub(super) base: u64,
@@ -107,6 +109,7 @@ impl Stream {
         Stream {
             name,
             events,
+            unrecorded: None,
             next: 1,
             base: 0,
             live: BTreeMap::new(),

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess_wire::Reply;
+use libprocess_wire::{Reply, layout::Layouts};
 
 use super::{
     JournalError, Opened, Stored,
@@ -56,7 +56,7 @@ impl Recall {
     }
 
     /// Reads the histories, and gives each to the actor that waits for it.
-    pub(super) async fn read(mut self, node: Node, folder: PathBuf) {
+    pub(super) async fn read(mut self, node: Node, folder: PathBuf, layouts: Arc<Layouts>) {
         let bases = self.histories.iter().map(|(id, history)| (*id, history.base)).collect();
         let bases: Arc<BTreeMap<u32, u64>> = Arc::new(bases);
         for (segment, written) in std::mem::take(&mut self.segments) {
@@ -68,7 +68,7 @@ impl Recall {
         for (id, History { found, reply, .. }) in self.histories {
             reply.send(found.map(|mut history| {
                 folder::order(&mut history);
-                Opened { stream: id, history }
+                Opened { stream: id, history, layouts: layouts.clone() }
             }));
         }
     }

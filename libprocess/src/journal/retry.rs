@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
-use super::{JournalError, check_end};
+use super::{JournalError, NewLayouts, check_end};
 use crate::{
     Node,
     os::files::{Appender, Disk},
@@ -21,6 +21,7 @@ pub(super) struct Write {
     pub(super) bytes: Vec<u8>,
     /// The segment's length after the write.
     pub(super) end: u64,
+    pub(super) layouts: Option<NewLayouts>,
 }
 
 impl Write {
@@ -30,6 +31,13 @@ impl Write {
         node: Node,
         on_stall: OnStall,
     ) -> Result<Arc<dyn Appender>, JournalError> {
+        if let Some(layouts) = &self.layouts {
+            let mut backoff = BACKOFF_MIN;
+            while let Err(error) = layouts.save(&*self.disk).await {
+                // As for a segment, a failure to open cannot be told from other errors. Each attempt writes a new file.
+                stall(&node, &on_stall, &error, &mut backoff).await;
+            }
+        }
         let mut backoff = BACKOFF_MIN;
         loop {
             let file = match open.take() {
@@ -45,9 +53,7 @@ impl Write {
                 // EMFILE has no error kind of its own, so every failure to open is retried.
                 Err(error) => error,
             };
-            on_stall(&node, &error);
-            node.sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            stall(&node, &on_stall, &error, &mut backoff).await;
         }
     }
 
@@ -60,6 +66,12 @@ impl Write {
         }
         self.disk.open_append(&self.path, self.preallocate).await
     }
+}
+
+async fn stall(node: &Node, on_stall: &OnStall, error: &io::Error, backoff: &mut Duration) {
+    on_stall(node, error);
+    node.sleep(*backoff).await;
+    *backoff = (*backoff * 2).min(BACKOFF_MAX);
 }
 
 fn is_exhaustion(error: &io::Error) -> bool {

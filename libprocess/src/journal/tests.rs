@@ -1,5 +1,6 @@
 //! A durable account actor, shared by the journal tests in the submodules.
 
+mod changed_types;
 mod compaction;
 mod confirmed;
 mod crashes;

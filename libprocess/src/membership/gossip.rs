@@ -123,4 +123,9 @@ mod tests {
     fn mutated_gossip_is_read_or_refused() {
         mutations::mutate(&mutations::from_hex(include_str!("gossip.txt")), mutations::reads::<Gossip>);
     }
+
+    #[test]
+    fn protocol_has_a_layout() {
+        crate::WireType::of::<Gossip>().layout().unwrap();
+    }
 }

@@ -31,14 +31,14 @@ impl Ports {
 
     pub(crate) fn open(&self, name: &Name, entry: Entry) {
         let mut ports = self.by_name.entry(name.clone()).or_default();
-        ports.retain(|known| known.protocol != entry.protocol);
+        ports.retain(|known| known.wire.name() != entry.wire.name());
         ports.push(entry);
         drop(ports);
         self.changes.fetch_add(1, Ordering::Release);
     }
 
     pub(crate) fn by_protocol(&self, name: &str, protocol: &str) -> Option<Entry> {
-        self.by_name.get(name)?.iter().find(|entry| entry.protocol == protocol).cloned()
+        self.by_name.get(name)?.iter().find(|entry| entry.wire.name() == protocol).cloned()
     }
 
     pub(crate) fn by_message(&self, name: &str, message: TypeId) -> Option<Entry> {
@@ -52,6 +52,6 @@ impl Ports {
     }
 
     pub(crate) fn protocols(&self, name: &str) -> Vec<&'static str> {
-        self.by_name.get(name).map(|ports| ports.iter().map(|port| port.protocol).collect()).unwrap_or_default()
+        self.by_name.get(name).map(|ports| ports.iter().map(|port| port.wire.name()).collect()).unwrap_or_default()
     }
 }

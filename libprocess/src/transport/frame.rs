@@ -29,8 +29,9 @@ use crate::actor::{Exit, message_context::CONTEXT_MAX};
 /// The oldest and newest frame versions that this node supports.
 ///
 /// 2: messages may carry a deadline and the trace they belong to. 3: callers can cancel requests, and executors renew their
-/// certificates. 4: senders return unused credit. 5: masters choose their agents' heartbeat interval.
-pub(crate) const VERSIONS: (u16, u16) = (1, 5);
+/// certificates. 4: senders return unused credit. 5: masters choose their agents' heartbeat interval. 6: senders declare the
+/// layouts of their messages.
+pub(crate) const VERSIONS: (u16, u16) = (1, 6);
 
 /// The first version with message contexts.
 pub(crate) const CARRIES: u16 = 2;
@@ -43,6 +44,9 @@ pub(crate) const RETURNS: u16 = 4;
 
 /// The first version with [`Control::Interval`] and [`Control::IdentityChanged`].
 pub(crate) const INTERVALS: u16 = 5;
+
+/// The first version with [`Control::Layout`].
+pub(crate) const LAYOUTS: u16 = 6;
 
 /// Messages and replies above this size are fragmented.
 pub(crate) const WHOLE_MAX: usize = 128 << 10;
@@ -302,6 +306,13 @@ pub(crate) enum Control {
     },
     /// A master's keys or revocations have changed. Sent to the peers that have announced an interval.
     IdentityChanged,
+    /// On the bulk lane: the layout of the messages on later channels of this protocol and version, or `None` if their type
+    /// cannot be traced. Since version 6.
+    Layout {
+        protocol: String,
+        version: u16,
+        text: Option<String>,
+    },
 }
 
 impl Control {
@@ -315,6 +326,7 @@ impl Control {
                 | Control::Heartbeat { .. }
                 | Control::Ack { .. }
                 | Control::Open { .. }
+                | Control::Layout { .. }
                 | Control::Forget { .. }
                 | Control::Large { .. }
                 | Control::LargeAnswer { .. }
@@ -329,7 +341,9 @@ impl Control {
                 [to, from, ""]
             }
             Control::Connect { name, protocol, .. } => [name, protocol, ""],
-            Control::Watch { name, .. } | Control::Announce { to: name, .. } => [name, "", ""],
+            Control::Watch { name, .. } | Control::Layout { protocol: name, .. } | Control::Announce { to: name, .. } => {
+                [name, "", ""]
+            }
             _ => return true,
         };
         names.iter().all(|name| name.len() <= NAME_MAX)

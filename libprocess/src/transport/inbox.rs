@@ -14,6 +14,7 @@ mod credit_return;
 mod deduplication;
 mod delivery;
 mod large;
+mod layouts;
 mod reading;
 
 use std::{

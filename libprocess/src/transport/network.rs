@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Address, AskError, Path, Reply, Token};
+use libprocess_wire::{Address, AskError, Path, Reply, Token, WireType};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -339,17 +339,16 @@ impl Transport for Network {
         }
     }
 
-    fn connect(self: Arc<Self>, to: Address, protocol: &'static str, version: u16) -> Boxed<Result<Address, AskError>> {
+    fn connect(self: Arc<Self>, to: Address, wire: &'static WireType) -> Boxed<Result<Address, AskError>> {
         Box::pin(async move {
-            if to.name.len() > NAME_MAX || protocol.len() > NAME_MAX {
+            if to.name.len() > NAME_MAX || wire.name().len() > NAME_MAX {
                 return Err(AskError::NoSuchActor);
             }
             let core = self.core().ok_or(AskError::ConnectionLost)?;
             let peer = self.peer(&core, to.node).ok_or(AskError::ConnectionLost)?;
-            let (reply, answer) = Reply::pair();
-            peer.connect(self.next_key(), to, protocol, version, reply);
-            drop((core, peer));
-            answer.await
+            drop(core);
+            let (address, _version) = peer.connect_newest(&to, wire).await?;
+            Ok(address)
         })
     }
 
@@ -387,7 +386,7 @@ impl Transport for Network {
             me.down.store(true, Ordering::Relaxed);
             let peers = me.all();
             peers.iter().for_each(|peer| peer.say_bye());
-            part(&core, &peers, |peer| peer.outbox.is_written()).await;
+            part(&core, &peers, |peer| !peer.negotiation.is_holding() && peer.outbox.is_written()).await;
             // Let the peer close the link. Finishing one lane here would also stop it reading the other.
             part(&core, &peers, |_| false).await;
             peers.iter().for_each(|peer| peer.end(&core));

@@ -8,6 +8,7 @@
 //! after a reconnect. All state belongs to one association; see [`super::peer`].
 
 mod enqueue;
+mod layouts;
 mod unconfirmed;
 mod writing;
 
@@ -28,6 +29,7 @@ use self::{
     unconfirmed::Unconfirmed,
     writing::Writing,
 };
+pub(crate) use self::{layouts::MessageType, unconfirmed::describe_unsent};
 use super::{
     credit::{Credit, Known, cost},
     frame::{self, Control, GIVES_UP, RETURNS},
@@ -139,13 +141,13 @@ impl Outbox {
         &self,
         from: (u64, impl FnOnce() -> Option<Name>),
         to: &Address,
-        protocol: Protocol,
+        message_type: MessageType,
         ask: u64,
         (msg_context, now): (Option<MessageContext>, impl FnOnce() -> Duration),
         body: &mut Vec<u8>,
     ) -> Result<Put, AskError> {
         self.put(|out| {
-            let at = out.channel(from, to, protocol);
+            let at = out.channel(from, to, message_type);
             let crowded = out.channels.len() >= CHANNELS_FULL;
             if crowded != self.crowded.load(Ordering::Relaxed) {
                 self.crowded.store(crowded, Ordering::Relaxed);
@@ -314,6 +316,10 @@ impl Outbox {
         let waiting = out.all_waiting();
         drop(out);
         waiting.into_iter().for_each(Waker::wake);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.out.lock().closed
     }
 
     /// Whether all frames were written to the link.

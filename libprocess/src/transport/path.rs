@@ -3,17 +3,24 @@
 use std::{
     cell::Cell,
     sync::{Arc, OnceLock, Weak},
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use libprocess_wire::{
-    Address, AskError, Encode, Life, Name, Path, Protocol, Runtime, Scope, codec::CodecError, with_scope,
+    Address, AskError, Encode, Life, Name, Path, Protocol, Runtime, Scope, WireType, codec::CodecError, with_scope,
 };
 
-use super::{carrier::FilterVerdict, credit::Credit, frame::NAME_MAX, inbox::find_port, outbox::Put, peer::Peer};
+use super::{
+    carrier::FilterVerdict,
+    credit::Credit,
+    frame::NAME_MAX,
+    inbox::find_port,
+    outbox::{MessageType, Put},
+    peer::{Outgoing, Peer},
+};
 use crate::{
-    actor::message_context::MessageContext,
+    actor::{message_context::MessageContext, port::Encoded},
     engine::Job,
     node::{NodeCore, current_name, current_sender, current_slot, local_sender},
 };
@@ -81,7 +88,7 @@ impl PeerPath {
     /// Whether both the outbox and the receiver's credit allow another message.
     #[inline]
     fn has_room(&self, peer: &Arc<Peer>, to: &Name) -> bool {
-        if !peer.outbox.has_room() {
+        if !peer.outbox.has_room() || peer.negotiation.is_full() {
             return false;
         }
         if Arc::ptr_eq(peer, &self.peer) {
@@ -102,12 +109,23 @@ impl PeerPath {
     fn put(
         peer: &Arc<Peer>,
         to: &Address,
-        protocol: Protocol,
+        message_type: MessageType,
         (ask, msg_context): (u64, Option<MessageContext>),
         body: &mut Vec<u8>,
     ) -> Result<(), AskError> {
+        if peer.negotiation.applies_to(message_type) {
+            return peer.send_negotiated(Outgoing {
+                from: current_sender(),
+                from_name: current_name(),
+                to: to.clone(),
+                message_type,
+                ask,
+                msg_context,
+                body: std::mem::take(body),
+            });
+        }
         let now = || peer.core().map_or(Duration::ZERO, |core| core.clock.now());
-        let put = peer.outbox.message((current_sender(), current_name), to, protocol, ask, (msg_context, now), body)?;
+        let put = peer.outbox.message((current_sender(), current_name), to, message_type, ask, (msg_context, now), body)?;
         if put == Put::LinkWanted {
             peer.ring();
         }
@@ -119,19 +137,19 @@ impl PeerPath {
         &self,
         peer: &Arc<Peer>,
         to: &Address,
-        protocol: Protocol,
+        message_type: MessageType,
         (ask, msg_context): (u64, Option<MessageContext>),
         body: &mut Vec<u8>,
     ) -> Result<(), AskError> {
         let network = peer.network();
         let filter = network.as_ref().and_then(|network| network.filter.get());
         let from = current_name();
-        match filter.map_or(FilterVerdict::Pass, |filter| filter.fate(from.as_ref(), to, protocol.0, body)) {
-            FilterVerdict::Pass => Self::put(peer, to, protocol, (ask, msg_context), body),
+        match filter.map_or(FilterVerdict::Pass, |filter| filter.fate(from.as_ref(), to, message_type.protocol.0, body)) {
+            FilterVerdict::Pass => Self::put(peer, to, message_type, (ask, msg_context), body),
             FilterVerdict::Drop => Ok(()),
             FilterVerdict::Double => {
-                Self::put(peer, to, protocol, (ask, msg_context), &mut body.clone())?;
-                Self::put(peer, to, protocol, (ask, msg_context), body)
+                Self::put(peer, to, message_type, (ask, msg_context), &mut body.clone())?;
+                Self::put(peer, to, message_type, (ask, msg_context), body)
             }
             FilterVerdict::Delay(time) => {
                 let (core, peer, to) = (self.core.clone(), peer.clone(), to.clone());
@@ -139,7 +157,7 @@ impl PeerPath {
                 let sender = current_slot();
                 let late = async move {
                     core.sleep(time).await;
-                    let mut put = || Self::put(&peer, &to, protocol, (ask, msg_context), &mut body);
+                    let mut put = || Self::put(&peer, &to, message_type, (ask, msg_context), &mut body);
                     let _ = match sender {
                         Some((counter, slot)) => crate::node::with_sender(counter, &*slot, put),
                         None => put(),
@@ -150,10 +168,15 @@ impl PeerPath {
             }
         }
     }
-}
 
-impl Path for PeerPath {
-    fn tell(&self, to: &Address, protocol: Protocol, ends: Option<Duration>, encode: Encode<'_>) -> Result<(), AskError> {
+    fn send(
+        &self,
+        to: &Address,
+        message_type: MessageType,
+        ends: Option<Duration>,
+        encode: Encode<'_>,
+    ) -> Result<(), AskError> {
+        let protocol = message_type.protocol;
         let peer = self.peer.target();
         let waits = || peer.outbox.is_crowded() && peer.outbox.shuts_out(current_sender(), to, protocol);
         if !self.has_room(peer, &to.name) || waits() {
@@ -168,14 +191,32 @@ impl Path for PeerPath {
         let msg_context = MessageContext::going(ends);
         encoded(&self.core, &self.scope, to, encode, |ask, body| {
             if peer.is_filtered() {
-                return self.filtered(peer, to, protocol, (ask, msg_context), body);
+                return self.filtered(peer, to, message_type, (ask, msg_context), body);
             }
-            Self::put(peer, to, protocol, (ask, msg_context), body)
+            Self::put(peer, to, message_type, (ask, msg_context), body)
         })
+    }
+}
+
+impl Path for PeerPath {
+    fn tell(&self, to: &Address, protocol: Protocol, ends: Option<Duration>, encode: Encode<'_>) -> Result<(), AskError> {
+        self.send(to, MessageType { protocol, wire: None }, ends, encode)
+    }
+
+    fn tell_typed(
+        &self,
+        to: &Address,
+        wire: &'static WireType,
+        ends: Option<Duration>,
+        encode: Encode<'_>,
+    ) -> Result<(), AskError> {
+        self.send(to, MessageType::of(wire), ends, encode)
     }
 
     fn poll_room(&self, to: &Address, protocol: Protocol, cx: &mut Context<'_>) -> Poll<()> {
-        self.peer.target().outbox.poll_room(current_sender(), to, protocol, cx)
+        let peer = self.peer.target();
+        ready!(peer.negotiation.poll_capacity(cx));
+        peer.outbox.poll_room(current_sender(), to, protocol, cx)
     }
 
     fn life(&self, to: &Address) -> Option<Life> {
@@ -197,23 +238,31 @@ impl LocalPath {
     pub(crate) fn new(core: Arc<NodeCore>) -> LocalPath {
         LocalPath { scope: core.scope(), core }
     }
-}
 
-impl Path for LocalPath {
-    fn tell(&self, to: &Address, protocol: Protocol, ends: Option<Duration>, encode: Encode<'_>) -> Result<(), AskError> {
-        let port = find_port(&self.core, &to.name, protocol, self.core.role);
+    fn send(
+        &self,
+        to: &Address,
+        message_type: MessageType,
+        ends: Option<Duration>,
+        encode: Encode<'_>,
+    ) -> Result<(), AskError> {
+        let protocol = message_type.protocol;
+        let port = find_port(&self.core, &to.name, protocol.0, self.core.role);
         let port = port.or_else(|cause| match cause {
             // Every port admits local actors.
             AskError::Refused => self.core.ports.by_protocol(&to.name, protocol.0).ok_or(AskError::NoSuchActor),
             cause => Err(cause),
         })?;
+        let layout = message_type.wire.and_then(|wire| wire.layout().ok());
+        port.wire.check_sent(protocol.1, layout.map(Arc::as_ref)).map_err(|_| AskError::NotUnderstood)?;
         port.inlet.try_reserve(to.life)?;
         let mut reserved = Some(port.inlet.clone());
         let told = encoded(&self.core, &self.scope, to, encode, |_, body| {
             let (from, sender) = local_sender(&self.core);
+            let encoded = Encoded { version: protocol.1, bytes: body };
             match reserved.take() {
                 Some(inlet) => {
-                    with_scope(&self.scope, || inlet.deliver(to.life, body, (from, &sender), MessageContext::going(ends)))
+                    with_scope(&self.scope, || inlet.deliver(to.life, encoded, (from, &sender), MessageContext::going(ends)))
                 }
                 None => Ok(()),
             }
@@ -222,6 +271,22 @@ impl Path for LocalPath {
             unused.give_back();
         }
         told
+    }
+}
+
+impl Path for LocalPath {
+    fn tell(&self, to: &Address, protocol: Protocol, ends: Option<Duration>, encode: Encode<'_>) -> Result<(), AskError> {
+        self.send(to, MessageType { protocol, wire: None }, ends, encode)
+    }
+
+    fn tell_typed(
+        &self,
+        to: &Address,
+        wire: &'static WireType,
+        ends: Option<Duration>,
+        encode: Encode<'_>,
+    ) -> Result<(), AskError> {
+        self.send(to, MessageType::of(wire), ends, encode)
     }
 
     fn poll_room(&self, _to: &Address, _protocol: Protocol, cx: &mut Context<'_>) -> Poll<()> {

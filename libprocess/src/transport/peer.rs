@@ -11,14 +11,16 @@
 //! dropped. Each side picks a new association id after a loss, and the hellos compare them, so either both sides notify
 //! their watchers or neither does.
 //!
-//! Invariants: one link and one peer incarnation at a time. The lock order is inbox, state, relations, outbox. Only the
-//! inbox lock is held while user code decodes messages.
+//! Invariants: one link and one peer incarnation at a time. The lock order is inbox, state, relations, negotiation,
+//! outbox. Only the inbox lock is held while user code decodes messages.
 
 mod heartbeats;
 mod keepalive;
 mod links;
 mod loss;
 mod monitors;
+mod negotiation;
+mod outgoing;
 
 use std::{
     net::SocketAddr,
@@ -32,6 +34,8 @@ use std::{
 use libprocess_wire::{AskError, Life, NodeLife, Path};
 use parking_lot::Mutex;
 
+use self::negotiation::Negotiation;
+pub(crate) use self::outgoing::Outgoing;
 use super::{
     connections::{ConnectionInfo, ReceiverRoom, ReceiverWindow},
     frame::{Control, GIVES_UP},
@@ -113,6 +117,7 @@ pub(crate) struct Peer {
     worker: Weak<Worker>,
     pub(crate) outbox: Outbox,
     pub(crate) inbox: Inbox,
+    pub(crate) negotiation: Negotiation,
     relations: Mutex<Relations>,
     state: Mutex<State>,
     notify: Notify,
@@ -144,6 +149,7 @@ impl Peer {
             worker: Arc::downgrade(worker),
             outbox: Outbox::default(),
             inbox: Inbox::new(network.budget.clone()),
+            negotiation: Negotiation::default(),
             relations: Mutex::default(),
             state: Mutex::new(state),
             notify: Notify::default(),
@@ -260,7 +266,12 @@ impl Peer {
     /// Whether the peer has no link, watches or pending frames.
     pub(crate) fn is_idle(&self) -> bool {
         // Do not nest these locks: a link takes the state and then the relations.
-        !self.is_linked() && !self.relations.lock().want_link() && self.outbox.is_empty()
+        !self.is_linked() && !self.relations.lock().want_link() && !self.has_unsent()
+    }
+
+    /// Whether anything is held, queued or unacknowledged.
+    fn has_unsent(&self) -> bool {
+        self.negotiation.is_holding() || !self.outbox.is_empty()
     }
 
     /// Records activity for the failure detector.

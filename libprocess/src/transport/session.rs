@@ -298,6 +298,7 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
         | Control::Goodbye { .. }
         | Control::Begin { .. }
         | Control::Open { .. }
+        | Control::Layout { .. }
         | Control::Forget { .. }
         | Control::Large { .. }
         | Control::LargeAnswer { .. } => {

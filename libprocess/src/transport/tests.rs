@@ -2,6 +2,7 @@
 
 mod admission;
 mod cancellation;
+mod changed_types;
 mod contexts;
 mod credit;
 mod incarnations;

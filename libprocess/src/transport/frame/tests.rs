@@ -69,6 +69,7 @@ fn controls() -> Vec<Control> {
         Control::Returned { channel: 2, bytes: 10 },
         Control::Interval { millis: 16_000 },
         Control::IdentityChanged,
+        Control::Layout { protocol: "count".into(), version: 1, text: Some("layout 1 of count version 1 is u64\n".into()) },
     ]
 }
 

@@ -8,12 +8,12 @@ use std::{
     },
 };
 
-use libprocess_wire::{AskError, Life, Name};
+use libprocess_wire::{AskError, Life, Name, layout::LayoutError};
 use parking_lot::Mutex;
 
-use super::{super::credit::Account, delivery::Item};
+use super::{super::credit::Account, delivery::Item, layouts::PeerLayout};
 use crate::{
-    actor::port::{Entry, Sender},
+    actor::port::{Encoded, Entry, Sender},
     node::{NodeCore, cancellations::asking_for_itself, remote_senders::Origin, role::Role},
 };
 
@@ -36,6 +36,7 @@ pub(super) struct Channel {
     pub(super) life: Option<Life>,
     pub(super) protocol: String,
     pub(super) version: u16,
+    pub(super) layout: Option<Arc<PeerLayout>>,
     pub(super) sender: Sender,
     /// The sender is an executor or a restricted enrolled node.
     pub(super) asks_for_itself: bool,
@@ -51,9 +52,41 @@ impl Channel {
         let mut port = self.port.lock();
         let changes = core.ports.changes();
         if port.0 != changes {
-            *port = (changes, find_port(core, &self.receiver.name, (&self.protocol, self.version), self.sender.role));
+            *port = (changes, self.find_port(core));
         }
         f(port.1.as_ref().map_err(|error| *error))
+    }
+
+    fn find_port(&self, core: &NodeCore) -> Result<Entry, AskError> {
+        let port = find_port(core, &self.receiver.name, &self.protocol, self.sender.role)?;
+        self.check_type(&port).map_err(|_| AskError::NotUnderstood)?;
+        Ok(port)
+    }
+
+    fn check_type(&self, port: &Entry) -> Result<(), LayoutError> {
+        match &self.layout {
+            Some(layout) => layout.check(port.wire),
+            None => port.wire.check_sent(self.version, None),
+        }
+    }
+
+    /// Why a message of this channel was not understood, for its dead letter.
+    pub(super) fn explain_not_understood(&self, core: &NodeCore) -> String {
+        let cause = AskError::NotUnderstood;
+        let Some(port) = core.ports.by_protocol(&self.receiver.name, &self.protocol) else { return cause.to_string() };
+        match self.check_type(&port) {
+            Err(error) => format!("{cause}: {error}"),
+            Ok(()) => format!(
+                "{cause}: it has version {}, and version {} here cannot decode it; if its variant is new, upgrade this node",
+                self.version,
+                port.wire.version(),
+            ),
+        }
+    }
+
+    #[inline]
+    pub(super) fn encoded<'a>(&self, bytes: &'a [u8]) -> Encoded<'a> {
+        Encoded { version: self.version, bytes }
     }
 
     /// The sender's id and authenticated identity.
@@ -78,9 +111,9 @@ impl Channel {
     }
 }
 
-/// The port of an actor for a protocol, if the role may use it.
-pub(crate) fn find_port(core: &NodeCore, name: &str, protocol: (&str, u16), role: Role) -> Result<Entry, AskError> {
-    let Some(port) = core.ports.by_protocol(name, protocol.0) else {
+/// The port of an actor for a protocol, if the role may use it. The caller checks the version.
+pub(crate) fn find_port(core: &NodeCore, name: &str, protocol: &str, role: Role) -> Result<Entry, AskError> {
+    let Some(port) = core.ports.by_protocol(name, protocol) else {
         let there = core.registry.get(name).is_some();
         return Err(if there { AskError::NotUnderstood } else { AskError::NoSuchActor });
     };
@@ -88,5 +121,5 @@ pub(crate) fn find_port(core: &NodeCore, name: &str, protocol: (&str, u16), role
     if !is_open_to_all && !port.admits(role) {
         return Err(AskError::Refused);
     }
-    if port.version != protocol.1 { Err(AskError::NotUnderstood) } else { Ok(port) }
+    Ok(port)
 }

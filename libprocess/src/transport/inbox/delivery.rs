@@ -71,7 +71,7 @@ pub(super) fn deliver(
     let delivered = channel.at_door(core, |port| {
         let inlet = &port?.inlet;
         inlet.try_reserve(channel.life)?;
-        channel.reads(|| inlet.deliver(channel.life, body, channel.from(), msg_context))
+        channel.reads(|| inlet.deliver(channel.life, channel.encoded(body), channel.from(), msg_context))
     });
     match delivered {
         Ok(()) => {}
@@ -148,7 +148,7 @@ pub(super) async fn drain(peer: Arc<Peer>, receiver: Arc<Receiver>) {
                 let scope = core.scope();
                 let msg_context = msg_context.map(|msg_context| *msg_context);
                 let deliver = |inlet: Arc<dyn Inlet>| {
-                    channel.reads(|| inlet.deliver(channel.life, &body, channel.from(), msg_context))
+                    channel.reads(|| inlet.deliver(channel.life, channel.encoded(&body), channel.from(), msg_context))
                 };
                 libprocess_wire::with_scope(&scope, || {
                     if let Err(cause) = reserved.and_then(deliver) {
@@ -177,7 +177,11 @@ impl fmt::Debug for Undelivered<'_> {
 }
 
 pub(super) fn failed(peer: &Arc<Peer>, core: &NodeCore, channel: &Channel, ask: u64, bytes: usize, cause: AskError) {
-    let why = if cause == AskError::NoSuchActor { Exit::NoSuchActor } else { Exit::failed(cause) };
+    let why = match cause {
+        AskError::NoSuchActor => Exit::NoSuchActor,
+        AskError::NotUnderstood => Exit::failed(channel.explain_not_understood(core)),
+        cause => Exit::failed(cause),
+    };
     let message = Undelivered { protocol: &channel.protocol, bytes };
     core.dead_letters.note(&channel.receiver.name, channel.origin.number(), why, &message);
     peer.undeliverable(ask, cause);

@@ -174,7 +174,7 @@ impl Reading {
         let (peer, core_too, scope) = (peer.clone(), core.clone(), core.scope());
         core.engine.offload(Box::new(move || {
             let decode = |inlet: Arc<dyn Inlet>| {
-                libprocess_wire::with_scope(&scope, || channel.reads(|| inlet.decode(&body, msg_context)))
+                libprocess_wire::with_scope(&scope, || channel.reads(|| inlet.decode(channel.encoded(&body), msg_context)))
             };
             let decoded = inlet.and_then(decode);
             drop(body);

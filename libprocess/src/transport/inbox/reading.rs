@@ -25,6 +25,7 @@ use super::{
     credit_return::{look_after, look_after_closed},
     deduplication::Deduplicator,
     delivery::deliver,
+    layouts::PeerLayouts,
 };
 use crate::{
     actor::{message_context::MessageContext, port::Sender},
@@ -86,6 +87,7 @@ pub(crate) struct Reading {
     pub(super) channels: VecDeque<Open>,
     /// Number of the first channel in `channels`.
     pub(super) channels_from: u32,
+    layouts: PeerLayouts,
     pub(super) touched: Vec<Touched>,
     pub(super) assemblies: Assemblies,
     /// Usually empty or short. Exit notices wait for these.
@@ -120,6 +122,9 @@ impl Reading {
             Frame::Control(Control::Open { channel, from, from_counter, to, life, protocol, version, credit }) => {
                 let sender = (from, from_counter);
                 self.on_open(peer, core, (channel, credit), sender, (to, life), (protocol, version))
+            }
+            Frame::Control(Control::Layout { protocol, version, text }) => {
+                self.layouts.declare(peer.address, protocol, version, text.as_deref())
             }
             Frame::Control(Control::Begin { number, channels_from }) => {
                 self.close_below(peer, core, channels_from)?;
@@ -186,7 +191,8 @@ impl Reading {
         // Start with a stale counter, so that the first message looks up the port.
         let port = Mutex::new((core.ports.changes().wrapping_sub(1), Err(AskError::NoSuchActor)));
         let asks_for_itself = core.confines(role) || peer.is_restricted();
-        let channel = Arc::new(Channel { receiver, life, protocol, version, sender, asks_for_itself, origin, port });
+        let layout = self.layouts.latest(&protocol, version);
+        let channel = Arc::new(Channel { receiver, life, protocol, version, layout, sender, asks_for_itself, origin, port });
         let open = Open { channel, granted, next: 0, touched: 0 };
         open.name(peer, number);
         self.channels.push_back(open);

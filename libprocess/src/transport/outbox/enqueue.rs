@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Address, Life, Name, Protocol};
+use libprocess_wire::{Address, Life, Name, Protocol, WireType};
 
 use super::super::{
     credit::{Credit, Known, Waiting, cost},
@@ -18,6 +18,7 @@ use super::super::{
     in_flight::InFlight,
     large::{Message, Streams},
 };
+use super::layouts::{MessageType, SentLayouts};
 use crate::actor::message_context::MessageContext;
 
 /// With this many channels, all are closed and reopened on demand, once enough traffic has amortised that. Each new
@@ -48,6 +49,7 @@ pub(super) struct Key {
 
 pub(super) struct Channel {
     pub(super) key: Key,
+    wire: Option<&'static WireType>,
     pub(super) from_name: Option<Name>,
     /// The next message's sequence number.
     pub(super) next: u64,
@@ -86,6 +88,7 @@ pub(super) struct Out {
     pub(super) index: BTreeMap<Box<Key>, usize>,
     pub(super) channels_from: u32,
     pub(super) retired: Vec<Retired>,
+    pub(super) layouts: SentLayouts,
     pub(super) credits: BTreeMap<Name, Known>,
     /// Credits by credit channel, which may be closed by now.
     pub(super) named: BTreeMap<u32, Arc<Credit>>,
@@ -135,7 +138,7 @@ impl Out {
         &mut self,
         (from, from_name): (u64, impl FnOnce() -> Option<Name>),
         to: &Address,
-        (protocol, version): (&'static str, u16),
+        MessageType { protocol: (protocol, version), wire }: MessageType,
     ) -> usize {
         if let Some(channel) = self.channels.get(self.last) {
             let key = &channel.key;
@@ -157,8 +160,9 @@ impl Out {
             self.close_channels();
         }
         let (credit, granted) = self.grant(&to.name);
-        let channel = Channel { key: key.clone(), from_name: from_name(), next: 0, credit, granted };
+        let channel = Channel { key: key.clone(), wire, from_name: from_name(), next: 0, credit, granted };
         let at = self.channels.len();
+        self.layouts.declare(wire, self.version, &mut self.bulk);
         channel.open(self.channels_from + at as u32, &mut self.bulk);
         self.channels.push(channel);
         self.index.insert(Box::new(key), at);
@@ -379,15 +383,18 @@ impl Out {
 
     /// A new link's bulk lane prelude. `number` is the first message's sequence number. It declares the channels of all
     /// messages that may be resent, including closed ones.
-    pub(super) fn bulk_prelude(&self, number: u64) -> Vec<u8> {
+    pub(super) fn bulk_prelude(&mut self, number: u64) -> Vec<u8> {
         let channels_from = self.retired.first().map_or(self.channels_from, |retired| retired.from);
         let mut prelude = Vec::new();
         let _ = frame::put_control(&mut prelude, &Control::Begin { number, channels_from });
+        let mut layouts = SentLayouts::default();
         for (from, channels) in self.known_channels() {
             for (at, channel) in channels.iter().enumerate() {
+                layouts.declare(channel.wire, self.version, &mut prelude);
                 channel.open(from + at as u32, &mut prelude);
             }
         }
+        self.layouts = layouts;
         prelude
     }
 }

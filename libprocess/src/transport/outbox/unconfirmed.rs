@@ -46,18 +46,24 @@ impl Unconfirmed {
         for Lost { from, to, protocol, sizes } in &self.0 {
             let to = Name::from(format!("{to}@{node}"));
             for bytes in sizes {
-                let message = fmt::from_fn(|f| write!(f, "{protocol} ({bytes} bytes to another node)"));
-                dead_letters.note(&to, *from, why.clone(), &message);
+                dead_letters.note(&to, *from, why.clone(), &describe_unsent(protocol, *bytes));
             }
         }
         self.0.iter().map(|lost| lost.sizes.len() as u64).sum()
     }
 }
 
+/// The text of a dead letter for an encoded message.
+pub(crate) fn describe_unsent(protocol: &'static str, bytes: usize) -> impl fmt::Debug {
+    fmt::from_fn(move |f| write!(f, "{protocol} ({bytes} bytes to another node)"))
+}
+
 /// Channel and bytes of each message that is one frame and not acknowledged.
 fn whole<'a>(kept: &'a RetransmitBuffer, filling: &'a [u8]) -> impl Iterator<Item = (u32, usize)> {
     let frames = kept.segments().chain([filling]).flat_map(frame::written);
-    let counted = frames.filter(|frame| !matches!(frame, Frame::Control(Control::Open { .. } | Control::Forget { .. })));
+    let counted = frames.filter(|frame| {
+        !matches!(frame, Frame::Control(Control::Open { .. } | Control::Layout { .. } | Control::Forget { .. }))
+    });
     counted.skip(kept.acknowledged_to().saturating_sub(kept.first()) as usize).filter_map(|frame| match frame {
         Frame::Data { channel, body, .. } | Frame::WithContext { channel, rest: body, .. } => Some((channel, body.len())),
         _ => None,

@@ -50,7 +50,13 @@ impl Peer {
         state.announced = Default::default();
         // The Bye is discarded with the outbox, so shutdown would wait in vain for a later link to close.
         state.ended |= state.closing;
+        let is_closing = state.closing;
         drop(state);
+        if is_closing {
+            // The Bye closes the outbox, but it may be held.
+            self.outbox.close();
+        }
+        self.negotiation.reset(core);
         if let Some((_, now)) = &mut *self.reach.lock() {
             // If the alternative address was silent, try the peer's own address next.
             *now = !*now || why != Loss::Silent;
@@ -122,6 +128,7 @@ impl Peer {
         }
         drop(held);
         let why = format!("the node advertises {}: use that address, or `Node::connect`, which resolves it", other.address);
+        self.negotiation.reset(core);
         self.outbox.reset().note(&core.dead_letters, self.address, &Exit::failed(why));
         let scope = core.scope();
         libprocess_wire::with_scope(&scope, || core.pending.lost(self.address, AskError::ConnectionLost));
@@ -133,22 +140,25 @@ impl Peer {
         let mut state = self.state.lock();
         state.closing = true;
         // A handshake in progress would otherwise add a link that carries no Bye.
-        state.ended |= state.session.is_none() && self.outbox.is_empty();
+        state.ended |= state.session.is_none() && !self.has_unsent();
         let ended = state.ended;
         drop(state);
-        if !ended {
-            // Acknowledge now, since no further heartbeat will.
-            self.acknowledge();
-            self.after_put(self.outbox.control_after(None, |after| Control::Bye { after }));
+        if ended {
+            return self.outbox.close();
         }
-        self.outbox.close();
+        self.after_held(|peer| {
+            // Acknowledge now, since no further heartbeat will.
+            peer.acknowledge();
+            peer.after_put(peer.outbox.control_after(None, |after| Control::Bye { after }));
+            peer.outbox.close();
+        });
     }
 
     /// Whether the `Bye` can still be delivered: there is a link, or it has been missing for less than `timeout`.
     pub(crate) fn may_hear_bye(&self, now: Duration, timeout: Duration) -> bool {
         let state = self.state.lock();
         let awaits_link = || !state.ended && state.since.is_none_or(|since| now < since + timeout);
-        state.session.is_some() || awaits_link() && !self.outbox.is_empty()
+        state.session.is_some() || awaits_link() && self.has_unsent()
     }
 
     pub(crate) fn end(self: &Arc<Self>, core: &Arc<NodeCore>) {
@@ -165,6 +175,7 @@ impl Peer {
         drop(state);
         let relations = std::mem::take(&mut *self.relations.lock());
         self.outbox.vanish();
+        self.negotiation.vanish();
         self.inbox.vanish();
         self.notify.forget();
         libprocess_wire::dropping_because(libprocess_wire::Dropped::TakenBack, || drop((session, relations)));

@@ -106,7 +106,12 @@ impl Peer {
         let Some(Control::Link { to, to_life, from, from_life }) = watching.link() else { return };
         let reason = frame::portable(why);
         let ended = move |after| Control::LinkEnded { to, to_life, from, from_life, reason, after };
-        self.after_put(self.outbox.control_after(Some(from_life.counter), ended));
+        self.tell_exit(from_life.counter, ended);
+    }
+
+    /// Sends the exit notice of the actor with this counter after all its messages.
+    fn tell_exit(&self, counter: u64, notice: impl FnOnce(u64) -> Control + Send + 'static) {
+        self.after_held(move |peer| peer.after_put(peer.outbox.control_after(Some(counter), notice)));
     }
 
     pub(crate) fn connect(
@@ -145,7 +150,7 @@ impl Peer {
             let gone = move |after| Control::Exited { key, life, reason, after };
             match life {
                 // The actor's last messages may still be in flight.
-                Some(life) => self.after_put(self.outbox.control_after(Some(life.counter), gone)),
+                Some(life) => self.tell_exit(life.counter, gone),
                 None => self.tell(&gone(0)),
             }
         };
@@ -202,7 +207,7 @@ impl Peer {
         }
         let reason = frame::portable(reason);
         let ended = move |after| Control::Exited { key, life: Some(life), reason, after };
-        self.after_put(self.outbox.control_after(Some(life.counter), ended));
+        self.tell_exit(life.counter, ended);
     }
 
     pub(crate) fn on_watching(&self, key: u64, life: Life) {
@@ -269,7 +274,8 @@ impl Peer {
             if life.is_some_and(|life| life != held) {
                 return Err(AskError::NoSuchActor);
             }
-            find_port(core, name, protocol, self.role()).map(|_| held)
+            let port = find_port(core, name, protocol.0, self.role())?;
+            if port.wire.accepts(protocol.1) { Ok(held) } else { Err(AskError::NotUnderstood) }
         })();
         self.tell(&Control::Connected { id, result });
     }

@@ -301,7 +301,12 @@ fn an_executor_may_come_from_a_port_that_others_used_before() {
 enum Forged {
     Note(u64),
     Bytes(Vec<u8>),
-    Echo { text: String, reply: Token },
+    Echo {
+        text: String,
+        reply: Token,
+    },
+    /// Makes the type untraceable, so that it is not refused for its layout.
+    Untraceable(serde_json::Value),
 }
 
 impl Wire for Forged {
