@@ -14,10 +14,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use crate::{
     Config, Error,
     formation::{Formation, Seed},
-    group::{Call, Group},
+    group::{Call, Caller, Group},
     machine::{Applier, Machine},
     network::Network,
-    protocol::{Chunk, Identity, Rejection, Request, Response, Rpc},
+    protocol::{Chunk, GetLayouts, Identity, Rejection, Request, Response, Rpc},
     runtime::{self, Spawner, race},
     status::Published,
     storage::{Contents, Store},
@@ -68,6 +68,7 @@ impl Drop for Running {
 pub(crate) enum Message {
     Call { call: Call, term: u64, reply: oneshot::Sender<Result<Output, Error>>, permit: OwnedSemaphorePermit },
     Peer(Sender, Rpc),
+    GetLayouts(Reply<String>),
     Leave(Reply<()>),
     Failed(Exit),
 }
@@ -93,12 +94,17 @@ impl Actor for ReplicaActor {
             return Err(failure.clone());
         }
         let (node, config) = (ctx.node(), &shared.config);
+        // This port opens first, because a replica that has only the other one is taken for an earlier release.
+        let get_layouts = |_, GetLayouts(reply)| Message::GetLayouts(reply);
+        match &config.roles {
+            Some(roles) => ctx.port_for(roles, get_layouts),
+            None => ctx.port(get_layouts),
+        };
         match &config.roles {
             Some(roles) => ctx.port_for(roles, Message::Peer),
             None => ctx.port(Message::Peer),
         };
-        let (store, image) =
-            Store::open(&node, shared.machine.schema(), config.directory.as_deref(), &shared.memory).await?;
+        let (store, image) = Store::open(&node, shared.machine.types(), config.directory.as_deref(), &shared.memory).await?;
         let mut applier = Applier::new(shared.machine.clone(), store.clone());
         let seed = match image {
             Some(image) => applier.restore(image).await.map(|()| None)?,
@@ -129,6 +135,7 @@ impl Actor for ReplicaActor {
             Message::Peer(from, Rpc::Raft { group, to, request, reply }) => {
                 self.receive(from, group, to, request, reply, ctx)
             }
+            Message::GetLayouts(reply) => reply.send(self.store.offered_layouts().to_string()),
             Message::Leave(reply) if self.group.get().is_none() => reply.send(()),
             Message::Leave(reply) => self.with_group(|group| async move {
                 group.leave().await;
@@ -224,13 +231,14 @@ impl ReplicaActor {
             self.formation.invite(from, group);
             return reply.send(Err(Rejection::Joining));
         };
+        let caller = Caller { address: from, life: sender.pid.as_ref().and_then(Pid::life) };
         if let Request::Append { vote, .. } = &request
             && group.heard_leader(*vote, from)
             && let Some(leader) = sender.pid
         {
             self.monitor(leader, ctx);
         }
-        self.serve(reply, async move { group.serve(from, request).await });
+        self.serve(reply, async move { group.serve(caller, request).await });
     }
 
     fn monitor(&mut self, leader: Pid, ctx: &mut Context<Self>) {

@@ -122,6 +122,7 @@ impl Formation {
         let origin = Origin { group: self.store.node.random().below(1 << 53), seed: self.seed };
         let mut header = Header { schema: self.store.schema.clone(), origin, last: Some(first), ..Header::default() };
         header.set_membership(first, members);
+        self.store.record_snapshot_layout();
         let (seed, machine) = (self.shared.seed.lock().clone(), self.shared.machine.clone());
         let encode = move || match seed {
             Some(seed) => Image::encode(header, &seed),

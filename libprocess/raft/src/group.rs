@@ -2,6 +2,7 @@
 
 mod driver;
 mod membership;
+mod versions;
 
 use std::{
     collections::BTreeMap,
@@ -24,6 +25,8 @@ use openraft::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+pub(crate) use self::versions::Caller;
+use self::versions::LeaderLayouts;
 use crate::{
     Error,
     actor::Shared,
@@ -63,6 +66,7 @@ pub(crate) struct Group {
     network: Arc<Network>,
     growth: Arc<Growth>,
     contact: Mutex<Option<Contact>>,
+    leader_layouts: Mutex<Option<LeaderLayouts>>,
     /// The term in which this node gave up leadership.
     resigned: Mutex<Option<u64>>,
     leaving: AtomicBool,
@@ -91,6 +95,7 @@ impl Group {
             network,
             growth,
             contact: Mutex::default(),
+            leader_layouts: Mutex::default(),
             resigned: Mutex::default(),
             leaving: AtomicBool::new(false),
             wake_driver: Notify::new(),
@@ -101,7 +106,7 @@ impl Group {
 
     /// Runs until storage fails.
     pub(crate) async fn run(&self) -> io::Result<Infallible> {
-        race(driver::run(self), self.maintain_members().map(Ok)).await
+        race(driver::run(self), race(self.maintain_members(), self.poll_versions().boxed()).map(Ok)).await
     }
 
     fn metrics(&self) -> Metrics {
@@ -155,6 +160,7 @@ impl Group {
         }
         match call {
             Call::Propose(command) => {
+                let command = self.prepare(command)?;
                 let write = self.raft.client_write(command).map(|result| result.map_err(|_| Error::NotLeader));
                 return Ok(race(write, self.deposed(term).map(Err)).await?.data);
             }
@@ -180,12 +186,15 @@ impl Group {
     }
 
     /// Serves a request of another member.
-    pub(crate) async fn serve(&self, from: SocketAddr, request: Request) -> Result<Response, Rejection> {
+    pub(crate) async fn serve(&self, from: Caller, request: Request) -> Result<Response, Rejection> {
         if let Some(cause) = self.store.disk_full() {
             return Err(Rejection::Unavailable(cause));
         }
         match request {
-            Request::Append { vote, previous, committed, entries } => self.append(vote, previous, committed, &entries).await,
+            Request::Append { vote, previous, committed, entries } => {
+                self.check_entries(from, vote.term, &entries).await?;
+                self.append(vote, previous, committed, &entries).await
+            }
             Request::Vote { vote, last, pre_vote, transfer } => {
                 let status = self.shared.status.get();
                 if status.leading && status.members.iter().all(|member| member.id != vote.candidate) {
@@ -198,7 +207,7 @@ impl Group {
                 let last = ballot.last_log_id.map(Into::into);
                 Ok(Response::Ballot { vote: ballot.vote.into(), last, granted: ballot.vote_granted })
             }
-            Request::Install { vote, last } => self.install(from, vote, last).boxed().await,
+            Request::Install { vote, last } => self.install(from.address, vote, last).boxed().await,
             Request::Transfer { vote, to, last } => {
                 let rpc = TransferLeaderRequest::new(vote.into(), to, last.map(Into::into));
                 self.raft
@@ -218,9 +227,6 @@ impl Group {
         committed: Option<LogId>,
         entries: &[Entry],
     ) -> Result<Response, Rejection> {
-        let (schema, version) = (&self.store.schema, entries.iter().filter_map(Entry::command).map(|c| c.version).max());
-        let readable = schema.check(&schema.name, version.unwrap_or(0));
-        readable.map_err(|invalid| Rejection::Unavailable(format!("the leader's log {invalid}")))?;
         let rpc = AppendEntriesRequest {
             vote: vote.into(),
             prev_log_id: previous.map(Into::into),

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::{Stream, TryStreamExt};
-use libprocess::{Wire, codec, time::millis};
+use libprocess::{Wire, WireType, codec, time::millis};
 use openraft::{
     RaftSnapshotBuilder, Snapshot,
     storage::{EntryResponder, RaftStateMachine},
@@ -19,13 +19,14 @@ use openraft::{
 use parking_lot::{Mutex, RwLock};
 
 use crate::{
-    storage::{Header, Image, Store},
-    types::{Entry, Output, Payload, Schema, Types},
+    storage::{Header, Image, Store, StoredTypes},
+    types::{Command, Entry, Output, Payload, Types},
 };
 
 /// State that every member builds by applying the same commands in the same order.
 pub trait StateMachine: Default + Send + Sync + 'static {
-    /// A change to the state. Data of another `NAME` or a newer `VERSION` is refused. Older commands must still decode.
+    /// A change to the state. Data of another `NAME` or a newer `VERSION` is refused. So is an older command whose
+    /// layout differs, unless [`Wire::conversions`] converts it.
     type Command: Wire;
     /// What the proposer of a command gets back. It is never serialised.
     type Output: Send + 'static;
@@ -38,6 +39,12 @@ pub trait StateMachine: Default + Send + Sync + 'static {
 
     /// Decodes a snapshot of this or an earlier release.
     fn restore(bytes: &[u8]) -> Result<Self, String>;
+
+    /// If a snapshot is the [`codec`] encoding of a [`Wire`] type `T`, return `Some(WireType::of::<T>())`. An old snapshot
+    /// is then converted before [`restore`](Self::restore) gets it, or refused. The type must have the command's `VERSION`.
+    fn snapshot_type() -> Option<&'static WireType> {
+        None
+    }
 }
 
 /// Puts a decoded state in place, and returns the old one.
@@ -45,25 +52,25 @@ type Swap = Box<dyn FnOnce() -> Box<dyn Send> + Send>;
 
 /// A [`StateMachine`] without its types, so that openraft is compiled only once.
 pub(crate) trait Machine: Send + Sync {
-    fn schema(&self) -> Schema;
+    fn types(&self) -> StoredTypes;
     /// Waits briefly for readers to finish. False if one is still reading.
     fn await_readers(&self) -> bool;
-    fn apply(&self, command: &[u8]) -> Result<Box<dyn Any + Send>, codec::CodecError>;
+    fn apply(&self, command: &Command) -> Result<Box<dyn Any + Send>, codec::CodecError>;
     fn snapshot(&self) -> Result<Vec<u8>, String>;
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, String>;
 }
 
 impl<S: StateMachine> Machine for RwLock<S> {
-    fn schema(&self) -> Schema {
-        Schema { name: S::Command::NAME.to_owned(), version: S::Command::VERSION }
+    fn types(&self) -> StoredTypes {
+        StoredTypes { command: WireType::of::<S::Command>(), snapshot: S::snapshot_type() }
     }
 
     fn await_readers(&self) -> bool {
         self.try_write_for(millis(10)).is_some()
     }
 
-    fn apply(&self, command: &[u8]) -> Result<Box<dyn Any + Send>, codec::CodecError> {
-        let command = codec::decode(command)?;
+    fn apply(&self, command: &Command) -> Result<Box<dyn Any + Send>, codec::CodecError> {
+        let command = WireType::decode(command.version, &command.bytes)?;
         Ok(Box::new(self.write().apply(command)))
     }
 
@@ -150,7 +157,7 @@ impl Applier {
                 while !self.machine.await_readers() {
                     self.store.node.sleep(millis(1)).await;
                 }
-                let result = self.machine.apply(&command.bytes).map_err(|error| {
+                let result = self.machine.apply(&command).map_err(|error| {
                     let index = entry.id.index;
                     io::Error::other(format!("cannot decode log entry {index}: {error}; run the release that wrote it"))
                 })?;
@@ -163,7 +170,14 @@ impl Applier {
 
     async fn decode(&self, image: Image) -> io::Result<Result<Swap, String>> {
         let machine = self.machine.clone();
-        self.store.node.offload(move || machine.decode(image.state())).await
+        let decode = move || match machine.types().snapshot {
+            Some(wire) => {
+                let state = wire.transcode(image.header.schema.version, image.state()).map_err(|error| error.to_string())?;
+                machine.decode(&state)
+            }
+            None => machine.decode(image.state()),
+        };
+        self.store.node.offload(decode).await
     }
 
     fn replace(&mut self, image: Image, swap: Swap) {
@@ -207,7 +221,8 @@ impl RaftStateMachine<Types> for Applier {
     /// Encodes the state now, while openraft holds back further commands.
     async fn get_snapshot_builder(&mut self) -> SnapshotWriter {
         self.growth.reset();
-        let (machine, header) = (self.machine.clone(), Header { schema: self.machine.schema(), ..self.applied.clone() });
+        self.store.record_snapshot_layout();
+        let (machine, header) = (self.machine.clone(), Header { schema: self.store.schema.clone(), ..self.applied.clone() });
         let image = self.store.node.offload(move || Image::encode(header, &machine.snapshot().map_err(io::Error::other)?));
         SnapshotWriter { store: self.store.clone(), image: image.await.flatten().map_err(|error| error.to_string()) }
     }

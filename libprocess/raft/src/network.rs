@@ -6,7 +6,10 @@ use futures_util::{
     FutureExt,
     future::{BoxFuture, Shared, select_ok},
 };
-use libprocess::{Address, ConnectError, Name, Node, Pid, Reply, Role, membership::Seed, os::names, time::secs};
+use libprocess::{
+    Address, AskError, ConnectError, Name, Node, Pid, Reply, Role, membership::Seed, os::names, time::secs,
+    wire::layout::Layouts,
+};
 use openraft::{
     BasicNode, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -22,7 +25,7 @@ use parking_lot::Mutex;
 use crate::{
     Member,
     machine::SnapshotData,
-    protocol::{Identity, Rejection, Request, Response, Rpc},
+    protocol::{GetLayouts, Identity, Rejection, Request, Response, Rpc},
     runtime::{race, timeout},
     storage::{Image, Store},
     types::{Entry, Types},
@@ -41,6 +44,8 @@ pub(crate) struct Network {
     routes: Mutex<BTreeMap<String, Route>>,
     /// The current address of each member. openraft keeps its [`Peer`] for a member that has moved.
     addresses: Mutex<BTreeMap<u64, String>>,
+    /// The version of the command type that each node last reported, by its id.
+    versions: Mutex<BTreeMap<u64, u16>>,
     /// When each member was last reported as unavailable.
     warned: Mutex<BTreeMap<u64, Duration>>,
     /// The members whose last request failed.
@@ -87,6 +92,7 @@ impl Network {
             timeout,
             routes: Mutex::default(),
             addresses: Mutex::default(),
+            versions: Mutex::default(),
             warned: Mutex::default(),
             failures: Mutex::default(),
         })
@@ -136,7 +142,27 @@ impl Network {
                 identity.schema.name, self.store.schema.name
             )));
         }
+        let mut versions = self.versions.lock();
+        if versions.len() > MAX_ROUTES {
+            versions.clear();
+        }
+        versions.insert(identity.id, identity.schema.version);
         Ok(identity)
+    }
+
+    pub(crate) fn version_of(&self, member: u64) -> Option<u16> {
+        self.versions.lock().get(&member).copied()
+    }
+
+    /// The layouts of a member's commands and snapshots. A member of an earlier release has none.
+    pub(crate) async fn layouts_of(&self, member: SocketAddr) -> Result<Layouts, Rejection> {
+        let connect = self.store.node.connect::<GetLayouts>(Address::new(self.name.clone(), member).to_string());
+        let pid = match timeout(self.timeout, connect.boxed()).await.ok_or_else(|| Rejection::unavailable("no reply"))? {
+            Err(ConnectError::Failed { cause: AskError::NotUnderstood, .. }) => return Ok(Layouts::default()),
+            connected => connected.map_err(Rejection::unavailable)?,
+        };
+        let text = pid.ask(GetLayouts, self.timeout).await.map_err(Rejection::unavailable)?;
+        text.parse().map_err(Rejection::unavailable)
     }
 
     /// Downloads and verifies the snapshot of a member of `group`.
@@ -156,6 +182,10 @@ impl Network {
         let image = image.map_err(|invalid| Rejection::Unavailable(format!("the snapshot of {from} {invalid}")))?;
         if image.header.origin.group != group {
             return Err(Rejection::Unavailable(format!("{from} belongs to another group")));
+        }
+        if let Some(snapshot) = self.store.types.snapshot {
+            let layouts = self.layouts_of(from).await?;
+            self.store.adopt_layouts(snapshot, image.header.schema.version, &layouts).map_err(Rejection::unavailable)?;
         }
         Ok(image)
     }

@@ -29,6 +29,15 @@ impl Wire for Rpc {
     const VERSION: u16 = 1;
 }
 
+/// Asks for the text of the layouts of a replica's commands and snapshots. Releases before 0.4.0 lack this protocol.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct GetLayouts(pub(crate) Reply<String>);
+
+impl Wire for GetLayouts {
+    const NAME: &'static str = "libprocess.raft.layouts";
+    const VERSION: u16 = 1;
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) id: u64,

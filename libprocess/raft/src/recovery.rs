@@ -49,7 +49,7 @@ fn replay<'a>(node: &'a Node, directory: &'a Path, machine: Arc<dyn Machine>) ->
         if !node.disk().exists(directory).await? {
             return Ok(None);
         }
-        let (store, image) = Store::open(node, machine.schema(), Some(directory), &Arc::default()).await?;
+        let (store, image) = Store::open(node, machine.types(), Some(directory), &Arc::default()).await?;
         let Some(image) = image else { return Ok(None) };
         let first = image.header.last.map_or(0, |last| last.index + 1);
         let entries: Vec<Entry> = store.contents.lock().entries.range(first..).map(|(_, entry)| entry.clone()).collect();

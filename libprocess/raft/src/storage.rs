@@ -1,10 +1,11 @@
-//! The durable state of a replica: the files `log` and `snapshot`, or memory.
+//! The durable state of a replica: the files `log`, `snapshot` and `layouts`, or memory.
 //!
 //! Reads of the log are served from memory. Writes are collected there, and [`Store::write_batches`] commits all that are
 //! pending with one sync. A node belongs to a group if and only if it has a snapshot.
 
 mod database;
 mod format;
+mod layouts;
 mod log;
 mod snapshot;
 
@@ -17,9 +18,10 @@ use std::{
 };
 
 use libprocess::{
-    Node,
+    Node, journal,
     os::files::Disk,
     time::{millis, secs},
+    wire::layout::Layouts,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -27,6 +29,7 @@ use tokio::sync::Notify;
 use self::database::{Database, HardState};
 pub(crate) use self::{
     format::Invalid,
+    layouts::StoredTypes,
     snapshot::{Header, Image},
 };
 use crate::types::{Entry, Schema};
@@ -40,6 +43,8 @@ pub(crate) struct Contents {
     pub(crate) entries: BTreeMap<u64, Entry>,
     pub(crate) snapshot: Option<Header>,
     pub(crate) snapshot_size: u64,
+    pub(crate) layouts: Layouts,
+    has_unsaved_layouts: bool,
     /// The snapshot of a replica without a directory.
     image: Option<Image>,
 }
@@ -54,11 +59,13 @@ struct Directory {
 pub(crate) struct Store {
     pub(crate) node: Node,
     pub(crate) schema: Schema,
+    pub(crate) types: StoredTypes,
     pub(crate) contents: Arc<Mutex<Contents>>,
     directory: Option<Directory>,
     pending: Mutex<log::Batch>,
     flush_wanted: Notify,
     snapshot_writer: tokio::sync::Mutex<()>,
+    layouts_writer: tokio::sync::Mutex<()>,
     /// The error of each file that is waiting for disk space.
     full: Mutex<BTreeMap<&'static str, String>>,
     pub(crate) full_changed: Notify,
@@ -68,10 +75,12 @@ impl Store {
     /// Opens the directory, or continues with `memory` if there is none. Also returns the snapshot.
     pub(crate) async fn open(
         node: &Node,
-        schema: Schema,
+        types: StoredTypes,
         path: Option<&Path>,
         memory: &Arc<Mutex<Contents>>,
     ) -> io::Result<(Arc<Store>, Option<Image>)> {
+        types.validate()?;
+        let schema = types.schema();
         let (directory, contents) = match path {
             None => (None, memory.clone()),
             Some(path) => {
@@ -81,18 +90,21 @@ impl Store {
                 if !formed && state.vote.is_some() {
                     return Err(Invalid::Missing.at(&path.join(SNAPSHOT)));
                 }
-                let contents = Contents { state, entries, ..Contents::default() };
+                let layouts = journal::layouts::load(&*disk, path).await?;
+                let contents = Contents { state, entries, layouts, ..Contents::default() };
                 (Some(Directory { path: path.to_owned(), disk, database }), Arc::new(Mutex::new(contents)))
             }
         };
         let store = Store {
             node: node.clone(),
             schema,
+            types,
             contents,
             directory,
             pending: Mutex::default(),
             flush_wanted: Notify::new(),
             snapshot_writer: tokio::sync::Mutex::default(),
+            layouts_writer: tokio::sync::Mutex::default(),
             full: Mutex::default(),
             full_changed: Notify::new(),
         };
@@ -102,6 +114,9 @@ impl Store {
                 return Err(Invalid::damaged("it is older than the log").at(&store.snapshot_path()));
             }
             store.set_snapshot(image);
+        }
+        if let Some(path) = path {
+            store.check_layouts().map_err(|error| Invalid::Changed(error).at(path))?;
         }
         if store.id() == crate::types::NOBODY {
             // Below 2^53, so that JSON readers see it exactly.

@@ -1,5 +1,6 @@
 //! A replicated list, and a simulated cluster of it.
 
+mod changed_types;
 mod chaos;
 mod elections;
 mod example;

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use libprocess::codec;
+use libprocess::{codec, wire::layout::LayoutError};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::types::Schema;
@@ -24,6 +24,8 @@ pub(crate) enum Invalid {
     Newer { what: String, found: u16, known: u16 },
     #[error("holds {found} data, not {expected}; use another directory")]
     Foreign { found: String, expected: String },
+    #[error("holds a type that has changed: {0}")]
+    Changed(LayoutError),
 }
 
 impl Invalid {

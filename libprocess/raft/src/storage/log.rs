@@ -42,6 +42,9 @@ impl Store {
             let batch = mem::take(&mut *self.pending.lock());
             if let Some(directory) = &self.directory {
                 let (state, changes) = (self.contents.lock().state.clone(), Arc::new(batch.changes));
+                if let Err(error) = self.save_layouts().await {
+                    return error;
+                }
                 let commit = || directory.database.commit(state.clone(), changes.clone());
                 if let Err(error) = self.until_space(LOG, millis(500), commit).await {
                     return error;

@@ -111,6 +111,7 @@ impl Store {
             return Ok(());
         }
         if let Some(directory) = &self.directory {
+            self.save_layouts().await?;
             let write = || async {
                 let bytes = image.bytes.clone();
                 let bytes = self.node.offload(move || bytes.to_vec()).await?;

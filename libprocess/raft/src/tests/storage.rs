@@ -22,7 +22,7 @@ struct OnDisk(Node);
 impl StoreBuilder<Types, Arc<Store>, Applier> for OnDisk {
     async fn build(&self) -> Result<((), Arc<Store>, Applier), StorageError<Types>> {
         let (machine, path) = (Arc::new(RwLock::new(List::<1>::default())), format!("/{}", self.0.random().bits()));
-        let (store, _) = Store::open(&self.0, machine.schema(), Some(path.as_ref()), &Arc::default()).await.unwrap();
+        let (store, _) = Store::open(&self.0, machine.types(), Some(path.as_ref()), &Arc::default()).await.unwrap();
         let writer = store.clone();
         drop(Runtime::spawn(async move { panic!("{}", writer.write_batches().await) }));
         Ok(((), store.clone(), Applier::new(machine, store)))
@@ -114,19 +114,25 @@ fn full_disk_pauses_writes() {
         let cluster = Cluster::new(&sim);
         cluster.start(0, on_disk()).await;
         let (replica, disk) = (cluster.replica(0), sim.disk(&cluster.node(0)));
-        disk.limit(Some(0));
-        let free_space = async {
-            cluster.wait(secs(5)).await;
-            assert_mentions(replica.status().disk_full, "/raft/log: no space left");
-            assert!(matches!(replica.propose(Edit::Push(9)).await, Err(Error::DiskFull(_))));
-            assert!(replica.barrier().await.is_ok() && values(&replica).is_empty());
-            disk.limit(None);
-        };
-        assert_eq!(futures_util::future::join(replica.propose(Edit::Push(1)), free_space).await.0, Ok(1));
-        cluster.push(2).await;
+        // The first command waits for its layout to be written.
+        for (value, error) in [(1, "/raft/layouts was not written: no space left"), (2, "/raft/log: no space left")] {
+            disk.limit(Some(0));
+            let free_space = async {
+                cluster.wait(secs(5)).await;
+                assert_mentions(replica.status().disk_full, error);
+                assert!(matches!(replica.propose(Edit::Push(9)).await, Err(Error::DiskFull(_))));
+                assert!(replica.barrier().await.is_ok() && !values(&replica).contains(&value));
+                disk.limit(None);
+            };
+            assert_eq!(
+                futures_util::future::join(replica.propose(Edit::Push(value)), free_space).await.0,
+                Ok(value as usize)
+            );
+        }
+        cluster.push(3).await;
         cluster.crash(0);
         cluster.start(0, on_disk()).await;
-        assert_eq!(values(&cluster.replica(0)), [1, 2]);
+        assert_eq!(values(&cluster.replica(0)), [1, 2, 3]);
     });
 }
 
