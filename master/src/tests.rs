@@ -9,6 +9,7 @@ mod doors;
 mod ending;
 mod fencing;
 mod kit;
+mod layouts;
 mod migration;
 mod old_agents;
 mod path;

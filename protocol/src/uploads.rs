@@ -183,6 +183,8 @@ pub struct Download {
 impl Wire for Download {
     const NAME: &'static str = "mesos.uploads.download";
     const VERSION: u16 = 1;
+    /// A [`Content`].
+    const SAMPLES: &'static [&'static str] = &["0000000000000000000000000000000000000000000000000000000000000000-1"];
 }
 
 /// The name of the store's actor on every master.

@@ -28,6 +28,7 @@ pub(crate) enum PeerRequest {
 impl Wire for PeerRequest {
     const NAME: &'static str = "mesos.uploads.replication";
     const VERSION: u16 = 1;
+    const SAMPLES: &'static [&'static str] = mesos_protocol::uploads::Download::SAMPLES;
 }
 
 impl PeerRequest {

@@ -26,6 +26,7 @@ use crate::task::{CommandInfo, KillPolicy, Task, TaskDraft, TaskInfo};
 use crate::values::{Blob, Labels, MiB};
 
 mod golden;
+mod layouts;
 mod task_nodes;
 
 const TERM: Term = Term(7);

@@ -48,3 +48,8 @@ fn executors_and_groups_open() {
         assert_eq!(groups, [("main", "main"), ("other", "other"), ("sidecar", "main")]);
     });
 }
+
+#[test]
+fn events_have_a_layout() {
+    libprocess::WireType::of::<super::Event>().layout().unwrap();
+}

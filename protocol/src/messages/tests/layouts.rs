@@ -1,0 +1,36 @@
+//! Every protocol can be traced, so that no daemon logs a warning about it.
+
+use libprocess_wire::WireType;
+
+use crate::{
+    messages::{
+        agent_executor, authentication::Authenticated, executors, leadership, master_agent, master_scheduler, operations,
+        state, task_nodes,
+    },
+    uploads::Download,
+};
+
+#[test]
+fn all_protocols_have_a_layout() {
+    let protocols = [
+        WireType::of::<agent_executor::ToAgent>(),
+        WireType::of::<agent_executor::ToExecutor>(),
+        WireType::of::<Authenticated<executors::ToMaster>>(),
+        WireType::of::<Authenticated<master_scheduler::ToMaster>>(),
+        WireType::of::<Authenticated<state::Request>>(),
+        WireType::of::<executors::ToAgent>(),
+        WireType::of::<leadership::Invitation>(),
+        WireType::of::<leadership::Request>(),
+        WireType::of::<master_agent::ToAgent>(),
+        WireType::of::<master_agent::ToMaster>(),
+        WireType::of::<master_scheduler::ToScheduler>(),
+        WireType::of::<operations::Report>(),
+        WireType::of::<operations::ToAgent>(),
+        WireType::of::<task_nodes::ToAgent>(),
+        WireType::of::<task_nodes::ToMaster>(),
+        WireType::of::<Download>(),
+    ];
+    for protocol in protocols {
+        protocol.layout().unwrap();
+    }
+}
