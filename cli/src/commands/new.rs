@@ -132,9 +132,10 @@ fn actor_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
         (format!("{name}.yaml"), include_str!("new/actors/stack.yaml.in").replace("{name}", name)),
         (".gitignore".to_owned(), "/journal\n/target\n".to_owned()),
     ];
-    for file in ["main.rs", "actors.rs", "client.rs", "tests.rs"] {
+    for file in ["main.rs", "actors.rs", "client.rs", "tests.rs", "request.layout"] {
         let text = sources.read(&format!("{ACTORS_EXAMPLE}/{file}"))?;
-        files.push((format!("src/{file}"), text.replace("\"ping.request\"", &format!("\"{name}.request\""))));
+        let text = text.replace("ping.request", &format!("{name}.request")).replace("/examples/ping/", "/src/");
+        files.push((format!("src/{file}"), text));
     }
     Ok(files)
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use libprocess::{
     prelude::*,
-    testing::{seeds, simulate},
+    testing::{pin_layout, seeds, simulate},
 };
 use mesos_task::testing;
 
@@ -13,6 +13,12 @@ use crate::actors::{Request, start};
 async fn peers_of(node: &Node) -> Vec<SocketAddr> {
     let counter = node.pid::<Request>(&Address::new("counter", node.address()));
     counter.ask(Request::Peers, secs(1)).await.unwrap().into_iter().collect()
+}
+
+/// Fails if `Request` changes so that running copies would refuse it. Commit the file.
+#[test]
+fn request_stays_compatible() {
+    pin_layout::<Request>(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/ping/request.layout"));
 }
 
 #[test]
