@@ -1,32 +1,47 @@
 //! Answers the autoscaler's requests for the load of an actor type.
 
-use std::{fs, io, path::Path};
+use std::{collections::BTreeMap, fs, io, path::Path};
 
-use libprocess::Node;
+use libprocess::{Node, TypeStats, http::Request, os::blocking};
 use mesos_protocol::messages::task_nodes::load::{REPLY_FILE, REQUEST_FILE, Sample};
 
-/// Answers the request in the sandbox, if there is one. Blocks.
-pub(crate) fn answer(node: &Node, sandbox: &Path) -> io::Result<()> {
-    let request = match fs::read_to_string(sandbox.join(REQUEST_FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+/// Answers the request in the sandbox, if there is one.
+pub(crate) async fn answer(node: &Node, sandbox: &Path) -> io::Result<()> {
+    let request_file = sandbox.join(REQUEST_FILE);
+    let Some(wanted) = blocking::run(move || take_request(&request_file)).await? else { return Ok(()) };
+    let reply = serde_json::to_vec(&sample(node, &wanted).await?)?;
+    let reply_file = sandbox.join(REPLY_FILE);
+    blocking::run(move || fs::write(reply_file, reply)).await
+}
+
+fn take_request(file: &Path) -> io::Result<Option<String>> {
+    let request = match fs::read_to_string(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read?,
     };
     // Without its line end, the request is still being written.
-    let Some(wanted) = request.strip_suffix('\n') else { return Ok(()) };
-    fs::remove_file(sandbox.join(REQUEST_FILE))?;
-    fs::write(sandbox.join(REPLY_FILE), serde_json::to_vec(&sample(node, wanted))?)
+    let Some(wanted) = request.strip_suffix('\n') else { return Ok(None) };
+    fs::remove_file(file)?;
+    Ok(Some(wanted.to_owned()))
 }
 
-fn sample(node: &Node, wanted: &str) -> Sample {
-    let mut sample = Sample { uptime_seconds: node.clock().now().as_secs_f64(), ..Sample::default() };
-    for actor in node.top().iter().filter(|actor| is_named(&actor.kind, wanted)) {
-        sample.has_type = true;
-        sample.mailbox_length += actor.queue as u64;
-        sample.oldest_age_seconds = sample.oldest_age_seconds.max(actor.oldest_ms.unwrap_or(0) as f64 / 1000.0);
-        sample.handler_seconds += actor.busy_ms as f64 / 1000.0;
-        sample.restarts += u64::from(actor.restarts);
+async fn sample(node: &Node, wanted: &str) -> io::Result<Sample> {
+    let response = node.serve(Request::get("/inspect/types")).await;
+    let mut listing: serde_json::Value = serde_json::from_slice(&response.body)?;
+    let mut types: BTreeMap<String, TypeStats> = serde_json::from_value(listing["types"].take())?;
+    types.retain(|name, _| is_named(name, wanted));
+    let mut sum = TypeStats::default();
+    for stats in types.values() {
+        sum.add(stats);
     }
-    sample
+    Ok(Sample {
+        uptime_seconds: node.clock().now().as_secs_f64(),
+        has_type: !types.is_empty(),
+        mailbox_length: sum.mailbox_length,
+        oldest_age_seconds: sum.oldest_message_age_seconds,
+        handler_seconds: sum.handler_seconds_total,
+        restarts: sum.restarts_total,
+    })
 }
 
 /// `wanted` may omit the type's modules and its parameters.

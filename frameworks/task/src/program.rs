@@ -139,9 +139,7 @@ async fn mark_ready(node: &Node) -> Result<(), Exit> {
             if let Err(error) = touch(file.clone()).await {
                 tracing::warn!(%error, "cannot update {READY_FILE}, so this copy will count as not ready");
             }
-            let node = running.clone();
-            let sandbox = sandbox.clone();
-            if let Err(error) = blocking::run(move || load::answer(&node, &sandbox)).await {
+            if let Err(error) = load::answer(&running, &sandbox).await {
                 tracing::warn!(%error, "cannot write the actors' load to the sandbox, so the service will not scale");
             }
         }
