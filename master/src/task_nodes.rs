@@ -7,8 +7,8 @@ mod directory;
 mod identity;
 mod lookup;
 mod rights;
-mod targets;
 mod stuck;
+mod targets;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
