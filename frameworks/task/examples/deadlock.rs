@@ -40,6 +40,7 @@ impl Actor for Account {
         match message {
             Message::Audit if position > 0 || HAS_BEGUN.swap(true, Ordering::Relaxed) => {}
             Message::Audit => println!("the balance is {:?}", ask_next("open-sesame".to_owned()).await),
+            Message::Balance { reply, .. } if position == 0 => reply.send(0),
             Message::Balance { password, reply } => reply.send(ask_next(password).await.unwrap_or(0)),
         }
         Ok(())
