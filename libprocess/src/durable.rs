@@ -50,11 +50,9 @@
 //! ```
 
 mod reader;
+mod round_trip;
 
-use libprocess_wire::{
-    Reply, Wire, WireType,
-    codec::{self, CodecError},
-};
+use libprocess_wire::{Reply, Wire, WireType, codec::CodecError};
 
 use self::reader::Reader;
 use crate::{
@@ -120,7 +118,7 @@ impl<A: Durable> Context<A> {
     /// incarnation recovers the event.
     ///
     /// # Errors
-    /// The event cannot be encoded, or the disk fails, which stops the node. Nothing is applied.
+    /// The event cannot be encoded and decoded again, or the disk fails, which stops the node. Nothing is applied.
     pub async fn persist(&mut self, actor: &mut A, event: A::Event) -> Result<(), JournalError> {
         self.persist_all(actor, vec![event]).await
     }
@@ -155,8 +153,8 @@ impl<A: Durable> Context<A> {
     async fn append(&mut self, events: &[A::Event], base: bool, forget: bool) -> Result<bool, JournalError> {
         let name = self.name().clone();
         let stream = self.history().ok_or_else(|| JournalError::NotRecovered(name.clone()))?;
-        let encoded = events.iter().map(codec::encode).collect::<Result<Vec<_>, _>>();
-        let events = encoded.map_err(|why| JournalError::Event(name, why.to_string()))?;
+        let encoded = events.iter().map(round_trip::encode).collect::<Result<Vec<_>, _>>();
+        let events = encoded.map_err(|why| JournalError::Event(name, why))?;
         let journal = self.node().journal().ok_or(JournalError::None)?;
         let (reply, answer) = Reply::pair();
         let append = Append { stream, version: A::Event::VERSION, events, base, forget, reply };

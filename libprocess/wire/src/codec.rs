@@ -50,6 +50,15 @@ pub fn encode_into<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Resul
     })
 }
 
+/// The position with which an enum's value is written.
+pub(crate) fn variant_index<T: Serialize>(value: &T) -> u32 {
+    let mut start = Vec::new();
+    let mut bounded = Bounded { out: &mut start, most: size_of::<u32>(), full: false };
+    // This fails at the variant's first field.
+    let _ = bincode::options().with_fixint_encoding().serialize_into(&mut bounded, value);
+    u32::from_le_bytes(start.try_into().unwrap_or_default())
+}
+
 /// Appends to a vector up to a length.
 struct Bounded<'a> {
     out: &'a mut Vec<u8>,

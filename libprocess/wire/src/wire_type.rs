@@ -47,7 +47,7 @@ impl WireType {
                 name: M::NAME,
                 version: M::VERSION,
                 rust_name: type_name::<M>(),
-                trace: || tracer::trace::<M>(M::SAMPLES),
+                trace: tracer::trace_wire::<M>,
                 layout: OnceLock::new(),
                 ups: conversions.ups,
                 downs: conversions.downs,

@@ -348,7 +348,8 @@ impl Call {
         if !sample.has_type
             && let Some(actor) = &autoscale.actor
         {
-            self.failure = Some(format!("autoscale.actor: no actor has the type {actor}; `mesos top` shows the types"));
+            self.failure =
+                Some(format!("autoscale.actor: no actor has the type {actor}; `mesos top --by type` shows the types"));
         }
     }
 

@@ -19,6 +19,9 @@ use super::{
 /// Maximum number of runs to reach one node.
 const RUNS_MAX: usize = 500;
 
+/// Maximum number of runs to build one variant.
+const BUILD_ATTEMPTS: usize = 16;
+
 /// Maximum number of nodes.
 const NODES_MAX: usize = 20_000;
 
@@ -62,8 +65,7 @@ pub(super) struct Explorer {
 
 /// Traces the type that `deserialize` reads.
 pub(super) fn explore(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Shape, String> {
-    let mut explorer =
-        Explorer { graph: Graph::new(), samples, route: Vec::new(), stack: Vec::new(), last_rejection: None, failure: None };
+    let mut explorer = Explorer::new(samples);
     let mut target = ROOT;
     while target < explorer.graph.nodes.len() {
         let reached = catch_unwind(AssertUnwindSafe(|| explorer.reach(target, deserialize)));
@@ -73,7 +75,36 @@ pub(super) fn explore(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> O
     Ok(render::shape(&explorer.graph))
 }
 
+/// If the type is an enum, finds a variant that is written with a higher position than it is read from. `round_trip` builds a
+/// value, and returns the position with which that is written.
+pub(super) fn find_shifted_variant(
+    samples: Samples,
+    round_trip: &dyn Fn(&mut Explorer) -> Result<u32, Stop>,
+) -> Option<&'static str> {
+    let mut explorer = Explorer::new(samples);
+    explorer.build_variant(0, round_trip);
+    let Form::Enum(names) = explorer.graph.nodes[ROOT].form else { return None };
+    // A skipped variant shifts all later ones, so the last one that can be built decides.
+    for (position, name) in names.iter().enumerate().rev() {
+        if let Some(written) = (0..BUILD_ATTEMPTS).find_map(|_| explorer.build_variant(position, round_trip)) {
+            return (written as usize > position).then_some(name);
+        }
+    }
+    None
+}
+
 impl Explorer {
+    fn new(samples: Samples) -> Explorer {
+        Explorer { graph: Graph::new(), samples, route: Vec::new(), stack: Vec::new(), last_rejection: None, failure: None }
+    }
+
+    fn build_variant(&mut self, position: usize, build: &dyn Fn(&mut Explorer) -> Result<u32, Stop>) -> Option<u32> {
+        self.graph.nodes[ROOT].simplest_variant = position;
+        self.stack.clear();
+        self.enter(ROOT).ok()?;
+        catch_unwind(AssertUnwindSafe(|| build(self))).ok()?.ok()
+    }
+
     fn reach(&mut self, target: usize, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<(), String> {
         self.last_rejection = None;
         for _ in 0..RUNS_MAX {

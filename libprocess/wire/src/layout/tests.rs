@@ -148,3 +148,21 @@ fn untraceable_types_name_the_cause() {
     assert!(cause::<Panicking>().contains("panicked"));
     assert!(cause::<Endless>().contains("can have no value"));
 }
+
+#[derive(serde::Serialize, Deserialize)]
+enum SkipsInTheMiddle {
+    First,
+    #[serde(skip)]
+    Local,
+    Appended(Reply<u64>),
+}
+
+impl crate::Wire for SkipsInTheMiddle {
+    const NAME: &'static str = "test.skips";
+    const VERSION: u16 = 1;
+}
+
+#[test]
+fn variant_after_a_skipped_one_is_found() {
+    assert!(tracer::trace_wire::<SkipsInTheMiddle>().unwrap_err().starts_with("`Appended` follows"));
+}

@@ -11,10 +11,11 @@ use serde::de::{
 
 use super::{
     Shape,
-    explorer::{Explorer, Stop, explore},
+    explorer::{Explorer, Stop, explore, find_shifted_variant},
     graph::{Form, Names, TypeName},
     samples::Samples,
 };
+use crate::{Wire, codec};
 
 /// A PID and a reply deserialise as newtype structs with these names. The codec ignores that. The tracer calls `visit_none`
 /// for a placeholder, and `visit_some` for the type of a reply's value.
@@ -24,6 +25,18 @@ pub(crate) const REPLY: &str = "$libprocess::Reply";
 /// Traces `T`, or says why that is impossible.
 pub(crate) fn trace<T: DeserializeOwned>(texts: Names) -> Result<Shape, String> {
     explore(Samples::new(texts), &|explorer| T::deserialize(Tracer(explorer)).err())
+}
+
+/// Like [`trace`], but also fails for an enum whose variants would be read as other ones.
+pub(crate) fn trace_wire<M: Wire>() -> Result<Shape, String> {
+    let shape = trace::<M>(M::SAMPLES)?;
+    let round_trip = |explorer: &mut Explorer| M::deserialize(Tracer(explorer)).map(|value| codec::variant_index(&value));
+    match find_shifted_variant(Samples::new(M::SAMPLES), &round_trip) {
+        Some(name) => {
+            Err(format!("`{name}` follows a #[serde(skip)] variant, so variants are misread; move skipped ones to the end"))
+        }
+        None => Ok(shape),
+    }
 }
 
 pub(super) struct Tracer<'a>(pub(super) &'a mut Explorer);
