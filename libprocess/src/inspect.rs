@@ -271,7 +271,7 @@ pub(crate) fn nobody(core: &NodeCore, name: &str) -> Response {
     if let Some(restart) = core.restarts.get(name) {
         return Response::error(404, &format!("{name} is not running {}; `mesos exits` shows why", restart.activity()));
     }
-    Response::error(404, &format!("no actor named {name} on this node; /inspect/tree lists them"))
+    Response::error(404, &format!("no actor named {name} on this node; `mesos tree` or /inspect/tree lists them"))
 }
 
 fn mailbox(core: &Arc<NodeCore>, request: &Request) -> Response {

@@ -65,7 +65,7 @@ fn describe(command: &ActorCommand, done: &Value) -> String {
         ActorCommand::Resume(_) => format!("{actor} is resumed"),
         ActorCommand::Stop(_) | ActorCommand::Kill(_) if done["blocked_by"].is_string() => {
             format!(
-                "{actor} ends once {} stops blocking their thread; until then, only a restart of the process helps",
+                "{actor} will end when the blocking call in {} returns; only a restart of the process is faster",
                 text(done, "blocked_by")
             )
         }

@@ -17,7 +17,8 @@ pub(super) async fn show(cluster: &Remote, args: &ExitsArgs, as_json: bool) -> R
     let table = || {
         let mut table = Table::new(&["NODE", ">AGO", "ACTOR", "WHY"]);
         for (node, answer) in &answers {
-            for row in rows(&node.to_string(), answer, now) {
+            let name = cluster.task_node(*node).map_or_else(|| node.to_string(), |task| task.name);
+            for row in rows(&name, answer, now) {
                 table.row(row);
             }
         }

@@ -82,13 +82,18 @@ pub async fn node() -> Result<Node, Exit> {
             node
         }
     };
-    let directory = env::var_os("SERVICE_DATA").or_else(|| env::var_os("MESOS_SANDBOX")).map(PathBuf::from);
+    let directory = env::var_os("SERVICE_DATA").map_or_else(sandbox, PathBuf::from);
     let journal = match link::own_name()? {
         Some(name) => format!("journal-{name}"),
         None => "journal".to_owned(),
     };
-    node.open_journal(directory.unwrap_or_default().join(journal)).await?;
+    node.open_journal(directory.join(journal)).await?;
     Ok(node)
+}
+
+/// A pod's container that has another user than its executor reaches its sandbox only as its working directory.
+fn sandbox() -> PathBuf {
+    env::var_os("MESOS_SANDBOX").map(PathBuf::from).filter(|path| path.is_dir()).unwrap_or_default()
 }
 
 /// Marks the node as ready, and serves until it shuts down or the process gets SIGTERM, SIGINT or SIGHUP.
@@ -127,7 +132,7 @@ async fn mark_ready(node: &Node) -> Result<(), Exit> {
     // An update stops an old copy once this one is ready, so clients must be able to find this one first. If no leader
     // confirms that, no update proceeds either.
     let _ = link.confirmed(JOIN_TIMEOUT).await;
-    let sandbox = PathBuf::from(env::var_os("MESOS_SANDBOX").unwrap_or_default());
+    let sandbox = sandbox();
     let file = sandbox.join(READY_FILE);
     touch(file.clone())
         .await

@@ -1,6 +1,6 @@
 //! Logging to stderr, as text or JSON lines.
 
-use std::{io::IsTerminal, str::FromStr, time::Duration};
+use std::{io::IsTerminal, str::FromStr, sync::Arc, time::Duration};
 
 use tracing::{Event, Metadata, Subscriber, level_filters::LevelFilter, span, subscriber::Interest};
 use tracing_subscriber::{
@@ -12,6 +12,7 @@ use tracing_subscriber::{
 
 pub use super::tee::to_stderr_and;
 use super::{highest, recent::Recent, stderr, wants};
+use crate::{mailbox::AnySlot, node::current_slot};
 
 /// The log level names.
 const WORDS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
@@ -88,20 +89,22 @@ pub fn flush() {
 /// The program's log filter, plus levels that an operator raised for all Mesos code or for one actor.
 struct Raised(EnvFilter);
 
-/// Raised levels do not apply to dependencies.
+/// Raised levels apply to our crates and to that of the running actor, but not to their dependencies.
 fn is_ours(target: &str) -> bool {
-    ["libprocess", "mesos"].iter().any(|ours| target.starts_with(ours))
+    let is_actors_crate =
+        |(_, slot): (u64, Arc<dyn AnySlot>)| (slot.head().kind)().split("::").next() == target.split("::").next();
+    ["libprocess", "mesos"].iter().any(|ours| target.starts_with(ours)) || current_slot().is_some_and(is_actors_crate)
 }
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Filter<S> for Raised {
     fn enabled(&self, meta: &Metadata<'_>, cx: &Context<'_, S>) -> bool {
-        Filter::enabled(&self.0, meta, cx) || is_ours(meta.target()) && wants(meta.level())
+        Filter::enabled(&self.0, meta, cx) || wants(meta.level()) && is_ours(meta.target())
     }
 
     fn callsite_enabled(&self, meta: &'static Metadata<'static>) -> Interest {
         let own = Filter::<S>::callsite_enabled(&self.0, meta);
         // Called again for each callsite whenever a raised level changes.
-        if !own.is_always() && is_ours(meta.target()) && *meta.level() <= highest() { Interest::sometimes() } else { own }
+        if !own.is_always() && *meta.level() <= highest() { Interest::sometimes() } else { own }
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {

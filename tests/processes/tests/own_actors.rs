@@ -80,6 +80,9 @@ fn deadlock_across_tasks_is_explained_bundled_and_ended() {
     cluster.expect(advice.strip_prefix("mesos ").unwrap(), 0, &["is killed"]);
     assert!(room.eventually(TIMEOUT, || !cluster.expect("status", 0, &[]).contains("deadlock")));
     cluster.expect("exits ring", 0, &["killed", "last: "]);
+
+    cluster.expect("actor suspend ring.node-0/account", 0, &[]);
+    cluster.expect("status", 0, &["suspended: ring.node-0/account"]);
 }
 
 #[test]

@@ -23,10 +23,11 @@ pub(super) async fn check(node: &Node, master: SocketAddr) -> Vec<Finding> {
     }
     let explained = explained.unwrap_or_default();
     let mut findings = Vec::from_iter(explained.findings.iter().map(with_cause));
-    for actor in slow.iter().flatten() {
+    let is_explained = |actor: &StuckActor| explained.findings.iter().any(|explanation| actor.is_in(explanation));
+    for actor in slow.iter().flatten().filter(|actor| !is_explained(actor)) {
         if actor.is_suspended() {
             findings.push(Finding::failed("actors", actor, actor.fix()));
-        } else if !explained.findings.iter().any(|explanation| actor.is_in(explanation)) {
+        } else {
             // An actor that looks stuck may only be slow.
             findings.push(Finding::warning("actors", actor, actor.fix()));
         }
@@ -37,7 +38,7 @@ pub(super) async fn check(node: &Node, master: SocketAddr) -> Vec<Finding> {
     match slow {
         _ if !findings.is_empty() => findings,
         Some(_) => vec![Finding::ok("actors", "none is suspended or stuck")],
-        None => vec![Finding::ok("actors", "your roles' tasks have no deadlock, blocked thread or crash loop")],
+        None => vec![Finding::ok("actors", "none in your roles' tasks is suspended or stuck")],
     }
 }
 
@@ -45,7 +46,7 @@ fn with_cause(explanation: &Explanation) -> Finding {
     let lines = Vec::from_iter(explanation.lines().iter().map(|line| printable(line)));
     let message = lines.join(&format!("\n{:MESSAGE_COLUMN$}", ""));
     match explanation.cause {
-        Cause::Deadlock => Finding::failed("actors", message, printable(&explanation.fix)),
+        Cause::Deadlock | Cause::Suspended => Finding::failed("actors", message, printable(&explanation.fix)),
         _ => Finding::warning("actors", message, printable(&explanation.fix)),
     }
 }

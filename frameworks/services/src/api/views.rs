@@ -129,7 +129,9 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
     let failure = service.calls.failure(&run.task).map(|(_, why)| why.to_owned()).or_else(|| replica.message.clone());
     let is_unready = run.is_running && !run.is_stopping && !run.is_up();
     if failure.is_none() && is_unready && service.spec_of(run.version).service.has_node_check() {
-        return Some("waiting for its program to serve actors with mesos_task".to_owned());
+        return Some(
+            "waiting for its program to serve actors with mesos_task, or it is frozen or blocks its thread".to_owned(),
+        );
     }
     failure
 }

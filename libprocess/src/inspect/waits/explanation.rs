@@ -83,7 +83,7 @@ impl Explanation {
                 format!("timer: {last} sleeps in a handler, or awaits something with a timeout"),
                 "use ctx.after or ctx.pipe, so that it handles other messages meanwhile".to_owned(),
             ),
-            Cause::Restarting => (format!("restart back-off: {last} is not running"), "`mesos exits` shows why".to_owned()),
+            Cause::Restarting => (format!("restart back-off: {last} has not started again after a failure"), "`mesos exits` shows why".to_owned()),
             Cause::OtherFuture => (
                 format!("slow handler: {last} awaits something that is not recorded, such as I/O, a lock or a channel"),
                 format!("`mesos actor kill {word}` ends it; to keep the mailbox moving, run the future with ctx.pipe"),

@@ -14,8 +14,11 @@ use super::{Cause, DEADLOCK_MS, Explanation, Kind, Report, Step, Wait, report::B
 const FOLLOWED_NODES_MAX: usize = 64;
 const FINDINGS_MAX: usize = 20;
 
-/// A blocked thread becomes a finding after this time.
-const LONG_BLOCKED_MS: u64 = 5000;
+/// The actors whose chains are followed in a search for findings.
+const CANDIDATES_MAX: usize = 200;
+
+/// A handler that holds up messages becomes a finding after this time.
+const STUCK_MS: u64 = 5000;
 
 /// This many consecutive failures are a crash loop.
 const CRASH_LOOP: u32 = 3;
@@ -30,7 +33,8 @@ type Edge<'a> = (Id<'a>, &'a Wait);
 pub struct Graph {
     /// Each node's report, or why it could not be asked.
     pub reports: BTreeMap<SocketAddr, Result<Report, String>>,
-    /// The stable names of nodes that have one.
+    /// The nodes of tasks, and their stable names.
+    tasks: BTreeSet<SocketAddr>,
     names: BTreeMap<SocketAddr, String>,
 }
 
@@ -41,14 +45,15 @@ impl Wait {
 }
 
 impl Graph {
-    /// A name that several nodes have is not used, because commands would refuse it.
+    /// Names the tasks' nodes. A name that several nodes have is not used, because commands would refuse it.
     pub fn with_names(names: impl IntoIterator<Item = (SocketAddr, String)>) -> Graph {
         let mut by_name: BTreeMap<String, Vec<SocketAddr>> = BTreeMap::new();
         for (node, name) in names {
             by_name.entry(name).or_default().push(node);
         }
+        let tasks = by_name.values().flatten().copied().collect();
         let unique = by_name.into_iter().filter(|(_, nodes)| nodes.len() == 1);
-        Graph { reports: BTreeMap::new(), names: unique.map(|(name, nodes)| (nodes[0], name)).collect() }
+        Graph { reports: BTreeMap::new(), tasks, names: unique.map(|(name, nodes)| (nodes[0], name)).collect() }
     }
 
     /// Asks `nodes`, and then the nodes that the waits in this graph lead to.
@@ -88,17 +93,33 @@ impl Graph {
         self.actor(id).filter(|actor| actor.blocked_by.is_none()).map_or(&[], |actor| &actor.awaits)
     }
 
-    /// Deadlocks, blocked threads that hold up messages, and crash loops.
+    /// Deadlocks, blocked threads that hold up messages, and crash loops. On the tasks' nodes, also suspended actors and
+    /// long handlers that hold up messages.
     pub fn findings(&self) -> Vec<Explanation> {
         let mut findings = self.cycles(DEADLOCK_MS);
         let held_up = self.actors().filter(|(_, actor)| actor.queue > 0);
         let blockers: BTreeSet<Id<'_>> =
             held_up.filter_map(|((node, _), actor)| Some((node, actor.blocked_by.as_deref()?))).collect();
-        let causes = self.actors().filter(|(id, actor)| {
-            (blockers.contains(id) && actor.current_ms >= LONG_BLOCKED_MS) || actor.failures >= Some(CRASH_LOOP)
-        });
-        let room = FINDINGS_MAX - findings.len();
-        findings.extend(causes.take(room).map(|((node, name), _)| self.explain(node, name)));
+        let mut candidates = Vec::new();
+        for (id, actor) in self.actors() {
+            let is_long = actor.current_ms >= STUCK_MS;
+            let is_stalled = actor.suspended || (is_long && actor.queue > 0);
+            if (is_long && blockers.contains(&id))
+                || actor.failures >= Some(CRASH_LOOP)
+                || (is_stalled && self.tasks.contains(&id.0))
+            {
+                candidates.push(id);
+            }
+        }
+        // One finding for each cause, however many actors it holds up.
+        let mut causes = BTreeSet::new();
+        for (node, name) in candidates.into_iter().take(CANDIDATES_MAX) {
+            let explanation = self.explain(node, name);
+            if explanation.cycle_from.is_none() && causes.insert(explanation.summary.clone()) {
+                findings.push(explanation);
+            }
+        }
+        findings.truncate(FINDINGS_MAX);
         findings
     }
 

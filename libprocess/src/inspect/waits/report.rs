@@ -41,7 +41,7 @@ pub(crate) struct BusyActor {
     /// Waits for actors come first, and timers last, because a timer beside another wait is usually its timeout.
     pub(crate) awaits: Vec<Wait>,
     pub(super) suspended: bool,
-    /// Set while the actor waits for its restart.
+    /// Set from a failure until a restart has succeeded.
     pub(super) failures: Option<u32>,
     /// The actor, possibly this one, whose handler holds the thread.
     pub(crate) blocked_by: Option<String>,
@@ -130,7 +130,7 @@ fn describe(slot: &dyn AnySlot, mut waits: Vec<Arc<Awaited>>, blocked_by: Option
         current_ms: lasts.unwrap_or_default().as_millis() as u64,
         awaits: waits.iter().take(WAITS_MAX).map(to_wait).collect(),
         suspended: head.is_suspended(),
-        failures: restart.map(|restart| restart.failures),
+        failures: core.restarts.get(&head.name).map(|restart| restart.failures),
         blocked_by,
         queue,
         capacity,
