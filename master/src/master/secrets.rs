@@ -32,11 +32,7 @@ impl Master {
                 return Err(Refusal::invalid(format!("the secret {name} is a single value; remove the reference's `key`")));
             }
             // Before the lookup, so that the refusal does not tell whether the secret exists.
-            if !role.is_within(name.role()) {
-                let why = format!(
-                    "a task in role {role} may not use the secret {name}; run it in role {} or a role below that",
-                    name.role()
-                );
+            if let Err(why) = name.check_role(role) {
                 return Err(Refusal { state: TaskState::Error, reason: Reason::TaskUnauthorized, why });
             }
             let vault = self.vault.as_ref().ok_or_else(|| Refusal::invalid("this master has no secrets".to_owned()))?;

@@ -78,6 +78,20 @@ impl SecretName {
         &self.role
     }
 
+    /// Checks that a task in `role` may use the secret. It does not tell whether the secret exists.
+    ///
+    /// # Errors
+    /// The reason, with the role that would work.
+    pub fn check_role(&self, role: &Role) -> Result<(), String> {
+        if role.is_within(&self.role) {
+            return Ok(());
+        }
+        Err(format!(
+            "a task in role {role} may not use the secret {self}; run it in role {} or a role below that",
+            self.role
+        ))
+    }
+
     fn reference(&self) -> Secret {
         Secret::Reference { name: self.to_string(), key: None }
     }

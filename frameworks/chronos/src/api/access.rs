@@ -121,6 +121,7 @@ impl<'a> View<'a> {
         let mut definition = Definition::read(document, previous.map(|job| &job.definition), config)?;
         definition.apply_defaults(self.approver, config);
         self.check(&definition)?;
+        definition.check_secret_roles(config)?;
         // A child restricts who may change its parents, so only those who may change them can add one.
         for parent in definition.parents.iter().filter(|parent| **parent != definition.name) {
             self.find_own(parent).map_err(|error| match error {

@@ -35,6 +35,18 @@ impl Definition {
         require(logins <= 1, "/secrets", "expected at most one registryLogin")
     }
 
+    /// The master would refuse each launch. A disabled job has none.
+    pub(crate) fn check_secret_roles(&self, config: &crate::Config) -> Result<(), Error> {
+        for (index, secret) in self.secrets.iter().enumerate() {
+            if !self.disabled
+                && let Ok(name) = secret.source.parse::<SecretName>()
+            {
+                name.check_role(self.role(config)).map_err(|why| Error::at(format!("/secrets({index})/source"), why))?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn add_secrets(&self, command: &mut CommandInfo, container: &mut Option<ContainerInfo>) {
         for SecretUse { source, variable, file, registry_login } in &self.secrets {
             // Validated when the job was stored.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use mesos_driver::placement::Constraint;
 use mesos_protocol::labels::group;
+use mesos_protocol::roles::Role;
 use serde_json::Value;
 
 use super::{
@@ -49,7 +50,7 @@ const POD_PATHS: [(&str, &str); 17] = [
 ];
 
 pub(super) fn app(id: &Id, app: &App, body: &Value, config: &Config) -> Result<()> {
-    let mut rules = Rules { config, pod_prefix: None, details: Details::new() };
+    let mut rules = Rules::new(app, config);
     rules.sizes(app)?;
     rules.misplaced(body, "/linuxInfo", "belongs in `container`");
     rules.scheduling(id, app);
@@ -61,7 +62,8 @@ pub(super) fn app(id: &Id, app: &App, body: &Value, config: &Config) -> Result<(
 }
 
 pub(super) fn pod(id: &Id, pod: &Pod, body: &Value, config: &Config) -> Result<()> {
-    let (mut rules, whole) = (Rules { config, pod_prefix: Some(String::new()), details: Details::new() }, pod.as_app());
+    let whole = pod.as_app();
+    let mut rules = Rules { pod_prefix: Some(String::new()), ..Rules::new(&whole, config) };
     rules.require(
         (1..=MAX_ITEMS).contains(&pod.containers.len()),
         "/containers",
@@ -138,10 +140,17 @@ struct Rules<'a> {
     config: &'a Config,
     /// Set while the app stands for a pod or one of its containers.
     pod_prefix: Option<String>,
+    /// `None` without instances, so that an app with another role's secret can still be suspended.
+    task_role: Option<Role>,
     details: Details,
 }
 
-impl Rules<'_> {
+impl<'a> Rules<'a> {
+    fn new(app: &App, config: &'a Config) -> Rules<'a> {
+        let task_role = (app.instances > 0).then(|| app.effective_role(config));
+        Rules { config, pod_prefix: None, task_role, details: Details::new() }
+    }
+
     fn require(&mut self, holds: bool, path: impl Into<String>, message: &str) {
         if holds {
             return;
@@ -339,7 +348,13 @@ impl Rules<'_> {
         match app.secrets.get(name).map(|secret| secret.source.parse::<mesos_driver::access::SecretName>()) {
             None => self.require(false, path, "must name an entry of `secrets`"),
             Some(Err(why)) => self.require(false, format!("/secrets/{name}/source"), &why),
-            Some(Ok(_)) => {}
+            Some(Ok(secret)) => {
+                if let Some(role) = &self.task_role
+                    && let Err(why) = secret.check_role(role)
+                {
+                    self.require(false, format!("/secrets/{name}/source"), &why);
+                }
+            }
         }
     }
 
