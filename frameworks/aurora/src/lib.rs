@@ -21,6 +21,7 @@ mod tests;
 mod ui;
 mod validate;
 mod wire;
+mod workloads;
 
 pub use scheduler::{Aurora, Config};
 

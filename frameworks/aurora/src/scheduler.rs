@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_framework::{fetch::Fetched, prelude::*, replicas::group_of};
+use mesos_framework::{fetch::Fetched, prelude::*, replicas::group_of, workloads::WorkloadView};
 use mesos_protocol::{offer::Offer, units::parse_duration};
 use serde_json::{Value, json};
 
@@ -169,6 +169,10 @@ impl Framework for Aurora {
             }
             step.end_transaction();
         }
+    }
+
+    fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
+        crate::workloads::describe(self, call, step)
     }
 
     fn workloads_of(&self, user: &str) -> Vec<String> {

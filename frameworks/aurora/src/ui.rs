@@ -16,6 +16,7 @@ use crate::{
     model::*,
     quota::Amounts,
     validate,
+    workloads::state,
 };
 
 pub(crate) const MAIN: &str = "aurora/main.js";
@@ -84,7 +85,7 @@ fn seconds(millis: u64) -> f64 {
     millis as f64 / 1000.0
 }
 
-fn path(key: &JobKey) -> String {
+pub(crate) fn path(key: &JobKey) -> String {
     format!("{}/{}/{}", key.role, key.environment, key.name)
 }
 
@@ -96,23 +97,11 @@ fn kind(job: &JobConfiguration) -> &'static str {
     }
 }
 
-fn state(aurora: &Aurora, key: &JobKey) -> &'static str {
-    match aurora.jobs.get(&key.group()) {
-        None => "inactive",
-        Some(job) if job.update.is_some() => "updating",
-        Some(job) if job.tasks.is_empty() => "scheduled",
-        Some(job) if job.tasks.values().any(|task| task.status().is_waiting()) => "waiting",
-        Some(job) if job.tasks.values().all(|task| task.status() == ScheduleStatus::Running) => "running",
-        Some(job) if job.state.instances.is_empty() => "killing",
-        Some(_) => "starting",
-    }
-}
-
 fn job_row(aurora: &Aurora, JobSummary { job, stats, .. }: &JobSummary) -> Value {
     json!({
         "job": path(&job.key),
         "kind": kind(job),
-        "state": state(aurora, &job.key),
+        "state": state(aurora, &job.key).0,
         "tier": job.task_config.tier,
         "stats": stats,
     })
@@ -136,7 +125,7 @@ fn job(
     Ok(Response::json(&json!({
         "job": path(key),
         "kind": configuration.as_ref().map(kind),
-        "state": state(aurora, key),
+        "state": state(aurora, key).0,
         "instances": visible.map_or(0, |job| job.tasks.len()),
         "schedule": cron.map(|cron| &cron.schedule),
         "next_run": cron.and_then(|cron| cron.next_run_millis).map(seconds),

@@ -1,9 +1,10 @@
 //! The REST API. [`crate::model`] lists its routes.
 
 mod views;
+pub(crate) mod workloads;
 
 use mesos_driver::{
-    access::{Caller, Workload},
+    access::{Caller, SecretName, Workload},
     json::Members,
 };
 use mesos_framework::{
@@ -85,6 +86,10 @@ fn admit(call: &Call<'_>, step: &Step) -> Result<Definition, ApiError> {
     let own_user = settings.user.clone().unwrap_or_default();
     let user = spec.user.clone().or_else(|| approver.default_user(&role, &own_user)).unwrap_or(own_user);
     approver.check_workload(&Workload::new(&role, &user))?;
+    for (variable, secret) in &spec.secrets {
+        let checked = secret.parse::<SecretName>().and_then(|secret| secret.check_role(&role));
+        checked.map_err(|why| ApiError::bad_request(format!("/secrets/{variable:.100}: {why}")))?;
+    }
 
     let submitter = Caller::of(call.request).name().unwrap_or(&user).to_owned();
     if spec.name.is_empty() {

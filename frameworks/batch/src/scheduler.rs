@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::{Args, value_parser};
 use mesos_driver::access::{Approver, Capacity};
 use mesos_executors::batch::protocol;
-use mesos_framework::{prelude::*, table};
+use mesos_framework::{prelude::*, table, workloads::WorkloadView};
 use mesos_protocol::ids::ExecutorId;
 use serde_json::{Value, json};
 
@@ -133,6 +133,10 @@ impl Framework for Batch {
             self.remove(oldest, step);
             step.end_transaction();
         }
+    }
+
+    fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
+        api::workloads::describe(self, call, step)
     }
 
     fn workloads_of(&self, user: &str) -> Vec<String> {

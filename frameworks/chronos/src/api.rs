@@ -5,6 +5,7 @@ mod preview;
 mod stats;
 pub(crate) mod ui;
 mod views;
+pub(crate) mod workloads;
 
 use libprocess::http::Response;
 use mesos_driver::{

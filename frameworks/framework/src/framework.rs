@@ -17,6 +17,7 @@ use crate::{
     replicas::Home,
     table::{LoadError, Snapshot},
     tasks::{Outcome, Task},
+    workloads::{WorkloadView, owners},
 };
 
 /// A framework's state and policy. The callbacks run one at a time, on the leader only, and must not block.
@@ -107,6 +108,13 @@ pub trait Framework: Sized + Send + 'static {
 
     /// The master has removed an agent, or has marked it unreachable.
     fn on_agent_lost(&mut self, _agent: &AgentId, _step: &mut Step) {}
+
+    /// Describes the workloads that the [caller](Call::approver) may see, for the generic commands and the web UI.
+    ///
+    /// By default, each owner is a workload while it has demands or tasks, and for an hour after its last task has ended.
+    fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
+        owners::describe(call, step)
+    }
 
     /// The names of the workloads that a user defined last, and that can still start tasks. `mesos user workloads` lists them.
     fn workloads_of(&self, _user: &str) -> Vec<String> {

@@ -224,14 +224,19 @@ pub(crate) fn workloads<F: crate::Framework>(
     Ok(Response::json(&json!({ "workloads": workloads })))
 }
 
+/// Whether the caller may see a demand or task. Without a `user`, it has the framework's.
+pub(crate) fn sees(call: &Call<'_>, step: &Step, role: &Role, user: Option<&str>) -> bool {
+    let user = user.or(step.settings.user.as_deref()).unwrap_or_default();
+    call.approver.sees_workload(&Workload::new(role, user))
+}
+
 /// The demands and tasks that the caller may see.
 pub(crate) fn status(descriptor: &Descriptor, call: &Call<'_>, step: &Step) -> Result<Response, ApiError> {
     if call.method != "GET" || call.path.len() > 1 {
         return Err(call.no_route());
     }
     let shows = |owner: &str, role: &Role, user: &Option<String>| {
-        let user = user.as_deref().or(step.settings.user.as_deref()).unwrap_or_default();
-        call.query("owner").is_none_or(|wanted| wanted == owner) && call.approver.sees_workload(&Workload::new(role, user))
+        call.query("owner").is_none_or(|wanted| wanted == owner) && sees(call, step, role, user.as_deref())
     };
     let mut overview = Overview::default();
     let queue = step.queue.iter().filter(|(owner, waiting)| shows(owner, &waiting.role, &waiting.demand.user));

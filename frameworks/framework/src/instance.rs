@@ -127,6 +127,9 @@ impl<F: Framework> Instance<F> {
         if path.first().copied() == http::STATUS_ROUTE.strip_prefix('/') {
             let response = match call.path {
                 [_, "workloads"] => self.apply(|framework, step| http::workloads(framework, &call, step)),
+                [_, "list"] if method == "GET" => {
+                    Ok(crate::list_workloads(self.framework.workloads(&call, &self.step), request))
+                }
                 _ => http::status(&F::DESCRIPTOR, &call, &self.step),
             };
             return Answer::Now(response.unwrap_or_else(Response::from));
@@ -166,6 +169,9 @@ impl<F: Framework> Instance<F> {
             self.step.record(task.clone());
         }
         self.apply(|framework, step| framework.on_task(&task, outcome, status, step));
+        if outcome.is_final() {
+            self.step.ended.add(task, outcome, status, self.step.now);
+        }
         Some(outcome)
     }
 

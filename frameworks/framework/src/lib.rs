@@ -22,6 +22,7 @@
 //! | [`history`] | Stored records of work that has ended, with a retention |
 //! | [`fetch`] | HTTP requests to other servers, such as health checks and webhooks |
 //! | [`notify`] | Mail and other notifications, with retries |
+//! | [`workloads`] | What `mesos list`, `status`, `why`, `logs` and `exec` show |
 //! | [`preview`] | The response to a dry run |
 //! | [`testing`] | Runs a framework without a cluster |
 
@@ -59,6 +60,7 @@ pub mod testing;
 mod timers;
 mod ui;
 pub mod volumes;
+pub mod workloads;
 
 #[doc(inline)]
 pub use daemon::main;
@@ -70,6 +72,8 @@ pub use settings::Settings;
 pub use step::Step;
 #[doc(hidden)]
 pub use ui::SHARED_ASSETS;
+#[doc(hidden)]
+pub use workloads::listing::list_workloads;
 
 /// The types that most frameworks use.
 ///

@@ -26,6 +26,7 @@ use crate::{
     tasks::{self, Task, Tasks},
     timers::Timers,
     volumes::Claims,
+    workloads::owners::EndedTasks,
 };
 
 /// What the store charges for a key, besides its name and value.
@@ -59,6 +60,7 @@ pub struct Step {
     pub(crate) settings: Settings,
     pub(crate) framework_id: Option<FrameworkId>,
     pub(crate) tasks: Tasks,
+    pub(crate) ended: EndedTasks,
     /// False if the framework has task records of its own.
     pub(crate) stores_tasks: bool,
     pub(crate) queue: Queue,
@@ -97,6 +99,7 @@ impl Step {
             settings,
             framework_id: None,
             tasks: Tasks::default(),
+            ended: EndedTasks::default(),
             stores_tasks: true,
             spreads: BTreeMap::new(),
             claims: Claims::new(descriptor.name),
@@ -324,6 +327,7 @@ impl Step {
     /// Removes an owner's queued launches, and kills its tasks.
     pub fn cancel(&mut self, owner: &str) {
         self.withdraw(owner);
+        self.ended.forget(owner);
         let ids: Vec<_> = self.tasks_of(owner).map(|task| task.id.clone()).collect();
         for id in &ids {
             self.kill(id);

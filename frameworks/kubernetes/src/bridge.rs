@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use libprocess::{Context, Exit, Node};
 use mesos_driver::access::Workload;
-use mesos_framework::{Handle, Host, capacity, fetch::Fetched, offers::TaskGroup, prelude::*};
+use mesos_framework::{Handle, Host, capacity, fetch::Fetched, offers::TaskGroup, prelude::*, workloads::WorkloadView};
 use serde_json::{Value, json};
 
 use crate::{
@@ -85,10 +85,7 @@ impl Framework for Kubernetes {
 
     fn on_request(&mut self, call: &Call<'_>, _step: &mut Step) -> Result<Response, ApiError> {
         let ("GET", ["v1", "bridge"]) = (call.method, call.path) else { return Err(call.no_route()) };
-        let is_visible = |mapping: &&Mapping| {
-            mapping.users.iter().all(|user| call.approver.sees_workload(&Workload::new(&mapping.role, &user.name)))
-        };
-        let namespaces = Vec::from_iter(self.namespaces.values().filter(is_visible));
+        let namespaces = Vec::from_iter(self.namespaces.values().filter(|mapping| is_visible(mapping, call)));
         Ok(Response::json(&json!({ "error": self.watch_error, "nodes": self.nodes.count(), "namespaces": namespaces })))
     }
 
@@ -129,6 +126,10 @@ impl Framework for Kubernetes {
         }
     }
 
+    fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
+        crate::pods::workloads::describe(self, call, step)
+    }
+
     fn inspect(&self) -> Value {
         json!({
             "nodes": self.nodes.count(),
@@ -136,6 +137,10 @@ impl Framework for Kubernetes {
             "watching": u8::from(self.watch_error.is_none()),
         })
     }
+}
+
+pub(crate) fn is_visible(mapping: &Mapping, call: &Call<'_>) -> bool {
+    mapping.users.iter().all(|user| call.approver.sees_workload(&Workload::new(&mapping.role, &user.name)))
 }
 
 async fn poll_agents((node, bridge): (Node, Handle<Kubernetes>)) -> Result<(), Exit> {

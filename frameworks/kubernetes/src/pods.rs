@@ -1,5 +1,7 @@
 //! Takes a pod from its binding to its deletion. Every change calls [`Kubernetes::sync`] for that one pod.
 
+pub(crate) mod workloads;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use mesos_driver::Backoff;

@@ -183,3 +183,25 @@ fn state_of_format_1_loads() {
     rig.0.apply(|bridge, step| bridge.on_listed(&Default::default(), step));
     assert_eq!(rig.0.stored().bytes("pod/").count(), 0);
 }
+
+#[test]
+fn pod_is_listed_while_it_waits_runs_and_fails() {
+    use mesos_executors::lifecycle::Run;
+
+    let mut rig = Rig::new();
+    let shown = |rig: &mut Rig| rig.0.call("GET", "/framework/list?name=web", Value::Null).1["rows"][0].take();
+    rig.bind(json!({}), json!({}));
+    assert_eq!(shown(&mut rig)["problem"], "waiting");
+
+    let task = rig.offer().remove(0).task_id;
+    let run = Run { started_at: Some(secs(1)), ..Run::default() };
+    rig.0.apply(|bridge, step| {
+        bridge.records.update("shop/web/u1", step, |record| record.containers[0].report.current = Some(run))
+    });
+    let running = shown(&mut rig);
+    assert_eq!([&running["state"], &running["instances"][0]["name"]], ["running", "shop/web/main"]);
+
+    rig.0.update(&task, TaskState::Failed);
+    let failed = shown(&mut rig);
+    assert_eq!([&failed["state"], &failed["failed_task"]], ["failed", task.as_str()]);
+}

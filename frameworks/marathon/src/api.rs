@@ -17,6 +17,7 @@ mod tasks;
 pub(crate) mod ui;
 mod views;
 mod volumes;
+mod workloads;
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -165,6 +166,7 @@ impl Call {
         match segments.as_slice() {
             [] if is_overview && method == "GET" => self.overview().await,
             ["workloads"] if is_overview && matches!(method, "GET" | "POST") => self.workloads(method == "POST").await,
+            ["list"] if is_overview && method == "GET" => self.list_workloads().await,
             _ if is_overview => Err(self.no_route()),
             ["apps", rest @ ..] => self.apps(method, rest).await,
             ["deployments", rest @ ..] => self.deployments(method, rest).await,

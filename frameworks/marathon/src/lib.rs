@@ -46,7 +46,7 @@ pub const PORT: u16 = 8080;
 
 const UI_MAIN: &str = "services/main.js";
 const DESCRIPTOR: Descriptor =
-    Descriptor::new("marathon", "Keeps services running.", PORT).ui("Services", UI_MAIN, api::ui::ASSETS);
+    Descriptor::new("marathon", "Keeps services running.", PORT).ui("Apps", UI_MAIN, api::ui::ASSETS);
 
 /// Starts Marathon on a framework's node, and returns its top actor. `masters` has the syntax of `--master`.
 ///

@@ -47,10 +47,14 @@ fn accepted(instances: usize) -> Response {
     Response { status: 202, ..Response::json(&json!({ "instances": instances })) }
 }
 
+pub(crate) fn workload(step: &Step) -> Workload<'_> {
+    let settings = step.settings();
+    Workload::new(&settings.role, settings.user.as_deref().unwrap_or_default())
+}
+
 impl Myriad {
     pub(crate) fn serve(&mut self, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
-        let settings = step.settings();
-        let workload = Workload::new(&settings.role, settings.user.as_deref().unwrap_or_default());
+        let workload = workload(step);
         if !call.approver.sees_workload(&workload) {
             return Err(ApiError::new(403, "you may not view this YARN cluster; ask for a grant in its role"));
         }

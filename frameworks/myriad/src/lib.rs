@@ -21,6 +21,7 @@ mod size;
 #[cfg(test)]
 mod tests;
 mod views;
+mod workloads;
 mod yarn;
 
 pub use config::Config;

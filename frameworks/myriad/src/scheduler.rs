@@ -7,6 +7,7 @@ use mesos_framework::{
     offers::TaskGroup,
     prelude::*,
     replicas::{Policy, Replicas, Run, Target, group_of, index_of},
+    workloads::WorkloadView,
 };
 use serde_json::{Value, json};
 
@@ -137,6 +138,10 @@ impl Framework for Myriad {
 
     fn on_fetched(&mut self, key: &str, result: Result<Fetched, String>, step: &mut Step) {
         self.on_response(key, result, step);
+    }
+
+    fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
+        crate::workloads::describe(self, call, step)
     }
 
     fn inspect(&self) -> Value {

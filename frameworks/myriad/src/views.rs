@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use libprocess::{ui::Asset, ui_assets};
-use mesos_framework::{prelude::*, replicas::Run};
+use mesos_framework::{prelude::*, replicas::Run, workloads::State};
 use serde_json::{Value, json};
 
 use crate::{
@@ -18,16 +18,17 @@ use crate::{
 pub(crate) const MAIN: &str = "myriad/main.js";
 pub(crate) const ASSETS: &[Asset] = ui_assets!["myriad/cluster.js", "myriad/flex.js", "myriad/main.js"];
 
-fn state_of(run: Option<&Run>) -> &'static str {
+/// Myriad's own name for a NodeManager's state, and the shared one.
+pub(crate) fn state_of(run: Option<&Run>) -> (&'static str, State) {
     match run {
-        None => "pending",
-        Some(run) if run.is_stopping => "decommissioning",
-        Some(run) if run.is_up() => "active",
-        Some(_) => "staging",
+        None => ("pending", State::Waiting),
+        Some(run) if run.is_stopping => ("decommissioning", State::Stopping),
+        Some(run) if run.is_up() => ("active", State::Running),
+        Some(_) => ("staging", State::Deploying),
     }
 }
 
-fn name_of(index: u32) -> String {
+pub(crate) fn name_of(index: u32) -> String {
     format!("{GROUP}-{index}")
 }
 
@@ -40,7 +41,7 @@ impl Myriad {
     pub(crate) fn state_view(&self) -> Value {
         let tasks = |state: &str| -> Vec<String> {
             let runs = self.nodes.keys().map(|index| (*index, run_of(&self.replicas, *index)));
-            let matching = runs.filter(|(_, run)| state_of(*run) == state);
+            let matching = runs.filter(|(_, run)| state_of(*run).0 == state);
             matching.map(|(index, run)| run.map_or_else(|| name_of(index), |run| run.task.to_string())).collect()
         };
         json!({
@@ -100,7 +101,7 @@ impl Myriad {
                 "profile": node.profile,
                 "constraints": node.constraints,
                 "automatic": node.is_automatic,
-                "state": state_of(run),
+                "state": state_of(run).0,
                 "task": run.map(|run| &run.task),
                 "host": run.map(|run| run.site.location.hostname()),
                 "webAddress": run.map(|run| web_address(&run.site)),
@@ -123,7 +124,7 @@ impl Myriad {
     }
 
     /// What a node waits for, or what is wrong with it.
-    fn message(&self, index: u32, step: &Step) -> Option<String> {
+    pub(crate) fn message(&self, index: u32, step: &Step) -> Option<String> {
         let node = &self.nodes[&index];
         let replica = self.replicas.all().get(&index)?;
         let failure = replica.last_task.as_ref().zip(replica.message.as_ref());

@@ -9,6 +9,7 @@ mod shares;
 pub(crate) mod up;
 pub(crate) mod views;
 mod volumes;
+pub(crate) mod workloads;
 
 use mesos_driver::access::Action;
 use mesos_framework::prelude::*;

@@ -6,6 +6,7 @@ use mesos_framework::{
     http::Answer,
     prelude::*,
     replicas::{Home, group_of, index_of},
+    workloads::WorkloadView,
 };
 use mesos_protocol::ids::ExecutorId;
 use serde_json::{Value, json};
@@ -143,6 +144,10 @@ impl Framework for Services {
             self.advance(&group, step);
             step.end_transaction();
         }
+    }
+
+    fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
+        api::workloads::describe(self, call, step)
     }
 
     fn workloads_of(&self, user: &str) -> Vec<String> {

@@ -23,6 +23,7 @@ mod tests;
 mod ui;
 mod views;
 mod webhooks;
+mod workloads;
 
 pub use config::Config;
 pub use scheduler::Singularity;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use libprocess::{Context, Exit};
-use mesos_framework::{Host, fetch::Fetched, http::Answer, notify, prelude::*, replicas::group_of};
+use mesos_framework::{Host, fetch::Fetched, http::Answer, notify, prelude::*, replicas::group_of, workloads::WorkloadView};
 use mesos_protocol::offer::Offer;
 use serde_json::{Value, json};
 
@@ -165,6 +165,10 @@ impl Framework for Singularity {
             }
             step.end_transaction();
         }
+    }
+
+    fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
+        crate::workloads::describe(self, call, step)
     }
 
     fn workloads_of(&self, user: &str) -> Vec<String> {

@@ -12,6 +12,7 @@ use crate::{
     entry::{Entry, PendingType, Scope, State, TaskRecord},
     machines::{Kind, Machine},
     views::{self, Waiting},
+    workloads,
 };
 
 pub(crate) const MAIN: &str = "singularity/main.js";
@@ -66,27 +67,12 @@ fn words(name: &str) -> String {
     name.trim_start_matches("TASK_").replace('_', " ").to_lowercase()
 }
 
-/// `ACTIVE` only says that a request is not paused, so the page shows what such a request is doing.
-fn activity(entry: &Entry, healthy: usize) -> &'static str {
-    let request = &entry.record.definition;
-    let needs_instances = entry.active_deploy().is_some() && request.is_long_running();
-    if entry.pending_deploy().is_some() {
-        "deploying"
-    } else if needs_instances && healthy < request.count() as usize {
-        "degraded"
-    } else if healthy > 0 {
-        "running"
-    } else {
-        "idle"
-    }
-}
-
 fn request_row(entry: &Entry, step: &Step) -> Value {
     let request = &entry.record.definition;
     let reason = views::waiting(entry, step).into_iter().find_map(|waiting| waiting.reason);
     let healthy = entry.tasks.values().filter(|task| views::is_healthy(task)).count();
     let state = match entry.record.state {
-        State::Active => activity(entry, healthy).to_owned(),
+        State::Active => workloads::state(entry, healthy).to_string(),
         other => words(&other.to_string()),
     };
     json!({

@@ -24,7 +24,7 @@ pub(crate) struct TaskRecord {
     /// The instance's earlier tasks of this version that have failed.
     failures: u32,
     ancestor: Option<String>,
-    agent: Option<AgentId>,
+    pub(crate) agent: Option<AgentId>,
     pub(crate) host: Option<String>,
     ports: BTreeMap<String, u16>,
     /// One for each status that it has had.

@@ -9,7 +9,7 @@ use libprocess::{
 };
 use serde_json::{Value, json};
 
-use super::{View, views};
+use super::{View, views, workloads};
 use crate::{job::Job, time::iso};
 
 pub(crate) const ASSETS: &[Asset] = ui_assets![
@@ -54,12 +54,7 @@ pub(super) fn page(jobs: View<'_>, view: &str, request: &Request) -> Response {
 
 fn row(jobs: View<'_>, job: &Job) -> Value {
     let (definition, counters) = (&job.definition, &job.state.counters);
-    let state = match () {
-        () if job.tasks().next().is_some() => "running".to_owned(),
-        () if !job.state.runs.is_empty() => "queued".to_owned(),
-        () if definition.disabled => "disabled".to_owned(),
-        () => counters.status().to_string(),
-    };
+    let (state, _) = workloads::state(job);
     let retry = job.state.runs.iter().find_map(|run| run.not_before).map(|time| format!("retry at {}", iso(time)));
     let mut row = views::summary(jobs, job);
     let waiting_for = if state == "queued" { retry.as_deref().or(jobs.why_waiting(job)) } else { None };

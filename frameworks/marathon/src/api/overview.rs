@@ -2,7 +2,7 @@
 
 use libprocess::http::Response;
 use mesos_framework::{http::Overview, tasks::Task};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{Call, ask, ok};
 use crate::{
@@ -47,7 +47,7 @@ impl Call {
             let status = self.status(&definition.id).await?;
             if status.queued > 0 {
                 let why = self.explain(&definition, &status);
-                let reason = why["reasons"].get(0).and_then(Value::as_str);
+                let reason = why.reasons.first().map(String::as_str);
                 overview.add_demand(owner, status.queued as u32, &role, reason);
             }
             for instance in &status.instances {

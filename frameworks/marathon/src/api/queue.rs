@@ -4,13 +4,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::http::Response;
 use mesos_protocol::resources::{Amount, Resource};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Call, empty, ok, path_id, views::Embed};
 use crate::{
     app::{
         self, Status,
-        instance::Instance,
+        instance::{Failure, Instance},
         placement::{Cause, OfferLog, Rejection},
     },
     error::{Error, Result},
@@ -19,6 +20,25 @@ use crate::{
 
 /// An app in a crash loop is ready between its crashes.
 const RECENT_FAILURE: Duration = Duration::from_secs(30);
+
+/// The state of an app or pod, with the reasons for missing instances.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Explanation {
+    id: Id,
+    kind: &'static str,
+    pub(super) wanted: usize,
+    pub(super) ready: usize,
+    pub(super) outdated: usize,
+    queued: usize,
+    pub(super) deployment: Option<String>,
+    /// While it is failing, the last one is the cause.
+    pub(super) reasons: Vec<String>,
+    nearest_agent: Option<Value>,
+    failures: u32,
+    last_task_failure: Option<Failure>,
+    pub(super) is_failing: bool,
+}
 
 impl Call {
     pub(super) async fn queue(&self, method: &str, path: &[&str]) -> Result<Response> {
@@ -88,7 +108,7 @@ impl Call {
                 })
             })
         });
-        let mut explanation = self.explain(definition, &status);
+        let mut explanation = json!(self.explain(definition, &status));
         explanation["tasks"] = tasks.collect();
         let unknown = self.unknown_volumes(id.instance_prefix()).await?.len();
         if let Some(reasons) = explanation["reasons"].as_array_mut()
@@ -102,7 +122,7 @@ impl Call {
         ok(explanation)
     }
 
-    pub(super) fn explain(&self, definition: &Definition, status: &Status) -> Value {
+    pub(super) fn explain(&self, definition: &Definition, status: &Status) -> Explanation {
         let deployment = self.state.lock(&definition.id).map(|plan| &plan.record.id);
         let active = status.instances.iter().filter(|one| one.is_active());
         let (current, old): (Vec<_>, Vec<_>) = active.partition(|one| one.generation == definition.generation);
@@ -159,11 +179,20 @@ impl Call {
         let nearest = nearest.map(
             |one| json!({ "id": one.agent.offer().agent_id, "hostname": one.agent.offer().hostname, "missing": missing }),
         );
-        json!({
-            "id": definition.id, "kind": definition.spec.kind(), "wanted": wanted, "ready": ready, "outdated": old.len(),
-            "queued": status.queued, "deployment": deployment, "reasons": reasons, "nearestAgent": nearest,
-            "failures": status.failures, "lastTaskFailure": status.failure, "isFailing": failure.is_some(),
-        })
+        Explanation {
+            id: definition.id.clone(),
+            kind: definition.spec.kind(),
+            wanted,
+            ready,
+            outdated: old.len(),
+            queued: status.queued,
+            deployment: deployment.cloned(),
+            reasons,
+            nearest_agent: nearest,
+            failures: status.failures,
+            last_task_failure: status.failure.clone(),
+            is_failing: failure.is_some(),
+        }
     }
 }
 

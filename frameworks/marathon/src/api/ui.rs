@@ -1,4 +1,4 @@
-//! The Services section of the web UI, and `/v2/ui`, which gives it pages of services and instances.
+//! The Apps section of the web UI, and `/v2/ui`, which gives it pages of apps and instances.
 
 use libprocess::{
     http::Response,
@@ -7,7 +7,7 @@ use libprocess::{
 };
 use serde_json::{Value, json};
 
-use super::{Call, ok, path_id};
+use super::{Call, ok, path_id, workloads::Activity};
 use crate::{
     app::Status,
     error::{Error, Result},
@@ -78,21 +78,16 @@ impl Call {
     }
 
     fn service_row(&self, definition: &Definition, status: &Status) -> Value {
-        let (mut why, app) = (self.explain(definition, status), definition.spec.as_app());
+        let why = self.explain(definition, status);
+        let app = definition.spec.as_app();
         let [staged, running, healthy, unhealthy] = super::views::counts(status.instances.iter());
-        let state = match () {
-            () if status.queued > 0 && !status.delay.is_zero() => "delayed",
-            () if status.queued > 0 && staged == 0 && why["reasons"][0].is_string() => "waiting",
-            () if !why["deployment"].is_null() => "deploying",
-            () if why["wanted"] == 0 && running == 0 => "suspended",
-            () if unhealthy > 0 => "unhealthy",
-            () => "running",
-        };
+        let state = Activity::of(&why, status);
         let labels = app.labels.iter().map(|(name, value)| format!("{name}={value}"));
         let mut row = json!({
             "id": definition.id, "state": state, "version": definition.version, "cpus": app.cpus, "mem": app.mem,
             "labels": labels.collect::<Value>(), "staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy,
         });
+        let mut why = json!(why);
         for name in ["kind", "wanted", "ready", "outdated", "queued", "deployment", "reasons", "nearestAgent", "isFailing"] {
             row[name] = why[name].take();
         }

@@ -128,6 +128,9 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
             let scale = Request::post("/v1/stacks/classified-stack/services/main/scale", &json!({ "instances": 1 }));
             vec![get(""), get("/classified-stack/services/main/failure"), scale]
         }
+        "/framework" => {
+            ["", "/list", "/list?attention=true", "/list?name=classified-job", "/list?search=class"].map(get).into()
+        }
         "/v1/ui" => ["/stacks", "/instances"].map(get).into(),
         "/singularity/api/requests" => {
             let scale = json!({ "id": "classified-request", "requestType": "WORKER", "instances": 2 });

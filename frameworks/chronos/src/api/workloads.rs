@@ -1,0 +1,62 @@
+//! Jobs in the form that all frameworks share.
+
+use mesos_framework::{
+    prelude::{Call, Step},
+    workloads::{InstanceView, Problem, State, WorkloadView},
+};
+
+use super::View;
+use crate::{history::Outcome, job::Job, jobs::Jobs, time::iso};
+
+pub(crate) fn describe(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
+    let jobs = View::new(jobs, call, step);
+    jobs.iter().map(|job| describe_job(jobs, job, step)).collect()
+}
+
+/// Chronos's own name for a job's state, and the shared one.
+pub(super) fn state(job: &Job) -> (&'static str, State) {
+    let counters = &job.state.counters;
+    match () {
+        () if job.tasks().next().is_some() => ("running", State::Running),
+        () if !job.state.runs.is_empty() => ("queued", State::Waiting),
+        () if job.definition.disabled => ("disabled", State::Stopped),
+        () if counters.errors_since_last_success > 0 => (counters.status(), State::Failed),
+        () if counters.success_count > 0 => (counters.status(), State::Succeeded),
+        () => (counters.status(), State::Idle),
+    }
+}
+
+fn describe_job(jobs: View<'_>, job: &Job, step: &Step) -> WorkloadView {
+    let name = &job.definition.name;
+    let mut view = WorkloadView::new("job", name, state(job).1);
+    view.page = vec!["jobs".to_owned(), name.clone()];
+    view.keywords.push(format!("{:.200}", job.definition.command));
+    view.wanted = job.state.runs.len() as u32;
+    view.instances = step.tasks_of(name).map(InstanceView::of).collect();
+    view.ready = view.instances.iter().filter(|run| run.state == State::Running).count() as u32;
+    if step.wanted(name) > 0 {
+        view.report_wait(jobs.why_waiting(job));
+    }
+    let retry = job.state.runs.iter().find_map(|run| run.not_before);
+    if let Some((run, task)) = jobs.history(job).find_map(|run| Some((run, run.task.as_ref()?))) {
+        view.last_task = Some(task.id.clone());
+        // A user can mark a failed job as successful, or disable it.
+        let is_unresolved =
+            retry.is_some() || (job.state.counters.errors_since_last_success > 0 && !job.definition.disabled);
+        if is_unresolved && matches!(run.outcome, Outcome::Failure | Outcome::Lost) {
+            view.failed_task = Some(task.id.clone());
+            view.report(Problem::Failing, format!("the last run failed on {}: {}", task.host, run.message));
+        }
+    }
+    let parents = Vec::from_iter(jobs.parents(job).map(String::as_str));
+    if let Some(time) = retry {
+        view.reasons.push(format!("the next attempt is at {}", iso(time)));
+    } else if job.definition.disabled {
+        view.reasons.push("it is disabled".to_owned());
+    } else if let Some(time) = job.next_run() {
+        view.reasons.push(format!("the next run is at {}", iso(time)));
+    } else if !parents.is_empty() {
+        view.reasons.push(format!("it runs after {}", parents.join(", ")));
+    }
+    view
+}

@@ -1,0 +1,118 @@
+//! Apps and pods in the form that all frameworks share.
+
+use libprocess::http::Response;
+use mesos_framework::workloads::{InstanceView, Problem, State, WorkloadView};
+use serde::Serialize;
+
+use super::{Call, queue::Explanation, views};
+use crate::{
+    app::{Status, instance::Instance},
+    error::Result,
+    model::{Definition, Id, Spec},
+};
+
+/// An instance's name has this many of the last digits of its id.
+const NAME_DIGITS: usize = 6;
+
+/// What an app or pod is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Activity {
+    Delayed,
+    Waiting,
+    Deploying,
+    Suspended,
+    Unhealthy,
+    Running,
+}
+
+impl Activity {
+    pub(super) fn of(why: &Explanation, status: &Status) -> Activity {
+        let [staged, running, _, unhealthy] = views::counts(status.instances.iter());
+        match () {
+            () if status.queued > 0 && !status.delay.is_zero() => Activity::Delayed,
+            () if status.queued > 0 && staged == 0 && !why.reasons.is_empty() => Activity::Waiting,
+            () if why.deployment.is_some() => Activity::Deploying,
+            () if why.wanted == 0 && running == 0 => Activity::Suspended,
+            () if unhealthy > 0 => Activity::Unhealthy,
+            () => Activity::Running,
+        }
+    }
+
+    fn state(self) -> State {
+        match self {
+            Activity::Delayed | Activity::Unhealthy => State::Degraded,
+            Activity::Waiting => State::Waiting,
+            Activity::Deploying => State::Deploying,
+            Activity::Suspended => State::Stopped,
+            Activity::Running => State::Running,
+        }
+    }
+}
+
+impl Call {
+    pub(super) async fn list_workloads(&self) -> Result<Response> {
+        let mut workloads = Vec::new();
+        for definition in self.members(&Id::root()) {
+            workloads.push(self.describe(&definition, &self.status(&definition.id).await?));
+        }
+        Ok(mesos_framework::list_workloads(workloads, &self.request))
+    }
+
+    fn describe(&self, definition: &Definition, status: &Status) -> WorkloadView {
+        let id = definition.id.as_str();
+        let why = self.explain(definition, status);
+        let activity = Activity::of(&why, status);
+        let mut view = WorkloadView::new(definition.spec.kind(), id, activity.state());
+        view.ready = why.ready as u32;
+        view.wanted = why.wanted as u32;
+        view.reasons = why.reasons;
+        view.last_task = status.failure.as_ref().map(|failure| failure.task_id.clone());
+        view.page = format!("services{id}").split('/').map(str::to_owned).collect();
+        view.keywords = definition.spec.as_app().labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        view.instances = status.instances.iter().flat_map(|instance| containers(definition, instance)).collect();
+
+        let is_unhealthy = |one: &Instance| one.generation == definition.generation && one.is_healthy() == Some(false);
+        if why.is_failing
+            && let Some(cause) = view.reasons.pop()
+        {
+            view.report(Problem::Failing, cause);
+            view.failed_task = view.last_task.clone();
+        } else if view.state == State::Degraded || status.instances.iter().any(is_unhealthy) {
+            view.problem = Some(Problem::Failing);
+        } else if activity == Activity::Waiting {
+            view.problem = Some(Problem::Waiting);
+            view.lacks_offers = status.offers.as_ref().is_some_and(|log| log.rejections.is_empty());
+        }
+        if why.outdated > 0 {
+            view.reasons.push(format!("instances of another version: {}", why.outdated));
+        }
+        view
+    }
+}
+
+/// One view for an instance of an app, and one for each container of a pod.
+fn containers(definition: &Definition, instance: &Instance) -> Vec<InstanceView> {
+    let digits = instance.id.get(instance.id.len().saturating_sub(NAME_DIGITS)..).unwrap_or_default();
+    let name = format!("{}-{digits}", definition.id.as_str().trim_start_matches('/'));
+    let state = match () {
+        () if instance.kill_at.is_some() => State::Stopping,
+        () if instance.is_ready() => State::Running,
+        () if instance.unreachable_since.is_some() || instance.is_healthy() == Some(false) => State::Degraded,
+        () => State::Deploying,
+    };
+    let mut views = Vec::new();
+    for task in instance.live_tasks() {
+        let mut view = InstanceView::new(&name, state);
+        // The id of a pod's task ends with the container and the attempt.
+        if let (Spec::Pod(_), Some(container)) = (&definition.spec, task.id.as_str().rsplit('.').nth(1)) {
+            view.name = format!("{name}.{container}");
+            view.group = Some(name.clone());
+        }
+        view.task = Some(task.id.clone());
+        view.agent = Some(instance.agent_id.clone());
+        view.address = task.host_ports().first().map(|port| format!("{}:{port}", instance.host()));
+        views.push(view);
+    }
+    views
+}

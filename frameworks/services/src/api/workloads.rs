@@ -1,0 +1,83 @@
+//! Stacks in the form that all frameworks share.
+
+use mesos_framework::{
+    prelude::{Call, Step},
+    workloads::{InstanceView, Problem, State, WorkloadView},
+};
+
+use super::{views, visible};
+use crate::{
+    Services,
+    deployment::Deployment,
+    model::{self, StackState, StackView},
+};
+
+pub(crate) fn describe(services: &Services, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
+    // Only the response for a name has instances.
+    let has_instances = call.query("name").is_some();
+    visible(services, call)
+        .map(|stack| describe_stack(stack, views::stack(services, stack, has_instances, step), step))
+        .collect()
+}
+
+fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> WorkloadView {
+    let state = match summary.state {
+        StackState::Starting | StackState::Updating | StackState::RollingBack => State::Deploying,
+        StackState::Paused => State::Failed,
+        StackState::Ready => State::Running,
+        StackState::Degraded => State::Degraded,
+        StackState::Stopping => State::Stopping,
+        StackState::Down => State::Stopped,
+    };
+    let is_up = !matches!(state, State::Stopping | State::Stopped);
+    let mut view = WorkloadView::new("stack", &summary.name, state);
+    view.page = vec!["stacks".to_owned(), summary.name];
+    view.keywords.extend(summary.package.into_iter().chain([summary.role]));
+    if is_up && let Some(why) = &summary.failure {
+        view.report(Problem::Failing, format!("the last update failed: {why}"));
+    }
+    for (service, shown) in stack.services.values().zip(summary.services) {
+        view.ready += shown.ready;
+        view.wanted += shown.wanted;
+        if is_up
+            && (shown.is_failing || summary.failure.is_some())
+            && let Some(failure) = &service.last_failure
+        {
+            let cause = failure.message.as_deref().unwrap_or_default();
+            view.report(Problem::Failing, format!("{}: a task has failed: {cause}", shown.name));
+            view.failed_task = Some(failure.task.clone());
+        }
+        if let Some(message) = shown.message {
+            let reason = format!("{}: {message}", shown.name);
+            let mut owners = service.replicas.all().keys().map(|index| service.replicas.owner(*index));
+            if is_up && shown.failures > 0 {
+                view.report(Problem::Failing, reason);
+            } else if let Some(queued) = owners.find(|owner| step.wanted(owner) > 0) {
+                view.lacks_offers |= step.why_waiting(&queued).is_none();
+                view.report(Problem::Waiting, reason);
+            } else if state == State::Degraded {
+                view.report(Problem::Failing, reason);
+            } else {
+                view.reasons.push(reason);
+            }
+        }
+        view.instances.extend(shown.instances.into_iter().map(describe_instance));
+        view.keywords.push(shown.name);
+    }
+    view
+}
+
+fn describe_instance(instance: model::InstanceView) -> InstanceView {
+    let state = match instance.state.as_str() {
+        "waiting" => State::Waiting,
+        "starting" | "joining" => State::Deploying,
+        "leaving" | "stopping" => State::Stopping,
+        _ => State::Running,
+    };
+    let mut view = InstanceView::new(instance.name, state);
+    view.group = Some(format!("{}.{}", instance.stack, instance.service));
+    view.task = instance.task;
+    view.agent = instance.agent;
+    view.address = instance.address;
+    view
+}
