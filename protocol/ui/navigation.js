@@ -25,7 +25,7 @@ const GROUPS = [
   [
     "Workloads",
     [
-      ["services", "Services", "s"],
+      ["services", "Apps", "s"],
       ["jobs", "Jobs", "j"],
     ],
   ],
@@ -48,7 +48,7 @@ const GROUPS = [
   ["Runtime", [["actors", "Actors", "x"]]],
 ];
 
-/** These kinds of frameworks serve Services and Jobs. */
+/** These kinds of frameworks serve Apps and Jobs. */
 const LISTED_KINDS = ["marathon", "chronos"];
 const PREFIX = "sections/";
 const LABEL_MAX = 20;
@@ -121,7 +121,7 @@ export function frameworkNavigation(own, name) {
 }
 
 /** For each kind of framework, how the states in its API are shown: a shared name, and any detail that the name lacks.
- * The command line prints the same. Marathon and Chronos keep their released names.
+ * The command line prints the same.
  * @type {Record<string, Record<string, string | undefined> | undefined>} */
 const STATE_NAMES = {
   aurora: {
@@ -137,12 +137,24 @@ const STATE_NAMES = {
     queued: "waiting",
     cancelled: "stopped (cancelled)",
   },
+  chronos: {
+    fresh: "idle",
+    queued: "waiting",
+    disabled: "stopped (disabled)",
+    success: "succeeded",
+    failure: "failed",
+  },
   instances: {
     starting: "deploying",
     joining: "deploying (join)",
     running: "running (not ready)",
     ready: "running",
     leaving: "stopping (leave)",
+  },
+  marathon: {
+    delayed: "degraded (delayed)",
+    unhealthy: "degraded (unhealthy)",
+    suspended: "stopped (suspended)",
   },
   myriad: {
     pending: "waiting",
@@ -169,16 +181,17 @@ const STATE_NAMES = {
 
 /** The shared names that the general badge has no tone for.
  * @type {Record<string, string | undefined>} */
-const STATE_TONES = { degraded: "bad", stopping: "busy", succeeded: "good" };
+const STATE_TONES = { degraded: "bad", failing: "bad", stopping: "busy", succeeded: "good" };
+
+/** @param {string} name A shared name, with or without a detail. */
+export function sharedBadge(name) {
+  const [shared] = name.split(" ");
+  return badge(name, STATE_TONES[shared] ?? toneOf(shared));
+}
 
 /** Shows the states of a framework's jobs, stacks, requests or nodes.
  * @param {string} kind The framework's label `mesos.framework`, or `instances` for those of a stack. */
 export function workloadStates(kind) {
   const name = (/** @type {string} */ state) => STATE_NAMES[kind]?.[state] ?? state;
-  /** @param {Row} workload */
-  function stateBadge({ state }) {
-    const [shared] = name(state).split(" ");
-    return badge(name(state), STATE_TONES[shared] ?? toneOf(shared));
-  }
-  return { name, badge: stateBadge };
+  return { name, badge: (/** @type {Row} */ { state }) => sharedBadge(name(state)) };
 }

@@ -123,7 +123,7 @@ test.describe("with users", () => {
     expect(await statusOf(`${marathon}inspect/top`, as("eng"))).toBe(403);
     expect((await post(`${marathon}operate/suspend/election`, {}, as("ada"))).status).toBe(403);
     await page.goto(leader);
-    await follow(page, "Services");
+    await follow(page, "Apps");
     await expect(rows(page)).toContainText(["/eng/web", "/sales/web"]);
 
     const task = await cluster.runningTask("web.eng", as("eng"));

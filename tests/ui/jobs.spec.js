@@ -32,7 +32,7 @@ test("create, run, edit and delete a job", async ({ page, cluster }) => {
   await expect(page.locator(".stat", { hasText: "Succeeded" }).locator(".value")).toHaveText("1");
 
   await page.goto(`${cluster.chronos}/#/jobs?tab=graph`);
-  await page.getByRole("link", { name: "mail: success" }).click();
+  await page.getByRole("link", { name: "mail: succeeded" }).click();
   await confirm(page, "Delete", "Delete job");
   await expect(page.getByRole("link", { name: "daily report" })).toBeVisible();
   await expect(page.getByRole("link", { name: "mail", exact: true })).toBeHidden();

@@ -7,7 +7,7 @@ test.use({ clusterGroup: "operator" });
 
 const card = (page, name) => page.locator(".card", { has: page.getByRole("heading", { name, exact: true }) });
 
-test("find failing and waiting services from the overview, and by search", async ({ page, cluster }) => {
+test("find failing and waiting apps from the overview, and by search", async ({ page, cluster }) => {
   const leader = await cluster.leader();
   const apps = `${cluster.marathon}/v2/apps`;
   await call("POST", apps, { id: "/shop/crash", cmd: "exit 3", cpus: 0.1, instances: 3, backoffSeconds: 300 });
@@ -24,16 +24,16 @@ test("find failing and waiting services from the overview, and by search", async
   await checkLayout(page, "overview-attention");
   await follow(card(page, "Needs attention"), "View all");
   await expect(page.getByLabel("Search problems")).toBeVisible();
-  await expect(rows(page)).toContainText(["crash.shop"]);
+  await expect(rows(page)).toContainText([/shop.crash.*failing.*status 3/, /shop.huge.*waiting/, "crash.shop"]);
   await checkLayout(page, "attention");
   await follow(page, "crash.shop");
-  await follow(page.locator(".subtitle"), "Service /shop/crash");
+  await follow(page.locator(".subtitle"), "App /shop/crash");
   await expect(page).toHaveURL(`${await cluster.onMaster("marathon")}#/services/shop/crash`);
 
   await follow(page, "Search");
   await expect(page.getByRole("searchbox")).toBeFocused();
   await page.keyboard.type("shop");
-  await expect(card(page, "Services of marathon").getByRole("link")).toHaveText(["/shop/crash", "/shop/huge"]);
+  await expect(card(page, "Workloads of marathon").getByRole("link")).toHaveText(["/shop/crash", "/shop/huge"]);
   await expect(card(page, "Tasks")).toContainText("crash.shop");
   await checkLayout(page, "search");
   await follow(page, "shop report");

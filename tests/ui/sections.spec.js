@@ -50,7 +50,7 @@ test("the sidebars list the frameworks that announce a section", async ({ page, 
 
   for (const server of [leader, cluster.chronos, cluster.marathon]) {
     await page.goto(server);
-    const listed = ["Services", "Jobs", MARKUP, "Tasks (script)", "Twins", `${"W".repeat(19)}…`, "Roles and quota"];
+    const listed = ["Apps", "Jobs", MARKUP, "Tasks (script)", "Twins", `${"W".repeat(19)}…`, "Roles and quota"];
     await expect(sidebar(page).locator("a")).toContainText(listed);
     await expect(sidebar(page)).not.toContainText(/Second|untitled|Marathon|Chronos/);
     await page.keyboard.press("g");
@@ -68,7 +68,7 @@ test("the sidebars list the frameworks that announce a section", async ({ page, 
   await follow(sidebar(page), "Tasks (script)");
   await expect(rows(page)).toContainText(["javascript:"]);
   await expect(rows(page).getByRole("link")).toHaveCount(0);
-  await follow(sidebar(page), "Services");
+  await follow(sidebar(page), "Apps");
   await expect.poll(choices).toEqual(["Open marathon", "Open renamed"]);
 
   queue.abort();

@@ -3,14 +3,14 @@ import { click, confirm, expect, follow, rows, status, test, useCheckout } from 
 
 const running = (page, count) => expect(page.getByText(`${count} of ${count} instances running`)).toBeVisible();
 
-test("create, scale, edit, roll back, restart, suspend and destroy a service", async ({ page, cluster }) => {
+test("create, scale, edit, roll back, restart, suspend and destroy an app", async ({ page, cluster }) => {
   await page.goto(`${await cluster.leader()}/`);
-  await expect(page.getByRole("link", { name: "Services" })).toHaveJSProperty(
+  await expect(page.getByRole("link", { name: "Apps" })).toHaveJSProperty(
     "href",
     `${await cluster.onMaster("marathon")}#/services`,
   );
-  await follow(page, "Services");
-  await follow(page, "Create service");
+  await follow(page, "Apps");
+  await follow(page, "Create app");
   await page.getByLabel("ID", { exact: true }).fill("store/api");
   await page.getByLabel("Command").fill("echo version $V; exec sleep 600");
   await click(page, "Add variable");
@@ -22,7 +22,7 @@ test("create, scale, edit, roll back, restart, suspend and destroy a service", a
 
   await click(page, "Scale");
   await page.getByLabel("Instances", { exact: true }).fill("2");
-  await click(page, "Scale service");
+  await click(page, "Scale app");
   await running(page, 2);
   await expect(rows(page)).toHaveCount(2);
   await expect(status(page)).toHaveText("running");
@@ -36,12 +36,12 @@ test("create, scale, edit, roll back, restart, suspend and destroy a service", a
   await follow(page, "Versions");
   await expect(page.locator(".diff div")).toHaveText(["- mem: 16", "+ mem: 24", '- env.V: "1"', '+ env.V: "2"']);
   await expect(status(page)).toHaveText("running");
-  await confirm(page, "Roll back to this version", "Roll back service");
+  await confirm(page, "Roll back to this version", "Roll back app");
   const app = async () => (await call("GET", `${cluster.marathon}/v2/apps/store/api`)).app;
   await eventually(async () => expect(await app()).toMatchObject({ mem: 16, env: { V: "1" }, deployments: [] }));
 
   const before = (await app()).tasks.map((task) => task.id);
-  await confirm(page, "Restart", "Restart service");
+  await confirm(page, "Restart", "Restart app");
   await eventually(async () => expect((await app()).deployments).toEqual([]));
   expect((await app()).tasks.filter((task) => before.includes(task.id))).toEqual([]);
 
@@ -51,15 +51,15 @@ test("create, scale, edit, roll back, restart, suspend and destroy a service", a
   await expect(page.getByRole("log")).toContainText("version 1");
   await page.goBack();
 
-  await confirm(page, "Suspend", "Suspend service");
-  await expect(status(page)).toHaveText("suspended");
-  await confirm(page, "Destroy", "Destroy service");
-  await expect(page.getByRole("heading", { level: 1 })).toHaveText("Services");
+  await confirm(page, "Suspend", "Suspend app");
+  await expect(status(page)).toHaveText("stopped (suspended)");
+  await confirm(page, "Destroy", "Destroy app");
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("Apps");
   await expect(page.getByRole("link", { name: "/store/api" })).toBeHidden();
   await expect(app()).rejects.toThrow("404");
 });
 
-test("a service that waits says why, and mistakes are explained", async ({ page, cluster, expectedErrors }) => {
+test("an app that waits says why, and mistakes are explained", async ({ page, cluster, expectedErrors }) => {
   expectedErrors.push(/status of (409|422)/);
   await call("POST", `${cluster.marathon}/v2/apps`, { id: "huge", cmd: "sleep 600", cpus: 64 });
   await page.goto(`${cluster.marathon}/#/new`);
@@ -75,9 +75,9 @@ test("a service that waits says why, and mistakes are explained", async ({ page,
   await page.goto(`${cluster.marathon}/#/services/huge`);
   await expect(page.locator(".notice")).toContainText(/no offer fits.*cpus/);
   await click(page, "Suspend");
-  await click(page, "Suspend service");
+  await click(page, "Suspend app");
   await click(page, "Override deployment");
-  await expect(status(page)).toHaveText("suspended");
+  await expect(status(page)).toHaveText("stopped (suspended)");
   await call("DELETE", `${cluster.marathon}/v2/apps/huge`);
 });
 
@@ -120,7 +120,7 @@ test("the form sets a container's fields, and keeps what it does not show", asyn
     await page.getByLabel(label, { exact: true }).fill(text);
   }
   await confirm(page, "Create and deploy", "Deploy");
-  await expect(status(page)).toHaveText("suspended");
+  await expect(status(page)).toHaveText("stopped (suspended)");
   await call("PATCH", `${url}?force=true`, { backoffSeconds: 7, env: { LINES: "a\nb" } });
   const before = await definition();
   expect(before).toMatchObject({
@@ -132,12 +132,12 @@ test("the form sets a container's fields, and keeps what it does not show", asyn
   });
 
   await page.reload();
-  await expect(status(page)).toHaveText("suspended");
+  await expect(status(page)).toHaveText("stopped (suspended)");
   await follow(page, "Edit");
   await click(page, "Remove URI 1");
   await click(page, "Remove constraint 1");
   await confirm(page, "Save and deploy", "Deploy");
-  await expect(status(page)).toHaveText("suspended");
+  await expect(status(page)).toHaveText("stopped (suspended)");
   expect(await definition()).toEqual({ ...before, uris: [], fetch: [], constraints: [] });
   await call("DELETE", url);
 });
@@ -159,8 +159,8 @@ test("kill selected instances, scale a pod, and scale and destroy a group", asyn
   await page.goBack();
   await confirm(page, "Kill", "Kill 1 instance");
   await expect(rows(page).filter({ hasText: "running", hasNotText: first })).toHaveCount(1);
-  await confirm(page, "Suspend", "Suspend service");
-  await expect(status(page)).toHaveText("suspended");
+  await confirm(page, "Suspend", "Suspend app");
+  await expect(status(page)).toHaveText("stopped (suspended)");
 
   await call("POST", `${cluster.marathon}/v2/apps`, { id: "team/app", cmd: "sleep 600", cpus: 0.1 });
   await follow(page, "team");
@@ -177,7 +177,7 @@ test("kill selected instances, scale a pod, and scale and destroy a group", asyn
   await expect(status(page)).toHaveText("running");
   await follow(page, "team");
   await confirm(page, "Destroy group", "Destroy group");
-  await expect(page.getByText("No services yet")).toBeVisible();
+  await expect(page.getByText("No apps yet")).toBeVisible();
 });
 
 test("the page and its data need the API's credentials", async ({ browser, cluster }) => {
@@ -190,7 +190,7 @@ test("the page and its data need the API's credentials", async ({ browser, clust
   await useCheckout(context);
   const page = await context.newPage();
   await page.goto(url);
-  await expect(page.getByText("No services yet")).toBeVisible();
+  await expect(page.getByText("No apps yet")).toBeVisible();
   await page.goto(`${url}/inspect/ui`);
   await follow(page, "election");
   await expect(page.getByText("Queued messages")).toBeVisible();

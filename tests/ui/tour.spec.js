@@ -86,7 +86,7 @@ test("every page shows its data and fits a phone", async ({ page, cluster }) => 
     ["pod", `${marathon}/#/services/metrics`, "1 of 1 instances"],
     ["jobs", `${chronos}/#/`, "after clean, validate"],
     ["jobs-timeline", `${chronos}/#/jobs?tab=timeline`, "backup"],
-    ["jobs-graph", `${chronos}/#/jobs?tab=graph`, "failure"],
+    ["jobs-graph", `${chronos}/#/jobs?tab=graph`, "failed"],
     ["job", `${chronos}/#/jobs/extract`, "agent-"],
     ["job-edit", `${chronos}/#/jobs/extract?tab=edit`, "Time zone"],
   ];

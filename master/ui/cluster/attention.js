@@ -6,10 +6,10 @@ import { number, plural, words } from "../lib/format.js";
 import { live } from "../lib/live.js";
 import { href } from "../lib/router.js";
 import { pagedTable, table } from "../lib/table.js";
-import { badge, card, empty, link, loaded, muted, stacked, time } from "../lib/widgets.js";
-import { servedFrameworks } from "../navigation.js";
+import { card, empty, link, loaded, muted, stacked, time } from "../lib/widgets.js";
+import { servedFrameworks, sharedBadge } from "../navigation.js";
 import { taskHref } from "./common.js";
-import { ownerLink } from "./workloads.js";
+import { ownerLink, workloadHref, workloadsPath } from "./workloads.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
@@ -17,7 +17,9 @@ const PATH = "/master/ui/attention";
 const SHOWN_MAX = 8;
 /** A page can watch 16 paths, and the Overview needs the others. */
 const FRAMEWORKS_MAX = 8;
-const WAITING_MAX = 3;
+/** For each framework. */
+const WORKLOADS_ON_CARD = 3;
+const WORKLOADS_ON_PAGE = 100;
 
 /** @param {Row} row */
 function subject(row) {
@@ -28,7 +30,7 @@ function subject(row) {
 /** @param {Row} row */
 function problem(row) {
   const cause = [row.message ?? words(row.reason ?? ""), row.hostname && `(on ${row.hostname})`].filter(Boolean).join(" ");
-  return stacked([badge(row.state), row.count > 1 && muted(` ${plural(row.count, "task")}`)], cause);
+  return stacked([sharedBadge(row.state), row.count > 1 && muted(` ${plural(row.count, "task")}`)], cause);
 }
 
 /** @type {import("../lib/table.js").Column[]} */
@@ -38,18 +40,21 @@ const COLUMNS = [
   { title: "Latest", class: "number wide", cell: (row) => time(row.updated) },
 ];
 
-/** The head of a framework's launch queue.
- * @param {Row} framework */
-function waiting({ path, name }) {
-  const demands = list(live(`${path}framework`).data?.queue).filter((demand) => demand.reason);
-  return demands.slice(0, WAITING_MAX).map(({ owner, count, reason }) => ({
-    kind: name,
-    name: owner,
-    target: path,
-    state: "waiting",
-    count,
-    message: reason,
-  }));
+/** The workloads that fail or get no resources, and their number.
+ * @param {number} limit For each framework. */
+function workloads(limit) {
+  /** @type {Row[]} */
+  const rows = [];
+  let total = 0;
+  for (const framework of servedFrameworks().slice(0, FRAMEWORKS_MAX)) {
+    const page = live(`${workloadsPath(framework)}?attention=true&limit=${limit}`).data;
+    total += page?.total ?? 0;
+    for (const workload of list(page?.rows)) {
+      const { kind, name, problem: state, reasons } = workload;
+      rows.push({ kind: `${kind} of ${framework.name}`, name, state, message: reasons?.[0], target: workloadHref(framework, workload) });
+    }
+  }
+  return { rows, total };
 }
 
 /** @param {Row | undefined} cluster @param {Row | undefined} group */
@@ -64,19 +69,27 @@ function unreachable(cluster, group) {
 /** @param {Row | undefined} cluster The summary. @param {Row | undefined} group The masters' status. */
 export function attentionCard(cluster, group) {
   const entry = live(`${PATH}?limit=${SHOWN_MAX}`);
-  const queued = servedFrameworks().slice(0, FRAMEWORKS_MAX).flatMap(waiting);
-  const rows = [...unreachable(cluster, group), ...list(entry.data?.rows), ...queued];
+  const affected = workloads(WORKLOADS_ON_CARD);
+  const rows = [...unreachable(cluster, group), ...affected.rows, ...list(entry.data?.rows)];
   const content = () => (rows.length > 0 ? table(COLUMNS, rows) : h("p.padded.muted", "Nothing needs attention."));
-  const total = entry.data?.total;
-  const label = total > SHOWN_MAX ? `View all ${number(total)}` : "View all";
+  const total = (entry.data?.total ?? 0) + affected.total;
+  const label = total > rows.length ? `View all ${number(total)}` : "View all";
   const all = total > 0 && link(href(["overview", "attention"]), label);
   return card("Needs attention", loaded(entry, content), all);
 }
 
 /** @returns {import("../lib/shell.js").View} */
-export const attentionPage = () => ({
-  title: "Needs attention",
-  parents: [["Overview", "#/"]],
-  subtitle: "Disconnected agents and frameworks, drains, unhealthy and unreachable tasks, and the last hour's failures",
-  content: pagedTable({ path: PATH, noun: "problems", columns: COLUMNS, empty: empty("Nothing needs attention") }),
-});
+export function attentionPage() {
+  const { rows, total } = workloads(WORKLOADS_ON_PAGE);
+  const more = total > rows.length && muted(`${number(rows.length)} of ${number(total)}`);
+  const none = empty(total > 0 ? "Nothing else needs attention" : "Nothing needs attention");
+  return {
+    title: "Needs attention",
+    parents: [["Overview", "#/"]],
+    subtitle: "Failing and waiting workloads, lost agents and frameworks, drains, and tasks that are unhealthy or have failed",
+    content: [
+      total > 0 && card("Workloads", table(COLUMNS.slice(0, 2), rows), more),
+      pagedTable({ path: PATH, noun: "problems", columns: COLUMNS, empty: none }),
+    ],
+  };
+}

@@ -107,10 +107,16 @@ export function lastLines(server, path, count) {
   return file.text.split("\n").filter(Boolean).slice(-count);
 }
 
-/** Shows stdout or stderr, as the parameter `stream` selects.
+/** @param {string} server The prefix of `/files`. @param {string} path @returns {number | undefined} */
+export const fileSize = (server, path) => live(withQuery(`${server}/files/read`, { path })).data?.offset;
+
+/** Shows stdout or stderr, as the parameter `stream` selects. The default is stdout, unless only stderr has output.
+ * @param {(stream: "stdout" | "stderr") => number | undefined} sizeOf
  * @param {(stream: "stdout" | "stderr", choices: Child) => Child} viewer */
-export function streams(viewer) {
-  const selected = route().query.stream === "stderr" ? "stderr" : "stdout";
+export function streams(sizeOf, viewer) {
+  const { stream: chosen } = route().query;
+  const showsStderr = chosen ? chosen === "stderr" : sizeOf("stdout") === 0 && Boolean(sizeOf("stderr"));
+  const selected = showsStderr ? "stderr" : "stdout";
   const choice = (/** @type {string} */ stream) =>
     h("a", { href: hrefWith({ stream }), "aria-current": stream === selected && "true" }, stream);
   return viewer(selected, h("div.segmented.verbatim", choice("stdout"), choice("stderr")));

@@ -35,7 +35,7 @@ start({
     frameworks: (id, part) => (part === "open" ? frameworkHandoff(id) : frameworks(id)),
     tasks: (framework, id) => (id ? taskPage(framework, id) : taskList()),
     sandboxes: sandboxPage,
-    services: () => handoff("services", "Services", "Marathon"),
+    services: () => handoff("services", "Apps", "Marathon"),
     jobs: () => handoff("jobs", "Jobs", "Chronos"),
     sections: announcedHandoff,
     roles,

@@ -6,7 +6,7 @@ import { live } from "../lib/live.js";
 import { href, route } from "../lib/router.js";
 import { empty, loaded, mono, tabs } from "../lib/widgets.js";
 import { agentPath, fileBrowser, sandboxOf } from "./files.js";
-import { logViewer, streams } from "./log.js";
+import { fileSize, logViewer, streams } from "./log.js";
 
 /** The batch executor's index, as executors/src/batch/output.rs defines it. */
 const RECORD_BYTES = 80;
@@ -29,8 +29,10 @@ function output(agent, sandbox, position) {
     return h("section.card", loaded(entry, explain));
   }
   const spans = { stdout: span(offsets[0], offsets[1]), stderr: span(offsets[2], offsets[3]) };
-  return streams((stream, choices) =>
-    logViewer(agent, `${sandbox}/.batch/${Number(files)}.${stream}`, choices, spans[stream]),
+  const path = (/** @type {string} */ stream) => `${sandbox}/.batch/${Number(files)}.${stream}`;
+  return streams(
+    (stream) => (spans[stream].end ?? fileSize(agent, path(stream)) ?? spans[stream].start) - spans[stream].start,
+    (stream, choices) => logViewer(agent, path(stream), choices, spans[stream]),
   );
 }
 

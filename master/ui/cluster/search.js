@@ -7,10 +7,9 @@ import { number } from "../lib/format.js";
 import { href, route } from "../lib/router.js";
 import { searchBox } from "../lib/table.js";
 import { badge, card, empty, link, loaded, stacked } from "../lib/widgets.js";
-import { servedFrameworks, trustedFrameworks, workloadStates } from "../navigation.js";
+import { servedFrameworks, sharedBadge, trustedFrameworks } from "../navigation.js";
 import { agentName, taskHref } from "./common.js";
-import { frameworkHref } from "./handoff.js";
-import { KINDS, workloadHref } from "./workloads.js";
+import { workloadHref, workloadsPath } from "./workloads.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
@@ -18,8 +17,8 @@ import { KINDS, workloadHref } from "./workloads.js";
  * @typedef {object} Source
  * @property {string} title
  * @property {string} path A paged list.
- * @property {string} page The address of the page that shows all of it.
- * @property {string} [kind] The kind of the framework that serves the list.
+ * @property {string} [page] The address of the page that shows all of it.
+ * @property {Row} [framework] The framework that serves the list.
  * @property {(row: Row) => import("../lib/dom.js").Child} result
  */
 
@@ -38,16 +37,13 @@ const MASTER_SOURCES = [
   ofMaster("users", "Users", ({ name }) => link(href(["users"], { search: name }), name)),
 ];
 
-/** @param {Row} framework @returns {Source[]} */
-function ofFramework(framework) {
-  const kind = KINDS.get(framework.kind);
-  if (!kind) return [];
-  const result = (/** @type {Row} */ row) =>
-    link(workloadHref(framework, kind, String(row[kind.key])), row.name ?? row[kind.key]);
-  const page = frameworkHref(framework, href([kind.page])) ?? "";
-  const title = `${kind.noun}s of ${framework.name}`;
-  return [{ title, path: framework.path + kind.list, page, result, kind: framework.kind }];
-}
+/** @param {Row} framework @returns {Source} */
+const ofFramework = (framework) => ({
+  title: `Workloads of ${framework.name}`,
+  path: workloadsPath(framework),
+  framework,
+  result: (workload) => stacked(link(workloadHref(framework, workload), workload.name), workload.kind),
+});
 
 /** Searching scans the list, so it is read once and not watched.
  * @param {Source} source @param {string} search */
@@ -60,8 +56,8 @@ function find(source, search) {
       .then(({ data }) => (found.page = data))
       .catch((error) => {
         found.page = { total: 0 };
-        // A list that the caller may not read has no results.
-        if (!(error instanceof ApiError && error.status === 403)) found.error = messageOf(error);
+        // A list that the caller may not read, or that a framework lacks, has no results.
+        if (!(error instanceof ApiError && [403, 404].includes(error.status))) found.error = messageOf(error);
       })
       .finally(redraw);
     return found;
@@ -70,15 +66,17 @@ function find(source, search) {
 
 /** @param {Source} source @param {Row} page @param {string} search */
 function group(source, page, search) {
-  const state = (/** @type {Row} */ row) => (source.kind ? workloadStates(source.kind).badge(row) : badge(row.state));
+  const state = (/** @type {Row} */ row) => (source.framework ? sharedBadge(row.state) : badge(row.state));
   const item = (/** @type {Row} */ row) => h("li", { "data-row": true }, source.result(row), row.state && state(row));
-  const all = page.total > RESULTS_MAX && link(withQuery(source.page, { search }), `View all ${number(page.total)}`);
+  // A framework lists its workloads on the page above theirs.
+  const above = source.framework && workloadHref(source.framework, { page: page.rows[0]?.page?.slice(0, 1) });
+  const all = page.total > RESULTS_MAX && link(withQuery(source.page ?? above ?? "", { search }), `View all ${number(page.total)}`);
   return card(source.title, h("ul.results", list(page.rows).map(item)), all);
 }
 
 /** @param {string} search */
 function results(search) {
-  const all = [...servedFrameworks().flatMap(ofFramework), ...MASTER_SOURCES].map((source) => find(source, search));
+  const all = [...servedFrameworks().map(ofFramework), ...MASTER_SOURCES].map((source) => find(source, search));
   return [
     all.map(({ source, page }) => page && page.total > 0 && group(source, page, search)),
     all.map(({ source, error }) => error && h("p.error", `${source.title} could not be searched: ${error}`)),
@@ -97,7 +95,7 @@ export function searchPage() {
   };
   return {
     title: "Search",
-    subtitle: "Services, jobs, tasks, agents, frameworks, roles, volumes, secrets and users",
+    subtitle: "Apps, jobs, stacks, tasks, agents, frameworks, roles, volumes, secrets and users",
     content: [h("div", { updated }, searchBox("everything")), search && loaded(trustedFrameworks(), () => results(search))],
   };
 }

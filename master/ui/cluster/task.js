@@ -25,7 +25,7 @@ import { taskNodes } from "../task-nodes.js";
 import { killTask } from "./actions.js";
 import { agentLink, amounts, found, frameworkLink, lookUp, roleLink } from "./common.js";
 import { agentPath, fileBrowser, sandboxOf } from "./files.js";
-import { lastLines, logViewer, streams } from "./log.js";
+import { fileSize, lastLines, logViewer, streams } from "./log.js";
 import { isActive, taskBadges } from "./tasks.js";
 import { terminal } from "./terminal.js";
 import { usage } from "./usage.js";
@@ -112,7 +112,7 @@ const overview = (task) => [
 ];
 
 /** @param {string} agent @param {string} sandbox */
-const logs = (agent, sandbox) => streams((stream, choices) => logViewer(agent, `${sandbox}/${stream}`, choices));
+const logs = (agent, sandbox) => streams((stream) => fileSize(agent, `${sandbox}/${stream}`), (stream, choices) => logViewer(agent, `${sandbox}/${stream}`, choices));
 
 /** Only a task with a group, or with an executor of its own, can have actor nodes.
  * @param {Row} task @returns {[string, string, () => import("../lib/dom.js").Child][]} */

@@ -14,7 +14,7 @@ export const volumes = () => ({
     path: "/master/ui/volumes",
     noun: "volumes",
     sort: "id",
-    empty: empty("No persistent volumes", "Services and stacks create them for the instances that ask for one."),
+    empty: empty("No persistent volumes", "Apps and stacks create them for the instances that ask for one."),
     columns: [
       {
         title: "Volume",

@@ -2,7 +2,7 @@
 
 import { h } from "../lib/dom.js";
 import { href } from "../lib/router.js";
-import { runTone } from "./timeline.js";
+import { STATES, runTone } from "./timeline.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 /** @typedef {{ job: Row, parents: Placed[], column: number, row: number }} Placed */
@@ -55,11 +55,11 @@ function box(node) {
   const [[x, y], { name, state }] = [corner(node), node.job];
   return h(
     "a",
-    { href: href(["jobs", name]), class: runTone(state), "aria-label": `${name}: ${state}` },
+    { href: href(["jobs", name]), class: runTone(state), "aria-label": `${name}: ${STATES.name(state)}` },
     h("title", name),
     h("rect", { x, y, width: WIDTH, height: HEIGHT, rx: 8 }),
     h("text", { x: x + 12, y: y + 21 }, name.length > NAME_MAX ? `${name.slice(0, NAME_MAX - 1)}…` : name),
-    h("text.state", { x: x + 12, y: y + 39 }, state),
+    h("text.state", { x: x + 12, y: y + 39 }, STATES.name(state)),
   );
 }
 

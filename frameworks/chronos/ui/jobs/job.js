@@ -11,8 +11,8 @@ import { badge, button, card, empty, json, link, loaded, mono, notice, stat, tab
 import { onMaster } from "../navigation.js";
 import { jobPath, remove, runNow, setDisabled, stop } from "./actions.js";
 import { jobForm, pick } from "./form.js";
-import { jobBadge, trigger, waitingFor } from "./list.js";
-import { rangePicker, runTone, timeline } from "./timeline.js";
+import { trigger, waitingFor } from "./list.js";
+import { STATES, rangePicker, runTone, timeline } from "./timeline.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
@@ -86,7 +86,7 @@ export function jobPage(name) {
   return {
     title: name,
     parents,
-    status: job && jobBadge(job),
+    status: job && STATES.badge(job),
     subtitle: job && mono(job.command),
     actions: job && buttons(job),
     content: loaded(entry, () =>

@@ -3,18 +3,15 @@ import { number } from "../lib/format.js";
 import { icon } from "../lib/icons.js";
 import { href } from "../lib/router.js";
 import { pagedList, pagedTable } from "../lib/table.js";
-import { badge, button, empty, link, mono, stacked, tabs, time } from "../lib/widgets.js";
+import { button, empty, link, mono, stacked, tabs, time } from "../lib/widgets.js";
 import { runNow } from "./actions.js";
 import { graph } from "./graph.js";
-import { rangePicker, runTone, timeline } from "./timeline.js";
+import { STATES, rangePicker, timeline } from "./timeline.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
 const noJobs = () =>
   empty("No jobs yet", ["Create one here, or add a definition with ", h("code", "mesos job add FILE"), "."]);
-
-/** @param {Row} job */
-export const jobBadge = (job) => badge(job.state, runTone(job.state));
 
 /** @param {Row} job */
 export const trigger = (job) =>
@@ -34,11 +31,12 @@ const jobs = () =>
     path: "/scheduler/ui/jobs",
     noun: "jobs",
     sort: "name",
+    stateName: STATES.name,
     empty: noJobs(),
     rowClass: (job) => job.disabled && "dimmed",
     columns: [
       { title: "Job", sort: "name", cell: (job) => stacked(link(href(["jobs", job.name]), job.name), mono(job.command)) },
-      { title: "State", sort: "state", class: "text", cell: (job) => stacked(jobBadge(job), waitingFor(job)) },
+      { title: "State", sort: "state", class: "text", cell: (job) => stacked(STATES.badge(job), waitingFor(job)) },
       { title: "Schedule", sort: "schedule", class: "wide", cell: trigger },
       { title: "Next run", sort: "nextRun", class: "number wide", cell: (job) => time(job.nextRun) },
       {

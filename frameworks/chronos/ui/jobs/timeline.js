@@ -5,6 +5,7 @@ import { h } from "../lib/dom.js";
 import { absolute, clock, toDate } from "../lib/format.js";
 import { href, hrefWith, route } from "../lib/router.js";
 import { link, segmented, toneOf } from "../lib/widgets.js";
+import { workloadStates } from "../navigation.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
@@ -72,3 +73,5 @@ export function timeline(jobs) {
     ),
   ];
 }
+
+export const STATES = workloadStates("chronos");

@@ -1,4 +1,4 @@
-// Changes to services and deployments.
+// Changes to apps and deployments.
 
 import { ApiError, request, withQuery } from "../lib/api.js";
 import { input, openDialog, perform } from "../lib/dialog.js";
@@ -8,7 +8,7 @@ import { apiPath, editable, escapedId } from "./common.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
-/** Sends a change. If a deployment has locked the service, it offers to override that deployment.
+/** Sends a change. If a deployment has locked the app, it offers to override that deployment.
  * @param {string} method @param {string} path @param {Row | undefined} body @param {() => string} done Returns a message. */
 export async function change(method, path, body, done) {
   const send = (/** @type {boolean} */ force) =>
@@ -45,7 +45,7 @@ export const scale = (service) =>
   openDialog({
     title: `Scale ${service.id}`,
     content: input("Instances", { name: "instances", type: "number", min: 0, required: true }, service.wanted || 1),
-    confirm: "Scale service",
+    confirm: "Scale app",
     run: (form) => scaleTo(service, Number(form.get("instances"))),
   });
 
@@ -54,7 +54,7 @@ export const suspend = (service) =>
   openDialog({
     title: `Suspend ${service.id}?`,
     content: h("p", "This stops all instances and keeps the definition."),
-    confirm: "Suspend service",
+    confirm: "Suspend app",
     danger: true,
     run: () => scaleTo(service, 0),
   });
@@ -63,8 +63,8 @@ export const suspend = (service) =>
 export const restart = (service) =>
   openDialog({
     title: `Restart ${service.id}?`,
-    content: h("p", "Every instance is replaced, at the pace of the service's upgrade strategy."),
-    confirm: "Restart service",
+    content: h("p", "Every instance is replaced, at the pace of the app's upgrade strategy."),
+    confirm: "Restart app",
     run: () => change("POST", apiPath(service, "restart"), undefined, () => `Restarting ${service.id}.`),
   });
 
@@ -73,7 +73,7 @@ export const destroy = (service) =>
   openDialog({
     title: `Destroy ${service.id}?`,
     content: h("p", "This stops all instances, and deletes the definition and any persistent volumes. It cannot be undone."),
-    confirm: "Destroy service",
+    confirm: "Destroy app",
     danger: true,
     run: () =>
       change("DELETE", apiPath(service), undefined, () => {
@@ -91,7 +91,7 @@ export const rollBack = (service, definition) =>
   openDialog({
     title: `Roll back ${service.id}?`,
     content: h("p", `This deploys the version of ${absolute(definition.version)}, including its number of instances.`),
-    confirm: "Roll back service",
+    confirm: "Roll back app",
     run: () => {
       const body = service.kind === "pod" ? editable(definition) : { version: definition.version };
       const path = withQuery(apiPath(service), { restores: definition.version });
@@ -142,7 +142,7 @@ export const scaleGroup = (group) =>
 export const destroyGroup = (group) =>
   openDialog({
     title: `Destroy everything in ${group}?`,
-    content: h("p", "This destroys all services in the group and its subgroups, with their volumes. It cannot be undone."),
+    content: h("p", "This destroys all apps in the group and its subgroups, with their volumes. It cannot be undone."),
     confirm: "Destroy group",
     danger: true,
     run: () =>
@@ -159,7 +159,7 @@ export const endDeployment = (deployment, revert) =>
     content: h(
       "p",
       revert
-        ? "Its services return to their previous definitions. A service that it created is removed."
+        ? "Its apps return to their previous definitions. An app that it created is removed."
         : "Its remaining steps are skipped. The new definitions stay in place.",
     ),
     confirm: revert ? "Roll back deployment" : "Stop deployment",

@@ -2,6 +2,7 @@ import { list } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { href } from "../lib/router.js";
 import { bar, muted } from "../lib/widgets.js";
+import { workloadStates } from "../navigation.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
@@ -54,3 +55,5 @@ export function editable(definition) {
   const first = Object.fromEntries(["id", "cmd", "instances", "cpus", "mem", "disk"].map((name) => [name, null]));
   return Object.fromEntries(Object.entries({ ...first, ...copy }).filter(([, value]) => value !== null));
 }
+
+export const STATES = workloadStates("marathon");

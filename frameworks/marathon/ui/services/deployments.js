@@ -12,7 +12,7 @@ import { reasonsOf, serviceHref } from "./common.js";
 const verb = (action) => action.replace(/Application|Pod/, "");
 
 /** A running deployment, with the progress of its current step.
- * @param {Row} deployment @param {Row} [own] The service whose page this is. Its reasons are shown elsewhere. */
+ * @param {Row} deployment @param {Row} [own] The app whose page this is. Its reasons are shown elsewhere. */
 export function deploymentCard(deployment, own) {
   const services = own ? [own] : list(live("/v2/ui/services?deploying=true&limit=500").data?.rows);
   const action = (/** @type {Row} */ step) => {

@@ -46,7 +46,7 @@ const sections = (exists) => [
         full: true,
         readonly: exists,
         placeholder: "/shop/web",
-        hint: "Slashes put the service into groups.",
+        hint: "Slashes put the app into groups.",
       },
       numeric("cpus", "CPUs"),
       numeric("mem", "Memory (MiB)"),
@@ -95,7 +95,7 @@ const sections = (exists) => [
   },
   {
     title: "Environment",
-    hint: "Everyone who may read services sees these values.",
+    hint: "Everyone who may read apps sees these values.",
     fields: [{ path: "env", label: "variable", each: PAIR }],
   },
   {
@@ -230,7 +230,7 @@ function fromForm({ secretEnv, ...app }) {
   return Object.fromEntries(Object.entries(converted).filter(([name, value]) => !isBlank(name, value)));
 }
 
-/** @param {Row} [service] The service to edit. */
+/** @param {Row} [service] The app to edit. */
 export function serviceForm(service) {
   const opened = local(`opened ${service?.id}`, () => ({ version: service?.version }));
   const save = async (/** @type {Row} */ definition) => {

@@ -5,25 +5,26 @@ import { icon } from "../lib/icons.js";
 import { live } from "../lib/live.js";
 import { href, route } from "../lib/router.js";
 import { pagedTable } from "../lib/table.js";
-import { badge, button, empty, link, loaded, stacked, tabs, tags, time } from "../lib/widgets.js";
+import { button, empty, link, loaded, stacked, tabs, tags, time } from "../lib/widgets.js";
 import { destroyGroup, scale, scaleGroup } from "./actions.js";
-import { instanceMeter, reasonsOf, serviceHref } from "./common.js";
+import { STATES, instanceMeter, reasonsOf, serviceHref } from "./common.js";
 import { deploymentCard } from "./deployments.js";
 
 /** @param {string | undefined} group */
 const services = (group) =>
   pagedTable({
     path: withQuery("/v2/ui/services", { group: group && `${group}/` }),
-    noun: "services",
+    noun: "apps",
     sort: "id",
-    empty: empty("No services yet", [
+    stateName: STATES.name,
+    empty: empty("No apps yet", [
       "Create one here, or deploy a definition with ",
       h("code", "mesos app deploy FILE"),
       ".",
     ]),
     columns: [
       {
-        title: "Service",
+        title: "App",
         sort: "id",
         cell: (one) =>
           stacked(
@@ -35,7 +36,7 @@ const services = (group) =>
         title: "Status",
         sort: "state",
         class: "text",
-        cell: (one) => stacked(badge(one.state), reasonsOf(one).length > 0 && h("span.wide", reasonsOf(one)[0])),
+        cell: (one) => stacked(STATES.badge(one), reasonsOf(one).length > 0 && h("span.wide", reasonsOf(one)[0])),
       },
       { title: "Instances", sort: "running", cell: instanceMeter },
       { title: "CPUs", sort: "cpus", class: "number wide", cell: (one) => number(one.cpus) },
@@ -56,23 +57,23 @@ export function serviceList() {
         ? list(all).map((deployment) => deploymentCard(deployment))
         : h(
             "section.card",
-            empty("No deployment is running", "Each change to a service appears here until it is complete."),
+            empty("No deployment is running", "Each change to an app appears here until it is complete."),
           ),
     );
   return {
-    title: group ?? "Services",
-    parents: group ? [["Services", href(["services"])]] : [],
+    title: group ?? "Apps",
+    parents: group ? [["Apps", href(["services"])]] : [],
     subtitle: "Long-running apps and pods, with the resources of one instance",
     actions: [
       group && [
         button("Scale group", () => scaleGroup(group)),
         button("Destroy group", () => destroyGroup(group), "danger"),
       ],
-      h("a.button.primary", { href: href(["new"]), "data-create": true }, icon("plus"), "Create service"),
+      h("a.button.primary", { href: href(["new"]), "data-create": true }, icon("plus"), "Create app"),
     ],
     content: tabs(
       [
-        ["services", "Services", () => services(group)],
+        ["services", "Apps", () => services(group)],
         ["deployments", count > 0 ? `Deployments (${count})` : "Deployments", deployments],
       ],
       { group },

@@ -11,7 +11,7 @@ start({
   home: "services",
   routes: {
     services: (...segments) => (segments.length > 0 ? servicePage(segments) : serviceList()),
-    new: () => ({ title: "Create a service", parents: [["Services", "#/services"]], content: serviceForm() }),
+    new: () => ({ title: "Create an app", parents: [["Apps", "#/services"]], content: serviceForm() }),
   },
   navigation: () => frameworkNavigation("services", "Marathon"),
 });

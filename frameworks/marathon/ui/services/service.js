@@ -25,7 +25,7 @@ import {
   time,
 } from "../lib/widgets.js";
 import { destroy, resetDelay, restart, scale, suspend } from "./actions.js";
-import { editable, escapedId, healthBar, healthSegments, reasonsOf, serviceHref } from "./common.js";
+import { STATES, editable, escapedId, healthBar, healthSegments, reasonsOf, serviceHref } from "./common.js";
 import { deploymentCard } from "./deployments.js";
 import { serviceForm } from "./form.js";
 import { instances, taskOnMaster } from "./instances.js";
@@ -38,7 +38,7 @@ function whyWaiting(service) {
   const reasons = reasonsOf(service);
   return (
     reasons.length > 0 &&
-    notice("warn", "Why this service is waiting", [
+    notice("warn", "Why this app is waiting", [
       h(
         "ul",
         reasons.map((reason) => h("li", reason)),
@@ -113,13 +113,13 @@ export function servicePage(segments) {
     .slice(0, -1)
     .map((name, index) => [name, href(["services"], { group: `/${segments.slice(0, index + 1).join("/")}` })]);
   /** @type {[string, string][]} */
-  const parents = [["Services", href(["services"])], ...groups];
+  const parents = [["Apps", href(["services"])], ...groups];
   if (route().query.tab === "edit") return { title: `Edit ${id}`, parents, content: loaded(entry, serviceForm) };
   const deployment = list(live("/v2/deployments").data).find((one) => one.id === known?.deployment);
   return {
     title: id,
     parents,
-    status: known && [badge(known.state), tags(known.labels)],
+    status: known && [STATES.badge(known), tags(known.labels)],
     subtitle: known && mono(known.definition.cmd ?? known.definition.container?.docker?.image ?? known.kind),
     actions: known && buttons(known),
     content: loaded(entry, (service) => [

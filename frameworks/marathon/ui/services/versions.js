@@ -1,4 +1,4 @@
-// Earlier versions of a service, and what changed since.
+// Earlier versions of an app, and what changed since.
 
 import { h } from "../lib/dom.js";
 import { absolute } from "../lib/format.js";
