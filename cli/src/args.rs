@@ -7,7 +7,10 @@ use clap_complete::Shell;
 use mesos_daemon::{CommonFlags, LogFlags, LoopbackFlags};
 
 use crate::{
-    commands::why::{self, WhyCommand},
+    commands::{
+        why::{self, WhyCommand},
+        workload::deploy,
+    },
     config::{self, Loaded},
     help,
     node_flags::BindFlags,
@@ -66,7 +69,7 @@ pub(crate) enum Command {
     Run(RunCommand),
     /// Run a master and agents on this machine until Ctrl-C.
     #[command(after_help = "It also takes most flags of `mesos master` and `mesos agent`.\n\n\
-        Examples:\n  mesos local\n  mesos local --with batch,marathon --work_dir state\n  mesos local --agents 3 --resources 'cpus:2;mem:1024'")]
+        Examples:\n  mesos local\n  mesos local --with all\n  mesos local --with batch,marathon --work_dir state\n  mesos local --agents 3 --resources 'cpus:2;mem:1024'")]
     Local(LocalArgs),
     /// Run a master.
     #[command(
@@ -86,7 +89,7 @@ pub(crate) enum Command {
                             mesos agent --master=10.0.0.1:5050 --ip=10.0.0.7 --work_dir=/var/lib/mesos --resources='cpus:4;mem:8192'"
     )]
     Agent(AgentArgs),
-    /// Log in to a cluster with a password, and save the login as the current context.
+    /// Log in to a cluster, and make it the current context.
     #[command(after_help = crate::commands::login::EXAMPLES)]
     Login(crate::commands::login::LoginArgs),
     /// Delete a context's login from this machine.
@@ -103,9 +106,23 @@ pub(crate) enum Command {
     /// Deploy and manage Marathon's apps.
     #[command(subcommand)]
     App(crate::commands::app::AppCommand),
-    /// Summarise the cluster, and list what needs attention.
-    #[command(after_help = "Examples:\n  mesos status\n  mesos status --watch")]
-    Status(RemoteFlags),
+    /// Create or update an app, a job or a stack from its file.
+    #[command(after_help = deploy::HELP)]
+    Deploy {
+        /// The definition, in YAML or JSON; - reads stdin.
+        file: std::path::PathBuf,
+    },
+    /// List all apps, jobs, stacks and other workloads.
+    #[command(after_help = "Examples:\n  mesos list\n  mesos list --attention\n  mesos list shop --state running")]
+    List(crate::commands::workload::list::ListArgs),
+    /// Show what needs attention in the cluster, or show one workload.
+    #[command(after_help = "Examples:\n  mesos status\n  mesos status web --watch")]
+    Status {
+        /// A workload, an instance or a task [default: the whole cluster].
+        name: Option<String>,
+        #[command(flatten)]
+        remote: RemoteFlags,
+    },
     /// List tasks.
     #[command(after_help = "Examples:\n  mesos tasks\n  mesos tasks --all --json")]
     Tasks(TasksArgs),
@@ -119,7 +136,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Batch(crate::commands::batch::BatchCommand),
     /// Run stacks of stateless and stateful services.
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "stack")]
     Service(crate::commands::service::ServiceCommand),
     /// Install Kafka, Redis and other packages.
     #[command(subcommand)]
@@ -155,17 +172,17 @@ pub(crate) enum Command {
     Operator(crate::commands::operator::Command),
     #[command(flatten)]
     Access(crate::commands::access::Command),
-    /// Explain why a framework's work waits, a framework or role gets no offers, or an app lacks instances.
+    /// Explain why a workload waits or fails, or an actor is stuck.
     // The derive allows external subcommands only when the command is built, which is after the loader has read it.
     #[command(subcommand, allow_external_subcommands = true, override_usage = why::USAGE, after_help = why::HELP)]
     Why(WhyCommand),
     /// Kill a task: send SIGTERM, then SIGKILL after the grace period.
     #[command(after_help = "Example:\n  mesos kill web.1f2e3d4c.1")]
     Kill(KillArgs),
-    /// Print a task's output.
-    #[command(after_help = "Examples:\n  mesos logs web.1f2e3d4c.1\n  mesos logs -f --stderr web.1f2e3d4c.1")]
-    Logs(LogsArgs),
-    /// Run a command in the container of a running task.
+    /// Print the output of a workload or task.
+    #[command(after_help = "Examples:\n  mesos logs web\n  mesos logs -f --stderr web.1f2e3d4c.1")]
+    Logs(crate::commands::logs::LogsArgs),
+    /// Open a shell, or run a command, in a workload or task.
     #[command(after_help = crate::commands::exec::EXAMPLES)]
     Exec(crate::commands::exec::ExecArgs),
     /// Run a task or task group, and print its status updates (mesos-execute).
@@ -338,23 +355,6 @@ pub(crate) struct KillArgs {
     pub(crate) framework: Option<String>,
 }
 
-/// Whose output.
-#[derive(Args, Debug)]
-pub(crate) struct LogsArgs {
-    #[command(flatten)]
-    pub(crate) remote: RemoteFlags,
-    /// The task's id, a unique start of it, or its name.
-    pub(crate) task: String,
-    /// The framework's id or name, needed if several frameworks have such a task.
-    #[arg(long, value_name = "ID")]
-    pub(crate) framework: Option<String>,
-    #[command(flatten)]
-    pub(crate) output: crate::commands::logs::OutputFlags,
-    /// Read the agents' log archive even if the sandbox still exists. It also has the rotated output.
-    #[arg(long, conflicts_with = "follow")]
-    pub(crate) archived: bool,
-}
-
 /// Which journal.
 #[derive(Args, Debug)]
 pub(crate) struct JournalArgs {
@@ -517,6 +517,9 @@ pub(crate) struct VersionArgs {
 
 /// Reads a command line; the first word is the program's name.
 pub(crate) fn read(mut line: Vec<OsString>) -> Result<Cli, clap::Error> {
+    if matches!(&line[..], [_, help, all] if (help == "help" || help == "--help") && all == "--all") {
+        help::grouped(command()).try_get_matches_from(["mesos", "--help"])?;
+    }
     let cli = parse(line.clone())?;
     let Command::Why(WhyCommand::Unparsed(words)) = &cli.command else { return Ok(cli) };
     line.insert(line.len().saturating_sub(words.len()), why::IMPLIED_SUBCOMMAND.into());
@@ -536,7 +539,7 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
 
 /// The clap definition of the whole program.
 pub(crate) fn command() -> clap::Command {
-    help::grouped(with_spellings(watch::add_flag(Cli::command())))
+    help::common(with_spellings(watch::add_flag(deploy::add_flags(Cli::command()))))
 }
 
 fn with_spellings(command: clap::Command) -> clap::Command {

@@ -46,6 +46,7 @@ pub(crate) mod tree;
 mod usage;
 mod version;
 pub(crate) mod why;
+pub(crate) mod workload;
 
 use std::process::ExitCode;
 
@@ -108,7 +109,15 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Start(StartCommand::Separate(words)) => start::run_separate(&words),
         Command::App(command) => app::run(command, as_json),
         Command::Tasks(args) => on(&args.remote.clone(), async |cluster| tasks::list(cluster, &args, as_json).await),
-        Command::Status(remote) => on(&remote, async |cluster| status::print(cluster, as_json).await),
+        Command::Deploy { file } => {
+            let cli = workload::deploy::command_for(&file)?;
+            carry(cli.command, &cli.config, as_json)
+        }
+        Command::List(args) => on(&args.remote, async |cluster| workload::list::print(cluster, &args, as_json).await),
+        Command::Status { name: Some(name), remote } => {
+            on(&remote, async |cluster| workload::details::status(cluster, &name, as_json).await)
+        }
+        Command::Status { name: None, remote } => on(&remote, async |cluster| status::print(cluster, as_json).await),
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
         Command::Job(command) => job::run(command, as_json),
         Command::Myriad(command) => myriad::run(command, as_json),
@@ -127,8 +136,8 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Access(command) => access::run(command, as_json),
         Command::Why(command) => why::run(command, as_json),
         Command::Kill(args) => on(&args.remote.clone(), async |cluster| kill::kill(cluster, args, as_json).await),
-        Command::Logs(args) => on(&args.remote.clone(), async |cluster| logs::print(cluster, &args, as_json).await),
-        Command::Exec(args) => exec::run(&args),
+        Command::Logs(args) => workload::logs::run(&args, as_json),
+        Command::Exec(args) => exec::run(args),
         Command::Execute(args) => execute::run(&args, as_json),
         Command::Resolve(args) => resolve::run(&args, as_json),
         Command::Ps(args) => on(&args.remote, async |cluster| ps::print(cluster, &args, as_json).await),

@@ -132,6 +132,11 @@ pub(crate) fn start_command(name: &str) -> String {
     }
 }
 
+/// Whether `mesos local --with` can run the framework. The bridge to Kubernetes needs a control plane.
+pub(crate) fn runs_locally(name: &str) -> bool {
+    named(name).is_some() && name != "kubernetes"
+}
+
 /// Parses the name of a built-in framework. Its error lists the names, and the nearest one.
 pub(crate) fn name_parser() -> impl TypedValueParser<Value = &'static BuiltIn> {
     PossibleValuesParser::new(names()).try_map(|name| named(&name).ok_or("there is no such framework"))

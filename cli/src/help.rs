@@ -1,4 +1,4 @@
-//! The layout of `mesos --help`, which groups the commands, and of every `-h`, which fits one screen.
+//! The layout of `mesos help --all`, which groups the commands, and of `mesos --help` and every `-h`, which fit one screen.
 
 use clap::{Arg, Args, Command};
 
@@ -6,8 +6,8 @@ use crate::{remote::RemoteFlags, table};
 
 /// Every visible command is in one group.
 const GROUPS: [(&str, &str); 9] = [
-    ("Run work", "run app job batch mpi service package events myriad"),
-    ("Tasks", "status tasks logs exec kill why agents frameworks"),
+    ("Run work", "run deploy app job batch mpi service package events myriad"),
+    ("Workloads", "list status tasks logs exec kill why agents frameworks"),
     ("Daemons", "local master agent start marathon chronos lb dns"),
     ("Cluster", "cluster masters registry doctor config drain maintenance"),
     ("Resources", "roles quota weights reserve volumes"),
@@ -20,15 +20,37 @@ const GROUPS: [(&str, &str); 9] = [
 /// With the lines around them, these fill a screen of 24.
 const MAX_ROWS: usize = 15;
 
+/// What `mesos --help` describes, in the order in which a new user needs it.
+const COMMON: [&str; 9] = ["local", "run", "deploy", "list", "status", "why", "logs", "exec", "login"];
+
+const OTHERS: &str = "\
+By kind:  app, job, stack, batch, package
+Cluster:  agents, tasks, cluster, doctor, drain, user, secret
+Actors:   tree, top, mailbox, trace
+
+Example:  mesos local --with all
+`mesos COMMAND --help` describes a command, and `mesos help --all` lists all.
+";
+
+fn rows<'a>(root: &Command, names: impl IntoIterator<Item = &'a str>) -> String {
+    let mut text = String::new();
+    for command in names.into_iter().filter_map(|name| root.find_subcommand(name)) {
+        text += &format!("  {:13}{}\n", command.get_name(), command.get_about().unwrap_or_default());
+    }
+    text
+}
+
+/// Lists the common commands.
+pub(crate) fn common(root: Command) -> Command {
+    let text = rows(&root, COMMON);
+    root.help_template(format!("{{about}}\n\nUsage: {{usage}}\n\n{text}\n{OTHERS}"))
+}
+
 /// Lists the commands by group.
 pub(crate) fn grouped(root: Command) -> Command {
     let mut text = String::new();
     for (title, names) in GROUPS {
-        text += &format!("{title}:\n");
-        for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
-            text += &format!("  {:13}{}\n", command.get_name(), command.get_about().unwrap_or_default());
-        }
-        text.push('\n');
+        text += &format!("{title}:\n{}\n", rows(&root, names.split(' ')));
     }
     root.help_template(format!("{{about}}\n\nUsage: {{usage}}\n\n{text}Options:\n{{options}}{{after-help}}"))
 }
@@ -37,7 +59,7 @@ pub(crate) fn grouped(root: Command) -> Command {
 pub(crate) fn short(root: Command) -> Command {
     let connection = RemoteFlags::augment_args(Command::new(""));
     let rows = GROUPS.map(|(title, names)| format!("  {title:19}{names}"));
-    let footer = "`mesos --help` describes the commands, and `mesos COMMAND -h` one of them.";
+    let footer = "`mesos help --all` describes the commands, and `mesos COMMAND -h` one of them.";
     with_summary(root, &rows, footer).mut_subcommands(|command| summarise(command, &connection))
 }
 
@@ -100,6 +122,17 @@ mod tests {
         visible.sort_unstable();
         listed.sort_unstable();
         assert_eq!(visible, listed);
+    }
+
+    #[test]
+    fn main_help_fits_one_screen_and_all_has_the_rest() {
+        let help = |line: &str| args::read(line.split(' ').map(Into::into).collect()).unwrap_err().to_string();
+        let common = help("mesos --help");
+        assert!(common.lines().count() < 24 && common.lines().all(|line| line.len() <= 80), "{common}");
+        let all = help("mesos help --all");
+        for name in GROUPS.iter().flat_map(|(_, names)| names.split(' ')) {
+            assert!(all.contains(&format!("\n  {name} ")), "{name}: {all}");
+        }
     }
 
     #[test]

@@ -41,6 +41,7 @@ mod tail;
 mod top;
 mod upload;
 mod watch;
+mod workloads;
 
 use std::{ffi::OsString, process::ExitCode};
 

@@ -87,6 +87,12 @@ pub(crate) enum Stream {
 }
 
 impl Stream {
+    /// Writes and flushes.
+    pub(crate) fn write(self, bytes: &[u8]) -> Result<(), Failure> {
+        let to: &mut dyn Write = if self == Stream::Err { &mut io::stderr() } else { &mut io::stdout() };
+        to.write_all(bytes).and_then(|()| to.flush()).map_err(gone)
+    }
+
     /// The name of the file in a sandbox that holds it.
     pub(crate) fn file(self) -> &'static str {
         match self {

@@ -1,6 +1,7 @@
 //! A command's connection to a cluster: HTTP endpoints called over QUIC in the operator role.
 
 mod findings;
+mod labels;
 mod leader;
 pub(crate) mod names;
 mod operations;
@@ -27,7 +28,7 @@ use mesos_detector::Detector;
 use mesos_driver::login::{NO_CONTEXT, Options, Selection};
 use serde_json::Value;
 
-pub(crate) use self::{findings::ActorFindings, leader::FAILOVER_TIMEOUT, stuck::StuckActor};
+pub(crate) use self::{findings::ActorFindings, labels::Names, leader::FAILOVER_TIMEOUT, stuck::StuckActor};
 use crate::{
     commands::{list, list_of},
     failure::Failure,
@@ -206,6 +207,11 @@ impl Remote {
     /// The configured and the discovered masters, in the syntax of `--master`.
     pub(crate) fn master_list(&self) -> String {
         self.detector.spec_with_members()
+    }
+
+    /// Whether the master is reached over loopback, as that of `mesos local` is.
+    pub(crate) fn is_local(&self) -> bool {
+        self.master.ip().is_loopback()
     }
 
     /// The masters that the cluster has reported.
@@ -392,6 +398,12 @@ pub(crate) async fn all<T>(futures: impl IntoIterator<Item = impl Future<Output 
     })
     .await;
     running.into_iter().filter_map(|(_, value)| value).collect()
+}
+
+/// Whether the task is in a terminal state.
+pub(crate) fn is_over(task: &Value) -> bool {
+    let state = task["state"].as_str().unwrap_or_default().parse::<mesos_protocol::status::TaskState>();
+    state.is_ok_and(mesos_protocol::status::TaskState::is_terminal)
 }
 
 /// Escapes a value for a query string.

@@ -1,10 +1,11 @@
 //! A client for the REST API of a framework. It calls over QUIC, with the cluster key or the user's login.
 
 mod failover;
+mod files;
 mod locate;
 mod trusted;
 
-use std::{fs::File, io::Read, net::SocketAddr, path::Path, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 use libprocess::{
     AskError, Node,
@@ -16,20 +17,19 @@ use serde_json::Value;
 
 pub(crate) use self::{
     failover::{Failover, advise},
+    files::{peek_text, read_text},
     locate::locate,
-    trusted::Trusted,
+    trusted::{Framework, Trusted},
 };
 use crate::{
     commands::{list, on, text},
     failure::Failure,
-    frameworks::start_command,
+    frameworks::{runs_locally, start_command},
     node_flags::KeyFlags,
     remote::{ANSWER_MAX, RemoteFlags, node_at},
 };
 
 const TIMEOUT: Duration = secs(35);
-/// The servers' limit for a request body.
-const MAX_FILE_BYTES: u64 = 4 << 20;
 
 /// A connection to any instance of a framework.
 pub(crate) struct Rest {
@@ -119,6 +119,11 @@ impl Rest {
         let Rest { name, flag, .. } = self;
         Failure::new(match error {
             AskError::Refused => format!("{name} at {at} refused the connection: {}", self.key.refusal(&self.node, at)),
+            _ if at.ip().is_loopback() && runs_locally(name) => format!(
+                "nothing answers at {at}: {error}; start `mesos local` with `--with {name}`, or check --{flag} \
+                 and that `{}` is running",
+                start_command(name)
+            ),
             _ => format!("nothing answers at {at}: {error}; check --{flag} and that `{}` is running", start_command(name)),
         })
     }
@@ -150,23 +155,4 @@ fn resolve(name: &str, instances: &str, default_port: u16) -> Result<Vec<SocketA
         return Err(Failure::new(format!("--{name}: cannot resolve {instances:?}; write HOST:PORT or http://HOST:PORT")));
     }
     Ok(found)
-}
-
-/// Reads UTF-8 or UTF-16 from a file, or from stdin for `-`.
-pub(crate) fn read_text(file: &Path) -> Result<String, Failure> {
-    let failed = |why: String| Failure::new(format!("{}: {why}", file.display()));
-    let source: Box<dyn Read> = match file.to_str() {
-        Some("-") => Box::new(std::io::stdin()),
-        _ => Box::new(File::open(file).map_err(|error| failed(error.to_string()))?),
-    };
-    let mut bytes = Vec::new();
-    if source.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(|error| failed(error.to_string()))? as u64
-        > MAX_FILE_BYTES
-    {
-        return Err(failed("the file is larger than 4 MiB".into()));
-    }
-    mesos_driver::json::text(&bytes).map_err(|error| match error {
-        mesos_driver::json::Error::Syntax(why) => failed(why),
-        other => failed(other.to_string()),
-    })
 }

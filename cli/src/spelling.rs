@@ -36,6 +36,20 @@ mod tests {
     }
 
     #[test]
+    fn every_flag_takes_hyphens_and_underscores() {
+        let mut commands = vec![args::command()];
+        while let Some(command) = commands.pop() {
+            commands.extend(command.get_subcommands().cloned());
+            for flag in command.get_arguments() {
+                let names = Vec::from_iter(flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default()));
+                for spelling in names.iter().flat_map(|name| [name.replace('-', "_"), name.replace('_', "-")]) {
+                    assert!(names.contains(&spelling.as_str()), "--{spelling} of {}", command.get_name());
+                }
+            }
+        }
+    }
+
+    #[test]
     fn yes_and_no_are_spelled_as_in_mesos() {
         let switches = |flag: &str| {
             let read = args::read(line(&format!("mesos agent --master=h:1 --work_dir=/a {flag}")));

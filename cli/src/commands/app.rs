@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use self::changes::{Change, ChangeFlags};
 use super::{
-    deploy::{definition::DefinitionArgs, preview, states::StateFilter},
+    deploy::{definition::DefinitionArgs, kind::Kind, preview, states::StateFilter},
     logs::{OutputFlags, excerpt},
 };
 use crate::{
@@ -141,7 +141,7 @@ pub(super) fn run(command: AppCommand, as_json: bool) -> Result<(), Failure> {
     };
     match command {
         AppCommand::Deploy { file, change, marathon } => {
-            let definition = file.read(mesos_marathon::unknown_members)?;
+            let definition = file.read(Kind::App, mesos_marathon::unknown_members)?;
             if file.dry_run {
                 return dry_run(&marathon, &definition, as_json);
             }

@@ -14,6 +14,7 @@ use clap::{Args, Subcommand};
 use mesos_batch::model::{JobId, JobView};
 use serde_json::json;
 
+pub(crate) use self::logs::print_logs;
 use self::{client::Client, flags::SchedulerFlags};
 use super::deploy::states::StateFilter;
 use crate::{failure::Failure, output, remote::names};

@@ -56,22 +56,26 @@ pub(super) fn print_script(shell: Shell) -> Result<(), Failure> {
 /// Prints the values that may follow these words.
 #[allow(clippy::disallowed_methods, reason = "the timeout must also end a blocked name lookup")]
 pub(super) fn print_names(words: &[String]) -> Result<(), Failure> {
-    let Some(line) = list_command(words) else { return Ok(()) };
+    let Some(lines) = list_commands(words) else { return Ok(()) };
     std::thread::spawn(|| {
         std::thread::sleep(TIMEOUT);
         std::process::exit(1);
     });
-    let cli = args::read(line).map_err(Failure::new)?;
-    let (text, outcome) = output::capture(|| super::carry(cli.command, &cli.config, true));
-    outcome?;
-    for name in names_in(&serde_json::from_str(&text).map_err(Failure::new)?) {
+    let mut names = BTreeSet::new();
+    for line in lines {
+        let cli = args::read(line).map_err(Failure::new)?;
+        let (text, outcome) = output::capture(|| super::carry(cli.command, &cli.config, true));
+        outcome?;
+        names.extend(names_in(&serde_json::from_str(&text).map_err(Failure::new)?));
+    }
+    for name in names {
         output::line(name)?;
     }
     Ok(())
 }
 
-/// The command line that lists the values of the next argument.
-fn list_command(words: &[String]) -> Option<Vec<OsString>> {
+/// The command lines that list the values of the next argument.
+fn list_commands(words: &[String]) -> Option<Vec<Vec<OsString>>> {
     let words = words.iter().map(|word| word.trim_end_matches('='));
     let line = ["mesos"].into_iter().chain(words).chain([PLACEHOLDER]);
     let root = args::command().ignore_errors(true).try_get_matches_from(line).ok()?;
@@ -82,9 +86,13 @@ fn list_command(words: &[String]) -> Option<Vec<OsString>> {
         matches = below;
     }
     let mut arguments = matches.ids().map(|id| id.as_str()).filter(|id| typed(matches, id) == Some(PLACEHOLDER));
-    let list = arguments.find_map(|argument| list_for(&path, argument))?;
+    let lists =
+        if path == ["why", PLACEHOLDER] { "list" } else { arguments.find_map(|argument| lists_for(&path, argument))? };
     let flags = CONNECTION_FLAGS.iter().filter_map(|name| Some(format!("--{name}={}", typed(matches, name)?)));
-    Some(["mesos"].into_iter().chain(list.split(' ')).map(OsString::from).chain(flags.map(OsString::from)).collect())
+    let line = |list: &str| {
+        ["mesos"].into_iter().chain(list.split(' ')).map(OsString::from).chain(flags.clone().map(OsString::from)).collect()
+    };
+    Some(lists.split("; ").map(line).collect())
 }
 
 fn typed<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
@@ -92,10 +100,14 @@ fn typed<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
     if matches.value_source(id) == Some(ValueSource::CommandLine) { value.to_str() } else { None }
 }
 
-fn list_for(path: &[&str], argument: &str) -> Option<&'static str> {
+/// Semicolons separate several commands.
+fn lists_for(path: &[&str], argument: &str) -> Option<&'static str> {
     Some(match (path, argument) {
-        (["logs" | "cat" | "tail"], "task") => "tasks --all",
-        (["kill" | "exec"], "task") => "tasks",
+        (["status"], "name") => "list",
+        (["logs"], "task") => "tasks --all; list",
+        (["exec"], "task") => "tasks; list",
+        (["cat" | "tail"], "task") => "tasks --all",
+        (["kill"], "task") => "tasks",
         (_, "framework") | (["why", "framework"], "name") => "frameworks",
         (_, "agent") => "agents",
         (["app", _] | ["why", "app"], "id") => "app list",
@@ -130,7 +142,9 @@ mod tests {
     fn next_argument_selects_the_list() {
         for (typed, expected) in [
             ("kill --master h:1", "mesos tasks --master=h:1"),
-            ("exec -it", "mesos tasks"),
+            ("exec -it", "mesos tasks mesos list"),
+            ("why", "mesos list"),
+            ("status", "mesos list"),
             ("logs --framework=", "mesos frameworks"),
             ("drain start", "mesos agents"),
             ("app scale", "mesos app list"),
@@ -140,8 +154,8 @@ mod tests {
             ("app scale /web", ""),
             ("run", ""),
         ] {
-            let line = list_command(&Vec::from_iter(typed.split(' ').map(String::from))).unwrap_or_default();
-            assert_eq!(line.join(" ".as_ref()), expected, "{typed}");
+            let line = list_commands(&Vec::from_iter(typed.split(' ').map(String::from))).unwrap_or_default();
+            assert_eq!(line.concat().join(" ".as_ref()), expected, "{typed}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod definition;
 mod fit;
+pub(crate) mod kind;
 pub(super) mod preview;
 pub(super) mod states;
 mod yaml;

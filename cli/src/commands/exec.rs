@@ -3,7 +3,7 @@
 mod input;
 
 use std::{
-    io::{self, Write},
+    io::{self, IsTerminal},
     net::SocketAddr,
     os::unix::process::ExitStatusExt,
     process::ExitStatus,
@@ -15,28 +15,32 @@ use libprocess::{
     http::{Reader, Request, Response},
     time::mins,
 };
+use mesos_framework::workloads::State;
 use mesos_http::session;
 use mesos_protocol::{container::TtyInfo, ids::ContainerId, task::CommandInfo};
 use mesos_v1::{
     agent::{self, Call, ProcessIo, call, process_io::data},
     pb, record_io,
 };
+use serde_json::Value;
 
-use super::{logs, on, tasks::is_over, text};
+use super::{logs, on, text, workload::details::summary};
 use crate::{
     failure::Failure,
-    output,
-    remote::{Remote, RemoteFlags, escaped},
+    output::Stream,
+    remote::{Remote, RemoteFlags, escaped, is_over},
     run::NOT_RUN,
+    table::printable,
+    workloads::{Target, Workloads},
 };
 
 pub(crate) const EXAMPLES: &str = "\
 The exit status is the command's, 128+n after signal n, or 125 if the command was not started or the agent was lost.
 
 Examples:
-  mesos exec web.1f2e3d4c.1 -- ls -l
-  mesos exec -it web.1f2e3d4c.1 -- sh
-  mesos exec -i db.1f2e3d4c.1 -- psql <dump.sql";
+  mesos exec web
+  mesos exec web -- ls -l
+  mesos exec -i shop.db-0 -- psql <dump.sql";
 
 const CALL_TIMEOUT: Duration = mins(1);
 
@@ -58,18 +62,24 @@ pub(crate) struct ExecArgs {
     /// The framework's id or name, needed if several frameworks have such a task.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
-    /// The task's id, a unique start of it, or its name.
+    /// A workload, an instance or a task. Of several instances, the first running one is used.
+    #[arg(value_name = "NAME")]
     task: String,
-    /// The program and its arguments. Put `--` before it if it has options.
-    #[arg(required = true, value_name = "COMMAND")]
+    /// The program and its arguments. Put `--` before it if it has options [default: an interactive sh].
+    #[arg(value_name = "COMMAND")]
     command: Vec<String>,
 }
 
-pub(super) fn run(args: &ExecArgs) -> Result<(), Failure> {
+pub(super) fn run(mut args: ExecArgs) -> Result<(), Failure> {
+    if args.command.is_empty() {
+        args.command.push("sh".to_owned());
+        args.interactive = true;
+        args.tty |= io::stdin().is_terminal() && io::stdout().is_terminal();
+    }
     let terminal = input::Terminal::prepare()?;
     let outcome = on(&args.remote, async |cluster| {
-        let session = Session::in_task(cluster, args).await?;
-        let output = session.launch(args).await?;
+        let session = Session::in_task(cluster, &args).await?;
+        let output = session.launch(&args).await?;
         terminal.forward(&session, args.interactive, args.tty)?;
         print(&output).await?;
         match session.exit_code().await? {
@@ -78,6 +88,34 @@ pub(super) fn run(args: &ExecArgs) -> Result<(), Failure> {
         }
     });
     outcome.map_err(|failure| if failure.why.is_empty() { failure } else { failure.with_code(NOT_RUN) })
+}
+
+/// The active task that has the name, or else an instance of the workload that has it.
+async fn choose_task(cluster: &Remote, args: &ExecArgs) -> Result<Value, Failure> {
+    let framework = args.framework.as_deref();
+    let mut target = Target::find(cluster, &args.task, framework).await?;
+    if target.workload.is_some() {
+        target.task.take_if(|task| is_over(task));
+    }
+    target.note_hidden_workload(&args.task);
+    let workload = match (target.task, target.workload) {
+        (Some(task), _) => return Ok(task),
+        (None, Some(workload)) => workload,
+        (None, None) => return Err(Workloads::open(cluster, framework).await?.unknown("exec", &args.task, &[]).await),
+    };
+    let instances = &workload.view.instances;
+    // An instance that fails its health check is still worth a look.
+    for state in [State::Running, State::Degraded, State::Deploying] {
+        if let Some(instance) = instances.iter().find(|one| one.state == state)
+            && let Some(task) = &instance.task
+        {
+            if instances.len() > 1 {
+                eprintln!("mesos: using the instance {}", printable(&instance.name));
+            }
+            return logs::find(cluster, task.as_str(), Some(&workload.framework_id)).await;
+        }
+    }
+    Err(Failure::new(format!("{} is not running\n{}", args.task, summary(&workload))))
 }
 
 #[derive(Clone)]
@@ -89,7 +127,7 @@ struct Session {
 
 impl Session {
     async fn in_task(cluster: &Remote, args: &ExecArgs) -> Result<Session, Failure> {
-        let task = logs::find(cluster, &args.task, args.framework.as_deref()).await?;
+        let task = choose_task(cluster, args).await?;
         if args.framework.is_none()
             && cluster.tasks(&[("task_id", &text(&task, "id"))]).await?.iter().filter(|task| !is_over(task)).count() > 1
         {
@@ -160,9 +198,8 @@ async fn print(output: &Reader) -> Result<(), Failure> {
         records.push(&chunk);
         while let Some(record) = records.next_record().map_err(lost)? {
             let Some(data) = pb::decode::<ProcessIo>(record).map_err(lost)?.data else { continue };
-            let to: &mut dyn Write =
-                if data.r#type == Some(data::Type::Stderr) { &mut io::stderr() } else { &mut io::stdout() };
-            to.write_all(&data.data.unwrap_or_default()).and_then(|()| to.flush()).map_err(output::gone)?;
+            let to = if data.r#type == Some(data::Type::Stderr) { Stream::Err } else { Stream::Out };
+            to.write(&data.data.unwrap_or_default())?;
         }
     }
     Ok(())

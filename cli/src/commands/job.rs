@@ -11,13 +11,17 @@ use mesos_protocol::units::parse_duration;
 use serde_json::{Value, json};
 
 use super::{
-    deploy::{definition::DefinitionArgs, preview, states::StateFilter},
+    deploy::{
+        definition::DefinitionArgs,
+        kind::Kind,
+        preview,
+        states::{StateFilter, for_reader},
+    },
     list,
-    logs::{self, OutputFlags},
+    logs::{self, LogsArgs, OutputFlags},
     on, show, text,
 };
 use crate::{
-    args::LogsArgs,
     failure::Failure,
     output,
     remote::{RemoteFlags, escaped},
@@ -156,7 +160,7 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
 }
 
 fn add(file: &DefinitionArgs, chronos: &ChronosFlags, as_json: bool) -> Result<(), Failure> {
-    let definition = file.read(mesos_chronos::unknown_members)?;
+    let definition = file.read(Kind::Job, mesos_chronos::unknown_members)?;
     if file.dry_run {
         let planned = chronos.with(async |api| preview::request(api, "/v1/scheduler/plan", &definition).await)?;
         return on(&chronos.remote, async |cluster| preview::print(cluster, &planned, as_json).await);
@@ -211,7 +215,13 @@ fn job_table(jobs: &Value) -> Table {
     let mut table = Table::new(&["NAME", "LAST", "STATE", "NEXT RUN", "SCHEDULE"]);
     for job in list(jobs, "jobs") {
         let next = if job["disabled"] == true { "disabled" } else { job["nextRun"].as_str().unwrap_or("-") };
-        table.row([text(job, "name"), text(job, "status"), text(job, "state"), next.to_owned(), trigger(job)]);
+        table.row([
+            text(job, "name"),
+            for_reader(&text(job, "status")),
+            for_reader(&text(job, "state")),
+            next.to_owned(),
+            trigger(job),
+        ]);
     }
     table
 }

@@ -14,14 +14,31 @@ use serde_json::{Value, json};
 
 use self::archive::{Archived, OwnAgent};
 pub(crate) use self::flags::OutputFlags;
-use super::{tasks::is_over, text};
+use super::text;
 use crate::{
-    args::LogsArgs,
     failure::Failure,
     output::{self, GivenUp, Print, Printer, READER_GONE, Stream},
-    remote::{ANSWER_MAX, Remote, RemoteFlags, escaped},
+    remote::{ANSWER_MAX, Remote, RemoteFlags, escaped, is_over},
     tail::{self, Ended, Tail},
 };
+
+/// Whose output.
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct LogsArgs {
+    #[command(flatten)]
+    pub(crate) remote: RemoteFlags,
+    /// A workload, an instance or a task.
+    #[arg(value_name = "NAME")]
+    pub(crate) task: String,
+    /// The framework's id or name, needed if several frameworks have such a task.
+    #[arg(long, value_name = "ID")]
+    pub(crate) framework: Option<String>,
+    #[command(flatten)]
+    pub(crate) output: OutputFlags,
+    /// Read the agents' log archive even if the sandbox still exists. It also has the rotated output.
+    #[arg(long, conflicts_with = "follow")]
+    pub(crate) archived: bool,
+}
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct FileArgs {
@@ -39,13 +56,14 @@ pub(crate) struct FileArgs {
 }
 
 pub(super) async fn print(cluster: &Remote, args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
-    args.output.each_stream(async |stream| print_stream(cluster, args, stream, as_json).await).await
+    args.output.each_stream(as_json, async |stream| print_stream(cluster, args, stream, as_json).await).await
 }
 
 async fn print_stream(cluster: &Remote, args: &LogsArgs, stream: Stream, as_json: bool) -> Result<(), Failure> {
     let Some(task) = known(cluster, &args.task, args.framework.as_deref()).await? else {
         return forgotten(cluster, &args.task, args.framework.clone())
             .await?
+            .ok_or_else(|| unknown(&args.task))?
             .print(cluster, stream.file(), args.output, as_json)
             .await;
     };
@@ -56,14 +74,14 @@ async fn print_stream(cluster: &Remote, args: &LogsArgs, stream: Stream, as_json
         return Err(Failure::new(format!("no log archive has the task {}; see the agents' --log_archive", args.task)));
     }
     let file = locate(cluster, &task, stream.file()).await?;
-    copy(cluster, &task, file, stream.file(), args.output, as_json).await
+    copy(cluster, &task, file, stream, args.output, as_json).await
 }
 
 /// The archived logs of a task that the master does not know.
-async fn forgotten(cluster: &Remote, id: &str, framework: Option<String>) -> Result<Archived, Failure> {
+pub(crate) async fn forgotten(cluster: &Remote, id: &str, framework: Option<String>) -> Result<Option<Archived>, Failure> {
     let mut query = vec![("task_id", id.to_owned())];
     query.extend(framework.map(|id| ("framework_id", id)));
-    archive::find(cluster, &query, OwnAgent::Unknown).await?.ok_or_else(|| unknown(id))
+    archive::find(cluster, &query, OwnAgent::Unknown).await
 }
 
 /// The archived logs of a task that the master knows, if they are `wanted` or its sandbox is out of reach.
@@ -95,10 +113,11 @@ async fn instead_of_sandbox(cluster: &Remote, task: &Value, wanted: bool) -> Res
 
 /// `mesos-cat` and `mesos-tail`. Unlike a task's output, the file must already exist.
 pub(super) async fn print_file(cluster: &Remote, args: &FileArgs, follow: bool, as_json: bool) -> Result<(), Failure> {
-    let flags = OutputFlags { follow, ..OutputFlags::default() };
+    let flags = OutputFlags { follow, stdout: true, ..OutputFlags::default() };
     let Some(task) = known(cluster, &args.task, args.framework.as_deref()).await? else {
         return forgotten(cluster, &args.task, args.framework.clone())
             .await?
+            .ok_or_else(|| unknown(&args.task))?
             .print(cluster, &args.file, flags, as_json)
             .await;
     };
@@ -107,7 +126,7 @@ pub(super) async fn print_file(cluster: &Remote, args: &FileArgs, follow: bool, 
     }
     let (agent, path) = locate(cluster, &task, &args.file).await?;
     cluster.get(agent, &format!("/files/read?path={}", escaped(&path))).await?;
-    copy(cluster, &task, (agent, path), "file", flags, as_json).await
+    copy(cluster, &task, (agent, path), Stream::Out, flags, as_json).await
 }
 
 /// The agent and the virtual path of a task's file.
@@ -116,22 +135,23 @@ pub(super) async fn locate(cluster: &Remote, task: &Value, file: &str) -> Result
     let agent = text(task, "agent_address").parse();
     let agent = agent.map_err(|_| Failure::new(format!("the agent of {id} is gone, so its output is unavailable")))?;
     let path = |file: &str| tail::path(&text(task, "framework_id"), &executor, file);
-    // Each task of a group has its own sandbox inside the executor's.
+    // Each task of a group has its own sandbox inside the executor's, even if the two have the same id.
     let own = path(&format!("tasks/{id}"));
-    let in_group = executor != id && cluster.get(agent, &format!("/files/browse?path={}", escaped(&own))).await.is_ok();
+    let in_group = cluster.get(agent, &format!("/files/browse?path={}", escaped(&own))).await.is_ok();
     Ok((agent, if in_group { format!("{own}/{file}") } else { path(file) }))
 }
 
-/// `name` tells the actors of simultaneous copies apart.
 async fn copy(
     cluster: &Remote,
     task: &Value,
     (agent, path): (SocketAddr, String),
-    name: &str,
-    OutputFlags { follow, lines, .. }: OutputFlags,
+    stream: Stream,
+    flags: OutputFlags,
     as_json: bool,
 ) -> Result<(), Failure> {
-    let start = match lines {
+    // It tells the actors of simultaneous copies apart.
+    let name = stream.file();
+    let start = match flags.lines {
         Some(count) => sandbox::File { node: &cluster.node, agent, path: &path }.start_of_last_lines(count).await?,
         None => 0,
     };
@@ -140,11 +160,11 @@ async fn copy(
     }
     let node = &cluster.node;
     let printer = node
-        .spawn::<Printer>(format!("print-{name}"), (Stream::Out, GivenUp::default()))
+        .spawn::<Printer>(format!("print-{name}"), (flags.destination(stream), GivenUp::default()))
         .blocking()
         .await
         .map_err(Failure::new)?;
-    let finished = (!follow || is_over(task)).then_some(tail::SHORT_RETRY);
+    let finished = (!flags.follow || is_over(task)).then_some(tail::SHORT_RETRY);
     let (ends, end) = mpsc::channel();
     let on_end: tail::OnEnd = Arc::new(move |how| drop(ends.send(how)));
     let tail =
@@ -169,7 +189,7 @@ fn unknown(id: &str) -> Failure {
     Failure::new(format!("there is no task {id}; `mesos tasks --all` lists the known tasks"))
 }
 
-async fn known(cluster: &Remote, id: &str, framework: Option<&str>) -> Result<Option<Value>, Failure> {
+pub(crate) async fn known(cluster: &Remote, id: &str, framework: Option<&str>) -> Result<Option<Value>, Failure> {
     let (mut id, mut framework) = (id.to_owned(), framework.map(str::to_owned));
     cluster.resolve_task(&mut id, &mut framework).await?;
     let mut query = vec![("task_id", id.as_str())];

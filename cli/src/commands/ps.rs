@@ -6,10 +6,10 @@ use clap::Args;
 use mesos_protocol::units::parse_duration;
 use serde_json::{Value, json};
 
-use super::{amount, list, show, tasks::is_over, text, usage};
+use super::{amount, list, show, text, usage};
 use crate::{
     failure::Failure,
-    remote::{Remote, RemoteFlags},
+    remote::{Remote, RemoteFlags, is_over},
     table::Table,
 };
 

@@ -22,7 +22,7 @@ use self::{
     up::{NameFlags, OptionFlags},
     wait::WaitFlags,
 };
-use super::deploy::states::StateFilter;
+use super::deploy::{kind::Kind, states::StateFilter};
 use crate::{failure::Failure, output, remote::escaped, rest::read_text};
 
 #[derive(Subcommand, Debug)]
@@ -234,6 +234,7 @@ impl StackArgs {
         let mut request = UpRequest { dry_run, ..self.names.request(&self.options) };
         if let Some(file) = &self.file {
             let source = read_text(file)?;
+            Kind::Stack.check(file, &source)?;
             let stack =
                 model::StackFile::parse(&source).map_err(|why| Failure::new(format!("{}: {why}", file.display())))?;
             request.source = Some(source);
@@ -256,7 +257,8 @@ fn control<T: Serialize>(
         let body = body(index).map_err(|why| Failure::new(format!("{name}: {why}")))?;
         let path = format!("stacks/{stack}/services/{}/{action}", service.name);
         let view: StackView = client.send_once("POST", &path, &body).await?;
-        let view = if change.wait.is_set() { wait::until_ready(client, &stack, None, &change.wait).await? } else { view };
+        let view =
+            if change.wait.follows_rollout() { wait::until_ready(client, &stack, None, &change.wait).await? } else { view };
         if as_json { output::json(&json!(view)) } else { output::line(views::summary(&view)) }
     })
 }

@@ -1,24 +1,32 @@
 //! `mesos status`: what the web UI's overview shows, in a few lines.
 
+use futures_util::future::{join, join3};
 use libprocess::http::Request;
 use serde_json::{Value, json};
 
-use super::{amount, list, text, why};
+use super::{amount, list, text, why, workload::details::title};
 use crate::{
     failure::Failure,
     output,
-    remote::{ActorFindings, Remote, parsed},
+    remote::{ActorFindings, Remote, StuckActor, parsed},
     rest::{Trusted, json_of},
     table::{self, Table, printable},
+    workloads::{Listed, Workload, Workloads},
 };
 
 const ATTENTION: &str = "/master/ui/attention?limit=20";
 /// For each framework.
-const MAX_VOLUMES: usize = 20;
+const MAX_ROWS: usize = 20;
 
 pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
-    let mut status = read(cluster).await?;
-    let actors = ActorFindings::read(&cluster.node, cluster.master).await.unwrap_or_default();
+    let findings = ActorFindings::read(&cluster.node, cluster.master);
+    let (status, actors, stuck) = join3(read(cluster), findings, StuckActor::find(&cluster.node, cluster.master)).await;
+    let mut status = status?;
+    let actors = actors.unwrap_or_default();
+    if let Some(rows) = status["attention"].as_array_mut() {
+        let is_explained = |actor: &StuckActor| actors.findings.iter().any(|finding| actor.is_in(finding));
+        rows.splice(..0, stuck.iter().flatten().filter(|actor| !is_explained(actor)).map(actor_row));
+    }
     if as_json {
         status["actors"] = json!(actors);
         return output::json(&status);
@@ -38,7 +46,7 @@ pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure
     }
     output::line(format!("\nNeeds attention:\n{}", table.text(table::colours())))?;
     match status["attention_omitted"].as_u64() {
-        Some(more @ 1..) => output::line(format!("The web UI lists {more} more.")),
+        Some(more @ 1..) => output::line(format!("There are {more} more; see `mesos list --attention` and the web UI.")),
         _ => Ok(()),
     }
 }
@@ -63,7 +71,15 @@ async fn read(cluster: &Remote) -> Result<Value, Failure> {
     if let Some(count) = summary["unreachable_slaves"].as_f64().filter(|count| *count > 0.0) {
         attention.push(json!({ "kind": "agent", "name": format!("{count} in all"), "state": "unreachable" }));
     }
-    attention.extend(lost_volumes(cluster).await);
+    let mut omitted = problems["total"].as_u64().unwrap_or(0).saturating_sub(list(&problems, "rows").count() as u64);
+    // ACLs may hide the frameworks from a caller that sees the rest.
+    if let Ok(workloads) = Workloads::open(cluster, None).await {
+        let (listed, volumes) =
+            join(workloads.list("attention=true", MAX_ROWS), lost_volumes(cluster, &workloads.trusted)).await;
+        omitted += listed.omitted as u64;
+        attention.extend(workload_rows(&listed));
+        attention.extend(volumes);
+    }
     attention.extend(list(&problems, "rows").cloned());
     Ok(json!({
         "leader": group["leader"],
@@ -73,14 +89,37 @@ async fn read(cluster: &Remote) -> Result<Value, Failure> {
         "tasks": summary["tasks"],
         "resources": summary["resources"],
         "attention": attention,
-        "attention_omitted": problems["total"].as_u64().unwrap_or(0).saturating_sub(list(&problems, "rows").count() as u64),
+        "attention_omitted": omitted,
     }))
 }
 
-/// The volumes that Marathon and the stacks do not know, as after a restore. A framework that does not answer is left out.
-async fn lost_volumes(cluster: &Remote) -> Vec<Value> {
+fn actor_row(actor: &StuckActor) -> Value {
+    let state = if actor.is_suspended() { "suspended" } else { "stuck" };
+    json!({ "kind": "actor", "name": actor.id, "state": state, "message": actor.fix() })
+}
+
+fn workload_rows(listed: &Listed) -> Vec<Value> {
     let mut rows = Vec::new();
-    for framework in Trusted::read(cluster).await.unwrap_or_default().frameworks {
+    for (framework, why) in &listed.failures {
+        rows.push(json!({ "kind": "framework", "name": framework, "state": "not answering", "message": why }));
+    }
+    for Workload { framework_id, view, .. } in &listed.workloads {
+        rows.push(json!({
+            "kind": view.kind,
+            "id": view.id,
+            "name": title(view),
+            "state": view.problem,
+            "message": view.reasons.first(),
+            "framework_id": framework_id,
+        }));
+    }
+    rows
+}
+
+/// The volumes that Marathon and the stacks do not know, as after a restore. A framework that does not answer is left out.
+async fn lost_volumes(cluster: &Remote, trusted: &Trusted) -> Vec<Value> {
+    let mut rows = Vec::new();
+    for framework in &trusted.frameworks {
         let path = match framework.kind.as_deref() {
             Some("services") => "/v1/volumes/lost",
             Some("marathon") => "/v2/volumes/lost",
@@ -89,7 +128,7 @@ async fn lost_volumes(cluster: &Remote) -> Vec<Value> {
         let Ok(listed) = framework.send(cluster, Request::get(path)).await.and_then(|reply| json_of(&reply)) else {
             continue;
         };
-        for volume in list(&listed, "volumes").take(MAX_VOLUMES) {
+        for volume in list(&listed, "volumes").take(MAX_ROWS) {
             let state = if list(volume, "tasks").next().is_some() { "unknown, in use" } else { "unknown" };
             rows.push(json!({ "kind": "volume", "name": volume["id"], "state": state, "message": volume["advice"] }));
         }

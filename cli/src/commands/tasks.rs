@@ -1,11 +1,19 @@
 //! `mesos tasks`: what runs, and what ran.
 
-use std::time::Duration;
+use std::{
+    io::{IsTerminal, stdout},
+    time::Duration,
+};
 
 use serde_json::{Value, json};
 
 use super::{amount, show, text, usage};
-use crate::{args::TasksArgs, failure::Failure, remote::Remote, table::Table};
+use crate::{
+    args::TasksArgs,
+    failure::Failure,
+    remote::{Names, Remote, is_over},
+    table::Table,
+};
 
 /// Tasks of slower agents are listed without their usage.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -19,18 +27,18 @@ pub(super) async fn list(cluster: &Remote, args: &TasksArgs, as_json: bool) -> R
     let mut tasks = cluster.tasks(&query).await?;
     tasks.retain(|task| args.all || !is_over(task));
     usage::add(cluster, &mut tasks, USAGE_TIMEOUT).await;
+    // Scripts read the ids.
+    let (frameworks, agents) = if stdout().is_terminal() && !as_json {
+        (cluster.framework_names().await, cluster.agent_names().await)
+    } else {
+        (Names::default(), Names::default())
+    };
     cluster.disconnect().await;
     let nothing = if args.all { "no tasks" } else { "no active tasks; --all includes completed ones" };
-    show(as_json, &json!({ "tasks": tasks }), || table(&tasks), nothing)
+    show(as_json, &json!({ "tasks": tasks }), || table(&tasks, &frameworks, &agents), nothing)
 }
 
-/// Whether the task is in a terminal state.
-pub(super) fn is_over(task: &Value) -> bool {
-    let state = task["state"].as_str().unwrap_or_default().parse::<mesos_protocol::status::TaskState>();
-    state.is_ok_and(mesos_protocol::status::TaskState::is_terminal)
-}
-
-fn table(tasks: &[Value]) -> Table {
+fn table(tasks: &[Value], frameworks: &Names, agents: &Names) -> Table {
     let mut table = Table::new(&["ID", "STATE", ">CPUS", ">MEM", "NAME", "FRAMEWORK", "AGENT", ">CPU_TIME?", ">MEM_USED?"]);
     for task in tasks {
         table.row([
@@ -39,8 +47,8 @@ fn table(tasks: &[Value]) -> Table {
             amount(task, "resources", "cpus"),
             amount(task, "resources", "mem"),
             text(task, "name"),
-            text(task, "framework_id"),
-            text(task, "slave_id"),
+            frameworks.of(&text(task, "framework_id")),
+            agents.of(&text(task, "slave_id")),
             usage::cpu_time(task),
             usage::memory(task),
         ]);
@@ -65,7 +73,7 @@ mod tests {
         let task = json!({ "id": "run.1", "state": "TASK_RUNNING", "resources": { "cpus": 0.1, "mem": 32.0 },
             "name": "run", "framework_id": "c-0000", "slave_id": "c-S0",
             "statistics": { "cpus_user_time_secs": 3660.0, "cpus_system_time_secs": 1.5, "mem_rss_bytes": 3 << 19 } });
-        let text = table(&[task]).text(false);
+        let text = table(&[task], &Names::default(), &Names::default()).text(false);
         assert_eq!(
             text.lines().nth(1).unwrap(),
             "run.1  TASK_RUNNING   0.1   32  run   c-0000     c-S0   1:01:01.5       1.5"

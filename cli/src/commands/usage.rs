@@ -10,8 +10,8 @@ use futures_util::{StreamExt, stream};
 use libprocess::http::Request;
 use serde_json::Value;
 
-use super::{tasks::is_over, text};
-use crate::remote::Remote;
+use super::text;
+use crate::remote::{Remote, is_over};
 
 const CONCURRENT_REQUESTS: usize = 64;
 

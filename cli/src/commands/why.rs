@@ -18,9 +18,10 @@ use crate::{
 pub(crate) const USAGE: &str = "mesos why [OPTIONS] <NAME> [OWNER]\n       mesos why [OPTIONS] <COMMAND>";
 
 pub(crate) const HELP: &str = "\
-With the NAME of a framework, it lists the framework's waiting work with the reason for each wait.
+NAME is a workload, an instance or a task. With the NAME of a framework, it lists the framework's waiting work.
 
 Examples:
+  mesos why web
   mesos why batch
   mesos why batch 12
   mesos why chronos nightly";
@@ -42,11 +43,12 @@ pub(crate) enum WhyCommand {
     /// Explain why a Chronos job waits or has failed, and when it runs next.
     Job(super::job::JobArgs),
     /// Explain why a stack or one of its services is not ready.
+    #[command(visible_alias = "stack")]
     Service(super::service::why::WhyArgs),
     /// Explain why an actor is stuck, by following what it awaits across nodes.
     #[command(after_help = "Examples:\n  mesos why actor ping.node-0/counter\n  mesos why actor counter@127.0.0.1:7000")]
     Actor(ActorArgs),
-    /// Explain why a framework's work waits.
+    /// Explain why a workload waits or fails.
     #[command(name = IMPLIED_SUBCOMMAND, hide = true, override_usage = "mesos why [OPTIONS] <NAME> [OWNER]")]
     Work(work::WorkArgs),
     /// A framework's name and the words after it. They are parsed again, with the implied subcommand before them.
@@ -75,7 +77,7 @@ pub(super) fn run(command: WhyCommand, as_json: bool) -> Result<(), Failure> {
         WhyCommand::Actor(args) => return on(&args.remote(), async |cluster| actor::explain(cluster, &args, as_json).await),
         WhyCommand::Work(args) => return work::explain(&args, as_json),
         WhyCommand::Unparsed(_) => {
-            return Err(Failure::new("write the framework's name directly after `mesos why`").with_code(2));
+            return Err(Failure::new("write the name directly after `mesos why`").with_code(2));
         }
     };
     on(&remote, async |cluster| {

@@ -50,6 +50,9 @@ impl Remote {
     pub(crate) fn no_leader(&self, error: &Error) -> Failure {
         match error {
             Error::Refused(master) => self.unreached(*master, AskError::Refused),
+            Error::Unreachable { .. } if self.is_local() => {
+                Failure::new(format!("{error}; `mesos local` starts a cluster on this machine"))
+            }
             error => Failure::new(error),
         }
     }

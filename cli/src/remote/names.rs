@@ -57,7 +57,7 @@ impl Remote {
     }
 
     /// Finds nothing at a master of 0.1.0, or for a caller who may not list.
-    async fn search(&self, kind: &str, word: &str, filter: &str) -> Value {
+    pub(crate) async fn search(&self, kind: &str, word: &str, filter: &str) -> Value {
         let part = word.rsplit(ELLIPSIS).find(|part| !part.is_empty()).unwrap_or(word);
         let path = format!("/master/ui/{kind}s?limit={MAX_ROWS}&search={}{filter}", escaped(part));
         self.json(self.master, &path).await.unwrap_or_default()

@@ -25,7 +25,7 @@ enum State {
 
 #[derive(Debug, Deserialize)]
 pub(crate) struct StuckActor {
-    id: String,
+    pub(crate) id: String,
     state: State,
     /// An address, or `AGENT/EXECUTOR`.
     node: String,

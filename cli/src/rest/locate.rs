@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::{
     commands::{list, on, text},
     failure::Failure,
-    frameworks::start_command,
+    frameworks::{runs_locally, start_command},
     remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, all, parsed},
 };
 
@@ -45,6 +45,17 @@ pub(super) async fn locate_in(name: &str, flag: &str, cluster: &Remote) -> Resul
             // A scheduler of release 0.3.0 that failed before it stored its first id has registered twice.
             [(_, address), others @ ..] if others.iter().all(|(_, other)| other == address) => return Ok(*address),
             [] if clock.now() - started < timeout => cluster.node.sleep(millis(250)).await,
+            // One that has subscribed is known by its name, and lacks only trust.
+            [] if cluster.is_local()
+                && runs_locally(name)
+                && cluster.framework_id(name).await.is_ok_and(|id| id == name) =>
+            {
+                return Err(Failure::new(format!(
+                    "{name} is not running at {master}; start `mesos local` with `--with {name}`, or run \
+                     `{} --master {master}` beside it",
+                    start_command(name)
+                )));
+            }
             [] => {
                 return Err(Failure::new(format!(
                     "{name} is not subscribed at {master}, or is not trusted; run `{}` on a master, or with the \

@@ -19,12 +19,13 @@ pub(crate) struct Trusted {
     pub(crate) disconnected: Vec<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 pub(crate) struct Framework {
+    pub(crate) id: String,
     pub(crate) name: String,
     /// Which program it is.
     pub(crate) kind: Option<String>,
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
 }
 
 impl Trusted {
@@ -35,6 +36,11 @@ impl Trusted {
 }
 
 impl Framework {
+    /// Whether `word` is its id, its name or its kind.
+    pub(crate) fn is_called(&self, word: &str) -> bool {
+        self.id == word || self.name == word || self.kind.as_deref() == Some(word)
+    }
+
     /// Whether it keeps workloads for users, and knows who defined them.
     pub(crate) fn records_authors(&self) -> bool {
         matches!(self.kind.as_deref(), Some("aurora" | "batch" | "chronos" | "marathon" | "services" | "singularity"))

@@ -51,14 +51,15 @@ fn bash_completes_names() {
 
 #[test]
 fn watched_table_fits_the_terminal_and_its_ids_work() {
-    let cluster = Local::start(1, &[RESOURCES]);
+    let cluster = Local::start(2, &[RESOURCES]);
     let mut terminal = on_terminal(&cluster.room, &["tasks", "--watch", "--master", &cluster.master]);
     let mut piped = cluster.start_command("tasks -w");
     terminal.wait_for("no active tasks");
     let name = "a-name-that-is-far-too-long-for-its-column";
     let _task = task(&cluster, name);
     piped.wait_for(name, TIMEOUT);
-    terminal.wait_for("-S0");
+    piped.wait_for("-S", TIMEOUT);
+    terminal.wait_for("agent-");
     let mut screen = String::new();
     assert!(cluster.room.eventually(TIMEOUT, || {
         screen = terminal.shows();

@@ -1,8 +1,13 @@
 //! The manual matches the repository and the program.
 
-use std::{fs, os::unix::fs::symlink, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    os::unix::{fs::symlink, process::CommandExt},
+    path::PathBuf,
+    time::Duration,
+};
 
-use mesos_conformance::{Room, binary, workspace};
+use mesos_conformance::{Room, binary, docker, skip, workspace};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -75,10 +80,55 @@ fn follow(page: &str) -> Vec<String> {
     code_blocks(&read(page), "sh").map(run).collect()
 }
 
+/// Runs the page as typed, with its default ports, as an ordinary user.
 #[test]
 fn getting_started_works() {
-    let output = follow("docs/getting-started.md");
-    assert_eq!(output.concat().matches("hello world").count(), 3, "{output:?}");
+    if skip::needs_program("python3").is_none() || !docker::isolate() {
+        return;
+    }
+    let room = Room::default();
+    // The user may not be able to reach the build directory.
+    let install = r#"chown -R 65534:65534 . && mkdir -m 755 bin && { ln "$0" bin/mesos || cp "$0" bin/mesos; }"#;
+    assert_eq!(room.launch(room.command_at("sh", &["-c", install, &room.mesos()])).wait(TIMEOUT).status, 0);
+    fs::write(room.path("keys"), "echo shell of $(id -u) in $MARATHON_APP_ID\n").unwrap();
+    let start = |script: &str| {
+        let mut shell = room.command_at("/bin/sh", &["-ec", script]);
+        shell.env("PATH", format!("{}:/usr/bin:/bin", room.path("bin").display())).env_remove("USER");
+        shell.uid(65534).gid(65534).stdin(fs::File::open(room.path("keys")).unwrap());
+        room.launch(shell)
+    };
+    let mut clusters = Vec::new();
+    let mut output = String::new();
+    for block in code_blocks(&read("docs/getting-started.md"), "sh") {
+        if block.starts_with("mesos local") {
+            let mut cluster = start(block);
+            cluster.wait_for("Ctrl-C", TIMEOUT);
+            clusters.push(cluster);
+            continue;
+        }
+        let ended = start(&format!("exec 2>&1\n{block}")).wait(TIMEOUT);
+        assert_eq!(ended.status, i32::from(block.contains("# fails")), "{block}{ended:#?}");
+        output += &ended.stdout;
+    }
+    let story = [
+        "hello from",
+        "running, 2 of 2 ready",
+        "GET / HTTP/1.1",
+        "shell of 65534 in /web",
+        "deploy a fix",
+        "Needs attention",
+        "No module named http.sever",
+        "replacing the earlier deployment",
+        "report for",
+        "1\n4\n9\n16\n25\n",
+        "batch job",
+        "suspended",
+        "resumed",
+    ];
+    let mut rest = output.as_str();
+    for text in story {
+        rest = rest.split_once(text).unwrap_or_else(|| panic!("{text:?} is missing, or out of order:\n{output}")).1;
+    }
 }
 
 #[test]

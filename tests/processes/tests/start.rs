@@ -18,7 +18,7 @@ fn room() -> Option<Room> {
 }
 
 /// Waits until a daemon prints its address.
-fn address_of(name: &str, program: &mut Program) -> String {
+pub(crate) fn address_of(name: &str, program: &mut Program) -> String {
     let announcement = format!("{name} at ");
     let find = |program: &Program| Some(program.stdout().split_once(&announcement)?.1.split_once('\n')?.0.to_owned());
     program.wait_until("it prints its address", TIMEOUT, |program| find(program).is_some());
@@ -119,7 +119,9 @@ fn local_runs_frameworks_and_why_explains_their_queues() {
     submit(room, &batch, &json!({ "command": "true", "cpus": 64 }));
     let explained = await_why(room, &master, &["batch"], "cpus");
     assert!(explained.starts_with("1: 1 task waits") && !explained.contains("The master"), "{explained}");
-    await_why(room, &master, &["batch", "2", "--scheduler", &batch], "no task of 2 waits");
+    await_why(room, &master, &["batch", "1", "--scheduler", &batch], "1: 1 task waits");
+    let unknown = room.run(&["why", "batch", "2", "--scheduler", &batch], TIMEOUT);
+    assert!(unknown.status == 1 && unknown.stderr.contains("batch has no workload 2"), "{unknown:?}");
     assert_eq!(room.json(&["why", "batch", "1", "--master", &master]).unwrap()["queue"][0]["owner"], "1");
     await_why(room, &master, &["framework", "batch"], "for framework");
     let ended = room.run(&["why", "bacth", "--master", &master], TIMEOUT);

@@ -1,5 +1,8 @@
 //! What `mesos app`, `job`, `service`, `package` and `batch` have in common, against `mesos local`.
 
+mod any;
+mod generic;
+
 use std::time::Duration;
 
 use serde_json::Value;

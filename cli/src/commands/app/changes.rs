@@ -16,11 +16,12 @@ use serde_json::{Value, json};
 
 use super::{Urls, explain, last_failure, uptime, views::summary};
 use crate::{
-    commands::{deploy::MIN_UPTIME, list, logs::excerpt, text},
+    commands::{deploy::MIN_UPTIME, list, list_of, logs::excerpt, text},
     failure::Failure,
     output,
     remote::escaped,
     rest::{Rest, json_of},
+    workloads::{self, Page},
 };
 
 pub(super) const POLL_INTERVAL: Duration = millis(200);
@@ -29,7 +30,7 @@ const MAX_WATCHED: usize = 20;
 
 #[derive(Args, Debug)]
 pub(crate) struct ChangeFlags {
-    /// Override a running deployment of the same apps.
+    /// Override a running deployment of the same apps. `deploy` needs no --force if that one has stalled.
     #[arg(long)]
     force: bool,
     /// Have Marathon roll the deployment back if it has not finished after this time.
@@ -70,15 +71,56 @@ pub(super) async fn deploy(rest: &Rest, file: Value, flags: &ChangeFlags, as_jso
         FileKind::Pod => format!("/v2/pods/{}", escaped(&id)),
         FileKind::App => format!("/v2/apps/{}", escaped(&id)),
     };
-    let deployment = submit(rest, "PUT", &format!("{path}?partialUpdate=false&{}", flags.query()), Some(definition)).await?;
     let mut ids: Vec<String> = definition.as_array().into_iter().flatten().map(|app| text(app, "id")).collect();
     if id.is_empty() {
         ids.extend(list(definition, "apps").map(|app| text(app, "id")));
     } else {
         ids.push(id.clone());
     }
+    let put = async |flags: &ChangeFlags| {
+        send(rest, "PUT", &format!("{path}?partialUpdate=false&{}", flags.query()), Some(definition)).await
+    };
+    let mut response = put(flags).await?;
+    if is_locked(&response) && are_stalled(rest, &ids).await? {
+        eprintln!("replacing the earlier deployment, whose tasks fail or get no resources");
+        response = put(&ChangeFlags { force: true, ..*flags }).await?;
+    }
+    let deployment = deployment_of(response)?;
     print_warnings(rest, &ids).await;
     finish(rest, &deployment, &ids, flags, as_json).await
+}
+
+/// Whether each deployment of these apps or groups has stalled, and affects no other app.
+async fn are_stalled(rest: &Rest, ids: &[String]) -> Result<bool, Failure> {
+    let running = rest.get("/v2/deployments").await?;
+    let own = Vec::from_iter(list_of(&running).filter(|deployment| affected(deployment).any(|app| is_among(app, ids))));
+    for deployment in &own {
+        if !affected(deployment).all(|app| is_among(app, ids)) || !has_problem(rest, deployment).await? {
+            return Ok(false);
+        }
+    }
+    Ok(!own.is_empty())
+}
+
+async fn has_problem(rest: &Rest, deployment: &Value) -> Result<bool, Failure> {
+    for action in list(deployment, "currentActions").take(MAX_WATCHED) {
+        let app = text(action, "app") + &text(action, "pod");
+        let request = Request::get(&format!("{}?attention=true&name={}", workloads::ROUTE, escaped(&app)));
+        if Page::of(&rest.send(request).await?)?.is_some_and(|page| !page.rows.is_empty()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn affected(deployment: &Value) -> impl Iterator<Item = &str> {
+    list(deployment, "affectedApps").chain(list(deployment, "affectedPods")).filter_map(Value::as_str)
+}
+
+/// Whether an app has one of the ids, or is in a group that has.
+fn is_among(app: &str, ids: &[String]) -> bool {
+    let folder = |id: &str| format!("/{}/", id.trim_matches('/')).replace("//", "/");
+    ids.iter().any(|id| folder(app).starts_with(&folder(id)))
 }
 
 /// The change has been accepted by now, so a failure to read its warnings does not fail the command.
@@ -137,13 +179,16 @@ async fn start(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags) -> Re
         }
         Change::Remove => ("DELETE", format!("{}?force=true", urls.base), None),
     };
-    submit(rest, method, &url, body.as_ref()).await
+    deployment_of(send(rest, method, &url, body.as_ref()).await?)
 }
 
-/// Returns the id of the new deployment.
-async fn submit(rest: &Rest, method: &str, url: &str, body: Option<&Value>) -> Result<String, Failure> {
+async fn send(rest: &Rest, method: &str, url: &str, body: Option<&Value>) -> Result<Response, Failure> {
     let request = body.map_or_else(|| Request::get(url), |body| Request::post(url, body));
-    let mut response = rest.send(Request { method: method.to_owned(), ..request }).await?;
+    rest.send(Request { method: method.to_owned(), ..request }).await
+}
+
+/// The id of the deployment that a request has started.
+fn deployment_of(mut response: Response) -> Result<String, Failure> {
     match json_of(&response) {
         Ok(_) => Ok(response.headers.remove("marathon-deployment-id").unwrap_or_default()),
         Err(_) if is_locked(&response) => {
@@ -165,12 +210,8 @@ async fn finish(rest: &Rest, deployment: &str, ids: &[String], flags: &ChangeFla
     }
     let outcome = follow(rest, deployment, flags, as_json).await?;
     // Repeating a change succeeds at once, even while the first attempt is stuck.
-    let folder = |id: &str| format!("/{}/", id.trim_matches('/')).replace("//", "/");
     for other in rest.get("/v2/deployments").await?.as_array().into_iter().flatten() {
-        let mut affected = list(other, "affectedApps").chain(list(other, "affectedPods")).filter_map(Value::as_str);
-        if text(other, "version") < text(&outcome, "version")
-            && affected.any(|app| ids.iter().any(|id| folder(app).starts_with(&folder(id))))
-        {
+        if text(other, "version") < text(&outcome, "version") && affected(other).any(|app| is_among(app, ids)) {
             follow(rest, &text(other, "id"), flags, as_json).await?;
         }
     }

@@ -4,10 +4,9 @@ use serde_json::Value;
 
 use super::{AppArgs, explain, last_failure, views::summary};
 use crate::{
-    args::LogsArgs,
     commands::{
         list,
-        logs::{self, OutputFlags, excerpt, merged},
+        logs::{self, LogsArgs, OutputFlags, excerpt, merged},
         on, text,
     },
     failure::Failure,
@@ -28,7 +27,7 @@ pub(super) fn print_newest(app: &AppArgs, output: OutputFlags, as_json: bool) ->
     let args = app.marathon.with(async |rest| {
         let state = explain(rest, &app.id).await?;
         let task = tasks(&state).pop().ok_or_else(|| Failure::new(format!("no task has started\n{}", summary(&state))))?;
-        // A program that crashes rarely says why on stdout.
+        // The newest task may not have crashed yet.
         if state["isFailing"] == true && !output.names_streams() && !as_json {
             let cause = printable(&text(&state["lastTaskFailure"], "message"));
             eprintln!("mesos: a task has failed: {cause}{}", excerpt::of_failure(&last_failure(rest, &app.id).await));
@@ -42,7 +41,7 @@ pub(super) fn print_all(app: &AppArgs, output: OutputFlags, as_json: bool) -> Re
     app.marathon.with(async |rest| {
         let cluster = app.marathon.cluster(rest).await?.connect().await?;
         let current = async || Ok(tasks(&explain(rest, &app.id).await?).into_iter().map(|id| (id.clone(), id)).collect());
-        let result = merged::print(&cluster, output, as_json, current).await;
+        let result = merged::print(&cluster, output.both_by_default(), as_json, current).await;
         cluster.close().await;
         result
     })

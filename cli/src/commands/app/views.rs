@@ -4,7 +4,10 @@ use serde_json::{Value, json};
 
 use super::{Urls, explain};
 use crate::{
-    commands::{deploy::states::StateFilter, list, list_of, show, text},
+    commands::{
+        deploy::states::{StateFilter, for_reader},
+        list, list_of, show, text,
+    },
     failure::Failure,
     output,
     rest::Rest,
@@ -55,13 +58,27 @@ pub(super) async fn list_all(rest: &Rest, filter: &StateFilter, as_json: bool) -
         for app in list(&all, "apps") {
             let state = app_state(app);
             let running = format!("{}/{}", app["tasksRunning"], app["instances"]);
-            table.row([text(app, "id"), "app".into(), state.into(), running, joined(app, "ports"), text(app, "version")]);
+            table.row([
+                text(app, "id"),
+                "app".into(),
+                for_reader(state),
+                running,
+                joined(app, "ports"),
+                text(app, "version"),
+            ]);
         }
         for pod in list_of(&all["pods"]) {
             let stable = list(pod, "instances").filter(|instance| instance["status"] == "STABLE").count();
             let (running, state) =
                 (format!("{stable}/{}", pod["spec"]["scaling"]["instances"]), text(pod, "status").to_lowercase());
-            table.row([text(pod, "id"), "pod".into(), state, running, String::new(), text(&pod["spec"], "version")]);
+            table.row([
+                text(pod, "id"),
+                "pod".into(),
+                for_reader(&state),
+                running,
+                String::new(),
+                text(&pod["spec"], "version"),
+            ]);
         }
         table
     };

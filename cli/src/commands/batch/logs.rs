@@ -1,6 +1,6 @@
 //! `mesos batch logs`.
 
-use std::cell::Cell;
+use std::{cell::Cell, net::SocketAddr};
 
 use clap::Args;
 use mesos_batch::model::{MAX_PAGE, TaskView};
@@ -10,6 +10,7 @@ use serde_json::json;
 use super::{
     JobArgs,
     client::Client,
+    flags::SchedulerFlags,
     task_output::{self, Reader, has_ended},
     views::state_name,
 };
@@ -20,7 +21,7 @@ use crate::{
     },
     failure::Failure,
     output::{self, READER_GONE},
-    remote::all,
+    remote::{RemoteFlags, all},
 };
 
 /// The number of tasks whose first piece of output is requested at once.
@@ -36,6 +37,20 @@ pub(crate) struct LogsArgs {
     output: OutputFlags,
 }
 
+/// `mesos logs JOB`.
+pub(crate) fn print_logs(
+    job: &str,
+    scheduler: SocketAddr,
+    remote: &RemoteFlags,
+    output: OutputFlags,
+    as_json: bool,
+) -> Result<(), Failure> {
+    let scheduler = SchedulerFlags { batch: Some(scheduler.to_string()), remote: remote.clone() };
+    let mut job = JobArgs { job: job.to_owned(), id: 0, scheduler };
+    job.resolve()?;
+    run(&LogsArgs { job, index: None, output }, as_json)
+}
+
 pub(super) fn run(args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
     if args.output.follow {
         if args.output.lines.is_some() {
@@ -47,16 +62,22 @@ pub(super) fn run(args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
     Client::with(&args.job.scheduler, async |client| {
         let is_complete = Cell::new(true);
         let print = async |stream| {
+            let destination = args.output.destination(stream);
+            // An unreadable sandbox has been reported with stdout.
+            let is_extra = destination == output::Stream::Err;
+            if is_extra && !is_complete.get() {
+                return Ok(());
+            }
             let stream = if stream == output::Stream::Err { Stream::Stderr } else { Stream::Stdout };
-            let mut logs = Logs { client, args, stream, as_json, unreadable: Vec::new() };
+            let mut logs = Logs { client, args, stream, destination, as_json, unreadable: Vec::new() };
             match args.index {
                 Some(index) => logs.print_one(index).await?,
                 None => logs.print_all().await?,
             }
-            is_complete.set(is_complete.get() && logs.unreadable.is_empty());
+            is_complete.set(is_complete.get() && (is_extra || logs.unreadable.is_empty()));
             Ok(())
         };
-        args.output.each_stream(print).await?;
+        args.output.each_stream(as_json, print).await?;
         if is_complete.get() { Ok(()) } else { Err(Failure::silent(1)) }
     })
 }
@@ -65,6 +86,7 @@ struct Logs<'a> {
     client: &'a Client,
     args: &'a LogsArgs,
     stream: Stream,
+    destination: output::Stream,
     as_json: bool,
     /// The executors whose sandboxes cannot be read. Their other tasks are skipped.
     unreadable: Vec<String>,
@@ -117,7 +139,7 @@ impl<'a> Logs<'a> {
     async fn print(&mut self, tasks: &[TaskView]) -> Result<(), Failure> {
         let opened = all(tasks.iter().map(|task| self.open(task))).await;
         for (task, opened) in tasks.iter().zip(opened) {
-            let mut sink = Sink::new(self.args.output.lines, self.as_json);
+            let mut sink = Sink::new(self.destination, self.args.output.lines, self.as_json);
             if self.follows(task) {
                 let write = async |bytes: Vec<u8>| sink.write(&bytes);
                 task_output::follow(self.client, self.args.job.id, task.index, self.stream, write).await?;

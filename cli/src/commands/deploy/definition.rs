@@ -1,12 +1,12 @@
 //! Reads the definition of an app or job, and reports its unknown members.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use mesos_driver::json::{self, Unknown};
 use serde_json::Value;
 
-use super::yaml;
+use super::{kind::Kind, yaml};
 use crate::{failure::Failure, output, rest::read_text, table::printable};
 
 #[derive(Args, Debug)]
@@ -25,9 +25,11 @@ pub(crate) struct DefinitionArgs {
 }
 
 impl DefinitionArgs {
-    pub(crate) fn read(&self, unknown_members: fn(&Value) -> Vec<Unknown>) -> Result<Value, Failure> {
+    pub(crate) fn read(&self, kind: Kind, unknown_members: fn(&Value) -> Vec<Unknown>) -> Result<Value, Failure> {
         let refusal = |why: String| Failure::new(printable(&format!("{}: {why}", self.file.display())));
-        let definition = self.parse(&read_text(&self.file)?).map_err(refusal)?;
+        let text = read_text(&self.file)?;
+        kind.check(&self.file, &text)?;
+        let definition = parse(&self.file, &text).map_err(refusal)?;
         if !definition.is_object() && !definition.is_array() {
             return Err(refusal("expected a definition in JSON or YAML, but found no members".into()));
         }
@@ -45,14 +47,14 @@ impl DefinitionArgs {
         }
         Ok(definition)
     }
+}
 
-    /// Broken JSON is often valid YAML with another meaning, so one is never tried after the other.
-    fn parse(&self, text: &str) -> Result<Value, String> {
-        let is_json = match self.file.extension().and_then(|extension| extension.to_str()) {
-            Some("json") => true,
-            Some("yaml" | "yml") => false,
-            _ => text.trim_start().starts_with(['{', '[']),
-        };
-        if is_json { json::parse(text.as_bytes()).map_err(|error| error.to_string()) } else { yaml::parse(text) }
-    }
+/// Broken JSON is often valid YAML with another meaning, so one is never tried after the other.
+pub(super) fn parse(file: &Path, text: &str) -> Result<Value, String> {
+    let is_json = match file.extension().and_then(|extension| extension.to_str()) {
+        Some("json") => true,
+        Some("yaml" | "yml") => false,
+        _ => text.trim_start().starts_with(['{', '[']),
+    };
+    if is_json { json::parse(text.as_bytes()).map_err(|error| error.to_string()) } else { yaml::parse(text) }
 }

@@ -1,5 +1,7 @@
 //! The names of states that all frameworks share: how they are printed, and `--state`.
 
+use std::io::{IsTerminal, stdout};
+
 use clap::{
     Args,
     builder::{PossibleValue, PossibleValuesParser},
@@ -39,7 +41,7 @@ pub(crate) const INSTANCES: States = States(&[
     ("leaving", "stopping (leave)"),
 ]);
 
-/// `mesos app` and `mesos job` still print these, as they were released.
+/// `mesos app` and `mesos job` print these for scripts.
 const RELEASED: States = States(&[
     ("stable", "running"),
     ("suspended", "stopped"),
@@ -77,9 +79,18 @@ fn shared_name(state: &str) -> &str {
     aliases().find(|(own, _)| *own == state).map_or(state, |(_, shared)| shared)
 }
 
+/// A state of `mesos app list` or `mesos job list`: the shared name on a terminal, and the framework's own for scripts.
+pub(crate) fn for_reader(state: &str) -> String {
+    if stdout().is_terminal() { shared_name(state).to_owned() } else { state.to_owned() }
+}
+
 impl StateFilter {
     pub(crate) fn matches(&self, state: &str) -> bool {
         self.state.as_deref().is_none_or(|wanted| shared_name(wanted) == shared_name(state))
+    }
+
+    pub(crate) fn shared_name(&self) -> Option<&str> {
+        self.state.as_deref().map(shared_name)
     }
 
     /// The text for an empty list.

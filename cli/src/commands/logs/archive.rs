@@ -9,7 +9,7 @@ use super::{OutputFlags, sink::Sink};
 use crate::{
     commands::{list, text},
     failure::Failure,
-    output,
+    output::{self, Stream},
     remote::{Remote, all, escaped, parsed},
 };
 
@@ -96,7 +96,8 @@ impl Archived {
         as_json: bool,
     ) -> Result<(), Failure> {
         if self.summary["files"][file].is_null() {
-            if flags.both {
+            let has_stderr_instead = !flags.names_streams() && !as_json && !self.summary["files"]["stderr"].is_null();
+            if flags.both || has_stderr_instead {
                 return Ok(());
             }
             return Err(Failure::new(format!("the sandbox is gone, and {file} was empty or is not in the log archive")));
@@ -105,7 +106,8 @@ impl Archived {
         let reply = cluster.node.fetch_stream(self.agent, Request::get(&path), LOOKUP_TIMEOUT).await;
         let reader = cluster.checked(self.agent, &path, reply)?.stream;
         let reader = reader.ok_or_else(|| Failure::new(format!("{}{path} did not return a stream", self.agent)))?;
-        let mut sink = Sink::new(flags.lines, as_json);
+        let destination = flags.destination(if file == Stream::Err.file() { Stream::Err } else { Stream::Out });
+        let mut sink = Sink::new(destination, flags.lines, as_json);
         while let Some(piece) = reader.read().await.map_err(Failure::new)? {
             sink.write(&piece)?;
         }

@@ -13,10 +13,10 @@ pub(crate) struct OutputFlags {
     /// Print only stdout.
     #[arg(long, conflicts_with_all = ["stderr", "both"])]
     pub(crate) stdout: bool,
-    /// Print only stderr.
+    /// Print only stderr, on stdout.
     #[arg(long, conflicts_with = "both")]
     pub(crate) stderr: bool,
-    /// Print stdout and stderr.
+    /// Print both streams on stdout.
     #[arg(long)]
     pub(crate) both: bool,
     /// Start with this many last lines of each stream.
@@ -29,20 +29,43 @@ impl OutputFlags {
         self.stdout || self.stderr || self.both
     }
 
+    /// For the commands whose default is `--both`.
+    pub(crate) fn both_by_default(self) -> OutputFlags {
+        OutputFlags { both: self.both || !self.names_streams(), ..self }
+    }
+
     pub(crate) fn streams(&self) -> &'static [Stream] {
-        match (self.both, self.stderr) {
-            (true, _) => &[Stream::Out, Stream::Err],
+        match (self.stdout, self.stderr) {
+            (true, _) => &[Stream::Out],
             (false, true) => &[Stream::Err],
-            (false, false) => &[Stream::Out],
+            (false, false) => &[Stream::Out, Stream::Err],
         }
     }
 
-    /// Prints one stream after the other, or follows them at the same time.
-    pub(crate) async fn each_stream(&self, print: impl AsyncFn(Stream) -> Result<(), Failure>) -> Result<(), Failure> {
+    /// Where a task's stream is printed. One that a flag selects goes to stdout.
+    pub(crate) fn destination(&self, stream: Stream) -> Stream {
+        if self.names_streams() { Stream::Out } else { stream }
+    }
+
+    /// Prints one stream after the other, or follows them at the same time. JSON has stderr only on request.
+    pub(crate) async fn each_stream(
+        &self,
+        as_json: bool,
+        print: impl AsyncFn(Stream) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let streams = if as_json && !self.names_streams() { &[Stream::Out] } else { self.streams() };
+        let print = async |stream: Stream| match print(stream).await {
+            // The exit status is about what goes to stdout.
+            Err(failure) if self.destination(stream) == Stream::Err => {
+                tracing::debug!("cannot print stderr: {}", failure.why);
+                Ok(())
+            }
+            result => result,
+        };
         if self.follow {
-            return try_join_all(self.streams().iter().map(|stream| print(*stream))).await.map(drop);
+            return try_join_all(streams.iter().map(|stream| print(*stream))).await.map(drop);
         }
-        for stream in self.streams() {
+        for stream in streams {
             print(*stream).await?;
         }
         Ok(())

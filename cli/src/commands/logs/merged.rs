@@ -7,7 +7,12 @@ use mesos_framework::sandbox;
 use serde_json::json;
 
 use super::{OutputFlags, find, locate};
-use crate::{failure::Failure, output, remote::Remote, tail};
+use crate::{
+    failure::Failure,
+    output::{self, Stream},
+    remote::Remote,
+    tail,
+};
 
 const MAX_INSTANCES: usize = 100;
 const DEFAULT_LINES: u64 = 100;
@@ -62,15 +67,16 @@ impl Reader {
 /// `current` lists the name and the task of each instance.
 pub(crate) async fn print(
     cluster: &Remote,
-    mut flags: OutputFlags,
+    flags: OutputFlags,
     as_json: bool,
     current: impl AsyncFn() -> Result<Vec<(String, String)>, Failure>,
 ) -> Result<(), Failure> {
-    flags.both |= !flags.names_streams();
     let write = |instance: &str, file: &str, lines: Vec<String>| -> Result<(), Failure> {
         for line in lines {
             if as_json {
                 output::line(json!({ "instance": instance, "stream": file, "line": line }).to_string())?;
+            } else if file == Stream::Err.file() {
+                flags.destination(Stream::Err).write(format!("{instance} | {line}\n").as_bytes())?;
             } else {
                 output::line(format!("{instance} | {line}"))?;
             }

@@ -1,27 +1,25 @@
 //! Prints output that is read from its start: that of batch tasks and of the log archive.
 
-use std::{
-    collections::VecDeque,
-    io::{self, Write},
-};
+use std::collections::VecDeque;
 
-use crate::{failure::Failure, output};
+use crate::{failure::Failure, output::Stream};
 
-/// Writes to stdout at once, unless only the last lines or one JSON value are wanted.
+/// Writes at once, unless only the last lines or one JSON value are wanted.
 pub(crate) struct Sink {
+    destination: Stream,
     max_lines: Option<u64>,
     as_json: bool,
     lines: VecDeque<Vec<u8>>,
 }
 
 impl Sink {
-    pub(crate) fn new(max_lines: Option<u64>, as_json: bool) -> Sink {
-        Sink { max_lines, as_json, lines: VecDeque::new() }
+    pub(crate) fn new(destination: Stream, max_lines: Option<u64>, as_json: bool) -> Sink {
+        Sink { destination, max_lines, as_json, lines: VecDeque::new() }
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         if self.max_lines.is_none() && !self.as_json {
-            return print(bytes);
+            return self.destination.write(bytes);
         }
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             match self.lines.back_mut() {
@@ -38,11 +36,10 @@ impl Sink {
     /// Prints what was held back, or returns it for JSON.
     pub(crate) fn finish(self) -> Result<Option<String>, Failure> {
         let bytes = Vec::from(self.lines).concat();
-        if self.as_json { Ok(Some(String::from_utf8_lossy(&bytes).into_owned())) } else { print(&bytes).map(|()| None) }
+        if self.as_json {
+            Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+        } else {
+            self.destination.write(&bytes).map(|()| None)
+        }
     }
-}
-
-fn print(bytes: &[u8]) -> Result<(), Failure> {
-    let mut stdout = io::stdout().lock();
-    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(output::gone)
 }

@@ -26,5 +26,5 @@ pub(super) async fn print(client: &Client, args: &LogsArgs, as_json: bool) -> Re
         }
         Ok(instances.into_iter().filter_map(|instance| Some((instance.name, instance.task?.to_string()))).collect())
     };
-    merged::print(client.cluster(), args.output, as_json, current).await
+    merged::print(client.cluster(), args.output.both_by_default(), as_json, current).await
 }

@@ -87,7 +87,7 @@ pub(super) async fn report(client: &Client, plan: &Plan, wait: &WaitFlags, as_js
             output::line(format!("  {}", printable(change)))?;
         }
     }
-    if wait.is_set() {
+    if wait.follows_rollout() {
         let view = wait::until_ready(client, &plan.stack, Some(plan.revision), wait).await?;
         if !as_json {
             output::line(views::summary(&view))?;

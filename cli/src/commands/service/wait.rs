@@ -1,6 +1,10 @@
 //! `--wait`: polls a stack, and shows its progress on stderr.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io::{IsTerminal, stdout},
+    time::Duration,
+};
 
 use clap::Args;
 use libprocess::time::{millis, secs};
@@ -22,9 +26,13 @@ const MAX_FAILURES: u32 = 4;
 
 #[derive(Args, Debug, Default)]
 pub(crate) struct WaitFlags {
-    /// Wait until the change is complete. The exit status is 0 only if it succeeds.
+    /// Wait until the change is complete. The exit status is 0 only if it succeeds. On a terminal, this is the default
+    /// for a rollout.
     #[arg(long)]
     wait: bool,
+    /// Do not wait, even on a terminal.
+    #[arg(long, short, conflicts_with = "wait")]
+    detach: bool,
     /// Give up waiting after this time [default: no limit].
     #[arg(long, value_name = "DURATION", requires = "wait", value_parser = parse_duration)]
     timeout: Option<Duration>,
@@ -34,6 +42,10 @@ pub(crate) struct WaitFlags {
 }
 
 impl WaitFlags {
+    pub(super) fn follows_rollout(&self) -> bool {
+        self.wait || (!self.detach && stdout().is_terminal())
+    }
+
     pub(super) fn is_set(&self) -> bool {
         self.wait
     }

@@ -1,17 +1,20 @@
-//! `mesos why NAME [OWNER]`: a framework's launch queue, from its `GET /framework`.
+//! `mesos why NAME [OWNER]`: a workload's reasons, or a framework's launch queue from its `GET /framework`.
 
 use std::collections::BTreeMap;
 
 use clap::Args;
 use libprocess::http::Request;
-use serde_json::Value;
+use mesos_framework::workloads::{State, WorkloadView};
+use serde_json::{Value, json};
 
 use crate::{
-    commands::{list, on, text},
+    commands::{list, on, text, workload::details},
     failure::Failure,
     frameworks, output,
-    remote::{RemoteFlags, escaped},
+    remote::{Remote, RemoteFlags, escaped},
     rest::{Rest, json_of},
+    table::printable,
+    workloads::{self, Page, Workload, Workloads},
 };
 
 /// `/framework` lists at most this many demands, and this many tasks.
@@ -19,9 +22,9 @@ const MAX_LISTED: usize = 1000;
 
 #[derive(Args, Debug)]
 pub(crate) struct WorkArgs {
-    /// The framework's name, such as batch or chronos.
+    /// A workload, an instance or a task; or a framework, such as batch or chronos.
     name: String,
-    /// Only this unit of the framework's work, such as the number of a batch job or the name of a Chronos job.
+    /// After a framework: one of its workloads.
     owner: Option<String>,
     /// The framework's instances, separated by commas, or any one of them [default: ask the master].
     #[arg(long, value_name = "HOST:PORT")]
@@ -31,7 +34,25 @@ pub(crate) struct WorkArgs {
 }
 
 pub(super) fn explain(args: &WorkArgs, as_json: bool) -> Result<(), Failure> {
-    let mut status = fetch_status(args).map_err(|failure| with_nearest_name(failure, &args.name))?;
+    let may_be_workload = args.owner.is_none() && args.scheduler.is_none();
+    if may_be_workload && on(&args.remote, async |cluster| explain_workload(cluster, &args.name, as_json).await)? {
+        return Ok(());
+    }
+    let (mut status, workload) = fetch_status(args).map_err(|failure| with_nearest_name(failure, &args.name))?;
+    if let Some(workload) = workload {
+        if as_json {
+            status["workload"] = json!(workload);
+        } else {
+            if matches!(workload.view.state, State::Idle | State::Succeeded | State::Stopped) {
+                output::line(describe(&status, args.owner.as_deref()))?;
+            }
+            // With --scheduler, there may be no master to ask.
+            if args.scheduler.is_some() {
+                return output::line(details::summary(&workload));
+            }
+            return on(&args.remote, async |cluster| details::explain(cluster, &workload, false).await);
+        }
+    }
     if !as_json {
         output::line(describe(&status, args.owner.as_deref()))?;
     }
@@ -48,17 +69,62 @@ pub(super) fn explain(args: &WorkArgs, as_json: bool) -> Result<(), Failure> {
     if as_json { output::json(&status) } else { Ok(()) }
 }
 
-fn fetch_status(args: &WorkArgs) -> Result<Value, Failure> {
+/// Returns false, without any output, if the name is that of a framework.
+async fn explain_workload(cluster: &Remote, name: &str, as_json: bool) -> Result<bool, Failure> {
+    let workloads = Workloads::open(cluster, None).await?;
+    let trusted = &workloads.trusted;
+    if trusted.frameworks.iter().any(|one| one.is_called(name)) || trusted.disconnected.iter().any(|other| other == name) {
+        return Ok(false);
+    }
+    match workloads.find_any(name).await? {
+        Some(workload) => details::explain(cluster, &workload, as_json).await.map(|()| true),
+        None if frameworks::named(name).is_some() || cluster.framework_id(name).await? != name => Ok(false),
+        None => Err(workloads.unknown("why", name, &Vec::from_iter(other_words())).await),
+    }
+}
+
+/// The launch queue; and the workload, if the owner has neither demands nor tasks under that very name.
+fn fetch_status(args: &WorkArgs) -> Result<(Value, Option<Workload>), Failure> {
     let name = &args.name;
-    let query = args.owner.as_ref().map(|owner| format!("?owner={}", escaped(owner))).unwrap_or_default();
     let default_port = frameworks::named(name).map_or(0, |framework| framework.port);
     if default_port == 0 && args.scheduler.as_ref().is_some_and(|list| !list.split(',').all(|one| one.contains(':'))) {
         return Err(Failure::new(format!("--scheduler: the port of {name} is not known; write HOST:PORT")));
     }
-    let response =
-        Rest::with_flag(name, "scheduler", args.scheduler.as_deref(), default_port, &args.remote, async |rest| {
-            rest.send(Request::get(&format!("/framework{query}"))).await
-        })?;
+    Rest::with_flag(name, "scheduler", args.scheduler.as_deref(), default_port, &args.remote, async |rest| {
+        let status = read_queue(rest, name, args.owner.as_deref()).await?;
+        let is_empty = list(&status, "queue").chain(list(&status, "tasks")).next().is_none();
+        let (true, Some(owner)) = (is_empty, &args.owner) else { return Ok((status, None)) };
+        let Some(view) = find_owner(rest, name, owner).await? else { return Ok((status, None)) };
+        let status = read_queue(rest, name, Some(&view.id)).await?;
+        let workload =
+            Workload { framework: text(&status, "name"), framework_id: text(&status, "id"), view, scheduler: None };
+        Ok((status, Some(workload)))
+    })
+}
+
+/// Returns `None` if the framework does not describe its workloads.
+async fn find_owner(rest: &Rest, framework: &str, owner: &str) -> Result<Option<WorkloadView>, Failure> {
+    let read = async |query: &str| Page::of(&rest.send(Request::get(&format!("{}?{query}", workloads::ROUTE))).await?);
+    let Some(mut page) = read(&format!("name={}", escaped(owner))).await? else { return Ok(None) };
+    let why = match page.rows.len() {
+        1 => return Ok(page.rows.pop()),
+        0 => {
+            let all = read("limit=500").await?.unwrap_or_default();
+            let advice =
+                workloads::suggest(&format!("why {framework}"), owner, all.rows.iter().map(|one| one.name.as_str()));
+            format!("{framework} has no workload {owner}; {advice}")
+        }
+        _ => {
+            let ids = Vec::from_iter(page.rows.iter().map(|one| one.id.as_str()));
+            format!("several workloads match {owner}; use one of their ids: {}", ids.join(", "))
+        }
+    };
+    Err(Failure::new(printable(&why)))
+}
+
+async fn read_queue(rest: &Rest, name: &str, owner: Option<&str>) -> Result<Value, Failure> {
+    let query = owner.map(|owner| format!("?owner={}", escaped(owner))).unwrap_or_default();
+    let response = rest.send(Request::get(&format!("/framework{query}"))).await?;
     if response.status == 404 {
         return Err(Failure::new(format!(
             "{name} does not list its waiting work; run `mesos why framework {name}`, or for a Marathon app `mesos why app ID`"
@@ -71,8 +137,13 @@ fn fetch_status(args: &WorkArgs) -> Result<Value, Failure> {
     Ok(status)
 }
 
+/// What `mesos why` takes besides the names of workloads.
+fn other_words() -> impl Iterator<Item = &'static str> {
+    frameworks::names().chain(["framework", "role", "app", "job", "service", "actor"])
+}
+
 fn with_nearest_name(failure: Failure, name: &str) -> Failure {
-    match frameworks::nearest(name, frameworks::names().chain(["framework", "role", "app", "job", "service"])) {
+    match frameworks::nearest(name, other_words()) {
         Some(nearest) => Failure { why: format!("{}; did you mean `mesos why {nearest}`?", failure.why), ..failure },
         None => failure,
     }
@@ -114,8 +185,6 @@ fn describe_demand(demand: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::{
         args::{self, Command},

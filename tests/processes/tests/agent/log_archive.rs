@@ -29,8 +29,13 @@ fn logs(site: &Site, words: &[&str]) -> Ended {
 
 #[track_caller]
 fn assert_logs(site: &Site, words: &[&str], expected: &str) {
+    assert_streams(site, words, expected, "");
+}
+
+#[track_caller]
+fn assert_streams(site: &Site, words: &[&str], expected: &str, stderr: &str) {
     let ended = logs(site, words);
-    assert_eq!((ended.status, ended.stderr.as_str()), (0, ""));
+    assert_eq!((ended.status, ended.stderr.as_str()), (0, stderr));
     assert!(ended.stdout == expected, "{} bytes instead of {}: {:.200}", ended.stdout.len(), expected.len(), ended.stdout);
 }
 
@@ -62,7 +67,7 @@ fn logs_outlive_sandbox_agent_and_task() {
     let sandbox = start_chatty(&site, "chatty");
     site.go("chatty");
     site.until("the sandbox is collected", || !sandbox.exists());
-    assert_logs(&site, &["chatty"], &numbers(10_000));
+    assert_streams(&site, &["chatty"], &numbers(10_000), "oops\n");
     assert_logs(&site, &["chatty", "--stderr"], "oops\n");
     let printed: Value = serde_json::from_str(&logs(&site, &["chatty", "--stderr", "--json"]).stdout).unwrap();
     assert_eq!(printed["data"], "oops\n");
@@ -70,11 +75,11 @@ fn logs_outlive_sandbox_agent_and_task() {
     assert_eq!(stop(agent, Signal::SIGUSR1), 0);
     fs::remove_dir_all(site.room.path("work")).unwrap();
     let _other = site.agent(ARCHIVE);
-    assert_logs(&site, &["chatty"], &numbers(10_000));
+    assert_streams(&site, &["chatty"], &numbers(10_000), "oops\n");
 
     site.run("later", TaskInfo::command("true"));
     site.until("the master forgets the task", || json(&site.master, "/tasks?task_id=chatty")["tasks"][0].is_null());
-    assert_logs(&site, &["chatty"], &numbers(10_000));
+    assert_streams(&site, &["chatty"], &numbers(10_000), "oops\n");
     for words in [&["unknown"][..], &["chatty", "--framework=other"]] {
         let ended = logs(&site, words);
         assert!(ended.status == 1 && ended.stderr.contains("there is no task"), "{}", ended.stderr);
@@ -117,8 +122,8 @@ fn rotations_without_an_agent_are_kept() {
     site.until("the task has written", || sandbox.join("done").exists());
     let _agent = site.agent(ARCHIVE);
     await_archived(&site, "chatty");
-    assert_logs(&site, &["chatty", "--archived"], &numbers(10_000));
-    assert_logs(&site, &["chatty"], &site.file("chatty", "stdout"));
+    assert_streams(&site, &["chatty", "--archived"], &numbers(10_000), "oops\n");
+    assert_streams(&site, &["chatty"], &site.file("chatty", "stdout"), "oops\n");
 }
 
 #[test]
@@ -141,7 +146,7 @@ fn outage_holds_the_sandbox_across_a_restart() {
     move_store(&site, "away", "archive");
     let _agent = site.agent(&format!("{ARCHIVE} {EAGER_GC}"));
     site.until("the sandbox is collected", || !sandbox.exists());
-    assert_logs(&site, &["chatty"], &numbers(10_000));
+    assert_streams(&site, &["chatty"], &numbers(10_000), "oops\n");
 }
 
 #[test]

@@ -39,6 +39,12 @@ fn failed_deployments_are_explained() {
     for _ in 0..2 {
         assert_contains(&failure(missing.clone(), &["--max_failures=1"]), "127");
     }
+    let slow = json!({ "id": "a", "cmd": "sleep 600", "healthChecks": [{ "protocol": "TCP" }] });
+    assert_eq!(site.send(Request { method: "PUT".into(), ..Request::post("/v2/apps/a", &slow) }).0, 409);
+    site.mesos(&["app", "rollback", "a"]);
+    // Its health check is within the grace period, so this deployment has not stalled.
+    succeeded(site.deploy(&slow, &["--detach"]));
+    site.until("why/a", |why| why["tasks"][0]["state"] == "TASK_RUNNING");
     assert_contains(&failure(json!({ "id": "a", "cmd": "x" }), &[]), "--force");
     site.mesos(&["app", "rollback", "a"]);
 

@@ -1,0 +1,72 @@
+//! `mesos status NAME` and `mesos why NAME`.
+
+use mesos_framework::workloads::WorkloadView;
+use serde_json::json;
+
+use crate::{
+    commands::{logs::excerpt, text},
+    failure::Failure,
+    output,
+    remote::{Remote, escaped},
+    table::{self, Table, printable},
+    workloads::{Workload, Workloads},
+};
+
+/// The id, with the name if that adds something.
+pub(crate) fn title(view: &WorkloadView) -> String {
+    if view.id.ends_with(&view.name) { view.id.clone() } else { format!("{} ({})", view.id, view.name) }
+}
+
+/// One line for the state, and one for each reason.
+pub(crate) fn summary(Workload { framework, view, .. }: &Workload) -> String {
+    let mut head = format!("{} {} of {framework}: {}", view.kind, title(view), view.condition());
+    if view.wanted > 0 {
+        head += &format!(", {} of {} ready", view.ready, view.wanted);
+    }
+    view.reasons.iter().fold(printable(&head), |lines, reason| lines + "\n  " + &printable(reason))
+}
+
+pub(crate) async fn status(cluster: &Remote, name: &str, as_json: bool) -> Result<(), Failure> {
+    let workloads = Workloads::open(cluster, None).await?;
+    let Some(workload) = workloads.find_any(name).await? else { return Err(workloads.unknown("status", name, &[]).await) };
+    if as_json {
+        return output::json(&json!(workload));
+    }
+    output::line(summary(&workload))?;
+    if workload.view.instances.is_empty() {
+        return Ok(());
+    }
+    let agents = cluster.agent_names().await;
+    let mut table = Table::new(&["INSTANCE", "STATE", "AGENT", "ADDRESS", "TASK?"]);
+    for instance in workload.view.instances {
+        table.row([
+            instance.name,
+            instance.state.to_string(),
+            instance.agent.map(|id| agents.of(id.as_str())).unwrap_or_default(),
+            instance.address.unwrap_or_default(),
+            instance.task.map(|id| id.to_string()).unwrap_or_default(),
+        ]);
+    }
+    output::line(format!("\n{}", table.text(table::colours())))
+}
+
+/// Prints the reasons, the end of a failed task's output, and why the master makes no offers.
+pub(crate) async fn explain(cluster: &Remote, workload: &Workload, as_json: bool) -> Result<(), Failure> {
+    let mut shown = json!(workload);
+    if let Some(task) = &workload.view.failed_task {
+        shown["failure"] = json!({ "task": task, "output": excerpt::read(cluster, task.as_str()).await });
+    }
+    let mut lines = summary(workload) + &excerpt::of_failure(&shown["failure"]);
+    if workload.view.lacks_offers {
+        let path = format!("/master/why?framework={}", escaped(&workload.framework_id));
+        // A member may not see a shared framework, and the master names a stuck allocator in its error.
+        match cluster.json(cluster.master, &path).await {
+            Ok(explanation) => {
+                lines += &format!("\n\nThe master explains:\n{}", text(&explanation, "text").trim_end());
+                shown["master"] = explanation;
+            }
+            Err(failure) => eprintln!("warning: the master has not explained its offers: {}", failure.why),
+        }
+    }
+    if as_json { output::json(&shown) } else { output::line(lines) }
+}

@@ -1,0 +1,118 @@
+//! `mesos deploy`, names that several things share, and the advice of the generic commands.
+
+use std::fs;
+
+use mesos_conformance::clusters::Local;
+
+use super::TIMEOUT;
+use crate::{inspection::on_terminal, services::Cluster};
+
+const APP: &str = "id: web\ninstances: 2\ncpus: 0.1\ncmd: echo out; echo err >&2; exec sleep 600";
+const JOB: &str = "name: report\ncommand: date\nschedule: 0 0 1 1 *";
+const STACK: &str = "name: web\nservices: {front: {command: echo front; exec sleep 600}, back: {command: exec sleep 600}}";
+
+fn cluster_with_all() -> Local {
+    let frameworks = ["marathon", "chronos", "batch", "services", "singularity", "aurora", "myriad"];
+    let ports = frameworks.map(|name| format!("--{name}_port=0"));
+    let flags = ports.iter().map(String::as_str).chain(["--with=all", "--resources=cpus:4;mem:2048;disk:1024"]);
+    let cluster = Local::start(1, &Vec::from_iter(flags));
+    for (name, text) in [("app.yaml", APP), ("job.yaml", JOB), ("stack.yaml", STACK), ("other.yaml", "kind: Pod")] {
+        fs::write(cluster.room.path(name), text).unwrap();
+    }
+    cluster
+}
+
+#[test]
+fn deploy_recognises_files_and_ambiguous_names_list_choices() {
+    let cluster = cluster_with_all();
+    cluster.expect("app deploy job.yaml", 1, &["`mesos job deploy job.yaml`"]);
+    cluster.expect("job add stack.yaml", 1, &["`mesos stack deploy stack.yaml`"]);
+    cluster.expect("stack deploy app.yaml", 1, &["`mesos app deploy app.yaml`"]);
+    cluster.expect("deploy other.yaml", 1, &["expected an app"]);
+    cluster.expect("deploy job.yaml --set a=b", 2, &["--set"]);
+    cluster.expect("deploy --dry_run app.yaml", 0, &["start /web with 2 instances"]);
+    cluster.expect("list", 0, &["no workloads"]);
+
+    let mut piped = cluster.command("--json deploy -");
+    piped.stdin(fs::File::open(cluster.room.path("job.yaml")).unwrap());
+    assert!(cluster.room.launch(piped).wait(TIMEOUT).stdout.contains(r#""name": "report""#));
+    cluster.expect("deploy app.yaml --min_uptime=0secs", 0, &["succeeded"]);
+    cluster.expect("exec web echo inside", 0, &["using the instance web-", "inside"]);
+    let mut shell = on_terminal(&cluster.room, &["exec", "web", "--master", &cluster.master]);
+    shell.press("test -t 0 && echo $((6 * 7)) apples\n");
+    shell.wait_for("42 apples");
+    let logs = cluster.start_command("logs web").wait(TIMEOUT);
+    assert_eq!([logs.stdout.matches(" | out\n").count(), logs.stderr.matches(" | err\n").count()], [2, 2], "{logs:?}");
+    assert_eq!(cluster.expect("app logs web", 0, &["err\n"]), "out\n");
+
+    on_terminal(&cluster.room, &["deploy", "stack.yaml", "--master", &cluster.master]).wait_for("web is running");
+    for (command, status) in [("status", 1), ("why", 1), ("logs", 1), ("exec", 125)] {
+        cluster.expect(&format!("{command} web"), status, &["marathon:/web", "services:web"]);
+        cluster.expect(&format!("{command} marathon:/web"), 0, &[]);
+        cluster.expect(&format!("{command} services:web"), 0, &[]);
+    }
+    assert!(!cluster.expect("status web.front", 0, &["web.front-0"]).contains("web.back-0"));
+    assert!(!cluster.expect("list --state idle", 0, &["report"]).contains("web"));
+    assert!(!cluster.expect("list --framework services", 0, &["stack"]).contains("/web"));
+    cluster.expect("list --framework nobody", 1, &["no connected framework nobody"]);
+}
+
+#[test]
+fn another_roles_secret_is_refused_at_once() {
+    let cluster = cluster_with_all();
+    let refusal = ["may not use the secret eng/db"];
+    let app = "{id: web, cmd: date, secrets: {db: {source: eng/db}}, env: {A: {secret: db}}}";
+    let job = "{name: report, command: date, secrets: [{source: eng/db, variable: A}]}";
+    for definition in [app, job] {
+        fs::write(cluster.room.path("file.yaml"), definition).unwrap();
+        cluster.expect("deploy file.yaml --dry-run", 1, &refusal);
+        cluster.expect("deploy file.yaml", 1, &refusal);
+    }
+    cluster.expect("batch submit --secret-env A=eng/db date", 1, &refusal);
+}
+
+#[test]
+fn fix_supersedes_a_stalled_deployment_and_logs_follow_it() {
+    let cluster = Cluster::with("marathon", 1);
+    cluster.write("web.yaml", &APP.replace("0.1", "64"));
+    cluster.expect("deploy web.yaml --detach", 0, &[]);
+    assert!(cluster.room.eventually(TIMEOUT, || cluster.expect("status", 0, &[]).contains("cpus: needs 64")));
+    cluster.expect("logs web", 1, &["no task has started"]);
+    let mut logs = cluster.start_command("logs -f web");
+    cluster.write("web.yaml", APP);
+    cluster.expect("deploy web.yaml", 0, &["replacing the earlier deployment", "succeeded"]);
+    logs.wait_for("out\n", TIMEOUT);
+    cluster.expect("status", 0, &["Nothing needs attention"]);
+}
+
+#[test]
+fn task_keeps_a_name_that_a_workload_has_too() {
+    let cluster = Cluster::with("chronos", 1);
+    cluster.write("job.yaml", JOB);
+    cluster.expect("deploy job.yaml", 0, &[]);
+    cluster.expect("run --name=report echo mine", 0, &[]);
+    assert_eq!(cluster.expect("logs report", 0, &["write chronos:report"]), "mine\n");
+    cluster.expect("logs chronos:report", 1, &["no task has started"]);
+}
+
+#[test]
+fn plain_local_cluster_gives_local_advice() {
+    let cluster = Local::start(1, &[]);
+    for (command, framework) in [("job", "chronos"), ("app", "marathon"), ("stack", "services"), ("batch", "batch")] {
+        cluster.expect(&format!("{command} list"), 1, &[&format!("`--with {framework}`")]);
+    }
+    cluster.expect("list", 0, &["--with all"]);
+    cluster.expect("why web", 1, &["no workload of that name"]);
+    assert!(!cluster.expect("local --help", 0, &["myriad", "all]"]).contains("kubernetes"));
+
+    cluster.expect("run --name=broken echo no such table >&2; exit 3", 3, &[]);
+    cluster.expect("why broken", 0, &super::CAUSE);
+    let _tasks = cluster.start_command("run --name=pair --instances=2 sleep 600");
+    assert!(
+        cluster.room.eventually(TIMEOUT, || cluster.start_command("status pair").wait(TIMEOUT).stdout.contains("2 of 2"))
+    );
+    cluster.expect("exec pair echo inside", 0, &["inside"]);
+
+    cluster.expect("actor suspend allocator", 0, &[]);
+    cluster.expect("status", 0, &["suspended", "mesos actor resume"]);
+}
