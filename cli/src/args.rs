@@ -103,9 +103,8 @@ pub(crate) enum Command {
     Start(crate::frameworks::StartCommand),
     #[command(flatten)]
     Legacy(crate::frameworks::LegacyCommand),
-    /// Deploy and manage Marathon's apps.
-    #[command(subcommand)]
-    App(crate::commands::app::AppCommand),
+    #[command(flatten)]
+    Framework(crate::frameworks::MainCommand),
     /// Create or update an app, a job or a stack from its file.
     #[command(after_help = deploy::HELP)]
     Deploy {
@@ -126,27 +125,9 @@ pub(crate) enum Command {
     /// List tasks.
     #[command(after_help = "Examples:\n  mesos tasks\n  mesos tasks --all --json")]
     Tasks(TasksArgs),
-    /// Manage the scheduled jobs of Chronos.
-    #[command(subcommand)]
-    Job(crate::commands::job::JobCommand),
-    /// Manage the NodeManagers of a Hadoop YARN cluster.
-    #[command(subcommand)]
-    Myriad(crate::commands::myriad::MyriadCommand),
-    /// Submit and manage batch jobs: arrays, files of lines, and gangs.
-    #[command(subcommand)]
-    Batch(crate::commands::batch::BatchCommand),
-    /// Run stacks of stateless and stateful services.
-    #[command(subcommand, visible_alias = "stack")]
-    Service(crate::commands::service::ServiceCommand),
-    /// Install Kafka, Redis and other packages.
-    #[command(subcommand)]
-    Package(crate::commands::package::PackageCommand),
     /// Publish and read events, or run a node of the event service.
     #[command(subcommand)]
     Events(crate::commands::events::EventsCommand),
-    /// Run an MPI program across agents, and show its output until it ends (mpiexec-mesos).
-    #[command(after_help = crate::commands::mpi::flags::EXAMPLES)]
-    Mpi(crate::commands::mpi::flags::MpiArgs),
     /// Run HAProxy as a load balancer for Marathon's apps.
     #[command(after_help = "Example:\n  mesos lb --marathon 127.0.0.1:8080 --group external")]
     Lb(crate::commands::discovery::LbArgs),
@@ -181,7 +162,7 @@ pub(crate) enum Command {
     Kill(KillArgs),
     /// Print the output of a workload or task.
     #[command(after_help = "Examples:\n  mesos logs web\n  mesos logs -f --stderr web.1f2e3d4c.1")]
-    Logs(crate::commands::logs::LogsArgs),
+    Logs(mesos_client::logs::LogsArgs),
     /// Open a shell, or run a command, in a workload or task.
     #[command(after_help = crate::commands::exec::EXAMPLES)]
     Exec(crate::commands::exec::ExecArgs),
@@ -196,10 +177,10 @@ pub(crate) enum Command {
     Ps(crate::commands::ps::PsArgs),
     /// Print a file from a task's sandbox (mesos-cat).
     #[command(after_help = "Example:\n  mesos cat --task=web.1f2e3d4c.1 --file=logs/access.log")]
-    Cat(crate::commands::logs::FileArgs),
+    Cat(mesos_client::logs::FileArgs),
     /// Print a file from a task's sandbox, and follow it until the task ends (mesos-tail).
     #[command(after_help = "Example:\n  mesos tail --task=web.1f2e3d4c.1 --file=logs/access.log")]
-    Tail(crate::commands::logs::FileArgs),
+    Tail(mesos_client::logs::FileArgs),
     /// Show each node's supervision tree.
     #[command(after_help = "Examples:\n  mesos tree\n  mesos tree --node 127.0.0.1:5051")]
     Tree(NodesArgs),

@@ -3,15 +3,12 @@
 pub(crate) mod access;
 pub(crate) mod actor;
 mod agents;
-pub(crate) mod app;
-pub(crate) mod batch;
 pub(crate) mod cluster;
 mod completion;
 mod config;
 pub(crate) mod connections;
 pub(crate) mod context;
 mod dead_letters;
-mod deploy;
 pub(crate) mod discovery;
 pub(crate) mod doctor;
 pub(crate) mod events;
@@ -19,24 +16,18 @@ pub(crate) mod exec;
 pub(crate) mod execute;
 mod exits;
 mod frameworks;
-pub(crate) mod job;
 mod journal;
 mod kill;
 pub(crate) mod local;
 pub(crate) mod login;
-pub(crate) mod logs;
 mod mailbox;
 pub(crate) mod masters;
-pub(crate) mod mpi;
-pub(crate) mod myriad;
 pub(crate) mod new;
 pub(crate) mod operator;
-pub(crate) mod package;
 pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod resolve;
 pub(crate) mod secret;
-pub(crate) mod service;
 mod start;
 mod state;
 mod status;
@@ -51,7 +42,12 @@ pub(crate) mod workload;
 use std::process::ExitCode;
 
 use clap::FromArgMatches;
-use libprocess::os::blocking;
+use mesos_client::{deploy, logs};
+pub(crate) use mesos_client::{
+    json::{list, list_of, text},
+    output::{complain, show},
+    remote::on,
+};
 use serde_json::Value;
 
 use crate::{
@@ -60,11 +56,7 @@ use crate::{
     daemons,
     failure::Failure,
     frameworks::{LegacyCommand, StartCommand},
-    output,
-    remote::{Remote, RemoteFlags},
-    run,
-    table::{self, Table},
-    top, watch,
+    run, top, watch,
 };
 
 /// Runs the command and returns its exit status.
@@ -91,11 +83,6 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
     }
 }
 
-/// Says on stderr what went wrong.
-pub(crate) fn complain(why: &str, as_json: bool) {
-    mesos_daemon::print_error("mesos", why, as_json);
-}
-
 fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure> {
     let shown = loaded.values();
     match command {
@@ -107,7 +94,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
             start::run(args, shown, as_json)
         }
         Command::Start(StartCommand::Separate(words)) => start::run_separate(&words),
-        Command::App(command) => app::run(command, as_json),
+        Command::Framework(command) => command.0.run(as_json),
         Command::Tasks(args) => on(&args.remote.clone(), async |cluster| tasks::list(cluster, &args, as_json).await),
         Command::Deploy { file } => {
             let cli = workload::deploy::command_for(&file)?;
@@ -119,13 +106,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         }
         Command::Status { name: None, remote } => on(&remote, async |cluster| status::print(cluster, as_json).await),
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
-        Command::Job(command) => job::run(command, as_json),
-        Command::Myriad(command) => myriad::run(command, as_json),
-        Command::Batch(command) => batch::run(command, as_json),
-        Command::Service(command) => service::run(command, as_json),
-        Command::Package(command) => package::run(command, as_json),
         Command::Events(command) => events::run(command, shown, as_json),
-        Command::Mpi(args) => mpi::run(args, as_json),
         Command::Lb(args) => discovery::lb(args, loaded, as_json),
         Command::Dns(args) => discovery::dns(args, as_json),
         Command::Masters(args) => masters::run(args, as_json),
@@ -174,37 +155,6 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
     }
 }
 
-/// Connects to the cluster, runs `act`, and disconnects.
-pub(crate) fn on<T>(flags: &RemoteFlags, act: impl AsyncFnOnce(&Remote) -> Result<T, Failure>) -> Result<T, Failure> {
-    blocking::wait(async {
-        let cluster = flags.connect().await?;
-        let done = act(&cluster).await;
-        cluster.close().await;
-        done
-    })
-}
-
-/// Prints a value as JSON or as a table. Prints `nothing` for a table without rows.
-pub(crate) fn show(as_json: bool, value: &Value, table: impl FnOnce() -> Table, nothing: &str) -> Result<(), Failure> {
-    if as_json {
-        return output::json(value);
-    }
-    let table = table();
-    match table.is_empty() {
-        true => output::line(nothing),
-        false => output::line(table.text(table::colours())),
-    }
-}
-
-/// A text field, or nothing.
-pub(crate) fn text(of: &Value, field: &str) -> String {
-    match &of[field] {
-        Value::String(text) => text.clone(),
-        Value::Null => String::new(),
-        other => other.to_string(),
-    }
-}
-
 /// What an actor does now, and for how long.
 pub(crate) fn doing(actor: &Value) -> String {
     lasting(actor["current"].as_str().unwrap_or("idle"), actor["current_ms"].as_f64())
@@ -230,14 +180,4 @@ pub(crate) fn lasting(what: &str, ms: Option<f64>) -> String {
 fn amount(of: &Value, field: &str, resource: &str) -> String {
     let amount = of[field][resource].as_f64().unwrap_or(0.0);
     ((amount * 1000.0).round() / 1000.0).to_string()
-}
-
-/// The entries of a list; none if it is not there.
-pub(crate) fn list<'a>(of: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> {
-    list_of(&of[field])
-}
-
-/// The entries of a value that is a list; none if it is no list.
-pub(crate) fn list_of(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
 }

@@ -1,5 +1,6 @@
 //! The table of built-in frameworks. `mesos start`, `mesos local`, the configuration loader and `mesos cluster` follow it.
 
+mod commands;
 mod legacy;
 mod subcommands;
 
@@ -12,23 +13,28 @@ use clap::{
 };
 use futures_util::future::LocalBoxFuture;
 use libprocess::{Exit, Node, Pid};
+pub(crate) use mesos_client::advice::{runs_locally, start_command};
+use mesos_client::commands::Commands;
 use mesos_framework::{
     Descriptor, Framework,
     daemon::{self, LibraryFlags},
 };
 
-pub(crate) use self::subcommands::{FrameworkArgs, LegacyCommand, START_HELP, StartCommand};
+pub(crate) use self::{
+    commands::{MainCommand, WhyCommand},
+    subcommands::{FrameworkArgs, LegacyCommand, START_HELP, StartCommand},
+};
 
 /// A new framework needs one line here.
 pub(crate) static BUILT_IN: &[BuiltIn] = &[
-    legacy::MARATHON,
-    legacy::CHRONOS,
-    BuiltIn::of::<mesos_batch::Batch>(),
-    BuiltIn::of::<mesos_services::Services>(),
+    legacy::MARATHON.with(mesos_marathon::commands::COMMANDS),
+    legacy::CHRONOS.with(mesos_chronos::commands::COMMANDS),
+    BuiltIn::of::<mesos_batch::Batch>().with(mesos_batch::commands::COMMANDS),
+    BuiltIn::of::<mesos_services::Services>().with(mesos_services::commands::COMMANDS),
     BuiltIn::of::<mesos_singularity::Singularity>(),
     BuiltIn::of::<mesos_aurora::Aurora>(),
     BuiltIn::of::<mesos_kubernetes::Kubernetes>(),
-    BuiltIn::of::<mesos_myriad::Myriad>(),
+    BuiltIn::of::<mesos_myriad::Myriad>().with(mesos_myriad::commands::COMMANDS),
 ];
 
 /// Starts a framework on a node, given the list of masters, and returns its top actor.
@@ -40,6 +46,7 @@ pub(crate) struct BuiltIn {
     pub(crate) port: u16,
     /// It replaces a program of the same name, and has that program's flags, its command `mesos NAME` and its systemd unit.
     pub(crate) is_legacy: bool,
+    pub(crate) commands: Commands,
     about: &'static str,
     routes: fn() -> Vec<&'static str>,
     add_flags: fn(Command) -> Command,
@@ -78,12 +85,17 @@ impl BuiltIn {
             name,
             port,
             is_legacy: false,
+            commands: Commands::NONE,
             about,
             routes,
             add_flags: T::augment_args,
             with_flags: |matches| T::from_arg_matches(matches).map(T::into_start),
             with_defaults: || mesos_protocol::flags::unsaid::<T>().into_start(),
         }
+    }
+
+    const fn with(self, commands: Commands) -> BuiltIn {
+        BuiltIn { commands, ..self }
     }
 
     /// The paths that only the leader answers. There is at least one.
@@ -123,20 +135,6 @@ pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     BUILT_IN.iter().map(|framework| framework.name)
 }
 
-/// The command that runs the framework `name`, which need not be built in.
-pub(crate) fn start_command(name: &str) -> String {
-    match name {
-        "events" => "mesos events api".to_owned(),
-        _ if legacy_named(name).is_some() => format!("mesos {name}"),
-        _ => format!("mesos start {name}"),
-    }
-}
-
-/// Whether `mesos local --with` can run the framework. The bridge to Kubernetes needs a control plane.
-pub(crate) fn runs_locally(name: &str) -> bool {
-    named(name).is_some() && name != "kubernetes"
-}
-
 /// Parses the name of a built-in framework. Its error lists the names, and the nearest one.
 pub(crate) fn name_parser() -> impl TypedValueParser<Value = &'static BuiltIn> {
     PossibleValuesParser::new(names()).try_map(|name| named(&name).ok_or("there is no such framework"))
@@ -146,4 +144,17 @@ pub(crate) fn name_parser() -> impl TypedValueParser<Value = &'static BuiltIn> {
 pub(crate) fn nearest(name: &str, known: impl Iterator<Item = &'static str>) -> Option<String> {
     let error = PossibleValuesParser::new(known).parse_ref(&Command::new("mesos"), None, OsStr::new(name)).err()?;
     error.get(ContextKind::SuggestedValue).map(ToString::to_string)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_follows_the_table() {
+        for framework in BUILT_IN {
+            assert_eq!(start_command(framework.name), format!("mesos {}", framework.subcommand().join(" ")));
+            assert_eq!(runs_locally(framework.name), framework.name != "kubernetes", "{framework:?}");
+        }
+    }
 }

@@ -5,7 +5,8 @@
 //!                                               └─ --master: a cluster elsewhere
 //!   mesos master, agent, local ─ daemons.rs, local.rs: nodes until a signal comes
 //!   mesos start ───── frameworks.rs: the table of built-in frameworks
-//!   mesos tasks, tree, logs, … ─ commands/: ask endpoints over QUIC as operator (remote.rs), print (table.rs)
+//!   mesos tasks, tree, logs, … ─ commands/: ask endpoints over QUIC as operator, through mesos-client
+//!   mesos app, job, batch, … ─ the module `commands` of each framework's crate
 //!   mesos top ─────── top/: the same on a full screen, as an actor
 //! ```
 //!
@@ -14,36 +15,28 @@
 
 #![warn(clippy::needless_for_each)]
 
+mod actor_names;
 mod args;
 mod commands;
 mod config;
 mod daemons;
 mod embedded;
-mod failure;
 mod frameworks;
 mod help;
 mod http_flags;
-mod identity;
 mod logging;
 mod node_flags;
-mod output;
 mod password;
-mod remote;
-mod rest;
 mod run;
 mod security_flags;
 mod setup;
-mod signals;
 mod spelling;
-mod status_line;
-mod table;
-mod tail;
 mod top;
-mod upload;
 mod watch;
-mod workloads;
 
 use std::{ffi::OsString, process::ExitCode};
+
+use mesos_client::{failure, identity, output, remote, rest, signals, table, tail, upload, workloads};
 
 fn main() -> ExitCode {
     mesos_memory::settle();

@@ -24,12 +24,14 @@ use std::{
 };
 
 use clap::Args;
+use framework::{Order, Outcome, Run};
 use libprocess::{
     Exit,
     keys::ClusterKey,
     os::blocking,
     time::{millis, secs},
 };
+use mesos_client::values::{parse_cpus, parse_size, parse_variable};
 use mesos_driver::Flags;
 use mesos_protocol::{
     framework::{FrameworkCapability, FrameworkInfo},
@@ -37,7 +39,6 @@ use mesos_protocol::{
     resources::Resources,
     roles::Role,
     task::{CommandInfo, TaskDraft},
-    units::parse_bytes,
     values::{MiB, Scalar},
 };
 
@@ -51,7 +52,6 @@ use crate::{
     signals::{self, Inbox},
     upload::{self, LocalFile, UploadFlags},
 };
-use framework::{Order, Outcome, Run};
 pub(crate) use inherited::Inherited;
 
 /// The exit status of a task that was not started or was lost.
@@ -146,26 +146,6 @@ pub(crate) struct RunArgs {
     /// The command. Its words are joined with spaces and passed to `sh -c`. Put `--` before it if it has options.
     #[arg(required_unless_present = "image", value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
-}
-
-pub(crate) fn parse_cpus(text: &str) -> Result<Scalar, String> {
-    let number = text.parse::<f64>().ok().filter(|number| number.is_finite() && *number > 0.0);
-    let number = number.ok_or_else(|| format!("{text:?} is not a number of CPUs; use a value such as 0.1 or 4"))?;
-    Scalar::checked(number).map_err(|error| error.to_string())
-}
-
-pub(crate) fn parse_size(text: &str) -> Result<MiB, String> {
-    match text.parse::<u64>() {
-        Ok(megabytes) => Ok(MiB(megabytes)),
-        Err(_) => parse_bytes(text).map(MiB::from_bytes).map_err(|why| format!("{why}, or a number of MB")),
-    }
-}
-
-pub(crate) fn parse_variable(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err(format!("{text:?} is not a variable; write NAME=VALUE")),
-    }
 }
 
 /// The first of several words that the shell will split or expand once they are joined. A bare operator is taken as intended.

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::text;
 use crate::{
+    actor_names::LocateActor,
     args::{ActorArgs, ActorCommand},
     failure::Failure,
     output,

@@ -73,10 +73,8 @@ pub(crate) struct TailArgs {
     service: ServiceFlags,
 }
 
-impl From<mesos_events::Error> for Failure {
-    fn from(error: mesos_events::Error) -> Failure {
-        Failure::new(printable(&error.message))
-    }
+fn failure(error: mesos_events::Error) -> Failure {
+    Failure::new(printable(&error.message))
 }
 
 pub(super) fn run(command: EventsCommand, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
@@ -113,7 +111,7 @@ fn serve(
 }
 
 async fn publish(client: &Client<Nodes<'_>>, args: &PublishArgs, as_json: bool) -> Result<(), Failure> {
-    let mut writer = client.writer(&args.topic, Some(&args.key)).await?;
+    let mut writer = client.writer(&args.topic, Some(&args.key)).await.map_err(failure)?;
     let mut input = BufReader::with_capacity(MAX_BATCH_BYTES - MAX_EVENT_BYTES, io::stdin());
     let mut published = 0;
     loop {
@@ -156,13 +154,14 @@ fn read_batch(input: &mut BufReader<impl Read>) -> Result<Vec<Payload>, String> 
 }
 
 async fn tail(client: &Client<Nodes<'_>>, args: &TailArgs, as_json: bool) -> Result<(), Failure> {
-    let readers = client.readers(&args.topic, if args.all { Start::Oldest } else { Start::Last(args.last) }).await?;
+    let readers =
+        client.readers(&args.topic, if args.all { Start::Oldest } else { Start::Last(args.last) }).await.map_err(failure)?;
     let follow = async |(partition, (mut reader, end)): (usize, (Reader<'_, _>, u64))| -> Result<(), Failure> {
         while !args.no_follow || reader.offset().is_none_or(|offset| offset < end) {
-            let events = reader.read(secs(if args.no_follow { 0 } else { 10 })).await?;
+            let events = reader.read(secs(if args.no_follow { 0 } else { 10 })).await.map_err(failure)?;
             print(partition, &events, as_json).map_err(output::gone)?;
         }
-        Ok(reader.dispose().await?)
+        reader.dispose().await.map_err(failure)
     };
     try_join_all(readers.into_iter().enumerate().map(follow)).await.map(drop)
 }

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::{handles, list, text};
 use crate::{
+    actor_names::LocateActor,
     args::ActorArgs,
     failure::Failure,
     output,

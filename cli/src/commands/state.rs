@@ -1,6 +1,7 @@
 //! `mesos state`: an actor's self-reported state, as JSON.
 
 use crate::{
+    actor_names::LocateActor,
     args::ActorArgs,
     failure::Failure,
     output,

@@ -12,6 +12,7 @@ use libprocess::{
 };
 
 use crate::{
+    actor_names::LocateActor,
     args::TraceArgs,
     failure::Failure,
     output::{self, READER_GONE},

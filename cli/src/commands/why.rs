@@ -37,14 +37,8 @@ pub(crate) enum WhyCommand {
     /// Explain why the frameworks of a role get no offers.
     #[command(after_help = "Example:\n  mesos why role prod")]
     Role(Subject),
-    /// Explain why a Marathon app lacks instances: what is missing, and which agent is nearest.
-    #[command(after_help = "Example:\n  mesos why app /prod/web")]
-    App(super::app::AppArgs),
-    /// Explain why a Chronos job waits or has failed, and when it runs next.
-    Job(super::job::JobArgs),
-    /// Explain why a stack or one of its services is not ready.
-    #[command(visible_alias = "stack")]
-    Service(super::service::why::WhyArgs),
+    #[command(flatten)]
+    OfKind(crate::frameworks::WhyCommand),
     /// Explain why an actor is stuck, by following what it awaits across nodes.
     #[command(after_help = "Examples:\n  mesos why actor ping.node-0/counter\n  mesos why actor counter@127.0.0.1:7000")]
     Actor(ActorArgs),
@@ -71,9 +65,7 @@ pub(super) fn run(command: WhyCommand, as_json: bool) -> Result<(), Failure> {
     let (key, Subject { name, resources, remote }) = match command {
         WhyCommand::Framework(subject) => ("framework", subject),
         WhyCommand::Role(subject) => ("role", subject),
-        WhyCommand::App(app) => return super::app::why(&app, as_json),
-        WhyCommand::Job(job) => return super::job::details::why(&job, as_json),
-        WhyCommand::Service(args) => return super::service::why::explain(&args, as_json),
+        WhyCommand::OfKind(command) => return command.0.run(as_json),
         WhyCommand::Actor(args) => return on(&args.remote(), async |cluster| actor::explain(cluster, &args, as_json).await),
         WhyCommand::Work(args) => return work::explain(&args, as_json),
         WhyCommand::Unparsed(_) => {

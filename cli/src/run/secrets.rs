@@ -2,6 +2,7 @@
 
 use clap::Args;
 use mesos_access::secrets::SecretName;
+use mesos_client::values::parse_use;
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind},
     task::CommandInfo,
@@ -18,13 +19,6 @@ pub(crate) struct SecretFlags {
     /// Log in to the image's registry with this secret, a Docker config.json.
     #[arg(long = "secret-login", value_name = "SECRET", requires = "image")]
     secret_login: Option<SecretName>,
-}
-
-pub(crate) fn parse_use(text: &str) -> Result<(String, SecretName), String> {
-    match text.split_once('=') {
-        Some((target, secret)) if !target.is_empty() => Ok((target.to_owned(), secret.parse()?)),
-        _ => Err("write the variable or path, `=`, and the name of the secret, as in PASSWORD=eng/db".to_owned()),
-    }
 }
 
 impl SecretFlags {

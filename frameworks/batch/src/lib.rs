@@ -8,6 +8,8 @@
 #![warn(clippy::needless_for_each)]
 
 mod api;
+#[doc(hidden)]
+pub mod commands;
 mod input;
 mod job;
 #[doc(hidden)]

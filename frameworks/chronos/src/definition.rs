@@ -243,7 +243,7 @@ impl Definition {
 }
 
 /// The members of a job's definition that have no effect.
-pub fn unknown_members(document: &Value) -> Vec<json::Unknown> {
+pub(crate) fn unknown_members(document: &Value) -> Vec<json::Unknown> {
     let members = json::Members::of(document);
     members.read::<Definition>(document);
     members.read::<Counters>(document);

@@ -12,6 +12,8 @@
 #![warn(clippy::needless_for_each)]
 
 mod api;
+#[doc(hidden)]
+pub mod commands;
 mod config;
 mod definition;
 mod framework;
@@ -26,8 +28,7 @@ mod time;
 use libprocess::{Exit, Node, Pid};
 
 pub use config::Config;
-#[doc(hidden)]
-pub use definition::unknown_members;
+use definition::unknown_members;
 
 /// The default HTTP port.
 pub const PORT: u16 = 4400;
@@ -36,8 +37,7 @@ pub const PORT: u16 = 4400;
 pub const SKIPPED_HEADER: &str = "x-chronos-skipped";
 
 /// The response header with the due time of a manual run, which identifies the run in the job's history.
-#[doc(hidden)]
-pub const DUE_HEADER: &str = "x-chronos-due";
+const DUE_HEADER: &str = "x-chronos-due";
 
 /// Starts an instance on `node`, and returns its top actor. `masters` has the syntax of `--master`.
 ///

@@ -19,6 +19,8 @@ mod access;
 mod api;
 mod app;
 mod catalog;
+#[doc(hidden)]
+pub mod commands;
 mod config;
 mod deployment;
 mod error;
@@ -37,8 +39,7 @@ use libprocess::{Exit, Node, Pid, time::millis};
 use mesos_driver::{Flags, leader::Election};
 use mesos_framework::{Descriptor, http::Overview};
 
-#[doc(hidden)]
-pub use self::model::file::{FileKind, unknown_members};
+use self::model::file::{FileKind, unknown_members};
 pub use self::{config::Config, probe::Probe};
 
 /// Marathon's default port.

@@ -10,6 +10,8 @@
 
 mod api;
 mod capacity;
+#[doc(hidden)]
+pub mod commands;
 mod config;
 mod decommission;
 mod launch;

@@ -10,6 +10,8 @@
 
 mod api;
 mod catalogue;
+#[doc(hidden)]
+pub mod commands;
 mod dcos;
 mod deployment;
 #[doc(hidden)]

@@ -8,13 +8,9 @@ use mesos_events::{
     Error,
     client::{Client, Quic, Transport},
 };
+use mesos_services::commands::{self as services, SchedulerFlags};
 
-use crate::{
-    commands::service::client::{self as services, SchedulerFlags},
-    failure::Failure,
-    remote::node_at,
-    rest::Failover,
-};
+use crate::{failure::Failure, remote::node_at, rest::Rest};
 
 /// Any member can name a stack `events`, but only in a role of its own.
 const TRUSTED_ROLE: &str = "services";
@@ -52,7 +48,8 @@ pub(super) fn with(
     };
     let addresses = list.split(',').map(|address| node_at(address.trim())).collect::<Result<_, _>>()?;
     blocking::wait(async {
-        let connection = Failover::open("events", Some(list), mesos_driver::MASTER_PORT, &flags.scheduler.remote).await?;
+        let connection =
+            Rest::open("events", "events", Some(list), mesos_driver::MASTER_PORT, &flags.scheduler.remote).await?;
         let nodes = Nodes { node: connection.cluster.node.clone(), stack: None, addresses: RefCell::new((0, addresses)) };
         connection.run(act(&Client::new(nodes))).await
     })

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
+use mesos_client::json::{decode, reserved};
 use mesos_protocol::{
     container::Volume,
     resources::{DiskInfo, Name, Reservation, Resource, Resources},
@@ -12,10 +13,7 @@ use mesos_protocol::{
 use serde_json::{Value, json};
 
 use super::{Operator, agent_id};
-use crate::{
-    commands::{list, list_of},
-    failure::Failure,
-};
+use crate::{commands::list, failure::Failure};
 
 #[derive(Args, Debug)]
 pub(crate) struct Target {
@@ -90,19 +88,8 @@ pub(crate) enum Volumes {
     Destroy(VolumeName),
 }
 
-pub(crate) fn decode(resources: &Value) -> impl Iterator<Item = Resource> {
-    let one = |json: &Value| {
-        Resource::try_from(mesos_v1::json::decode::<mesos_v1::Resource>(json.to_string().as_bytes()).ok()?).ok()
-    };
-    list_of(resources).filter_map(one).map(Resource::unallocated)
-}
-
 fn encode(resource: &Resource) -> Value {
     serde_json::from_slice(&mesos_v1::json::encode(&mesos_v1::Resource::from(resource))).unwrap_or_default()
-}
-
-pub(crate) fn reserved(agent: &Value) -> Resources {
-    agent["reserved_resources_full"].as_object().into_iter().flatten().flat_map(|(_, list)| decode(list)).collect()
 }
 
 fn volume_id(resource: &Resource) -> Option<&str> {

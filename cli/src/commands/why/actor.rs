@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use libprocess::waits::{self, Explanation, Graph, Report};
 
 use crate::{
+    actor_names::LocateActor,
     args::ActorArgs,
     failure::Failure,
     output,

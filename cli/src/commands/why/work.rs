@@ -216,6 +216,6 @@ mod tests {
         let Command::Why(WhyCommand::Work(work)) = cli.command else { panic!("another command") };
         assert_eq!((work.name.as_str(), work.owner.as_deref()), ("chronos", Some("app")));
         assert!(cli.common.json && work.remote.master.as_deref() == Some("h:1"));
-        assert!(matches!(read("mesos why --json app /web").command, Command::Why(WhyCommand::App(_))));
+        assert!(matches!(read("mesos why --json app /web").command, Command::Why(WhyCommand::OfKind(_))));
     }
 }

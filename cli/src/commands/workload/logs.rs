@@ -2,43 +2,48 @@
 
 use std::cell::RefCell;
 
+use mesos_client::commands::PrintLogs;
 use mesos_framework::workloads::{State, WorkloadView};
 
 use super::details::summary;
 use crate::{
     commands::{
-        batch,
         logs::{self, LogsArgs, merged},
         on, text,
     },
     failure::Failure,
+    frameworks,
     remote::Remote,
     table::printable,
     workloads::{Target, Workload, Workloads},
 };
 
 pub(crate) fn run(args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
-    let batch_job = on(&args.remote, async |cluster| {
+    // A framework's own command opens its own connection, so it runs after this one has closed.
+    let delegated = on(&args.remote, async |cluster| {
         let target = Target::find(cluster, &args.task, args.framework.as_deref()).await?;
-        if is_batch_job(&target) {
-            return Ok(target.workload);
+        match own_command(&target) {
+            Some(command) => Ok(target.workload.map(|workload| (workload, command))),
+            None => print(cluster, target, args, as_json).await.map(|()| None),
         }
-        print(cluster, target, args, as_json).await.map(|()| None)
     })?;
-    let Some(job @ Workload { scheduler: Some(scheduler), view, .. }) = &batch_job else { return Ok(()) };
+    let Some((workload @ Workload { scheduler: Some(scheduler), view, .. }, command)) = &delegated else { return Ok(()) };
     if args.archived {
-        return Err(Failure::new("--archived does not apply to a batch job, which is read from the archive when needed"));
+        return Err(Failure::new(printable(&format!("--archived does not apply to a {}; omit it", view.kind))));
     }
     if view.state == State::Waiting {
-        eprintln!("{}", summary(job));
+        eprintln!("{}", summary(workload));
     }
-    batch::print_logs(&view.id, scheduler.address, &args.remote, args.output, as_json)
+    command(&view.id, scheduler.address, &args.remote, args.output, as_json)
 }
 
-/// The master's tasks of a batch job only hold resources. The scheduler knows where the output is.
-fn is_batch_job(Target { task, workload }: &Target) -> bool {
-    let Some(Workload { scheduler: Some(scheduler), .. }) = workload else { return false };
-    scheduler.kind.as_deref() == Some("batch") && task.as_ref().is_none_or(|task| task["framework_id"] == scheduler.id)
+/// The command of a framework whose tasks at the master only hold resources, and have no output.
+fn own_command(Target { task, workload }: &Target) -> Option<PrintLogs> {
+    let scheduler = workload.as_ref()?.scheduler.as_ref()?;
+    if task.as_ref().is_some_and(|task| task["framework_id"] != scheduler.id) {
+        return None;
+    }
+    frameworks::named(scheduler.kind.as_deref()?)?.commands.logs
 }
 
 async fn print(cluster: &Remote, target: Target, args: &LogsArgs, as_json: bool) -> Result<(), Failure> {

@@ -22,7 +22,7 @@ const APP_STATUS: &[&str] = &[
 
 /// What a file defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FileKind {
+pub(crate) enum FileKind {
     /// One app.
     App,
     /// A list of apps.
@@ -35,7 +35,7 @@ pub enum FileKind {
 
 impl FileKind {
     /// Also returns the definition, which a response to `GET` has in its member `app`.
-    pub fn of(file: &Value) -> (FileKind, &Value) {
+    pub(crate) fn of(file: &Value) -> (FileKind, &Value) {
         let definition = file.get("app").filter(|app| app.is_object()).unwrap_or(file);
         let has = |member: &str| !definition[member].is_null() && definition[member] != "";
         let kind = if definition.is_array() || (has("apps") && !has("id") && !has("groups")) {
@@ -52,7 +52,7 @@ impl FileKind {
 }
 
 /// The members of a file that have no effect.
-pub fn unknown_members(file: &Value) -> Vec<Unknown> {
+pub(crate) fn unknown_members(file: &Value) -> Vec<Unknown> {
     let (kind, definition) = FileKind::of(file);
     let members = Members::of(definition);
     allow(&members, kind, definition);

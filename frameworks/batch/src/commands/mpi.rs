@@ -1,0 +1,197 @@
+//! `mesos mpi` (`mpiexec-mesos`): runs an MPI program as a gang of the batch framework.
+//!
+//! The real mpiexec runs on this machine, with one placeholder host for each rank. The commands that it would send to those hosts
+//! by ssh become the lines of the gang. They start MPI's daemons, which connect back to mpiexec, so input and output do not
+//! depend on the scheduler or the masters.
+
+pub(crate) mod flags;
+mod gang;
+mod guard;
+mod installation;
+mod mpiexec;
+
+use std::{
+    future::pending,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    pin::pin,
+    time::Duration,
+};
+
+use futures_util::future::{Either, select};
+use libprocess::{Node, os::blocking, time::secs};
+use mesos_client::{
+    failure::Failure,
+    json::list,
+    output::complain,
+    remote::Remote,
+    signals::{self, Inbox},
+    table::printable,
+};
+use mesos_detector::local_ip_towards;
+
+use self::{flags::MpiArgs, guard::Guard, installation::Installation, mpiexec::Mpiexec};
+use crate::{
+    commands::batch::{client::Client, submission::Submission},
+    model::{JobId, JobState, JobView, TaskState},
+};
+
+/// The exit status for failures that are not the program's, as in `mesos run`.
+const FAILED: u8 = 125;
+/// A job that starts sooner is not reported as waiting.
+const QUIET_WAIT: Duration = secs(2);
+/// How long mpiexec may write its last output after the job has failed.
+const OUTPUT_TIMEOUT: Duration = secs(5);
+/// How long the job may take to end after mpiexec has failed.
+const RESULT_TIMEOUT: Duration = secs(30);
+/// How long the command waits for the scheduler on its way out. The guard waits longer.
+const EXIT_TIMEOUT: Duration = secs(10);
+
+pub(super) fn run(args: MpiArgs, as_json: bool) -> Result<(), Failure> {
+    let failed = |failure: Failure| failure.with_code(FAILED);
+    let args = args.checked().map_err(failed)?;
+    if let Some(directory) = guard::guarded_directory() {
+        return guard::run(&directory, &args.scheduler);
+    }
+    let Failure { code, why } = prepare_and_run(&args, as_json).map_err(failed)?;
+    if code == 0 { Ok(()) } else { Err(Failure { code, why }) }
+}
+
+/// Returns the exit status and its explanation, or an error if the program could not run.
+fn prepare_and_run(args: &MpiArgs, as_json: bool) -> Result<Failure, Failure> {
+    let submission = gang::submission(args)?;
+    let installation = Installation::find(args)?;
+    signals::hold_back()?;
+    let signals = Inbox::watch()?;
+    let mut guard = Guard::start()?;
+    let run = Run { args, installation, signals: &signals, as_json };
+    let work = async {
+        let connecting = std::cell::Cell::new(true);
+        let mut work = pin!(Client::run(&args.scheduler, async |client| {
+            connecting.set(false);
+            run.run(client, submission, &mut guard).await
+        }));
+        match signals.unless_signalled(&mut work).await {
+            Some(result) => result,
+            None if connecting.get() => Ok(run.interrupted()),
+            None => work.await,
+        }
+    };
+    blocking::wait(work)
+}
+
+struct Run<'a> {
+    args: &'a MpiArgs,
+    installation: Installation,
+    signals: &'a Inbox,
+    as_json: bool,
+}
+
+impl Run<'_> {
+    async fn run(&self, client: &Client, mut submission: Submission, guard: &mut Guard) -> Result<Failure, Failure> {
+        let node = client.node();
+        let start = async {
+            let address = own_address(client.cluster()).await;
+            let mpiexec = Mpiexec::start(&self.installation, self.args, address, guard.directory())?;
+            for command in mpiexec.daemon_commands(node).await? {
+                submission
+                    .add_line(&command)
+                    .map_err(|why| Failure::new(format!("mpiexec's command is unusable: {why}")))?;
+            }
+            Ok::<_, Failure>(mpiexec)
+        };
+        let Some(mpiexec) = self.signals.unless_signalled(start).await else { return Ok(self.interrupted()) };
+        let mpiexec = mpiexec?;
+
+        let mut submit = pin!(client.submit(&submission));
+        let mut submitted = self.signals.unless_signalled(&mut submit).await;
+        if submitted.is_none() {
+            // The job may exist already, and cancelling it needs its ID.
+            submitted = within(node, EXIT_TIMEOUT, submit).await;
+        }
+        let Some(job) = submitted else { return Ok(self.interrupted()) };
+        let id = job?.id;
+        guard.watch(id);
+
+        let result = self.signals.unless_signalled(self.supervise(client, id, &mpiexec)).await;
+        drop(mpiexec);
+        // After a success, all members end on their own.
+        let has_succeeded = matches!(result, Some(Ok(Failure { code: 0, .. })));
+        if has_succeeded || matches!(within(node, EXIT_TIMEOUT, client.cancel(id)).await, Some(Ok(_))) {
+            guard.release();
+        }
+        result.unwrap_or_else(|| Ok(self.interrupted()))
+    }
+
+    /// Waits until mpiexec or the job ends, and then briefly for the other.
+    async fn supervise(&self, client: &Client, id: JobId, mpiexec: &Mpiexec) -> Result<Failure, Failure> {
+        let node = client.node();
+        let mut job = pin!(self.wait_for_job(client, id));
+        let first = match select(pin!(mpiexec.wait()), &mut job).await {
+            Either::Left((status, _)) => Either::Left(status),
+            Either::Right((job, _)) => Either::Right(job?),
+        };
+        let (status, job) = match first {
+            Either::Left(0) => return Ok(Failure::silent(0)),
+            Either::Left(status) => (Some(status), within(node, RESULT_TIMEOUT, job).await.and_then(Result::ok)),
+            // The reader of the output may be slow.
+            Either::Right(job) if job.state == JobState::Succeeded => (Some(mpiexec.wait().await), Some(job)),
+            Either::Right(job) if job.started.is_none() => (None, Some(job)),
+            Either::Right(job) => (within(node, OUTPUT_TIMEOUT, mpiexec.wait()).await, Some(job)),
+        };
+        let page = within(node, EXIT_TIMEOUT, client.tasks(id, Some(TaskState::Failed), 0, 100)).await;
+        let failed = page.and_then(Result::ok).map(|page| page.tasks).unwrap_or_default();
+        Ok(gang::outcome(status, job.as_ref(), &failed))
+    }
+
+    /// Says why the job waits. A program that has started goes on without the scheduler.
+    async fn wait_for_job(&self, client: &Client, id: JobId) -> Result<JobView, Failure> {
+        let clock = client.node().clock();
+        let mut next_notice = clock.now() + QUIET_WAIT;
+        let mut shown = None;
+        let mut has_started = false;
+        let ended = client.wait(id, |job, _| {
+            has_started = job.started.is_some();
+            let is_waiting = matches!(job.state, JobState::Blocked | JobState::Queued);
+            if let Some(reason) = job.message.as_ref()
+                && is_waiting
+                && clock.now() >= next_notice
+                && shown.as_ref() != Some(reason)
+            {
+                complain(&format!("job {id} has not started: {}", printable(reason)), self.as_json);
+                shown = Some(reason.clone());
+                next_notice = clock.now() + QUIET_WAIT;
+            }
+        });
+        match ended.await {
+            Err(_) if has_started => {
+                complain(&format!("warning: cannot get the state of job {id}; waiting for mpiexec alone"), self.as_json);
+                pending().await
+            }
+            Err(_) => Err(Failure::new(format!("job {id} has not started, and the batch scheduler does not answer"))),
+            Ok(job) => Ok(job),
+        }
+    }
+
+    fn interrupted(&self) -> Failure {
+        Failure::silent(self.signals.first().map_or(FAILED, signals::exit_code))
+    }
+}
+
+/// The address at which agents can reach this machine. It is a loopback address only if the whole cluster is on this machine.
+async fn own_address(cluster: &Remote) -> IpAddr {
+    let towards_master = local_ip_towards(cluster.master);
+    if !towards_master.is_loopback() {
+        return towards_master;
+    }
+    let agents = cluster.json(cluster.master, "/master/slaves").await.unwrap_or_default();
+    let addresses = list(&agents, "slaves").filter_map(|agent| agent["agent_address"].as_str()?.parse::<SocketAddr>().ok());
+    addresses.map(local_ip_towards).find(|address| !address.is_loopback()).unwrap_or(Ipv4Addr::LOCALHOST.into())
+}
+
+/// The result of `work`, unless it takes longer than `timeout`.
+async fn within<T>(node: &Node, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(work), pin!(node.sleep(timeout))).await {
+        Either::Left((done, _)) => Some(done),
+        Either::Right(_) => None,
+    }
+}

@@ -1,0 +1,170 @@
+//! Estimates whether new instances fit, by placing them on the agents' free resources with the schedulers' own matching.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use mesos_driver::placement::{Available, Location, Placed};
+use mesos_framework::{
+    offers::Demand,
+    preview::{Effect, Rollout, Size},
+};
+use mesos_protocol::{
+    resources::Resources,
+    values::{Range, Ranges},
+};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::json::{decode, list, reserved, text};
+
+#[derive(Serialize)]
+pub(super) struct Fit {
+    name: String,
+    wanted: u32,
+    fitting: u32,
+    /// What the nearest agent lacks for one more.
+    reason: Option<String>,
+}
+
+impl fmt::Display for Fit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {} of {} new tasks fit now", self.name, self.fitting, self.wanted)?;
+        self.reason.as_ref().map_or(Ok(()), |reason| write!(f, "; {reason}"))
+    }
+}
+
+#[derive(Clone)]
+struct Agent {
+    location: Location,
+    free: Resources,
+}
+
+type Agents = BTreeMap<String, Agent>;
+
+impl Agent {
+    fn read(agent: &Value) -> Agent {
+        let mut fields = json!({ "@hostname": agent["hostname"] });
+        for (name, _) in agent["attributes"].as_object().into_iter().flatten() {
+            let number = agent["attributes"][name].as_f64();
+            fields[name] = number.map_or_else(|| text(&agent["attributes"], name), |number| number.to_string()).into();
+        }
+        for level in ["region", "zone"] {
+            if let Some(name) = agent["domain"]["fault_domain"][level]["name"].as_str() {
+                fields[format!("@{level}")] = name.into();
+            }
+        }
+        let mut free = reserved(agent);
+        free.extend(decode(&agent["unreserved_resources_full"]));
+        free.subtract_what_is_there(&decode(&agent["used_resources_full"]).collect());
+        Agent { location: serde_json::from_value(fields).unwrap_or_default(), free }
+    }
+
+    /// Takes the resources of one instance, or says all that is missing.
+    fn take(&mut self, rollout: &Rollout, placed: &Placed, is_occupied: bool) -> Result<(), Vec<String>> {
+        let broken = rollout.constraints.iter().filter(|constraint| !constraint.allows(&self.location, placed));
+        let mut missing: Vec<_> = broken.map(|constraint| format!("the constraint {constraint} is not met")).collect();
+        if rollout.is_one_per_agent && is_occupied {
+            missing.push("it already has an instance".to_owned());
+        }
+        let needs = rollout.size.needs().roles(rollout.accepted_roles.iter().cloned());
+        match Available::from(self.free.allocatable_to(&rollout.role)).take(&needs, 0) {
+            Ok(matched) if missing.is_empty() => self.free.subtract_what_is_there(&matched.resources),
+            Ok(_) => {}
+            Err(lacking) => missing.extend(lacking.iter().map(ToString::to_string)),
+        }
+        if missing.is_empty() { Ok(()) } else { Err(missing) }
+    }
+}
+
+/// `listing` is the response of `/master/slaves`. Each rollout gets what the earlier ones leave.
+pub(super) fn estimate(listing: &Value, rollouts: &[Rollout]) -> Vec<Fit> {
+    let active = list(listing, "slaves").filter(|agent| agent["active"] == true);
+    let mut agents: Agents = active.map(|agent| (text(agent, "id"), Agent::read(agent))).collect();
+    let mut fits = Vec::new();
+    for rollout in rollouts {
+        let starts_first = rollout.surges && rollout.instances.iter().any(|instance| instance.effect == Effect::Restart);
+        let obstacle = if starts_first { place(&mut agents.clone(), rollout, 1).reason } else { None };
+        for instance in &rollout.instances {
+            if let (Some(agent), Some(size)) = (agents.get_mut(instance.agent.as_str()), &instance.frees) {
+                agent.free.add(&resources(size));
+            }
+        }
+        if rollout.starts == 0 && !rollout.is_on_every_agent {
+            continue;
+        }
+        let mut fit = place(&mut agents, rollout, rollout.starts);
+        if let Some(obstacle) = obstacle
+            && fit.fitting > 0
+        {
+            fit.fitting = 0;
+            fit.reason = Some(format!("the update starts a new instance before it stops an old one, and {obstacle}"));
+        }
+        if fit.wanted > 0 || fit.reason.is_some() {
+            fits.push(fit);
+        }
+    }
+    fits
+}
+
+fn resources(Size { cpus, mem, disk, gpus, ports }: &Size) -> Resources {
+    let mut ranges = Ranges::none();
+    for port in ports {
+        ranges.add_range(Range::single(u64::from(*port)));
+    }
+    format!("cpus:{cpus};mem:{mem};disk:{disk};gpus:{gpus}").parse::<Resources>().unwrap_or_default().ports(ranges)
+}
+
+fn place_on_every_agent(agents: &mut Agents, rollout: &Rollout, occupied: &BTreeSet<String>) -> Fit {
+    let demand = Demand::new(rollout.size.needs()).constraints(rollout.constraints.clone());
+    let mut fit = Fit { name: rollout.name.clone(), wanted: 0, fitting: 0, reason: None };
+    for (id, agent) in agents {
+        if occupied.contains(id) || !demand.allows(&agent.location) {
+            continue;
+        }
+        fit.wanted += 1;
+        match agent.take(rollout, &Placed::default(), false) {
+            Ok(()) => fit.fitting += 1,
+            Err(missing) => fit.reason = Some(format!("none fits on {}: {}", agent.location.hostname(), missing.join("; "))),
+        }
+    }
+    if fit.wanted == 0 && occupied.is_empty() {
+        fit.reason = Some("no active agent satisfies the constraints".to_owned());
+    }
+    fit
+}
+
+/// Goes round the agents until all instances are placed, or a round places none.
+fn place(agents: &mut Agents, rollout: &Rollout, wanted: u32) -> Fit {
+    let staying = rollout.instances.iter().filter(|instance| instance.frees.is_none()).map(|one| one.agent.to_string());
+    let mut placed = Placed::new(&rollout.constraints, staying.clone().filter_map(|id| Some(&agents.get(&id)?.location)));
+    let mut occupied: BTreeSet<String> = staying.collect();
+    if rollout.is_on_every_agent {
+        return place_on_every_agent(agents, rollout, &occupied);
+    }
+    let mut fit = Fit { name: rollout.name.clone(), wanted, fitting: 0, reason: None };
+    loop {
+        let before = fit.fitting;
+        let mut refusals = Vec::new();
+        for (id, agent) in agents.iter_mut() {
+            if let Err(missing) = agent.take(rollout, &placed, occupied.contains(id)) {
+                refusals.push((agent.location.hostname(), missing));
+                continue;
+            }
+            placed.add(&agent.location);
+            occupied.insert(id.clone());
+            fit.fitting += 1;
+            if fit.fitting == wanted {
+                return fit;
+            }
+        }
+        if fit.fitting == before {
+            fit.reason = Some(match refusals.iter().min_by_key(|(_, missing)| missing.len()) {
+                Some((host, missing)) => format!("the nearest agent is {host}: {}", missing.join("; ")),
+                None => "no agent is active".to_owned(),
+            });
+            return fit;
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Prints the result of `--dry-run`.
+
+use libprocess::http::Request;
+use mesos_framework::preview::{Effect, Preview};
+use serde_json::{Value, json};
+
+use super::fit;
+use crate::{
+    failure::Failure,
+    output,
+    remote::Remote,
+    rest::{Rest, json_of},
+    table::printable,
+};
+
+/// For each service. `--json` lists all.
+const MAX_INSTANCES: usize = 20;
+
+/// Asks Marathon or Chronos.
+pub async fn request(rest: &Rest, path: &str, definition: &Value) -> Result<Preview, Failure> {
+    let response = rest.send(Request::post(path, definition)).await?;
+    let reply = json_of(&response).map_err(|failure| match response.status {
+        404 | 405 => Failure::new(format!("{}; --dry-run needs a framework of release 0.3.0 or later", failure.why)),
+        _ => failure,
+    })?;
+    serde_json::from_value(reply).map_err(|error| Failure::new(format!("the reply to POST {path} is no plan: {error}")))
+}
+
+pub async fn print(cluster: &Remote, preview: &Preview, as_json: bool) -> Result<(), Failure> {
+    let agents = cluster.json(cluster.master, "/master/slaves").await;
+    let fits = agents.map(|agents| fit::estimate(&agents, &preview.rollouts));
+    if let Err(failure) = &fits {
+        eprintln!("warning: cannot tell whether the instances fit: {}", failure.why);
+    }
+    if as_json {
+        let mut shown = json!(preview);
+        shown["fit"] = json!(fits.ok());
+        return output::json(&shown);
+    }
+    let mut lines = preview.diff.clone();
+    if !lines.is_empty() {
+        lines.push(String::new());
+    }
+    lines.push(if preview.steps.is_empty() { "Dry run: no changes" } else { "Dry run: this would" }.to_owned());
+    lines.extend(preview.steps.iter().map(|step| format!("  {step}")));
+    for rollout in &preview.rollouts {
+        for (effect, verb) in [(Effect::Restart, "restart"), (Effect::Stop, "stop")] {
+            let affected: Vec<_> = rollout.instances.iter().filter(|instance| instance.effect == effect).collect();
+            lines.extend(affected.iter().take(MAX_INSTANCES).map(|instance| format!("  {verb} {}", instance.name)));
+            if affected.len() > MAX_INSTANCES {
+                lines.push(format!("  {verb} {} more instances of {}", affected.len() - MAX_INSTANCES, rollout.name));
+            }
+        }
+    }
+    lines.extend(fits.iter().flatten().map(ToString::to_string));
+    for line in &lines {
+        output::line(printable(line))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,451 @@
+//! A command's connection to a cluster: HTTP endpoints called over QUIC in the operator role.
+
+mod findings;
+mod labels;
+mod leader;
+pub mod names;
+mod operations;
+mod stuck;
+mod task_nodes;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::{Future, poll_fn},
+    net::SocketAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::Poll,
+    time::Duration,
+};
+
+use clap::Args;
+use libprocess::{
+    AskError, Node,
+    http::{Reader, Request, Response},
+    os::blocking,
+    time::{millis, secs},
+};
+use mesos_daemon::KeyFlags;
+use mesos_detector::Detector;
+use mesos_driver::login::{NO_CONTEXT, Options, Selection};
+use serde_json::Value;
+
+pub use self::{findings::ActorFindings, labels::Names, leader::FAILOVER_TIMEOUT, stuck::StuckActor, task_nodes::TaskNode};
+use crate::{
+    failure::Failure,
+    json::{list, list_of},
+};
+
+/// Timeout for a node's reply.
+pub const ANSWER_MAX: Duration = millis(4000);
+
+/// Longer than the master waits for a task's node, or a node for an actor's state, so that their errors arrive.
+const RELAYED_ANSWER_MAX: Duration = secs(8);
+
+/// Timeout for the master's agent list when querying all nodes.
+const AGENTS_WITHIN: Duration = millis(1000);
+
+/// Tasks per page, to keep the master's reply below the message size limit.
+const TASKS_AT_ONCE: usize = 200;
+
+/// The master of a command for which nothing selects a cluster.
+const DEFAULT_MASTER: &str = "127.0.0.1:5050";
+
+/// Which cluster is meant.
+#[derive(Args, Clone, Debug)]
+pub struct RemoteFlags {
+    /// The masters, separated by commas, any one of them, or a zk:// URL [default: the context's, this host's cluster, or
+    /// 127.0.0.1:5050].
+    #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT")]
+    pub master: Option<String>,
+    /// The context of `mesos login` to use, or `none` [default: the one that has --master, or else the current one].
+    #[arg(long, env = "MESOS_CONTEXT", value_name = "NAME")]
+    pub context: Option<String>,
+    #[command(flatten)]
+    pub key: KeyFlags,
+    /// A node to ask in place of the master. It may belong to no cluster.
+    #[arg(skip)]
+    pub only_node: Option<String>,
+    /// The stable name of the tasks' nodes to inspect, in place of all nodes.
+    #[arg(skip)]
+    pub only_tasks: Option<String>,
+}
+
+/// The cluster that [`RemoteFlags`] select.
+pub struct Selected {
+    /// `None` if no flag, context or file names a cluster.
+    pub masters: Option<String>,
+    /// With the login for that cluster.
+    pub key: KeyFlags,
+}
+
+impl Selected {
+    pub fn masters_or_default(&self) -> &str {
+        self.masters.as_deref().unwrap_or(DEFAULT_MASTER)
+    }
+}
+
+impl RemoteFlags {
+    /// The flags for these masters. A context that has one of them supplies the login.
+    pub fn new(master: String, key: KeyFlags) -> RemoteFlags {
+        RemoteFlags { master: Some(master), context: None, key, only_node: None, only_tasks: None }
+    }
+
+    /// Like [`new`](Self::new), but no saved login is used.
+    pub fn without_contexts(master: String, key: KeyFlags) -> RemoteFlags {
+        RemoteFlags { context: Some(NO_CONTEXT.to_owned()), ..RemoteFlags::new(master, key) }
+    }
+
+    /// Targets the named node instead.
+    pub fn of_node(self, node: &str) -> RemoteFlags {
+        RemoteFlags { only_node: Some(node.to_owned()), ..self }
+    }
+
+    /// Targets the actor's node instead, if `actor` is a full address.
+    pub fn of_actor(self, actor: &str) -> RemoteFlags {
+        match actor.rsplit_once('@') {
+            // Printed addresses have the incarnation after `#`.
+            Some((_, node)) => self.of_node(node.split('#').next().unwrap_or_default()),
+            None => self,
+        }
+    }
+
+    /// Applies the flags, the contexts and the host's files.
+    pub fn select(&self) -> Result<Selected, Failure> {
+        let options = Options { master: self.master.as_deref(), context: self.context.as_deref(), ..self.key.options() };
+        let Selection { masters, login } = options.select().map_err(Failure::new)?;
+        let key = self.key.enrol_at(masters.as_deref().unwrap_or(DEFAULT_MASTER)).with_login(login);
+        Ok(Selected { masters, key })
+    }
+
+    /// Reaches the cluster.
+    ///
+    /// # Errors
+    /// No such host, no key, or no master that answers within 4 s.
+    pub async fn connect(&self) -> Result<Remote, Failure> {
+        let mut remote = self.open().await?;
+        if remote.is_node {
+            let health = remote.node.fetch(remote.master, Request::get("/health"), ANSWER_MAX).await;
+            if matches!(health, Err(AskError::Refused))
+                && let Some(through_master) = self.connect_to_task(remote.master).await
+            {
+                remote.close().await;
+                return Ok(through_master);
+            }
+            remote.checked(remote.master, "/health", health)?;
+        } else {
+            remote.master = remote.find_any_master(leader::CONNECT_TIMEOUT).await?;
+            *remote.leader() = remote.master;
+        }
+        Ok(remote)
+    }
+
+    /// Reaches the cluster, if it has a task's node at this address.
+    async fn connect_to_task(&self, address: SocketAddr) -> Option<Remote> {
+        let flags = RemoteFlags { only_node: None, only_tasks: Some(address.to_string()), ..self.clone() };
+        let remote = Box::pin(flags.connect()).await.ok()?;
+        remote.task_nodes_named(&address.to_string()).await.ok()?;
+        Some(remote)
+    }
+
+    /// Starts the command's node without contacting the cluster, unless it has to enrol.
+    pub async fn open(&self) -> Result<Remote, Failure> {
+        let selected = self.select()?;
+        let target = self.only_node.as_deref().unwrap_or(selected.masters_or_default());
+        let node = selected.key.operator(node_at(target)?).await?;
+        Ok(Remote {
+            is_node: self.only_node.is_some(),
+            only_tasks: self.only_tasks.clone(),
+            ..Remote::new(node, target, selected.key.clone())?
+        })
+    }
+}
+
+/// Resolves `host:port`, or the first known host of a list or of a `zk://` URL.
+pub fn node_at(text: &str) -> Result<SocketAddr, Failure> {
+    Detector::new(text).and_then(|detector| detector.route()).map_err(Failure::new)
+}
+
+/// A connection to a cluster. Cheap to clone.
+#[derive(Clone)]
+pub struct Remote {
+    pub node: Node,
+    /// The leader when the command connected, or the one node that was named. Requests to this address for `/master/*` go
+    /// to the current leader.
+    pub master: SocketAddr,
+    detector: Detector,
+    /// The last known leader.
+    leader: Arc<Mutex<SocketAddr>>,
+    key: KeyFlags,
+    /// One node was named in place of a master.
+    pub is_node: bool,
+    /// See [`RemoteFlags::only_tasks`].
+    pub only_tasks: Option<String>,
+    /// The last listing, by address.
+    task_nodes: Arc<Mutex<BTreeMap<SocketAddr, task_nodes::TaskNode>>>,
+}
+
+impl Remote {
+    /// A connection from a node that is already running.
+    pub fn new(node: Node, masters: &str, key: KeyFlags) -> Result<Remote, Failure> {
+        let (master, detector) = (node_at(masters)?, Detector::new(masters).map_err(Failure::new)?);
+        Ok(Remote {
+            node,
+            master,
+            detector,
+            leader: Arc::new(Mutex::new(master)),
+            key,
+            is_node: false,
+            only_tasks: None,
+            task_nodes: Arc::default(),
+        })
+    }
+
+    fn leader(&self) -> MutexGuard<'_, SocketAddr> {
+        self.leader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The configured and the discovered masters, in the syntax of `--master`.
+    pub fn master_list(&self) -> String {
+        self.detector.spec_with_members()
+    }
+
+    /// Whether the master is reached over loopback, as that of `mesos local` is.
+    pub fn is_local(&self) -> bool {
+        self.master.ip().is_loopback()
+    }
+
+    /// The masters that the cluster has reported.
+    pub fn members(&self) -> Vec<String> {
+        self.detector.members()
+    }
+
+    async fn fetch(&self, at: SocketAddr, request: Request) -> Result<Response, Failure> {
+        if at == self.master && !self.is_node && request.path.starts_with("/master/") {
+            return self.fetch_from_leader(request).await;
+        }
+        let (to, request) = self.route(at, request);
+        let path = request.path.clone();
+        if to != at {
+            let response = self.checked(to, &path, self.node.fetch(to, request, RELAYED_ANSWER_MAX).await);
+            // The task chooses the text of its errors.
+            return response.map_err(|failure| Failure::new(crate::table::printable(&failure.why)));
+        }
+        let timeout = if path.starts_with("/inspect/state/") { RELAYED_ANSWER_MAX } else { ANSWER_MAX };
+        self.checked(at, &path, self.node.fetch(at, request, timeout).await)
+    }
+
+    /// Sends a `GET` to a node.
+    pub async fn get(&self, at: SocketAddr, path: &str) -> Result<Response, Failure> {
+        self.fetch(at, Request::get(path)).await
+    }
+
+    /// Sends a `GET` to a node and parses the JSON reply.
+    pub async fn json(&self, at: SocketAddr, path: &str) -> Result<Value, Failure> {
+        parsed(at, path, &self.get(at, path).await?)
+    }
+
+    /// Sends a request to a node and parses the JSON reply.
+    pub async fn ask(&self, at: SocketAddr, request: Request) -> Result<Value, Failure> {
+        let path = request.path.clone();
+        parsed(at, &path, &self.fetch(at, request).await?)
+    }
+
+    /// Sends a request to a node and streams the reply.
+    pub async fn stream(&self, at: SocketAddr, request: Request) -> Result<Reader, Failure> {
+        let (at, request) = self.route(at, request);
+        let path = request.path.clone();
+        let answer = self.node.fetch_stream(at, request, ANSWER_MAX).await;
+        let stream = self.checked(at, &path, answer)?.stream;
+        stream.ok_or_else(|| Failure::new(format!("{at}{path} did not return a stream; check the node's version")))
+    }
+
+    /// Posts JSON to the master and returns the reply.
+    pub async fn post(&self, path: &str, body: &Value) -> Result<Value, Failure> {
+        self.ask(self.master, Request::post(path, body)).await
+    }
+
+    /// Fetches all pages of the master's tasks that match `query`.
+    pub async fn tasks(&self, query: &[(&str, &str)]) -> Result<Vec<Value>, Failure> {
+        let narrowed: String = query.iter().map(|(key, value)| format!("&{key}={}", escaped(value))).collect();
+        let mut tasks = Vec::new();
+        loop {
+            let path = format!("/master/tasks?order=asc&limit={TASKS_AT_ONCE}&offset={}{narrowed}", tasks.len());
+            let mut page = self.json(self.master, &path).await?;
+            let Some(some) = page["tasks"].as_array_mut() else { return Ok(tasks) };
+            let last = some.len() < TASKS_AT_ONCE;
+            tasks.append(some);
+            if last {
+                return Ok(tasks);
+            }
+        }
+    }
+
+    /// The nodes to inspect: the named node and its cluster's members, the named tasks, or else all nodes.
+    pub async fn nodes(&self) -> Result<Vec<SocketAddr>, Failure> {
+        if self.is_node {
+            return self.nodes_around(self.master, &["/inspect/cluster"], Vec::new()).await;
+        }
+        if let Some(name) = &self.only_tasks {
+            return Ok(self.task_nodes_named(name).await?.iter().map(|node| node.address).collect());
+        }
+        let daemons = self.daemons().await;
+        let leader = *self.leader();
+        let of_tasks = self.all_task_nodes(leader).await;
+        // A member may inspect its tasks, but not the daemons.
+        let mut nodes = if of_tasks.is_empty() { daemons? } else { daemons.unwrap_or_default() };
+        nodes.extend(of_tasks.iter().map(|node| node.address));
+        Ok(nodes)
+    }
+
+    /// All masters, agents and frameworks.
+    async fn daemons(&self) -> Result<Vec<SocketAddr>, Failure> {
+        let mut master = *self.leader();
+        let mut agents = self.agents(master).await;
+        let members = self.detector.members();
+        if agents.is_none() && members.len() > 1 {
+            master = self.find_any_master(Duration::ZERO).await?;
+            agents = self.agents(master).await;
+        }
+        // A lone master may be reached under another address than the one it advertises.
+        let members = if members.len() > 1 { members } else { Vec::new() };
+        let masters = blocking::run(move || Ok(members.iter().filter_map(|member| node_at(member).ok()).collect()));
+        let known = [masters.await.map_err(Failure::new)?, agents.unwrap_or_default()].concat();
+        self.nodes_around(master, &["/inspect/connections", "/inspect/cluster"], known).await
+    }
+
+    /// `first`, then `known`, then the nodes that `first` lists at `paths`, without duplicates.
+    async fn nodes_around(
+        &self,
+        first: SocketAddr,
+        paths: &[&str],
+        known: Vec<SocketAddr>,
+    ) -> Result<Vec<SocketAddr>, Failure> {
+        let answers = all(paths.iter().map(|path| self.json(first, path))).await;
+        let answers = answers.into_iter().collect::<Result<Vec<Value>, Failure>>()?;
+        let mut seen = BTreeSet::from([self.node.address()]);
+        let nodes = std::iter::once(first).chain(known).chain(answers.iter().flat_map(nodes_in));
+        Ok(nodes.filter(|node| seen.insert(*node)).collect())
+    }
+
+    /// The master's agents, or `None` if it does not lead or is stuck. Connected agents are also found without this list.
+    async fn agents(&self, master: SocketAddr) -> Option<Vec<SocketAddr>> {
+        let answer = self.node.fetch(master, Request::get("/master/slaves"), AGENTS_WITHIN).await.ok()?;
+        serde_json::from_slice(&answer.body).ok().as_ref().map(nodes_in)
+    }
+
+    pub fn checked(&self, at: SocketAddr, path: &str, answer: Result<Response, AskError>) -> Result<Response, Failure> {
+        match answer {
+            Ok(response) if response.is_success() => Ok(response),
+            Ok(response) => {
+                let why = String::from_utf8_lossy(&response.body).trim().to_owned();
+                Err(Failure::new(if why.is_empty() { format!("{at}{path} answered {}", response.status) } else { why }))
+            }
+            Err(error) => Err(self.unreached(at, error)),
+        }
+    }
+
+    fn unreached(&self, at: SocketAddr, error: AskError) -> Failure {
+        if error == AskError::Refused {
+            return Failure::new(format!("the node at {at} refused the connection: {}", self.key.refusal(&self.node, at)));
+        }
+        let advice = match at == *self.leader() && !self.is_node {
+            true => "check --master and that `mesos master` is running",
+            false => "is a node there? `mesos agents` lists the agents' addresses",
+        };
+        Failure::new(format!("nothing answers at {at}: {error}; {advice}"))
+    }
+
+    /// Ends the node without waiting for unreachable peers, which a second request to shut down skips.
+    pub async fn disconnect(&self) {
+        all([secs(1), millis(200)].map(|timeout| self.node.shut_down(timeout))).await;
+    }
+
+    /// Ends the node of this command.
+    pub async fn close(self) {
+        self.node.shut_down(secs(1)).await;
+    }
+}
+
+/// The nodes listed in a reply: a master's agents, a member's peers, or any node's connections. Skips operator clients,
+/// and executors, which talk only to their agent. A member that is down stays, so that listings say that it does not answer.
+fn nodes_in(answer: &Value) -> Vec<SocketAddr> {
+    let is_one_of = |value: &Value, words: [&str; 2]| value.as_str().is_some_and(|word| words.contains(&word));
+    let agents = list(answer, "slaves").map(|agent| &agent["agent_address"]);
+    let members = list(answer, "members").filter(|member| member["state"] != "Left");
+    let members = members.map(|member| &member["node"]).filter(|node| **node != answer["node"]);
+    let peers = list_of(answer).filter(|peer| peer["linked"] == true);
+    let peers = peers.filter(|peer| !is_one_of(&peer["role"], ["Operator", "Executor"])).map(|peer| &peer["peer"]);
+    agents.chain(members).chain(peers).filter_map(|address| address.as_str()?.parse().ok()).collect()
+}
+
+/// Runs the futures concurrently and returns their results in order.
+pub async fn all<T>(futures: impl IntoIterator<Item = impl Future<Output = T>>) -> Vec<T> {
+    let mut running: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();
+    poll_fn(|cx| {
+        let mut waits = false;
+        for (future, value) in running.iter_mut().filter(|(_, value)| value.is_none()) {
+            match future.as_mut().poll(cx) {
+                Poll::Ready(ready) => *value = Some(ready),
+                Poll::Pending => waits = true,
+            }
+        }
+        if waits { Poll::Pending } else { Poll::Ready(()) }
+    })
+    .await;
+    running.into_iter().filter_map(|(_, value)| value).collect()
+}
+
+/// Whether the task is in a terminal state.
+pub fn is_over(task: &Value) -> bool {
+    let state = task["state"].as_str().unwrap_or_default().parse::<mesos_protocol::status::TaskState>();
+    state.is_ok_and(mesos_protocol::status::TaskState::is_terminal)
+}
+
+/// Escapes a value for a query string.
+pub fn escaped(value: &str) -> String {
+    libprocess::wire::address::escape(value).to_string()
+}
+
+pub fn parsed(at: SocketAddr, path: &str, response: &Response) -> Result<Value, Failure> {
+    serde_json::from_slice(&response.body)
+        .map_err(|error| Failure::new(format!("{at}{path} did not return JSON: {error}; check the node's version")))
+}
+
+/// Connects to the cluster, runs `act`, and disconnects.
+pub fn on<T>(flags: &RemoteFlags, act: impl AsyncFnOnce(&Remote) -> Result<T, Failure>) -> Result<T, Failure> {
+    blocking::wait(async {
+        let cluster = flags.connect().await?;
+        let done = act(&cluster).await;
+        cluster.close().await;
+        done
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn named(answer: &Value) -> Vec<String> {
+        nodes_in(answer).iter().map(SocketAddr::to_string).collect()
+    }
+
+    #[test]
+    fn agents_members_that_are_there_and_frameworks_are_nodes_to_look_at() {
+        let agents = json!({ "slaves": [{ "id": "c-S0", "agent_address": "10.0.0.7:5051" }] });
+        assert_eq!(named(&agents), ["10.0.0.7:5051"]);
+        let member = |node: &str, state: &str| json!({ "node": node, "role": "Anyone", "state": state });
+        let members = [("10.0.0.1:1", "Alive"), ("10.0.0.2:1", "Alive"), ("10.0.0.3:1", "Down"), ("10.0.0.4:1", "Left")];
+        let members = members.map(|(node, state)| member(node, state));
+        let cluster = json!({ "node": "10.0.0.1:1", "members": members, "names": [], "groups": [] });
+        assert_eq!(named(&cluster), ["10.0.0.2:1", "10.0.0.3:1"], "neither itself nor those that have left");
+        let peer = |peer: &str, role: &str, linked: bool| json!({ "peer": peer, "role": role, "linked": linked });
+        let connections = json!([
+            peer("10.0.0.5:1", "Framework", true),
+            peer("10.0.0.6:1", "Framework", false),
+            peer("10.0.0.8:1", "Operator", true),
+            peer("10.0.0.9:1", "Executor", true),
+        ]);
+        assert_eq!(named(&connections), ["10.0.0.5:1"]);
+    }
+}

@@ -1,0 +1,140 @@
+//! Finds the leading master for a command, and follows it through elections.
+
+use std::{net::SocketAddr, time::Duration};
+
+use libprocess::{
+    AskError,
+    http::{Request, Response},
+    time::{millis, secs},
+};
+use mesos_detector::Error;
+
+use super::{ANSWER_MAX, Remote};
+use crate::{failure::Failure, json::list};
+
+/// How long a command waits for an election, or for agents to reregister after one.
+pub const FAILOVER_TIMEOUT: Duration = secs(15);
+
+/// How long a command waits for a leader before it settles for a follower, which it can still inspect.
+pub(super) const CONNECT_TIMEOUT: Duration = secs(3);
+
+/// How long a failing request is retried at one leader, whose actors may be starting.
+const RETRY_TIMEOUT: Duration = secs(2);
+
+const RETRY_DELAY: Duration = millis(50);
+
+impl Remote {
+    /// Waits up to `timeout` for an election. Fails at once if no master is running.
+    pub async fn find_leader(&self, timeout: Duration) -> Result<SocketAddr, Error> {
+        let deadline = self.now() + timeout;
+        loop {
+            match self.detector.find(&self.node).await {
+                Err(Error::NoLeader(_)) if self.now() < deadline => self.node.sleep(RETRY_DELAY).await,
+                found => return found.inspect(|leader| *self.leader() = *leader),
+            }
+        }
+    }
+
+    /// The leader, or else any running master.
+    pub(super) async fn find_any_master(&self, timeout: Duration) -> Result<SocketAddr, Failure> {
+        match self.find_leader(timeout).await {
+            Ok(master) | Err(Error::NoLeader(master)) => Ok(master),
+            Err(error) => {
+                // A master whose actors are stuck does not reply to the search, and is the one most worth inspecting.
+                let stuck = self.node.connections().into_iter().find(|connection| connection.linked);
+                stuck.map(|connection| connection.peer).ok_or_else(|| self.no_leader(&error))
+            }
+        }
+    }
+
+    pub fn no_leader(&self, error: &Error) -> Failure {
+        match error {
+            Error::Refused(master) => self.unreached(*master, AskError::Refused),
+            Error::Unreachable { .. } if self.is_local() => {
+                Failure::new(format!("{error}; `mesos local` starts a cluster on this machine"))
+            }
+            error => Failure::new(error),
+        }
+    }
+
+    /// Sends a request to whichever master leads.
+    pub(super) async fn fetch_from_leader(&self, request: Request) -> Result<Response, Failure> {
+        let (leader, answer) = self.ask_leader(&request).await?;
+        self.diagnosed(leader, &request.path, answer).await
+    }
+
+    /// The leader's response to a `GET`, or `None` for 404.
+    pub async fn get_optional(&self, path: &str) -> Result<Option<Response>, Failure> {
+        match self.ask_leader(&Request::get(path)).await? {
+            (_, Ok(response)) if response.status == 404 => Ok(None),
+            (leader, answer) => self.diagnosed(leader, path, answer).await.map(Some),
+        }
+    }
+
+    /// Returns the master that was asked last, and its reply.
+    async fn ask_leader(&self, request: &Request) -> Result<(SocketAddr, Result<Response, AskError>), Failure> {
+        let idempotent = request.method == "GET" || request.path == "/master/kill";
+        let (mut leader, mut leader_since) = (*self.leader(), self.now());
+        let deadline = leader_since + FAILOVER_TIMEOUT;
+        loop {
+            let answer = self.node.fetch(leader, request.clone(), ANSWER_MAX).await;
+            let retry = answer.as_ref().map_or(idempotent, |response| matches!(response.status, 307 | 503));
+            if !retry || self.now() >= deadline {
+                return Ok((leader, answer));
+            }
+            let expired = self.now() >= leader_since + RETRY_TIMEOUT;
+            self.node.sleep(RETRY_DELAY).await;
+            match self.find_leader(deadline.saturating_sub(self.now())).await {
+                Ok(found) if found != leader => {
+                    leader = found;
+                    leader_since = self.now();
+                }
+                Ok(_) if expired => return Ok((leader, answer)),
+                Ok(_) => {}
+                Err(error @ Error::Unreachable { cause: AskError::TimedOut | AskError::Unanswered, .. }) => {
+                    let explained = self.explain_timeout(leader, &request.path).await;
+                    return Err(explained.unwrap_or_else(|| self.no_leader(&error)));
+                }
+                Err(error) => return Err(self.no_leader(&error)),
+            }
+        }
+    }
+
+    /// Like [`checked`](Self::checked), but a timeout names the master's stuck actors.
+    async fn diagnosed(
+        &self,
+        master: SocketAddr,
+        path: &str,
+        answer: Result<Response, AskError>,
+    ) -> Result<Response, Failure> {
+        // The master drops a request at its deadline, and that can arrive before the local timeout.
+        if matches!(answer, Err(AskError::TimedOut | AskError::Unanswered))
+            && let Some(failure) = self.explain_timeout(master, path).await
+        {
+            return Err(failure);
+        }
+        self.checked(master, path, answer)
+    }
+
+    /// Ids of the agents that have not reregistered with a new leader. It does not know their tasks yet.
+    pub async fn recovering_agents(&self) -> Result<Vec<String>, Failure> {
+        let agents = self.json(self.master, "/master/slaves").await?;
+        Ok(list(&agents, "recovered_slaves").filter_map(|agent| agent["id"].as_str().map(str::to_owned)).collect())
+    }
+
+    /// Waits while a task is unknown to the leader and an agent may still report it.
+    pub async fn await_task(&self, task: &str) -> Result<(), Failure> {
+        let deadline = self.now() + FAILOVER_TIMEOUT;
+        while self.tasks(&[("task_id", task)]).await?.is_empty()
+            && self.now() < deadline
+            && !self.recovering_agents().await?.is_empty()
+        {
+            self.node.sleep(5 * RETRY_DELAY).await;
+        }
+        Ok(())
+    }
+
+    fn now(&self) -> Duration {
+        self.node.clock().now()
+    }
+}

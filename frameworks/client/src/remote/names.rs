@@ -1,0 +1,135 @@
+//! Turns the names and shortened ids that users type into ids.
+//!
+//! A word that matches nothing is returned as it is. It may be the id of something that is not listed, such as an archived task.
+
+use serde_json::Value;
+
+use super::{Remote, escaped};
+use crate::{
+    failure::Failure,
+    json::{list, text},
+    table::{ELLIPSIS, printable},
+};
+
+/// The most rows that a master returns for a search.
+const MAX_ROWS: usize = 500;
+/// The ids that an error lists.
+const MAX_SHOWN: usize = 5;
+
+impl Remote {
+    /// Active tasks count before completed ones. Of completed tasks with one name, the newest is meant.
+    async fn task_id(&self, word: &str, framework: Option<&str>) -> Result<String, Failure> {
+        if !self.tasks(&[("task_id", word)]).await?.is_empty() {
+            return Ok(word.to_owned());
+        }
+        // A new leader may yet learn of a task with exactly this id.
+        self.await_task(word).await?;
+        let filter = framework.map(|id| format!("&framework_id={}", escaped(id))).unwrap_or_default();
+        let active = self.search("task", word, &format!("{filter}&state=active")).await;
+        if let Some(id) = id_among("task", word, &active)? {
+            return Ok(id);
+        }
+        let all = self.search("task", word, &filter).await;
+        if let Some(newest) = list(&all, "rows").find(|task| task["name"] == word) {
+            return Ok(text(newest, "id"));
+        }
+        Ok(id_among("task", word, &all)?.unwrap_or_else(|| word.to_owned()))
+    }
+
+    /// Connected frameworks count before the others.
+    pub async fn framework_id(&self, word: &str) -> Result<String, Failure> {
+        let mut found = self.search("framework", word, "").await;
+        let is_active = |framework: &Value| framework["state"] == "active";
+        let has_namesake = list(&found, "rows").any(|framework| is_active(framework) && framework["name"] == word);
+        if has_namesake && let Some(rows) = found.get_mut("rows").and_then(Value::as_array_mut) {
+            rows.retain(|framework| is_active(framework) || framework["id"] == word);
+        }
+        Ok(id_among("framework", word, &found)?.unwrap_or_else(|| word.to_owned()))
+    }
+
+    /// Replaces a command's task and its `--framework` with their ids.
+    pub async fn resolve_task(&self, task: &mut String, framework: &mut Option<String>) -> Result<(), Failure> {
+        if let Some(framework) = framework {
+            *framework = self.framework_id(framework).await?;
+        }
+        *task = self.task_id(task, framework.as_deref()).await?;
+        Ok(())
+    }
+
+    /// Finds nothing at a master of 0.1.0, or for a caller who may not list.
+    pub async fn search(&self, kind: &str, word: &str, filter: &str) -> Value {
+        let part = word.rsplit(ELLIPSIS).find(|part| !part.is_empty()).unwrap_or(word);
+        let path = format!("/master/ui/{kind}s?limit={MAX_ROWS}&search={}{filter}", escaped(part));
+        self.json(self.master, &path).await.unwrap_or_default()
+    }
+}
+
+fn id_among(kind: &str, word: &str, page: &Value) -> Result<Option<String>, Failure> {
+    let found = choose(kind, word, list(page, "rows"))?;
+    let is_partial = page["total"].as_u64().is_some_and(|total| total > MAX_ROWS as u64);
+    if is_partial && found.is_none_or(|row| row["id"] != word) {
+        return Err(Failure::new(format!("more than {MAX_ROWS} {kind}s match {word}; type more of the id")));
+    }
+    Ok(found.map(|row| text(row, "id")))
+}
+
+/// The one row that has this id, or else this name, or else this part of an id.
+pub fn choose<'a>(kind: &str, word: &str, rows: impl IntoIterator<Item = &'a Value>) -> Result<Option<&'a Value>, Failure> {
+    let rank = |row: &Value| {
+        let has_name = match kind {
+            "agent" => row["hostname"] == word || row["attributes"]["name"] == word,
+            _ => row["name"] == word,
+        };
+        [row["id"] == word, has_name, abbreviates(word, &text(row, "id"), kind)].iter().position(|matches| *matches)
+    };
+    // An unset variable in a script must not select anything.
+    let mut matching = Vec::from_iter(rows.into_iter().filter(|row| !word.is_empty() && rank(row).is_some()));
+    let best = matching.iter().filter_map(|row| rank(row)).min();
+    matching.retain(|row| rank(row) == best);
+    if matching.iter().all(|row| row["id"] == matching[0]["id"]) {
+        return Ok(matching.first().copied());
+    }
+    let ids = Vec::from_iter(matching.iter().take(MAX_SHOWN).map(|row| text(row, "id"))).join(", ");
+    let more = if matching.len() > MAX_SHOWN { " and more" } else { "" };
+    Err(Failure::new(printable(&format!("several {kind}s match {word}; use one of their ids: {ids}{more}"))))
+}
+
+/// Whether `word` is the start of the id, the form that a table shows, or the serial number of an agent or framework.
+fn abbreviates(word: &str, id: &str, kind: &str) -> bool {
+    if let Some((start, end)) = word.split_once(ELLIPSIS) {
+        return id.strip_prefix(start).is_some_and(|rest| rest.ends_with(end));
+    }
+    let is_digit = |c: char| c.is_ascii_digit();
+    match id.strip_prefix(word) {
+        // `web.1` may be the whole id of a task that has ended, so it never means `web.10`.
+        Some(rest) => !(word.ends_with(is_digit) && rest.chars().all(is_digit)),
+        None => kind != "task" && id.rsplit('-').next() == Some(word),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn id_counts_before_name_and_name_before_prefix() {
+        let rows = [("web.7f.10", "web"), ("webhook.a1", "db"), ("db", "other")];
+        let rows = rows.map(|(id, name)| json!({ "id": id, "name": name }));
+        let chosen = |word| choose("task", word, &rows).map(|row| row.map(|row| text(row, "id")).unwrap_or_default());
+        for (word, id) in
+            [("db", "db"), ("web", "web.7f.10"), ("webh", "webhook.a1"), ("we…10", "web.7f.10"), ("web.7f.1", ""), ("", "")]
+        {
+            assert_eq!(chosen(word).unwrap(), id, "{word}");
+        }
+        assert!(chosen("we").unwrap_err().why.ends_with("web.7f.10, webhook.a1"));
+    }
+
+    #[test]
+    fn partial_search_proves_no_uniqueness() {
+        let page = json!({ "rows": [{ "id": "web.1" }], "total": 501 });
+        assert!(id_among("task", "web", &page).is_err());
+        assert_eq!(id_among("task", "web.1", &page).unwrap().unwrap(), "web.1");
+    }
+}

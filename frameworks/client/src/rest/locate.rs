@@ -1,0 +1,135 @@
+//! Finds a framework through the selected master.
+
+use std::{net::SocketAddr, time::Duration};
+
+use libprocess::{
+    Role,
+    http::Request,
+    time::{millis, secs},
+};
+use serde_json::Value;
+
+use crate::{
+    advice::{runs_locally, start_command},
+    failure::Failure,
+    json::{list, text},
+    remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, all, on, parsed},
+};
+
+pub(super) const ROUTE: &str = "/master/trusted-frameworks";
+
+/// How long to wait for a framework that the master does not know, and that may have just started.
+const START_TIMEOUT: Duration = secs(2);
+
+/// What a master knows of the frameworks with one name.
+struct Found {
+    /// The id and address of each trusted one.
+    trusted: Vec<(String, SocketAddr)>,
+    /// Whether one may subscribe again shortly.
+    disconnected: bool,
+}
+
+/// The address of the one trusted framework that has this name, or else this value in its label `mesos.framework`.
+pub fn locate(name: &str, remote: &RemoteFlags) -> Result<SocketAddr, Failure> {
+    on(remote, async |cluster| locate_in(name, name, cluster).await)
+}
+
+/// Like [`locate`], over an open connection. Errors name `flag`, with which the user can give the address instead.
+pub(super) async fn locate_in(name: &str, flag: &str, cluster: &Remote) -> Result<SocketAddr, Failure> {
+    let (clock, master) = (cluster.node.clock(), cluster.master);
+    let started = clock.now();
+    loop {
+        let Found { trusted, disconnected } = find(name, cluster).await?;
+        let timeout = if disconnected { FAILOVER_TIMEOUT } else { START_TIMEOUT };
+        match trusted.as_slice() {
+            // A scheduler of release 0.3.0 that failed before it stored its first id has registered twice.
+            [(_, address), others @ ..] if others.iter().all(|(_, other)| other == address) => return Ok(*address),
+            [] if clock.now() - started < timeout => cluster.node.sleep(millis(250)).await,
+            // One that has subscribed is known by its name, and lacks only trust.
+            [] if cluster.is_local()
+                && runs_locally(name)
+                && cluster.framework_id(name).await.is_ok_and(|id| id == name) =>
+            {
+                return Err(Failure::new(format!(
+                    "{name} is not running at {master}; start `mesos local` with `--with {name}`, or run \
+                     `{} --master {master}` beside it",
+                    start_command(name)
+                )));
+            }
+            [] => {
+                return Err(Failure::new(format!(
+                    "{name} is not subscribed at {master}, or is not trusted; run `{}` on a master, or with the \
+                     token of a user that has the grant `framework`, or set --{flag}",
+                    start_command(name)
+                )));
+            }
+            several => {
+                let candidates: Vec<_> = several.iter().map(|(id, address)| format!("{id} at {address}")).collect();
+                return Err(Failure::new(format!(
+                    "several frameworks at {master} are named {name}: {}; choose one with --{flag} HOST:PORT",
+                    candidates.join(", ")
+                )));
+            }
+        }
+    }
+}
+
+async fn find(name: &str, cluster: &Remote) -> Result<Found, Failure> {
+    let Some(response) = cluster.get_optional(ROUTE).await? else { return find_at_old_master(name, cluster).await };
+    Ok(choose(name, &parsed(cluster.master, ROUTE, &response)?))
+}
+
+/// Selects from the master's list of trusted frameworks. A name counts before a label.
+fn choose(name: &str, listed: &Value) -> Found {
+    let with = |field: &str| -> Vec<(String, SocketAddr)> {
+        let matching = list(listed, "frameworks").filter(|framework| framework[field] == name);
+        matching.filter_map(|framework| Some((text(framework, "id"), text(framework, "address").parse().ok()?))).collect()
+    };
+    let disconnected = list(listed, "disconnected").chain(list(listed, "disconnected_kinds")).any(|other| other == name);
+    let named = with("name");
+    // While a framework fails over, its users' requests must not go to another one of the same kind.
+    let trusted = if named.is_empty() && !disconnected { with("kind") } else { named };
+    Found { trusted, disconnected }
+}
+
+/// A master of release 0.2.0 has no users. There the role in a node's certificate decides, which a connection shows.
+async fn find_at_old_master(name: &str, cluster: &Remote) -> Result<Found, Failure> {
+    let state = cluster.json(cluster.master, "/master/frameworks").await?;
+    let (active, inactive): (Vec<&Value>, Vec<&Value>) = list(&state, "frameworks")
+        .filter(|framework| framework["name"] == name)
+        .partition(|framework| framework["active"] == true);
+    let mut candidates: Vec<(String, SocketAddr)> = active.into_iter().filter_map(id_and_address).collect();
+    // An HTTP scheduler's stream is an actor of the master.
+    candidates.retain(|(_, address)| *address != cluster.master);
+    all(candidates.iter().map(|(_, address)| cluster.node.fetch(*address, Request::get("/health"), ANSWER_MAX))).await;
+    let mut peers = cluster.node.connections();
+    peers.retain(|peer| peer.linked && matches!(peer.role, Role::Framework | Role::Anyone));
+    candidates.retain(|(_, address)| peers.iter().any(|peer| peer.peer == *address));
+    Ok(Found { trusted: candidates, disconnected: !inactive.is_empty() })
+}
+
+fn id_and_address(framework: &Value) -> Option<(String, SocketAddr)> {
+    let (_, node) = framework["pid"].as_str()?.rsplit_once('@')?;
+    Some((text(framework, "id"), node.split('#').next()?.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn chosen(listed: &Value) -> Vec<String> {
+        choose("batch", listed).trusted.into_iter().map(|(id, _)| id).collect()
+    }
+
+    #[test]
+    fn name_counts_before_label() {
+        let framework = |name: &str| json!({ "id": name, "name": name, "kind": "batch", "address": "127.0.0.1:1" });
+        assert_eq!(chosen(&json!({ "frameworks": [framework("night"), framework("batch")] })), ["batch"]);
+        assert_eq!(chosen(&json!({ "frameworks": [framework("night"), framework("day")] })), ["night", "day"]);
+        for field in ["disconnected", "disconnected_kinds"] {
+            assert!(chosen(&json!({ "frameworks": [framework("night")], field: ["batch"] })).is_empty(), "{field}");
+        }
+    }
+}

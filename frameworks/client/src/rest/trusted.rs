@@ -1,0 +1,54 @@
+//! All trusted frameworks, for a command that asks each of them.
+
+use std::net::SocketAddr;
+
+use libprocess::http::{Request, Response};
+use serde::Deserialize;
+
+use super::locate::ROUTE;
+use crate::{
+    failure::Failure,
+    remote::{ANSWER_MAX, Remote},
+};
+
+/// The master's list. It is empty for a master of release 0.2.0.
+#[derive(Default, Deserialize)]
+pub struct Trusted {
+    pub frameworks: Vec<Framework>,
+    /// The names of those that may subscribe again.
+    pub disconnected: Vec<String>,
+}
+
+#[derive(Clone, Deserialize)]
+pub struct Framework {
+    pub id: String,
+    pub name: String,
+    /// Which program it is.
+    pub kind: Option<String>,
+    pub address: SocketAddr,
+}
+
+impl Trusted {
+    pub async fn read(cluster: &Remote) -> Result<Trusted, Failure> {
+        let Some(response) = cluster.get_optional(ROUTE).await? else { return Ok(Trusted::default()) };
+        serde_json::from_slice(&response.body).map_err(|error| Failure::new(format!("cannot read {ROUTE}: {error}")))
+    }
+}
+
+impl Framework {
+    /// Whether `word` is its id, its name or its kind.
+    pub fn is_called(&self, word: &str) -> bool {
+        self.id == word || self.name == word || self.kind.as_deref() == Some(word)
+    }
+
+    /// Whether it keeps workloads for users, and knows who defined them.
+    pub fn records_authors(&self) -> bool {
+        matches!(self.kind.as_deref(), Some("aurora" | "batch" | "chronos" | "marathon" | "services" | "singularity"))
+    }
+
+    /// Returns the response whatever its status.
+    pub async fn send(&self, cluster: &Remote, request: Request) -> Result<Response, Failure> {
+        let response = cluster.node.fetch(self.address, request, ANSWER_MAX).await;
+        response.map_err(|error| Failure::new(format!("nothing answers at {}: {error}", self.address)))
+    }
+}

@@ -1,0 +1,104 @@
+//! The parts of Marathon's replies that the commands read. Versions and times are ISO 8601, so they sort as text.
+
+use serde::{Deserialize, Deserializer};
+
+/// The reply to `GET /v2/why/ID`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct AppState {
+    pub(super) id: String,
+    pub(super) kind: String,
+    pub(super) wanted: u64,
+    pub(super) ready: u64,
+    pub(super) outdated: u64,
+    pub(super) failures: u64,
+    pub(super) reasons: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    pub(super) deployment: Option<String>,
+    pub(super) is_failing: bool,
+    pub(super) is_rollback: bool,
+    /// Marathon 0.2.0 lacks the member. It is null if there is no version to return to.
+    #[serde(deserialize_with = "present")]
+    pub(super) rollback_version: Option<Option<String>>,
+    pub(super) last_task_failure: Option<TaskFailure>,
+    pub(super) tasks: Vec<Task>,
+}
+
+fn present<'de, D: Deserializer<'de>>(member: D) -> Result<Option<Option<String>>, D::Error> {
+    Option::deserialize(member).map(Some)
+}
+
+impl AppState {
+    pub(super) fn failed_task(&self) -> Option<String> {
+        self.last_task_failure.as_ref().map(|failure| failure.task_id.clone())
+    }
+
+    pub(super) fn failure_message(&self) -> &str {
+        self.last_task_failure.as_ref().map_or("", |failure| &failure.message)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TaskFailure {
+    pub(super) task_id: String,
+    pub(super) timestamp: String,
+    message: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Task {
+    pub(super) id: String,
+    pub(super) state: String,
+    pub(super) healthy: Option<bool>,
+    pub(super) host: String,
+    pub(super) ports: Vec<u16>,
+    pub(super) version: String,
+    pub(super) started_at: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Deployment {
+    pub(super) id: String,
+    pub(super) version: String,
+    pub(super) state: String,
+    pub(super) reason: Option<String>,
+    pub(super) deadline: Option<String>,
+    affected_apps: Vec<String>,
+    affected_pods: Vec<String>,
+    current_actions: Vec<Action>,
+}
+
+#[derive(Deserialize)]
+struct Action {
+    #[serde(alias = "pod")]
+    app: String,
+}
+
+impl Deployment {
+    pub(super) fn affected(&self) -> impl Iterator<Item = &String> {
+        self.affected_apps.iter().chain(&self.affected_pods)
+    }
+
+    /// The apps and pods of the current step.
+    pub(super) fn current(&self) -> impl Iterator<Item = &String> {
+        self.current_actions.iter().map(|action| &action.app)
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct Volumes {
+    pub(super) volumes: Vec<InstanceVolumes>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct InstanceVolumes {
+    pub(super) instance_id: String,
+    pub(super) app_id: Option<String>,
+    pub(super) state: String,
+    pub(super) host: Option<String>,
+    pub(super) persistence_ids: Vec<String>,
+}

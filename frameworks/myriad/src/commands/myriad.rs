@@ -1,0 +1,125 @@
+//! `mesos myriad`: manages the NodeManagers of a YARN cluster.
+
+use clap::{Args, Subcommand};
+use mesos_client::{
+    deploy::states,
+    failure::Failure,
+    json::{list, text},
+    output::{self, show},
+    remote::RemoteFlags,
+    rest::{Rest, advise},
+    table::Table,
+};
+use serde_json::{Value, json};
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum MyriadCommand {
+    /// Show YARN's capacity and demand, and list the NodeManagers.
+    State(MyriadFlags),
+    /// Add NodeManagers, which stay until `flexdown`.
+    #[command(after_help = "Example:\n  mesos myriad flexup small 2 --constraint 'hostname LIKE worker-.*'")]
+    Flexup(FlexArgs),
+    /// Decommission NodeManagers, the least used ones first.
+    Flexdown(FlexArgs),
+    /// Print the profiles and the settings for scaling.
+    Config(MyriadFlags),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct MyriadFlags {
+    /// The name of the YARN cluster's stack or framework, if there are several.
+    #[arg(long, value_name = "NAME", conflicts_with = "myriad")]
+    name: Option<String>,
+    /// The Myriad instances, separated by commas, or any one of them [default: ask the master].
+    #[arg(long, value_name = "HOST:PORT")]
+    myriad: Option<String>,
+    #[command(flatten)]
+    remote: RemoteFlags,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct FlexArgs {
+    /// The NodeManagers' profile, such as zero, small, medium or large.
+    profile: String,
+    /// How many to add or remove.
+    #[arg(default_value_t = 1)]
+    instances: u32,
+    /// Only on agents that satisfy 'FIELD LIKE REGEX' or 'FIELD UNLIKE REGEX'. Repeatable.
+    #[arg(long = "constraint", value_name = "CONSTRAINT")]
+    constraints: Vec<String>,
+    #[command(flatten)]
+    flags: MyriadFlags,
+}
+
+impl MyriadFlags {
+    fn with<T>(&self, act: impl AsyncFnOnce(&Rest) -> Result<T, Failure>) -> Result<T, Failure> {
+        let name = self.name.as_deref().unwrap_or("myriad");
+        let act = async move |api: &Rest| Ok(act(api).await);
+        let reached = Rest::with_flag(name, "myriad", self.myriad.as_deref(), crate::PORT, &self.remote, act);
+        reached.map_err(|failure| advise(&failure, "--name selects a YARN cluster; `mesos frameworks` lists the names"))?
+    }
+}
+
+pub(super) fn run(command: MyriadCommand, as_json: bool) -> Result<(), Failure> {
+    match command {
+        MyriadCommand::State(flags) => state(&flags, as_json),
+        MyriadCommand::Flexup(args) => flex("flexup", "adding", &args, as_json),
+        MyriadCommand::Flexdown(args) => flex("flexdown", "removing", &args, as_json),
+        MyriadCommand::Config(flags) => output::json(&flags.with(async |api| api.get("/api/config").await)?),
+    }
+}
+
+fn flex(action: &str, verb: &str, args: &FlexArgs, as_json: bool) -> Result<(), Failure> {
+    let body = json!({ "profile": args.profile, "instances": args.instances, "constraints": args.constraints });
+    let result = args.flags.with(async |api| api.call("PUT", &format!("/api/cluster/{action}"), Some(&body)).await)?;
+    match result["instances"].as_u64().unwrap_or(0) {
+        0 => Err(Failure::new(format!("no NodeManager of the profile {} matches; see `mesos myriad state`", args.profile))),
+        _ if as_json => output::json(&result),
+        1 => output::line(format!("{verb} 1 NodeManager")),
+        count => output::line(format!("{verb} {count} NodeManagers")),
+    }
+}
+
+fn state(flags: &MyriadFlags, as_json: bool) -> Result<(), Failure> {
+    let cluster = flags.with(async |api| {
+        let mut cluster = api.get("/api/cluster").await?;
+        cluster["nodes"] = api.get("/api/nodes?limit=500").await?["rows"].clone();
+        Ok(cluster)
+    })?;
+    if !as_json {
+        let (vcores, memory) = (usage(&cluster, "vCores"), usage(&cluster, "memory"));
+        output::line(format!("{}: {vcores} vcores and {memory} MiB in use", text(&cluster, "name")))?;
+        output::line(format!(
+            "applications: {}, pending containers: {}",
+            cluster["applications"], cluster["pendingContainers"]
+        ))?;
+        for problem in list(&cluster, "shortages").chain([&cluster["error"]]).filter_map(Value::as_str) {
+            output::line(format!("waiting: {problem}"))?;
+        }
+    }
+    show(as_json, &cluster, || node_table(&cluster), "no NodeManagers; add one with `mesos myriad flexup PROFILE`")
+}
+
+fn usage(view: &Value, resource: &str) -> String {
+    format!("{}/{}", view["used"][resource], view["allocated"][resource])
+}
+
+fn node_table(cluster: &Value) -> Table {
+    let mut table =
+        Table::new(&["NAME", "PROFILE", "SCALING", "STATE", "HOST", ">VCORES", ">MEM", ">CONTAINERS", "MESSAGE"]);
+    for node in list(cluster, "nodes") {
+        let scaling = if node["automatic"] == true { "automatic" } else { "manual" };
+        table.row([
+            text(node, "name"),
+            text(node, "profile"),
+            scaling.to_owned(),
+            states::MYRIAD.name(&text(node, "state")).to_owned(),
+            text(node, "host"),
+            usage(node, "vCores"),
+            usage(node, "memory"),
+            text(node, "containers"),
+            text(node, "message"),
+        ]);
+    }
+    table
+}

@@ -1,0 +1,88 @@
+//! Packages in the Universe format, which the scheduler's DC/OS package API installs as Marathon apps.
+
+use mesos_client::{
+    deploy::preview,
+    failure::Failure,
+    json::{list, text},
+    output,
+    rest::Rest,
+    table::{Table, printable},
+};
+use serde_json::{Value, json};
+
+use crate::{
+    commands::service::{ChangeFlags, DownArgs, client::Client, views},
+    model::{StackView, UpRequest},
+};
+
+pub(super) fn install(request: &UpRequest, change: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
+    if request.role.is_some() || request.user.is_some() || change.waits() {
+        return Err(Failure::new(
+            "this package runs as a Marathon app, so --role, --user and --wait do not apply; omit them",
+        ));
+    }
+    let mut options = json!({});
+    for (path, value) in &request.options {
+        let mut member = &mut options;
+        for name in path.split('.') {
+            if !member.is_object() && !member.is_null() {
+                return Err(Failure::new(format!("{path} is part of another option that is set; set only one of them")));
+            }
+            member = &mut member[name];
+        }
+        *member = value.clone();
+    }
+    let body = json!({
+        "packageName": request.package, "packageVersion": request.version, "appId": request.name, "options": options,
+    });
+    let call = |name: &str| Client::with(&change.scheduler, async |client| client.call_package_api(name, &body).await);
+    if request.dry_run {
+        let app = call("render")?["marathonJson"].take();
+        return Rest::with("marathon", None, 0, &change.scheduler.remote, async |marathon| {
+            preview::print(&marathon.cluster, &preview::request(marathon, "/v2/plan", &app).await?, as_json).await
+        });
+    }
+    let installed = call("install")?;
+    if as_json {
+        return output::json(&installed);
+    }
+    output::line(printable(&format!("{} is being deployed; `mesos app list` shows it", text(&installed, "appId"))))?;
+    installed["postInstallNotes"].as_str().map_or(Ok(()), views::paragraph)
+}
+
+/// Prints the stacks, and then the apps.
+pub(super) async fn list_with(client: &Client, stacks: &[StackView], as_json: bool) -> Result<(), Failure> {
+    let installed = client.call_package_api("list", &json!({})).await?;
+    let describe = |one: &Value| {
+        let package = &one["packageInformation"]["packageDefinition"];
+        [text(one, "appId"), text(package, "name"), text(package, "version")]
+    };
+    let apps = Vec::from_iter(list(&installed, "packages").filter(|one| one["isStack"] == false).map(describe));
+    if as_json {
+        let apps = apps.iter().map(|[app, package, version]| json!({ "app": app, "package": package, "version": version }));
+        return output::json(&stacks.iter().map(|stack| json!(stack)).chain(apps).collect::<Value>());
+    }
+    views::list(stacks, false, "no stack is from a package; `mesos package search` lists the packages")?;
+    if apps.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::new(&["MARATHON APP", "PACKAGE", "VERSION"]);
+    for app in apps {
+        table.row(app);
+    }
+    output::line("")?;
+    views::print(&table)
+}
+
+pub(super) fn uninstall(DownArgs { stack: id, destroy_data, change }: &DownArgs, as_json: bool) -> Result<(), Failure> {
+    if change.waits() {
+        return Err(Failure::new("--wait does not apply to a Marathon app; omit it"));
+    }
+    let body = json!({ "appId": id, "keepData": !destroy_data });
+    let removed = Client::with(&change.scheduler, async |client| client.call_package_api("uninstall", &body).await)?;
+    if as_json {
+        return output::json(&removed);
+    }
+    output::line(format!("{id} is stopping"))?;
+    removed["results"][0]["postUninstallNotes"].as_str().map_or(Ok(()), views::paragraph)
+}

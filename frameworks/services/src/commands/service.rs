@@ -1,0 +1,299 @@
+//! `mesos service`: runs and inspects stacks.
+
+pub(super) mod client;
+mod logs;
+pub(super) mod up;
+mod uploads;
+pub(super) mod views;
+mod wait;
+pub(super) mod why;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use mesos_client::{
+    deploy::{kind::Kind, states::StateFilter},
+    failure::Failure,
+    output,
+    remote::escaped,
+    rest::read_text,
+};
+use serde::Serialize;
+use serde_json::json;
+
+use self::{
+    client::{Client, SchedulerFlags},
+    up::{NameFlags, OptionFlags},
+    wait::WaitFlags,
+};
+use crate::model::{self, Plan, ReplaceRequest, RestartRequest, RollbackRequest, ScaleRequest, StackView, UpRequest};
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum ServiceCommand {
+    /// Create or update a stack.
+    #[command(
+        after_help = "Examples:\n  mesos service up shop.yaml --wait\n  mesos service up --name shop --set replicas=5"
+    )]
+    #[command(visible_alias = "deploy")]
+    Up {
+        #[command(flatten)]
+        stack: StackArgs,
+        /// Only show what would change, and whether the new instances fit.
+        #[arg(long, conflicts_with = "wait")]
+        dry_run: bool,
+        #[command(flatten)]
+        change: ChangeFlags,
+    },
+    /// Show what `up` would change, like `up --dry-run`.
+    Plan {
+        #[command(flatten)]
+        stack: StackArgs,
+        #[command(flatten)]
+        scheduler: SchedulerFlags,
+    },
+    /// List the stacks.
+    List {
+        #[command(flatten)]
+        filter: StateFilter,
+        #[command(flatten)]
+        scheduler: SchedulerFlags,
+    },
+    /// List instances, with their address, agent, state and role.
+    #[command(after_help = "Example:\n  mesos service ps 'kafka*'")]
+    Ps {
+        /// Selects stacks, services or instances by name, with * and ?.
+        #[arg(default_value = "*", value_name = "GLOB")]
+        pattern: String,
+        #[command(flatten)]
+        scheduler: SchedulerFlags,
+    },
+    /// Show a stack's services, options and revisions.
+    Show(views::ShowArgs),
+    /// Print the addresses of a service's ready instances, separated by commas.
+    Endpoints(views::EndpointsArgs),
+    /// Print the output of instances: by default, the last 100 lines of both streams.
+    Logs(logs::LogsArgs),
+    /// Set the number of a service's instances. Removed instances keep their volumes.
+    Scale {
+        /// STACK.SERVICE, or a stack with one service.
+        service: String,
+        /// The number of instances.
+        instances: u32,
+        /// Remove instances at once, without their hook `leave`.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        change: ChangeFlags,
+    },
+    /// Restart a service's instances by its rules for updates, or one instance at once.
+    Restart {
+        /// STACK.SERVICE, a stack with one service, or STACK.SERVICE-INDEX.
+        name: String,
+        #[command(flatten)]
+        change: ChangeFlags,
+    },
+    /// Rebuild an instance of a stateful service with a new, empty volume, for example because its host is gone.
+    Replace {
+        /// STACK.SERVICE-INDEX, as shown by `mesos service ps`.
+        instance: String,
+        /// Destroy the old volume. Otherwise it is kept, and can be adopted again.
+        #[arg(long)]
+        destroy_data: bool,
+        /// Replace it even if it is ready.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        change: ChangeFlags,
+    },
+    /// Go back to an earlier revision of a stack.
+    Rollback {
+        /// The stack.
+        stack: String,
+        /// The revision [default: the latest earlier one that was rolled out completely].
+        #[arg(long, value_name = "REVISION")]
+        to: Option<u64>,
+        #[command(flatten)]
+        change: ChangeFlags,
+    },
+    /// Stop a stack. Its volumes are kept.
+    #[command(visible_alias = "remove")]
+    Down(DownArgs),
+    /// List volumes, or adopt or destroy one.
+    Volumes {
+        #[command(subcommand)]
+        action: Option<VolumeCommand>,
+        #[command(flatten)]
+        scheduler: SchedulerFlags,
+    },
+    /// Print the JSON Schema of stack files.
+    Schema,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum VolumeCommand {
+    /// Give an unknown volume to the instance that its ID names. That instance's own volume becomes unknown.
+    Adopt(VolumeArgs),
+    /// Destroy a kept or unknown volume, with its data.
+    Destroy(VolumeArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct VolumeArgs {
+    /// As shown by `mesos service volumes`.
+    id: String,
+    #[command(flatten)]
+    scheduler: SchedulerFlags,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct StackArgs {
+    /// A stack file in YAML or JSON, or - for stdin [default: the one that the stack --name has].
+    #[arg(required_unless_present = "name")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    names: NameFlags,
+    #[command(flatten)]
+    options: OptionFlags,
+}
+
+/// The flags of every command that changes a stack.
+#[derive(Args, Debug)]
+pub(crate) struct ChangeFlags {
+    #[command(flatten)]
+    wait: WaitFlags,
+    #[command(flatten)]
+    pub(super) scheduler: SchedulerFlags,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DownArgs {
+    /// The stack.
+    pub(super) stack: String,
+    /// Also destroy its volumes, with their data.
+    #[arg(long)]
+    pub(super) destroy_data: bool,
+    #[command(flatten)]
+    pub(super) change: ChangeFlags,
+}
+
+pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure> {
+    match command {
+        ServiceCommand::Up { stack, dry_run, change } => {
+            Client::with(&change.scheduler, async |client| stack.up(client, dry_run, &change.wait, as_json).await)
+        }
+        ServiceCommand::Plan { stack, scheduler } => {
+            Client::with(&scheduler, async |client| stack.up(client, true, &WaitFlags::default(), as_json).await)
+        }
+        ServiceCommand::List { filter, scheduler } => {
+            let stacks = Client::with(&scheduler, async |client| client.stacks_in(&filter).await)?;
+            views::list(&stacks, as_json, filter.if_empty("no stacks; add one with `mesos service deploy FILE`"))
+        }
+        ServiceCommand::Ps { pattern, scheduler } => {
+            Client::with(&scheduler, async |client| views::ps(client, &pattern, as_json).await)
+        }
+        ServiceCommand::Show(args) => {
+            Client::with(&args.scheduler, async |client| views::show(client, &args, as_json).await)
+        }
+        ServiceCommand::Endpoints(args) => {
+            Client::with(&args.scheduler, async |client| views::endpoints(client, &args, as_json).await)
+        }
+        ServiceCommand::Logs(args) => {
+            Client::with(&args.scheduler, async |client| logs::print(client, &args, as_json).await)
+        }
+        ServiceCommand::Scale { service, instances, force, change } => {
+            control(&service, "scale", &change, as_json, |index| match index {
+                None => Ok(ScaleRequest { instances, force }),
+                Some(_) => Err("expected a service, not one of its instances"),
+            })
+        }
+        ServiceCommand::Restart { name, change } => {
+            control(&name, "restart", &change, as_json, |index| Ok(RestartRequest { index }))
+        }
+        ServiceCommand::Replace { instance, destroy_data, force, change } => {
+            control(&instance, "replace", &change, as_json, |index| {
+                Ok(ReplaceRequest {
+                    index: index.ok_or("expected an instance, as in STACK.SERVICE-0")?,
+                    destroy_data,
+                    force,
+                })
+            })
+        }
+        ServiceCommand::Rollback { stack, to, change } => Client::with(&change.scheduler, async |client| {
+            let path = format!("stacks/{}/rollback", escaped(&stack));
+            let plan: Plan = client.send_once("POST", &path, &RollbackRequest { revision: to }).await?;
+            up::report(client, &Plan { notes: None, ..plan }, &change.wait, as_json).await
+        }),
+        ServiceCommand::Down(args) => down(&args, as_json),
+        ServiceCommand::Volumes { action: None, scheduler } => {
+            Client::with(&scheduler, async |client| views::volumes(client, as_json).await)
+        }
+        ServiceCommand::Volumes { action: Some(action), .. } => change_volume(&action, as_json),
+        ServiceCommand::Schema => output::json(&model::schema()),
+    }
+}
+
+impl StackArgs {
+    async fn up(&self, client: &Client, dry_run: bool, wait: &WaitFlags, as_json: bool) -> Result<(), Failure> {
+        let mut request = UpRequest { dry_run, ..self.names.request(&self.options) };
+        if let Some(file) = &self.file {
+            let source = read_text(file)?;
+            Kind::Stack.check(file, &source)?;
+            let stack =
+                model::StackFile::parse(&source).map_err(|why| Failure::new(format!("{}: {why}", file.display())))?;
+            request.source = Some(source);
+            uploads::attach(client, file, &stack, &mut request).await?;
+        }
+        up::submit(client, &request, wait, as_json).await
+    }
+}
+
+/// Scales, restarts or replaces. `body` gets the index if `name` is that of an instance.
+fn control<T: Serialize>(
+    name: &str,
+    action: &str,
+    change: &ChangeFlags,
+    as_json: bool,
+    body: impl FnOnce(Option<u32>) -> Result<T, &'static str>,
+) -> Result<(), Failure> {
+    Client::with(&change.scheduler, async |client| {
+        let (stack, service, index) = client.find_service(name).await?;
+        let body = body(index).map_err(|why| Failure::new(format!("{name}: {why}")))?;
+        let path = format!("stacks/{stack}/services/{}/{action}", service.name);
+        let view: StackView = client.send_once("POST", &path, &body).await?;
+        let view =
+            if change.wait.follows_rollout() { wait::until_ready(client, &stack, None, &change.wait).await? } else { view };
+        if as_json { output::json(&json!(view)) } else { output::line(views::summary(&view)) }
+    })
+}
+
+pub(super) fn down(args: &DownArgs, as_json: bool) -> Result<(), Failure> {
+    let DownArgs { stack, destroy_data, change } = args;
+    Client::with(&change.scheduler, async |client| {
+        let () = client.send_once("DELETE", &format!("stacks/{}?destroy_data={destroy_data}", escaped(stack)), &()).await?;
+        let result = match change.wait.is_set() {
+            false => "stopping",
+            true if wait::until_down(client, stack, &change.wait).await? => "down, and keeps its volumes",
+            true => "removed",
+        };
+        if as_json {
+            output::json(&json!({ "stack": stack, "result": result }))
+        } else {
+            output::line(format!("{stack} is {result}"))
+        }
+    })
+}
+
+fn change_volume(action: &VolumeCommand, as_json: bool) -> Result<(), Failure> {
+    let (VolumeArgs { id, scheduler }, method, suffix, result) = match action {
+        VolumeCommand::Adopt(args) => (args, "POST", "/adopt", "adopted"),
+        VolumeCommand::Destroy(args) => (args, "DELETE", "", "destroyed when its agent next offers it"),
+    };
+    let () = Client::with(scheduler, async |client| {
+        client.send_once(method, &format!("volumes/{}{suffix}", escaped(id)), &()).await
+    })?;
+    if as_json {
+        output::json(&json!({ "volume": id, "result": result }))
+    } else {
+        output::line(format!("{id} is {result}"))
+    }
+}

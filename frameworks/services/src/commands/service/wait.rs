@@ -1,0 +1,134 @@
+//! `--wait`: polls a stack, and shows its progress on stderr.
+
+use std::{
+    collections::BTreeMap,
+    io::{IsTerminal, stdout},
+    time::Duration,
+};
+
+use clap::Args;
+use mesos_client::{deploy::MIN_UPTIME, failure::Failure, json::text, logs::excerpt, rest::Wait, table::printable};
+use mesos_protocol::units::{display_duration, parse_duration};
+
+use super::{client::Client, views};
+use crate::model::{StackState, StackView};
+
+const GOES_ON: &str = "the change goes on:";
+/// The scheduler keeps trying, but a wait ends when an instance has failed this often in a row.
+const MAX_FAILURES: u32 = 4;
+
+#[derive(Args, Debug, Default)]
+pub(crate) struct WaitFlags {
+    /// Wait until the change is complete. The exit status is 0 only if it succeeds. On a terminal, this is the default
+    /// for a rollout.
+    #[arg(long)]
+    wait: bool,
+    /// Do not wait, even on a terminal.
+    #[arg(long, short, conflicts_with = "wait")]
+    detach: bool,
+    /// Give up waiting after this time [default: no limit].
+    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = parse_duration)]
+    timeout: Option<Duration>,
+    /// Succeed only if no instance fails for this long after all are ready.
+    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = parse_duration, default_value = MIN_UPTIME)]
+    min_uptime: Duration,
+}
+
+impl WaitFlags {
+    pub(super) fn follows_rollout(&self) -> bool {
+        self.wait || (!self.detach && stdout().is_terminal())
+    }
+
+    pub(super) fn is_set(&self) -> bool {
+        self.wait
+    }
+}
+
+/// With a `revision`, it is a failure if the stack ends up at another one.
+pub(super) async fn until_ready(
+    client: &Client,
+    name: &str,
+    revision: Option<u64>,
+    flags: &WaitFlags,
+) -> Result<StackView, Failure> {
+    let mut wait = Wait::new(&client.cluster().node, flags.timeout);
+    let (mut failed_task, mut failures_before) = (None, None);
+    loop {
+        let stack: StackView = client.poll(&format!("stacks/{name}")).await?;
+        let instances = stack.services.iter().flat_map(|service| &service.instances);
+        let failing =
+            instances.clone().filter(|instance| instance.failed_task.is_some()).max_by_key(|instance| instance.restarts);
+        failed_task = failing.and_then(|instance| instance.failed_task.clone()).or(failed_task);
+        // Failures from before this change do not count.
+        let failures = stack.services.iter().map(|service| service.failures).max().unwrap_or(0);
+        let baseline = failures.min(failures_before.unwrap_or(failures));
+        failures_before = Some(baseline);
+
+        let is_replaced = revision.is_some_and(|revision| revision != stack.revision);
+        let cause = printable(stack.failure.as_deref().unwrap_or_default());
+        let why = match stack.state {
+            StackState::Ready if !is_replaced => {
+                return watch_uptime(client, &stack, flags.min_uptime).await.map(|()| stack);
+            }
+            StackState::Paused => {
+                format!("the update has failed and is paused: {cause}; run `mesos service up` or `rollback`")
+            }
+            StackState::Stopping | StackState::Down => format!("{name} has been taken down"),
+            StackState::Ready | StackState::Degraded if is_replaced && stack.failure.is_some() => {
+                format!("the update has failed, and {name} is back at revision {}: {cause}", stack.revision)
+            }
+            _ if is_replaced && stack.failure.is_none() => {
+                format!("another request has moved {name} to revision {}", stack.revision)
+            }
+            _ if failures >= baseline + MAX_FAILURES => format!("{}; the scheduler keeps trying", views::summary(&stack)),
+            _ => {
+                wait.report(GOES_ON, views::summary(&stack)).await?;
+                continue;
+            }
+        };
+        let output = match &failed_task {
+            Some(task) => excerpt::of_task(client.cluster(), task.as_str()).await,
+            None => String::new(),
+        };
+        return Err(Failure::new(why + &output));
+    }
+}
+
+/// Fails if a task of a ready stack ends by itself within `uptime`.
+async fn watch_uptime(client: &Client, ready: &StackView, uptime: Duration) -> Result<(), Failure> {
+    let wait = Wait::new(&client.cluster().node, Some(uptime));
+    let instances = ready.services.iter().flat_map(|service| &service.instances);
+    let restarts: BTreeMap<&String, u32> = instances.map(|instance| (&instance.name, instance.restarts)).collect();
+    while !restarts.is_empty() && !wait.is_over() {
+        wait.pause().await;
+        let stack: StackView = client.poll(&format!("stacks/{}", ready.name)).await?;
+        let mut instances = stack.services.iter().flat_map(|service| &service.instances);
+        if let Some(failed) = instances.find(|one| restarts.get(&one.name).is_some_and(|before| one.restarts > *before)) {
+            let failure = client.last_failure(&failed.stack, &failed.service).await;
+            return Err(Failure::new(format!(
+                "{} did not stay up for {}: {}; the scheduler keeps trying{}",
+                failed.name,
+                display_duration(uptime),
+                printable(&text(&failure, "message")),
+                excerpt::of_failure(&failure)
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the stack is still listed, for its volumes.
+pub(super) async fn until_down(client: &Client, name: &str, flags: &WaitFlags) -> Result<bool, Failure> {
+    let mut wait = Wait::new(&client.cluster().node, flags.timeout);
+    loop {
+        let listing: BTreeMap<String, Vec<StackView>> = client.poll("stacks").await?;
+        match listing.into_values().flatten().find(|stack| stack.name == name) {
+            None => return Ok(false),
+            Some(StackView { state: StackState::Down, .. }) => return Ok(true),
+            Some(stack @ StackView { state: StackState::Stopping, .. }) => {
+                wait.report(GOES_ON, views::summary(&stack)).await?
+            }
+            Some(_) => return Err(Failure::new(format!("another request has started {name} again"))),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! `mesos why service`.
+
+use clap::Args;
+use mesos_client::{failure::Failure, logs::excerpt, output, table::printable};
+use serde_json::json;
+
+use super::{
+    client::{Client, SchedulerFlags},
+    views,
+};
+
+#[derive(Args, Debug)]
+pub(crate) struct WhyArgs {
+    /// A stack, or STACK.SERVICE.
+    name: String,
+    #[command(flatten)]
+    scheduler: SchedulerFlags,
+}
+
+pub(crate) fn explain(args: &WhyArgs, as_json: bool) -> Result<(), Failure> {
+    Client::with(&args.scheduler, async |client| {
+        let mut stack = client.stack(args.name.split('.').next().unwrap_or_default()).await?;
+        if args.name.contains('.') {
+            stack.services = vec![client.find_service(&args.name).await?.1];
+        }
+        let mut reasons = Vec::from_iter(stack.failure.iter().map(|why| format!("the last update failed: {why}")));
+        let mut failures = Vec::new();
+        let mut excerpts = String::new();
+        for service in &stack.services {
+            reasons.extend(service.message.iter().map(|message| format!("{}: {message}", service.name)));
+            if service.is_failing || stack.failure.is_some() {
+                let failure = client.last_failure(&stack.name, &service.name).await;
+                if service.message.is_none()
+                    && let Some(message) = failure["message"].as_str()
+                {
+                    reasons.push(format!("{}: a task has failed: {message}", service.name));
+                }
+                excerpts += &excerpt::of_failure(&failure);
+                failures.extend(failure.is_object().then_some(failure));
+            }
+        }
+        if as_json {
+            return output::json(
+                &json!({ "name": stack.name, "state": stack.state, "reasons": reasons, "failures": failures }),
+            );
+        }
+        output::line(
+            reasons.iter().fold(views::counts(&stack), |text, reason| text + "\n  " + &printable(reason)) + &excerpts,
+        )
+    })
+}
