@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::{
     advice::{runs_locally, start_command},
     failure::Failure,
+    identity::Identity,
     json::{list, text},
     remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, all, on, parsed},
 };
@@ -45,11 +46,7 @@ pub(super) async fn locate_in(name: &str, flag: &str, cluster: &Remote) -> Resul
             // A scheduler of release 0.3.0 that failed before it stored its first id has registered twice.
             [(_, address), others @ ..] if others.iter().all(|(_, other)| other == address) => return Ok(*address),
             [] if clock.now() - started < timeout => cluster.node.sleep(millis(250)).await,
-            // One that has subscribed is known by its name, and lacks only trust.
-            [] if cluster.is_local()
-                && runs_locally(name)
-                && cluster.framework_id(name).await.is_ok_and(|id| id == name) =>
-            {
+            [] if is_missing_locally(name, cluster).await => {
                 return Err(Failure::new(format!(
                     "{name} is not running at {master}; start `mesos local` with `--with {name}`, or run \
                      `{} --master {master}` beside it",
@@ -72,6 +69,16 @@ pub(super) async fn locate_in(name: &str, flag: &str, cluster: &Remote) -> Resul
             }
         }
     }
+}
+
+/// Whether a cluster like that of `mesos local` lacks the framework, so that trust and grants cannot be the cause.
+async fn is_missing_locally(name: &str, cluster: &Remote) -> bool {
+    if !cluster.is_local() || !runs_locally(name) {
+        return false;
+    }
+    let has_no_users = Identity::of(cluster).await.is_ok_and(|identity| !identity.enforced);
+    // A name that matches no framework is returned as it is.
+    has_no_users && cluster.framework_id(name).await.is_ok_and(|id| id == name)
 }
 
 async fn find(name: &str, cluster: &Remote) -> Result<Found, Failure> {
