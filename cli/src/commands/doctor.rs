@@ -7,7 +7,7 @@ mod certificates;
 mod host;
 mod network;
 
-use std::path::PathBuf;
+use std::{env, path::PathBuf};
 
 use clap::Args;
 use libprocess::os::blocking;
@@ -38,7 +38,7 @@ pub(crate) struct DoctorArgs {
     #[arg(long, value_name = "FILE")]
     bundle: Option<Option<PathBuf>>,
     /// Fill the bundle from this node and its cluster members, without a master.
-    #[arg(long, value_name = "HOST:PORT", requires = "bundle")]
+    #[arg(long, value_name = "HOST:PORT")]
     node: Option<String>,
     #[command(flatten)]
     remote: RemoteFlags,
@@ -90,7 +90,11 @@ impl Finding {
     }
 }
 
-pub(super) fn run(args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
+pub(super) fn run(mut args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
+    // The variable may be set for other commands.
+    if args.bundle.is_none() && args.node.take().is_some_and(|node| env::var("MESOS_NODE") != Ok(node)) {
+        return Err(Failure::new("--node selects the nodes of a bundle; add --bundle").with_code(2));
+    }
     let bundle = args.bundle.map(Bundle::create).transpose()?;
     let (mut findings, mut agents_master, mut work_dirs) = (Vec::new(), None, Vec::new());
     let mut agent = ShownFlags::new();

@@ -71,6 +71,9 @@ pub(crate) struct ExecArgs {
 }
 
 pub(super) fn run(mut args: ExecArgs) -> Result<(), Failure> {
+    if let Some(flag) = flag_inside_command(&args) {
+        eprintln!("mesos: {flag} is read as a flag of `mesos exec`; to pass it on, put `--` before the command");
+    }
     if args.command.is_empty() {
         args.command.push("sh".to_owned());
         args.interactive = true;
@@ -88,6 +91,14 @@ pub(super) fn run(mut args: ExecArgs) -> Result<(), Failure> {
         }
     });
     outcome.map_err(|failure| if failure.why.is_empty() { failure } else { failure.with_code(NOT_RUN) })
+}
+
+/// A flag that was probably meant for the command, as in `mesos exec web grep -i error`.
+fn flag_inside_command(args: &ExecArgs) -> Option<&'static str> {
+    let program = args.command.first()?;
+    let words = std::env::args_os().take_while(|word| word != "--").skip_while(|word| *word != *args.task).skip(1);
+    let flags = ["-i", "-t", "-it", "-ti", "--interactive", "--tty", "--user", "--json"];
+    words.skip_while(|word| *word != **program).find_map(|word| flags.into_iter().find(|flag| word == *flag))
 }
 
 /// The active task that has the name, or else an instance of the workload that has it.

@@ -144,7 +144,8 @@ impl Tail {
         ctx.cancel(READ);
         self.busy = true;
         self.last = self.finished.is_some();
-        let request = Request::get(&piece(&self.args.path, self.offset));
+        // The last byte is read again. If it is gone, the file was truncated or rotated.
+        let request = Request::get(&piece(&self.args.path, self.offset.saturating_sub(1)));
         let (node, agent) = (ctx.node(), self.args.agent);
         ctx.pipe(async move { node.fetch(agent, request, secs(4)).await }, Message::Piece);
     }
@@ -152,8 +153,15 @@ impl Tail {
     fn on_piece(&mut self, answer: Result<Response, AskError>, ctx: &mut Context<Self>) {
         self.busy = false;
         match answer {
-            Ok(response) if response.is_success() => {
+            Ok(response) if response.is_success() && response.body.is_empty() && self.offset > 0 => {
+                self.offset = 0;
+                self.read(ctx);
+            }
+            Ok(mut response) if response.is_success() => {
                 self.failing_since = None;
+                if self.offset > 0 {
+                    response.body.remove(0);
+                }
                 self.on_bytes(response.body, ctx);
             }
             // The task has not created the file. After a failure or a successful read, 404 means a restarting agent.

@@ -38,7 +38,7 @@ pub(crate) fn run(args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
 }
 
 /// The command of a framework whose tasks at the master only hold resources, and have no output.
-fn own_command(Target { task, workload }: &Target) -> Option<PrintLogs> {
+fn own_command(Target { task, workload, .. }: &Target) -> Option<PrintLogs> {
     let scheduler = workload.as_ref()?.scheduler.as_ref()?;
     if task.as_ref().is_some_and(|task| task["framework_id"] != scheduler.id) {
         return None;

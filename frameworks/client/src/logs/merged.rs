@@ -39,6 +39,10 @@ impl Reader {
     /// Stops at the file's present size, so that a busy task does not hold up the others.
     async fn copy(&mut self, cluster: &Remote, write: impl Fn(Vec<String>) -> Result<(), Failure>) -> Result<(), Failure> {
         let size = sandbox::File { node: &cluster.node, agent: self.agent, path: &self.path }.size().await;
+        if size.as_ref().is_ok_and(|size| *size < self.offset) {
+            // The task has truncated the file.
+            self.offset = 0;
+        }
         // An agent that is away is asked again in the next round.
         while size.as_ref().is_ok_and(|size| self.offset < *size)
             && let Ok(Some(lines)) = self.read(cluster).await
@@ -96,7 +100,8 @@ pub async fn print(
         for (instance, task) in &tasks {
             for file in flags.streams().iter().map(|stream| stream.file()) {
                 let key = (instance.clone(), file, task.clone());
-                if readers.contains_key(&key) {
+                // The name of a task's instance may change when the task ends.
+                if readers.keys().any(|(_, open_file, open_task)| (*open_file, open_task) == (file, task)) {
                     continue;
                 }
                 match Reader::open(cluster, task, file, flags.lines.unwrap_or(DEFAULT_LINES)).await {

@@ -12,6 +12,7 @@ struct Files(Vec<u8>);
 #[derive(Debug)]
 enum Told {
     Append(&'static str),
+    Replace(&'static str),
     Read(Request, Reply<Response>),
 }
 
@@ -27,6 +28,7 @@ impl Actor for Files {
     async fn handle(&mut self, message: Told, _ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
             Told::Append(text) => self.0.extend(text.bytes()),
+            Told::Replace(text) => self.0 = text.into(),
             Told::Read(request, reply) => {
                 let offset: usize = request.query["offset"].parse()?;
                 // Small pieces, so that a file takes many of them.
@@ -93,6 +95,16 @@ fn every_byte_comes_in_order_also_what_was_written_last() {
         assert_eq!(stage.written(secs(1)).await, ", and farewell");
         assert_eq!(stage.ends.next(secs(1)).await, Ended::Complete);
         assert!(stage.node.find::<Message>("tail").is_none());
+    });
+}
+
+#[test]
+fn truncated_file_is_read_from_its_start() {
+    simulate(seeds(20), async |sim| {
+        let mut stage = stage(&sim, false, "hello world").await;
+        assert_eq!(stage.written(secs(1)).await, "hello world");
+        stage.files.tell(Told::Replace("again")).unwrap();
+        assert_eq!(stage.written(secs(1)).await, "again");
     });
 }
 

@@ -20,24 +20,33 @@ pub struct Target {
     /// The master's record of the one task that has this id, this name or this start of an id.
     pub task: Option<Value>,
     pub workload: Option<Workload>,
+    /// The search for a workload has failed, for example because several have the name.
+    is_uncertain: bool,
 }
 
 impl Target {
     pub async fn find(cluster: &Remote, name: &str, framework: Option<&str>) -> Result<Target, Failure> {
         let find_workload = async || Workloads::open(cluster, framework).await?.find(name).await;
-        match logs::known(cluster, name, framework).await {
+        let (task, workload) = match logs::known(cluster, name, framework).await {
             // An id needs no framework to answer.
-            Ok(Some(task)) if task["id"] == name => Ok(Target { task: Some(task), workload: None }),
-            Ok(Some(task)) => Ok(Target { task: Some(task), workload: find_workload().await.unwrap_or_default() }),
-            Ok(None) => Ok(Target { task: None, workload: find_workload().await? }),
-            Err(failure) => Ok(Target { task: None, workload: Some(find_workload().await?.ok_or(failure)?) }),
-        }
+            Ok(Some(task)) if task["id"] == name => (Some(task), Ok(None)),
+            Ok(Some(task)) => (Some(task), find_workload().await),
+            Ok(None) => (None, Ok(find_workload().await?)),
+            Err(failure) => (None, Ok(Some(find_workload().await?.ok_or(failure)?))),
+        };
+        Ok(Target { task, is_uncertain: workload.is_err(), workload: workload.unwrap_or_default() })
     }
 
     /// A task counts before a workload, so this tells how to select a workload that the task is no part of.
     pub fn note_hidden_workload(&self, name: &str) {
-        let (Some(task), Some(Workload { framework, view, .. })) = (&self.task, &self.workload) else { return };
+        let Some(task) = &self.task else { return };
         let id = text(task, "id");
+        let Some(Workload { framework, view, .. }) = &self.workload else {
+            if self.is_uncertain {
+                eprintln!("{}", printable(&format!("mesos: {name} selects the task {id}; see `mesos status {name}`")));
+            }
+            return;
+        };
         let mut own = view.instances.iter().filter_map(|instance| instance.task.as_ref()).chain(&view.last_task);
         if !own.any(|task| task.as_str() == id) {
             let note = format!("mesos: {name} selects the task {id}; for the {}, write {framework}:{}", view.kind, view.id);
@@ -101,7 +110,8 @@ impl Workloads<'_> {
         let known = listed.workloads.iter().map(|one| one.view.name.as_str());
         let advice = suggest(command, name, known.chain(others.iter().copied()));
         let absent = match self.trusted.disconnected.as_slice() {
-            [] => String::new(),
+            [] if listed.failures.is_empty() => String::new(),
+            [] => " in the frameworks that answered".to_owned(),
             names => format!(" (disconnected frameworks were not asked: {})", names.join(", ")),
         };
         Failure::new(printable(&format!("there is no task {name}, and no workload of that name{absent}; {advice}")))

@@ -122,6 +122,14 @@ impl Call {
         ok(explanation)
     }
 
+    /// After a recent failure, most of the wait was backoff.
+    fn waits_for_first_offer(&self, status: &Status) -> bool {
+        let now = self.shared.now();
+        let has_just_failed = status.failure.as_ref().is_some_and(|failure| now.since(failure.timestamp) < RECENT_FAILURE);
+        status.offers.as_ref().is_some_and(|log| now.since(log.since).as_secs() > 0)
+            && !(status.failures > 0 && has_just_failed)
+    }
+
     pub(super) fn explain(&self, definition: &Definition, status: &Status) -> Explanation {
         let deployment = self.state.lock(&definition.id).map(|plan| &plan.record.id);
         let active = status.instances.iter().filter(|one| one.is_active());
@@ -150,11 +158,7 @@ impl Call {
                 offer.agent_id,
                 missing.join("; ")
             ));
-        } else if status
-            .offers
-            .as_ref()
-            .is_some_and(|log| status.queued > 0 && self.shared.now().since(log.since).as_secs() > 0)
-        {
+        } else if status.queued > 0 && self.waits_for_first_offer(status) {
             reasons.push(match definition.spec.group_role() {
                 Some(role) => format!(
                     "no agent has offered resources for the role {role}; check its quota, and that the master allows the role"

@@ -28,6 +28,7 @@ fn deploy_recognises_files_and_ambiguous_names_list_choices() {
     cluster.expect("app deploy job.yaml", 1, &["`mesos job deploy job.yaml`"]);
     cluster.expect("job add stack.yaml", 1, &["`mesos stack deploy stack.yaml`"]);
     cluster.expect("stack deploy app.yaml", 1, &["`mesos app deploy app.yaml`"]);
+    cluster.expect("batch deploy job.yaml", 1, &["`mesos job deploy job.yaml`"]);
     cluster.expect("deploy other.yaml", 1, &["expected an app"]);
     cluster.expect("deploy job.yaml --set a=b", 2, &["--set"]);
     cluster.expect("deploy --dry_run app.yaml", 0, &["start /web with 2 instances"]);
@@ -36,8 +37,9 @@ fn deploy_recognises_files_and_ambiguous_names_list_choices() {
     let mut piped = cluster.command("--json deploy -");
     piped.stdin(fs::File::open(cluster.room.path("job.yaml")).unwrap());
     assert!(cluster.room.launch(piped).wait(TIMEOUT).stdout.contains(r#""name": "report""#));
-    cluster.expect("deploy app.yaml --min_uptime=0secs", 0, &["succeeded"]);
+    cluster.expect("deploy app.yaml --wait --min_uptime=0secs", 0, &["succeeded"]);
     cluster.expect("exec web echo inside", 0, &["using the instance web-", "inside"]);
+    cluster.expect("exec web echo -i inside", 0, &["put `--` before the command"]);
     let mut shell = on_terminal(&cluster.room, &["exec", "web", "--master", &cluster.master]);
     shell.press("test -t 0 && echo $((6 * 7)) apples\n");
     shell.wait_for("42 apples");
@@ -83,6 +85,18 @@ fn fix_supersedes_a_stalled_deployment_and_logs_follow_it() {
     cluster.expect("deploy web.yaml", 0, &["replacing the earlier deployment", "succeeded"]);
     logs.wait_for("out\n", TIMEOUT);
     cluster.expect("status", 0, &["Nothing needs attention"]);
+}
+
+#[test]
+fn logs_follow_a_truncated_file() {
+    let cluster = Cluster::with("marathon", 1);
+    cluster.write("web.yaml", &APP.replace("echo out", "echo a long first line"));
+    cluster.expect("deploy web.yaml --min_uptime=0secs", 0, &[]);
+    let mut logs = cluster.start_command("logs -f web");
+    assert!(cluster.room.eventually(TIMEOUT, || logs.stdout().matches("first line").count() == 2));
+    cluster.write("short", "short\n");
+    cluster.expect(&format!("exec web cp {} stdout", cluster.room.path("short").display()), 0, &[]);
+    logs.wait_for("| short", TIMEOUT);
 }
 
 #[test]

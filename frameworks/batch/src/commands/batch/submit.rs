@@ -1,12 +1,17 @@
 //! `mesos batch submit`.
 
-use std::{fs::File, io, path::PathBuf};
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 use mesos_client::{
-    deploy::preview,
+    deploy::{kind::Kind, preview},
     failure::Failure,
     output::{self, complain},
+    rest::read_text,
 };
 use serde_json::json;
 
@@ -86,6 +91,11 @@ pub(super) fn run(args: &SubmitArgs, as_json: bool) -> Result<(), Failure> {
         let advice = "quote the whole command as one argument";
         complain(&format!("warning: no shell reads {word:?}, because the command has several words; {advice}"), as_json);
     }
+    if let [file] = args.command.as_slice()
+        && let Some(kind) = kind_of_definition(Path::new(file))
+    {
+        return Err(Failure::new(format!("{file} is not a command; run `mesos {} deploy {file}`", kind.command())));
+    }
     let submission = args.submission()?;
     if args.dry_run {
         return Client::with(&args.scheduler, async |client| {
@@ -103,6 +113,12 @@ pub(super) fn run(args: &SubmitArgs, as_json: bool) -> Result<(), Failure> {
         }
         Ok(id)
     })
+}
+
+fn kind_of_definition(file: &Path) -> Option<Kind> {
+    file.extension().filter(|extension| ["json", "yaml", "yml"].iter().any(|known| extension == known))?;
+    let text = read_text(file).ok().filter(|text| !text.starts_with("#!"))?;
+    Kind::of(file, &text).ok()
 }
 
 /// The first argument that was probably meant for a shell. The script of `sh -c` or `bash -ec` does reach one.

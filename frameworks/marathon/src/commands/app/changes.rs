@@ -189,9 +189,9 @@ async fn send(rest: &Rest, method: &str, url: &str, body: Option<&Value>) -> Res
 fn deployment_of(mut response: Response) -> Result<String, Failure> {
     match json_of(&response) {
         Ok(_) => Ok(response.headers.remove("marathon-deployment-id").unwrap_or_default()),
-        Err(_) if is_locked(&response) => {
-            Err(Failure::new("a deployment of this app is still running; see `mesos why app`, or override it with --force"))
-        }
+        Err(_) if is_locked(&response) => Err(Failure::new(
+            "a deployment of this app is still running; see `mesos why app ID`, or override it with --force",
+        )),
         Err(failure) => Err(failure),
     }
 }
