@@ -169,7 +169,7 @@ pub(crate) fn handles(actor: &Value) -> String {
 /// Formats an activity with its duration, unless that is negligible.
 pub(crate) fn lasting(what: &str, ms: Option<f64>) -> String {
     match ms {
-        Some(ms) if ms >= 10_000.0 => format!("{what} {}", exits::since(ms / 1000.0)),
+        Some(ms) if ms >= 10_000.0 => format!("{what} {}", crate::table::since(ms / 1000.0)),
         Some(ms) if ms >= 0.95 => format!("{what} {ms:.0} ms"),
         Some(ms) if ms >= 0.05 => format!("{what} {ms:.1} ms"),
         _ => what.to_owned(),

@@ -8,7 +8,12 @@ use super::{
     list, list_of, show as shown, text,
     tree::{as_one, of_nodes},
 };
-use crate::{args::ExitsArgs, failure::Failure, remote::Remote, table::Table};
+use crate::{
+    args::ExitsArgs,
+    failure::Failure,
+    remote::Remote,
+    table::{Table, since},
+};
 
 pub(super) async fn show(cluster: &Remote, args: &ExitsArgs, as_json: bool) -> Result<(), Failure> {
     let path = format!("/inspect/exits?within={}&all={}", args.within.as_secs(), u8::from(args.all));
@@ -58,15 +63,6 @@ fn last_messages(exit: &Value) -> Vec<String> {
         format!("  {when} {} from {}{times}", text(run[0], "kind"), text(run[0], "from"))
     };
     messages.chunk_by(|one, two| one == two).rev().enumerate().map(line).collect()
-}
-
-/// A span of time in the largest unit that leaves two digits.
-pub(super) fn since(seconds: f64) -> String {
-    match seconds as u64 {
-        0..120 => format!("{seconds:.0} s"),
-        120..7200 => format!("{:.0} min", seconds / 60.0),
-        _ => format!("{:.0} h", seconds / 3600.0),
-    }
 }
 
 #[cfg(test)]

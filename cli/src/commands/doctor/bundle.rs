@@ -135,7 +135,7 @@ fn directory_of(node: SocketAddr, tree: &Value) -> String {
 
 async fn read_views(cluster: &Remote, node: SocketAddr, tree: &Value) -> Vec<(&'static str, Result<Value, Failure>)> {
     let is_task = cluster.task_node(node).is_some();
-    let agent: Option<SocketAddr> = tree["agent"].as_str().and_then(|agent| agent.parse().ok()).filter(|_| !is_task);
+    let agent: Option<SocketAddr> = if is_task { None } else { tree["agent"].as_str().and_then(|agent| agent.parse().ok()) };
     let read = async |view: String| {
         let content = match agent {
             Some(agent) => cluster.json(agent, &format!("/inspect/node/{node}/{view}")).await,
