@@ -119,6 +119,7 @@ impl NodeCore {
         let Options { capacity, slice, when_idle, ends_with_top } = options;
         crate::panics::install_hook();
         libprocess_wire::waits::set_recorder(crate::actor::awaited::record_for_route);
+        libprocess_wire::WireType::set_logger(|warning| tracing::warn!("{warning}"));
         let life = engine.random();
         let simulated = engine.main_worker().trace.is_some();
         let core = Arc::new_cyclic(|me| NodeCore {

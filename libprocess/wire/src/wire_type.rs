@@ -21,6 +21,8 @@ const TEXT_MAX: usize = 60 << 10;
 /// The types that this process has used.
 static TYPES: RwLock<BTreeMap<TypeId, &'static WireType>> = RwLock::new(BTreeMap::new());
 
+static WARN: OnceLock<fn(&str)> = OnceLock::new();
+
 /// The name, version, layout and conversions of a [`Wire`] type.
 pub struct WireType {
     name: &'static str,
@@ -123,12 +125,20 @@ impl WireType {
         (self.name, self.version)
     }
 
+    /// Sets the function that logs the warnings of [`WireType::layout`]. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn set_logger(warn: fn(&str)) {
+        WARN.get_or_init(|| warn);
+    }
+
     /// The layout. If it cannot be traced, the first call logs a warning.
     pub fn layout(&self) -> Result<&Arc<Layout>, &LayoutError> {
         let trace = || {
             self.trace_layout().map_err(|cause| {
                 let error = format!("cannot detect changes of `{}` ({}): {cause}", self.rust_name, self.name);
-                tracing::warn!("{error}");
+                if let Some(warn) = WARN.get() {
+                    warn(&error);
+                }
                 LayoutError(error)
             })
         };
