@@ -78,6 +78,7 @@ pub(crate) fn with_context<R>(msg_context: MessageContext, f: impl FnOnce() -> R
 }
 
 /// Sets this thread's message context until [`leave`] or the end of the actor's turn.
+#[inline(always)]
 pub(crate) fn enter(msg_context: MessageContext) {
     CURRENT.set(msg_context);
     set_has_context(MessageFlags::new(true, msg_context.trace.is_some()));

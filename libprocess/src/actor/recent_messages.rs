@@ -5,7 +5,7 @@ use std::cell::Cell;
 const KEPT: usize = 16;
 
 /// Packed, because every actor that has handled a message holds some.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq)]
 #[repr(C, packed(4))]
 pub(crate) struct Handled {
     /// The number in the node's variant table.
@@ -17,7 +17,11 @@ pub(crate) struct Handled {
 #[derive(Default)]
 pub(crate) struct RecentMessages {
     entries: Box<[Handled]>,
-    count: usize,
+    /// The messages that were pushed, kept below twice the capacity.
+    count: u8,
+    /// The newest messages, if they are alike. Counting them is faster than pushing each.
+    newest: Handled,
+    repeats: u8,
 }
 
 thread_local! {
@@ -28,11 +32,23 @@ thread_local! {
 impl RecentMessages {
     #[inline]
     pub(crate) fn record(&mut self, message: Handled) {
-        match self.entries.get_mut(self.count % KEPT) {
+        if message != self.newest {
+            for _ in 0..self.repeats {
+                self.push(self.newest);
+            }
+            self.newest = message;
+            self.repeats = 1;
+        } else if usize::from(self.repeats) < KEPT {
+            self.repeats += 1;
+        }
+    }
+
+    fn push(&mut self, message: Handled) {
+        match self.entries.get_mut(usize::from(self.count) % KEPT) {
             Some(entry) => *entry = message,
             None => self.grow(message),
         }
-        self.count = self.count.wrapping_add(1);
+        self.count = if usize::from(self.count) + 1 == 2 * KEPT { KEPT as u8 } else { self.count + 1 };
     }
 
     #[cold]
@@ -43,7 +59,9 @@ impl RecentMessages {
     }
 
     pub(crate) fn oldest_first(&self) -> impl Iterator<Item = Handled> {
-        (self.count.saturating_sub(KEPT)..self.count).map(|number| self.entries[number % KEPT])
+        let (count, repeats) = (usize::from(self.count), usize::from(self.repeats));
+        let older = (count.saturating_sub(KEPT - repeats)..count).map(|number| self.entries[number % KEPT]);
+        older.chain(std::iter::repeat_n(self.newest, repeats))
     }
 
     pub(crate) fn leave_for_exit(&mut self) {
@@ -53,5 +71,24 @@ impl RecentMessages {
 
     pub(crate) fn take_for_exit() -> RecentMessages {
         OF_LAST_EXIT.take().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_messages_are_kept_for_any_run_length() {
+        for run_length in 1..40 {
+            let mut recent = RecentMessages::default();
+            let mut senders = Vec::new();
+            for from in (0..300).map(|number| number / run_length) {
+                recent.record(Handled { variant: 0, from });
+                senders.push(from);
+                let kept = Vec::from_iter(recent.oldest_first().map(|message| message.from));
+                assert_eq!(kept, senders[senders.len().saturating_sub(KEPT)..]);
+            }
+        }
     }
 }

@@ -5,11 +5,14 @@ use libprocess_wire::{
     codec::{self, CodecError},
 };
 
+/// Most events fit, so their buffers never grow.
+const USUAL_BYTES: usize = 128;
+
 const FIX: &str =
     "move #[serde(skip)] variants to the end, and use no skip_serializing_if, untagged, flatten or serde_json::Value";
 
 pub(super) fn encode<E: Wire>(event: &E) -> Result<Vec<u8>, String> {
-    let written = codec::encode(event).map_err(|error| error.to_string())?;
+    let written = encode_with_capacity(event, USUAL_BYTES).map_err(|error| error.to_string())?;
     let name = std::any::type_name::<E>();
     match is_stable::<E>(&written) {
         Ok(true) => Ok(written),
@@ -18,9 +21,15 @@ pub(super) fn encode<E: Wire>(event: &E) -> Result<Vec<u8>, String> {
     }
 }
 
+fn encode_with_capacity<E: Wire>(event: &E, capacity: usize) -> Result<Vec<u8>, CodecError> {
+    let mut bytes = Vec::with_capacity(capacity);
+    codec::encode_into(event, &mut bytes)?;
+    Ok(bytes)
+}
+
 /// A type may normalise a value once when it decodes it. A variant after a skipped one changes with every round.
 fn is_stable<E: Wire>(written: &[u8]) -> Result<bool, CodecError> {
-    let round_trip = |bytes: &[u8]| codec::encode(&codec::decode::<E>(bytes)?);
+    let round_trip = |bytes: &[u8]| encode_with_capacity(&codec::decode::<E>(bytes)?, bytes.len());
     let once = round_trip(written)?;
     if once == written {
         return Ok(true);

@@ -7,6 +7,7 @@ use std::{
     fmt,
     future::Future,
     marker::PhantomData,
+    mem::ManuallyDrop,
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
@@ -178,7 +179,7 @@ impl<M: 'static> Pid<M> {
     /// [`TellError::Refused`] at once.
     #[inline]
     pub fn send(&self, message: M) -> Send<'_, M> {
-        Send { pid: self, message: Some(message), wait: None }
+        Send { pid: self, unsent: Unsent { message: ManuallyDrop::new(Some(message)), wait: ManuallyDrop::new(None) } }
     }
 
     /// Sends the request that `question` builds from a [`Reply`], and waits up to `timeout`. Dropping the future cancels
@@ -297,18 +298,41 @@ impl<M: 'static> Route<Untyped> for Erased<M> {
 /// The future of [`Pid::send`].
 pub struct Send<'a, M> {
     pid: &'a Pid<M>,
-    message: Option<M>,
-    wait: Option<Record>,
+    unsent: Unsent<M>,
+}
+
+/// Dropped by hand, so that the usual case, in which both are empty, is inlined.
+struct Unsent<M> {
+    message: ManuallyDrop<Option<M>>,
+    wait: ManuallyDrop<Option<Record>>,
+}
+
+impl<M> Unsent<M> {
+    #[cold]
+    #[inline(never)]
+    fn clear(&mut self) {
+        *self.wait = None;
+        *self.message = None;
+    }
+}
+
+impl<M> Drop for Unsent<M> {
+    #[inline]
+    fn drop(&mut self) {
+        if self.message.is_some() || self.wait.is_some() {
+            self.clear();
+        }
+    }
 }
 
 impl<M: 'static> Send<'_, M> {
     #[cold]
     fn wait_for_capacity(&mut self) -> Poll<Result<(), TellError<M>>> {
-        if self.wait.is_none() {
-            self.wait = waits::record(Need::Capacity, &*self.pid.route);
+        if self.unsent.wait.is_none() {
+            *self.unsent.wait = waits::record(Need::Capacity, &*self.pid.route);
         }
         if self.pid.route.runs_now() {
-            return Poll::Ready(refused(AskError::Refused, self.message.take()));
+            return Poll::Ready(refused(AskError::Refused, self.unsent.message.take()));
         }
         Poll::Pending
     }
@@ -323,13 +347,13 @@ impl<M: 'static> Future for Send<'_, M> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         loop {
-            match this.pid.route.offer_or_wait(this.pid.life, &mut this.message) {
+            match this.pid.route.offer_or_wait(this.pid.life, &mut this.unsent.message) {
                 Ok(()) => return Poll::Ready(Ok(())),
-                Err(AskError::Full) => match this.pid.route.poll_room(this.pid.life, this.message.as_ref(), cx) {
+                Err(AskError::Full) => match this.pid.route.poll_room(this.pid.life, this.unsent.message.as_ref(), cx) {
                     Poll::Ready(()) => {}
                     Poll::Pending => return this.wait_for_capacity(),
                 },
-                Err(cause) => return Poll::Ready(refused(cause, this.message.take())),
+                Err(cause) => return Poll::Ready(refused(cause, this.unsent.message.take())),
             }
         }
     }
