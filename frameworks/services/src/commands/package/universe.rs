@@ -5,9 +5,12 @@ use mesos_client::{
     failure::Failure,
     json::{list, text},
     output,
-    rest::Rest,
+    remote::Remote,
+    rest::{Rest, Wait},
     table::{Table, printable},
+    workloads::Workloads,
 };
+use mesos_framework::workloads::{Problem, State};
 use serde_json::{Value, json};
 
 use crate::{
@@ -47,7 +50,28 @@ pub(super) fn install(request: &UpRequest, change: &ChangeFlags, as_json: bool) 
         return output::json(&installed);
     }
     output::line(printable(&format!("{} is being deployed; `mesos app list` shows it", text(&installed, "appId"))))?;
-    installed["postInstallNotes"].as_str().map_or(Ok(()), views::paragraph)
+    installed["postInstallNotes"].as_str().map_or(Ok(()), views::paragraph)?;
+    if change.follows_rollout() {
+        Client::with(&change.scheduler, async |client| follow(client.cluster(), &text(&installed, "appId")).await)?;
+    }
+    Ok(())
+}
+
+/// Shows an app's progress until it is deployed or fails.
+async fn follow(cluster: &Remote, id: &str) -> Result<(), Failure> {
+    let workloads = Workloads::open(cluster, None).await?;
+    let mut wait = Wait::new(&cluster.node, None);
+    while let Some(view) = workloads.find(&format!("marathon:{id}")).await?.map(|app| app.view) {
+        let progress = printable(&[vec![format!("{id} is {}", view.condition())], view.reasons].concat().join("; "));
+        if view.problem == Some(Problem::Failing) {
+            return Err(Failure::new(format!("{progress}; see `mesos why app {id}`")));
+        }
+        if matches!(view.state, State::Running | State::Stopped) {
+            return output::line(progress);
+        }
+        wait.report("the deployment goes on:", progress).await?;
+    }
+    Ok(())
 }
 
 /// Prints the stacks, and then the apps.

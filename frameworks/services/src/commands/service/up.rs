@@ -61,6 +61,10 @@ impl NameFlags {
 }
 
 impl ChangeFlags {
+    pub(crate) fn follows_rollout(&self) -> bool {
+        self.wait.follows_rollout()
+    }
+
     pub(crate) fn waits(&self) -> bool {
         self.wait.is_set()
     }
