@@ -123,6 +123,38 @@ def deployments():
     serving(3, "v2")
 
 
+def generic_commands():
+    step("the generic commands take a healthy, a waiting and a failing pod")
+    cluster.apply(
+        pod("good", container("echo to stdout; exec sleep 600")),
+        pod("held", container("true", envFrom=[{"configMapRef": {"name": "absent"}}])),
+        pod("bad", container("echo no such table >&2; exit 3")),
+    )
+    missing = "the ConfigMap absent does not exist"
+    commands = {
+        "list {}": [(0, "running"), (0, "waiting"), (0, "failed")],
+        "list {} --attention": [(0, "no workload matches"), (0, "held"), (0, "bad")],
+        "status {}": [(0, "running, 1 of 1 ready"), (0, missing), (0, "failed")],
+        "why {}": [(0, "running"), (0, missing), (0, "no such table")],
+        "logs {}": [(0, "to stdout"), (1, missing), (0, "no such table")],
+        "exec {} echo inside": [(0, "inside"), (125, missing), (125, "is not running")],
+    }
+    for command, expectations in commands.items():
+        for name, (status, text) in zip(("good", "held", "bad"), expectations, strict=True):
+            expect_output(command.format(name), status, text)
+    cluster.kubectl("delete", "pod", "good", "held", "bad", "--grace-period=1")
+
+
+def expect_output(command, status, text):
+    def matches():
+        output = run("sh", "-c", f'"$0" {command} 2>&1; echo "exit $?"', PROGRAM, env=cluster.env)
+        if text not in output or not output.endswith(f"exit {status}\n"):
+            raise Failed(output)
+        return True
+
+    until(f"`mesos {command}` to print '{text}'", matches)
+
+
 def jobs_and_logs():
     step("a Job completes, and kubectl reads logs")
     template = {"spec": pod("", container("seq 30000; echo done >&2"))["spec"]}
@@ -280,5 +312,6 @@ def scaling():
 
 with KubernetesOnHosts() as cluster:
     cluster.install_kubernetes(namespaces={"default": "*:root", "shop": "eng:nobody=65534"})
+    generic_commands()
     for part in (deployments, jobs_and_logs, containers, actors, rights, authentication, restarts, lost_agent, scaling):
         part()
