@@ -6,7 +6,6 @@ use libprocess::prelude::*;
 
 /// Runs a command with the words behind its name; says why, if it fails.
 pub(crate) fn run(name: &str, command: impl AsyncFnOnce(&[&str]) -> Result<(), Exit>) -> ExitCode {
-    libprocess::logging::init();
     let words: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match libprocess::os::blocking::wait(command(&words)) {
