@@ -242,7 +242,10 @@ fn a_store_that_is_killed_or_fails_again_and_again_loses_nothing_it_confirmed() 
         }
         text(&run("key_value", &["panic", &address]));
         let listed: String = expected.iter().map(|(key, value)| format!("{key} {value}\n")).collect();
-        assert_eq!(text(&run("key_value", &["list", &address])), listed, "after round {round}");
+        // A request that is queued behind the panic ends with that incarnation.
+        let mut attempts = (0..20).map(|_| run("key_value", &["list", &address]));
+        let reply = attempts.find(|reply| !reply.stderr.ends_with(b"there is no such actor\n"));
+        assert_eq!(text(&reply.expect("the store has not restarted")), listed, "after round {round}");
         if round == 2 {
             // The store's supervisor allows only three failures per minute.
             drop(store);

@@ -93,9 +93,11 @@ fn every_end_is_logged_with_its_actor_and_reason() {
         ("WARN", "actor exited actor=killed exit=killed"),
         ("DEBUG", "actor exited actor=stopped exit=shutdown"),
     ] {
-        let told = lines.iter().filter(|line| line.contains(level) && line.ends_with(said)).count();
+        let without_location = lines.iter().filter_map(|line| line.split(" location=").next());
+        let told = without_location.filter(|line| line.contains(level) && line.ends_with(said)).count();
         assert_eq!(told, 1, "{said}: {lines:?}");
     }
+    assert!(lines.iter().any(|line| line.contains(&format!("text=planted location=\"{}:", file!()))), "{lines:?}");
 }
 
 /// A sink that stores its spans.

@@ -127,8 +127,9 @@ fn followers_redirect_every_route_of_the_leader() {
     // The routes for the web UI and for frameworks have no spelling without the prefix.
     let unprefixed = routes.iter().map(|path| path.strip_prefix("/master").expect(path));
     let for_ui = ["/actors", "/agent", "/framework", "/task-nodes", "/terminal", "/terminal/input", "/ui", "/ui/sections"];
-    let unprefixed = unprefixed
-        .filter(|path| !for_ui.contains(path) && !["/peer-frameworks", "/capacity", "/reservations"].contains(path));
+    let unprefixed = unprefixed.filter(|path| {
+        !for_ui.contains(path) && !["/peer-frameworks", "/capacity", "/reservations", "/stuck-actors"].contains(path)
+    });
     for path in routes.iter().copied().chain(unprefixed).chain(spellings) {
         assert_eq!(get(0, path).0, format!("307 http://{}{path}", site.addresses[1]));
     }

@@ -33,7 +33,10 @@ fn a_remote_tell_knows_at_once_that_the_receiver_is_full() {
         let here = b.connect::<Word>(at("notebook", &b)).await.unwrap();
         assert!(b.suspend(&here, true));
         let bytes = 1 + sim.random().below(20_000) as usize;
-        let taken = fill(&there, bytes);
+        let mut taken = fill(&there, bytes);
+        // The outbox also holds the type's layout, so it can be full just before the credit is used up.
+        sim.settle().await;
+        taken += fill(&there, bytes);
         assert!(taken * bytes <= WINDOW_FIRST + bytes, "{taken} messages of {bytes} bytes");
         assert!(matches!(there.tell(Word::Note(1)), Err(TellError::Full(Word::Note(1)))), "and the message comes back");
         sim.clock().advance(secs(5)).await;
