@@ -74,7 +74,9 @@ pub(crate) fn add_aliases(node: &Node) {
 pub(super) fn is_known(path: &str) -> bool {
     let known = |path: &str| WITH_SUFFIX.contains(&path) || OTHERS.contains(&path) || path.starts_with("/quota/");
     let for_ui = |path: &str| {
-        ["/actors", "/agent/", "/framework/", "/task-nodes", "/terminal", "/ui/"].iter().any(|start| path.starts_with(start))
+        ["/actors", "/agent/", "/framework/", "/stuck-actors", "/task-nodes", "/terminal", "/ui/"]
+            .iter()
+            .any(|start| path.starts_with(start))
     };
     path.strip_prefix("/master").is_some_and(|path| known(path) || for_ui(path))
 }
