@@ -345,6 +345,8 @@ test.describe(() => {
     } finally {
       await cluster.disablePolicy("member", services);
       await call("DELETE", `${services}/v1/stacks/ping?destroy_data=true`);
+      // The next test lists the instances of this role.
+      await eventually(async () => expect(await (await fetch(`${services}/v1/ui/instances`)).text()).not.toContain("ping.node"));
     }
   });
 
