@@ -3,6 +3,7 @@
 //! The actor in `executor.rs` takes items from its scheduler as [`protocol`] describes, and runs at most one in each slot.
 //! [`Commands`] starts them: as processes on an agent, and as scripts in the simulator.
 
+pub mod collected;
 mod executor;
 pub mod output;
 mod pace;
@@ -14,10 +15,11 @@ mod uploads;
 use std::{io, sync::Arc};
 
 use libprocess::{Exit, Node};
+use mesos_protocol::task::TaskInfo;
 use parking_lot::Mutex;
 
 pub(crate) use self::processes::Processes;
-use self::protocol::{Item, Upload};
+use self::protocol::{Cause, Item, Options, Upload, Usage};
 use crate::{driver, runner::Boxed};
 
 /// Runs the batch executor on a node that reaches the agent, with the `environment` that the agent has set.
@@ -28,7 +30,10 @@ pub async fn run(node: &Node, environment: Vec<(String, String)>, commands: Box<
 
 /// Runs the items of one job. A *runner* is a small number that identifies an item while it runs, and is reused afterwards.
 pub trait Commands: Send + Sync + 'static {
-    /// Called once, before the other methods. `environment` is what all items share.
+    /// Called once, before `prepare`. `slot` is the first slot, whose resources are those of each item.
+    fn configure(&mut self, _options: &Options, _slot: &TaskInfo) {}
+
+    /// Called once, before the methods below. `environment` is what all items share.
     fn prepare(&mut self, command: &str, environment: Vec<(String, String)>) -> io::Result<()>;
 
     /// Writes a part of an uploaded file into the sandbox. The parts come in order.
@@ -36,6 +41,9 @@ pub trait Commands: Send + Sync + 'static {
 
     /// Starts an item. The future completes when the item's processes are gone and its output is stored.
     fn start(&mut self, runner: u16, item: Item) -> Boxed<Outcome>;
+
+    /// Sends a signal to an item's first process, and lets the item go on.
+    fn warn(&mut self, _runner: u16, _signal: i32) {}
 
     /// Asks an item's processes to exit.
     fn terminate(&mut self, runner: u16);
@@ -54,6 +62,10 @@ pub struct Outcome {
     pub exit_code: u8,
     /// The end of stderr, or of stdout if stderr is empty.
     pub tail: Vec<u8>,
+    /// If it is set, `exit_code` is not 0, and `tail` ends with an explanation.
+    pub cause: Option<Cause>,
+    /// What the item has used.
+    pub usage: Usage,
 }
 
 impl Outcome {
@@ -61,11 +73,12 @@ impl Outcome {
     pub fn of(status: std::process::ExitStatus, tail: Vec<u8>) -> Outcome {
         let signal = std::os::unix::process::ExitStatusExt::signal(&status);
         let code = status.code().unwrap_or(128 + signal.unwrap_or(0));
-        Outcome { exit_code: code as u8, tail }
+        Outcome { exit_code: code as u8, tail, ..Outcome::default() }
     }
 
     /// For a command that could not start.
     pub fn not_started(cause: impl std::fmt::Display) -> Outcome {
-        Outcome { exit_code: 127, tail: format!("cannot start the command: {cause}\n").into_bytes() }
+        let tail = format!("cannot start the command: {cause}\n").into_bytes();
+        Outcome { exit_code: 127, tail, cause: Some(Cause::Executor), usage: Usage::default() }
     }
 }

@@ -272,6 +272,7 @@ impl BatchExecutor {
             }
         }
         let environment = task_environment(&self.environment, command, slot);
+        self.commands.configure(&protocol::Options::default(), slot);
         self.commands.prepare(&setup.command, environment).map_err(Exit::failed)?;
         Ok(Job { time_limit: setup.time_limit, uploads: Uploads::new(setup.files, &mut *self.commands)? })
     }

@@ -55,6 +55,64 @@ pub struct Setup {
     pub files: Vec<Upload>,
 }
 
+/// Settings that the executors of release 0.3.0 lack.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Options {
+    /// The items' working directory.
+    pub directory: Directory,
+    /// Patterns of the files to [collect](super::collected) from an item's own directory.
+    pub collect: Vec<String>,
+    /// Sent to an item before its time limit.
+    pub warning: Option<Warning>,
+    /// The time between SIGTERM and SIGKILL.
+    pub grace_period: Option<Duration>,
+    /// Jobs whose collected files are all copied into the sandbox before the first item starts.
+    pub shared_inputs: Vec<u64>,
+    /// Jobs of which each item gets the collected files of the task with its own index.
+    pub item_inputs: Vec<u64>,
+}
+
+/// Where items run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Directory {
+    /// In the sandbox, which they share.
+    #[default]
+    Sandbox,
+    /// Each in a directory of its own, with links to the sandbox's files.
+    Own,
+    /// In this existing directory, which is an absolute path.
+    Path(String),
+}
+
+/// A signal that announces the time limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Warning {
+    /// The signal's number.
+    pub signal: i32,
+    /// How long before the limit it is sent.
+    pub before: Duration,
+}
+
+/// What one attempt of an item has used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    /// User and system time of all its processes.
+    pub cpu: Duration,
+    /// In bytes.
+    pub peak_memory: u64,
+}
+
+/// Why an item failed, if not by its command's own choice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cause {
+    /// It exceeded its memory limit.
+    Memory,
+    /// It exceeded its disk limit.
+    Disk,
+    /// The executor could not start it or store its output, for a reason that another agent may not have.
+    Executor,
+}
+
 /// A file that the user uploaded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
