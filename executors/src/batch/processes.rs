@@ -2,11 +2,16 @@
 //!
 //! Each runner is a thread that starts one item after another, copies its output, and waits for its process group.
 
+mod collector;
+mod directories;
+mod log;
+mod patterns;
 mod program;
 mod runner;
 mod sys;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -21,6 +26,7 @@ use libprocess::os::{
     limits::raise_open_files,
     process::{Signal, allow_huge_pages},
 };
+use mesos_protocol::task::TaskInfo;
 use nix::{
     errno::Errno,
     sys::{
@@ -29,11 +35,11 @@ use nix::{
     },
 };
 
-use self::{program::Program, runner::Runner};
+use self::{collector::Collector, directories::Directories, program::Program, runner::Runner};
 use super::{
     Commands, Outcome,
     output::{DIRECTORY, INDEX},
-    protocol::{Item, Upload},
+    protocol::{Cause, Directory, Item, Options, Upload},
 };
 use crate::{
     main_thread,
@@ -45,12 +51,29 @@ struct Job {
     sandbox: PathBuf,
     program: Program,
     index: File,
+    /// The working directory, unless each item has its own.
+    shared_directory: PathBuf,
+    own_directories: Option<Directories>,
+    collector: Option<Collector>,
+}
+
+/// Why an item fails, whatever its command's exit status.
+struct Failure {
+    cause: Option<Cause>,
+    message: String,
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        Failure { cause: Some(Cause::Executor), message: error.to_string() }
+    }
 }
 
 /// For a process that is a subreaper.
 pub(crate) struct Processes {
     sandbox: PathBuf,
     rlimits: Vec<sys::Rlimit>,
+    options: Options,
     job: Option<Arc<Job>>,
     runners: BTreeMap<u16, Runner>,
 }
@@ -68,7 +91,7 @@ impl Processes {
     }
 
     fn new(sandbox: PathBuf, rlimits: Vec<sys::Rlimit>) -> Processes {
-        Processes { sandbox, rlimits, job: None, runners: BTreeMap::new() }
+        Processes { sandbox, rlimits, options: Options::default(), job: None, runners: BTreeMap::new() }
     }
 
     fn runner(&mut self, number: u16) -> io::Result<&Runner> {
@@ -81,11 +104,22 @@ impl Processes {
 }
 
 impl Commands for Processes {
+    fn configure(&mut self, options: &Options, _slot: &TaskInfo) {
+        self.options = options.clone();
+    }
+
     fn prepare(&mut self, command: &str, environment: Vec<(String, String)>) -> io::Result<()> {
-        let program = Program::new(command, environment, &self.sandbox, self.rlimits.clone())?;
+        let program = Program::new(command, environment, self.rlimits.clone())?;
         fs::create_dir_all(self.sandbox.join(DIRECTORY)).map_err(cannot("create", DIRECTORY))?;
         let index = File::create(self.sandbox.join(INDEX)).map_err(cannot("create", INDEX))?;
-        self.job = Some(Arc::new(Job { sandbox: self.sandbox.clone(), program, index }));
+        let sandbox = self.sandbox.clone();
+        let (shared_directory, own_directories) = match &self.options.directory {
+            Directory::Sandbox => (sandbox.clone(), None),
+            Directory::Own => (sandbox.clone(), Some(Directories::new(&sandbox, &self.options)?)),
+            Directory::Path(path) => (path.into(), None),
+        };
+        let collector = if self.options.collect.is_empty() { None } else { Some(Collector::new(&sandbox)?) };
+        self.job = Some(Arc::new(Job { sandbox, program, index, shared_directory, own_directories, collector }));
         Ok(())
     }
 
@@ -106,6 +140,12 @@ impl Commands for Processes {
         match self.runner(runner) {
             Ok(runner) => runner.start(item),
             Err(error) => Box::pin(async move { Outcome::not_started(error) }),
+        }
+    }
+
+    fn warn(&mut self, runner: u16, signal: i32) {
+        if let Some(runner) = self.runners.get(&runner) {
+            runner.warn(signal);
         }
     }
 

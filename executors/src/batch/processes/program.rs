@@ -9,14 +9,19 @@ use std::{
     io,
     os::{
         fd::{AsFd, BorrowedFd},
-        unix::ffi::OsStringExt,
+        unix::ffi::OsStrExt,
     },
-    path::Path,
+    path::{Path, PathBuf},
 };
 
-use nix::unistd::{AccessFlags, access};
+use nix::{
+    errno::Errno,
+    unistd::{AccessFlags, access},
+};
 
-use super::sys::{self, Child, Exec, Rlimit, Stack};
+use super::sys::{self, Candidate, Child, Exec, Rlimit, Stack};
+
+const SHELL: &CStr = c"/bin/sh";
 
 /// Keywords and builtins of dash, bash and BusyBox. Where a program has the same name, it behaves differently.
 const SHELL_WORDS: &str = ". : alias bg bind break builtin caller case cd chdir command compgen complete compopt continue \
@@ -29,35 +34,28 @@ pub(super) struct Program {
     direct: Option<Direct>,
     /// As `NAME=value`.
     environment: Vec<CString>,
-    directory: CString,
     rlimits: Vec<Rlimit>,
     null: File,
 }
 
 struct Direct {
     /// Where the program may be, in the order of `PATH`. An item can install it, so each item searches again.
-    paths: Vec<CString>,
+    paths: Vec<PathBuf>,
     arguments: Vec<CString>,
+    /// The shell's arguments for a script without `#!`, which must be the first process too, to get a warning signal.
+    script_arguments: Vec<CString>,
 }
 
 impl Program {
-    pub(super) fn new(
-        command: &str,
-        mut environment: Vec<(String, String)>,
-        directory: &Path,
-        rlimits: Vec<Rlimit>,
-    ) -> io::Result<Program> {
-        // The shell would set it.
+    pub(super) fn new(command: &str, mut environment: Vec<(String, String)>, rlimits: Vec<Rlimit>) -> io::Result<Program> {
         environment.retain(|(name, _)| name != "PWD");
-        environment.push(("PWD".to_owned(), directory.to_string_lossy().into_owned()));
         let search_path = crate::session::variable(&environment, "PATH");
-        let direct = plain_words(command).zip(search_path).map(|(words, path)| Direct::new(&words, path, directory));
+        let direct = plain_words(command).zip(search_path).map(|(words, path)| Direct::new(&words, path));
         let command = CString::new(command).map_err(|_| io::Error::other("the command contains a NUL byte"))?;
         Ok(Program {
             shell_arguments: vec![c"sh".into(), c"-c".into(), command],
             direct: direct.transpose()?,
             environment: assignments(&environment)?,
-            directory: CString::new(directory.to_owned().into_os_string().into_vec())?,
             rlimits,
             null: File::open("/dev/null")?,
         })
@@ -67,24 +65,32 @@ impl Program {
     pub(super) fn spawn(
         &self,
         variables: &[(String, String)],
+        directory: &Path,
         [stdout, stderr]: [BorrowedFd<'_>; 2],
         stack: &mut Stack,
     ) -> io::Result<Child> {
         let own = assignments(variables)?;
+        // The shell would set it.
+        let pwd = CString::new([b"PWD=", directory.as_os_str().as_bytes()].concat())?;
         let is_replaced = |assignment: &CStr| {
             let after = |name: &str| assignment.to_bytes().strip_prefix(name.as_bytes());
             variables.iter().any(|(name, _)| after(name).is_some_and(|rest| rest.starts_with(b"=")))
         };
-        let shared = self.environment.iter().filter(|assignment| !is_replaced(assignment));
+        let shared = self.environment.iter().chain([&pwd]).filter(|assignment| !is_replaced(assignment));
         let environment: Vec<&CStr> = shared.chain(&own).map(CString::as_c_str).collect();
 
         let direct = self.direct.as_ref().filter(|_| variables.iter().all(|(name, _)| name != "PATH"));
-        let mut programs: Vec<_> = direct.and_then(Direct::find).into_iter().collect();
-        programs.push((c"/bin/sh", &self.shell_arguments));
+        let found = direct.and_then(|direct| direct.find(directory));
+        let mut programs = Vec::new();
+        if let Some((direct, path)) = direct.zip(found.as_deref()) {
+            programs.push(Candidate { path, arguments: &direct.arguments, only_after: None });
+            programs.push(Candidate { path: SHELL, arguments: &direct.script_arguments, only_after: Some(Errno::ENOEXEC) });
+        }
+        programs.push(Candidate { path: SHELL, arguments: &self.shell_arguments, only_after: None });
         let exec = Exec {
             programs: &programs,
             environment: &environment,
-            directory: &self.directory,
+            directory: &CString::new(directory.as_os_str().as_bytes())?,
             stdio: [self.null.as_fd(), stdout, stderr],
             rlimits: &self.rlimits,
         };
@@ -93,25 +99,22 @@ impl Program {
 }
 
 impl Direct {
-    fn new(words: &[&str], search_path: &str, directory: &Path) -> io::Result<Direct> {
+    fn new(words: &[&str], search_path: &str) -> io::Result<Direct> {
         let prefixes = if words[0].contains('/') { "" } else { search_path };
-        let path = |prefix| match prefix {
-            // The kernel passes this path on to a script as its name.
-            "" if words[0].contains('/') => words[0].into(),
-            _ => directory.join(prefix).join(words[0]).into_os_string().into_vec(),
-        };
         Ok(Direct {
-            paths: prefixes.split(':').map(|prefix| CString::new::<Vec<u8>>(path(prefix))).collect::<Result<_, _>>()?,
+            paths: prefixes.split(':').map(|prefix| Path::new(prefix).join(words[0])).collect(),
             arguments: words.iter().map(|word| CString::new(*word)).collect::<Result<_, _>>()?,
+            script_arguments: vec![c"sh".into(), c"-c".into(), CString::new(format!("exec {}", words.join(" ")))?],
         })
     }
 
-    fn find(&self) -> Option<(&CStr, &[CString])> {
+    /// The result may be relative to `directory`. The kernel passes it on to a script as its name.
+    fn find(&self, directory: &Path) -> Option<CString> {
         let path = match &self.paths[..] {
             [only] => only,
-            paths => paths.iter().find(|path| access(path.as_c_str(), AccessFlags::X_OK).is_ok())?,
+            paths => paths.iter().find(|path| access(&directory.join(path), AccessFlags::X_OK).is_ok())?,
         };
-        Some((path, &self.arguments))
+        CString::new(path.as_os_str().as_bytes()).ok()
     }
 }
 
@@ -132,7 +135,7 @@ pub(super) fn plain_words(command: &str) -> Option<Vec<&str>> {
 fn assignments(variables: &[(String, String)]) -> io::Result<Vec<CString>> {
     let assignment = |(name, value): &(String, String)| {
         CString::new(format!("{name}={value}"))
-            .map_err(|_| io::Error::other(format!("the variable {name:?} contains a NUL byte")))
+            .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, format!("the variable {name:?} contains a NUL byte")))
     };
     variables.iter().map(assignment).collect()
 }

@@ -4,9 +4,9 @@
 //! earlier items.
 
 use std::{
-    fs::File,
-    io::{self, PipeReader, PipeWriter, Read},
+    io::{self, ErrorKind, PipeReader, PipeWriter, Read},
     os::{fd::AsFd, unix::fs::FileExt},
+    path::Path,
     process::ExitStatus,
     sync::{Arc, mpsc},
 };
@@ -15,6 +15,7 @@ use libprocess::{
     Reply,
     os::process::{Signal, descendants, look, signal},
 };
+use mesos_fetcher::paths;
 use nix::{
     errno::Errno,
     libc::WNOHANG,
@@ -25,14 +26,16 @@ use nix::{
 use parking_lot::Mutex;
 
 use super::{
-    Job, cannot,
+    Failure, Job, cannot,
+    log::{Log, line_after},
     sys::{self, Child, Stack},
+    usage::Reaped,
 };
 use crate::{
     batch::{
         Outcome,
-        output::{INDEX, Record, Span, Stream, offset_of},
-        protocol::{Item, MAX_TAIL_BYTES},
+        output::{INDEX, Record, Stream, offset_of},
+        protocol::{Cause, Item},
     },
     runner::Boxed,
 };
@@ -52,6 +55,8 @@ struct Control {
     group: Option<Pid>,
     /// The latest signal. It may come before the process exists.
     signal: Option<Signal>,
+    /// A warning signal that came before the process existed.
+    warning: Option<i32>,
 }
 
 /// Dropping it kills the item and ends the thread.
@@ -89,6 +94,14 @@ impl Runner {
         Box::pin(async move { outcome.await.unwrap_or_else(Outcome::not_started) })
     }
 
+    pub(super) fn warn(&self, signal: i32) {
+        let mut control = self.control.lock();
+        match control.group {
+            Some(leader) => sys::kill(leader, signal),
+            None => control.warning = Some(signal),
+        }
+    }
+
     pub(super) fn signal(&self, signal: Signal) {
         let mut control = self.control.lock();
         control.signal = Some(signal);
@@ -117,39 +130,6 @@ fn signal_item(group: Pid, with: Signal) {
     }
 }
 
-/// One of a runner's two output files.
-struct Log {
-    path: String,
-    file: File,
-    length: u64,
-    /// The end of the current item's output.
-    tail: Vec<u8>,
-    /// Why some of the current item's output is missing.
-    error: Option<io::Error>,
-}
-
-impl Log {
-    fn create(job: &Job, path: String) -> io::Result<Log> {
-        let file = File::create(job.sandbox.join(&path)).map_err(cannot("create", &path))?;
-        Ok(Log { path, file, length: 0, tail: Vec::new(), error: None })
-    }
-
-    fn begin_item(&mut self) -> Span {
-        self.tail.clear();
-        self.error = None;
-        Span { start: self.length, end: None }
-    }
-
-    fn append(&mut self, bytes: &[u8]) {
-        match self.file.write_all_at(bytes, self.length) {
-            Ok(()) => self.length += bytes.len() as u64,
-            Err(error) => self.error = Some(cannot("write", &self.path)(error)),
-        }
-        self.tail.extend_from_slice(&bytes[bytes.len().saturating_sub(MAX_TAIL_BYTES)..]);
-        self.tail.drain(..self.tail.len().saturating_sub(MAX_TAIL_BYTES));
-    }
-}
-
 /// The writers stay open here too. Otherwise their end would wake the thread just before the process exits.
 type Pipes = [(PipeReader, PipeWriter); 2];
 
@@ -166,64 +146,115 @@ impl Worker {
     fn run(&mut self, item: &Item) -> Outcome {
         let [stdout, stderr] = self.logs.each_mut().map(Log::begin_item);
         let mut record = Record { attempt: item.attempt, files: self.number, stdout, stderr };
-        let status = self.write_record(item, &record).and_then(|()| self.execute(item));
-        let mut outcome = match status {
-            Ok(status) => {
-                let [stdout, stderr] = &self.logs;
-                Outcome::of(status, if stderr.tail.is_empty() { stdout.tail.clone() } else { stderr.tail.clone() })
-            }
-            Err(error) => {
-                let outcome = Outcome::not_started(error);
-                self.logs[1].append(&outcome.tail);
-                outcome
-            }
+        let directory = match &self.job.own_directories {
+            Some(directories) => directories.path(item.position),
+            None => self.job.shared_directory.clone(),
         };
+        let mut outcome = match self.write_record(item, &record).and_then(|()| self.execute(item, &directory)) {
+            Ok(outcome) => outcome,
+            Err(error) => self.not_started(&error),
+        };
+        if let Err(failure) = self.collect(item, &directory, outcome.cause) {
+            self.fail(&mut outcome, failure);
+        }
+        self.clean_up(&directory, &outcome);
         record.stdout.end = Some(self.logs[0].length);
         record.stderr.end = Some(self.logs[1].length);
         let index_error = self.write_record(item, &record).err();
         // The command would have seen this error if it wrote to the file itself.
         if let Some(error) = self.logs.iter_mut().find_map(|log| log.error.take()).or(index_error) {
-            outcome.exit_code = outcome.exit_code.max(1);
-            outcome.tail.extend(format!("{error}\n").bytes());
+            self.fail(&mut outcome, error.into());
         }
         outcome
+    }
+
+    fn not_started(&mut self, error: &io::Error) -> Outcome {
+        let mut outcome = Outcome::not_started(error);
+        // No agent could start a command with these variables.
+        if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::ArgumentListTooLong) {
+            outcome.cause = None;
+        }
+        self.logs[1].append(&outcome.tail);
+        outcome
+    }
+
+    /// The first cause stays, and its explanation remains the last line of the tail.
+    fn fail(&mut self, outcome: &mut Outcome, Failure { cause, message }: Failure) {
+        self.logs[1].note(&message);
+        if outcome.cause.is_none() {
+            outcome.cause = cause;
+            outcome.exit_code = outcome.exit_code.max(1);
+            outcome.tail.extend(line_after(&outcome.tail, &message).bytes());
+        }
+    }
+
+    fn collect(&mut self, item: &Item, directory: &Path, cause: Option<Cause>) -> Result<(), Failure> {
+        let Some(collector) = &self.job.collector else { return Ok(()) };
+        let bundle = match &self.job.own_directories {
+            Some(directories) if !matches!(cause, Some(Cause::Executor | Cause::Disk)) => {
+                collector.collect(directories, directory, |line| self.logs[1].note(line))
+            }
+            _ => Ok(0..0),
+        };
+        // Also after a failure, because the index may refer to the files of an earlier attempt.
+        collector.publish(item.position, bundle.as_ref().map_or(0..0, Clone::clone))?;
+        bundle.map(drop)
+    }
+
+    /// Removes the item's own directory, unless the user may still need its files.
+    fn clean_up(&mut self, directory: &Path, outcome: &Outcome) {
+        let Some(directories) = &self.job.own_directories else { return };
+        let is_collected = self.job.collector.is_some() && outcome.exit_code == 0;
+        let is_kept = !is_collected && outcome.cause != Some(Cause::Disk) && directories.has_own_files(directory);
+        if !is_kept && let Err(error) = paths::remove(directory) {
+            self.logs[1].note(&error.to_string());
+        }
     }
 
     fn write_record(&self, item: &Item, record: &Record) -> io::Result<()> {
         self.job.index.write_all_at(record.format().as_bytes(), offset_of(item.position)).map_err(cannot("write", INDEX))
     }
 
-    fn execute(&mut self, item: &Item) -> io::Result<ExitStatus> {
+    fn execute(&mut self, item: &Item, directory: &Path) -> io::Result<Outcome> {
+        if let Some(directories) = &self.job.own_directories {
+            directories.create(item.position)?;
+        }
         let pipes = [io::pipe()?, io::pipe()?];
         let writers = pipes.each_ref().map(|(_, writer)| writer.as_fd());
-        let child = self.job.program.spawn(&item.environment, writers, &mut self.stack)?;
+        let child = self.job.program.spawn(&item.environment, directory, writers, &mut self.stack)?;
         let mut control = self.control.lock();
         control.group = Some(child.pid);
         if let Some(signal) = control.signal {
             signal_item(child.pid, signal);
         }
+        if let Some(signal) = control.warning {
+            sys::kill(child.pid, signal);
+        }
         drop(control);
 
-        let status = self.wait(&child, &pipes);
+        let mut reaped = Reaped::default();
+        let status = self.wait(&child, &pipes, &mut reaped);
         if status.is_err() {
             let _ = killpg(child.pid, Signal::SIGKILL);
         }
         self.control.lock().group = None;
-        status
+        let [stdout, stderr] = &self.logs;
+        let tail = if stderr.tail.is_empty() { stdout.tail.clone() } else { stderr.tail.clone() };
+        Ok(Outcome { usage: reaped.usage(), ..Outcome::of(status?, tail) })
     }
 
     /// Copies output until the whole process group is gone, and returns the leader's status.
-    fn wait(&mut self, child: &Child, pipes: &Pipes) -> io::Result<ExitStatus> {
+    fn wait(&mut self, child: &Child, pipes: &Pipes, reaped: &mut Reaped) -> io::Result<ExitStatus> {
         while !self.copy_output(pipes, Some(child), PollTimeout::NONE)?.has_exited {}
         // Before the leader is reaped, its id cannot belong to another group.
         self.kill_unless_in_grace_period(child.pid);
-        let status = sys::wait(child.pid.as_raw(), 0)?.ok_or(io::ErrorKind::NotFound)?;
+        let status = sys::wait(child.pid.as_raw(), 0, reaped)?.ok_or(ErrorKind::NotFound)?;
         let mut polls = 0;
         // The other members become children of this process when their parents exit. ECHILD means that none is left.
-        while let Ok(reaped) = sys::wait(-child.pid.as_raw(), WNOHANG)
+        while let Ok(member) = sys::wait(-child.pid.as_raw(), WNOHANG, reaped)
             && polls < GROUP_POLLS_MAX
         {
-            if reaped.is_none() {
+            if member.is_none() {
                 polls += u32::from(self.kill_unless_in_grace_period(child.pid));
                 self.copy_output(pipes, None, GROUP_POLL_MILLIS.into())?;
             }

@@ -18,12 +18,21 @@ use std::{
 
 use nix::{errno::Errno, libc, sys::signal::SigSet, unistd::Pid};
 
+use super::usage::Reaped;
+
 /// The resource's number, the soft limit and the hard limit.
 pub(super) type Rlimit = (u32, u64, u64);
 
+pub(super) struct Candidate<'a> {
+    pub(super) path: &'a CStr,
+    pub(super) arguments: &'a [CString],
+    /// It is skipped unless the previous candidate has failed with this error.
+    pub(super) only_after: Option<Errno>,
+}
+
 pub(super) struct Exec<'a> {
-    /// Paths with their arguments. The first that can be executed runs.
-    pub(super) programs: &'a [(&'a CStr, &'a [CString])],
+    /// The first that can be executed runs.
+    pub(super) programs: &'a [Candidate<'a>],
     pub(super) environment: &'a [&'a CStr],
     pub(super) directory: &'a CStr,
     /// Descriptors above 2.
@@ -53,7 +62,18 @@ struct Prepared<'a> {
     arguments: Vec<Vec<*const c_char>>,
     environment: Vec<*const c_char>,
     mask: SigSet,
-    error: Option<Errno>,
+    error: Option<SetupError>,
+}
+
+enum SetupError {
+    Directory(Errno),
+    Other(Errno),
+}
+
+impl From<Errno> for SetupError {
+    fn from(error: Errno) -> SetupError {
+        SetupError::Other(error)
+    }
 }
 
 fn pointers<'a>(strings: impl Iterator<Item = &'a CStr>) -> Vec<*const c_char> {
@@ -65,7 +85,7 @@ fn pointers<'a>(strings: impl Iterator<Item = &'a CStr>) -> Vec<*const c_char> {
 pub(super) fn spawn(exec: &Exec<'_>, stack: &mut Stack) -> io::Result<Child> {
     let mut prepared = Prepared {
         exec,
-        arguments: exec.programs.iter().map(|(_, words)| pointers(words.iter().map(CString::as_c_str))).collect(),
+        arguments: exec.programs.iter().map(|program| pointers(program.arguments.iter().map(CString::as_c_str))).collect(),
         environment: pointers(exec.environment.iter().copied()),
         mask: SigSet::empty(),
         error: None,
@@ -79,10 +99,16 @@ pub(super) fn spawn(exec: &Exec<'_>, stack: &mut Stack) -> io::Result<Child> {
         let pid = Errno::result(libc::clone(child_main, top.cast(), flags, (&raw mut prepared).cast(), &raw mut pidfd))?;
         Child { pid: Pid::from_raw(pid), pidfd: OwnedFd::from_raw_fd(pidfd) }
     };
-    match prepared.error {
-        None => Ok(child),
-        Some(error) => wait(child.pid.as_raw(), 0).and(Err(error.into())),
-    }
+    let Some(error) = prepared.error else { return Ok(child) };
+    wait(child.pid.as_raw(), 0, &mut Reaped::default())?;
+    Err(match error {
+        SetupError::Directory(error) => io::Error::other(format!(
+            "cannot enter the working directory {}: {}; it must exist on every agent, and be open to the job's user",
+            exec.directory.to_string_lossy(),
+            error.desc()
+        )),
+        SetupError::Other(error) => error.into(),
+    })
 }
 
 extern "C" fn child_main(prepared: *mut c_void) -> c_int {
@@ -93,13 +119,13 @@ extern "C" fn child_main(prepared: *mut c_void) -> c_int {
 }
 
 /// Returns only on failure. It shares memory with running threads, so it makes only system calls.
-fn execute(prepared: &Prepared<'_>) -> Result<(), Errno> {
+fn execute(prepared: &Prepared<'_>) -> Result<(), SetupError> {
     let exec = prepared.exec;
     // SAFETY: all pointers are to live data, and the arrays of pointers end with null.
     unsafe {
         Errno::result(libc::setpgid(0, 0))?;
         Errno::result(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong))?;
-        Errno::result(libc::chdir(exec.directory.as_ptr()))?;
+        Errno::result(libc::chdir(exec.directory.as_ptr())).map_err(SetupError::Directory)?;
         for (source, target) in exec.stdio.iter().zip(0..) {
             Errno::result(libc::dup2(source.as_raw_fd(), target))?;
         }
@@ -111,17 +137,28 @@ fn execute(prepared: &Prepared<'_>) -> Result<(), Errno> {
         // Rust programs ignore it.
         libc::signal(libc::SIGPIPE, libc::SIG_DFL);
         Errno::result(libc::sigprocmask(libc::SIG_SETMASK, prepared.mask.as_ref(), ptr::null_mut()))?;
-        for ((path, _), arguments) in exec.programs.iter().zip(&prepared.arguments) {
-            libc::execve(path.as_ptr(), arguments.as_ptr(), prepared.environment.as_ptr());
+        for (program, arguments) in exec.programs.iter().zip(&prepared.arguments) {
+            if program.only_after.is_none_or(|error| error == Errno::last()) {
+                libc::execve(program.path.as_ptr(), arguments.as_ptr(), prepared.environment.as_ptr());
+            }
         }
     }
-    Err(Errno::last())
+    Err(Errno::last().into())
 }
 
-/// `waitpid`. Unlike nix's, it keeps the raw status, and works for real-time signals. `None` means that no child has exited.
-pub(super) fn wait(pid: i32, options: c_int) -> io::Result<Option<ExitStatus>> {
+/// `wait4`, which adds the child's usage to `reaped`. `None` means that no child has exited.
+pub(super) fn wait(pid: i32, options: c_int, reaped: &mut Reaped) -> io::Result<Option<ExitStatus>> {
     let mut status = 0;
-    // SAFETY: `status` lives for the call.
-    let pid = Errno::result(unsafe { libc::waitpid(pid, &raw mut status, options) })?;
+    // SAFETY: the struct consists of integers.
+    let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+    // SAFETY: `status` and `usage` live for the call.
+    let pid = Errno::result(unsafe { libc::wait4(pid, &raw mut status, options, &raw mut usage) })?;
+    reaped.add(&usage);
     Ok((pid > 0).then(|| ExitStatus::from_raw(status)))
+}
+
+/// Unlike nix's `kill`, it can send real-time signals. It does nothing if the process is gone.
+pub(super) fn kill(pid: Pid, signal: c_int) {
+    // SAFETY: the call takes no pointers.
+    unsafe { libc::kill(pid.as_raw(), signal) };
 }

@@ -1,5 +1,7 @@
 //! Items as real processes.
 
+mod files;
+
 use std::{os::unix::fs::PermissionsExt, time::Duration};
 
 use libprocess::os::{
@@ -22,9 +24,14 @@ impl Sandbox {
     }
 
     fn with_rlimits(command: &str, rlimits: Vec<sys::Rlimit>) -> Sandbox {
+        Sandbox::with(command, |processes| processes.rlimits = rlimits)
+    }
+
+    fn with(command: &str, configure: impl FnOnce(&mut Processes)) -> Sandbox {
         become_subreaper().unwrap();
         let directory = TempDir::new().unwrap();
-        let mut processes = Processes::new(directory.path().to_owned(), rlimits);
+        let mut processes = Processes::new(directory.path().to_owned(), Vec::new());
+        configure(&mut processes);
         let environment = [("PATH", "/missing:bin:/usr/bin:/bin"), ("SHARED", "job"), ("STEP", "replaced")];
         processes.prepare(command, environment.map(|(name, value)| (name.into(), value.into())).into()).unwrap();
         Sandbox { directory, processes }
@@ -36,6 +43,17 @@ impl Sandbox {
 
     fn run(&mut self, position: u32, step: &str) -> (u8, String) {
         finish(self.start(0, position, step))
+    }
+
+    fn outcome(&mut self, position: u32, step: &str) -> Outcome {
+        blocking::wait(self.start(0, position, step))
+    }
+
+    /// Runs a command in the sandbox, outside any item.
+    fn shell(&self, command: &str) -> String {
+        let output = std::process::Command::new("sh").args(["-ec", command]).current_dir(&self.directory).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
     }
 
     fn record(&self, position: u32) -> Option<Record> {
@@ -189,4 +207,29 @@ fn uploads_stay_in_the_sandbox() {
     for name in ["", "..", "a/b", "tool/"] {
         assert!(sandbox.upload(name, false, "").unwrap_err().to_string().contains("directory"), "{name}");
     }
+}
+
+#[test]
+fn warning_reaches_only_the_script() {
+    for first_line in ["#!/bin/sh", ""] {
+        let mut sandbox = Sandbox::new("./job.sh argument");
+        let script = r#"trap "echo warned" USR1; sleep 1000 & echo $!; until [ -e go ]; do sleep 0.01; done; kill -0 $!"#;
+        sandbox.shell(&format!("echo '{first_line}\n{script}' >job.sh; chmod +x job.sh"));
+        let outcome = sandbox.start(0, 0, "");
+        let child = sandbox.first_line(0);
+        sandbox.processes.warn(0, Signal::SIGUSR1 as i32);
+        sandbox.shell("touch go");
+        assert_eq!(finish(outcome), (0, format!("{child}\nwarned\n")));
+        assert!(!exists(&child));
+    }
+}
+
+#[test]
+fn usage_excludes_the_executor_and_earlier_items() {
+    let _ballast = std::hint::black_box(vec![1_u8; 32 << 20]);
+    let mut sandbox = Sandbox::new(EVAL);
+    let large = sandbox.outcome(0, "dd if=/dev/zero of=/dev/null bs=200M count=1; true").usage;
+    let small = sandbox.outcome(1, "true").usage;
+    assert!((195..220).contains(&(large.peak_memory >> 20)), "{large:?}");
+    assert!((1..16 << 20).contains(&small.peak_memory) && small.cpu < large.cpu, "{small:?}");
 }

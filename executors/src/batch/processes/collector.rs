@@ -1,0 +1,171 @@
+//! Stores the files of an item that match the collect patterns, in the format of [`collected`].
+
+use std::{
+    fmt::Display,
+    fs::{self, File},
+    io::{self, Read},
+    ops::Range,
+    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
+    time::UNIX_EPOCH,
+};
+
+use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
+use parking_lot::{Mutex, MutexGuard};
+
+use super::{Failure, cannot, directories::Directories};
+use crate::batch::collected::{self, DIRECTORY, Entry, MAX_FILES, MAX_INLINE_BYTES, Part, RANGE_BYTES};
+
+/// A larger bundle is written in several parts.
+const BUFFER_BYTES: usize = 128 << 10;
+
+pub(super) struct Collector {
+    sandbox: PathBuf,
+    index: File,
+    bundles: File,
+    /// The end of the last complete bundle.
+    end: Mutex<u64>,
+    next_file: AtomicU64,
+}
+
+impl Collector {
+    pub(super) fn new(sandbox: &Path) -> io::Result<Collector> {
+        fs::create_dir_all(sandbox.join(DIRECTORY)).map_err(cannot("create", DIRECTORY))?;
+        let create = |path: &str| File::create(sandbox.join(path)).map_err(cannot("create", path));
+        Ok(Collector {
+            sandbox: sandbox.to_owned(),
+            index: create(&Part::Index.path())?,
+            bundles: create(&Part::Bundles.path())?,
+            end: Mutex::new(0),
+            next_file: AtomicU64::new(0),
+        })
+    }
+
+    /// Appends a bundle with the matches below `root`, and returns its range. `note` gets a line for each skipped match.
+    pub(super) fn collect(
+        &self,
+        directories: &Directories,
+        root: &Path,
+        mut note: impl FnMut(&str),
+    ) -> Result<Range<u64>, Failure> {
+        let mut skip = |path: &Path, reason: &str| note(&format!("not collecting {path:?}: {reason}"));
+        let mut bundle = Bundle { collector: self, buffer: Vec::new(), start: None, written: 0, files: 0 };
+        let mut pending = vec![(PathBuf::new(), directories.patterns.at_root())];
+        while let Some((directory, remaining)) = pending.pop() {
+            let absolute = root.join(&directory);
+            for entry in fs::read_dir(&absolute).map_err(uncollectable(&absolute))? {
+                let entry = entry.map_err(uncollectable(&absolute))?;
+                let remaining = remaining.enter(&entry.file_name());
+                if !remaining.can_match() {
+                    continue;
+                }
+                let path = directory.join(entry.file_name());
+                let kind = entry.file_type().map_err(uncollectable(&path))?;
+                if kind.is_dir() {
+                    pending.push((path, remaining));
+                } else if kind.is_symlink() && entry.path().is_dir() {
+                    skip(&path, "it is a link to a directory; copy the directory instead");
+                } else if !remaining.is_match() {
+                    continue;
+                } else if kind.is_file() {
+                    bundle.add(&path, &entry.path())?;
+                } else if directories.is_upload(root, &path) {
+                    if directories.is_overwritten(root, &path) {
+                        skip(&path, "it is a link to an upload that all tasks share; remove it before you write the file");
+                    }
+                } else if let Some(target) = resolve_below(root, &entry.path()) {
+                    bundle.add(&path, &target)?;
+                } else {
+                    skip(&path, "it is neither a regular file nor a link to one in the task's directory");
+                }
+            }
+        }
+        Ok(bundle.finish()?)
+    }
+
+    /// Makes a bundle the item's latest.
+    pub(super) fn publish(&self, position: u32, bundle: Range<u64>) -> io::Result<()> {
+        let offset = u64::from(position) * RANGE_BYTES;
+        self.index.write_all_at(&collected::encode_range(bundle), offset).map_err(cannot("write to", DIRECTORY))
+    }
+
+    /// Returns the number of the new [`Part::File`]. `source` stays, because the directory of a failed item is kept.
+    fn store_large(&self, source: &Path) -> io::Result<u64> {
+        let number = self.next_file.fetch_add(1, Ordering::Relaxed);
+        let target = self.sandbox.join(Part::File(number).path());
+        if fs::hard_link(source, &target).is_err() {
+            fs::copy(source, &target).map_err(cannot("write to", DIRECTORY))?;
+        }
+        Ok(number)
+    }
+}
+
+/// The regular file below `root` that a link leads to.
+fn resolve_below(root: &Path, link: &Path) -> Option<PathBuf> {
+    let target = link.canonicalize().ok()?;
+    (target.starts_with(root.canonicalize().ok()?) && target.is_file()).then_some(target)
+}
+
+/// For a failure that the item would have on any agent.
+fn uncollectable<E: Display>(path: &Path) -> impl Fn(E) -> Failure {
+    move |error| Failure { cause: None, message: format!("cannot collect {path:?}: {error}") }
+}
+
+struct Bundle<'a> {
+    collector: &'a Collector,
+    buffer: Vec<u8>,
+    /// Locked from the first write on, so that the bundle is contiguous.
+    start: Option<MutexGuard<'a, u64>>,
+    written: u64,
+    files: usize,
+}
+
+impl Bundle<'_> {
+    fn add(&mut self, path: &Path, source: &Path) -> Result<(), Failure> {
+        let name = path.to_str().ok_or("its name is not UTF-8; rename it").map_err(uncollectable(path))?;
+        self.files += 1;
+        if self.files > MAX_FILES {
+            return Err(uncollectable(path)(format!("more than {MAX_FILES} files match; put them into an archive")));
+        }
+        // A process that has outlived the item may have replaced the file.
+        let opened = File::options().read(true).custom_flags(O_NOFOLLOW | O_NONBLOCK).open(source);
+        let mut file = opened.map_err(uncollectable(path))?;
+        let metadata = file.metadata().map_err(uncollectable(path))?;
+        let entry = Entry {
+            path: name.to_owned(),
+            size: metadata.len(),
+            executable: metadata.mode() & 0o100 != 0,
+            modified: metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64,
+            file: if metadata.len() > MAX_INLINE_BYTES { Some(self.collector.store_large(source)?) } else { None },
+        };
+        serde_json::to_writer(&mut self.buffer, &entry).map_err(uncollectable(path))?;
+        self.buffer.push(b'\n');
+        if entry.file.is_none() {
+            let start = self.buffer.len();
+            self.buffer.resize(start + entry.size as usize, 0);
+            file.read_exact(&mut self.buffer[start..]).map_err(uncollectable(path))?;
+        }
+        if self.buffer.len() >= BUFFER_BYTES {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    /// Returns the range that is written so far.
+    fn flush(&mut self) -> io::Result<Range<u64>> {
+        let start = **self.start.get_or_insert_with(|| self.collector.end.lock());
+        self.collector.bundles.write_all_at(&self.buffer, start + self.written).map_err(cannot("write to", DIRECTORY))?;
+        self.written += self.buffer.len() as u64;
+        self.buffer.clear();
+        Ok(start..start + self.written)
+    }
+
+    fn finish(mut self) -> io::Result<Range<u64>> {
+        let range = self.flush()?;
+        if let Some(next_start) = &mut self.start {
+            **next_start = range.end;
+        }
+        Ok(range)
+    }
+}
