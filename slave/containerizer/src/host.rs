@@ -80,6 +80,10 @@ pub trait Sandboxes: Send + Sync {
     fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Boxed<Result<Chunk, FileError>>;
     fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>>;
     fn role(&self, path: SandboxPath) -> Boxed<Result<(ContainerId, Option<Role>), FileError>>;
+    /// If the executor has sandboxes only under an earlier id of this agent, returns the path with that id.
+    fn under_any_agent_id(&self, path: SandboxPath) -> Boxed<Result<SandboxPath, FileError>> {
+        Box::pin(async { Ok(path) })
+    }
     /// The principal of the framework that a sandbox was created for. The record lasts as long as the sandbox.
     fn principal(&self, _path: SandboxPath) -> Boxed<Option<String>> {
         Box::pin(async { None })

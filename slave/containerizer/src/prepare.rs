@@ -78,6 +78,12 @@ fn account(order: &Order, parent: Option<&Layout>) -> io::Result<Option<Account>
     }
 }
 
+/// Without a user, the container runs as the agent's, which may have no entry in the user database.
+fn user_variables(user: Option<&Account>) -> Vec<(&'static str, String)> {
+    let Some(Account { name, home, .. }) = user.cloned().or_else(|| Account::current().ok()) else { return Vec::new() };
+    vec![("HOME", home.to_string_lossy().into_owned()), ("USER", name.clone()), ("LOGNAME", name)]
+}
+
 impl Monitor {
     pub(crate) fn parent_layout(&self) -> Option<&Layout> {
         self.parent.as_ref()?.layout.get()
@@ -300,14 +306,22 @@ impl Preparation {
         }
     }
 
-    /// Also completes the environment: the agent's variables, then the image's, then the command's.
+    /// Also completes the environment: the user's variables, then the agent's, then the image's, then the command's.
     fn program(&mut self, monitor: &Monitor) -> io::Result<Program> {
         let (layout, has_image) = (&mut self.plan.layout, self.plan.rootfs.is_some());
         let environment = &mut layout.environment;
         environment.extend(self.order.environment().iter().cloned());
         environment.entry("PATH".into()).or_insert_with(|| DEFAULT_PATH.into());
-        if let Some(user) = layout.user.as_ref().filter(|_| has_image) {
-            environment.insert("HOME".into(), user.home.to_string_lossy().into_owned());
+        // A session starts with its parent's variables, which describe the parent's user.
+        let is_session = layout.kind == Kind::Session;
+        let uid = |user: &Option<Account>| user.as_ref().map_or(Uid::effective().as_raw(), |user| user.uid);
+        let changes_user =
+            is_session && monitor.parent_layout().is_some_and(|parent| uid(&parent.user) != uid(&layout.user));
+        for (name, value) in user_variables(layout.user.as_ref()) {
+            // The agent's flag describes the host, not an image.
+            if has_image || changes_user || !environment.contains_key(name) {
+                environment.insert(name.into(), value);
+            }
         }
         environment.extend(self.image.environment.iter().filter(|(name, _)| !name.starts_with("MESOS_")).cloned());
         environment.extend(self.devices.variables.clone());

@@ -11,7 +11,10 @@ use std::{
 };
 
 use libprocess::os::process::Account;
-use mesos_protocol::{ids::ContainerId, roles::Role};
+use mesos_protocol::{
+    ids::{AgentId, ContainerId},
+    roles::Role,
+};
 use nix::{
     errno::Errno,
     fcntl::{OFlag, OpenHow, ResolveFlag, openat2},
@@ -99,6 +102,21 @@ pub(crate) fn principal(path: &SandboxPath) -> Option<String> {
     let sandbox = path.runs().join(run_of(path).ok()?.as_str());
     let target = fs::read_link(owner_link(&sandbox, PRINCIPAL)).ok()?;
     target.into_os_string().into_string().ok()
+}
+
+/// Of several earlier ids, the one with the newest run counts.
+pub(crate) fn under_any_agent_id(path: SandboxPath) -> SandboxPath {
+    let changed = |path: &SandboxPath| {
+        let run = path.container_id.as_ref().map_or(LATEST, ContainerId::as_str);
+        fs::symlink_metadata(path.runs().join(run)).and_then(|found| found.modified()).ok()
+    };
+    if changed(&path).is_some() {
+        return path;
+    }
+    let entries = fs::read_dir(path.work_dir.join("slaves")).into_iter().flatten().flatten();
+    let ids = entries.filter_map(|entry| AgentId::new(entry.file_name().to_str()?).ok());
+    let candidates = ids.map(|agent_id| SandboxPath { agent_id, ..path.clone() });
+    candidates.filter(|other| changed(other).is_some()).max_by_key(changed).unwrap_or(path)
 }
 
 /// See [`crate::Launcher::sandbox_role`].

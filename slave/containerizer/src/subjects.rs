@@ -117,6 +117,10 @@ impl Sandboxes for Files {
         access(move || sandbox::role(&path))
     }
 
+    fn under_any_agent_id(&self, path: SandboxPath) -> Boxed<Result<SandboxPath, FileError>> {
+        access(move || Ok(sandbox::under_any_agent_id(path)))
+    }
+
     fn principal(&self, path: SandboxPath) -> Boxed<Option<String>> {
         Box::pin(async move { access(move || Ok(sandbox::principal(&path))).await.ok().flatten() })
     }

@@ -82,7 +82,13 @@ impl Api {
             return self.log().await.map(Source::Log).ok_or_else(|| Response::error(404, "no log file; set --log_dir"));
         }
         let sandbox = parse(path, &self.work_dir, self.query(Query::Id).await?);
-        let sandbox = sandbox.ok_or_else(|| Response::error(404, &format!("{path} is not in a sandbox of this agent")))?;
+        let mut sandbox =
+            sandbox.ok_or_else(|| Response::error(404, &format!("{path} is not in a sandbox of this agent")))?;
+        // This comes before the checks, so that they apply to the sandbox that is read.
+        let names_agent = parse(path, &self.work_dir, None).is_some();
+        if !names_agent {
+            sandbox = self.host.sandboxes.under_any_agent_id(sandbox).await.map_err(refusal)?;
+        }
         if let Err(refusal) = self.check_owner(request, &sandbox.framework_id, path).await {
             // The agent forgets a framework without tasks, at the latest when it restarts. The principal is also on disk.
             let recorded = self.host.sandboxes.principal(sandbox.clone()).await;

@@ -39,8 +39,9 @@ fn a_task_is_told_who_and_where_it_is_and_its_output_is_in_its_sandbox() {
         assert_eq!(of(name), value, "{name}");
     }
     assert!(matches!(of("MESOS_CHECKPOINT"), "0" | "1") && !of("PATH").is_empty());
+    assert_ne!(of("HOME"), cluster.room.path("home").to_str().unwrap());
     // No other variable of the daemons' environment leaks through.
-    for foreign in ["HOME", "CONFORMANCE_ROOM", "OF_AGENT_ONLY", "TMPDIR"] {
+    for foreign in ["CONFORMANCE_ROOM", "OF_AGENT_ONLY", "TMPDIR"] {
         assert!(!said.contains_key(foreign), "{foreign} in: {}", ended.stdout);
     }
     let runs = cluster.room.path(&format!("agent-{}", cluster.agent_port)).canonicalize().unwrap();
