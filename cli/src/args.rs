@@ -125,9 +125,6 @@ pub(crate) enum Command {
     /// List tasks.
     #[command(after_help = "Examples:\n  mesos tasks\n  mesos tasks --all --json")]
     Tasks(TasksArgs),
-    /// Publish and read events, or run a node of the event service.
-    #[command(subcommand)]
-    Events(crate::commands::events::EventsCommand),
     /// Run HAProxy as a load balancer for Marathon's apps.
     #[command(after_help = "Example:\n  mesos lb --marathon 127.0.0.1:8080 --group external")]
     Lb(crate::commands::discovery::LbArgs),

@@ -11,7 +11,6 @@ pub(crate) mod context;
 mod dead_letters;
 pub(crate) mod discovery;
 pub(crate) mod doctor;
-pub(crate) mod events;
 pub(crate) mod exec;
 pub(crate) mod execute;
 mod exits;
@@ -94,7 +93,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
             start::run(args, shown, as_json)
         }
         Command::Start(StartCommand::Separate(words)) => start::run_separate(&words),
-        Command::Framework(command) => command.0.run(as_json),
+        Command::Framework(command) => command.0.run(shown, as_json),
         Command::Tasks(args) => on(&args.remote.clone(), async |cluster| tasks::list(cluster, &args, as_json).await),
         Command::Deploy { file } => {
             let cli = workload::deploy::command_for(&file)?;
@@ -106,7 +105,6 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         }
         Command::Status { name: None, remote } => on(&remote, async |cluster| status::print(cluster, as_json).await),
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
-        Command::Events(command) => events::run(command, shown, as_json),
         Command::Lb(args) => discovery::lb(args, loaded, as_json),
         Command::Dns(args) => discovery::dns(args, as_json),
         Command::Masters(args) => masters::run(args, as_json),

@@ -13,10 +13,9 @@ use clap::{
 };
 use futures_util::future::LocalBoxFuture;
 use libprocess::{Exit, Node, Pid};
-pub(crate) use mesos_client::advice::{runs_locally, start_command};
-use mesos_client::commands::Commands;
+use mesos_client::{advice::Advice, commands::Commands};
 use mesos_framework::{
-    Descriptor, Framework,
+    Descriptor, Framework, LocalNeeds,
     daemon::{self, LibraryFlags},
 };
 
@@ -37,6 +36,11 @@ pub(crate) static BUILT_IN: &[BuiltIn] = &[
     BuiltIn::of::<mesos_myriad::Myriad>().with(mesos_myriad::commands::COMMANDS),
 ];
 
+/// Those that have commands, but no scheduler.
+static WITHOUT_SCHEDULER: &[(&str, Commands)] = &[("events", mesos_events::commands::COMMANDS)];
+
+pub(crate) const ADVICE: Advice = Advice { own_command, runs_locally };
+
 /// Starts a framework on a node, given the list of masters, and returns its top actor.
 pub(crate) type Start = Box<dyn FnOnce(Node, String) -> LocalBoxFuture<'static, Result<Pid, Exit>>>;
 
@@ -47,6 +51,9 @@ pub(crate) struct BuiltIn {
     /// It replaces a program of the same name, and has that program's flags, its command `mesos NAME` and its systemd unit.
     pub(crate) is_legacy: bool,
     pub(crate) commands: Commands,
+    pub(crate) local_needs: LocalNeeds,
+    /// It keeps workloads for users, and knows who defined them.
+    pub(crate) records_authors: bool,
     about: &'static str,
     routes: fn() -> Vec<&'static str>,
     add_flags: fn(Command) -> Command,
@@ -71,8 +78,12 @@ impl<F: Framework> Flags for LibraryFlags<F> {
 
 impl BuiltIn {
     const fn of<F: Framework>() -> BuiltIn {
-        let Descriptor { name, about, port, .. } = F::DESCRIPTOR;
-        BuiltIn::new::<LibraryFlags<F>>(name, about, port, || daemon::routes(&F::DESCRIPTOR))
+        let Descriptor { name, about, port, local_needs, records_authors, .. } = F::DESCRIPTOR;
+        BuiltIn {
+            local_needs,
+            records_authors,
+            ..BuiltIn::new::<LibraryFlags<F>>(name, about, port, || daemon::routes(&F::DESCRIPTOR))
+        }
     }
 
     const fn new<T: Flags>(
@@ -86,6 +97,8 @@ impl BuiltIn {
             port,
             is_legacy: false,
             commands: Commands::NONE,
+            local_needs: LocalNeeds::Nothing,
+            records_authors: true,
             about,
             routes,
             add_flags: T::augment_args,
@@ -135,6 +148,22 @@ pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     BUILT_IN.iter().map(|framework| framework.name)
 }
 
+/// Each framework's name, with what it adds to the command line.
+pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Commands)> {
+    BUILT_IN.iter().map(|framework| (framework.name, framework.commands)).chain(WITHOUT_SCHEDULER.iter().copied())
+}
+
+/// Whether `mesos local --with` can run the framework.
+pub(crate) fn runs_locally(name: &str) -> bool {
+    named(name).is_some_and(|framework| framework.local_needs != LocalNeeds::OtherSystem)
+}
+
+fn own_command(name: &str) -> Option<String> {
+    let (_, commands) = all_commands().find(|(known, _)| *known == name)?;
+    let words = if legacy_named(name).is_some() { name } else { commands.start? };
+    Some(format!("mesos {words}"))
+}
+
 /// Parses the name of a built-in framework. Its error lists the names, and the nearest one.
 pub(crate) fn name_parser() -> impl TypedValueParser<Value = &'static BuiltIn> {
     PossibleValuesParser::new(names()).try_map(|name| named(&name).ok_or("there is no such framework"))
@@ -152,8 +181,10 @@ mod tests {
 
     #[test]
     fn advice_follows_the_table() {
+        assert_eq!(own_command("chronos").unwrap(), "mesos chronos");
+        assert_eq!(own_command("events").unwrap(), "mesos events api");
+        assert_eq!(own_command("batch"), None);
         for framework in BUILT_IN {
-            assert_eq!(start_command(framework.name), format!("mesos {}", framework.subcommand().join(" ")));
             assert_eq!(runs_locally(framework.name), framework.name != "kubernetes", "{framework:?}");
         }
     }

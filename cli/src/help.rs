@@ -1,14 +1,18 @@
 //! The layout of `mesos help --all`, which groups the commands, and of `mesos --help` and every `-h`, which fit one screen.
 
-use clap::{Arg, Args, Command};
+use clap::{Arg, Args, Command, Subcommand};
 
-use crate::{remote::RemoteFlags, table};
+use crate::{
+    frameworks::{LegacyCommand, MainCommand},
+    remote::RemoteFlags,
+    table,
+};
 
-/// Every visible command is in one group.
+/// Every visible command is in one group. [`expand`] replaces the words in capitals.
 const GROUPS: [(&str, &str); 9] = [
-    ("Run work", "run deploy app job batch mpi service package events myriad"),
+    ("Run work", "run deploy ADDED"),
     ("Workloads", "list status tasks logs exec kill why agents frameworks"),
-    ("Daemons", "local master agent start marathon chronos lb dns"),
+    ("Daemons", "local master agent start LEGACY lb dns"),
     ("Cluster", "cluster masters registry doctor config drain maintenance"),
     ("Resources", "roles quota weights reserve volumes"),
     ("Access", "login logout context user grant revoke auth secret"),
@@ -21,10 +25,9 @@ const GROUPS: [(&str, &str); 9] = [
 const MAX_ROWS: usize = 15;
 
 /// What `mesos --help` describes, in the order in which a new user needs it.
-const COMMON: [&str; 9] = ["local", "run", "deploy", "list", "status", "why", "logs", "exec", "login"];
+const COMMON: &str = "local run deploy list status why logs exec login";
 
 const OTHERS: &str = "\
-By kind:  app, job, stack, batch, package
 Cluster:  agents, tasks, cluster, doctor, drain, user, secret
 Actors:   tree, top, mailbox, trace
 
@@ -32,9 +35,20 @@ Example:  mesos local --with all
 `mesos COMMAND --help` describes a command, and `mesos help --all` lists all.
 ";
 
-fn rows<'a>(root: &Command, names: impl IntoIterator<Item = &'a str>) -> String {
+/// The commands with these names. `ADDED` stands for those that frameworks add, and `LEGACY` for those that run one.
+fn expand<'a>(root: &'a Command, names: &'a str) -> impl Iterator<Item = &'a Command> {
+    names.split(' ').flat_map(move |word| {
+        root.get_subcommands().filter(move |command| match word {
+            "ADDED" => MainCommand::has_subcommand(command.get_name()),
+            "LEGACY" => LegacyCommand::has_subcommand(command.get_name()),
+            _ => command.get_name() == word,
+        })
+    })
+}
+
+fn rows(root: &Command, names: &str) -> String {
     let mut text = String::new();
-    for command in names.into_iter().filter_map(|name| root.find_subcommand(name)) {
+    for command in expand(root, names) {
         text += &format!("  {:13}{}\n", command.get_name(), command.get_about().unwrap_or_default());
     }
     text
@@ -43,14 +57,16 @@ fn rows<'a>(root: &Command, names: impl IntoIterator<Item = &'a str>) -> String 
 /// Lists the common commands.
 pub(crate) fn common(root: Command) -> Command {
     let text = rows(&root, COMMON);
-    root.help_template(format!("{{about}}\n\nUsage: {{usage}}\n\n{text}\n{OTHERS}"))
+    let kinds = expand(&root, "ADDED").map(|command| command.get_visible_aliases().next().unwrap_or(command.get_name()));
+    let kinds = Vec::from_iter(kinds).join(", ");
+    root.help_template(format!("{{about}}\n\nUsage: {{usage}}\n\n{text}\nBy kind:  {kinds}\n{OTHERS}"))
 }
 
 /// Lists the commands by group.
 pub(crate) fn grouped(root: Command) -> Command {
     let mut text = String::new();
     for (title, names) in GROUPS {
-        text += &format!("{title}:\n{}\n", rows(&root, names.split(' ')));
+        text += &format!("{title}:\n{}\n", rows(&root, names));
     }
     root.help_template(format!("{{about}}\n\nUsage: {{usage}}\n\n{text}Options:\n{{options}}{{after-help}}"))
 }
@@ -58,7 +74,10 @@ pub(crate) fn grouped(root: Command) -> Command {
 /// Replaces the help of all commands with a summary.
 pub(crate) fn short(root: Command) -> Command {
     let connection = RemoteFlags::augment_args(Command::new(""));
-    let rows = GROUPS.map(|(title, names)| format!("  {title:19}{names}"));
+    let rows = GROUPS.map(|(title, names)| {
+        let names = Vec::from_iter(expand(&root, names).map(Command::get_name));
+        format!("  {title:19}{}", names.join(" "))
+    });
     let footer = "`mesos help --all` describes the commands, and `mesos COMMAND -h` one of them.";
     with_summary(root, &rows, footer).mut_subcommands(|command| summarise(command, &connection))
 }
@@ -118,7 +137,7 @@ mod tests {
     fn every_command_is_in_one_group() {
         let root = args::command();
         let mut visible = Vec::from_iter(root.get_subcommands().filter(|each| !each.is_hide_set()).map(Command::get_name));
-        let mut listed = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| names.split(' ')));
+        let mut listed = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| expand(&root, names)).map(Command::get_name));
         visible.sort_unstable();
         listed.sort_unstable();
         assert_eq!(visible, listed);
@@ -130,7 +149,8 @@ mod tests {
         let common = help("mesos --help");
         assert!(common.lines().count() < 24 && common.lines().all(|line| line.len() <= 80), "{common}");
         let all = help("mesos help --all");
-        for name in GROUPS.iter().flat_map(|(_, names)| names.split(' ')) {
+        let root = args::command();
+        for name in GROUPS.iter().flat_map(|(_, names)| expand(&root, names)).map(Command::get_name) {
             assert!(all.contains(&format!("\n  {name} ")), "{name}: {all}");
         }
     }

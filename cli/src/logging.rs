@@ -4,7 +4,6 @@ use mesos_daemon::{INFO_FILTER, LogFlags};
 
 use crate::{
     args::{Cli, Command},
-    commands::events::EventsCommand,
     frameworks::{LegacyCommand, StartCommand},
 };
 
@@ -17,8 +16,10 @@ pub(crate) fn start(cli: &Cli) -> Result<(), String> {
         Command::Start(StartCommand::BuiltIn(args)) | Command::Legacy(LegacyCommand(args)) => {
             (&args.daemon.log, args.framework.name, INFO_FILTER)
         }
-        Command::Events(EventsCommand::Api { daemon, .. }) => (&daemon.log, "events-api", INFO_FILTER),
-        Command::Events(EventsCommand::Backend { daemon, .. }) => (&daemon.log, "events-backend", INFO_FILTER),
+        Command::Framework(command) => match command.0.daemon_log() {
+            Some((flags, program)) => (flags, program, INFO_FILTER),
+            None => (&LogFlags::default(), "mesos", COMMAND_FILTER),
+        },
         Command::Lb(args) => (&args.log, "lb", INFO_FILTER),
         Command::Dns(args) => (&args.log, "dns", INFO_FILTER),
         Command::Master(args) => (&args.bind.log, "mesos-master", INFO_FILTER),

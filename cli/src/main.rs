@@ -60,6 +60,7 @@ fn main() -> ExitCode {
     line.extend(daemon(&program_name()).map(OsString::from));
     line.extend(first);
     line.extend(words);
+    frameworks::ADVICE.install();
     match args::read(line) {
         Ok(cli) => commands::run(cli),
         Err(error) => mesos_daemon::print_usage(&error),

@@ -99,6 +99,7 @@ def keep_the_other_team_out():
     step("another team can neither see nor reach them")
     for command in ("mesos tree ping", "mesos actor suspend ping.node-0/counter", f"{PING} ping.node/counter"):
         laptop.refuses(command, "no actor node", home="bob")
+    laptop.refuses("mesos tree", "no task of your roles runs actors", home="bob")
     laptop.refuses(f"mesos mailbox counter@{nodes()['ping.node-0']}", "refused", home="bob")
     get = f"curl -sSk https://{master.ip}:5050/master/task-nodes"
     node = json.loads(laptop.run(f"{get} -u 'ann:{PASSWORD}'"))["nodes"][0]["id"]

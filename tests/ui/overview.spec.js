@@ -18,13 +18,13 @@ test("find failing and waiting apps from the overview, and by search", async ({ 
 
   await page.goto(leader);
   const problems = card(page, "Needs attention").getByRole("row");
-  await expect(problems.filter({ hasText: "crash.shop" })).toHaveText([/failed \d+ tasks.*3/]);
+  await expect(problems.filter({ hasText: "crash" })).toHaveText([/shop.crash.*failing.*status 3/]);
   await expect(problems.filter({ hasText: "/shop/huge" })).toContainText(/waiting.*cpus/i);
   await expect(card(page, "Running tasks").locator("path.line")).toHaveAttribute("d", /(L.+){3}/);
   await checkLayout(page, "overview-attention");
   await follow(card(page, "Needs attention"), "View all");
   await expect(page.getByLabel("Search problems")).toBeVisible();
-  await expect(rows(page)).toContainText([/shop.crash.*failing.*status 3/, /shop.huge.*waiting/, "crash.shop"]);
+  await expect(rows(page)).toContainText([/shop.crash.*failing.*status 3/, /shop.huge.*waiting/, /crash.shop.*failed \d+ tasks/]);
   await checkLayout(page, "attention");
   await follow(page, "crash.shop");
   await follow(page.locator(".subtitle"), "App /shop/crash");

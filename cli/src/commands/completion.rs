@@ -7,7 +7,7 @@ use clap_complete::{Shell, generate};
 use serde_json::Value;
 
 use super::list_of;
-use crate::{args, failure::Failure, output};
+use crate::{args, failure::Failure, frameworks, output};
 
 /// The shell is blocked for this long if the cluster does not answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -15,8 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Stands for the word that is being typed.
 const PLACEHOLDER: &str = "word-to-complete";
 
-/// The flags that say where to ask.
-const CONNECTION_FLAGS: [&str; 7] = ["master", "context", "cluster_key", "marathon", "chronos", "batch", "services"];
+/// The flags that say where to ask, beside those that are named after a framework.
+const CONNECTION_FLAGS: [&str; 3] = ["master", "context", "cluster_key"];
 
 // bash splits COMP_WORDS at colons and equals signs, so the line is split again here.
 const BASH: &str = r#"
@@ -88,9 +88,10 @@ fn list_commands(words: &[String]) -> Option<Vec<Vec<OsString>>> {
     let mut arguments = matches.ids().map(|id| id.as_str()).filter(|id| typed(matches, id) == Some(PLACEHOLDER));
     let lists =
         if path == ["why", PLACEHOLDER] { "list" } else { arguments.find_map(|argument| lists_for(&path, argument))? };
-    let flags = CONNECTION_FLAGS.iter().filter_map(|name| Some(format!("--{name}={}", typed(matches, name)?)));
+    let names = CONNECTION_FLAGS.into_iter().chain(frameworks::names());
+    let flags = Vec::from_iter(names.filter_map(|name| Some(format!("--{name}={}", typed(matches, name)?))));
     let line = |list: &str| {
-        ["mesos"].into_iter().chain(list.split(' ')).map(OsString::from).chain(flags.clone().map(OsString::from)).collect()
+        ["mesos"].into_iter().chain(list.split(' ')).map(OsString::from).chain(flags.iter().map(OsString::from)).collect()
     };
     Some(lists.split("; ").map(line).collect())
 }
@@ -110,12 +111,7 @@ fn lists_for(path: &[&str], argument: &str) -> Option<&'static str> {
         (["kill"], "task") => "tasks",
         (_, "framework") | (["why", "framework"], "name") => "frameworks",
         (_, "agent") => "agents",
-        (["app", _] | ["why", "app"], "id") => "app list",
-        (["job", _] | ["why", "job"], "name") => "job list",
-        (["batch", _], "job") => "batch list",
-        (["service", _], "instance") => "service ps",
-        (_, "stack") | (["service", _], "name" | "service" | "pattern") => "service list",
-        _ => return None,
+        _ => return frameworks::all_commands().find_map(|(_, commands)| (commands.list_for)(path, argument)),
     })
 }
 

@@ -22,13 +22,12 @@ use mesos_v1::{
     agent::{self, Call, ProcessIo, call, process_io::data},
     pb, record_io,
 };
-use serde_json::Value;
 
 use super::{logs, on, text, workload::details::summary};
 use crate::{
     failure::Failure,
     output::Stream,
-    remote::{Remote, RemoteFlags, escaped, is_over},
+    remote::{Remote, RemoteFlags, escaped, replies::Task},
     run::NOT_RUN,
     table::printable,
     workloads::{Target, Workloads},
@@ -102,11 +101,11 @@ fn flag_inside_command(args: &ExecArgs) -> Option<&'static str> {
 }
 
 /// The active task that has the name, or else an instance of the workload that has it.
-async fn choose_task(cluster: &Remote, args: &ExecArgs) -> Result<Value, Failure> {
+async fn choose_task(cluster: &Remote, args: &ExecArgs) -> Result<Task, Failure> {
     let framework = args.framework.as_deref();
     let mut target = Target::find(cluster, &args.task, framework).await?;
     if target.workload.is_some() {
-        target.task.take_if(|task| is_over(task));
+        target.task.take_if(|task| task.is_over());
     }
     target.note_hidden_workload(&args.task);
     let workload = match (target.task, target.workload) {
@@ -140,19 +139,19 @@ impl Session {
     async fn in_task(cluster: &Remote, args: &ExecArgs) -> Result<Session, Failure> {
         let task = choose_task(cluster, args).await?;
         if args.framework.is_none()
-            && cluster.tasks(&[("task_id", &text(&task, "id"))]).await?.iter().filter(|task| !is_over(task)).count() > 1
+            && cluster.tasks(&[("task_id", &task.id)]).await?.iter().filter(|task| !task.is_over()).count() > 1
         {
             return Err(Failure::new(format!("several frameworks run a task {}; set --framework", args.task)));
         }
-        let not_running = || Failure::new(format!("task {} is not running; it is {}", args.task, text(&task, "state")));
-        if is_over(&task) {
+        let not_running = || Failure::new(format!("task {} is not running; it is {}", args.task, task.state));
+        if task.is_over() {
             return Err(not_running());
         }
-        let agent = text(&task, "agent_address").parse().map_err(|_| not_running())?;
-        let [framework, executor] = ["framework_id", "executor_id"].map(|field| escaped(&text(&task, field)));
+        let agent = task.agent_address.ok_or_else(not_running)?;
+        let [framework, executor] = [&task.framework_id, &task.executor_id].map(|id| escaped(id));
         let found = cluster.json(agent, &format!("/containers?framework_id={framework}&executor_id={executor}")).await?;
         let executor = ContainerId::new(text(&found[0], "container_id")).map_err(|_| not_running())?;
-        let parent = session::task_container(&task, executor);
+        let parent = session::task_container(&task.json, executor);
         let id = parent.child(&format!("exec-{:016x}", cluster.node.random().bits())).map_err(Failure::new)?;
         Ok(Session { cluster: cluster.clone(), agent, id })
     }

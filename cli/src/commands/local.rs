@@ -19,6 +19,7 @@ use libprocess::{
     os::{blocking, folder_lock::FolderLock},
     run_all_until_told,
 };
+use mesos_framework::LocalNeeds;
 
 use crate::{
     args::LocalArgs,
@@ -34,9 +35,9 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
     let _lock = args.work_dir.as_deref().map(|directory| claim(directory, &args)).transpose()?;
     signals::hold_back()?;
     // Other clusters keep the ports that their volumes were reserved with, and the environment of a real agent.
-    let has = |name| args.frameworks.ports.iter().any(|(kind, _)| kind.name == name);
+    let needs = |wanted| args.frameworks.ports.iter().any(|(kind, _)| kind.local_needs == wanted);
     let mut agent = args.daemons.agent.clone();
-    if has("services") {
+    if needs(LocalNeeds::PortsAndPrograms) {
         share_programs(agent.flags_mut().executor_environment_variables.get_or_insert_default());
     }
     let plan = Plan {
@@ -48,7 +49,7 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
         containers: args.daemons.agent.containers().clone(),
         masters: args.masters,
         agents: args.agents,
-        splits_ports: ["services", "singularity", "aurora", "myriad"].into_iter().any(has) && args.agents > 1,
+        splits_ports: (needs(LocalNeeds::Ports) || needs(LocalNeeds::PortsAndPrograms)) && args.agents > 1,
         loopback: args.loopback,
         work_dir: args.work_dir.clone(),
     };

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{amount, list, show, text, usage};
 use crate::{
     failure::Failure,
-    remote::{Remote, RemoteFlags, is_over},
+    remote::{Remote, RemoteFlags},
     table::Table,
 };
 
@@ -31,9 +31,9 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
 
 pub(super) async fn print(cluster: &Remote, args: &PsArgs, as_json: bool) -> Result<(), Failure> {
     let mut tasks = cluster.tasks(&[]).await?;
-    tasks.retain(|task| !is_over(task));
+    tasks.retain(|task| !task.is_over());
     let (frameworks, agents) = (by_id(cluster, "frameworks").await?, by_id(cluster, "slaves").await?);
-    usage::add(cluster, &mut tasks, args.timeout).await;
+    let tasks = usage::add(cluster, tasks, args.timeout).await;
     cluster.disconnect().await;
     let mut table = Table::new(&["USER", "FRAMEWORK", "TASK", "AGENT", ">MEM", ">TIME", ">CPU (allocated)"]);
     for task in &tasks {

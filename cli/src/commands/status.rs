@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 use super::{amount, list, text, why, workload::details::title};
 use crate::{
     failure::Failure,
-    output,
+    frameworks, output,
     remote::{ActorFindings, Remote, StuckActor, parsed},
     rest::{Trusted, json_of},
     table::{self, Table, printable},
     workloads::{Listed, Workload, Workloads},
 };
 
-const ATTENTION: &str = "/master/ui/attention?limit=20";
-/// For each framework.
+const ATTENTION: &str = "/master/ui/attention?limit=500";
+/// For each framework, and for the master.
 const MAX_ROWS: usize = 20;
 
 pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
@@ -71,7 +71,8 @@ async fn read(cluster: &Remote) -> Result<Value, Failure> {
     if let Some(count) = summary["unreachable_slaves"].as_f64().filter(|count| *count > 0.0) {
         attention.push(json!({ "kind": "agent", "name": format!("{count} in all"), "state": "unreachable" }));
     }
-    let mut omitted = problems["total"].as_u64().unwrap_or(0).saturating_sub(list(&problems, "rows").count() as u64);
+    let mut rows = Vec::from_iter(list(&problems, "rows"));
+    let mut omitted = problems["total"].as_u64().unwrap_or(0).saturating_sub(rows.len() as u64);
     // ACLs may hide the frameworks from a caller that sees the rest.
     if let Ok(workloads) = Workloads::open(cluster, None).await {
         let (listed, volumes) =
@@ -79,8 +80,11 @@ async fn read(cluster: &Remote) -> Result<Value, Failure> {
         omitted += listed.omitted as u64;
         attention.extend(workload_rows(&listed));
         attention.extend(volumes);
+        // A framework that describes its workloads has said which failures matter.
+        rows.retain(|row| row["state"] == "unreachable" || !listed.described.contains(&text(row, "framework_id")));
     }
-    attention.extend(list(&problems, "rows").cloned());
+    omitted += rows.len().saturating_sub(MAX_ROWS) as u64;
+    attention.extend(rows.into_iter().take(MAX_ROWS).cloned());
     Ok(json!({
         "leader": group["leader"],
         "masters": list(&group, "masters").count(),
@@ -116,15 +120,12 @@ fn workload_rows(listed: &Listed) -> Vec<Value> {
     rows
 }
 
-/// The volumes that Marathon and the stacks do not know, as after a restore. A framework that does not answer is left out.
+/// The volumes that their frameworks do not know, as after a restore. A framework that does not answer is left out.
 async fn lost_volumes(cluster: &Remote, trusted: &Trusted) -> Vec<Value> {
     let mut rows = Vec::new();
     for framework in &trusted.frameworks {
-        let path = match framework.kind.as_deref() {
-            Some("services") => "/v1/volumes/lost",
-            Some("marathon") => "/v2/volumes/lost",
-            _ => continue,
-        };
+        let built_in = framework.kind.as_deref().and_then(frameworks::named);
+        let Some(path) = built_in.and_then(|one| one.commands.lost_volumes) else { continue };
         let Ok(listed) = framework.send(cluster, Request::get(path)).await.and_then(|reply| json_of(&reply)) else {
             continue;
         };

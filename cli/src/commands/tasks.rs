@@ -11,7 +11,7 @@ use super::{amount, show, text, usage};
 use crate::{
     args::TasksArgs,
     failure::Failure,
-    remote::{Names, Remote, is_over},
+    remote::{Names, Remote},
     table::Table,
 };
 
@@ -25,8 +25,8 @@ pub(super) async fn list(cluster: &Remote, args: &TasksArgs, as_json: bool) -> R
     };
     let query: Vec<(&str, &str)> = framework.iter().map(|id| ("framework_id", id.as_str())).collect();
     let mut tasks = cluster.tasks(&query).await?;
-    tasks.retain(|task| args.all || !is_over(task));
-    usage::add(cluster, &mut tasks, USAGE_TIMEOUT).await;
+    tasks.retain(|task| args.all || !task.is_over());
+    let tasks = usage::add(cluster, tasks, USAGE_TIMEOUT).await;
     // Scripts read the ids.
     let (frameworks, agents) = if stdout().is_terminal() && !as_json {
         (cluster.framework_names().await, cluster.agent_names().await)
@@ -59,14 +59,6 @@ fn table(tasks: &[Value], frameworks: &Names, agents: &Names) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn tasks_are_over_when_nothing_can_follow() {
-        assert!(is_over(&json!({ "state": "TASK_FINISHED" })));
-        assert!(!is_over(&json!({ "state": "TASK_RUNNING" })));
-        assert!(!is_over(&json!({ "state": "TASK_UNREACHABLE" })));
-        assert!(!is_over(&json!({})));
-    }
 
     #[test]
     fn a_task_is_one_line() {

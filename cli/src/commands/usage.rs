@@ -11,18 +11,13 @@ use libprocess::http::Request;
 use serde_json::Value;
 
 use super::text;
-use crate::remote::{Remote, is_over};
+use crate::remote::{Remote, replies::Task};
 
 const CONCURRENT_REQUESTS: usize = 64;
 
 /// Adds its executor's `statistics` to each active task whose agent replies within `timeout`.
-pub(super) async fn add(cluster: &Remote, tasks: &mut [Value], timeout: Duration) {
-    let agent = |task: &Value| {
-        if is_over(task) {
-            return None;
-        }
-        task["agent_address"].as_str()?.parse::<SocketAddr>().ok()
-    };
+pub(super) async fn add(cluster: &Remote, mut tasks: Vec<Task>, timeout: Duration) -> Vec<Value> {
+    let agent = |task: &Task| if task.is_over() { None } else { task.agent_address };
     let key = |agent: SocketAddr, of: &Value| (agent, text(of, "framework_id"), text(of, "executor_id"));
     let fetch = |agent| async move {
         let response = cluster.node.fetch(agent, Request::get("/monitor/statistics"), timeout).await.ok();
@@ -34,11 +29,12 @@ pub(super) async fn add(cluster: &Remote, tasks: &mut [Value], timeout: Duration
     let replies =
         stream::iter(agents).map(fetch).buffer_unordered(CONCURRENT_REQUESTS).take_until(cluster.node.sleep(timeout));
     let usage: BTreeMap<_, _> = replies.flatten().collect().await;
-    for task in tasks {
-        if let Some(statistics) = agent(task).and_then(|agent| usage.get(&key(agent, task))) {
-            task["statistics"] = statistics.clone();
+    for task in &mut tasks {
+        if let Some(statistics) = agent(task).and_then(|agent| usage.get(&key(agent, &task.json))) {
+            task.json["statistics"] = statistics.clone();
         }
     }
+    tasks.into_iter().map(|task| task.json).collect()
 }
 
 /// User and system time as `H:MM:SS.s`.

@@ -65,7 +65,7 @@ pub(super) fn run(command: WhyCommand, as_json: bool) -> Result<(), Failure> {
     let (key, Subject { name, resources, remote }) = match command {
         WhyCommand::Framework(subject) => ("framework", subject),
         WhyCommand::Role(subject) => ("role", subject),
-        WhyCommand::OfKind(command) => return command.0.run(as_json),
+        WhyCommand::OfKind(command) => return command.0.run(crate::args::ShownFlags::new(), as_json),
         WhyCommand::Actor(args) => return on(&args.remote(), async |cluster| actor::explain(cluster, &args, as_json).await),
         WhyCommand::Work(args) => return work::explain(&args, as_json),
         WhyCommand::Unparsed(_) => {

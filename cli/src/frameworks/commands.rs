@@ -3,7 +3,7 @@
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand, error::ErrorKind};
 use mesos_client::commands::{Run, Subcommands};
 
-use super::BUILT_IN;
+use super::all_commands;
 
 /// One below `mesos`, such as `mesos app`.
 pub(crate) type MainCommand = Added<false>;
@@ -15,7 +15,7 @@ pub(crate) struct Added<const BELOW_WHY: bool>(pub(crate) Box<dyn Run>);
 
 impl<const BELOW_WHY: bool> Added<BELOW_WHY> {
     fn all() -> impl Iterator<Item = Subcommands> {
-        BUILT_IN.iter().filter_map(|framework| if BELOW_WHY { framework.commands.why } else { framework.commands.main })
+        all_commands().filter_map(|(_, commands)| if BELOW_WHY { commands.why } else { commands.main })
     }
 }
 

@@ -5,7 +5,7 @@ use std::{ffi::OsString, fmt};
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand, error::ErrorKind};
 use mesos_daemon::DaemonFlags;
 
-use super::{BUILT_IN, BuiltIn, Start, legacy::LegacyFlags, legacy_named, named, start_command};
+use super::{BUILT_IN, BuiltIn, Start, legacy::LegacyFlags, legacy_named, named};
 
 pub(crate) const START_HELP: &str = "\
 For any other NAME, it runs the program mesos-NAME, from the directory of this program or from PATH.
@@ -33,7 +33,7 @@ impl BuiltIn {
         let add_flags =
             |command: Command| (self.add_flags)(if self.is_legacy { LegacyFlags::add_to(command) } else { command });
         mesos_daemon::command(self.name, self.about, self.port, add_flags)
-            .after_help(format!("Example:\n  {} --master m1,m2,m3", start_command(self.name)))
+            .after_help(format!("Example:\n  mesos {} --master m1,m2,m3", self.subcommand().join(" ")))
     }
 
     fn read(&'static self, matches: &ArgMatches) -> Result<FrameworkArgs, clap::Error> {

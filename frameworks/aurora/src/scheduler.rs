@@ -66,7 +66,8 @@ impl Framework for Aurora {
             .authorises_requests()
             .uses_gpus()
             .runs_replicas()
-            .ui("Aurora", ui::MAIN, ui::ASSETS);
+            .ui("Aurora", ui::MAIN, ui::ASSETS)
+            .needs_locally(mesos_framework::LocalNeeds::Ports);
 
     fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Aurora, LoadError> {
         let mut maintenance = Maintenance::load(stored, step)?;

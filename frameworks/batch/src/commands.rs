@@ -3,38 +3,31 @@
 mod batch;
 mod mpi;
 
-use clap::Subcommand;
 use mesos_client::{
-    commands::{Commands, Run, Subcommands},
-    failure::Failure,
+    commands::{Commands, Subcommands},
+    subcommands,
 };
 
-pub const COMMANDS: Commands =
-    Commands { main: Some(Subcommands::of::<Main>()), logs: Some(batch::print_logs), ..Commands::NONE };
+pub const COMMANDS: Commands = Commands {
+    main: Some(Subcommands::of::<Main>()),
+    logs: Some(batch::print_logs),
+    list_for: |path, argument| matches!((path, argument), (["batch", _], "job")).then_some("batch list"),
+    ..Commands::NONE
+};
 
-#[derive(Subcommand, Debug)]
-enum Main {
+subcommands!(Main {
     /// Submit and manage batch jobs: arrays, files of lines, and gangs.
     #[command(subcommand)]
-    Batch(batch::BatchCommand),
+    Batch(batch::BatchCommand) => batch::run,
     /// Run an MPI program across agents, and show its output until it ends (mpiexec-mesos).
     #[command(after_help = mpi::flags::EXAMPLES)]
-    Mpi(mpi::flags::MpiArgs),
-}
-
-impl Run for Main {
-    fn run(self: Box<Self>, as_json: bool) -> Result<(), Failure> {
-        match *self {
-            Main::Batch(command) => batch::run(command, as_json),
-            Main::Mpi(command) => mpi::run(command, as_json),
-        }
-    }
-}
+    Mpi(mpi::flags::MpiArgs) => mpi::run,
+});
 
 /// Reads a command line with the loader and the spellings of `mesos`.
 #[cfg(test)]
 fn read(line: Vec<std::ffi::OsString>) -> Result<Main, clap::Error> {
-    use clap::Args;
+    use clap::{Args, Subcommand};
     use mesos_daemon::{
         CommonFlags,
         config::{Rules, load},

@@ -1,14 +1,47 @@
 //! How a framework adds its commands to `mesos`.
 
-use std::{fmt, net::SocketAddr};
+use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
 use clap::{ArgMatches, Command, Subcommand};
+use mesos_daemon::LogFlags;
 
 use crate::{failure::Failure, logs::OutputFlags, remote::RemoteFlags};
 
 /// A parsed command.
 pub trait Run: fmt::Debug + 'static {
-    fn run(self: Box<Self>, as_json: bool) -> Result<(), Failure>;
+    /// `shown` has the flags for a daemon's `/flags`.
+    fn run(self: Box<Self>, shown: BTreeMap<String, String>, as_json: bool) -> Result<(), Failure>;
+
+    /// If it runs a daemon: the flags for its log, and the name of its log files.
+    fn daemon_log(&self) -> Option<(&LogFlags, &'static str)> {
+        None
+    }
+}
+
+/// Defines an enum of subcommands. Each names the function that takes its arguments, and whether JSON is wanted.
+#[macro_export]
+macro_rules! subcommands {
+    ($name:ident { $($(#[$attribute:meta])* $variant:ident($arguments:ty) => $run:expr,)+ }) => {
+        #[derive(clap::Subcommand, Debug)]
+        enum $name {
+            $($(#[$attribute])* $variant($arguments),)+
+        }
+
+        impl $crate::commands::Run for $name {
+            fn run(
+                self: Box<Self>,
+                _shown: std::collections::BTreeMap<String, String>,
+                as_json: bool,
+            ) -> Result<(), $crate::failure::Failure> {
+                match *self {
+                    $($name::$variant(arguments) => {
+                        let run: fn($arguments, bool) -> _ = $run;
+                        run(arguments, as_json)
+                    })+
+                }
+            }
+        }
+    };
 }
 
 /// The subcommands of one enum.
@@ -41,8 +74,15 @@ pub struct Commands {
     pub why: Option<Subcommands>,
     /// For `mesos logs`, if the output is not in the sandboxes of the master's tasks.
     pub logs: Option<PrintLogs>,
+    /// For completion: given the words of a subcommand and the id of an argument, the command that lists its values.
+    pub list_for: fn(&[&str], &str) -> Option<&'static str>,
+    /// For `mesos status`: the route that lists the volumes which the framework does not know.
+    pub lost_volumes: Option<&'static str>,
+    /// The words after `mesos` that run it, if `mesos start` does not.
+    pub start: Option<&'static str>,
 }
 
 impl Commands {
-    pub const NONE: Commands = Commands { main: None, why: None, logs: None };
+    pub const NONE: Commands =
+        Commands { main: None, why: None, logs: None, list_for: |_, _| None, lost_volumes: None, start: None };
 }

@@ -1,7 +1,8 @@
 //! Reads members of JSON replies.
 
-use mesos_protocol::resources::{Resource, Resources};
 use serde_json::Value;
+
+use crate::remote::names::Named;
 
 /// A text field, or nothing.
 pub fn text(of: &Value, field: &str) -> String {
@@ -22,13 +23,13 @@ pub fn list_of(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-pub fn decode(resources: &Value) -> impl Iterator<Item = Resource> {
-    let one = |json: &Value| {
-        Resource::try_from(mesos_v1::json::decode::<mesos_v1::Resource>(json.to_string().as_bytes()).ok()?).ok()
-    };
-    list_of(resources).filter_map(one).map(Resource::unallocated)
-}
+impl Named for Value {
+    fn id(&self) -> String {
+        text(self, "id")
+    }
 
-pub fn reserved(agent: &Value) -> Resources {
-    agent["reserved_resources_full"].as_object().into_iter().flatten().flat_map(|(_, list)| decode(list)).collect()
+    /// An agent has a host name, and may have the attribute `name`.
+    fn has_name(&self, name: &str) -> bool {
+        self["name"] == name || self["hostname"] == name || self["attributes"]["name"] == name
+    }
 }

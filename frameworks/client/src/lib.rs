@@ -21,4 +21,5 @@ pub mod table;
 pub mod tail;
 pub mod upload;
 pub mod values;
+pub mod verbatim;
 pub mod workloads;

@@ -14,15 +14,14 @@ use std::{
 
 use libprocess::{Node, Pid, http::Request, time::secs};
 use mesos_framework::sandbox;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::archive::{Archived, OwnAgent};
 pub use self::flags::OutputFlags;
 use crate::{
     failure::Failure,
-    json::text,
     output::{self, GivenUp, Print, Printer, READER_GONE, Stream},
-    remote::{ANSWER_MAX, Remote, RemoteFlags, escaped, is_over},
+    remote::{ANSWER_MAX, Remote, RemoteFlags, escaped, replies::Task},
     tail::{self, Ended, Tail},
 };
 
@@ -89,19 +88,19 @@ pub async fn forgotten(cluster: &Remote, id: &str, framework: Option<String>) ->
 }
 
 /// The archived logs of a task that the master knows, if they are `wanted` or its sandbox is out of reach.
-async fn instead_of_sandbox(cluster: &Remote, task: &Value, wanted: bool) -> Result<Option<Archived>, Failure> {
-    let query = [("task_id", "id"), ("framework_id", "framework_id"), ("agent_id", "slave_id")];
-    let query = query.map(|(name, field)| (name, text(task, field)));
-    let Ok(agent) = text(task, "agent_address").parse() else {
+async fn instead_of_sandbox(cluster: &Remote, task: &Task, wanted: bool) -> Result<Option<Archived>, Failure> {
+    let query = [("task_id", &task.id), ("framework_id", &task.framework_id), ("agent_id", &task.agent_id)];
+    let query = query.map(|(name, value)| (name, value.clone()));
+    let Some(agent) = task.agent_address else {
         return archive::find(cluster, &query, OwnAgent::Unknown).await;
     };
     if wanted {
         return archive::find(cluster, &query, OwnAgent::At(agent)).await;
     }
-    if !is_over(task) {
+    if !task.is_over() {
         return Ok(None);
     }
-    let sandbox = tail::path(&text(task, "framework_id"), &text(task, "executor_id"), "");
+    let sandbox = tail::path(&task.framework_id, &task.executor_id, "");
     // Reading a directory fails, but with 404 only if it does not exist.
     let probe = Request::get(&format!("/files/read?path={}", escaped(&sandbox)));
     match cluster.node.fetch(agent, probe, ANSWER_MAX).await {
@@ -134,11 +133,12 @@ pub async fn print_file(cluster: &Remote, args: &FileArgs, follow: bool, as_json
 }
 
 /// The agent and the virtual path of a task's file.
-pub async fn locate(cluster: &Remote, task: &Value, file: &str) -> Result<(SocketAddr, String), Failure> {
-    let (id, executor) = (text(task, "id"), text(task, "executor_id"));
-    let agent = text(task, "agent_address").parse();
-    let agent = agent.map_err(|_| Failure::new(format!("the agent of {id} is gone, so its output is unavailable")))?;
-    let path = |file: &str| tail::path(&text(task, "framework_id"), &executor, file);
+pub async fn locate(cluster: &Remote, task: &Task, file: &str) -> Result<(SocketAddr, String), Failure> {
+    let id = &task.id;
+    let agent = task
+        .agent_address
+        .ok_or_else(|| Failure::new(format!("the agent of {id} is gone, so its output is unavailable")))?;
+    let path = |file: &str| tail::path(&task.framework_id, &task.executor_id, file);
     // Each task of a group has its own sandbox inside the executor's, even if the two have the same id.
     let own = path(&format!("tasks/{id}"));
     let in_group = cluster.get(agent, &format!("/files/browse?path={}", escaped(&own))).await.is_ok();
@@ -147,7 +147,7 @@ pub async fn locate(cluster: &Remote, task: &Value, file: &str) -> Result<(Socke
 
 async fn copy(
     cluster: &Remote,
-    task: &Value,
+    task: &Task,
     (agent, path): (SocketAddr, String),
     stream: Stream,
     flags: OutputFlags,
@@ -168,7 +168,7 @@ async fn copy(
         .blocking()
         .await
         .map_err(Failure::new)?;
-    let finished = (!flags.follow || is_over(task)).then_some(tail::SHORT_RETRY);
+    let finished = (!flags.follow || task.is_over()).then_some(tail::SHORT_RETRY);
     let (ends, end) = mpsc::channel();
     let on_end: tail::OnEnd = Arc::new(move |how| drop(ends.send(how)));
     let tail =
@@ -185,7 +185,7 @@ async fn copy(
 }
 
 /// Finds the task, preferring a running one, then the newest terminal one.
-pub async fn find(cluster: &Remote, id: &str, framework: Option<&str>) -> Result<Value, Failure> {
+pub async fn find(cluster: &Remote, id: &str, framework: Option<&str>) -> Result<Task, Failure> {
     known(cluster, id, framework).await?.ok_or_else(|| unknown(id))
 }
 
@@ -193,19 +193,19 @@ fn unknown(id: &str) -> Failure {
     Failure::new(format!("there is no task {id}; `mesos tasks --all` lists the known tasks"))
 }
 
-pub async fn known(cluster: &Remote, id: &str, framework: Option<&str>) -> Result<Option<Value>, Failure> {
+pub async fn known(cluster: &Remote, id: &str, framework: Option<&str>) -> Result<Option<Task>, Failure> {
     let (mut id, mut framework) = (id.to_owned(), framework.map(str::to_owned));
     cluster.resolve_task(&mut id, &mut framework).await?;
     let mut query = vec![("task_id", id.as_str())];
     query.extend(framework.as_deref().map(|id| ("framework_id", id)));
     let mut tasks = cluster.tasks(&query).await?;
-    let running = tasks.iter().rposition(|task| !is_over(task));
+    let running = tasks.iter().rposition(|task| !task.is_over());
     let at = running.or_else(|| tasks.len().checked_sub(1));
     Ok(at.map(|at| tasks.swap_remove(at)))
 }
 
 /// Watches the task, and tells the tail when nothing more can come. Ends early if the tail does.
-async fn finish_with_task(cluster: &Remote, task: &Value, name: &str, tail: &Pid<tail::Message>) {
+async fn finish_with_task(cluster: &Remote, task: &Task, name: &str, tail: &Pid<tail::Message>) {
     while cluster.node.find::<tail::Message>(name).is_some() {
         cluster.node.sleep(secs(1)).await;
         // Errors are ignored: the output comes from the agent, also while there is no leader.
@@ -218,19 +218,18 @@ async fn finish_with_task(cluster: &Remote, task: &Value, name: &str, tail: &Pid
 }
 
 /// If the task has ended, how long to wait for its agent.
-async fn has_ended(cluster: &Remote, task: &Value) -> Result<Option<Duration>, Failure> {
-    let (id, framework) = (text(task, "id"), text(task, "framework_id"));
-    let query = [("task_id", id.as_str()), ("framework_id", framework.as_str())];
+async fn has_ended(cluster: &Remote, task: &Task) -> Result<Option<Duration>, Failure> {
+    let query = [("task_id", task.id.as_str()), ("framework_id", task.framework_id.as_str())];
     let mut known = cluster.tasks(&query).await?;
     if known.is_empty() {
         // A new leader knows neither completed tasks nor those of agents that have yet to reregister.
-        if cluster.recovering_agents().await?.contains(&text(task, "slave_id")) {
+        if cluster.recovering_agents().await?.contains(&task.agent_id) {
             return Ok(None);
         }
         known = cluster.tasks(&query).await?;
     }
-    let state = known.last().and_then(|task| text(task, "state").parse().ok());
-    Ok(known.iter().all(is_over).then(|| state.map_or(tail::SHORT_RETRY, tail::retry_after)))
+    let state = known.last().and_then(|task| task.state.parse().ok());
+    Ok(known.iter().all(|task| task.is_over()).then(|| state.map_or(tail::SHORT_RETRY, tail::retry_after)))
 }
 
 async fn outcome(node: &Node, printer: &Pid<Print>, how: Ended) -> Result<(), Failure> {

@@ -5,6 +5,7 @@ mod labels;
 mod leader;
 pub mod names;
 mod operations;
+pub mod replies;
 mod stuck;
 mod task_nodes;
 
@@ -27,13 +28,12 @@ use libprocess::{
 use mesos_daemon::KeyFlags;
 use mesos_detector::Detector;
 use mesos_driver::login::{NO_CONTEXT, Options, Selection};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use self::replies::{Agents, Neighbours, Task, TaskPage};
 pub use self::{findings::ActorFindings, labels::Names, leader::FAILOVER_TIMEOUT, stuck::StuckActor, task_nodes::TaskNode};
-use crate::{
-    failure::Failure,
-    json::{list, list_of},
-};
+use crate::{failure::Failure, identity::Identity};
 
 /// Timeout for a node's reply.
 pub const ANSWER_MAX: Duration = millis(4000);
@@ -241,7 +241,16 @@ impl Remote {
 
     /// Sends a `GET` to a node and parses the JSON reply.
     pub async fn json(&self, at: SocketAddr, path: &str) -> Result<Value, Failure> {
-        parsed(at, path, &self.get(at, path).await?)
+        self.read(at, path).await
+    }
+
+    /// Like [`json`](Self::json), for a reply of a known type.
+    pub async fn read<T: DeserializeOwned>(&self, at: SocketAddr, path: &str) -> Result<T, Failure> {
+        decoded(at, path, &self.get(at, path).await?)
+    }
+
+    pub async fn agents(&self) -> Result<Agents, Failure> {
+        self.read(self.master, "/master/slaves").await
     }
 
     /// Sends a request to a node and parses the JSON reply.
@@ -265,15 +274,14 @@ impl Remote {
     }
 
     /// Fetches all pages of the master's tasks that match `query`.
-    pub async fn tasks(&self, query: &[(&str, &str)]) -> Result<Vec<Value>, Failure> {
+    pub async fn tasks(&self, query: &[(&str, &str)]) -> Result<Vec<Task>, Failure> {
         let narrowed: String = query.iter().map(|(key, value)| format!("&{key}={}", escaped(value))).collect();
         let mut tasks = Vec::new();
         loop {
             let path = format!("/master/tasks?order=asc&limit={TASKS_AT_ONCE}&offset={}{narrowed}", tasks.len());
-            let mut page = self.json(self.master, &path).await?;
-            let Some(some) = page["tasks"].as_array_mut() else { return Ok(tasks) };
-            let last = some.len() < TASKS_AT_ONCE;
-            tasks.append(some);
+            let page: TaskPage = self.read(self.master, &path).await?;
+            let last = page.tasks.len() < TASKS_AT_ONCE;
+            tasks.extend(page.tasks);
             if last {
                 return Ok(tasks);
             }
@@ -292,19 +300,36 @@ impl Remote {
         let leader = *self.leader();
         let of_tasks = self.all_task_nodes(leader).await;
         // A member may inspect its tasks, but not the daemons.
-        let mut nodes = if of_tasks.is_empty() { daemons? } else { daemons.unwrap_or_default() };
+        let mut nodes = match daemons {
+            Err(failure) if of_tasks.is_empty() => return Err(self.advice_for_member(leader).await.unwrap_or(failure)),
+            daemons => daemons.unwrap_or_default(),
+        };
         nodes.extend(of_tasks.iter().map(|node| node.address));
         Ok(nodes)
+    }
+
+    /// Replaces the daemons' refusal, which would send a member to ask for a wider grant.
+    async fn advice_for_member(&self, leader: SocketAddr) -> Option<Failure> {
+        let response = self.node.fetch(leader, Request::get("/inspect/connections"), ANSWER_MAX).await.ok()?;
+        if response.status != 403 {
+            return None;
+        }
+        let user = Identity::of(self).await.ok()?.user.filter(|user| user.as_member().is_some())?;
+        Some(Failure::new(format!(
+            "no task of your roles runs actors, and user {:?} is not authorized to inspect the daemons; `mesos list` shows \
+             your workloads, and `mesos new actors NAME` creates a program with actors",
+            user.name
+        )))
     }
 
     /// All masters, agents and frameworks.
     async fn daemons(&self) -> Result<Vec<SocketAddr>, Failure> {
         let mut master = *self.leader();
-        let mut agents = self.agents(master).await;
+        let mut agents = self.agent_addresses(master).await;
         let members = self.detector.members();
         if agents.is_none() && members.len() > 1 {
             master = self.find_any_master(Duration::ZERO).await?;
-            agents = self.agents(master).await;
+            agents = self.agent_addresses(master).await;
         }
         // A lone master may be reached under another address than the one it advertises.
         let members = if members.len() > 1 { members } else { Vec::new() };
@@ -320,17 +345,18 @@ impl Remote {
         paths: &[&str],
         known: Vec<SocketAddr>,
     ) -> Result<Vec<SocketAddr>, Failure> {
-        let answers = all(paths.iter().map(|path| self.json(first, path))).await;
-        let answers = answers.into_iter().collect::<Result<Vec<Value>, Failure>>()?;
+        let answers = all(paths.iter().map(|path| self.read(first, path))).await;
+        let answers = answers.into_iter().collect::<Result<Vec<Neighbours>, Failure>>()?;
         let mut seen = BTreeSet::from([self.node.address()]);
-        let nodes = std::iter::once(first).chain(known).chain(answers.iter().flat_map(nodes_in));
+        let nodes = std::iter::once(first).chain(known).chain(answers.iter().flat_map(Neighbours::nodes));
         Ok(nodes.filter(|node| seen.insert(*node)).collect())
     }
 
     /// The master's agents, or `None` if it does not lead or is stuck. Connected agents are also found without this list.
-    async fn agents(&self, master: SocketAddr) -> Option<Vec<SocketAddr>> {
+    async fn agent_addresses(&self, master: SocketAddr) -> Option<Vec<SocketAddr>> {
         let answer = self.node.fetch(master, Request::get("/master/slaves"), AGENTS_WITHIN).await.ok()?;
-        serde_json::from_slice(&answer.body).ok().as_ref().map(nodes_in)
+        let agents: Agents = serde_json::from_slice(&answer.body).ok()?;
+        Some(agents.registered.iter().filter_map(|agent| agent.address).collect())
     }
 
     pub fn checked(&self, at: SocketAddr, path: &str, answer: Result<Response, AskError>) -> Result<Response, Failure> {
@@ -366,18 +392,6 @@ impl Remote {
     }
 }
 
-/// The nodes listed in a reply: a master's agents, a member's peers, or any node's connections. Skips operator clients,
-/// and executors, which talk only to their agent. A member that is down stays, so that listings say that it does not answer.
-fn nodes_in(answer: &Value) -> Vec<SocketAddr> {
-    let is_one_of = |value: &Value, words: [&str; 2]| value.as_str().is_some_and(|word| words.contains(&word));
-    let agents = list(answer, "slaves").map(|agent| &agent["agent_address"]);
-    let members = list(answer, "members").filter(|member| member["state"] != "Left");
-    let members = members.map(|member| &member["node"]).filter(|node| **node != answer["node"]);
-    let peers = list_of(answer).filter(|peer| peer["linked"] == true);
-    let peers = peers.filter(|peer| !is_one_of(&peer["role"], ["Operator", "Executor"])).map(|peer| &peer["peer"]);
-    agents.chain(members).chain(peers).filter_map(|address| address.as_str()?.parse().ok()).collect()
-}
-
 /// Runs the futures concurrently and returns their results in order.
 pub async fn all<T>(futures: impl IntoIterator<Item = impl Future<Output = T>>) -> Vec<T> {
     let mut running: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();
@@ -395,20 +409,19 @@ pub async fn all<T>(futures: impl IntoIterator<Item = impl Future<Output = T>>) 
     running.into_iter().filter_map(|(_, value)| value).collect()
 }
 
-/// Whether the task is in a terminal state.
-pub fn is_over(task: &Value) -> bool {
-    let state = task["state"].as_str().unwrap_or_default().parse::<mesos_protocol::status::TaskState>();
-    state.is_ok_and(mesos_protocol::status::TaskState::is_terminal)
-}
-
 /// Escapes a value for a query string.
 pub fn escaped(value: &str) -> String {
     libprocess::wire::address::escape(value).to_string()
 }
 
 pub fn parsed(at: SocketAddr, path: &str, response: &Response) -> Result<Value, Failure> {
-    serde_json::from_slice(&response.body)
-        .map_err(|error| Failure::new(format!("{at}{path} did not return JSON: {error}; check the node's version")))
+    decoded(at, path, response)
+}
+
+pub(crate) fn decoded<T: DeserializeOwned>(at: SocketAddr, path: &str, response: &Response) -> Result<T, Failure> {
+    serde_json::from_slice(&response.body).map_err(|error| {
+        Failure::new(format!("{at}{path} did not return the expected JSON: {error}; check the node's version"))
+    })
 }
 
 /// Connects to the cluster, runs `act`, and disconnects.
@@ -419,33 +432,4 @@ pub fn on<T>(flags: &RemoteFlags, act: impl AsyncFnOnce(&Remote) -> Result<T, Fa
         cluster.close().await;
         done
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    fn named(answer: &Value) -> Vec<String> {
-        nodes_in(answer).iter().map(SocketAddr::to_string).collect()
-    }
-
-    #[test]
-    fn agents_members_that_are_there_and_frameworks_are_nodes_to_look_at() {
-        let agents = json!({ "slaves": [{ "id": "c-S0", "agent_address": "10.0.0.7:5051" }] });
-        assert_eq!(named(&agents), ["10.0.0.7:5051"]);
-        let member = |node: &str, state: &str| json!({ "node": node, "role": "Anyone", "state": state });
-        let members = [("10.0.0.1:1", "Alive"), ("10.0.0.2:1", "Alive"), ("10.0.0.3:1", "Down"), ("10.0.0.4:1", "Left")];
-        let members = members.map(|(node, state)| member(node, state));
-        let cluster = json!({ "node": "10.0.0.1:1", "members": members, "names": [], "groups": [] });
-        assert_eq!(named(&cluster), ["10.0.0.2:1", "10.0.0.3:1"], "neither itself nor those that have left");
-        let peer = |peer: &str, role: &str, linked: bool| json!({ "peer": peer, "role": role, "linked": linked });
-        let connections = json!([
-            peer("10.0.0.5:1", "Framework", true),
-            peer("10.0.0.6:1", "Framework", false),
-            peer("10.0.0.8:1", "Operator", true),
-            peer("10.0.0.9:1", "Executor", true),
-        ]);
-        assert_eq!(named(&connections), ["10.0.0.5:1"]);
-    }
 }

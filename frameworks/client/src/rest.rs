@@ -14,7 +14,7 @@ use libprocess::{
     time::{millis, secs},
 };
 use mesos_daemon::KeyFlags;
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 pub use self::{
@@ -26,7 +26,6 @@ pub use self::{
 use crate::{
     advice::{runs_locally, start_command},
     failure::Failure,
-    json::{list, text},
     remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, node_at},
     table::printable,
 };
@@ -211,16 +210,30 @@ impl Rest {
     }
 }
 
+/// The body of a response with an error status.
+#[derive(Default, Deserialize)]
+struct Refusal {
+    message: Option<String>,
+    details: Option<Vec<Detail>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Detail {
+    path: String,
+    errors: Vec<String>,
+}
+
 /// The result of [`Rest::call`] for this response.
 pub fn json_of(response: &Response) -> Result<Value, Failure> {
     let body = serde_json::from_slice(&response.body).unwrap_or(Value::Null);
     if response.is_success() {
         return Ok(body);
     }
-    let mut why = body["message"].as_str().unwrap_or(String::from_utf8_lossy(&response.body).trim()).to_owned();
-    for detail in list(&body, "details") {
-        let errors: Vec<_> = list(detail, "errors").filter_map(Value::as_str).collect();
-        why += &format!("\n  {}: {}", text(detail, "path"), errors.join("; "));
+    let Refusal { message, details } = Refusal::deserialize(body).unwrap_or_default();
+    let mut why = message.unwrap_or_else(|| String::from_utf8_lossy(&response.body).trim().to_owned());
+    for Detail { path, errors } in details.into_iter().flatten() {
+        why += &format!("\n  {path}: {}", errors.join("; "));
     }
     Err(Failure::new(why))
 }

@@ -12,6 +12,7 @@ use libprocess::{
     http::{Request, Response},
     time::{millis, secs},
 };
+pub use mesos_framework::sandbox::{File, LastLines};
 use mesos_protocol::status::TaskState;
 
 use crate::{output::Print, remote::escaped};
@@ -29,7 +30,7 @@ pub const SHORT_RETRY: Duration = secs(5);
 const LONG_RETRY: Duration = secs(60);
 
 /// The agent's limit for one read.
-const MAX_PIECE_BYTES: u64 = 65536;
+pub const MAX_PIECE_BYTES: u64 = 65536;
 
 const READ: Key = Key("read");
 

@@ -70,6 +70,8 @@ pub struct Listed {
     pub omitted: usize,
     /// The frameworks that have not replied, each with the cause.
     pub failures: Vec<(String, String)>,
+    /// The ids of the frameworks that have described theirs.
+    pub described: Vec<String>,
     /// The frameworks that do not describe their workloads.
     pub unsupported: Vec<String>,
 }
@@ -120,6 +122,7 @@ impl<'a> Workloads<'a> {
         for (framework, reply) in frameworks.iter().zip(replies) {
             match reply {
                 Ok(Some(page)) => {
+                    listed.described.push(framework.id.clone());
                     listed.omitted += page.total.saturating_sub(page.rows.len());
                     listed.workloads.extend(page.rows.into_iter().map(|view| Workload::new(framework, view)));
                 }

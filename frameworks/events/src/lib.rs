@@ -21,6 +21,8 @@ pub mod api;
 #[doc(hidden)]
 pub mod backend;
 pub mod client;
+#[doc(hidden)]
+pub mod commands;
 mod cookie;
 mod kafka;
 mod keys;

@@ -20,6 +20,23 @@ pub struct Descriptor {
     pub(crate) uses_gpus: bool,
     pub(crate) runs_replicas: bool,
     pub(crate) ui: Option<Section>,
+    #[doc(hidden)]
+    pub local_needs: LocalNeeds,
+    #[doc(hidden)]
+    pub records_authors: bool,
+}
+
+/// What a built-in framework needs from `mesos local`.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LocalNeeds {
+    Nothing,
+    /// A port range for each agent.
+    Ports,
+    /// Those, and the user's `PATH` and `JAVA_HOME` for tasks.
+    PortsAndPrograms,
+    /// Another system, which `mesos local` does not run.
+    OtherSystem,
 }
 
 /// A framework's own section of the web UI.
@@ -43,6 +60,8 @@ impl Descriptor {
             uses_gpus: false,
             runs_replicas: false,
             ui: None,
+            local_needs: LocalNeeds::Nothing,
+            records_authors: true,
         }
     }
 
@@ -76,6 +95,17 @@ impl Descriptor {
     /// Replaces the default page, which shows the launch queue and the tasks, with the module `main` from `assets`.
     pub const fn ui(self, title: &'static str, main: &'static str, assets: &'static [Asset]) -> Descriptor {
         Descriptor { ui: Some(Section { title, main, assets }), ..self }
+    }
+
+    #[doc(hidden)]
+    pub const fn needs_locally(self, local_needs: LocalNeeds) -> Descriptor {
+        Descriptor { local_needs, ..self }
+    }
+
+    /// The cluster's users do not define its workloads, so `mesos user remove` does not ask it.
+    #[doc(hidden)]
+    pub const fn without_authors(self) -> Descriptor {
+        Descriptor { records_authors: false, ..self }
     }
 
     /// Adds the labels by which the command line and the web UI recognise the framework. They also make the master mark

@@ -65,6 +65,8 @@ pub mod workloads;
 #[doc(inline)]
 pub use daemon::main;
 pub use descriptor::Descriptor;
+#[doc(hidden)]
+pub use descriptor::LocalNeeds;
 pub use framework::Framework;
 pub use host::{Handle, Host, start};
 pub use messages::Origin;

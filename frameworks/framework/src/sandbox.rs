@@ -11,7 +11,7 @@ use libprocess::{
 };
 use serde_json::Value;
 
-pub use self::tail::{Excerpt, File, directory};
+pub use self::tail::{Excerpt, File, LastLines, directory};
 use crate::http::ApiError;
 
 /// The size of a file. `path` is one of the agent's virtual paths.

@@ -42,7 +42,9 @@ impl Framework for Kubernetes {
                 "/v1/bridge",
                 "Whether the bridge reaches the API server, and the role and users of each namespace.",
             )])
-            .authorises_requests();
+            .authorises_requests()
+            .needs_locally(mesos_framework::LocalNeeds::OtherSystem)
+            .without_authors();
 
     fn prepare(config: &mut Config) -> Result<(), String> {
         config.prepare()

@@ -285,6 +285,11 @@ impl Rights {
                 self.approver.missing_grant(&format!("changing {id}"), &Grant::Member { role, run_as: Default::default() })
             }
             None => {
+                let mut grants = self.approver.user().into_iter().flat_map(|user| user.grants());
+                if let Some(Grant::Member { role, .. }) = grants.find(|grant| matches!(grant, Grant::Member { .. })) {
+                    let advice = format!("use an id in the group of your role, such as /{role}{id}");
+                    return Err(Error::Status(403, format!("not authorized: {id} is not in a role's group; {advice}")));
+                }
                 let what = format!("changing {id}, which is not in a role's group such as /ROLE{id}");
                 self.approver.missing_grant(&what, &Grant::Administrator)
             }

@@ -48,7 +48,9 @@ impl Framework for Myriad {
         .routes(api::ROUTES)
         .authorises_requests()
         .runs_replicas()
-        .ui("YARN", views::MAIN, views::ASSETS);
+        .ui("YARN", views::MAIN, views::ASSETS)
+        .needs_locally(mesos_framework::LocalNeeds::Ports)
+        .without_authors();
 
     fn prepare(flags: &mut Config) -> Result<(), String> {
         flags.check()

@@ -53,7 +53,8 @@ impl Framework for Services {
         .routes(api::ROUTES)
         .authorises_requests()
         .runs_replicas()
-        .ui("Stacks", crate::ui::MAIN, crate::ui::ASSETS);
+        .ui("Stacks", crate::ui::MAIN, crate::ui::ASSETS)
+        .needs_locally(mesos_framework::LocalNeeds::PortsAndPrograms);
 
     fn load((): &(), stored: &Snapshot, step: &mut Step) -> Result<Services, LoadError> {
         let mut services = Services {

@@ -42,7 +42,8 @@ impl Framework for Singularity {
             .routes(api::ROUTES)
             .authorises_requests()
             .runs_replicas()
-            .ui("Singularity", ui::MAIN, ui::ASSETS);
+            .ui("Singularity", ui::MAIN, ui::ASSETS)
+            .needs_locally(mesos_framework::LocalNeeds::Ports);
 
     fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Singularity, LoadError> {
         let (journal, machines) = (Journal::load(config, stored, step)?, Machines::load(config, stored, step)?);

@@ -15,6 +15,8 @@ import { ownerLink, workloadHref, workloadsPath } from "./workloads.js";
 
 const PATH = "/master/ui/attention";
 const SHOWN_MAX = 8;
+/** Some of the master's rows are left out. */
+const READ_MAX = 100;
 /** A page can watch 16 paths, and the Overview needs the others. */
 const FRAMEWORKS_MAX = 8;
 /** For each framework. */
@@ -40,21 +42,23 @@ const COLUMNS = [
   { title: "Latest", class: "number wide", cell: (row) => time(row.updated) },
 ];
 
-/** The workloads that fail or get no resources, and their number.
+/** The workloads that fail or get no resources, their number, and the ids of the frameworks that have answered.
  * @param {number} limit For each framework. */
 function workloads(limit) {
   /** @type {Row[]} */
   const rows = [];
+  const described = new Set();
   let total = 0;
   for (const framework of servedFrameworks().slice(0, FRAMEWORKS_MAX)) {
     const page = live(`${workloadsPath(framework)}?attention=true&limit=${limit}`).data;
+    if (page) described.add(framework.id);
     total += page?.total ?? 0;
     for (const workload of list(page?.rows)) {
       const { kind, name, problem: state, reasons } = workload;
       rows.push({ kind: `${kind} of ${framework.name}`, name, state, message: reasons?.[0], target: workloadHref(framework, workload) });
     }
   }
-  return { rows, total };
+  return { rows, total, described };
 }
 
 /** @param {Row | undefined} cluster @param {Row | undefined} group */
@@ -68,9 +72,11 @@ function unreachable(cluster, group) {
 
 /** @param {Row | undefined} cluster The summary. @param {Row | undefined} group The masters' status. */
 export function attentionCard(cluster, group) {
-  const entry = live(`${PATH}?limit=${SHOWN_MAX}`);
+  const entry = live(`${PATH}?limit=${READ_MAX}`);
   const affected = workloads(WORKLOADS_ON_CARD);
-  const rows = [...unreachable(cluster, group), ...affected.rows, ...list(entry.data?.rows)];
+  // A framework that describes its workloads has said which failures matter.
+  const others = list(entry.data?.rows).filter((row) => row.state === "unreachable" || !affected.described.has(row.framework_id));
+  const rows = [...unreachable(cluster, group), ...affected.rows, ...others.slice(0, SHOWN_MAX)];
   const content = () => (rows.length > 0 ? table(COLUMNS, rows) : h("p.padded.muted", "Nothing needs attention."));
   const total = (entry.data?.total ?? 0) + affected.total;
   const label = total > rows.length ? `View all ${number(total)}` : "View all";

@@ -133,7 +133,20 @@ const EDGES: &[(&str, &[&str])] = &[
     ("slave/fetcher", &["protocol", "libprocess"]),
     ("slave/images", &["slave/fetcher", "protocol", "libprocess"]),
     ("frameworks/discovery", &["frameworks/driver", "protocol/access", "protocol/detector", "protocol", "libprocess"]),
-    ("frameworks/events", &["frameworks/framework", "frameworks/driver", "protocol/access", "protocol", "libprocess"]),
+    (
+        "frameworks/events",
+        &[
+            "frameworks/client",
+            "frameworks/daemon",
+            "frameworks/services",
+            "protocol/http",
+            "frameworks/framework",
+            "frameworks/driver",
+            "protocol/access",
+            "protocol",
+            "libprocess",
+        ],
+    ),
     ("cli/features", &[]),
     ("cli/memory", &["libprocess"]),
     ("cli", EVERYTHING),
@@ -355,6 +368,64 @@ fn sources(folder: &str) -> BTreeMap<String, String> {
 
 fn words(text: &str) -> Vec<&str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()).collect()
+}
+
+/// The lines below a folder that are neither comments nor tests, each with its path in the workspace.
+fn code_lines(folder: &str) -> Vec<(String, String)> {
+    let root = format!("{}/", workspace::root().display());
+    let mut lines = Vec::new();
+    for (path, text) in sources(folder).iter().filter(|(path, _)| !path.ends_with("/tests.rs")) {
+        let code = text.lines().map(str::trim).take_while(|line| !line.ends_with("mod tests {"));
+        let path = path.strip_prefix(&root).unwrap();
+        lines.extend(code.filter(|line| !line.starts_with("//")).map(|line| (path.to_owned(), line.to_owned())));
+    }
+    assert!(lines.len() > 1000, "only {} lines were found in {folder}", lines.len());
+    lines
+}
+
+#[test]
+fn only_the_table_names_frameworks() {
+    const TABLE: &str = "cli/src/frameworks.rs";
+    // These have the original programs' flags, the balancer's --marathon, and the member `services` of a stack's file.
+    let exempt =
+        [TABLE, "cli/src/frameworks/legacy.rs", "cli/src/commands/discovery.rs", "frameworks/client/src/deploy/kind.rs"];
+    let table = fs::read_to_string(workspace::root().join(TABLE)).unwrap();
+    let mut names = BTreeSet::from_iter(words(&table).into_iter().filter_map(|word| word.strip_prefix("mesos_")));
+    names.retain(|name| !["client", "framework", "protocol"].contains(name));
+    assert!(names.contains("myriad") && names.contains("events"), "{names:?}");
+
+    let mut wrong = [code_lines("cli/src"), code_lines("frameworks/client/src")].concat();
+    wrong.retain(|(path, line)| {
+        // Elsewhere, examples and messages may mention a framework.
+        let is_derived = ["/help.rs", "/completion.rs", "/advice.rs"].iter().any(|file| path.ends_with(file));
+        let has = |name: &&str| {
+            line.contains(&format!("\"{name}\""))
+                || line.contains(&format!("mesos_{name}::"))
+                || (is_derived && words(line).contains(name))
+        };
+        !exempt.contains(&path.as_str()) && names.iter().any(has)
+    });
+    assert!(wrong.is_empty(), "declare this in the framework's Commands or Descriptor: {wrong:#?}");
+}
+
+/// Whether a line reads a member of untyped JSON. Setting one for `--json` is allowed.
+fn reads_untyped_json(line: &str) -> bool {
+    let read = line.rsplit("\"] = ").next().unwrap_or(line);
+    let is_indexed =
+        read.match_indices("[\"").any(|(at, _)| read[..at].ends_with(|c: char| c.is_alphanumeric() || ")]?".contains(c)));
+    is_indexed || ["json::list", "json::text,", "json::{list", "json::{text"].iter().any(|import| line.contains(import))
+}
+
+#[test]
+fn commands_of_frameworks_read_typed_replies() {
+    assert!(reads_untyped_json(r#"shown["id"] = reply["id"];"#) && !reads_untyped_json(r#"shown["id"] = json!(["a"]);"#));
+    let exempt = ["frameworks/client/src/json.rs", "frameworks/batch/src/commands/batch.rs"];
+    let mut wrong = code_lines("frameworks");
+    wrong.retain(|(path, line)| {
+        let is_command = path.contains("/src/commands") || path.starts_with("frameworks/client/");
+        is_command && !exempt.contains(&path.as_str()) && reads_untyped_json(line)
+    });
+    assert!(wrong.is_empty(), "give the reply a type; Verbatim keeps its JSON for --json: {wrong:#?}");
 }
 
 /// The name that a line gives to an item, or the types that it re-exports.

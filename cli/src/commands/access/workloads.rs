@@ -33,7 +33,9 @@ impl Workloads {
         found.unchecked.extend(trusted.disconnected.iter().map(|name| format!("{name} is not connected")));
         let request = Request::get(&format!("/framework/workloads?author={}", escaped(user)));
         let request = Request { method: if stop { "POST" } else { "GET" }.to_owned(), ..request };
-        for framework in trusted.frameworks.iter().filter(|framework| framework.records_authors()) {
+        let records_authors = |kind: &str| crate::frameworks::named(kind).is_some_and(|framework| framework.records_authors);
+        for framework in trusted.frameworks.iter().filter(|framework| framework.kind.as_deref().is_some_and(records_authors))
+        {
             let response = framework.send(cluster, request.clone()).await;
             if let Some(refusal) = response.as_ref().ok().filter(|response| response.status == 403) {
                 json_of(refusal)?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
-use mesos_client::json::{decode, reserved};
+use mesos_client::{identity::decode, remote::replies::Agent};
 use mesos_protocol::{
     container::Volume,
     resources::{DiskInfo, Name, Reservation, Resource, Resources},
@@ -103,7 +103,7 @@ impl Target {
         if agent["pid"].is_null() {
             return Err(Failure::new(format!("no registered agent is called {}; `mesos agents` lists them", self.agent)));
         }
-        Ok((agent_id(&agent), reserved(&agent).reserved_for(&self.role)))
+        Ok((agent_id(&agent), decode::<Agent>(agent)?.reserved().reserved_for(&self.role)))
     }
 }
 
@@ -142,7 +142,7 @@ pub(super) async fn reserve(operator: &Operator, action: Reserve) -> Result<(), 
 async fn list_reservations(operator: &Operator) -> Result<(), Failure> {
     let (agents, mut rows) = (operator.get("slaves").await?, Vec::new());
     for agent in list(&agents, "slaves") {
-        let all = reserved(agent);
+        let all = decode::<Agent>(agent.clone())?.reserved();
         for reservation in all.iter().filter_map(Resource::reservation).collect::<BTreeSet<_>>() {
             let resources =
                 all.filter(|one| one.reservation() == Some(reservation)).map(|one| one.without_disk().unreserved());
@@ -203,8 +203,9 @@ pub(super) async fn volumes(operator: &Operator, action: Volumes) -> Result<(), 
 async fn list_volumes(operator: &Operator) -> Result<(), Failure> {
     let (agents, mut rows) = (operator.get("slaves").await?, Vec::new());
     for agent in list(&agents, "slaves") {
-        let used: Resources = decode(&agent["used_resources_full"]).collect();
-        rows.extend(reserved(agent).persistent_volumes().iter().map(|volume| {
+        let listed: Agent = decode(agent.clone())?;
+        let used = listed.used();
+        rows.extend(listed.reserved().persistent_volumes().iter().map(|volume| {
             let path = volume.disk().and_then(|disk| Some(&disk.volume.as_ref()?.container_path));
             json!({
                 "agent": agent["id"], "host": agent["hostname"], "role": volume.reserved_for(), "id": volume_id(volume),

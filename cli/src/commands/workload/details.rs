@@ -53,10 +53,14 @@ pub(crate) async fn status(cluster: &Remote, name: &str, as_json: bool) -> Resul
 /// Prints the reasons, the end of a failed task's output, and why the master makes no offers.
 pub(crate) async fn explain(cluster: &Remote, workload: &Workload, as_json: bool) -> Result<(), Failure> {
     let mut shown = json!(workload);
+    let mut lines = summary(workload);
     if let Some(task) = &workload.view.failed_task {
-        shown["failure"] = json!({ "task": task, "output": excerpt::read(cluster, task.as_str()).await });
+        let output = excerpt::read(cluster, task.as_str()).await;
+        if let Some(output) = &output {
+            lines += &excerpt::describe(task.as_str(), output);
+        }
+        shown["failure"] = json!({ "task": task, "output": output });
     }
-    let mut lines = summary(workload) + &excerpt::of_failure(&shown["failure"]);
     if workload.view.lacks_offers {
         let path = format!("/master/why?framework={}", escaped(&workload.framework_id));
         // A member may not see a shared framework, and the master names a stuck allocator in its error.

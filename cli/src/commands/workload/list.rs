@@ -4,7 +4,10 @@ use clap::Args;
 use serde_json::json;
 
 use crate::{
-    commands::{deploy::states::StateFilter, show},
+    commands::{
+        deploy::states::{self, StateFilter},
+        show,
+    },
     failure::Failure,
     remote::{Remote, RemoteFlags, escaped},
     table::Table,
@@ -12,6 +15,7 @@ use crate::{
 };
 
 #[derive(Args, Debug)]
+#[command(mut_arg("state", |flag| flag.value_parser(states::names(&["failing"]))))]
 pub(crate) struct ListArgs {
     /// List only those that have this text in their name or labels.
     search: Option<String>,

@@ -9,7 +9,7 @@ use super::details::summary;
 use crate::{
     commands::{
         logs::{self, LogsArgs, merged},
-        on, text,
+        on,
     },
     failure::Failure,
     frameworks,
@@ -40,7 +40,7 @@ pub(crate) fn run(args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
 /// The command of a framework whose tasks at the master only hold resources, and have no output.
 fn own_command(Target { task, workload, .. }: &Target) -> Option<PrintLogs> {
     let scheduler = workload.as_ref()?.scheduler.as_ref()?;
-    if task.as_ref().is_some_and(|task| task["framework_id"] != scheduler.id) {
+    if task.as_ref().is_some_and(|task| task.framework_id != scheduler.id) {
         return None;
     }
     frameworks::named(scheduler.kind.as_deref()?)?.commands.logs
@@ -52,7 +52,7 @@ async fn print(cluster: &Remote, target: Target, args: &LogsArgs, as_json: bool)
     };
     if let Some(task) = &target.task {
         target.note_hidden_workload(&args.task);
-        return print_task(text(task, "id"), text(task, "framework_id")).await;
+        return print_task(task.id.clone(), task.framework_id.clone()).await;
     }
     let Some(workload) = target.workload else {
         if logs::forgotten(cluster, &args.task, args.framework.clone()).await?.is_some() {

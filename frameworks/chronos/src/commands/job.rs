@@ -16,7 +16,6 @@ use mesos_client::{
         states::{StateFilter, for_reader},
     },
     failure::Failure,
-    json::{list, text},
     logs::{self, LogsArgs, OutputFlags},
     output::{self, show},
     remote::{RemoteFlags, escaped, on},
@@ -26,7 +25,7 @@ use mesos_client::{
 use mesos_protocol::units::parse_duration;
 use serde_json::{Value, json};
 
-use self::replies::{History, JobRow, Run, trigger};
+use self::replies::{Added, History, JobRow, Overview, Run, trigger};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {
@@ -161,17 +160,14 @@ fn add(file: &DefinitionArgs, chronos: &ChronosFlags, as_json: bool) -> Result<(
         let planned = chronos.with(async |api| preview::request(api, "/v1/scheduler/plan", &definition).await)?;
         return on(&chronos.remote, async |cluster| preview::print(cluster, &planned, as_json).await);
     }
-    let name = text(&definition, "name");
-    let job = chronos.with(async |api| {
+    chronos.with(async |api| {
         api.call("POST", "/v1/scheduler/iso8601", Some(&definition)).await?;
-        api.get(&format!("/v1/scheduler/job/{}", escaped(&name))).await
-    })?;
-    let parents = Vec::from_iter(list(&definition, "parents").filter_map(Value::as_str).map(str::to_owned));
-    if as_json {
-        output::json(&job)
-    } else {
-        output::line(format!("added {name}: {}", trigger(&parents, &text(&definition, "schedule"))))
-    }
+        let Added { name, schedule, parents } = typed(&definition)?;
+        if as_json {
+            return output::json(&api.get(&format!("/v1/scheduler/job/{}", escaped(&name))).await?);
+        }
+        output::line(format!("added {name}: {}", trigger(&parents.unwrap_or_default(), &schedule.unwrap_or_default())))
+    })
 }
 
 /// Returns the run's due time.
@@ -185,15 +181,14 @@ fn run_now(job: &JobArgs, arguments: &str) -> Result<Option<String>, Failure> {
 }
 
 fn list_jobs(chronos: &ChronosFlags, filter: &StateFilter, as_json: bool) -> Result<(), Failure> {
-    let reply = chronos.with(async |api| api.get("/v1/scheduler/jobs/overview").await)?;
+    let Overview { jobs } = chronos.with(async |api| api.read("/v1/scheduler/jobs/overview").await)?;
     let mut matching = Vec::new();
     let mut table = Table::new(&["NAME", "LAST", "STATE", "NEXT RUN", "SCHEDULE"]);
-    for row in list(&reply, "jobs") {
-        let job: JobRow = typed(row)?;
+    for job in jobs {
         if is_in(&job, filter) {
             let next = if job.disabled { "disabled" } else { job.next_run.as_deref().unwrap_or("-") };
             table.row([job.name.clone(), for_reader(&job.status), for_reader(&job.state), next.to_owned(), job.trigger()]);
-            matching.push(row);
+            matching.push(job);
         }
     }
     show(as_json, &json!({ "jobs": matching }), || table, filter.if_empty("no jobs; add one with `mesos job add FILE`"))

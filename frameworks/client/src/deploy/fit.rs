@@ -15,9 +15,9 @@ use mesos_protocol::{
     values::{Range, Ranges},
 };
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::{decode, list, reserved, text};
+use crate::remote::replies::{self, Attribute};
 
 #[derive(Serialize)]
 pub(super) struct Fit {
@@ -44,21 +44,19 @@ struct Agent {
 type Agents = BTreeMap<String, Agent>;
 
 impl Agent {
-    fn read(agent: &Value) -> Agent {
-        let mut fields = json!({ "@hostname": agent["hostname"] });
-        for (name, _) in agent["attributes"].as_object().into_iter().flatten() {
-            let number = agent["attributes"][name].as_f64();
-            fields[name] = number.map_or_else(|| text(&agent["attributes"], name), |number| number.to_string()).into();
+    fn read(agent: &replies::Agent) -> Agent {
+        let mut fields = BTreeMap::from([("@hostname".to_owned(), agent.hostname.clone())]);
+        for (name, value) in &agent.attributes {
+            let text = match value {
+                Attribute::Number(number) => number.to_string(),
+                Attribute::Text(text) => text.clone(),
+            };
+            fields.insert(name.clone(), text);
         }
-        for level in ["region", "zone"] {
-            if let Some(name) = agent["domain"]["fault_domain"][level]["name"].as_str() {
-                fields[format!("@{level}")] = name.into();
-            }
+        for (level, value) in agent.domain.iter().flat_map(|domain| &domain.fault_domain) {
+            fields.insert(format!("@{level}"), value.name.clone());
         }
-        let mut free = reserved(agent);
-        free.extend(decode(&agent["unreserved_resources_full"]));
-        free.subtract_what_is_there(&decode(&agent["used_resources_full"]).collect());
-        Agent { location: serde_json::from_value(fields).unwrap_or_default(), free }
+        Agent { location: serde_json::from_value(json!(fields)).unwrap_or_default(), free: agent.free() }
     }
 
     /// Takes the resources of one instance, or says all that is missing.
@@ -78,10 +76,10 @@ impl Agent {
     }
 }
 
-/// `listing` is the response of `/master/slaves`. Each rollout gets what the earlier ones leave.
-pub(super) fn estimate(listing: &Value, rollouts: &[Rollout]) -> Vec<Fit> {
-    let active = list(listing, "slaves").filter(|agent| agent["active"] == true);
-    let mut agents: Agents = active.map(|agent| (text(agent, "id"), Agent::read(agent))).collect();
+/// Each rollout gets what the earlier ones leave.
+pub(super) fn estimate(listed: &[replies::Agent], rollouts: &[Rollout]) -> Vec<Fit> {
+    let active = listed.iter().filter(|agent| agent.active);
+    let mut agents: Agents = active.map(|agent| (agent.id.clone(), Agent::read(agent))).collect();
     let mut fits = Vec::new();
     for rollout in rollouts {
         let starts_first = rollout.surges && rollout.instances.iter().any(|instance| instance.effect == Effect::Restart);
@@ -126,7 +124,9 @@ fn place_on_every_agent(agents: &mut Agents, rollout: &Rollout, occupied: &BTree
         fit.wanted += 1;
         match agent.take(rollout, &Placed::default(), false) {
             Ok(()) => fit.fitting += 1,
-            Err(missing) => fit.reason = Some(format!("none fits on {}: {}", agent.location.hostname(), missing.join("; "))),
+            Err(missing) => {
+                fit.reason = Some(format!("none fits on {}: {}", agent.location.display_name(), missing.join("; ")))
+            }
         }
     }
     if fit.wanted == 0 && occupied.is_empty() {
@@ -149,7 +149,7 @@ fn place(agents: &mut Agents, rollout: &Rollout, wanted: u32) -> Fit {
         let mut refusals = Vec::new();
         for (id, agent) in agents.iter_mut() {
             if let Err(missing) = agent.take(rollout, &placed, occupied.contains(id)) {
-                refusals.push((agent.location.hostname(), missing));
+                refusals.push((agent.location.display_name(), missing));
                 continue;
             }
             placed.add(&agent.location);

@@ -66,13 +66,14 @@ fn aliases() -> impl Iterator<Item = (&'static str, &'static str)> {
 #[derive(Args, Debug)]
 pub struct StateFilter {
     /// List only those in this state. Each framework's own name for it works too.
-    #[arg(long, value_parser = names())]
+    #[arg(long, value_parser = names(&[]))]
     state: Option<String>,
 }
 
-fn names() -> PossibleValuesParser {
+/// The values of `--state`, with further ones that only some lists know.
+pub fn names(further: &[&'static str]) -> PossibleValuesParser {
     let aliases_of = |name| aliases().filter(move |(_, shared)| *shared == name).map(|(own, _)| own);
-    PossibleValuesParser::new(SHARED.map(|name| PossibleValue::new(name).aliases(aliases_of(name))))
+    PossibleValuesParser::new(SHARED.iter().chain(further).map(|&name| PossibleValue::new(name).aliases(aliases_of(name))))
 }
 
 fn shared_name(state: &str) -> &str {

@@ -1,16 +1,16 @@
 //! Reads from the agents' log archive.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{http::Request, time::secs};
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
 
 use super::{OutputFlags, sink::Sink};
 use crate::{
     failure::Failure,
-    json::{list, text},
     output::{self, Stream},
-    remote::{Remote, all, escaped, parsed},
+    remote::{Remote, all, decoded, escaped},
 };
 
 /// Agents that are asked at once, and in all. They need not share one archive.
@@ -26,7 +26,28 @@ const RANGE_MAX: u64 = 1 << 20;
 #[derive(Clone)]
 pub struct Archived {
     agent: SocketAddr,
-    summary: Value,
+    summary: Summary,
+}
+
+/// The reply to `GET /files/archive`.
+#[derive(Clone, Deserialize)]
+struct Summary {
+    manifest: Manifest,
+    complete: bool,
+    files: BTreeMap<String, ArchivedFile>,
+}
+
+#[derive(Clone, Deserialize)]
+struct Manifest {
+    task_id: String,
+    container_id: String,
+    started: u64,
+}
+
+#[derive(Clone, Deserialize)]
+struct ArchivedFile {
+    /// In bytes.
+    missing: u64,
 }
 
 fn path(query: &[(&str, String)]) -> String {
@@ -49,9 +70,8 @@ pub async fn find(cluster: &Remote, query: &[(&str, String)], own: OwnAgent) -> 
         OwnAgent::At(agent) => (Some(agent), Some(agent)),
         OwnAgent::Unreachable(agent) => (None, Some(agent)),
     };
-    let agents = cluster.json(cluster.master, "/master/slaves").await?;
-    let others = list(&agents, "slaves").filter(|agent| agent["active"] != false);
-    let others = others.filter_map(|agent| text(agent, "agent_address").parse().ok());
+    let agents = cluster.agents().await?.registered;
+    let others = agents.iter().filter(|agent| agent.active).filter_map(|agent| agent.address);
     let others: Vec<SocketAddr> = others.filter(|agent| Some(*agent) != excluded).take(AGENTS_MAX).collect();
     let path = path(query);
     let mut failure = None;
@@ -60,12 +80,12 @@ pub async fn find(cluster: &Remote, query: &[(&str, String)], own: OwnAgent) -> 
         let mut found = Vec::new();
         for (&agent, reply) in batch.iter().zip(replies) {
             let Some(response) = reply.ok().filter(|response| !matches!(response.status, 400 | 404)) else { continue };
-            match cluster.checked(agent, &path, Ok(response)).and_then(|response| parsed(agent, &path, &response)) {
+            match cluster.checked(agent, &path, Ok(response)).and_then(|response| decoded(agent, &path, &response)) {
                 Ok(summary) => found.push(Archived { agent, summary }),
                 Err(refusal) => failure = Some(refusal),
             }
         }
-        if let Some(newest) = found.into_iter().max_by_key(|run| run.summary["manifest"]["started"].as_u64()) {
+        if let Some(newest) = found.into_iter().max_by_key(|run| run.summary.manifest.started) {
             return Ok(Some(newest));
         }
     }
@@ -74,12 +94,12 @@ pub async fn find(cluster: &Remote, query: &[(&str, String)], own: OwnAgent) -> 
 
 impl Archived {
     pub fn is_complete(&self) -> bool {
-        self.summary["complete"] == true
+        self.summary.complete
     }
 
     fn file_path(&self, file: &str) -> String {
-        let id = |name| (name, text(&self.summary["manifest"], name));
-        path(&[id("task_id"), id("container_id"), ("file", file.to_owned())])
+        let Manifest { task_id, container_id, .. } = self.summary.manifest.clone();
+        path(&[("task_id", task_id), ("container_id", container_id), ("file", file.to_owned())])
     }
 
     /// The agent to ask for a part of a file, and the request. A file that is not archived is empty.
@@ -95,13 +115,13 @@ impl Archived {
         flags: OutputFlags,
         as_json: bool,
     ) -> Result<(), Failure> {
-        if self.summary["files"][file].is_null() {
-            let has_stderr_instead = !flags.names_streams() && !as_json && !self.summary["files"]["stderr"].is_null();
+        let Some(&ArchivedFile { missing }) = self.summary.files.get(file) else {
+            let has_stderr_instead = !flags.names_streams() && !as_json && self.summary.files.contains_key("stderr");
             if flags.both || has_stderr_instead {
                 return Ok(());
             }
             return Err(Failure::new(format!("the sandbox is gone, and {file} was empty or is not in the log archive")));
-        }
+        };
         let path = self.file_path(file);
         let reply = cluster.node.fetch_stream(self.agent, Request::get(&path), LOOKUP_TIMEOUT).await;
         let reader = cluster.checked(self.agent, &path, reply)?.stream;
@@ -114,7 +134,7 @@ impl Archived {
         if let Some(data) = sink.finish()? {
             output::json(&json!({ "path": path, "data": data }))?;
         }
-        if let Some(missing @ 1..) = self.summary["files"][file]["missing"].as_u64() {
+        if missing > 0 {
             eprintln!("mesos: {missing} bytes of this output are missing from the log archive");
         }
         if !self.is_complete() {

@@ -1,20 +1,30 @@
 //! The end of a failed task's output, as further lines of a message.
 
 use mesos_framework::sandbox::Excerpt;
-use serde::Deserialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::{find, locate};
-use crate::{json::text, remote::Remote, table::printable};
+use crate::{remote::Remote, table::printable};
 
-fn describe(task: &str, Excerpt { stream, lines }: &Excerpt) -> String {
+/// A workload's last failed task, as the frameworks report it.
+#[derive(Deserialize, Serialize)]
+pub struct FailedTask {
+    pub task: String,
+    pub message: String,
+    pub output: Option<Excerpt>,
+}
+
+pub fn describe(task: &str, Excerpt { stream, lines }: &Excerpt) -> String {
     let heading = format!("\nThe end of {stream} of the task {}:", printable(task));
     lines.iter().fold(heading, |text, line| text + "\n  " + &printable(line))
 }
 
-/// From the `task` and `output` of a failure, as the frameworks report it. Empty without output.
-pub fn of_failure(failure: &Value) -> String {
-    Excerpt::deserialize(&failure["output"]).map(|excerpt| describe(&text(failure, "task"), &excerpt)).unwrap_or_default()
+/// Empty without output.
+pub fn of_failure(failure: Option<&FailedTask>) -> String {
+    match failure {
+        Some(FailedTask { task, output: Some(excerpt), .. }) => describe(task, excerpt),
+        _ => String::new(),
+    }
 }
 
 /// Empty if there is no output to read.

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use super::Remote;
-use crate::json::{list, text};
 
 /// Names by id.
 #[derive(Default)]
@@ -19,16 +16,13 @@ impl Names {
 }
 
 impl Remote {
-    /// The attribute `name`, or else the host name.
     pub async fn agent_names(&self) -> Names {
-        let agents = self.json(self.master, "/master/slaves").await.unwrap_or_default();
-        let name =
-            |agent: &Value| agent["attributes"]["name"].as_str().map_or_else(|| text(agent, "hostname"), str::to_owned);
-        Names(list(&agents, "slaves").map(|agent| (text(agent, "id"), name(agent))).collect())
+        let agents = self.agents().await.unwrap_or_default();
+        Names(agents.registered.iter().map(|agent| (agent.id.clone(), agent.name().to_owned())).collect())
     }
 
     pub async fn framework_names(&self) -> Names {
         let page = self.search("framework", "", "").await;
-        Names(list(&page, "rows").map(|framework| (text(framework, "id"), text(framework, "name"))).collect())
+        Names(page.rows.into_iter().map(|framework| (framework.id, framework.name)).collect())
     }
 }

@@ -10,7 +10,7 @@ use libprocess::{
 use mesos_detector::Error;
 
 use super::{ANSWER_MAX, Remote};
-use crate::{failure::Failure, json::list};
+use crate::failure::Failure;
 
 /// How long a command waits for an election, or for agents to reregister after one.
 pub const FAILOVER_TIMEOUT: Duration = secs(15);
@@ -118,8 +118,7 @@ impl Remote {
 
     /// Ids of the agents that have not reregistered with a new leader. It does not know their tasks yet.
     pub async fn recovering_agents(&self) -> Result<Vec<String>, Failure> {
-        let agents = self.json(self.master, "/master/slaves").await?;
-        Ok(list(&agents, "recovered_slaves").filter_map(|agent| agent["id"].as_str().map(str::to_owned)).collect())
+        Ok(self.agents().await?.recovered.into_iter().map(|agent| agent.id).collect())
     }
 
     /// Waits while a task is unknown to the leader and an agent may still report it.

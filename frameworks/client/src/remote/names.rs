@@ -2,12 +2,12 @@
 //!
 //! A word that matches nothing is returned as it is. It may be the id of something that is not listed, such as an archived task.
 
-use serde_json::Value;
-
-use super::{Remote, escaped};
+use super::{
+    Remote, escaped,
+    replies::{Found, Row},
+};
 use crate::{
     failure::Failure,
-    json::{list, text},
     table::{ELLIPSIS, printable},
 };
 
@@ -15,6 +15,22 @@ use crate::{
 const MAX_ROWS: usize = 500;
 /// The ids that an error lists.
 const MAX_SHOWN: usize = 5;
+
+/// Something that users select by id or by name.
+pub trait Named {
+    fn id(&self) -> String;
+    fn has_name(&self, name: &str) -> bool;
+}
+
+impl Named for Row {
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn has_name(&self, name: &str) -> bool {
+        self.name == name
+    }
+}
 
 impl Remote {
     /// Active tasks count before completed ones. Of completed tasks with one name, the newest is meant.
@@ -30,8 +46,8 @@ impl Remote {
             return Ok(id);
         }
         let all = self.search("task", word, &filter).await;
-        if let Some(newest) = list(&all, "rows").find(|task| task["name"] == word) {
-            return Ok(text(newest, "id"));
+        if let Some(newest) = all.rows.iter().find(|task| task.name == word) {
+            return Ok(newest.id.clone());
         }
         Ok(id_among("task", word, &all)?.unwrap_or_else(|| word.to_owned()))
     }
@@ -39,10 +55,10 @@ impl Remote {
     /// Connected frameworks count before the others.
     pub async fn framework_id(&self, word: &str) -> Result<String, Failure> {
         let mut found = self.search("framework", word, "").await;
-        let is_active = |framework: &Value| framework["state"] == "active";
-        let has_namesake = list(&found, "rows").any(|framework| is_active(framework) && framework["name"] == word);
-        if has_namesake && let Some(rows) = found.get_mut("rows").and_then(Value::as_array_mut) {
-            rows.retain(|framework| is_active(framework) || framework["id"] == word);
+        let is_active = |framework: &Row| framework.state == "active";
+        let has_namesake = found.rows.iter().any(|framework| is_active(framework) && framework.name == word);
+        if has_namesake {
+            found.rows.retain(|framework| is_active(framework) || framework.id == word);
         }
         Ok(id_among("framework", word, &found)?.unwrap_or_else(|| word.to_owned()))
     }
@@ -57,39 +73,39 @@ impl Remote {
     }
 
     /// Finds nothing at a master of 0.1.0, or for a caller who may not list.
-    pub async fn search(&self, kind: &str, word: &str, filter: &str) -> Value {
+    pub async fn search(&self, kind: &str, word: &str, filter: &str) -> Found {
         let part = word.rsplit(ELLIPSIS).find(|part| !part.is_empty()).unwrap_or(word);
         let path = format!("/master/ui/{kind}s?limit={MAX_ROWS}&search={}{filter}", escaped(part));
-        self.json(self.master, &path).await.unwrap_or_default()
+        self.read(self.master, &path).await.unwrap_or_default()
     }
 }
 
-fn id_among(kind: &str, word: &str, page: &Value) -> Result<Option<String>, Failure> {
-    let found = choose(kind, word, list(page, "rows"))?;
-    let is_partial = page["total"].as_u64().is_some_and(|total| total > MAX_ROWS as u64);
-    if is_partial && found.is_none_or(|row| row["id"] != word) {
+fn id_among(kind: &str, word: &str, page: &Found) -> Result<Option<String>, Failure> {
+    let found = choose(kind, word, &page.rows)?;
+    let is_partial = page.total > MAX_ROWS;
+    if is_partial && found.is_none_or(|row| row.id != word) {
         return Err(Failure::new(format!("more than {MAX_ROWS} {kind}s match {word}; type more of the id")));
     }
-    Ok(found.map(|row| text(row, "id")))
+    Ok(found.map(Named::id))
 }
 
 /// The one row that has this id, or else this name, or else this part of an id.
-pub fn choose<'a>(kind: &str, word: &str, rows: impl IntoIterator<Item = &'a Value>) -> Result<Option<&'a Value>, Failure> {
-    let rank = |row: &Value| {
-        let has_name = match kind {
-            "agent" => row["hostname"] == word || row["attributes"]["name"] == word,
-            _ => row["name"] == word,
-        };
-        [row["id"] == word, has_name, abbreviates(word, &text(row, "id"), kind)].iter().position(|matches| *matches)
+pub fn choose<'a, T: Named>(
+    kind: &str,
+    word: &str,
+    rows: impl IntoIterator<Item = &'a T>,
+) -> Result<Option<&'a T>, Failure> {
+    let rank = |row: &T| {
+        [row.id() == word, row.has_name(word), abbreviates(word, &row.id(), kind)].iter().position(|matches| *matches)
     };
     // An unset variable in a script must not select anything.
     let mut matching = Vec::from_iter(rows.into_iter().filter(|row| !word.is_empty() && rank(row).is_some()));
     let best = matching.iter().filter_map(|row| rank(row)).min();
     matching.retain(|row| rank(row) == best);
-    if matching.iter().all(|row| row["id"] == matching[0]["id"]) {
+    if matching.iter().all(|row| row.id() == matching[0].id()) {
         return Ok(matching.first().copied());
     }
-    let ids = Vec::from_iter(matching.iter().take(MAX_SHOWN).map(|row| text(row, "id"))).join(", ");
+    let ids = Vec::from_iter(matching.iter().take(MAX_SHOWN).map(|row| row.id())).join(", ");
     let more = if matching.len() > MAX_SHOWN { " and more" } else { "" };
     Err(Failure::new(printable(&format!("several {kind}s match {word}; use one of their ids: {ids}{more}"))))
 }
@@ -109,15 +125,13 @@ fn abbreviates(word: &str, id: &str, kind: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn id_counts_before_name_and_name_before_prefix() {
         let rows = [("web.7f.10", "web"), ("webhook.a1", "db"), ("db", "other")];
-        let rows = rows.map(|(id, name)| json!({ "id": id, "name": name }));
-        let chosen = |word| choose("task", word, &rows).map(|row| row.map(|row| text(row, "id")).unwrap_or_default());
+        let rows = rows.map(|(id, name)| Row { id: id.into(), name: name.into(), ..Row::default() });
+        let chosen = |word| choose("task", word, &rows).map(|row| row.map(Named::id).unwrap_or_default());
         for (word, id) in
             [("db", "db"), ("web", "web.7f.10"), ("webh", "webhook.a1"), ("we…10", "web.7f.10"), ("web.7f.1", ""), ("", "")]
         {
@@ -128,7 +142,7 @@ mod tests {
 
     #[test]
     fn partial_search_proves_no_uniqueness() {
-        let page = json!({ "rows": [{ "id": "web.1" }], "total": 501 });
+        let page = Found { rows: vec![Row { id: "web.1".into(), ..Row::default() }], total: 501 };
         assert!(id_among("task", "web", &page).is_err());
         assert_eq!(id_among("task", "web.1", &page).unwrap().unwrap(), "web.1");
     }

@@ -7,14 +7,14 @@ use libprocess::{
     http::Request,
     time::{millis, secs},
 };
-use serde_json::Value;
+use serde::Deserialize;
 
+use super::Trusted;
 use crate::{
     advice::{runs_locally, start_command},
     failure::Failure,
     identity::Identity,
-    json::{list, text},
-    remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, all, on, parsed},
+    remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, all, decoded, on},
 };
 
 pub(super) const ROUTE: &str = "/master/trusted-frameworks";
@@ -83,28 +83,39 @@ async fn is_missing_locally(name: &str, cluster: &Remote) -> bool {
 
 async fn find(name: &str, cluster: &Remote) -> Result<Found, Failure> {
     let Some(response) = cluster.get_optional(ROUTE).await? else { return find_at_old_master(name, cluster).await };
-    Ok(choose(name, &parsed(cluster.master, ROUTE, &response)?))
+    Ok(choose(name, &decoded(cluster.master, ROUTE, &response)?))
 }
 
 /// Selects from the master's list of trusted frameworks. A name counts before a label.
-fn choose(name: &str, listed: &Value) -> Found {
-    let with = |field: &str| -> Vec<(String, SocketAddr)> {
-        let matching = list(listed, "frameworks").filter(|framework| framework[field] == name);
-        matching.filter_map(|framework| Some((text(framework, "id"), text(framework, "address").parse().ok()?))).collect()
-    };
-    let disconnected = list(listed, "disconnected").chain(list(listed, "disconnected_kinds")).any(|other| other == name);
-    let named = with("name");
+fn choose(name: &str, listed: &Trusted) -> Found {
+    let disconnected = listed.disconnected.iter().chain(&listed.disconnected_kinds).any(|other| other == name);
+    let mut matching = Vec::from_iter(listed.frameworks.iter().filter(|one| one.name == name));
     // While a framework fails over, its users' requests must not go to another one of the same kind.
-    let trusted = if named.is_empty() && !disconnected { with("kind") } else { named };
-    Found { trusted, disconnected }
+    if matching.is_empty() && !disconnected {
+        matching.extend(listed.frameworks.iter().filter(|one| one.kind.as_deref() == Some(name)));
+    }
+    Found { trusted: matching.iter().map(|one| (one.id.clone(), one.address)).collect(), disconnected }
+}
+
+/// The reply to `GET /master/frameworks`.
+#[derive(Deserialize)]
+struct Subscriptions {
+    frameworks: Vec<Subscription>,
+}
+
+#[derive(Deserialize)]
+struct Subscription {
+    id: String,
+    name: String,
+    active: bool,
+    pid: Option<String>,
 }
 
 /// A master of release 0.2.0 has no users. There the role in a node's certificate decides, which a connection shows.
 async fn find_at_old_master(name: &str, cluster: &Remote) -> Result<Found, Failure> {
-    let state = cluster.json(cluster.master, "/master/frameworks").await?;
-    let (active, inactive): (Vec<&Value>, Vec<&Value>) = list(&state, "frameworks")
-        .filter(|framework| framework["name"] == name)
-        .partition(|framework| framework["active"] == true);
+    let state: Subscriptions = cluster.read(cluster.master, "/master/frameworks").await?;
+    let (active, inactive): (Vec<_>, Vec<_>) =
+        state.frameworks.iter().filter(|framework| framework.name == name).partition(|framework| framework.active);
     let mut candidates: Vec<(String, SocketAddr)> = active.into_iter().filter_map(id_and_address).collect();
     // An HTTP scheduler's stream is an actor of the master.
     candidates.retain(|(_, address)| *address != cluster.master);
@@ -115,28 +126,37 @@ async fn find_at_old_master(name: &str, cluster: &Remote) -> Result<Found, Failu
     Ok(Found { trusted: candidates, disconnected: !inactive.is_empty() })
 }
 
-fn id_and_address(framework: &Value) -> Option<(String, SocketAddr)> {
-    let (_, node) = framework["pid"].as_str()?.rsplit_once('@')?;
-    Some((text(framework, "id"), node.split('#').next()?.parse().ok()?))
+fn id_and_address(framework: &Subscription) -> Option<(String, SocketAddr)> {
+    let (_, node) = framework.pid.as_ref()?.rsplit_once('@')?;
+    Some((framework.id.clone(), node.split('#').next()?.parse().ok()?))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     fn chosen(listed: &Value) -> Vec<String> {
-        choose("batch", listed).trusted.into_iter().map(|(id, _)| id).collect()
+        choose("batch", &Trusted::deserialize(listed).unwrap()).trusted.into_iter().map(|(id, _)| id).collect()
     }
 
     #[test]
     fn name_counts_before_label() {
         let framework = |name: &str| json!({ "id": name, "name": name, "kind": "batch", "address": "127.0.0.1:1" });
-        assert_eq!(chosen(&json!({ "frameworks": [framework("night"), framework("batch")] })), ["batch"]);
-        assert_eq!(chosen(&json!({ "frameworks": [framework("night"), framework("day")] })), ["night", "day"]);
+        assert_eq!(
+            chosen(&json!({ "disconnected": [], "frameworks": [framework("night"), framework("batch")] })),
+            ["batch"]
+        );
+        assert_eq!(
+            chosen(&json!({ "disconnected": [], "frameworks": [framework("night"), framework("day")] })),
+            ["night", "day"]
+        );
         for field in ["disconnected", "disconnected_kinds"] {
-            assert!(chosen(&json!({ "frameworks": [framework("night")], field: ["batch"] })).is_empty(), "{field}");
+            assert!(
+                chosen(&json!({ "disconnected": [], "frameworks": [framework("night")], field: ["batch"] })).is_empty(),
+                "{field}"
+            );
         }
     }
 }

@@ -17,6 +17,8 @@ pub struct Trusted {
     pub frameworks: Vec<Framework>,
     /// The names of those that may subscribe again.
     pub disconnected: Vec<String>,
+    #[serde(default)]
+    pub(super) disconnected_kinds: Vec<String>,
 }
 
 #[derive(Clone, Deserialize)]
@@ -39,11 +41,6 @@ impl Framework {
     /// Whether `word` is its id, its name or its kind.
     pub fn is_called(&self, word: &str) -> bool {
         self.id == word || self.name == word || self.kind.as_deref() == Some(word)
-    }
-
-    /// Whether it keeps workloads for users, and knows who defined them.
-    pub fn records_authors(&self) -> bool {
-        matches!(self.kind.as_deref(), Some("aurora" | "batch" | "chronos" | "marathon" | "services" | "singularity"))
     }
 
     /// Returns the response whatever its status.

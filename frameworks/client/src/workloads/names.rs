@@ -1,14 +1,12 @@
 //! Finds the workload, instance or task that a name stands for.
 
 use mesos_driver::json::nearest;
-use serde_json::Value;
 
 use super::{MAX_LISTED, Workload, Workloads, tasks};
 use crate::{
     failure::Failure,
-    json::text,
     logs,
-    remote::{Remote, escaped},
+    remote::{Remote, escaped, replies::Task},
     table::printable,
 };
 
@@ -18,7 +16,7 @@ const MAX_CHOICES: usize = 10;
 /// What a name means to `mesos logs` and `mesos exec`. Both may be set.
 pub struct Target {
     /// The master's record of the one task that has this id, this name or this start of an id.
-    pub task: Option<Value>,
+    pub task: Option<Task>,
     pub workload: Option<Workload>,
     /// The search for a workload has failed, for example because several have the name.
     is_uncertain: bool,
@@ -29,7 +27,7 @@ impl Target {
         let find_workload = async || Workloads::open(cluster, framework).await?.find(name).await;
         let (task, workload) = match logs::known(cluster, name, framework).await {
             // An id needs no framework to answer.
-            Ok(Some(task)) if task["id"] == name => (Some(task), Ok(None)),
+            Ok(Some(task)) if task.id == name => (Some(task), Ok(None)),
             Ok(Some(task)) => (Some(task), find_workload().await),
             Ok(None) => (None, Ok(find_workload().await?)),
             Err(failure) => (None, Ok(Some(find_workload().await?.ok_or(failure)?))),
@@ -40,7 +38,7 @@ impl Target {
     /// A task counts before a workload, so this tells how to select a workload that the task is no part of.
     pub fn note_hidden_workload(&self, name: &str) {
         let Some(task) = &self.task else { return };
-        let id = text(task, "id");
+        let id = task.id.as_str();
         let Some(Workload { framework, view, .. }) = &self.workload else {
             if self.is_uncertain {
                 eprintln!("{}", printable(&format!("mesos: {name} selects the task {id}; see `mesos status {name}`")));
@@ -74,7 +72,15 @@ impl Workloads<'_> {
         let mut listed = self.list_in(&frameworks, &format!("name={}", escaped(name)), MAX_CHOICES).await;
         listed.warn_of_failures();
         match listed.workloads.len() {
-            0 => tasks::with_name(self.cluster, word, self.only.as_deref()).await,
+            0 => {
+                for framework in &self.trusted.disconnected {
+                    eprintln!(
+                        "{}",
+                        printable(&format!("warning: {framework} does not answer, so its workloads are left out"))
+                    );
+                }
+                tasks::with_name(self.cluster, word, self.only.as_deref()).await
+            }
             1 => Ok(listed.workloads.pop()),
             _ => Err(self.ambiguous(word, &listed.workloads, listed.omitted)),
         }
@@ -86,7 +92,7 @@ impl Workloads<'_> {
             return Ok(Some(workload));
         }
         match logs::known(self.cluster, name, self.only.as_deref()).await? {
-            Some(task) => Ok(Some(tasks::describe(self.cluster, &text(&task, "id"), &[task]).await)),
+            Some(task) => Ok(Some(tasks::describe(self.cluster, &task.id, std::slice::from_ref(&task)).await)),
             None => Ok(None),
         }
     }
@@ -109,12 +115,16 @@ impl Workloads<'_> {
         let listed = self.list("", MAX_LISTED).await;
         let known = listed.workloads.iter().map(|one| one.view.name.as_str());
         let advice = suggest(command, name, known.chain(others.iter().copied()));
-        let absent = match self.trusted.disconnected.as_slice() {
-            [] if listed.failures.is_empty() => String::new(),
-            [] => " in the frameworks that answered".to_owned(),
-            names => format!(" (disconnected frameworks were not asked: {})", names.join(", ")),
-        };
-        Failure::new(printable(&format!("there is no task {name}, and no workload of that name{absent}; {advice}")))
+        let silent = self.trusted.disconnected.iter().chain(listed.failures.iter().map(|(framework, _)| framework));
+        let silent = Vec::from_iter(silent.map(|framework| format!("{framework} does not answer")));
+        Failure::new(printable(&if silent.is_empty() {
+            format!("there is no task {name}, and no workload of that name; {advice}")
+        } else {
+            format!(
+                "{}, and elsewhere there is no task {name} or workload of that name; see `mesos frameworks`",
+                silent.join(", ")
+            )
+        }))
     }
 }
 

@@ -47,6 +47,14 @@ impl Location {
         Location(BTreeMap::from([(HOSTNAME.to_owned(), hostname.to_owned())]))
     }
 
+    /// The agent's name for messages. The agents of `mesos local` share a host name, and differ in the attribute `name`.
+    pub fn display_name(&self) -> &str {
+        match (self.hostname(), self.get("name")) {
+            ("localhost", Some(name)) => name,
+            (hostname, _) => hostname,
+        }
+    }
+
     /// The agent's host name.
     pub fn hostname(&self) -> &str {
         self.get(HOSTNAME).unwrap_or_default()

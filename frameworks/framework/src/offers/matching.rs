@@ -177,7 +177,7 @@ fn key(offers: &AgentOffers) -> (AgentId, Role) {
 /// Says what an agent's offers lack.
 pub(super) fn describe(missing: &[Missing], offers: &AgentOffers) -> String {
     let missing: Vec<_> = missing.iter().map(ToString::to_string).collect();
-    format!("{} on {}", missing.join("; "), offers.location.hostname())
+    format!("{} on {}", missing.join("; "), offers.location.display_name())
 }
 
 impl Pass {

@@ -1,6 +1,6 @@
 //! Reads the end of a task's output from its agent. A framework first checks that its caller may read the sandbox.
 
-use std::{fmt::Display, net::SocketAddr};
+use std::{fmt::Display, net::SocketAddr, ops::Range};
 
 use libprocess::Node;
 use serde::{Deserialize, Serialize};
@@ -51,25 +51,12 @@ pub struct File<'a> {
 
 impl File<'_> {
     /// The offset of the last `count` lines.
-    pub async fn start_of_last_lines(&self, mut count: u64) -> Result<u64, String> {
-        let size = self.size().await?;
-        if count == 0 {
-            return Ok(size);
+    pub async fn start_of_last_lines(&self, count: u64) -> Result<u64, String> {
+        let mut search = LastLines::new(0..self.size().await?, count);
+        while let Some((offset, length)) = search.next_read() {
+            search.scan(offset, &self.read(offset, length).await?);
         }
-        // A line break in the last byte starts no line.
-        let mut end = size.saturating_sub(1);
-        while end > 0 {
-            let start = end.saturating_sub(PIECE_BYTES);
-            let piece = self.read(start, end - start).await?;
-            for (index, _) in piece.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n') {
-                count -= 1;
-                if count == 0 {
-                    return Ok(start + index as u64 + 1);
-                }
-            }
-            end = start;
-        }
-        Ok(0)
+        Ok(search.start())
     }
 
     pub async fn size(&self) -> Result<u64, String> {
@@ -78,6 +65,46 @@ impl File<'_> {
 
     async fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, String> {
         empty_if_missing(super::read(self.node, self.agent, self.path, offset, length).await)
+    }
+}
+
+/// Searches a part of a file backwards for the start of its last lines.
+pub struct LastLines {
+    /// It is empty when the search is over.
+    unread: Range<u64>,
+    count: u64,
+}
+
+impl LastLines {
+    pub fn new(part: Range<u64>, count: u64) -> LastLines {
+        // A line break in the last byte starts no line.
+        let unread = if count == 0 { part.end..part.end } else { part.start..part.end.saturating_sub(1) };
+        LastLines { unread, count }
+    }
+
+    /// The offset and the length of the piece to scan next.
+    pub fn next_read(&self) -> Option<(u64, u64)> {
+        if self.unread.is_empty() {
+            return None;
+        }
+        let offset = self.unread.end.saturating_sub(PIECE_BYTES).max(self.unread.start);
+        Some((offset, self.unread.end - offset))
+    }
+
+    pub fn scan(&mut self, offset: u64, piece: &[u8]) {
+        self.unread.end = offset;
+        for (index, _) in piece.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n') {
+            self.count -= 1;
+            if self.count == 0 {
+                self.unread.start = offset + index as u64 + 1;
+                return;
+            }
+        }
+    }
+
+    /// The result, once nothing is left to read.
+    pub fn start(&self) -> u64 {
+        self.unread.start
     }
 }
 

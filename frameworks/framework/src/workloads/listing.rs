@@ -6,7 +6,7 @@ use libprocess::{
 };
 use serde_json::json;
 
-use super::{InstanceView, WorkloadView};
+use super::{InstanceView, Problem, WorkloadView};
 use crate::http::ApiError;
 
 pub(super) const MAX_REASONS: usize = 20;
@@ -24,6 +24,11 @@ pub fn list_workloads(mut workloads: Vec<WorkloadView>, request: &Request) -> Re
         Some("true") => workloads.retain(|workload| workload.problem.is_some()),
         None | Some("false") => {}
         Some(_) => return ApiError::bad_request("attention: expected true or false").into(),
+    }
+    // Lists show this problem beside the state.
+    if listing.state.as_deref() == Some("failing") {
+        listing.state = None;
+        workloads.retain(|workload| workload.problem == Some(Problem::Failing));
     }
     workloads.retain(|one| [&one.id, &one.name].into_iter().chain(&one.keywords).any(|text| listing.matches(text)));
     // The listing would search the rows again, and they lack the keywords.

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::http::Response;
+use mesos_driver::placement::Location;
 use mesos_protocol::resources::{Amount, Resource};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -154,7 +155,7 @@ impl Call {
         } else if let Some(offer) = nearest.map(|one| one.agent.offer()) {
             reasons.push(format!(
                 "no offer fits; the nearest agent is {} ({}): {}",
-                offer.hostname,
+                Location::of(offer).display_name(),
                 offer.agent_id,
                 missing.join("; ")
             ));
@@ -208,13 +209,13 @@ fn obstacle(instance: &Instance) -> Option<String> {
              `mesos app volumes destroy {}` starts the instance empty",
             instance.id
         );
-        return Some(format!("waiting for volumes on {}; {advice}", instance.host()));
+        return Some(format!("waiting for volumes on {}; {advice}", instance.location.display_name()));
     }
     if instance.is_ready() || !instance.is_live() {
         return None;
     }
     Some(match instance.live_tasks().flat_map(|task| &task.health).find(|health| health.alive != Some(true)) {
-        _ if instance.unreachable_since.is_some() => format!("unreachable on {}", instance.host()),
+        _ if instance.unreachable_since.is_some() => format!("unreachable on {}", instance.location.display_name()),
         _ if instance.is_staging() => "starting".into(),
         _ if !instance.is_running() => "stopping".into(),
         Some(health) => health

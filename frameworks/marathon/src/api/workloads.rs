@@ -72,13 +72,15 @@ impl Call {
         view.keywords = definition.spec.as_app().labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
         view.instances = status.instances.iter().flat_map(|instance| containers(definition, instance)).collect();
 
-        let is_unhealthy = |one: &Instance| one.generation == definition.generation && one.is_healthy() == Some(false);
+        let mut current = status.instances.iter().filter(|one| one.generation == definition.generation);
+        let unhealthy = current.find_map(|one| one.unhealthy_task(self.shared.now()));
         if why.is_failing
             && let Some(cause) = view.reasons.pop()
         {
             view.report(Problem::Failing, cause);
             view.failed_task = view.last_task.clone();
-        } else if view.state == State::Degraded || status.instances.iter().any(is_unhealthy) {
+        } else if view.state == State::Degraded || unhealthy.is_some() {
+            view.failed_task = unhealthy.map(|task| task.id.clone());
             view.problem = Some(Problem::Failing);
         } else if activity == Activity::Waiting {
             view.problem = Some(Problem::Waiting);

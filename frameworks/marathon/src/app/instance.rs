@@ -79,6 +79,22 @@ pub(crate) struct Health {
     pub(crate) last_failure_cause: Option<String>,
 }
 
+impl Health {
+    /// For this long, a check that has never passed counts as a normal start.
+    const START_SECONDS: u32 = 10;
+
+    fn is_failing(&self, started_at: Option<Time>, now: Time) -> bool {
+        let (None, Some(start)) = (self.alive, started_at) else { return self.alive == Some(false) };
+        let due = start.plus_seconds(Health::START_SECONDS);
+        if self.check.protocol.runs_on_agent() {
+            // An executor reports no failure in the grace period, so a missing result stands for one.
+            now >= due.plus_seconds(self.check.delay_seconds).plus_seconds(self.check.timeout_seconds)
+        } else {
+            now >= due && self.last_failure_cause.is_some()
+        }
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Readiness {
     pub(crate) check: ReadinessCheck,
@@ -156,6 +172,11 @@ impl Instance {
     pub(crate) fn is_healthy(&self) -> Option<bool> {
         let results = || self.live_tasks().flat_map(|task| &task.health).map(|health| health.alive);
         if results().any(|alive| alive == Some(false)) { Some(false) } else { results().min().flatten() }
+    }
+
+    /// The task that fails a health check, even if the grace period still protects it.
+    pub(crate) fn unhealthy_task(&self, now: Time) -> Option<&Task> {
+        self.live_tasks().find(|task| task.health.iter().any(|health| health.is_failing(task.started_at, now)))
     }
 
     /// Whether it is running, and passes all its health and readiness checks.

@@ -12,17 +12,19 @@ use clap::{Args, Subcommand};
 use mesos_client::{
     deploy::{definition::DefinitionArgs, kind::Kind, preview, states::StateFilter},
     failure::Failure,
-    json::{list_of, text},
-    logs::{OutputFlags, excerpt},
+    logs::{
+        OutputFlags,
+        excerpt::{self, FailedTask},
+    },
     output,
     remote::{RemoteFlags, escaped, on},
     rest::{self, Rest},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::{
     changes::{Change, ChangeFlags},
-    replies::AppState,
+    replies::{AppState, Info, Versions},
 };
 
 #[derive(Subcommand, Debug)]
@@ -94,7 +96,7 @@ impl MarathonFlags {
     async fn cluster(&self, rest: &Rest) -> Result<RemoteFlags, Failure> {
         let mut remote = self.remote.clone();
         if remote.select()?.masters.is_none() {
-            remote.master = Some(text(&rest.get("/v2/info").await?["marathon_config"], "master"));
+            remote.master = Some(rest.read::<Info>("/v2/info").await?.marathon_config.master);
         }
         Ok(remote)
     }
@@ -173,14 +175,16 @@ pub(super) fn why(app: &AppArgs, as_json: bool) -> Result<(), Failure> {
         let mut state: AppState = rest::typed(&reply)?;
         let problems = mesos_discovery::lb::label_problems(&rest.get("/v2/apps?showPolicy=true").await?, &state.id);
         state.reasons.extend(problems.iter().map(|problem| format!("load balancer: {problem}")));
+        let mut failure = None;
         if state.is_failing {
-            reply["failure"] = last_failure(rest, &app.id).await;
+            failure = last_failure(rest, &app.id).await;
+            reply["failure"] = json!(failure);
         }
         if as_json {
             reply["reasons"] = state.reasons.into();
             return output::json(&reply);
         }
-        output::line(views::summary_with_warnings(&state) + &excerpt::of_failure(&reply["failure"]))
+        output::line(views::summary_with_warnings(&state) + &excerpt::of_failure(failure.as_ref()))
     })
 }
 
@@ -193,9 +197,9 @@ async fn explain(rest: &Rest, id: &str) -> Result<AppState, Failure> {
     rest.read(&why_path(id)).await
 }
 
-/// The last failed task with the end of its output, or null.
-async fn last_failure(rest: &Rest, id: &str) -> Value {
-    rest.get(&format!("/v2/failure/{}", escaped(id))).await.unwrap_or_default()
+/// The last failed task with the end of its output.
+async fn last_failure(rest: &Rest, id: &str) -> Option<FailedTask> {
+    rest.read(&format!("/v2/failure/{}", escaped(id))).await.unwrap_or_default()
 }
 
 /// The URLs of an app or pod.
@@ -215,7 +219,7 @@ impl Urls {
 
     /// Newest first.
     async fn versions(&self, rest: &Rest) -> Result<Vec<String>, Failure> {
-        let listed = rest.get(&self.below("versions")).await?;
-        Ok(list_of(listed.get("versions").unwrap_or(&listed)).filter_map(Value::as_str).map(String::from).collect())
+        let (Versions::OfApp { versions } | Versions::OfPod(versions)) = rest.read(&self.below("versions")).await?;
+        Ok(versions)
     }
 }

@@ -4,13 +4,16 @@ use clap::{Args, Subcommand};
 use mesos_client::{
     deploy::states,
     failure::Failure,
-    json::{list, text},
     output::{self, show},
     remote::RemoteFlags,
-    rest::{Rest, advise},
+    rest::{Rest, advise, typed},
     table::Table,
+    verbatim::Verbatim,
 };
-use serde_json::{Value, json};
+use serde_json::json;
+
+use super::replies::{Cluster, Flexed, Node, Nodes};
+use crate::size::Size;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MyriadCommand {
@@ -72,7 +75,7 @@ pub(super) fn run(command: MyriadCommand, as_json: bool) -> Result<(), Failure> 
 fn flex(action: &str, verb: &str, args: &FlexArgs, as_json: bool) -> Result<(), Failure> {
     let body = json!({ "profile": args.profile, "instances": args.instances, "constraints": args.constraints });
     let result = args.flags.with(async |api| api.call("PUT", &format!("/api/cluster/{action}"), Some(&body)).await)?;
-    match result["instances"].as_u64().unwrap_or(0) {
+    match typed::<Flexed>(&result)?.instances {
         0 => Err(Failure::new(format!("no NodeManager of the profile {} matches; see `mesos myriad state`", args.profile))),
         _ if as_json => output::json(&result),
         1 => output::line(format!("{verb} 1 NodeManager")),
@@ -81,44 +84,41 @@ fn flex(action: &str, verb: &str, args: &FlexArgs, as_json: bool) -> Result<(), 
 }
 
 fn state(flags: &MyriadFlags, as_json: bool) -> Result<(), Failure> {
-    let cluster = flags.with(async |api| {
-        let mut cluster = api.get("/api/cluster").await?;
-        cluster["nodes"] = api.get("/api/nodes?limit=500").await?["rows"].clone();
-        Ok(cluster)
-    })?;
+    let (mut cluster, nodes): (Verbatim<Cluster>, Nodes) =
+        flags.with(async |api| Ok((api.read("/api/cluster").await?, api.read("/api/nodes?limit=500").await?)))?;
     if !as_json {
-        let (vcores, memory) = (usage(&cluster, "vCores"), usage(&cluster, "memory"));
-        output::line(format!("{}: {vcores} vcores and {memory} MiB in use", text(&cluster, "name")))?;
-        output::line(format!(
-            "applications: {}, pending containers: {}",
-            cluster["applications"], cluster["pendingContainers"]
-        ))?;
-        for problem in list(&cluster, "shortages").chain([&cluster["error"]]).filter_map(Value::as_str) {
+        let [vcores, memory] = usage(cluster.used, cluster.allocated);
+        output::line(format!("{}: {vcores} vcores and {memory} MiB in use", cluster.name))?;
+        output::line(format!("applications: {}, pending containers: {}", cluster.applications, cluster.pending_containers))?;
+        for problem in cluster.shortages.iter().chain(&cluster.error) {
             output::line(format!("waiting: {problem}"))?;
         }
     }
-    show(as_json, &cluster, || node_table(&cluster), "no NodeManagers; add one with `mesos myriad flexup PROFILE`")
+    cluster.json["nodes"] = json!(nodes.rows);
+    show(as_json, &cluster.json, || node_table(&nodes.rows), "no NodeManagers; add one with `mesos myriad flexup PROFILE`")
 }
 
-fn usage(view: &Value, resource: &str) -> String {
-    format!("{}/{}", view["used"][resource], view["allocated"][resource])
+/// Of vcores and of memory.
+fn usage(used: Size, allocated: Size) -> [String; 2] {
+    [format!("{}/{}", used.vcores, allocated.vcores), format!("{}/{}", used.memory, allocated.memory)]
 }
 
-fn node_table(cluster: &Value) -> Table {
+fn node_table(nodes: &[Verbatim<Node>]) -> Table {
     let mut table =
         Table::new(&["NAME", "PROFILE", "SCALING", "STATE", "HOST", ">VCORES", ">MEM", ">CONTAINERS", "MESSAGE"]);
-    for node in list(cluster, "nodes") {
-        let scaling = if node["automatic"] == true { "automatic" } else { "manual" };
+    for node in nodes {
+        let [vcores, memory] = usage(node.used, node.allocated);
+        let scaling = if node.automatic { "automatic" } else { "manual" };
         table.row([
-            text(node, "name"),
-            text(node, "profile"),
+            node.name.clone(),
+            node.profile.clone(),
             scaling.to_owned(),
-            states::MYRIAD.name(&text(node, "state")).to_owned(),
-            text(node, "host"),
-            usage(node, "vCores"),
-            usage(node, "memory"),
-            text(node, "containers"),
-            text(node, "message"),
+            states::MYRIAD.name(&node.state).to_owned(),
+            node.host.clone().unwrap_or_default(),
+            vcores,
+            memory,
+            node.containers.to_string(),
+            node.message.clone().unwrap_or_default(),
         ]);
     }
     table

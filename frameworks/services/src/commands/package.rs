@@ -1,5 +1,6 @@
 //! `mesos package`: the catalogue, and the stacks that were installed from it.
 
+mod replies;
 mod repositories;
 mod universe;
 

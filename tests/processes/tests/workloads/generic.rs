@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use libprocess::os::process::Account;
 use mesos_conformance::clusters::Local;
 
 use super::TIMEOUT;
@@ -85,6 +86,76 @@ fn fix_supersedes_a_stalled_deployment_and_logs_follow_it() {
     cluster.expect("deploy web.yaml", 0, &["replacing the earlier deployment", "succeeded"]);
     logs.wait_for("out\n", TIMEOUT);
     cluster.expect("status", 0, &["Nothing needs attention"]);
+}
+
+#[test]
+fn failing_apps_are_listed_once_and_within_the_grace_period() {
+    let cluster = Cluster::with("marathon", 2);
+    let on_agent = "protocol: COMMAND, command: {value: 'false'}, delaySeconds: 0, timeoutSeconds: 1";
+    let apps = [
+        "id: deaf, cmd: sleep 600, cpus: 0.1, healthChecks: [{protocol: TCP, gracePeriodSeconds: 9000}]",
+        &format!("id: sick, cmd: sleep 600, cpus: 0.1, healthChecks: [{{{on_agent}, gracePeriodSeconds: 9000}}]"),
+        "id: crash, cmd: exit 3, cpus: 0.1, backoffSeconds: 300",
+        "id: huge, cmd: date, cpus: 64",
+    ];
+    for app in apps {
+        cluster.write("app.yaml", &format!("{{{app}}}"));
+        cluster.expect("deploy app.yaml --detach", 0, &[]);
+    }
+    let failing = || cluster.expect("list --state failing", 0, &[]);
+    assert!(cluster.room.eventually(TIMEOUT, || failing().matches("(failing)").count() == 3), "{}", failing());
+    assert!(!failing().contains("huge"));
+    let status = cluster.expect("status", 0, &["failing a health check", "the nearest agent is agent-"]);
+    assert_eq!(status.matches("crash").count(), 1, "{status}");
+}
+
+#[test]
+fn lookup_names_a_framework_that_is_down() {
+    let cluster = Local::start(1, &[]);
+    let marathon =
+        cluster.start_command(&format!("marathon --http_address=127.0.0.1 --http_port=0 --master={}", cluster.master));
+    assert!(cluster.room.eventually(TIMEOUT, || cluster.expect("frameworks", 0, &[]).contains("marathon")));
+    marathon.signal(nix::sys::signal::Signal::SIGKILL);
+    marathon.wait(TIMEOUT);
+    for (command, status) in [("status", 1), ("why", 1), ("logs", 1), ("exec", 125)] {
+        cluster.expect(&format!("{command} web"), status, &["mesos: marathon does not answer"]);
+    }
+}
+
+#[test]
+fn tasks_have_their_users_variables_unless_set() {
+    let cluster = cluster_with_all();
+    let print = "echo user $USER $LOGNAME $HOME.";
+    let line_of = |user: Account| format!("user {0} {0} {1}.", user.name, user.home.display());
+    let own = line_of(Account::current().unwrap());
+    cluster.expect(&format!("run {print}"), 0, &[&own]);
+    cluster.expect(&format!("run --env=HOME=/h --env=USER=u --env=LOGNAME=l {print}"), 0, &["user u l /h."]);
+
+    let serve = format!("{print}; exec sleep 600");
+    let container = format!("{{name: c, resources: {{cpus: 0.1, mem: 32}}, exec: {{command: {{shell: {serve}}}}}}}");
+    for definition in [
+        format!("{{id: app, cpus: 0.1, cmd: {serve}}}"),
+        format!("{{id: pod, containers: [{container}]}}"),
+        format!("{{name: job, command: {print}}}"),
+        format!("{{name: stack, services: {{one: {{command: {serve}}}}}}}"),
+    ] {
+        fs::write(cluster.room.path("file.yaml"), definition).unwrap();
+        cluster.expect("deploy file.yaml", 0, &[]);
+    }
+    let mut submit = cluster.command("batch submit --name=array");
+    submit.arg(print);
+    assert_eq!(cluster.room.launch(submit).wait(TIMEOUT).status, 0);
+    for name in ["app", "pod", "job", "stack", "array"] {
+        let logs = || cluster.start_command(&format!("logs {name}")).wait(TIMEOUT);
+        assert!(cluster.room.eventually(TIMEOUT, || logs().stdout.contains(&own)), "{name}: {:?}", logs());
+    }
+    cluster.expect("app list", 0, &["/app", "/pod", "1/1"]);
+
+    let other = Account::named("daemon").unwrap();
+    if other.may_be_used() {
+        assert_eq!(cluster.expect("exec --user=daemon app printenv USER", 0, &[]), "daemon\n");
+        cluster.expect(&format!("run --user=daemon {print}"), 0, &[&line_of(other)]);
+    }
 }
 
 #[test]

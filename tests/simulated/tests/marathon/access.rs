@@ -233,7 +233,7 @@ fn members_change_only_their_roles() {
             ("PUT", "apps/ops/db".to_owned(), app(json!({})), 403, "mesos grant ann member --role ops"),
             ("PUT", "apps/ops/free".into(), app(json!({})), 403, "mesos grant ann member --role ops"),
             ("PUT", "apps/engine/web".into(), app(json!({})), 403, "--role engine"),
-            ("PUT", "apps/qa2".into(), app(json!({})), 403, "not in a role's group"),
+            ("PUT", "apps/qa2".into(), app(json!({})), 403, "use an id in the group of your role"),
             ("PUT", "groups/sales".into(), json!({}), 403, "--role sales"),
             ("PUT", "groups".into(), json!({ "groups": [{ "id": "ops", "apps": [] }] }), 403, ""),
             ("PUT", "apps/eng/new".into(), app(json!({ "role": "*" })), 403, "--role '*'"),

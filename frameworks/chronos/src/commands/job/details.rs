@@ -2,15 +2,18 @@
 
 use mesos_client::{
     failure::Failure,
-    logs::excerpt,
+    logs::excerpt::{self, FailedTask},
     output,
     remote::{escaped, on},
-    rest::typed,
     table::printable,
 };
 use serde_json::{Value, json};
 
-use super::{JobArgs, replies::JobRow, run_table};
+use super::{
+    JobArgs,
+    replies::{JobRow, Timeline},
+    run_table,
+};
 
 const SHOWN_RUNS: usize = 5;
 
@@ -29,8 +32,9 @@ const SHOWN_MEMBERS: [(&str, &str); 7] = [
 fn fetch(job: &JobArgs) -> Result<(Value, JobRow), Failure> {
     job.chronos.with(async |api| {
         let definition = api.get(&job.path("job")?).await?;
-        let page = api.get(&format!("/v1/scheduler/ui/timeline?name={}", escaped(&job.name))).await?;
-        Ok((definition, typed(&page["rows"][0])?))
+        let Timeline { rows } = api.read(&format!("/v1/scheduler/ui/timeline?name={}", escaped(&job.name))).await?;
+        let row = rows.into_iter().next().ok_or_else(|| Failure::new(format!("{} has just been removed", job.name)))?;
+        Ok((definition, row))
     })
 }
 
@@ -73,12 +77,12 @@ pub(crate) fn why(job: &JobArgs, as_json: bool) -> Result<(), Failure> {
     let failure = last_task.filter(|run| run.status == "failure").map(|run| {
         let task = run.task_id.clone().unwrap_or_default();
         let output = on(&job.chronos.remote, async |cluster| Ok(excerpt::read(cluster, &task).await)).unwrap_or_default();
-        json!({ "task": task, "message": run.message, "output": output })
+        FailedTask { task, message: run.message.clone(), output }
     });
     if as_json {
         return output::json(
             &json!({ "name": job.name, "state": state.state, "reasons": reasons(&state), "failure": failure }),
         );
     }
-    output::line(summary(&state) + &excerpt::of_failure(&failure.unwrap_or_default()))
+    output::line(summary(&state) + &excerpt::of_failure(failure.as_ref()))
 }

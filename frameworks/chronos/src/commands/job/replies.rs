@@ -1,6 +1,6 @@
 //! The parts of Chronos's replies that the commands read.
 
-use mesos_client::table::printable;
+use mesos_client::{table::printable, verbatim::Verbatim};
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -33,6 +33,24 @@ impl Run {
         }
         printable(&line)
     }
+}
+
+#[derive(Deserialize)]
+pub(super) struct Overview {
+    pub(super) jobs: Vec<Verbatim<JobRow>>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Timeline {
+    pub(super) rows: Vec<JobRow>,
+}
+
+/// A definition that Chronos has accepted.
+#[derive(Deserialize)]
+pub(super) struct Added {
+    pub(super) name: String,
+    pub(super) schedule: Option<String>,
+    pub(super) parents: Option<Vec<String>>,
 }
 
 /// A row of the overview or the timeline.

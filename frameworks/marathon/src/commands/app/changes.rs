@@ -10,7 +10,6 @@ use libprocess::http::{Request, Response};
 use mesos_client::{
     deploy::MIN_UPTIME,
     failure::Failure,
-    json::{list, text},
     logs::excerpt,
     output,
     remote::escaped,
@@ -18,11 +17,12 @@ use mesos_client::{
     workloads::{self, Page},
 };
 use mesos_protocol::units::parse_duration;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
     Urls, explain, last_failure,
-    replies::{AppState, Deployment},
+    replies::{AppState, Deployment, Lock},
     uptime,
     views::summary,
 };
@@ -64,9 +64,38 @@ pub(super) enum Change {
     Remove,
 }
 
+/// The ids in a user's file.
+struct Outline {
+    id: String,
+    apps: Vec<Value>,
+}
+
+impl Outline {
+    /// Accepts members of any type, because Marathon's refusal says best what is wrong with them.
+    fn of(definition: &Value) -> Outline {
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct Members {
+            id: Value,
+            apps: Value,
+        }
+
+        if let Value::Array(apps) = definition {
+            return Outline { id: String::new(), apps: apps.clone() };
+        }
+        let Members { id, apps } = Members::deserialize(definition).unwrap_or_default();
+        let id = match id {
+            Value::Null => String::new(),
+            Value::String(id) => id,
+            other => other.to_string(),
+        };
+        Outline { id, apps: Vec::deserialize(apps).unwrap_or_default() }
+    }
+}
+
 pub(super) async fn deploy(rest: &Rest, file: Value, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
     let (kind, definition) = FileKind::of(&file);
-    let id = text(definition, "id");
+    let Outline { id, apps } = Outline::of(definition);
     let path = match kind {
         FileKind::Apps => "/v2/apps".to_owned(),
         _ if id.is_empty() => return Err(Failure::new("the definition has no id; add a member such as \"id\": \"web\"")),
@@ -74,12 +103,7 @@ pub(super) async fn deploy(rest: &Rest, file: Value, flags: &ChangeFlags, as_jso
         FileKind::Pod => format!("/v2/pods/{}", escaped(&id)),
         FileKind::App => format!("/v2/apps/{}", escaped(&id)),
     };
-    let mut ids: Vec<String> = definition.as_array().into_iter().flatten().map(|app| text(app, "id")).collect();
-    if id.is_empty() {
-        ids.extend(list(definition, "apps").map(|app| text(app, "id")));
-    } else {
-        ids.push(id.clone());
-    }
+    let ids = if id.is_empty() { apps.iter().map(|app| Outline::of(app).id).collect() } else { vec![id] };
     let put = async |flags: &ChangeFlags| {
         send(rest, "PUT", &format!("{path}?partialUpdate=false&{}", flags.query()), Some(definition)).await
     };
@@ -198,8 +222,7 @@ fn deployment_of(mut response: Response) -> Result<String, Failure> {
 
 /// Marathon also uses 409 for an id that is taken. Only a lock lists deployments.
 fn is_locked(response: &Response) -> bool {
-    let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-    response.status == 409 && body["deployments"].is_array()
+    response.status == 409 && serde_json::from_slice(&response.body).is_ok_and(|lock: Lock| lock.deployments.is_some())
 }
 
 async fn finish(rest: &Rest, deployment: &str, ids: &[String], flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
@@ -248,7 +271,7 @@ async fn follow(rest: &Rest, id: &str, flags: &ChangeFlags, quiet: bool) -> Resu
                 && failure.timestamp >= deployment.version
                 && failed_tasks.insert(failure.task_id.clone())
             {
-                last_output = excerpt::of_failure(&last_failure(rest, app).await);
+                last_output = excerpt::of_failure(last_failure(rest, app).await.as_ref());
             }
             if deployment.deadline.is_none() && (1..=failed_tasks.len()).contains(&flags.max_failures) {
                 return Err(uptime::failing(rest, &state).await);

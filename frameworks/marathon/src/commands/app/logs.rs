@@ -26,7 +26,10 @@ pub(super) fn print_newest(app: &AppArgs, output: OutputFlags, as_json: bool) ->
         // The newest task may not have crashed yet.
         if state.is_failing && !output.names_streams() && !as_json {
             let cause = printable(state.failure_message());
-            eprintln!("mesos: a task has failed: {cause}{}", excerpt::of_failure(&last_failure(rest, &app.id).await));
+            eprintln!(
+                "mesos: a task has failed: {cause}{}",
+                excerpt::of_failure(last_failure(rest, &app.id).await.as_ref())
+            );
         }
         Ok(LogsArgs { remote: app.marathon.cluster(rest).await?, task, framework: None, output, archived: false })
     })?;

@@ -1,6 +1,8 @@
 //! The parts of Marathon's replies that the commands read. Versions and times are ISO 8601, so they sort as text.
 
-use serde::{Deserialize, Deserializer};
+use mesos_client::verbatim::Verbatim;
+use serde::{Deserialize, Deserializer, de::IgnoredAny};
+use serde_json::Value;
 
 /// The reply to `GET /v2/why/ID`.
 #[derive(Default, Deserialize)]
@@ -101,4 +103,103 @@ pub(super) struct InstanceVolumes {
     pub(super) state: String,
     pub(super) host: Option<String>,
     pub(super) persistence_ids: Vec<String>,
+}
+
+/// The reply to `GET /v2/info`.
+#[derive(Deserialize)]
+pub(super) struct Info {
+    pub(super) marathon_config: Settings,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Settings {
+    pub(super) master: String,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+pub(super) enum Versions {
+    OfPod(Vec<String>),
+    OfApp { versions: Vec<String> },
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+pub(super) enum Definition {
+    OfApp { app: Value },
+    OfPod(Value),
+}
+
+/// The body of a 409.
+#[derive(Deserialize)]
+pub(super) struct Lock {
+    pub(super) deployments: Option<Vec<IgnoredAny>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Group {
+    pub(super) apps: Vec<Member>,
+    pub(super) pods: Vec<Member>,
+    pub(super) groups: Vec<Group>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Member {
+    pub(super) id: String,
+    pub(super) version: String,
+}
+
+/// The reply to `GET /v2/apps`.
+#[derive(Deserialize)]
+pub(super) struct Apps {
+    pub(super) apps: Vec<Verbatim<App>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct App {
+    pub(super) id: String,
+    pub(super) version: String,
+    pub(super) instances: u64,
+    pub(super) ports: Option<Vec<u16>>,
+    pub(super) tasks_running: u64,
+    tasks_unhealthy: u64,
+    deployments: Vec<IgnoredAny>,
+}
+
+impl App {
+    pub(super) fn state(&self) -> &'static str {
+        match self.instances {
+            _ if !self.deployments.is_empty() => "deploying",
+            0 => "suspended",
+            wanted if self.tasks_running < wanted || self.tasks_unhealthy != 0 => "degraded",
+            _ => "stable",
+        }
+    }
+}
+
+/// An entry of `GET /v2/pods::status`.
+#[derive(Deserialize)]
+pub(super) struct Pod {
+    pub(super) id: String,
+    pub(super) status: String,
+    pub(super) spec: PodSpec,
+    pub(super) instances: Vec<PodInstance>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct PodSpec {
+    pub(super) version: String,
+    pub(super) scaling: Scaling,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Scaling {
+    pub(super) instances: u64,
+}
+
+#[derive(Deserialize)]
+pub(super) struct PodInstance {
+    pub(super) status: String,
 }

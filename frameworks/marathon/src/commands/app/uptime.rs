@@ -5,14 +5,16 @@ use std::{collections::BTreeMap, time::Duration};
 use libprocess::http::Request;
 use mesos_client::{
     failure::Failure,
-    json::{list, text},
     logs::excerpt,
     remote::escaped,
     rest::{Rest, Wait},
 };
-use serde_json::Value;
 
-use super::{last_failure, replies::AppState, why_path};
+use super::{
+    last_failure,
+    replies::{AppState, Group},
+    why_path,
+};
 
 /// Fails if a task of these apps, pods or this group fails within `uptime`. `version` is that of the deployment.
 pub(super) async fn watch(rest: &Rest, ids: &[String], version: &str, uptime: Duration) -> Result<(), Failure> {
@@ -22,7 +24,7 @@ pub(super) async fn watch(rest: &Rest, ids: &[String], version: &str, uptime: Du
     let wait = Wait::new(&rest.node, Some(uptime));
     let mut apps = ids.to_vec();
     if let [id] = ids
-        && let Ok(group) = rest.get(&format!("/v2/groups/{}", escaped(id))).await
+        && let Ok(group) = rest.read(&format!("/v2/groups/{}", escaped(id))).await
     {
         apps = changed_members(&group, version);
     }
@@ -51,16 +53,16 @@ async fn state_if_exists(rest: &Rest, id: &str) -> Result<Option<AppState>, Fail
     if response.status == 404 { Ok(None) } else { rest.decode(&response).map(Some) }
 }
 
-fn changed_members(group: &Value, version: &str) -> Vec<String> {
-    let own = list(group, "apps").chain(list(group, "pods")).filter(|member| member["version"] == *version);
-    let nested = list(group, "groups").flat_map(|group| changed_members(group, version));
-    own.map(|member| text(member, "id")).chain(nested).collect()
+fn changed_members(group: &Group, version: &str) -> Vec<String> {
+    let own = group.apps.iter().chain(&group.pods).filter(|member| member.version == version);
+    let nested = group.groups.iter().flat_map(|group| changed_members(group, version));
+    own.map(|member| member.id.clone()).chain(nested).collect()
 }
 
 pub(super) async fn failing(rest: &Rest, state: &AppState) -> Failure {
     let app = &state.id;
     let cause = state.failure_message();
-    let output = excerpt::of_failure(&last_failure(rest, app).await);
+    let output = excerpt::of_failure(last_failure(rest, app).await.as_ref());
     Failure::new(format!(
         "tasks of {app} are failing: {cause:?}; Marathon keeps trying; deploy a fix, roll back or remove the app{output}"
     ))

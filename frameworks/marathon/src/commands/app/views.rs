@@ -3,14 +3,17 @@
 use mesos_client::{
     deploy::states::{StateFilter, for_reader},
     failure::Failure,
-    json::{list, list_of, text},
     output::{self, show},
     rest::Rest,
     table::Table,
+    verbatim::Verbatim,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{Urls, explain, replies::AppState};
+use super::{
+    Urls, explain,
+    replies::{AppState, Apps, Definition, Pod},
+};
 
 const SHOWN_VERSIONS: usize = 5;
 
@@ -31,51 +34,28 @@ pub(super) fn summary_with_warnings(state: &AppState) -> String {
     state.warnings.iter().fold(summary(state), |text, warning| format!("{text}\n  warning: {warning}"))
 }
 
-fn joined(of: &Value, field: &str) -> String {
-    list(of, field).map(Value::to_string).collect::<Vec<_>>().join(",")
-}
-
-fn app_state(app: &Value) -> &'static str {
-    match app["instances"].as_u64() {
-        _ if list(app, "deployments").next().is_some() => "deploying",
-        Some(0) => "suspended",
-        wanted if app["tasksRunning"].as_u64() < wanted || app["tasksUnhealthy"] != 0 => "degraded",
-        _ => "stable",
-    }
+fn joined(ports: &[u16]) -> String {
+    Vec::from_iter(ports.iter().map(u16::to_string)).join(",")
 }
 
 pub(super) async fn list_all(rest: &Rest, filter: &StateFilter, as_json: bool) -> Result<(), Failure> {
-    let apps = rest.get("/v2/apps").await?;
-    let pods = rest.get("/v2/pods::status").await?;
-    let apps: Vec<_> = list(&apps, "apps").filter(|app| filter.matches(app_state(app))).collect();
-    let pods: Vec<_> = list_of(&pods).filter(|pod| filter.matches(&text(pod, "status").to_lowercase())).collect();
+    let Apps { mut apps } = rest.read("/v2/apps").await?;
+    let mut pods: Vec<Verbatim<Pod>> = rest.read("/v2/pods::status").await?;
+    apps.retain(|app| filter.matches(app.state()));
+    pods.retain(|pod| filter.matches(&pod.status.to_lowercase()));
     let all = json!({ "apps": apps, "pods": pods });
     let table = || {
         let mut table = Table::new(&["ID", "KIND", "STATE", "RUNNING", "SERVICE PORTS", "VERSION"]);
-        for app in list(&all, "apps") {
-            let state = app_state(app);
-            let running = format!("{}/{}", app["tasksRunning"], app["instances"]);
-            table.row([
-                text(app, "id"),
-                "app".into(),
-                for_reader(state),
-                running,
-                joined(app, "ports"),
-                text(app, "version"),
-            ]);
+        for app in &apps {
+            let running = format!("{}/{}", app.tasks_running, app.instances);
+            let ports = joined(app.ports.as_deref().unwrap_or_default());
+            table.row([app.id.clone(), "app".into(), for_reader(app.state()), running, ports, app.version.clone()]);
         }
-        for pod in list_of(&all["pods"]) {
-            let stable = list(pod, "instances").filter(|instance| instance["status"] == "STABLE").count();
-            let (running, state) =
-                (format!("{stable}/{}", pod["spec"]["scaling"]["instances"]), text(pod, "status").to_lowercase());
-            table.row([
-                text(pod, "id"),
-                "pod".into(),
-                for_reader(&state),
-                running,
-                String::new(),
-                text(&pod["spec"], "version"),
-            ]);
+        for pod in &pods {
+            let stable = pod.instances.iter().filter(|instance| instance.status == "STABLE").count();
+            let running = format!("{stable}/{}", pod.spec.scaling.instances);
+            let state = for_reader(&pod.status.to_lowercase());
+            table.row([pod.id.clone(), "pod".into(), state, running, String::new(), pod.spec.version.clone()]);
         }
         table
     };
@@ -85,8 +65,7 @@ pub(super) async fn list_all(rest: &Rest, filter: &StateFilter, as_json: bool) -
 pub(super) async fn show_one(rest: &Rest, id: &str, as_json: bool) -> Result<(), Failure> {
     let state = explain(rest, id).await?;
     let urls = Urls::of(&state);
-    let found = rest.get(&urls.base).await?;
-    let definition = found.get("app").unwrap_or(&found);
+    let (Definition::OfApp { app: definition } | Definition::OfPod(definition)) = rest.read(&urls.base).await?;
     if !as_json {
         output::line(summary_with_warnings(&state))?;
         for pointer in ["/cmd", "/args", "/container/docker/image", "/cpus", "/mem", "/ports"] {
@@ -102,10 +81,10 @@ pub(super) async fn show_one(rest: &Rest, id: &str, as_json: bool) -> Result<(),
         let mut table = Table::new(&["TASK", "STATE", "HEALTHY", "HOST", "PORTS", "VERSION"]);
         for task in state.tasks {
             let healthy = task.healthy.map(|healthy| healthy.to_string()).unwrap_or_default();
-            let ports = Vec::from_iter(task.ports.iter().map(u16::to_string)).join(",");
+            let ports = joined(&task.ports);
             table.row([task.id, task.state, healthy, task.host, ports, task.version]);
         }
         table
     };
-    show(as_json, definition, table, "no tasks")
+    show(as_json, &definition, table, "no tasks")
 }

@@ -3,20 +3,26 @@
 use mesos_client::{
     deploy::preview,
     failure::Failure,
-    json::{list, text},
     output,
     remote::Remote,
     rest::{Rest, Wait},
     table::{Table, printable},
+    verbatim::Verbatim,
     workloads::Workloads,
 };
 use mesos_framework::workloads::{Problem, State};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::replies::{Installation, Installations, Installed, Rendered, Uninstalled};
 use crate::{
     commands::service::{ChangeFlags, DownArgs, client::Client, views},
     model::{StackView, UpRequest},
 };
+
+fn call<T: DeserializeOwned>(change: &ChangeFlags, name: &str, body: &Value) -> Result<T, Failure> {
+    Client::with(&change.scheduler, async |client| client.call_package_api(name, body).await)
+}
 
 pub(super) fn install(request: &UpRequest, change: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
     if request.role.is_some() || request.user.is_some() || change.waits() {
@@ -38,21 +44,20 @@ pub(super) fn install(request: &UpRequest, change: &ChangeFlags, as_json: bool) 
     let body = json!({
         "packageName": request.package, "packageVersion": request.version, "appId": request.name, "options": options,
     });
-    let call = |name: &str| Client::with(&change.scheduler, async |client| client.call_package_api(name, &body).await);
     if request.dry_run {
-        let app = call("render")?["marathonJson"].take();
+        let Rendered { marathon_json: app } = call(change, "render", &body)?;
         return Rest::with("marathon", None, 0, &change.scheduler.remote, async |marathon| {
             preview::print(&marathon.cluster, &preview::request(marathon, "/v2/plan", &app).await?, as_json).await
         });
     }
-    let installed = call("install")?;
+    let installed: Verbatim<Installed> = call(change, "install", &body)?;
     if as_json {
-        return output::json(&installed);
+        return output::json(&installed.json);
     }
-    output::line(printable(&format!("{} is being deployed; `mesos app list` shows it", text(&installed, "appId"))))?;
-    installed["postInstallNotes"].as_str().map_or(Ok(()), views::paragraph)?;
+    output::line(printable(&format!("{} is being deployed; `mesos app list` shows it", installed.app_id)))?;
+    installed.post_install_notes.as_deref().map_or(Ok(()), views::paragraph)?;
     if change.follows_rollout() {
-        Client::with(&change.scheduler, async |client| follow(client.cluster(), &text(&installed, "appId")).await)?;
+        Client::with(&change.scheduler, async |client| follow(client.cluster(), &installed.app_id).await)?;
     }
     Ok(())
 }
@@ -76,12 +81,12 @@ async fn follow(cluster: &Remote, id: &str) -> Result<(), Failure> {
 
 /// Prints the stacks, and then the apps.
 pub(super) async fn list_with(client: &Client, stacks: &[StackView], as_json: bool) -> Result<(), Failure> {
-    let installed = client.call_package_api("list", &json!({})).await?;
-    let describe = |one: &Value| {
-        let package = &one["packageInformation"]["packageDefinition"];
-        [text(one, "appId"), text(package, "name"), text(package, "version")]
+    let installed: Installations = client.call_package_api("list", &json!({})).await?;
+    let describe = |one: Installation| {
+        let package = one.package_information.package_definition;
+        [one.app_id, package.name, package.version]
     };
-    let apps = Vec::from_iter(list(&installed, "packages").filter(|one| one["isStack"] == false).map(describe));
+    let apps = Vec::from_iter(installed.packages.into_iter().filter(|one| !one.is_stack).map(describe));
     if as_json {
         let apps = apps.iter().map(|[app, package, version]| json!({ "app": app, "package": package, "version": version }));
         return output::json(&stacks.iter().map(|stack| json!(stack)).chain(apps).collect::<Value>());
@@ -103,10 +108,10 @@ pub(super) fn uninstall(DownArgs { stack: id, destroy_data, change }: &DownArgs,
         return Err(Failure::new("--wait does not apply to a Marathon app; omit it"));
     }
     let body = json!({ "appId": id, "keepData": !destroy_data });
-    let removed = Client::with(&change.scheduler, async |client| client.call_package_api("uninstall", &body).await)?;
+    let removed: Verbatim<Uninstalled> = call(change, "uninstall", &body)?;
     if as_json {
-        return output::json(&removed);
+        return output::json(&removed.json);
     }
     output::line(format!("{id} is stopping"))?;
-    removed["results"][0]["postUninstallNotes"].as_str().map_or(Ok(()), views::paragraph)
+    removed.results.first().and_then(|one| one.post_uninstall_notes.as_deref()).map_or(Ok(()), views::paragraph)
 }

@@ -7,6 +7,7 @@ use libprocess::{http::Request, os::blocking};
 use mesos_client::{
     deploy::states::StateFilter,
     failure::Failure,
+    logs::excerpt::FailedTask,
     remote::{Remote, RemoteFlags, escaped},
     rest::{LONG_TIMEOUT, Rest, TIMEOUT, advise},
 };
@@ -83,7 +84,7 @@ impl Client {
     }
 
     /// Calls the DC/OS package API, once.
-    pub(crate) async fn call_package_api(&self, call: &str, body: &Value) -> Result<Value, Failure> {
+    pub(crate) async fn call_package_api<T: DeserializeOwned>(&self, call: &str, body: &Value) -> Result<T, Failure> {
         self.0.decode(&self.0.send_within(&Request::post(&format!("/package/{call}"), body), Duration::ZERO).await?)
     }
 
@@ -95,8 +96,7 @@ impl Client {
         self.get(&format!("stacks/{}", escaped(name))).await
     }
 
-    /// Null if none is known.
-    pub(super) async fn last_failure(&self, stack: &str, service: &str) -> Value {
+    pub(super) async fn last_failure(&self, stack: &str, service: &str) -> Option<FailedTask> {
         self.get(&format!("stacks/{stack}/services/{service}/failure")).await.unwrap_or_default()
     }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Args;
-use mesos_client::{deploy::MIN_UPTIME, failure::Failure, json::text, logs::excerpt, rest::Wait, table::printable};
+use mesos_client::{deploy::MIN_UPTIME, failure::Failure, logs::excerpt, rest::Wait, table::printable};
 use mesos_protocol::units::{display_duration, parse_duration};
 
 use super::{client::Client, views};
@@ -109,8 +109,8 @@ async fn watch_uptime(client: &Client, ready: &StackView, uptime: Duration) -> R
                 "{} did not stay up for {}: {}; the scheduler keeps trying{}",
                 failed.name,
                 display_duration(uptime),
-                printable(&text(&failure, "message")),
-                excerpt::of_failure(&failure)
+                printable(failure.as_ref().map_or("", |failure| &failure.message)),
+                excerpt::of_failure(failure.as_ref())
             )));
         }
     }

@@ -31,12 +31,12 @@ pub(crate) fn explain(args: &WhyArgs, as_json: bool) -> Result<(), Failure> {
             if service.is_failing || stack.failure.is_some() {
                 let failure = client.last_failure(&stack.name, &service.name).await;
                 if service.message.is_none()
-                    && let Some(message) = failure["message"].as_str()
+                    && let Some(excerpt::FailedTask { message, .. }) = &failure
                 {
                     reasons.push(format!("{}: a task has failed: {message}", service.name));
                 }
-                excerpts += &excerpt::of_failure(&failure);
-                failures.extend(failure.is_object().then_some(failure));
+                excerpts += &excerpt::of_failure(failure.as_ref());
+                failures.extend(failure);
             }
         }
         if as_json {

@@ -2,23 +2,60 @@
 
 mod nodes;
 
-use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::{
+    collections::BTreeMap,
+    io::{self, BufRead, BufReader, IsTerminal, Read, Write},
+};
 
 use clap::{Args, Subcommand};
 use futures_util::future::try_join_all;
 use libprocess::{Exit, Node, Pid, os::blocking, time::secs};
-use mesos_daemon::{DaemonFlags, TlsFlags, run_until_stopped};
-use mesos_events::{
-    Event, MAX_BATCH_BYTES, MAX_BATCH_EVENTS, MAX_EVENT_BYTES, Payload, api, backend,
-    client::{Client, Reader, Start},
+use mesos_client::{
+    commands::{Commands, Run, Subcommands},
+    failure::Failure,
+    output,
+    table::printable,
 };
+use mesos_daemon::{DaemonFlags, LogFlags, TlsFlags, announce, run_until_stopped};
 use serde_json::json;
 
 use self::nodes::{Nodes, ServiceFlags};
-use crate::{args::ShownFlags, daemons::announce, failure::Failure, output, table::printable};
+use crate::{
+    Event, MAX_BATCH_BYTES, MAX_BATCH_EVENTS, MAX_EVENT_BYTES, Payload, api, backend,
+    client::{Client, Reader, Start},
+};
+
+pub const COMMANDS: Commands =
+    Commands { main: Some(Subcommands::of::<Main>()), start: Some("events api"), ..Commands::NONE };
+
+/// The names of the daemons.
+const API: &str = "events-api";
+const BACKEND: &str = "events-backend";
 
 #[derive(Subcommand, Debug)]
-pub(crate) enum EventsCommand {
+enum Main {
+    /// Publish and read events, or run a node of the event service.
+    #[command(subcommand)]
+    Events(EventsCommand),
+}
+
+impl Run for Main {
+    fn run(self: Box<Self>, shown: BTreeMap<String, String>, as_json: bool) -> Result<(), Failure> {
+        let Main::Events(command) = *self;
+        run(command, shown, as_json)
+    }
+
+    fn daemon_log(&self) -> Option<(&LogFlags, &'static str)> {
+        match self {
+            Main::Events(EventsCommand::Api { daemon, .. }) => Some((&daemon.log, API)),
+            Main::Events(EventsCommand::Backend { daemon, .. }) => Some((&daemon.log, BACKEND)),
+            Main::Events(_) => None,
+        }
+    }
+}
+
+#[derive(Subcommand, Debug)]
+enum EventsCommand {
     /// Publish each line of stdin as an event, and wait until Kafka has them all.
     #[command(after_help = "Example:\n  echo paid | mesos events publish orders --key customer-7")]
     Publish(PublishArgs),
@@ -46,7 +83,7 @@ pub(crate) enum EventsCommand {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct PublishArgs {
+struct PublishArgs {
     /// The topic, which is created if it is missing.
     topic: String,
     /// Events with the same key go to the same partition, and keep their order.
@@ -57,7 +94,7 @@ pub(crate) struct PublishArgs {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct TailArgs {
+struct TailArgs {
     /// The topic.
     topic: String,
     /// Start this many records before the end of each partition.
@@ -73,21 +110,19 @@ pub(crate) struct TailArgs {
     service: ServiceFlags,
 }
 
-fn failure(error: mesos_events::Error) -> Failure {
+fn failure(error: crate::Error) -> Failure {
     Failure::new(printable(&error.message))
 }
 
-pub(super) fn run(command: EventsCommand, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
+fn run(command: EventsCommand, shown: BTreeMap<String, String>, as_json: bool) -> Result<(), Failure> {
     match command {
         EventsCommand::Publish(args) => nodes::with(&args.service, async |client| publish(client, &args, as_json).await),
         EventsCommand::Tail(args) => nodes::with(&args.service, async |client| tail(client, &args, as_json).await),
         EventsCommand::Api { daemon, config } => {
-            serve("events-api", daemon, shown, as_json, async |node, masters| api::start(node, masters, config).await)
+            serve(API, daemon, shown, as_json, async |node, masters| api::start(node, masters, config).await)
         }
         EventsCommand::Backend { daemon, config } => {
-            serve("events-backend", daemon, shown, as_json, async |node, masters| {
-                backend::start(node, masters, config).await
-            })
+            serve(BACKEND, daemon, shown, as_json, async |node, masters| backend::start(node, masters, config).await)
         }
     }
 }
@@ -95,7 +130,7 @@ pub(super) fn run(command: EventsCommand, shown: ShownFlags, as_json: bool) -> R
 fn serve(
     name: &str,
     mut daemon: DaemonFlags,
-    shown: ShownFlags,
+    shown: BTreeMap<String, String>,
     as_json: bool,
     start: impl AsyncFnOnce(&Node, &str) -> Result<Pid, Exit>,
 ) -> Result<(), Failure> {
@@ -106,7 +141,7 @@ fn serve(
     if let Some(enrolment) = &enrolment {
         blocking::wait(enrolment.join_group(&node))?;
     }
-    announce(as_json, name, &node)?;
+    announce(as_json, name, &node).map_err(output::gone)?;
     Ok(run_until_stopped(name, &node, &top)?)
 }
 

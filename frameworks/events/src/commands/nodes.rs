@@ -4,13 +4,13 @@ use std::{cell::RefCell, net::SocketAddr, time::Duration};
 
 use clap::Args;
 use libprocess::{Node, os::blocking};
-use mesos_events::{
+use mesos_client::{failure::Failure, remote::node_at, rest::Rest};
+use mesos_services::commands::{self as services, SchedulerFlags};
+
+use crate::{
     Error,
     client::{Client, Quic, Transport},
 };
-use mesos_services::commands::{self as services, SchedulerFlags};
-
-use crate::{failure::Failure, remote::node_at, rest::Rest};
 
 /// Any member can name a stack `events`, but only in a role of its own.
 const TRUSTED_ROLE: &str = "services";
