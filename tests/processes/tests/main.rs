@@ -4,6 +4,7 @@
 mod agent;
 mod architecture;
 mod batch;
+mod batch_logs;
 mod chronos;
 mod cluster;
 mod commands;

@@ -9,10 +9,11 @@ mod gang;
 mod guard;
 mod installation;
 mod mpiexec;
+mod prrte;
 
 use std::{
     future::pending,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr},
     pin::pin,
     time::Duration,
 };
@@ -21,7 +22,6 @@ use futures_util::future::{Either, select};
 use libprocess::{Node, os::blocking, time::secs};
 use mesos_client::{
     failure::Failure,
-    json::list,
     output::complain,
     remote::Remote,
     signals::{self, Inbox},
@@ -54,6 +54,11 @@ pub(super) fn run(args: MpiArgs, as_json: bool) -> Result<(), Failure> {
     }
     let Failure { code, why } = prepare_and_run(&args, as_json).map_err(failed)?;
     if code == 0 { Ok(()) } else { Err(Failure { code, why }) }
+}
+
+/// Whether this command has submitted the job.
+pub(super) fn has_submitted(job: &JobView) -> bool {
+    job.spec.as_ref().is_some_and(|spec| spec.input.files.iter().any(|file| file.name == gang::RANK_SCRIPT))
 }
 
 /// Returns the exit status and its explanation, or an error if the program could not run.
@@ -183,8 +188,8 @@ async fn own_address(cluster: &Remote) -> IpAddr {
     if !towards_master.is_loopback() {
         return towards_master;
     }
-    let agents = cluster.json(cluster.master, "/master/slaves").await.unwrap_or_default();
-    let addresses = list(&agents, "slaves").filter_map(|agent| agent["agent_address"].as_str()?.parse::<SocketAddr>().ok());
+    let agents = cluster.agents().await.unwrap_or_default();
+    let addresses = agents.registered.iter().filter_map(|agent| agent.address);
     addresses.map(local_ip_towards).find(|address| !address.is_loopback()).unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 

@@ -19,7 +19,10 @@ use super::{
     task_output::{self, Reader, has_ended},
     views::state_name,
 };
-use crate::model::{MAX_PAGE, TaskView};
+use crate::{
+    commands::mpi,
+    model::{MAX_PAGE, TaskView},
+};
 
 /// The number of tasks whose first piece of output is requested at once.
 const READ_AHEAD: usize = 32;
@@ -57,6 +60,13 @@ pub(super) fn run(args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
         output::watch_reader(|| std::process::exit(READER_GONE.into()))?;
     }
     Client::with(&args.job.scheduler, async |client| {
+        if mpi::has_submitted(&client.job(args.job.id).await?) {
+            eprintln!(
+                "mesos: job {} is an MPI job, so its ranks' output went to `mesos mpi` and was not stored; to keep it, run \
+                 `mesos mpi PROGRAM >FILE`. These logs have only the messages of MPI's daemons",
+                args.job.id
+            );
+        }
         let is_complete = Cell::new(true);
         let print = async |stream| {
             let destination = args.output.destination(stream);
@@ -129,6 +139,7 @@ impl<'a> Logs<'a> {
             return None;
         }
         let mut reader = Reader::new(self.client, task, self.stream)?;
+        reader.last_lines = self.args.output.lines;
         let first = reader.next().await;
         Some((reader, first))
     }

@@ -5,7 +5,6 @@ use std::{net::SocketAddr, time::Duration};
 use libprocess::{AskError, http::Request, time::millis};
 use mesos_client::{
     failure::Failure,
-    json::{list, text},
     logs::archive::{self, Archived, OwnAgent},
     remote::{ANSWER_MAX, FAILOVER_TIMEOUT},
     table::printable,
@@ -45,6 +44,10 @@ pub(crate) struct Reader<'a> {
     /// Replaces the sandbox once that is out of reach.
     archived: Option<Archived>,
     may_ask_archive: bool,
+    /// Earlier lines may be skipped. It is cleared once they are.
+    pub(super) last_lines: Option<u64>,
+    /// The master no longer knows the task's agent.
+    has_lost_agent: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -66,6 +69,8 @@ impl<'a> Reader<'a> {
             has_exited,
             archived,
             may_ask_archive: has_ended(task),
+            last_lines: None,
+            has_lost_agent: false,
         })
     }
 
@@ -104,6 +109,10 @@ impl<'a> Reader<'a> {
             self.read_record().await?;
         }
         while let Some(record) = self.record {
+            if let Some(count) = self.last_lines {
+                self.skip_to_last_lines(record, count).await?;
+                continue;
+            }
             let end = record.span(self.stream).end;
             if end.is_some_and(|end| self.offset >= end) {
                 if self.is_stale {
@@ -130,6 +139,35 @@ impl<'a> Reader<'a> {
             return Ok(Some(bytes));
         }
         Ok(None)
+    }
+
+    /// Searches backwards from the end. Nothing is skipped if the record changes meanwhile.
+    async fn skip_to_last_lines(&mut self, record: Record, count: u64) -> Result<(), ReadError> {
+        let file = record.path(self.stream);
+        let end = match (record.span(self.stream).end, self.agent) {
+            (Some(end), _) => end,
+            (None, Some(agent)) => {
+                let path = tail::path(&self.sandbox.framework_id, &self.sandbox.executor_id, &file);
+                // Without the size, all is read, and that reports the error.
+                tail::File { node: self.client.node(), agent, path: &path }.size().await.unwrap_or(0)
+            }
+            (None, None) => 0,
+        };
+        if end.saturating_sub(self.offset) > tail::MAX_PIECE_BYTES {
+            let mut search = tail::LastLines::new(self.offset..end, count);
+            while let Some((offset, length)) = search.next_read() {
+                let piece = self.read(&file, offset, length).await?;
+                search.scan(offset, &piece.ok_or_else(|| self.deleted())?);
+            }
+            // If the task has ended meanwhile, the file's last lines may belong to the next one.
+            self.read_record().await?;
+            if self.record != Some(record) {
+                return Ok(());
+            }
+            self.offset = search.start();
+        }
+        self.last_lines = None;
+        Ok(())
     }
 
     /// Reads the task's record again. A new attempt is read from its beginning.
@@ -194,15 +232,25 @@ impl<'a> Reader<'a> {
         }
     }
 
-    async fn find_agent(&self) -> Result<SocketAddr, Failure> {
-        let cluster = self.client.cluster();
-        let agents = cluster.json(cluster.master, "/master/slaves").await?;
-        let agent = list(&agents, "slaves").find(|agent| agent["id"] == self.sandbox.agent_id);
-        let address = agent.and_then(|agent| text(agent, "agent_address").parse().ok());
-        address.ok_or_else(|| Failure::new(format!("the agent on {} is gone", printable(&self.sandbox.host))))
+    async fn find_agent(&mut self) -> Result<SocketAddr, Failure> {
+        let agents = self.client.cluster().agents().await?;
+        let mut agent = agents.registered.iter().chain(&agents.recovered).find(|agent| agent.id == self.sandbox.agent_id);
+        self.has_lost_agent = agent.is_none();
+        // An agent that has registered under a new id still has its sandboxes.
+        if self.has_exited && agent.is_none() {
+            agent = agents.registered.iter().rfind(|agent| agent.hostname == self.sandbox.host);
+        }
+        agent.and_then(|agent| agent.address).ok_or_else(|| self.agent_gone())
+    }
+
+    fn agent_gone(&self) -> Failure {
+        Failure::new(format!("the agent on {} is gone", printable(&self.sandbox.host)))
     }
 
     fn deleted(&self) -> ReadError {
+        if self.has_lost_agent {
+            return ReadError::Final(self.agent_gone());
+        }
         let host = printable(&self.sandbox.host);
         ReadError::Final(Failure::new(format!(
             "the output was deleted from {host}; see the agent's --gc_delay and --log_archive"

@@ -14,7 +14,7 @@ use crate::{
 };
 
 pub(crate) const EXAMPLES: &str = "\
-Each rank is one task. This machine and the agents need the same MPICH or Open MPI 4. The exit status is the program's, or 125 if it
+Each rank is one task. This machine and the agents need the same MPICH or Open MPI. The exit status is the program's, or 125 if it
 could not run.
 
 Examples:

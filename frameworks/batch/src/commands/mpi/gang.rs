@@ -8,7 +8,7 @@ use std::path::Path;
 
 use mesos_client::{failure::Failure, table::printable};
 
-use super::{FAILED, flags::MpiArgs};
+use super::{FAILED, flags::MpiArgs, prrte::UNSET_VARIABLES};
 use crate::{
     commands::batch::{flags::shell_words, submission::Submission},
     model::{JobState, JobView, TaskView},
@@ -20,11 +20,13 @@ pub(super) const RANK_SCRIPT: &str = ".mpi-rank";
 const NOT_STARTED: u8 = 253;
 /// A member's exit status if its rank was killed along with the others.
 const ABORTED: u8 = 254;
+/// Such a member writes this to stderr if its own rank was the cause.
+const NOT_FINALIZED: &str = "exited without calling MPI_Finalize";
 const MAX_NAME_BYTES: usize = 100;
 
 /// The job, without its lines.
 pub(super) fn submission(args: &MpiArgs) -> Result<Submission, Failure> {
-    let mut submission = args.job.submission(member_script())?;
+    let mut submission = args.job.submission(member_script(args.job.cpus.as_f64()))?;
     submission.spec.gang = Some(args.ranks);
     if submission.spec.name.is_empty() {
         let name = printable(&format!("mpi: {}", args.command.join(" ")));
@@ -56,27 +58,44 @@ pub(super) fn submission(args: &MpiArgs) -> Result<Submission, Failure> {
 
 /// The first member to fail ends the gang. So a failed rank leaves the others a second for their output, and the members that
 /// it takes down wait longer.
-fn member_script() -> String {
+fn member_script(cpus: f64) -> String {
+    let threads = cpus.ceil().max(1.0);
     format!(
-        r#"export MESOS_MPI_STATE="$PWD/.mpi/$RANK"
+        r#"export MESOS_MPI_STATE="$PWD/.mpi/$RANK" OMP_NUM_THREADS="${{OMP_NUM_THREADS:-{threads}}}"
 mkdir -p "$MESOS_MPI_STATE" || exit {NOT_STARTED}
-OMPI_MCA_orte_tmpdir_base=$MESOS_MPI_STATE sh -c "$MESOS_ARRAY_LINE"
+OMPI_MCA_orte_tmpdir_base=$MESOS_MPI_STATE PRTE_MCA_prte_tmpdir_base=$MESOS_MPI_STATE sh -c "$MESOS_ARRAY_LINE"
 status=$(cat "$MESOS_MPI_STATE/status" 2>/dev/null || echo {NOT_STARTED})
-case $status in 0) ;; {NOT_STARTED} | {ABORTED} | '') sleep 5 ;; *) sleep 1 ;; esac
+case $status in
+0) ;;
+unfinalized) echo "rank $RANK {NOT_FINALIZED}" >&2; status={ABORTED}; sleep 2 ;;
+{NOT_STARTED} | {ABORTED} | '') sleep 5 ;;
+*) sleep 1 ;;
+esac
 exit "${{status:-{ABORTED}}}""#
     )
 }
 
 /// The program's arguments are in the script, because mpiexec would interpret some of them, such as `:`. The variable holds the
 /// placeholder host, which some builds of MPICH would take for their address.
+///
+/// MPICH's daemon kills a rank that closes `PMI_FD` between `MPI_Init` and `MPI_Finalize`, but reports nothing if the rank has
+/// exited with 0 by then. So the script closes it, and stays for a moment. If the daemon has closed its end, the rank has finalized.
 fn rank_script(directory: Option<&str>, command: &[String]) -> String {
     let directory = shell_words(&[directory.unwrap_or(".")]);
     let command = shell_words(command);
     format!(
         r#"echo {ABORTED} >"$MESOS_MPI_STATE/status"
 unset MPIR_CVAR_CH3_INTERFACE_HOSTNAME
+{UNSET_VARIABLES}
 (cd -P -- {directory} && exec {command})
 status=$?
+case $status:$PMI_FD in 0:[3-9])
+    if ! timeout 0.1 cat <&$PMI_FD >/dev/null 2>&1; then
+        echo unfinalized >"$MESOS_MPI_STATE/status"
+        eval "exec $PMI_FD>&-"
+        sleep 1
+    fi
+esac
 echo $status >"$MESOS_MPI_STATE/status"
 exit $status
 "#
@@ -95,6 +114,9 @@ pub(super) fn outcome(mpiexec: Option<u8>, job: Option<&JobView>, failed: &[Task
     let own_status = |task: &TaskView| task.exit_code.filter(|code| ![NOT_STARTED, ABORTED].contains(code));
     if let Some((task, code)) = failed.iter().find_map(|task| Some((task, own_status(task)?))) {
         return Failure::new(format!("{} exited with status {code}", rank(task))).with_code(code);
+    }
+    if let Some(task) = failed.iter().find(|task| task.tail.as_ref().is_some_and(|tail| tail.contains(NOT_FINALIZED))) {
+        return Failure::new(format!("{} {NOT_FINALIZED}", rank(task)));
     }
     if let Some(task) = failed.iter().find(|task| task.exit_code == Some(NOT_STARTED)) {
         let output = printable(task.tail.as_deref().unwrap_or_default());
@@ -170,7 +192,7 @@ mod tests {
             let command = [vec!["printf".to_owned(), "%s\\0".to_owned()], arguments.clone()].concat();
             fs::write(sandbox.path().join(RANK_SCRIPT), rank_script(None, &command)).unwrap();
             let variables = [("RANK", "0".to_owned()), ("MESOS_ARRAY_LINE", format!("sh {RANK_SCRIPT}"))];
-            let output = Command::new("sh").args(["-c", &member_script()]).envs(variables).current_dir(&sandbox).output().unwrap();
+            let output = Command::new("sh").args(["-c", &member_script(1.0)]).envs(variables).current_dir(&sandbox).output().unwrap();
             prop_assert!(output.status.success());
             let printed = String::from_utf8(output.stdout).unwrap();
             prop_assert_eq!(printed.split_terminator('\0').collect::<Vec<_>>(), arguments);

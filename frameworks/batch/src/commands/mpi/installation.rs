@@ -18,26 +18,46 @@ const NAMES: [&str; 3] = ["mpiexec", "mpiexec.hydra", "mpiexec.openmpi"];
 const SCANNED_BYTES: u64 = 8 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Library {
+enum Library {
     Mpich,
     OpenMpi,
 }
 
-impl Library {
+/// The process manager behind an mpiexec.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Runtime {
+    /// Of MPICH.
+    Hydra,
+    /// Of Open MPI 4.
+    Orte,
+    /// Of Open MPI 5.
+    Prrte,
+}
+
+impl Runtime {
     /// Reads the output of `mpiexec --version`.
-    fn of_version(text: &str) -> Result<Library, String> {
+    fn of_version(text: &str) -> Result<Runtime, String> {
         if text.starts_with("HYDRA build details") {
-            return Ok(Library::Mpich);
+            return Ok(Runtime::Hydra);
         }
         let version = text.split_once("(Open MPI) ").or_else(|| text.split_once("(OpenRTE) "));
         match version.and_then(|(_, rest)| rest.split_once('.')?.0.parse::<u32>().ok()) {
-            Some(4) => Ok(Library::OpenMpi),
-            // With several daemons of version 5 on one host, ranks disagree about which of them are local, and deadlock.
-            Some(major) => Err(format!("belongs to Open MPI {major}, but only Open MPI 4 and MPICH are supported")),
+            Some(4) => Ok(Runtime::Orte),
+            Some(5) => Ok(Runtime::Prrte),
+            Some(major) => Err(format!("belongs to Open MPI {major}, but only its versions 4 and 5 are supported")),
             None => Err("belongs neither to MPICH nor to Open MPI".to_owned()),
         }
     }
 
+    fn library(self) -> Library {
+        match self {
+            Runtime::Hydra => Library::Mpich,
+            Runtime::Orte | Runtime::Prrte => Library::OpenMpi,
+        }
+    }
+}
+
+impl Library {
     /// The implementation that a program is linked with. Scripts and static programs have none.
     fn of_program(bytes: &[u8]) -> Option<Library> {
         let mut named = bytes.strip_prefix(b"\x7fELF")?.split(|byte| *byte == 0).filter_map(|name| match name {
@@ -61,7 +81,7 @@ impl Library {
 pub(super) struct Installation {
     /// An absolute path.
     pub(super) mpiexec: PathBuf,
-    pub(super) library: Library,
+    pub(super) runtime: Runtime,
 }
 
 impl Installation {
@@ -76,7 +96,7 @@ impl Installation {
         let mut first_refusal = None;
         for mpiexec in candidates(&directories, &names) {
             match check(&mpiexec, library) {
-                Ok(library) => return Ok(Installation { mpiexec, library }),
+                Ok(runtime) => return Ok(Installation { mpiexec, runtime }),
                 Err(why) => _ = first_refusal.get_or_insert(format!("{} {why}", mpiexec.display())),
             }
         }
@@ -84,7 +104,7 @@ impl Installation {
             Some(directory) => format!("cannot find {} in {}", names[0].display(), directory.display()),
             None => format!("cannot find {}", names[0].display()),
         });
-        let wanted = library.map_or("MPICH or Open MPI 4", Library::name);
+        let wanted = library.map_or("MPICH or Open MPI", Library::name);
         Err(Failure::new(format!("{why}; install {wanted} here and on the agents, or name its mpiexec with --mpiexec")))
     }
 }
@@ -105,13 +125,13 @@ fn start_of(path: &Path) -> Vec<u8> {
     bytes
 }
 
-fn check(mpiexec: &Path, linked: Option<Library>) -> Result<Library, String> {
+fn check(mpiexec: &Path, linked: Option<Library>) -> Result<Runtime, String> {
     let output = Command::new(mpiexec).arg("--version").stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("cannot be started: {error}"))?;
-    let found = Library::of_version(&String::from_utf8_lossy(&output.stdout))?;
+    let found = Runtime::of_version(&String::from_utf8_lossy(&output.stdout))?;
     match linked {
-        Some(linked) if linked != found => {
-            Err(format!("belongs to {}, but the program is linked with {}", found.name(), linked.name()))
+        Some(linked) if linked != found.library() => {
+            Err(format!("belongs to {}, but the program is linked with {}", found.library().name(), linked.name()))
         }
         _ => Ok(found),
     }
@@ -124,23 +144,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_name_the_library() {
-        for (text, library) in [
-            ("HYDRA build details:\n    Version:   4.0.2\n", Some(Library::Mpich)),
-            ("mpiexec.openmpi (OpenRTE) 4.1.4\n\nReport bugs", Some(Library::OpenMpi)),
-            ("mpirun (Open MPI) 4.1.6\n", Some(Library::OpenMpi)),
-            ("mpiexec (Open MPI) 5.0.11\n", None),
+    fn versions_name_the_runtime() {
+        for (text, runtime) in [
+            ("HYDRA build details:\n    Version:   4.0.2\n", Some(Runtime::Hydra)),
+            ("mpiexec.openmpi (OpenRTE) 4.1.4\n\nReport bugs", Some(Runtime::Orte)),
+            ("mpirun (Open MPI) 4.1.6\n", Some(Runtime::Orte)),
+            ("mpiexec (Open MPI) 5.0.11\n", Some(Runtime::Prrte)),
             ("mpiexec (Open MPI) 40.0\n", None),
             ("Intel(R) MPI Library for Linux* OS, Version 2021.9", None),
         ] {
-            assert_eq!(Library::of_version(text).ok(), library, "{text}");
+            assert_eq!(Runtime::of_version(text).ok(), runtime, "{text}");
         }
     }
 
     proptest! {
         #[test]
-        fn other_versions_are_refused(text in "(x \\(Open MPI\\) |\\(OpenRTE\\) )?[^4H]{0,20}") {
-            prop_assert!(Library::of_version(&text).is_err());
+        fn other_versions_are_refused(text in "(x \\(Open MPI\\) |\\(OpenRTE\\) )?[^45H]{0,20}") {
+            prop_assert!(Runtime::of_version(&text).is_err());
         }
 
         #[test]

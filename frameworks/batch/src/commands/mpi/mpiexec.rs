@@ -35,9 +35,10 @@ use super::{
     FAILED,
     flags::MpiArgs,
     gang::RANK_SCRIPT,
-    installation::{Installation, Library},
-    within,
+    installation::{Installation, Runtime},
+    prrte, within,
 };
+use crate::model::MAX_GANG;
 
 /// Placeholders are reserved addresses, which nothing contacts. Host names would cause DNS queries.
 const FIRST_HOST: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 1);
@@ -47,11 +48,12 @@ const COMMAND_TIMEOUT: Duration = secs(60);
 const POLL_INTERVAL: Duration = millis(10);
 /// mpiexec sends its environment to the daemons without encryption, so it gets only what it needs.
 const VARIABLES: [&str; 3] = ["PATH", "HOME", "LD_LIBRARY_PATH"];
-const VARIABLE_PREFIXES: [&str; 4] = ["HYDRA_", "OMPI_", "OPAL_", "PMIX_"];
+const VARIABLE_PREFIXES: [&str; 5] = ["HYDRA_", "OMPI_", "OPAL_", "PMIX_", "PRTE_"];
 /// Daemons stay in the foreground and talk only to mpiexec. Each believes that it has its host to itself, so binding would put all
 /// ranks of an agent on one core. The cluster's policy decides whether ranks may run as root.
-const OPEN_MPI_OPTIONS: &str = "--mca plm rsh --mca plm_rsh_agent sh --mca plm_rsh_no_tree_spawn 1 --mca routed direct \
-    --leave-session-attached --bind-to none --allow-run-as-root --host";
+const OPEN_MPI_OPTIONS: &str = "--leave-session-attached --bind-to none --allow-run-as-root --host";
+const ORTE_OPTIONS: &str = "--mca plm rsh --mca plm_rsh_agent sh --mca plm_rsh_no_tree_spawn 1 --mca routed direct";
+const PRRTE_OPTIONS: &str = "--prtemca plm ssh --prtemca plm_ssh_agent sh --prtemca plm_ssh_no_tree_spawn 1";
 
 /// A running mpiexec. It is killed when this is dropped, and its daemons then kill their ranks.
 pub(super) struct Mpiexec {
@@ -59,6 +61,7 @@ pub(super) struct Mpiexec {
     status: Shared<LocalBoxFuture<'static, u8>>,
     directory: PathBuf,
     hosts: Vec<String>,
+    runtime: Runtime,
 }
 
 impl Mpiexec {
@@ -76,12 +79,12 @@ impl Mpiexec {
             fs::write(directory.join(host), SAVE_COMMAND).map_err(failed)?;
         }
         let child = Launch::new(&installation.mpiexec)
-            .args(options(installation.library, args, address)?.split(' '))
+            .args(options(installation.runtime, args, address)?.split(' '))
             .arg(hosts.join(","))
             .args(&args.mpiexec_arguments)
             // The ranks start in their daemon's working directory, which is the sandbox.
             .args(["-n", &args.ranks.to_string(), "-wdir", "/proc/self/cwd", "/bin/sh", RANK_SCRIPT])
-            .envs(environment(installation.library, address))
+            .envs(environment(installation.runtime, address))
             .env("TMPDIR", directory)
             .dir(directory)
             .stdin(input().map_err(failed)?)
@@ -95,7 +98,13 @@ impl Mpiexec {
             let code = status.ok().and_then(|status| status.code().or(status.signal().map(|signal| 128 + signal)));
             code.and_then(|code| u8::try_from(code).ok()).unwrap_or(FAILED)
         });
-        Ok(Mpiexec { id, status: status.boxed_local().shared(), directory: directory.to_owned(), hosts })
+        Ok(Mpiexec {
+            id,
+            status: status.boxed_local().shared(),
+            directory: directory.to_owned(),
+            hosts,
+            runtime: installation.runtime,
+        })
     }
 
     /// The shell command that starts the daemon of each rank.
@@ -116,7 +125,7 @@ impl Mpiexec {
                 }
             }
             let command = fs::read_to_string(&path).map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
-            commands.push(command);
+            commands.push(if self.runtime == Runtime::Prrte { prrte::adapt(&command)? } else { command });
         }
         Ok(commands)
     }
@@ -134,27 +143,31 @@ impl Drop for Mpiexec {
 }
 
 /// Options separated by spaces. The last one takes the hosts.
-fn options(library: Library, args: &MpiArgs, address: IpAddr) -> Result<String, Failure> {
-    match (library, args.client_address.map(IpAddr::V4)) {
-        (Library::Mpich, None) if address.is_ipv6() => {
+fn options(runtime: Runtime, args: &MpiArgs, address: IpAddr) -> Result<String, Failure> {
+    match (runtime, args.client_address.map(IpAddr::V4)) {
+        (Runtime::Hydra, None) if address.is_ipv6() => {
             Err(Failure::new("MPICH needs an IPv4 address at which agents reach this machine; set --client-address"))
         }
-        (Library::Mpich, chosen) => {
+        (Runtime::Hydra, chosen) => {
             Ok(format!("-launcher rsh -launcher-exec /bin/sh -localhost {} -genvnone -hosts", chosen.unwrap_or(address)))
         }
-        (Library::OpenMpi, Some(_)) => Err(Failure::new(
+        (Runtime::Orte | Runtime::Prrte, Some(_)) => Err(Failure::new(
             "--client-address is for MPICH. Open MPI tries all addresses of this machine; to select a network, \
-             set OMPI_MCA_oob_tcp_if_include=SUBNET",
+             set OMPI_MCA_oob_tcp_if_include=SUBNET, or for version 5 PRTE_MCA_prte_if_include=SUBNET",
         )),
-        (Library::OpenMpi, None) => Ok(OPEN_MPI_OPTIONS.to_owned()),
+        (Runtime::Orte, None) => Ok(format!("{ORTE_OPTIONS} {OPEN_MPI_OPTIONS}")),
+        (Runtime::Prrte, None) => Ok(format!("{PRRTE_OPTIONS} --prtemca rml_base_radix {MAX_GANG} {OPEN_MPI_OPTIONS}")),
     }
 }
 
 /// Later entries override earlier ones.
-fn environment(library: Library, address: IpAddr) -> Vec<(OsString, OsString)> {
+fn environment(runtime: Runtime, address: IpAddr) -> Vec<(OsString, OsString)> {
     // Open MPI ignores the loopback interface unless it is selected.
-    let needs_loopback = library == Library::OpenMpi && address.is_loopback();
-    let selectors: &[&str] = if needs_loopback { &["OMPI_MCA_btl_tcp_if_", "OMPI_MCA_oob_tcp_if_"] } else { &[] };
+    let selectors: &[&str] = match runtime {
+        Runtime::Orte if address.is_loopback() => &["OMPI_MCA_btl_tcp_if_", "OMPI_MCA_oob_tcp_if_"],
+        Runtime::Prrte if address.is_loopback() => &["OMPI_MCA_btl_tcp_if_"],
+        _ => &[],
+    };
     let defaults = selectors.iter().filter(|prefix| env::var_os(format!("{prefix}exclude")).is_none());
     let defaults = defaults.map(|prefix| (OsString::from(format!("{prefix}include")), OsString::from("127.0.0.1/32")));
     let is_needed =

@@ -1,0 +1,53 @@
+//! `mesos batch logs` of long output, and after the agent got a new id.
+
+use std::{fs, time::Duration};
+
+use mesos_conformance::{Room, ports};
+use nix::sys::signal::Signal;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[test]
+fn output_is_read_from_its_end_and_under_a_new_agent_id() {
+    let room = Room::default();
+    let (_master, address) = room.master_with(&["--ip=127.0.0.1", "--work_dir=master"]);
+    let master = format!("--master={address}");
+    let start_agent = |port: u16| {
+        let port = format!("--port={port}");
+        room.start(&["agent", &master, "--ip=127.0.0.1", &port, "--work_dir=agent", "--resources=cpus:1;mem:1024"])
+    };
+    let port = ports::free();
+    let mut agent = start_agent(port);
+    let _scheduler = room.start(&["start", "batch", &master, "--ip=127.0.0.1", "--port=0"]);
+    let batch = |verb: &str, words: &[&str]| room.start(&[&["batch", verb, &master], words].concat()).wait(TIMEOUT);
+    let await_logs = |words: &[&str], expected: &str| {
+        assert!(room.eventually(TIMEOUT, || batch("logs", words).stdout == expected), "{:?}", batch("logs", words));
+    };
+    assert!(room.eventually(TIMEOUT, || batch("list", &[]).status == 0));
+
+    // The two tasks run one after the other, and share a file.
+    assert_eq!(batch("submit", &["--cpus=1", "--array=1-2", "--wait", "seq 30000"]).status, 0);
+    await_logs(&["1", "-n2"], "29999\n30000\n29999\n30000\n");
+    for (count, lines) in [("-n0", 0), ("-n20000", 20_000), ("-n40000", 30_000)] {
+        assert_eq!(batch("logs", &["1", "2", count]).stdout.lines().count(), lines);
+    }
+
+    // This output starts with a hole that is too large to download.
+    let script =
+        "truncate -s 1T /dev/stdout && seq 5 >>/dev/stdout && touch \"$0\" && while [ -e \"$0\" ]; do sleep 0.1; done";
+    let running = room.path("running");
+    assert_eq!(batch("submit", &["--", "sh", "-c", script, running.to_str().unwrap()]).status, 0);
+    assert!(room.eventually(TIMEOUT, || running.exists()));
+    await_logs(&["2", "-n2"], "4\n5\n");
+    fs::remove_file(running).unwrap();
+    assert_eq!(batch("wait", &["2"]).status, 0);
+    await_logs(&["2", "-n2"], "4\n5\n");
+
+    for (port, id) in [(port, "-S1"), (ports::free(), "-S2")] {
+        agent.signal(Signal::SIGUSR1);
+        agent.wait(TIMEOUT);
+        agent = start_agent(port);
+        assert!(room.eventually(TIMEOUT, || room.start(&["agents", &master]).wait(TIMEOUT).stdout.contains(id)));
+        await_logs(&["1", "2", "-n1"], "30000\n");
+    }
+}
