@@ -5,6 +5,7 @@
 
 pub mod collected;
 mod executor;
+pub mod inputs;
 pub mod output;
 mod pace;
 mod processes;

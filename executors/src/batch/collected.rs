@@ -4,9 +4,19 @@
 //! [`Part::Index`]. A bundle has a line of JSON with an [`Entry`] for each file. The contents of a small file follow its line,
 //! so one request returns the files of many items. A larger file is moved to [`Part::File`].
 
-use std::ops::Range;
+mod download;
+mod target;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, ops::Range};
 
 use serde::{Deserialize, Serialize};
+
+pub use self::{
+    download::{Download, DownloadError, Source},
+    target::{Collision, Target},
+};
 
 /// Relative to the sandbox. The number is the version of the format.
 pub const DIRECTORY: &str = ".batch/collected-1";
@@ -57,6 +67,70 @@ pub struct Entry {
 /// The start and the end in little-endian order. An item without files has an empty range.
 pub fn encode_range(range: Range<u64>) -> [u8; RANGE_BYTES as usize] {
     (u128::from(range.end) << 64 | u128::from(range.start)).to_le_bytes()
+}
+
+fn decode_range(bytes: [u8; RANGE_BYTES as usize]) -> Range<u64> {
+    let both = u128::from_le_bytes(bytes);
+    both as u64..(both >> 64) as u64
+}
+
+/// Consecutive tasks whose last attempts have ended in one executor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Run {
+    /// The executor's number in its job.
+    pub executor: u32,
+    /// That of the first task.
+    pub position: u32,
+    /// That of the first task.
+    pub index: u64,
+    /// The distance between the tasks' indexes.
+    pub step: u64,
+    /// The number of tasks.
+    pub count: u32,
+}
+
+impl Run {
+    /// The position and the index of each task.
+    pub fn tasks(self) -> impl Iterator<Item = (u32, u64)> {
+        (0..self.count).map(move |number| (self.position + number, self.index + self.step * u64::from(number)))
+    }
+}
+
+/// Where the files of some of a job's tasks are.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Listing {
+    /// In order of position.
+    pub runs: Vec<Run>,
+    /// The position at which the next listing starts.
+    pub next: Option<u32>,
+}
+
+impl Listing {
+    /// Appends a task.
+    pub fn push(&mut self, executor: u32, position: u32, index: u64) {
+        if let Some(run) = self.runs.last_mut()
+            && run.executor == executor
+            && run.position + run.count == position
+        {
+            if run.count == 1 {
+                run.step = index - run.index;
+            }
+            if run.index + run.step * u64::from(run.count) == index {
+                run.count += 1;
+                return;
+            }
+        }
+        self.runs.push(Run { executor, position, index, step: 1, count: 1 });
+    }
+
+    /// The runs of each executor.
+    pub fn by_executor(&self) -> BTreeMap<u32, Vec<Run>> {
+        let mut groups = BTreeMap::<u32, Vec<Run>>::new();
+        for run in &self.runs {
+            groups.entry(run.executor).or_default().push(*run);
+        }
+        groups
+    }
 }
 
 /// Where the files from other jobs wait for the item at `position`, relative to the sandbox.

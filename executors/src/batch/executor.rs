@@ -2,8 +2,11 @@
 //!
 //! No item is tied to a slot. The actor only keeps the number of running items within the number of open slots.
 
+mod items;
+
 use std::{
     collections::{BTreeMap, VecDeque},
+    io,
     sync::Arc,
     time::Duration,
 };
@@ -12,22 +15,23 @@ use libprocess::prelude::*;
 use mesos_protocol::{
     container::Secret,
     ids::TaskId,
-    status::TaskState,
+    status::{Source, TaskState, TaskStatus},
     task::{KillPolicy, TaskInfo, VariableValue},
 };
 use parking_lot::Mutex;
 
 use super::{
     Commands, Outcome,
+    inputs::{Inputs, Selection, TransferGuard},
     pace::Pace,
-    protocol::{self, Data, Item, ItemResult, MAX_TAIL_BYTES, ToExecutor, ToScheduler},
+    protocol::{self, Data, Item, Options, ToExecutor, ToScheduler},
     reports::{Reports, Urgency},
     uploads::Uploads,
 };
 use crate::{
     command::task_environment,
     driver::{Driver, Event, Subscription},
-    kill_policy::{self, GRACE_DEFAULT, Kill, SHUTDOWN_RESERVE},
+    kill_policy::{self, Kill, SHUTDOWN_RESERVE},
 };
 
 /// An item that has waited this long for a slot goes back to the scheduler.
@@ -43,14 +47,15 @@ const READ_FILE_RETRY: Duration = secs(2);
 const REPORT: Key = Key("report");
 const READ_FILE: Key = Key("read file");
 const IDLE: Key = Key("idle");
-const TIME_LIMIT: &str = "time limit";
-const GRACE: &str = "grace period";
 const ACKNOWLEDGE: &str = "acknowledge";
 
 #[derive(Debug)]
 pub(super) enum Message {
     Event(Event),
     Ended(u16, Outcome),
+    SharedInputs(io::Result<()>),
+    ItemInputs(u16, Item, io::Result<()>),
+    Warning(u16, i32),
     TimeLimit(u16),
     GraceOver(u16),
     NotAcknowledged(TaskId),
@@ -68,7 +73,13 @@ impl From<Event> for Message {
 /// What the executor knows from its first slot on.
 struct Job {
     time_limit: Option<Duration>,
+    options: Options,
     uploads: Uploads,
+    inputs: Inputs,
+    /// Set until the files of [`Options::shared_inputs`] are here.
+    transfer: Option<TransferGuard>,
+    /// The scheduler understands detailed reports.
+    wants_details: bool,
 }
 
 /// A slot that may run items.
@@ -91,6 +102,8 @@ struct Running {
     started: Duration,
     timed_out: bool,
     kill: Option<Kill>,
+    /// Set while the item waits for the files of [`Options::item_inputs`].
+    transfer: Option<TransferGuard>,
     /// The killed slot that ends with this item.
     killed_slot: Option<TaskId>,
 }
@@ -150,12 +163,10 @@ impl Actor for BatchExecutor {
         match message {
             Message::Event(event) => self.on_event(event, ctx).await?,
             Message::Ended(runner, outcome) => self.on_ended(runner, &outcome, ctx),
-            Message::TimeLimit(runner) => {
-                if let Some(item) = self.running.get_mut(&runner).filter(|item| item.kill.is_none()) {
-                    item.timed_out = true;
-                    self.stop_item(runner, GRACE_DEFAULT, ctx);
-                }
-            }
+            Message::SharedInputs(result) => self.on_shared_inputs(result).await?,
+            Message::ItemInputs(runner, item, result) => self.on_item_inputs(runner, item, result, ctx),
+            Message::Warning(runner, signal) => self.commands.warn(runner, signal),
+            Message::TimeLimit(runner) => self.on_time_limit(runner, ctx),
             Message::GraceOver(runner) => self.commands.kill(runner),
             Message::NotAcknowledged(task_id) => self.end_slot(&task_id, ctx).await?,
             Message::ReportDue => self.report_timer = None,
@@ -213,6 +224,7 @@ impl BatchExecutor {
         match message {
             ToExecutor::Reply(reply) => self.on_reply(reply, ctx),
             ToExecutor::Poll => self.reports.restart(),
+            ToExecutor::Cancel(positions) => self.cancel_items(&positions, ctx),
             ToExecutor::FilePart { file, offset, bytes } => {
                 let Some(job) = &mut self.job else { return Ok(()) };
                 if job.uploads.store(file, offset, &bytes, &mut *self.commands)? {
@@ -255,14 +267,19 @@ impl BatchExecutor {
     }
 
     /// Reads the job's description. The environment depends on the role of the first slot.
-    fn prepare(&mut self, slot: &TaskInfo) -> Result<Job, Exit> {
+    fn prepare(&mut self, slot: &TaskInfo, ctx: &mut Context<Self>) -> Result<Job, Exit> {
         let executor = self.subscription.as_ref().map(|subscription| &subscription.executor);
         let Some((command, data)) = executor.and_then(|info| info.command.as_ref().zip(info.data.as_ref())) else {
             return Err(Exit::failed("the batch executor needs a command and data in its ExecutorInfo"));
         };
-        let Data::V1(setup) = protocol::decode(data).map_err(|error| {
+        let data = protocol::decode(data).map_err(|error| {
             Exit::failed(format!("cannot read the batch executor's data: {error}; the agent may need an upgrade"))
         })?;
+        let (setup, options) = match data {
+            Data::V1(setup) => (setup, Options::default()),
+            Data::V2(setup, options) => (setup, options),
+        };
+        let wants_details = executor.is_some_and(|info| info.labels.get(protocol::DETAILS_LABEL).is_some());
         for variable in &command.environment {
             if matches!(variable.value, VariableValue::Secret(Secret::Reference { .. })) {
                 return Err(Exit::failed(format!(
@@ -272,9 +289,32 @@ impl BatchExecutor {
             }
         }
         let environment = task_environment(&self.environment, command, slot);
-        self.commands.configure(&protocol::Options::default(), slot);
+        self.commands.configure(&options, slot);
         self.commands.prepare(&setup.command, environment).map_err(Exit::failed)?;
-        Ok(Job { time_limit: setup.time_limit, uploads: Uploads::new(setup.files, &mut *self.commands)? })
+        let uploads = Uploads::new(setup.files, &mut *self.commands)?;
+
+        let sandbox = crate::session::variable(&self.environment, "MESOS_SANDBOX").unwrap_or(".").into();
+        let inputs = Inputs { node: ctx.node(), driver: self.driver.clone(), executor: slot.executor_id(), sandbox };
+        let mut transfer = None;
+        if !options.shared_inputs.is_empty() {
+            let fetch = inputs.fetch(options.shared_inputs.clone(), Selection::From(0), transfer.get_or_insert_default());
+            ctx.pipe(fetch, Message::SharedInputs);
+        }
+        Ok(Job { time_limit: setup.time_limit, options, uploads, inputs, transfer, wants_details })
+    }
+
+    async fn on_shared_inputs(&mut self, result: io::Result<()>) -> Result<(), Exit> {
+        if let Err(error) = result {
+            self.is_shutting_down = true;
+            for task_id in std::mem::take(&mut self.slots).into_keys() {
+                let status = TaskStatus::new(task_id, TaskState::Failed, Source::Executor);
+                self.driver.update(status.message(error.to_string())).await?;
+            }
+        } else if let Some(job) = &mut self.job {
+            job.transfer = None;
+            self.reports.raise(Urgency::Now);
+        }
+        Ok(())
     }
 
     async fn read_file(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -284,7 +324,7 @@ impl BatchExecutor {
     }
 
     fn is_ready(&self) -> bool {
-        self.job.as_ref().is_some_and(|job| job.uploads.request().is_none())
+        self.job.as_ref().is_some_and(|job| job.uploads.request().is_none() && job.transfer.is_none())
     }
 }
 
@@ -295,7 +335,7 @@ impl BatchExecutor {
             return self.driver.report(&task.task_id, TaskState::Killed).await;
         }
         if self.job.is_none() {
-            self.job = Some(self.prepare(&task)?);
+            self.job = Some(self.prepare(&task, ctx)?);
             self.read_file(ctx).await?;
         }
         self.driver.report(&task.task_id, TaskState::Running).await?;
@@ -385,88 +425,10 @@ impl BatchExecutor {
     }
 }
 
-/// Items.
-impl BatchExecutor {
-    /// Gives up the free slots that are released, and fills the others from the queue.
-    fn start_items(&mut self, ctx: &mut Context<Self>) {
-        let released = self.slots.iter().filter(|(_, slot)| slot.is_released).take(self.free_slots());
-        for task_id in released.map(|(task_id, _)| task_id.clone()).collect::<Vec<_>>() {
-            self.close_slot(task_id, TaskState::Finished, ctx);
-        }
-        if self.slots.is_empty() {
-            self.queue.drain(..).for_each(|queued| self.reports.give_back(queued.item.position));
-        }
-        if !self.is_ready() {
-            return;
-        }
-        for _ in 0..self.free_slots() {
-            let Some(runner) = (0..=u16::MAX).find(|runner| !self.running.contains_key(runner)) else { break };
-            let Some(Queued { item, .. }) = self.queue.pop_front() else { break };
-            let (position, attempt, started) = (item.position, item.attempt, ctx.clock().now());
-            ctx.pipe(self.commands.start(runner, item), move |outcome| Message::Ended(runner, outcome));
-            if let Some(limit) = self.time_limit() {
-                ctx.after(limit, (TIME_LIMIT, runner), Message::TimeLimit(runner));
-            }
-            self.running
-                .insert(runner, Running { position, attempt, started, timed_out: false, kill: None, killed_slot: None });
-            self.reports.raise(Urgency::Progress);
-        }
-    }
-
-    fn time_limit(&self) -> Option<Duration> {
-        self.job.as_ref()?.time_limit
-    }
-
-    /// Sends SIGTERM, and SIGKILL after `grace`. A repeated call can only shorten the grace period.
-    fn stop_item(&mut self, runner: u16, grace: Duration, ctx: &mut Context<Self>) {
-        let Some(item) = self.running.get_mut(&runner) else { return };
-        let now = ctx.clock().now();
-        let delay = match &mut item.kill {
-            Some(kill) => kill.again(now, grace),
-            None => {
-                item.kill = Some(Kill::begin(now, grace));
-                self.commands.terminate(runner);
-                Some(grace)
-            }
-        };
-        if let Some(delay) = delay {
-            ctx.after(delay, (GRACE, runner), Message::GraceOver(runner));
-        }
-    }
-
-    fn on_ended(&mut self, runner: u16, outcome: &Outcome, ctx: &mut Context<Self>) {
-        let Some(item) = self.running.remove(&runner) else { return };
-        if self.time_limit().is_some() {
-            ctx.cancel((TIME_LIMIT, runner));
-        }
-        if item.kill.is_some() {
-            ctx.cancel((GRACE, runner));
-        }
-        let Running { position, attempt, timed_out, .. } = item;
-        if item.killed_slot.is_some() && !timed_out {
-            self.reports.give_back(position);
-        } else {
-            let exit_code = outcome.exit_code;
-            let tail = if exit_code != 0 || timed_out { tail_text(&outcome.tail) } else { String::new() };
-            self.reports.add_result(ItemResult { position, attempt, exit_code, timed_out, tail });
-            self.pace.record_item(ctx.clock().now() - item.started);
-        }
-        if let Some(task_id) = item.killed_slot {
-            self.close_slot(task_id, TaskState::Killed, ctx);
-        }
-        let is_low = !self.is_exhausted && self.queue.len() <= self.queue_length(ctx) / 2;
-        if self.queue.is_empty() || is_low {
-            self.reports.raise(Urgency::Now);
-        }
-    }
-}
-
 /// Reports.
 impl BatchExecutor {
     async fn report_if_due(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        if self.job.is_none() {
-            return Ok(());
-        }
+        let Some(job) = &self.job else { return Ok(()) };
         if !self.queue.is_empty() || self.free_slots() > 0 {
             self.reports.raise(Urgency::Waiting);
         }
@@ -476,7 +438,11 @@ impl BatchExecutor {
             report.running = self.running.values().map(|item| item.position).collect();
             report.queued = self.queue.iter().map(|queued| queued.item.position).collect();
             report.wanted = self.wanted(ctx);
-            self.driver.send_message(protocol::encode(&ToScheduler::Report(report))).await?;
+            let message = match job.wants_details {
+                true => ToScheduler::DetailedReport(report, self.reports.details().to_vec()),
+                false => ToScheduler::Report(report),
+            };
+            self.driver.send_message(protocol::encode(&message)).await?;
             self.commands.reap_orphans();
         }
         // A timer that fires too early is harmless, and cheaper than a new one for each item.
@@ -501,27 +467,5 @@ impl BatchExecutor {
         let ages = self.occupants().map(|item| now - item.started).chain(std::iter::repeat(Duration::ZERO));
         let staying = self.slots.values().filter(|slot| !slot.is_released).count();
         self.pace.queue_length(ages.take(staying)) as usize
-    }
-}
-
-/// At most [`MAX_TAIL_BYTES`] from the end of the output, as text.
-fn tail_text(output: &[u8]) -> String {
-    let text = String::from_utf8_lossy(output);
-    text[text.ceil_char_boundary(text.len().saturating_sub(MAX_TAIL_BYTES))..].to_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::{MAX_TAIL_BYTES, tail_text};
-
-    proptest! {
-        #[test]
-        fn tail_is_bounded_and_keeps_the_end(mut output in prop::collection::vec(any::<u8>(), 0..2000)) {
-            output.extend(b"the end");
-            let tail = tail_text(&output);
-            prop_assert!(tail.len() <= MAX_TAIL_BYTES && tail.ends_with("the end"));
-        }
     }
 }

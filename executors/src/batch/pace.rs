@@ -31,6 +31,10 @@ impl Pace {
         self.duration = (self.duration * (weight - 1) + duration) / weight;
     }
 
+    pub(super) fn has_samples(&self) -> bool {
+        self.completed > 0
+    }
+
     pub(super) fn record_round_trip(&mut self, round_trip: Duration) {
         self.round_trip = round_trip.min(ROUND_TRIP_MAX);
     }

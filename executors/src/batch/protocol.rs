@@ -22,16 +22,19 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// The label of an [`ExecutorInfo`] that selects a built-in executor, with the value for this one.
 pub const LABEL: (&str, &str) = (ExecutorLabel::BuiltIn.key(), BATCH_EXECUTOR);
+/// The label by which a scheduler asks for [`ToScheduler::DetailedReport`]. Executors of release 0.3.0 ignore it.
+pub const DETAILS_LABEL: &str = "batch_details";
 /// An executor holds at most this many items, besides one for each slot.
 pub const MAX_QUEUED: u32 = 1024;
 /// Bytes of output in a result.
 pub const MAX_TAIL_BYTES: usize = 512;
 
 /// Describes a batch executor. `command` has the user, the environment and the URIs to fetch.
-pub fn executor_info(info: ExecutorInfo, command: CommandInfo, setup: &Setup) -> ExecutorInfo {
+pub fn executor_info(info: ExecutorInfo, command: CommandInfo, setup: Setup, options: Options) -> ExecutorInfo {
     // Only an agent that lacks this executor runs the command.
     let value = Some("echo 'this agent has no batch executor; upgrade it to 0.3.0' >&2; exit 1".to_owned());
-    let mut info = ExecutorInfo { data: Some(encode(&Data::V1(setup.clone()))), ..info };
+    let data = if options == Options::default() { Data::V1(setup) } else { Data::V2(setup, options) };
+    let mut info = ExecutorInfo { data: Some(encode(&data)), ..info };
     info.command = Some(CommandInfo { shell: true, value, ..command });
     info.labels = info.labels.with(LABEL.0, LABEL.1);
     info
@@ -42,6 +45,8 @@ pub fn executor_info(info: ExecutorInfo, command: CommandInfo, setup: &Setup) ->
 pub enum Data {
     /// The first version.
     V1(Setup),
+    /// Only for jobs with options, so that the others also run on agents of release 0.3.0.
+    V2(Setup, Options),
 }
 
 /// What all items of a job share.
@@ -138,6 +143,8 @@ pub enum ToScheduler {
         /// The first byte that the executor lacks.
         offset: u64,
     },
+    /// A report, with the details of each of its results.
+    DetailedReport(Report, Vec<Details>),
 }
 
 /// A message from the scheduler.
@@ -156,6 +163,8 @@ pub enum ToExecutor {
         /// Not empty.
         bytes: Blob,
     },
+    /// Stop the items at these positions, and give them back. It is repeated while reports list them.
+    Cancel(Vec<u32>),
 }
 
 /// An executor's state. It is sent when there are results, when work runs low, and at least every 5 s.
@@ -212,6 +221,17 @@ pub struct ItemResult {
     pub timed_out: bool,
     /// After a failure, the end of stderr, or of stdout if stderr is empty.
     pub tail: String,
+}
+
+/// More about an [`ItemResult`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Details {
+    /// How long the item ran.
+    pub elapsed: Duration,
+    /// What it has used.
+    pub usage: Usage,
+    /// Why it failed.
+    pub cause: Option<Cause>,
 }
 
 /// Encodes a message.

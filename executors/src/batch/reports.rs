@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libprocess::time::{millis, secs};
 
-use super::protocol::{ItemResult, Report};
+use super::protocol::{Details, ItemResult, Report};
 
 const RESEND_MIN: Duration = secs(1);
 const RESEND_MAX: Duration = secs(5);
@@ -45,6 +45,8 @@ struct InFlight {
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     results: Vec<ItemResult>,
+    /// One for each result.
+    details: Vec<Details>,
     returned: Vec<u32>,
     /// That of the latest report.
     sequence: u64,
@@ -56,10 +58,15 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    pub(super) fn add_result(&mut self, result: ItemResult) {
+    pub(super) fn add_result(&mut self, result: ItemResult, details: Details) {
         let has_failed = result.exit_code != 0 || result.timed_out;
         self.raise(if has_failed { Urgency::Now } else { Urgency::Progress });
         self.results.push(result);
+        self.details.push(details);
+    }
+
+    pub(super) fn details(&self) -> &[Details] {
+        &self.details
     }
 
     pub(super) fn give_back(&mut self, position: u32) {
@@ -118,6 +125,7 @@ impl Reports {
     pub(super) fn acknowledge(&mut self, sequence: u64, now: Duration) -> Option<Duration> {
         let report = self.in_flight.take_if(|_| sequence == self.sequence)?;
         self.results.drain(..report.results);
+        self.details.drain(..report.results);
         self.returned.drain(..report.returned);
         self.acknowledged = sequence;
         Some(now - self.sent_at)
@@ -135,12 +143,12 @@ mod tests {
     #[test]
     fn reply_acknowledges_only_its_own_report() {
         let mut reports = Reports::default();
-        reports.add_result(result(0, 0));
+        reports.add_result(result(0, 0), Details::default());
         let lost = reports.begin(secs(0));
         reports.give_back(7);
         let resent = reports.begin(secs(1));
         assert_eq!((resent.results.len(), &resent.returned[..]), (1, &[7][..]));
-        reports.add_result(result(1, 0));
+        reports.add_result(result(1, 0), Details::default());
         let mark = reports.flush();
 
         assert_eq!(reports.acknowledge(lost.sequence, secs(2)), None);
@@ -150,7 +158,7 @@ mod tests {
 
         let next = reports.begin(secs(2));
         assert_eq!((next.results, next.returned), (vec![result(1, 0)], vec![]));
-        reports.add_result(result(2, 0));
+        reports.add_result(result(2, 0), Details::default());
         reports.acknowledge(next.sequence, secs(2));
         assert!(reports.is_acknowledged(mark));
     }
@@ -174,9 +182,9 @@ mod tests {
         let first = reports.begin(secs(10));
         reports.acknowledge(first.sequence, secs(10));
         assert_eq!(reports.due_at(), secs(15));
-        reports.add_result(result(0, 0));
+        reports.add_result(result(0, 0), Details::default());
         assert_eq!(reports.due_at(), millis(10_200));
-        reports.add_result(result(1, 3));
+        reports.add_result(result(1, 3), Details::default());
         assert_eq!(reports.due_at(), secs(10));
     }
 }

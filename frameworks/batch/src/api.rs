@@ -1,10 +1,11 @@
 //! The REST API. [`crate::model`] lists its routes.
 
+mod control;
 mod views;
 pub(crate) mod workloads;
 
 use mesos_driver::{
-    access::{Caller, SecretName, Workload},
+    access::{Action, Caller, SecretName, Workload},
     json::Members,
 };
 use mesos_framework::{
@@ -30,17 +31,24 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
         ("GET", [id]) => find(batch, call, id)?.id,
         ("GET", [id, "tasks"]) => return Ok(Response::json(&views::page(find(batch, call, id)?, call)?)),
         ("GET", [id, "tasks", index]) => return Ok(Response::json(&views::task(find(batch, call, id)?, index)?)),
+        ("GET", [id, "outputs"]) => return Ok(Response::json(&views::outputs(find(batch, call, id)?, call)?)),
         ("PUT", [id, "input", part]) => upload(batch, call, id, part, step)?,
         ("POST", [id, "cancel"]) => {
             let id = find_to_change(batch, call, id)?.id;
-            batch.change(id, step, |job, step| job.stop(JobState::Cancelled, None, step));
+            batch.change(id, step, Job::cancel);
             id
         }
-        ("POST", [id, "retry"]) => retry(batch, call, id, step)?,
+        ("POST", [id, "retry"]) => control::retry(batch, call, id, step)?,
+        ("POST", [id, "limit"]) => control::limit(batch, call, id, step)?,
+        ("POST", [id, "tasks", indexes, "cancel"]) => control::cancel_tasks(batch, call, id, indexes, step)?,
+        ("POST", [id, "tasks", indexes, "retry"]) => control::retry_tasks(batch, call, id, indexes, step)?,
         ("DELETE", [id]) => {
             let job = find_to_change(batch, call, id)?;
             if !job.stage().has_ended() {
                 return Err(ApiError::new(409, format!("job {id} has not ended; cancel it first")));
+            }
+            if let Some(reader) = batch.reader_of(job.id) {
+                return Err(ApiError::new(409, format!("job {reader} needs the files of job {id}; wait for it to end")));
             }
             batch.remove(job.id, step);
             return Ok(Response { status: 204, ..Response::text("") });
@@ -81,6 +89,10 @@ fn find_to_change<'a>(batch: &'a Batch, call: &Call<'_>, id: &str) -> Result<&'a
 fn admit(call: &Call<'_>, step: &Step) -> Result<Definition, ApiError> {
     let mut spec: JobSpec = call.json()?;
     spec.validate()?;
+    // In Slurm, %0 means no limit.
+    if let Some(limit @ 1..) = spec.array.as_mut().and_then(|array| array.limit.take()) {
+        spec.max_running = Some(limit);
+    }
     let (approver, settings) = (call.approver, step.settings());
     let role = spec.role.clone().or_else(|| approver.default_role(&settings.role)).unwrap_or_else(|| settings.role.clone());
     let own_user = settings.user.clone().unwrap_or_default();
@@ -92,18 +104,29 @@ fn admit(call: &Call<'_>, step: &Step) -> Result<Definition, ApiError> {
     }
 
     let submitter = Caller::of(call.request).name().unwrap_or(&user).to_owned();
-    if spec.name.is_empty() {
-        let words = spec.command.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
-        spec.name = format!("{:.24}", Vec::from_iter(words.take(12)).join(" ")).trim_end().to_owned();
-    }
+    spec.fill_name();
     spec.role = Some(role.clone());
     spec.user = if user.is_empty() { None } else { Some(user.clone()) };
-    Ok(Definition { spec, role, user, submitter, submitted: step.now() })
+    Ok(Definition { spec, role, user, submitter, submitted: step.now(), has_details: true })
 }
 
 fn check_dependencies(batch: &Batch, call: &Call<'_>, spec: &JobSpec) -> Result<(), ApiError> {
-    for dependency in &spec.after {
-        find(batch, call, &dependency.to_string()).map_err(|error| ApiError::bad_request(format!("/after: {error}")))?;
+    for id in spec.dependencies() {
+        let other = find(batch, call, &id.to_string()).map_err(|error| ApiError::bad_request(format!("/after: {error}")))?;
+        if spec.input_from.contains(&id) {
+            call.approver.check_in(Action::AccessSandboxes, Some(&other.definition.role), &other.definition.user)?;
+            if other.spec().collect.is_empty() {
+                return Err(ApiError::bad_request(format!(
+                    "/input_from: job {id} collects no files; submit it with --collect"
+                )));
+            }
+        }
+        let mut indexes = (0..spec.total()).map(|position| spec.index_at(position));
+        if spec.after_each.contains(&id)
+            && let Some(index) = indexes.find(|index| other.spec().position_of(*index).is_none())
+        {
+            return Err(ApiError::bad_request(format!("/after_each: job {id} has no task {index}; use its indexes")));
+        }
     }
     Ok(())
 }
@@ -121,11 +144,15 @@ fn preview(batch: &Batch, call: &Call<'_>, step: &Step) -> Result<Response, ApiE
     let tasks = match spec.total() {
         1 => "1 task".to_owned(),
         count if spec.gang.is_some() => format!("{count} tasks, which start only if all fit"),
-        count => format!("{count} tasks, as many at a time as fit"),
+        count => match spec.max_running {
+            Some(limit) => format!("{count} tasks, at most {limit} at a time"),
+            None => format!("{count} tasks, as many at a time as fit"),
+        },
     };
+    let at_once = spec.total().min(spec.max_running.unwrap_or(u32::MAX));
     let mut preview = Preview::new(None);
     preview.steps.push(format!("run {tasks}"));
-    preview.rollouts.push(Rollout::new(&spec.name, definition.demand(spec.total())));
+    preview.rollouts.push(Rollout::new(&spec.name, definition.demand(at_once)));
     preview.compare(&spec.name, Value::Null, json!(spec));
     Ok(Response::json(&preview))
 }
@@ -162,23 +189,4 @@ fn upload(batch: &mut Batch, call: &Call<'_>, id: &str, part: &str, step: &mut S
         Some(why) if is_invalid => Err(ApiError::bad_request(why)),
         _ => Ok(id),
     }
-}
-
-fn retry(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Step) -> Result<JobId, ApiError> {
-    let job = find_to_change(batch, call, id)?;
-    let id = job.id;
-    if !job.stage().has_ended() {
-        return Err(ApiError::new(409, format!("job {id} has not ended; wait for it, or cancel it")));
-    }
-    if job.has_succeeded() {
-        return Err(ApiError::new(409, format!("job {id} has succeeded, so there is nothing to retry")));
-    }
-    if !job.input.is_ready(&job.spec().input) {
-        return Err(ApiError::new(409, format!("the input of job {id} is incomplete or invalid; submit it again")));
-    }
-    let waits_for = batch.pending_dependencies(job.state.waits_for.iter().copied())?;
-    batch.check_capacity(&job.definition.role, job.progress.possible_growth(), call.approver, step)?;
-    batch.change(id, step, |job, step| job.retry(waits_for, step));
-    batch.follow_dependencies(id, step);
-    Ok(id)
 }

@@ -1,7 +1,11 @@
 //! The life cycle of one job: it is uploaded, waits for other jobs, runs, gets its verdict, and ends with its last slot.
 
+mod control;
+pub(crate) mod dependencies;
 mod gang;
+mod hosts;
 mod launch;
+mod reports;
 mod slots;
 
 use std::{
@@ -14,18 +18,21 @@ use mesos_driver::Backoff;
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 
-use self::{gang::GangRun, slots::Executors};
+use self::{gang::GangRun, hosts::Hosts, slots::Executors};
 use crate::{
     input::Uploaded,
     model::{JobId, JobSpec, JobState, Sandbox},
-    progress::{Cell, Progress, Status},
+    progress::{Progress, Status},
     storage::{self, item_key, key},
+    usage::Usages,
 };
 
 /// A job fails if no part of its input arrives for this long.
 const UPLOAD_TIMEOUT: Duration = mins(10);
+/// A job that has succeeded keeps uploads of up to this size, so that tasks of a script can be run again.
+const MAX_KEPT_UPLOAD_BYTES: u64 = 1 << 20;
 
-/// What does not change after the submission.
+/// What was submitted. Only `max_running` changes later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Definition {
     pub(crate) spec: JobSpec,
@@ -35,12 +42,27 @@ pub(crate) struct Definition {
     pub(crate) user: String,
     pub(crate) submitter: String,
     pub(crate) submitted: Duration,
+    /// False for a job of format 1, because the description of its running executors must stay the same.
+    #[serde(default)]
+    pub(crate) has_details: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct State {
-    /// The dependencies that have not succeeded.
+    /// The dependencies of the whole job that are not met.
     pub(crate) waits_for: BTreeSet<JobId>,
+    /// The jobs of `after_each` that have not succeeded.
+    #[serde(default)]
+    pub(crate) follows: BTreeSet<JobId>,
+    /// The verdict is due to a dependency, whose retry resumes this job.
+    #[serde(default)]
+    pub(crate) lacks_dependency: bool,
+    /// That has happened.
+    #[serde(default)]
+    pub(crate) was_resumed: bool,
+    /// Failed tasks that the last retry has left alone. They do not count towards `max_failures`.
+    #[serde(default)]
+    earlier_failures: u32,
     pub(crate) started: Option<Duration>,
     /// Once it is set, nothing more is started.
     pub(crate) verdict: Option<Verdict>,
@@ -72,16 +94,16 @@ pub(crate) struct Job {
     pub(crate) sandboxes: BTreeMap<u32, Sandbox>,
     /// By position.
     pub(crate) tails: BTreeMap<u32, String>,
+    pub(crate) usages: Usages,
+    pub(crate) hosts: Hosts,
+    /// Those of [`State::follows`] that have not ended.
+    pub(crate) active_follows: BTreeSet<JobId>,
+    /// The positions of tasks that have succeeded, until the dependents have been told.
+    pub(crate) newly_succeeded: Vec<u32>,
     /// Counts the executors that have failed since the last result.
     backoff: Backoff,
     /// Why the last of those failed.
     pub(crate) executor_failure: Option<String>,
-}
-
-impl State {
-    pub(crate) fn new(waits_for: BTreeSet<JobId>) -> State {
-        State { waits_for, ..State::default() }
-    }
 }
 
 impl Job {
@@ -93,11 +115,15 @@ impl Job {
             progress: Progress::new(definition.spec.total()),
             definition,
             stored_state: state.clone(),
+            active_follows: state.follows.clone(),
             state,
             input: Uploaded::default(),
             executors: Executors::default(),
             sandboxes: BTreeMap::new(),
             tails: BTreeMap::new(),
+            usages: Usages::default(),
+            hosts: Hosts::default(),
+            newly_succeeded: Vec::new(),
             backoff: Backoff::new(millis(250), 2.0, mins(1)),
             executor_failure: None,
         }
@@ -113,8 +139,9 @@ impl Job {
             Some(_) => JobState::Stopping,
             None if !self.input.is_ready(&self.spec().input) => JobState::Uploading,
             None if !self.state.waits_for.is_empty() => JobState::Blocked,
-            None if self.executors.slots() == 0 => JobState::Queued,
-            None => JobState::Running,
+            None if self.executors.slots() > 0 => JobState::Running,
+            None if self.progress.runnable() == 0 => JobState::Blocked,
+            None => JobState::Queued,
         }
     }
 
@@ -150,8 +177,9 @@ impl Job {
         }
     }
 
-    /// The timer is for the upload, or ends the delay after an executor's failure.
+    /// The timer is for the upload, or ends the delay after an executor's failure, or the avoidance of an agent.
     pub(crate) fn on_timer(&mut self, step: &mut Step) {
+        self.hosts.expire(step.now());
         if self.stage() == JobState::Uploading {
             self.stop(JobState::Failed, Some("no input arrived for 10 minutes; submit the job again".into()), step);
         }
@@ -165,20 +193,6 @@ impl Job {
         }
     }
 
-    /// Queues the tasks of an ended job that have not succeeded, or all members of a gang.
-    pub(crate) fn retry(&mut self, waits_for: BTreeSet<JobId>, step: &mut Step) {
-        let is_gang = self.spec().gang.is_some();
-        let cells = self.progress.cells(0).filter(|(_, cell)| is_gang || cell.status != Status::Succeeded);
-        let changed: Vec<_> = cells.filter(|(_, cell)| *cell != Cell::default()).map(|(position, _)| position).collect();
-        for position in changed {
-            self.progress.set(position, Cell::default());
-        }
-        self.drop_tails(step);
-        self.state = State { waits_for, executors: self.state.executors, ..State::default() };
-        self.backoff.reset();
-        self.executor_failure = None;
-    }
-
     fn drop_tails(&mut self, step: &mut Step) {
         for position in take(&mut self.tails).into_keys() {
             step.delete(item_key(storage::TAIL, self.id, position));
@@ -188,17 +202,17 @@ impl Job {
     /// Draws the conclusions from a change: the verdict, the end, and the number of slots to ask for.
     pub(crate) fn settle(&mut self, step: &mut Step) {
         self.settle_gang(step);
-        let is_complete = self.progress.unfinished() == 0 && self.state.gang.is_none();
-        if is_complete && self.state.verdict.is_none() {
-            let (failed, total) = (self.progress.failed(), self.spec().total());
-            let state = if failed == 0 { JobState::Succeeded } else { JobState::Failed };
-            let message = (failed > 0).then(|| format!("{failed} of {total} tasks failed"));
+        if self.state.verdict.is_none()
+            && let Some(verdict) = self.final_verdict()
+        {
+            self.state.lacks_dependency = self.progress.count(Status::Blocked) > 0;
             // Not `stop`: idle slots finish by themselves, and those that have yet to start are killed.
-            self.state.verdict = Some(Verdict { state, message });
+            self.state.verdict = Some(verdict);
             self.dismiss_executors(step);
         }
         if self.state.verdict.is_some() && self.state.ended.is_none() && self.executors.slots() == 0 {
             self.state.ended = Some(step.now());
+            self.hosts = Hosts::default();
             step.cancel_timer(&self.owner);
         }
         self.update_demand(step);
@@ -209,27 +223,59 @@ impl Job {
             self.stored_state = self.state.clone();
             if self.has_succeeded() {
                 self.drop_input(step);
+                if self.has_large_uploads() {
+                    step.delete(storage::references_key(self.id));
+                }
             }
         }
     }
 
-    fn update_demand(&self, step: &mut Step) {
+    pub(crate) fn has_large_uploads(&self) -> bool {
+        self.spec().uploads.iter().map(|upload| upload.content.size()).sum::<u64>() > MAX_KEPT_UPLOAD_BYTES
+    }
+
+    /// The job's result, once no task can run any more.
+    fn final_verdict(&self) -> Option<Verdict> {
+        let blocked = self.progress.count(Status::Blocked);
+        if self.progress.runnable() > 0 || self.state.gang.is_some() || (blocked > 0 && !self.active_follows.is_empty()) {
+            return None;
+        }
+        let failed = self.progress.failed();
+        let total = self.spec().total();
+        let (state, message) = if blocked > 0 {
+            let jobs = dependencies::list(&self.state.follows);
+            (JobState::Failed, Some(format!("{blocked} tasks did not run, since their indexes failed in job {jobs}")))
+        } else if failed > 0 {
+            (JobState::Failed, Some(format!("{failed} of {total} tasks failed")))
+        } else if self.progress.count(Status::Cancelled) > 0 {
+            (JobState::Cancelled, None)
+        } else {
+            (JobState::Succeeded, None)
+        };
+        Some(Verdict { state, message })
+    }
+
+    fn update_demand(&mut self, step: &mut Step) {
         let may_start = matches!(self.stage(), JobState::Queued | JobState::Running);
         let delay = self.backoff.remaining(step.now());
+        let end_of_delay = (!delay.is_zero()).then(|| step.now() + delay);
+        if let Some(time) = end_of_delay.or(self.hosts.next_expiry())
+            && self.state.verdict.is_none()
+        {
+            step.wake_at(&self.owner, time);
+        }
         let count = match self.spec().gang {
-            _ if !may_start => 0,
-            _ if !delay.is_zero() => {
-                step.wake_at(&self.owner, step.now() + delay);
-                0
-            }
+            _ if !may_start || !delay.is_zero() => 0,
             Some(_) if self.state.gang.is_some() => 0,
             Some(size) => size,
             None => {
-                self.progress.unfinished().saturating_sub(self.executors.slots()).min(self.progress.count(Status::Waiting))
+                let useful = self.progress.runnable().min(self.spec().max_running.unwrap_or(u32::MAX));
+                useful.saturating_sub(self.executors.slots()).min(self.progress.count(Status::Waiting))
             }
         };
-        if count != step.wanted(&self.owner) {
-            step.want(&self.owner, self.definition.demand(count));
+        let has_other_agents = take(&mut self.hosts.has_changed);
+        if has_other_agents || count != step.wanted(&self.owner) {
+            step.want(&self.owner, self.definition.demand(count).excluding(self.hosts.excluded()));
         }
     }
 
@@ -238,6 +284,7 @@ impl Job {
         for (page, bytes) in self.progress.flush() {
             step.put_bytes(item_key(storage::TASKS, self.id, page), &bytes);
         }
+        self.usages.flush(self.id, step);
     }
 
     fn drop_input(&mut self, step: &mut Step) {
@@ -251,6 +298,9 @@ impl Job {
     pub(crate) fn delete(mut self, step: &mut Step) {
         step.delete(key(storage::DEFINITION, self.id));
         step.delete(key(storage::STATE, self.id));
+        step.delete(storage::references_key(self.id));
+        step.delete(key(storage::MAX_USAGE, self.id));
+        while self.usages.drop_first_page(self.id, step) {}
         self.drop_input(step);
         self.drop_tails(step);
         for page in self.progress.stored_pages() {

@@ -3,7 +3,7 @@
 //! A job's Mesos tasks are *slots* of one executor on each agent. The executors pull the job's commands in batches, so a short
 //! command costs one process and no Mesos task.
 //!
-//! Start reading at `scheduler.rs`. `job.rs` has a job's life cycle, and `job/slots.rs` its exchange with the executors.
+//! Start reading at `scheduler.rs`. `job.rs` has a job's life cycle, and `job/reports.rs` its exchange with the executors.
 
 #![warn(clippy::needless_for_each)]
 
@@ -14,12 +14,14 @@ mod input;
 mod job;
 #[doc(hidden)]
 pub mod model;
+mod outputs;
 mod progress;
 mod scheduler;
 mod storage;
 #[cfg(test)]
 mod tests;
 mod ui;
+mod usage;
 
 pub use scheduler::{Batch, Config};
 

@@ -10,19 +10,24 @@
 //! | `GET /ID/tasks?state=STATE&from=POSITION&limit=N` | | [`TaskPage`] |
 //! | `GET /ID/tasks/INDEX` | | [`TaskView`] |
 //! | `POST /ID/cancel`, `POST /ID/retry` | | [`JobView`] |
+//! | `POST /ID/tasks/INDEXES/cancel`, `POST /ID/tasks/INDEXES/retry` | | [`JobView`] |
+//! | `POST /ID/limit` | [`Limit`] | [`JobView`] |
+//! | `GET /ID/outputs?from=POSITION&failed=true` | | [`OutputPage`] |
 //! | `DELETE /ID` | | 204; the job must have ended |
 
 mod indexes;
 mod validation;
+mod views;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::os::process::Signal;
 use mesos_driver::placement::Constraint;
 pub use mesos_executors::batch::protocol::Upload;
-use mesos_protocol::roles::Role;
+use mesos_protocol::{roles::Role, uploads};
 use serde::{Deserialize, Serialize};
 
-pub use self::indexes::Indexes;
+pub use self::{indexes::Indexes, views::*};
 
 /// Tasks of one job.
 pub const MAX_TASKS: u32 = 1_000_000;
@@ -93,6 +98,77 @@ pub struct JobSpec {
     pub user: Option<String>,
     /// Makes the submission safe to repeat: the same submitter and token yield the same job.
     pub token: Option<String>,
+    /// Files and directories of the upload store, for each sandbox.
+    #[serde(skip_serializing_if = "is_default")]
+    pub uploads: Vec<uploads::Upload>,
+    /// The tasks' working directory, which exists on the agents.
+    #[serde(skip_serializing_if = "is_default")]
+    pub wdir: Option<String>,
+    /// Each task runs in a directory of its own.
+    #[serde(skip_serializing_if = "is_default")]
+    pub task_dir: bool,
+    /// Patterns of the files to keep from each task's own directory.
+    #[serde(skip_serializing_if = "is_default")]
+    pub collect: Vec<String>,
+    /// Jobs whose collected files the tasks get. They must succeed first, unless another member names them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub input_from: Vec<JobId>,
+    /// Jobs that must end first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub after_any: Vec<JobId>,
+    /// Jobs that must fail or be cancelled first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub after_failure: Vec<JobId>,
+    /// Each task waits until the task with its index has succeeded in these jobs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub after_each: Vec<JobId>,
+    /// The most tasks that run at once.
+    #[serde(skip_serializing_if = "is_default")]
+    pub max_running: Option<u32>,
+    /// The job stops when this many tasks have failed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub max_failures: Option<u32>,
+    /// Announces the time limit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub signal: Option<WarningSignal>,
+    /// Seconds between SIGTERM and SIGKILL.
+    #[serde(skip_serializing_if = "is_default")]
+    pub grace_period: Option<f64>,
+    /// The tasks also get the variables of `sbatch`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub slurm_variables: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// A signal for a task's first process.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WarningSignal {
+    /// As in `USR1`, `SIGUSR1` or `10`.
+    pub name: String,
+    /// Seconds before the time limit.
+    pub before: f64,
+}
+
+impl WarningSignal {
+    pub(crate) fn number(&self) -> Option<i32> {
+        let signal = match self.name.parse::<i32>() {
+            Ok(number) => Signal::try_from(number),
+            Err(_) => format!("SIG{}", self.name.to_uppercase().trim_start_matches("SIG")).parse(),
+        };
+        signal.ok().map(|signal| signal as i32)
+    }
+}
+
+/// The body of `POST /ID/limit`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Limit {
+    /// Replaces that of the job. `None` removes it.
+    pub max_running: Option<u32>,
 }
 
 impl Default for JobSpec {
@@ -120,6 +196,19 @@ impl Default for JobSpec {
             role: None,
             user: None,
             token: None,
+            uploads: Vec::new(),
+            wdir: None,
+            task_dir: false,
+            collect: Vec::new(),
+            input_from: Vec::new(),
+            after_any: Vec::new(),
+            after_failure: Vec::new(),
+            after_each: Vec::new(),
+            max_running: None,
+            max_failures: None,
+            signal: None,
+            grace_period: None,
+            slurm_variables: false,
         }
     }
 }
@@ -128,6 +217,25 @@ impl JobSpec {
     /// The number of tasks.
     pub fn total(&self) -> u32 {
         self.gang.or(self.array.as_ref().map(Indexes::len)).unwrap_or(self.input.lines.max(1))
+    }
+
+    /// Names a job without a name after the start of its command.
+    pub(crate) fn fill_name(&mut self) {
+        if self.name.is_empty() {
+            let words = self.command.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
+            self.name = format!("{:.24}", Vec::from_iter(words.take(12)).join(" ")).trim_end().to_owned();
+        }
+    }
+
+    /// All jobs that this one waits for, in any way.
+    pub fn dependencies(&self) -> BTreeSet<JobId> {
+        let lists = [&self.after, &self.after_any, &self.after_failure, &self.after_each, &self.input_from];
+        lists.into_iter().flatten().copied().collect()
+    }
+
+    /// Whether each task runs in a directory of its own.
+    pub fn has_task_directories(&self) -> bool {
+        self.task_dir || !self.collect.is_empty() || self.input_from.iter().any(|job| self.after_each.contains(job))
     }
 
     /// The index of the task at a position.
@@ -164,143 +272,4 @@ impl Input {
     pub fn size(&self) -> u64 {
         self.files.iter().fold(self.line_bytes, |sum, file| sum.saturating_add(file.size))
     }
-}
-
-/// Where a job stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum JobState {
-    /// Parts of its input are missing.
-    Uploading,
-    /// It waits for other jobs.
-    Blocked,
-    /// It waits for resources.
-    Queued,
-    /// It has resources.
-    Running,
-    /// It has its result, and its last processes are ending.
-    Stopping,
-    /// All tasks succeeded.
-    Succeeded,
-    /// A task failed, or the job could not run.
-    Failed,
-    /// A user cancelled it.
-    Cancelled,
-}
-
-impl JobState {
-    /// Whether nothing more happens without a retry.
-    pub fn has_ended(self) -> bool {
-        matches!(self, JobState::Succeeded | JobState::Failed | JobState::Cancelled)
-    }
-}
-
-/// A job as the API shows it. Times are seconds since the Unix epoch.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct JobView {
-    /// The job's number.
-    pub id: JobId,
-    /// For display.
-    pub name: String,
-    /// Where it stands.
-    pub state: JobState,
-    /// Why it waits, or why it failed.
-    pub message: Option<String>,
-    /// The authenticated caller, or else the Unix user. Submitters share the resources equally.
-    pub submitter: String,
-    /// Its role.
-    pub role: Role,
-    /// Its tasks by state.
-    pub counts: Counts,
-    /// How many tasks it has resources for.
-    pub slots: u32,
-    /// When it was submitted.
-    pub submitted: f64,
-    /// When it first got resources after its submission or its last retry.
-    pub started: Option<f64>,
-    /// When it ended.
-    pub ended: Option<f64>,
-    /// The definition with its defaults. Listings leave it out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub spec: Option<JobSpec>,
-}
-
-/// A job's tasks by state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
-    /// The sum of the others.
-    pub total: u32,
-    /// Not started yet.
-    pub waiting: u32,
-    /// As last reported by the executors.
-    pub running: u32,
-    /// Ended with status 0.
-    pub succeeded: u32,
-    /// Failed, with no retry left.
-    pub failed: u32,
-    /// Without a result when the job ended.
-    pub cancelled: u32,
-}
-
-/// Where one task stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum TaskState {
-    /// Not started yet.
-    Waiting,
-    /// As last reported by its executor.
-    Running,
-    /// Ended with status 0.
-    Succeeded,
-    /// Failed, with no retry left.
-    Failed,
-    /// Without a result when the job ended.
-    Cancelled,
-}
-
-/// One task as the API shows it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct TaskView {
-    /// The value of `MESOS_ARRAY_INDEX`.
-    pub index: u64,
-    /// Its place in the job, from 0.
-    pub position: u32,
-    /// Where it stands.
-    pub state: TaskState,
-    /// The number of its last attempt, from 0.
-    pub attempt: u8,
-    /// As a shell reports it.
-    pub exit_code: Option<u8>,
-    /// It was killed at the time limit.
-    pub timed_out: bool,
-    /// The end of its output, for the first 100 failures of a job.
-    pub tail: Option<String>,
-    /// Its line of input, until the job has succeeded.
-    pub line: Option<String>,
-    /// Where its last attempt ran.
-    pub sandbox: Option<Sandbox>,
-}
-
-/// The sandbox of one of a job's executors.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sandbox {
-    /// The agent's id.
-    pub agent_id: String,
-    /// The agent's host name.
-    pub host: String,
-    /// The agent's address when the executor started, as `host:port`.
-    pub agent: Option<String>,
-    /// The framework's id.
-    pub framework_id: String,
-    /// The executor's id.
-    pub executor_id: String,
-}
-
-/// Some of a job's tasks, in order.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct TaskPage {
-    /// At most `limit`, by default 100.
-    pub tasks: Vec<TaskView>,
-    /// The value of `from` for the next page, if there may be one.
-    pub next: Option<u32>,
 }

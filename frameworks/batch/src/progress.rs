@@ -19,9 +19,35 @@ pub(crate) enum Status {
     Succeeded = 2,
     Failed = 3,
     TimedOut = 4,
+    OutOfMemory = 5,
+    OutOfDisk = 6,
+    /// A user has cancelled this task.
+    Cancelled = 7,
+    /// It waits for the tasks with its index in other jobs.
+    Blocked = 8,
 }
 
-const STATUSES: [Status; 5] = [Status::Waiting, Status::Assigned, Status::Succeeded, Status::Failed, Status::TimedOut];
+impl Status {
+    pub(crate) fn is_failure(self) -> bool {
+        matches!(self, Status::Failed | Status::TimedOut | Status::OutOfMemory | Status::OutOfDisk)
+    }
+
+    pub(crate) fn is_unfinished(self) -> bool {
+        matches!(self, Status::Waiting | Status::Assigned | Status::Blocked)
+    }
+}
+
+const STATUSES: [Status; 9] = [
+    Status::Waiting,
+    Status::Assigned,
+    Status::Succeeded,
+    Status::Failed,
+    Status::TimedOut,
+    Status::OutOfMemory,
+    Status::OutOfDisk,
+    Status::Cancelled,
+    Status::Blocked,
+];
 
 /// One task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +57,18 @@ pub(crate) struct Cell {
     pub(crate) exit_code: u8,
     /// The number of the executor that had it last, or 0.
     pub(crate) executor: u32,
+}
+
+impl Cell {
+    /// How a failed task ended, as the rest of a sentence.
+    pub(crate) fn failure(self) -> String {
+        match self.status {
+            Status::TimedOut => "exceeded the time limit".to_owned(),
+            Status::OutOfMemory => "exceeded its memory limit".to_owned(),
+            Status::OutOfDisk => "exceeded its disk limit".to_owned(),
+            _ => format!("exited with status {}", self.exit_code),
+        }
+    }
 }
 
 pub(crate) struct Progress {
@@ -48,7 +86,9 @@ pub(crate) struct Progress {
 impl Progress {
     pub(crate) fn new(total: u32) -> Progress {
         let (pages, open) = (BTreeMap::new(), BTreeMap::new());
-        Progress { total, pages, open, counts: [total, 0, 0, 0, 0], waiting: BTreeMap::from([(0, total)]), page_bytes: 0 }
+        let mut counts = [0; STATUSES.len()];
+        counts[Status::Waiting as usize] = total;
+        Progress { total, pages, open, counts, waiting: BTreeMap::from([(0, total)]), page_bytes: 0 }
     }
 
     /// Also returns the assigned tasks, each with its executor.
@@ -82,15 +122,19 @@ impl Progress {
     }
 
     pub(crate) fn failed(&self) -> u32 {
-        self.count(Status::Failed) + self.count(Status::TimedOut)
+        STATUSES.into_iter().filter(|status| status.is_failure()).map(|status| self.count(status)).sum()
     }
 
     pub(crate) fn unfinished(&self) -> u32 {
+        self.runnable() + self.count(Status::Blocked)
+    }
+
+    pub(crate) fn runnable(&self) -> u32 {
         self.count(Status::Waiting) + self.count(Status::Assigned)
     }
 
-    pub(crate) fn first_waiting(&self) -> Option<u32> {
-        self.waiting.keys().next().copied()
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = u32> {
+        self.waiting.iter().flat_map(|(start, end)| *start..*end)
     }
 
     /// How much the stored pages can still grow.
@@ -100,6 +144,32 @@ impl Progress {
 
     pub(crate) fn stored_pages(&self) -> impl Iterator<Item = u32> {
         self.pages.keys().copied()
+    }
+
+    /// Reads a task's status without opening its page.
+    pub(crate) fn status(&self, position: u32) -> Status {
+        let page = position / PAGE;
+        let mut rest = (position % PAGE) as usize;
+        if let Some(cells) = self.open.get(&page) {
+            return cells[rest].status;
+        }
+        for &[length, status, ..] in self.pages.get(&page).into_iter().flat_map(|bytes| bytes.as_chunks::<RUN_BYTES>().0) {
+            if rest < usize::from(length) {
+                return STATUSES[usize::from(status)];
+            }
+            rest -= usize::from(length);
+        }
+        Status::Waiting
+    }
+
+    pub(crate) fn set_status(&mut self, position: u32, status: Status) {
+        let cell = self.get(position);
+        self.set(position, Cell { status, ..cell });
+    }
+
+    /// The tasks whose status passes a test.
+    pub(crate) fn positions(&self, test: impl Fn(Status) -> bool) -> Vec<u32> {
+        self.cells(0).filter(|(_, cell)| test(cell.status)).map(|(position, _)| position).collect()
     }
 
     /// Reads a task that is about to change.
@@ -212,7 +282,7 @@ mod tests {
         #[test]
         fn behaves_like_a_vector_across_reloads(
             total in 1..2500u32,
-            changes in prop::collection::vec((any::<u32>(), 1..400u32, 0..5usize, 0..3u32, any::<bool>()), 0..12),
+            changes in prop::collection::vec((any::<u32>(), 1..400u32, 0..STATUSES.len(), 0..3u32, any::<bool>()), 0..12),
         ) {
             let (mut progress, mut model) = (Progress::new(total), vec![Cell::default(); total as usize]);
             let mut stored = BTreeMap::new();
@@ -230,8 +300,9 @@ mod tests {
                     progress = loaded;
                 }
                 prop_assert_eq!(&Vec::from_iter(progress.cells(0).map(|(_, cell)| cell)), &model);
-                let waiting: Vec<u32> = progress.waiting.iter().flat_map(|(start, end)| *start..*end).collect();
+                let waiting: Vec<u32> = progress.waiting().collect();
                 prop_assert_eq!(waiting, Vec::from_iter((0..total).filter(|at| model[*at as usize].status == Status::Waiting)));
+                prop_assert!((0..total).all(|position| progress.status(position) == model[position as usize].status));
                 for status in STATUSES {
                     prop_assert_eq!(progress.count(status) as usize, model.iter().filter(|cell| cell.status == status).count());
                 }

@@ -1,22 +1,31 @@
 //! All jobs, with their dependencies and their retention.
 
+mod dependencies;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, value_parser};
+use libprocess::{Context, Exit, Pid};
 use mesos_driver::access::{Approver, Capacity};
 use mesos_executors::batch::protocol;
-use mesos_framework::{prelude::*, table, workloads::WorkloadView};
-use mesos_protocol::ids::ExecutorId;
+use mesos_framework::{Handle, Host, prelude::*, table, workloads::WorkloadView};
+use mesos_protocol::{ids::ExecutorId, uploads::Files};
 use serde_json::{Value, json};
 
+use self::dependencies::Dependencies;
 use crate::{
     api,
     job::{Definition, Job, State},
-    model::{JobId, JobState},
+    model::JobId,
+    outputs,
     storage::{self, key},
 };
 
 const MAX_ACTIVE_JOBS: usize = 10_000;
+/// For the figures of single tasks, in all jobs together.
+const MAX_USAGE_BYTES: usize = 4 << 20;
+/// The timer that follows a change of the list of agents.
+const AGENTS: &str = "agents";
 
 /// The batch framework's own flags.
 #[derive(Args, Clone, Debug)]
@@ -40,20 +49,23 @@ pub struct Batch {
     last_id: JobId,
     /// By submitter and token.
     tokens: BTreeMap<(String, String), JobId>,
-    /// A dependency, then the job that waits for it.
-    dependents: BTreeSet<(JobId, JobId)>,
+    dependencies: Dependencies,
     /// In order of their ends.
     ended: BTreeSet<(std::time::Duration, JobId)>,
     /// Jobs whose task states may have changed since the last commit.
     changed: BTreeSet<JobId>,
     /// The sum of [`Job::reserved_bytes`].
     reserved_bytes: usize,
+    /// The size of all jobs' pages of usage.
+    usage_bytes: usize,
+    pub(crate) relay: Option<Pid<outputs::Message>>,
 }
 
 impl Framework for Batch {
     type Config = Config;
 
     const DESCRIPTOR: Descriptor = Descriptor::new("batch", "Run batch jobs, arrays and gangs", crate::PORT)
+        .format(2)
         .routes(&[("/v1/jobs", "Submits, lists and controls batch jobs.")])
         .authorises_requests()
         .uses_gpus()
@@ -65,10 +77,12 @@ impl Framework for Batch {
             jobs: BTreeMap::new(),
             last_id: stored.get(storage::LAST_JOB)?.unwrap_or(0),
             tokens: BTreeMap::new(),
-            dependents: BTreeSet::new(),
+            dependencies: Dependencies::default(),
             ended: BTreeSet::new(),
             changed: BTreeSet::new(),
             reserved_bytes: 0,
+            usage_bytes: 0,
+            relay: None,
         };
         // A dependency has a lower number than its dependents, so it is settled before them.
         for job in storage::load(stored, step)?.into_values() {
@@ -92,6 +106,12 @@ impl Framework for Batch {
     }
 
     fn on_timer(&mut self, key: &str, step: &mut Step) {
+        if key == AGENTS {
+            let started = self.jobs.values().filter(|job| job.state.started.is_some() && job.state.verdict.is_none());
+            for id in Vec::from_iter(started.map(|job| job.id)) {
+                self.change(id, step, Job::on_agents);
+            }
+        }
         let Ok(id) = key.parse() else { return };
         self.change(id, step, Job::on_timer);
     }
@@ -127,12 +147,22 @@ impl Framework for Batch {
             self.reserved_bytes += job.reserved_bytes();
             step.end_transaction();
         }
-        while self.ended.len() > self.config.keep_jobs as usize
-            && let Some(&(_, oldest)) = self.ended.first()
-        {
-            self.remove(oldest, step);
-            step.end_transaction();
+        let excess = self.ended.len().saturating_sub(self.config.keep_jobs as usize);
+        for id in Vec::from_iter(self.ended.iter().take(excess).map(|(_, id)| *id)) {
+            if self.reader_of(id).is_none() {
+                self.remove(id, step);
+                step.end_transaction();
+            }
         }
+        self.trim_usages(step);
+        step.watch_agents(AGENTS, self.active_jobs() > 0);
+    }
+
+    async fn start_actors(&mut self, ctx: &mut Context<Host<Batch>>) -> Result<(), Exit> {
+        let spawn = ctx.spawn::<outputs::Relay>("relay", ());
+        self.relay = Some(spawn.await?);
+        Handle::serve(ctx, outputs::on_request);
+        Ok(())
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
@@ -140,13 +170,14 @@ impl Framework for Batch {
     }
 
     fn workloads_of(&self, user: &str) -> Vec<String> {
-        let own = self.jobs.values().filter(|job| job.definition.submitter == user && job.state.verdict.is_none());
+        let may_run = |job: &Job| job.state.verdict.is_none() || job.state.lacks_dependency;
+        let own = self.jobs.values().filter(|job| job.definition.submitter == user && may_run(job));
         own.map(|job| job.id.to_string()).collect()
     }
 
     fn stop_workload(&mut self, name: &str, step: &mut Step) {
         if let Ok(id) = name.parse() {
-            self.change(id, step, |job, step| job.stop(JobState::Cancelled, None, step));
+            self.change(id, step, Job::cancel);
         }
     }
 
@@ -178,7 +209,8 @@ impl Batch {
         if self.active_jobs() >= MAX_ACTIVE_JOBS {
             return Err(ApiError::new(429, "10,000 jobs are active; wait for some to end, or submit an array"));
         }
-        step.check_capacity(self.reserved_bytes + bytes).map_err(|_| {
+        // The figures of usage give way to jobs.
+        step.check_capacity((self.reserved_bytes + bytes).saturating_sub(self.usage_bytes)).map_err(|_| {
             let why = format!(
                 "the job needs {bytes} bytes, which the scheduler's 56 MiB of state lack; wait for active jobs to end, or \
                  remove failed and cancelled jobs, which keep their input"
@@ -201,33 +233,23 @@ impl Batch {
         state.check_share(format_args!("role {team}"), sizes).map_err(|why| ApiError::new(507, why))
     }
 
-    /// The dependencies that have yet to succeed.
-    pub(crate) fn pending_dependencies(&self, after: impl IntoIterator<Item = JobId>) -> Result<BTreeSet<JobId>, ApiError> {
-        let mut pending = BTreeSet::new();
-        for id in after {
-            match self.jobs.get(&id).map(Job::stage) {
-                Some(JobState::Succeeded) => {}
-                Some(state) if !state.has_ended() => _ = pending.insert(id),
-                Some(_) => {
-                    return Err(ApiError::new(409, format!("job {id}, which must succeed first, has not; retry it first")));
-                }
-                None => return Err(ApiError::new(409, format!("job {id}, which must succeed first, has been removed"))),
-            }
-        }
-        Ok(pending)
-    }
-
     pub(crate) fn submit(
         &mut self,
         definition: Definition,
         approver: &Approver,
         step: &mut Step,
     ) -> Result<JobId, ApiError> {
-        let state = State::new(self.pending_dependencies(definition.spec.after.iter().copied())?);
-        let job = Job::new(self.last_id + 1, definition, state);
+        let state = State::new(&definition.spec);
+        let mut job = Job::new(self.last_id + 1, definition, state);
+        self.check_dependencies(&job)?;
         self.check_capacity(&job.definition.role, job.reserved_bytes() + table::size(&job.definition), approver, step)?;
         step.try_put(key(storage::DEFINITION, job.id), &job.definition)?;
         step.put(key(storage::STATE, job.id), &job.state);
+        if !job.spec().uploads.is_empty() {
+            let files = job.spec().uploads.iter().map(|upload| upload.content.clone()).collect();
+            step.put(storage::references_key(job.id), &Files { role: job.definition.role.clone(), files });
+        }
+        job.block_tasks(step);
         self.last_id = job.id;
         step.put(storage::LAST_JOB, &self.last_id);
         self.insert(job, step);
@@ -239,74 +261,60 @@ impl Batch {
         self.tokens.extend(job.spec().token.clone().map(|token| ((job.definition.submitter.clone(), token), id)));
         self.ended.extend(job.state.ended.map(|time| (time, id)));
         self.reserved_bytes += job.reserved_bytes();
+        self.usage_bytes += job.usages.bytes();
+        self.dependencies.add(&job);
         job.expect_input(step);
         self.jobs.insert(id, job);
         self.follow_dependencies(id, step);
     }
 
-    /// Lets an active job wait for those of its dependencies that have not ended, and applies the others' results.
-    pub(crate) fn follow_dependencies(&mut self, id: JobId, step: &mut Step) {
-        let job = &self.jobs[&id];
-        if job.state.ended.is_some() {
-            return;
-        }
-        let state_of = |dependency: &JobId| (*dependency, self.jobs.get(dependency).map_or(JobState::Failed, Job::stage));
-        let (ended, active): (Vec<_>, Vec<_>) =
-            job.state.waits_for.iter().map(state_of).partition(|(_, state)| state.has_ended());
-        self.dependents.extend(active.into_iter().map(|(dependency, _)| (dependency, id)));
-        self.change(id, step, |job, step| {
-            for (dependency, state) in ended {
-                on_dependency_ended(job, dependency, state, step);
-            }
-        });
-    }
-
-    /// Changes a job, if it exists. If that ends it, its dependents start or fail.
+    /// Changes a job, if it exists, and then the jobs that depend on what has changed.
     pub(crate) fn change<T>(
         &mut self,
         id: JobId,
         step: &mut Step,
         change: impl FnOnce(&mut Job, &mut Step) -> T,
     ) -> Option<T> {
-        let mut ended = Vec::new();
-        let result = self.change_one(id, step, &mut ended, change);
-        while let Some((dependency, state)) = ended.pop() {
-            let dependents = self.dependents.extract_if((dependency, 0)..=(dependency, JobId::MAX), |_| true);
-            for (_, dependent) in Vec::from_iter(dependents) {
-                // The next leader repeats this from the dependency's stored result.
-                step.end_transaction();
-                self.change_one(dependent, step, &mut ended, |job, step| on_dependency_ended(job, dependency, state, step));
-            }
-        }
+        let result = self.change_one(id, step, change);
+        self.update_followers(id, step);
+        self.update_dependents(step);
         result
     }
 
-    fn change_one<T>(
-        &mut self,
-        id: JobId,
-        step: &mut Step,
-        newly_ended: &mut Vec<(JobId, JobState)>,
-        change: impl FnOnce(&mut Job, &mut Step) -> T,
-    ) -> Option<T> {
+    fn change_one<T>(&mut self, id: JobId, step: &mut Step, change: impl FnOnce(&mut Job, &mut Step) -> T) -> Option<T> {
         let job = self.jobs.get_mut(&id)?;
         let ended_before = job.state.ended;
         self.reserved_bytes -= job.reserved_bytes();
+        self.usage_bytes -= job.usages.bytes();
         let result = change(job, step);
         job.settle(step);
         self.reserved_bytes += job.reserved_bytes();
+        self.usage_bytes += job.usages.bytes();
         self.changed.insert(id);
-        match (ended_before, job.state.ended) {
-            (Some(time), None) => _ = self.ended.remove(&(time, id)),
-            (None, Some(time)) => {
-                self.ended.insert((time, id));
-                for dependency in &job.state.waits_for {
-                    self.dependents.remove(&(*dependency, id));
-                }
-                newly_ended.push((id, job.stage()));
+        if job.state.ended != ended_before {
+            if let Some(time) = ended_before {
+                self.ended.remove(&(time, id));
             }
-            _ => {}
+            self.ended.extend(job.state.ended.map(|time| (time, id)));
+            self.dependencies.ended_or_reopened.insert(id);
         }
         Some(result)
+    }
+
+    /// Drops the figures of the oldest tasks, a quarter of all at a time.
+    fn trim_usages(&mut self, step: &mut Step) {
+        let free = (step.max_stored_bytes() + self.usage_bytes).saturating_sub(step.stored_bytes() + self.reserved_bytes);
+        let limit = MAX_USAGE_BYTES.min(free);
+        if self.usage_bytes <= limit {
+            return;
+        }
+        for job in self.jobs.values_mut() {
+            self.usage_bytes -= job.usages.bytes();
+            while self.usage_bytes + job.usages.bytes() > limit / 4 * 3 && job.usages.drop_first_page(job.id, step) {
+                step.end_transaction();
+            }
+            self.usage_bytes += job.usages.bytes();
+        }
     }
 
     /// Removes an ended job.
@@ -316,14 +324,8 @@ impl Batch {
         if let Some(token) = job.spec().token.clone() {
             self.tokens.remove(&(job.definition.submitter.clone(), token));
         }
+        self.usage_bytes -= job.usages.bytes();
+        self.dependencies.remove(&job);
         job.delete(step);
-    }
-}
-
-fn on_dependency_ended(job: &mut Job, dependency: JobId, state: JobState, step: &mut Step) {
-    if state == JobState::Succeeded {
-        job.state.waits_for.remove(&dependency);
-    } else {
-        job.stop(JobState::Failed, Some(format!("job {dependency}, which must succeed first, has not")), step);
     }
 }

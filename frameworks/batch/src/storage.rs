@@ -2,7 +2,7 @@
 //!
 //! | Key | Value |
 //! |---|---|
-//! | `format` | 1 |
+//! | `format` | 2. Format 1 has fewer members, statuses and keys, and is read as it is. |
 //! | `last_job` | The number of the last job that was submitted |
 //! | `job/<id>` | The [`Definition`]. It is deleted first, and keys of a job without it are removed at the next load. |
 //! | `state/<id>` | The [`State`] |
@@ -10,6 +10,9 @@
 //! | `tasks/<id>/<page>` | A binary [page](crate::progress) of task states |
 //! | `sandbox/<id>/<number>` | Where an executor runs or ran |
 //! | `tail/<id>/<position>` | The end of a failed task's output |
+//! | `usage/<id>/<page>` | A binary [page](crate::usage) of what tasks have used |
+//! | `max_usage/<id>` | The largest of those figures |
+//! | `upload-references/v1/<id>` | The files that the masters keep for the job |
 
 use std::collections::BTreeMap;
 
@@ -22,6 +25,7 @@ use crate::{
     job::{Definition, Job, State},
     model::JobId,
     progress::Progress,
+    usage::Usages,
 };
 
 pub(crate) const LAST_JOB: &str = "last_job";
@@ -31,6 +35,12 @@ pub(crate) const INPUT: &str = "input";
 pub(crate) const TASKS: &str = "tasks";
 pub(crate) const SANDBOX: &str = "sandbox";
 pub(crate) const TAIL: &str = "tail";
+pub(crate) const USAGE: &str = "usage";
+pub(crate) const MAX_USAGE: &str = "max_usage";
+
+pub(crate) fn references_key(job: JobId) -> String {
+    format!("{}{job}", mesos_protocol::uploads::REFERENCES_PREFIX)
+}
 
 pub(crate) fn key(kind: &str, job: JobId) -> String {
     format!("{kind}/{job}")
@@ -56,7 +66,7 @@ pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<BTreeMap<JobId,
         let id = id.parse().map_err(|error| LoadError::new(format!("{DEFINITION}/{id}"), error))?;
         jobs.insert(id, load_job(id, definition, stored, step)?);
     }
-    for kind in [STATE, INPUT, TASKS, SANDBOX, TAIL] {
+    for kind in [STATE, INPUT, TASKS, SANDBOX, TAIL, USAGE, MAX_USAGE] {
         for (rest, _) in stored.bytes(&format!("{kind}/")) {
             let id = rest.split('/').next().and_then(|id| id.parse().ok());
             let has_owner = id.and_then(|id| jobs.get(&id)).is_some_and(|job| kind != INPUT || !job.has_succeeded());
@@ -76,6 +86,7 @@ fn load_job(id: JobId, definition: Definition, stored: &Snapshot, step: &mut Ste
     job.progress = progress;
     job.sandboxes = json_items(stored, SANDBOX, id)?;
     job.tails = json_items(stored, TAIL, id)?;
+    job.usages = Usages::load(items(stored, USAGE, id)?, stored.get(&key(MAX_USAGE, id))?);
     if !job.has_succeeded() {
         job.input.parts = items(stored, INPUT, id)?.into_values().collect();
         if job.input.missing(&job.definition.spec.input) == 0 {

@@ -15,6 +15,8 @@ pub fn parse_cpus(text: &str) -> Result<Scalar, String> {
 pub fn parse_size(text: &str) -> Result<MiB, String> {
     match text.parse::<u64>() {
         Ok(megabytes) => Ok(MiB(megabytes)),
+        // Slurm and Docker write 4G.
+        Err(_) if text.ends_with(['K', 'M', 'G', 'T', 'k', 'm', 'g', 't']) => parse_size(&format!("{text}B").to_uppercase()),
         Err(_) => parse_bytes(text).map(MiB::from_bytes).map_err(|why| format!("{why}, or a number of MB")),
     }
 }

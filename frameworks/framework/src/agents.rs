@@ -1,29 +1,38 @@
-//! A copy of the master's list of agents. The host renews it while a group of replicas runs on every agent.
+//! A copy of the master's list of agents. The host renews it while a group of replicas or the framework watches it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     time::Duration,
 };
 
-use libprocess::{Exit, time::secs};
-use mesos_driver::placement::Location;
+use libprocess::{
+    Exit,
+    time::{millis, secs},
+};
+use mesos_driver::placement::{Available, Location};
 use mesos_protocol::{
     ids::AgentId,
     resources::{Name, Resources},
 };
 
-use crate::{Step, capacity};
+use crate::{Step, capacity, offers::Demand};
 
 pub(crate) const READ_INTERVAL: Duration = secs(5);
+/// While the framework itself watches, the list of a small cluster is read more often.
+const READ_INTERVAL_PER_AGENT: Duration = millis(10);
+const MIN_READ_INTERVAL: Duration = millis(500);
 
 /// A connected agent.
 #[derive(PartialEq)]
 pub(crate) struct Agent {
     pub(crate) location: Location,
     /// With their reservations, which tell the roles that can use the agent.
-    pub(crate) cpus: Resources,
+    pub(crate) total: Resources,
     /// It is offered to this framework, and no maintenance is near.
     pub(crate) takes_tasks: bool,
+    is_active: bool,
+    address: SocketAddr,
 }
 
 #[derive(Default)]
@@ -36,6 +45,7 @@ pub(crate) struct AgentList {
     pub(crate) failure: Option<String>,
     /// The groups whose timers are run after a change.
     watchers: BTreeSet<String>,
+    is_watched_by_framework: bool,
     is_reading: bool,
     requested_at: Duration,
     read_at: Duration,
@@ -60,8 +70,14 @@ impl AgentList {
 
     /// Returns whether to read now. If so, call [`Step::on_agents`] afterwards.
     pub(crate) fn start_read(&mut self, now: Duration) -> bool {
+        let interval = match &self.connected {
+            Some(agents) if self.is_watched_by_framework => {
+                (READ_INTERVAL_PER_AGENT * agents.len() as u32).clamp(MIN_READ_INTERVAL, READ_INTERVAL)
+            }
+            _ => READ_INTERVAL,
+        };
         // The wall clock may have been set back.
-        let is_due = !self.watchers.is_empty() && !self.is_reading && now.abs_diff(self.read_at) >= READ_INTERVAL;
+        let is_due = !self.watchers.is_empty() && !self.is_reading && now.abs_diff(self.read_at) >= interval;
         if is_due {
             self.is_reading = true;
             self.requested_at = now;
@@ -71,6 +87,42 @@ impl AgentList {
 }
 
 impl Step {
+    /// Starts or stops renewing the list of agents. After each change, the timer with this key is due.
+    #[doc(hidden)]
+    pub fn watch_agents(&mut self, key: &str, is_watched: bool) {
+        if is_watched {
+            self.agents.watch(key);
+        } else {
+            self.agents.unwatch(key);
+        }
+        self.agents.is_watched_by_framework = is_watched;
+    }
+
+    /// Whether a [listed](Self::watch_agents) agent is deactivated or draining.
+    #[doc(hidden)]
+    pub fn is_agent_deactivated(&self, agent: &AgentId) -> bool {
+        self.agents.get(agent).is_some_and(|agent| !agent.is_active)
+    }
+
+    /// The current address of a [listed](Self::watch_agents) agent.
+    #[doc(hidden)]
+    pub fn agent_address(&self, agent: &AgentId) -> Option<SocketAddr> {
+        self.agents.get(agent).map(|agent| agent.address)
+    }
+
+    /// The [listed](Self::watch_agents) agents on which one task of a demand would fit if they were idle.
+    #[doc(hidden)]
+    pub fn agents_for<'a>(&'a self, demand: &'a Demand) -> impl Iterator<Item = &'a AgentId> {
+        let role = demand.role.as_ref().unwrap_or(&self.settings().role);
+        let fits = move |agent: &Agent| {
+            agent.takes_tasks
+                && demand.allows(&agent.location)
+                && Available::from(agent.total.allocatable_to(role)).take(&demand.needs, 0).is_ok()
+        };
+        let agents = self.agents.connected.iter().flatten();
+        agents.filter(move |(id, agent)| demand.allows_agent(id) && fits(agent)).map(|(id, _)| id)
+    }
+
     /// A failed read keeps the previous list. Returns the agents whose drain or maintenance is over.
     pub(crate) fn on_agents(&mut self, result: Result<Vec<capacity::Agent>, Exit>, uses_gpus: bool) -> Vec<AgentId> {
         self.agents.is_reading = false;
@@ -83,8 +135,10 @@ impl Step {
             let is_offered = agent.is_active && (uses_gpus || agent.total.named(&Name::GPUS).is_empty());
             let described = Agent {
                 location: Location::of_agent(&agent.hostname, &agent.attributes, agent.domain.as_ref()),
-                cpus: agent.total.named(&Name::CPUS),
                 takes_tasks: is_offered && self.maintenance.phase_of_window(agent.unavailability, self.now).is_none(),
+                is_active: agent.is_active,
+                address: agent.address,
+                total: agent.total,
             };
             connected.insert(agent.id, described);
         }

@@ -124,6 +124,12 @@ pub struct ApiError {
 }
 
 impl ApiError {
+    /// The HTTP status.
+    #[doc(hidden)]
+    pub fn status(&self) -> u16 {
+        self.status
+    }
+
     /// An error with an HTTP status. The message should name the cause and the fix.
     pub fn new(status: u16, message: impl Into<String>) -> ApiError {
         ApiError { status, message: message.into() }

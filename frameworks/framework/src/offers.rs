@@ -99,6 +99,7 @@ pub struct Demand {
     is_group: bool,
     /// The only agents to use.
     agents: Option<BTreeSet<AgentId>>,
+    excluded_agents: BTreeSet<AgentId>,
     holds_offers: bool,
     is_preemptible: bool,
     pub(crate) spreads_over_regions: bool,
@@ -146,6 +147,7 @@ impl Demand {
             is_gang: false,
             is_group: false,
             agents: None,
+            excluded_agents: BTreeSet::new(),
             holds_offers: false,
             is_preemptible: false,
             spreads_over_regions: false,
@@ -193,6 +195,16 @@ impl Demand {
     #[doc(hidden)]
     pub fn lenient_constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
         Demand { lenient_constraints: constraints.into_iter().collect(), ..self }
+    }
+
+    /// Uses none of these agents. It is not for replicas.
+    #[doc(hidden)]
+    pub fn excluding(self, agents: impl IntoIterator<Item = AgentId>) -> Demand {
+        Demand { excluded_agents: agents.into_iter().collect(), ..self }
+    }
+
+    pub(crate) fn allows_agent(&self, agent: &AgentId) -> bool {
+        !self.excluded_agents.contains(agent) && self.agents.as_ref().is_none_or(|agents| agents.contains(agent))
     }
 
     /// Also needs this executor's resources, on each agent where it does not run yet. Name the same executor in

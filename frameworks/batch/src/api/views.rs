@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 use mesos_framework::prelude::{ApiError, Call, Step};
 
 use crate::{
-    job::Job,
-    model::{Counts, JobState, JobView, MAX_PAGE, TaskPage, TaskState, TaskView},
+    job::{Job, dependencies},
+    model::{Counts, JobState, JobView, MAX_PAGE, OutputPage, TaskPage, TaskState, TaskView},
+    outputs,
     progress::{Cell, Status},
 };
 
 const DEFAULT_PAGE: usize = 100;
 
 pub(super) fn job(job: &Job, step: &Step) -> JobView {
-    JobView { spec: Some(job.spec().clone()), ..summary(job, step) }
+    JobView { spec: Some(job.spec().clone()), avoided: job.hosts.describe().collect(), ..summary(job, step) }
 }
 
 pub(super) fn summary(job: &Job, step: &Step) -> JobView {
@@ -21,6 +22,7 @@ pub(super) fn summary(job: &Job, step: &Step) -> JobView {
     let running = job.executors.running();
     let (waiting, cancelled) =
         if state.has_ended() { (0, progress.unfinished()) } else { (progress.unfinished() - running, 0) };
+    let cancelled = cancelled + progress.count(Status::Cancelled);
     let (succeeded, failed) = (progress.count(Status::Succeeded), progress.failed());
     JobView {
         id: job.id,
@@ -35,6 +37,8 @@ pub(super) fn summary(job: &Job, step: &Step) -> JobView {
         started: job.state.started.map(|time| time.as_secs_f64()),
         ended: job.state.ended.map(|time| time.as_secs_f64()),
         spec: None,
+        max_usage: job.usages.max,
+        avoided: Vec::new(),
     }
 }
 
@@ -42,10 +46,14 @@ fn message(job: &Job, step: &Step) -> Option<String> {
     let failure = job.executor_failure.as_ref().map(|cause| format!("an executor failed with {cause}"));
     match job.stage() {
         JobState::Uploading => Some(format!("{} bytes of input are missing", job.input.missing(&job.spec().input))),
-        JobState::Blocked => {
-            let jobs: Vec<_> = job.state.waits_for.iter().take(10).map(ToString::to_string).collect();
-            Some(format!("waiting for job {}", jobs.join(", ")))
+        JobState::Blocked if job.state.waits_for.is_empty() => {
+            Some(format!("waiting for the tasks of job {}", dependencies::list(&job.active_follows)))
         }
+        JobState::Blocked => Some(format!("waiting for job {}", dependencies::list(&job.state.waits_for))),
+        JobState::Queued if job.spec().max_running == Some(0) => {
+            Some(format!("its limit is 0 tasks; `mesos batch limit {} none` lets it go on", job.id))
+        }
+        JobState::Queued if job.hosts.diverted_from().is_some() => Some("its retries wait for another agent".to_owned()),
         JobState::Queued => {
             failure.or_else(|| Some(step.why_waiting(&job.owner).unwrap_or("waiting for offers").to_owned()))
         }
@@ -54,12 +62,24 @@ fn message(job: &Job, step: &Step) -> Option<String> {
     }
 }
 
+fn number(call: &Call<'_>, name: &str) -> Result<Option<u32>, ApiError> {
+    let parsed = call.query(name).map(str::parse).transpose();
+    parsed.map_err(|_| ApiError::bad_request(format!("{name}: expected a whole number")))
+}
+
+pub(super) fn outputs(job: &Job, call: &Call<'_>) -> Result<OutputPage, ApiError> {
+    let with_failed = call.query("failed").map_or(Ok(false), str::parse);
+    let with_failed = with_failed.map_err(|_| ApiError::bad_request("failed: expected true or false"))?;
+    let is_wanted = |status: Status| status == Status::Succeeded || (with_failed && status.is_failure());
+    let listing = outputs::list(job, number(call, "from")?.unwrap_or(0), outputs::LISTING_TASKS, is_wanted);
+    let executors = BTreeSet::from_iter(listing.runs.iter().map(|run| run.executor));
+    let sandboxes = executors.into_iter().filter_map(|number| Some((number, job.sandboxes.get(&number)?.clone()))).collect();
+    Ok(OutputPage { listing, sandboxes })
+}
+
 pub(super) fn page(job: &Job, call: &Call<'_>) -> Result<TaskPage, ApiError> {
-    let number = |name: &str| {
-        let parsed = call.query(name).map(str::parse::<u32>).transpose();
-        parsed.map_err(|_| ApiError::bad_request(format!("{name}: expected a whole number")))
-    };
-    let (from, limit) = (number("from")?.unwrap_or(0), number("limit")?.map_or(DEFAULT_PAGE, |limit| limit as usize));
+    let from = number(call, "from")?.unwrap_or(0);
+    let limit = number(call, "limit")?.map_or(DEFAULT_PAGE, |limit| limit as usize);
     if !(1..=MAX_PAGE).contains(&limit) {
         return Err(ApiError::bad_request("limit: expected 1 to 1,000"));
     }
@@ -85,7 +105,8 @@ pub(super) fn task(job: &Job, index: &str) -> Result<TaskView, ApiError> {
 fn state_of(job: &Job, position: u32, cell: Cell, running: &BTreeSet<u32>) -> TaskState {
     match cell.status {
         Status::Succeeded => TaskState::Succeeded,
-        Status::Failed | Status::TimedOut => TaskState::Failed,
+        Status::Cancelled => TaskState::Cancelled,
+        status if status.is_failure() => TaskState::Failed,
         _ if job.state.ended.is_some() => TaskState::Cancelled,
         Status::Assigned if running.contains(&position) => TaskState::Running,
         _ => TaskState::Waiting,
@@ -93,15 +114,22 @@ fn state_of(job: &Job, position: u32, cell: Cell, running: &BTreeSet<u32>) -> Ta
 }
 
 fn view(job: &Job, position: u32, cell: Cell, state: TaskState) -> TaskView {
+    let has_result = matches!(state, TaskState::Succeeded | TaskState::Failed);
     TaskView {
         index: job.spec().index_at(position),
         position,
         state,
         attempt: cell.attempt,
-        exit_code: matches!(state, TaskState::Succeeded | TaskState::Failed).then_some(cell.exit_code),
+        exit_code: has_result.then_some(cell.exit_code),
         timed_out: cell.status == Status::TimedOut,
         tail: if state == TaskState::Failed { job.tails.get(&position).cloned() } else { None },
         line: job.input.line(position),
         sandbox: job.sandboxes.get(&cell.executor).cloned(),
+        exceeded: match cell.status {
+            Status::OutOfMemory => Some("memory".to_owned()),
+            Status::OutOfDisk => Some("disk".to_owned()),
+            _ => None,
+        },
+        usage: if has_result { job.usages.get(position) } else { None },
     }
 }

@@ -37,11 +37,13 @@ fn describe_job(job: &Job, summary: JobView, step: &Step) -> WorkloadView {
     view.reasons.push(format!("{} of {} tasks have succeeded", counts.succeeded, counts.total));
     if let Some((position, tail)) = job.tails.first_key_value() {
         let index = job.spec().index_at(*position);
-        let status = job.progress.cells(*position).next().map_or(0, |(_, cell)| cell.exit_code);
-        view.reasons.push(format!("task {index} exited with status {status}: {}", tail.lines().last().unwrap_or_default()));
+        let how = job.progress.cells(*position).next().map(|(_, cell)| cell.failure()).unwrap_or_default();
+        view.reasons.push(format!("task {index} {how}: {}", tail.lines().last().unwrap_or_default()));
         view.reasons.push(format!("`mesos batch show {id}` lists the failed tasks"));
     }
-    view.lacks_offers = summary.state == JobState::Queued && step.why_waiting(&job.owner).is_none();
+    view.reasons.extend(job.hosts.describe().take(10).map(|agent| format!("it avoids {}: {}", agent.host, agent.reason)));
+    view.lacks_offers =
+        summary.state == JobState::Queued && step.wanted(&job.owner) > 0 && step.why_waiting(&job.owner).is_none();
     view.problem = match job.state.ended {
         Some(ended) if state == State::Failed && step.now() < ended + ATTENTION_PERIOD => Some(Problem::Failing),
         None if counts.failed > 0 || job.executor_failure.is_some() => Some(Problem::Failing),

@@ -2,8 +2,12 @@
 
 pub(crate) mod client;
 pub(crate) mod flags;
+mod get;
 mod logs;
 mod progress;
+mod sbatch;
+mod script;
+mod slurm;
 pub(crate) mod submission;
 mod submit;
 pub(crate) mod task_output;
@@ -11,19 +15,19 @@ mod views;
 mod wait;
 
 use clap::{Args, Subcommand};
-use mesos_client::{deploy::states::StateFilter, failure::Failure, json::list_of, output, remote::names};
+use mesos_client::{deploy::states::StateFilter, failure::Failure, output, remote::names};
 use serde_json::json;
 
 pub(crate) use self::logs::print_logs;
 use self::{client::Client, flags::SchedulerFlags};
-use crate::model::{JobId, JobView};
+use crate::model::{Indexes, JobId, JobState, JobView, Limit};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum BatchCommand {
     /// Submit a job, and print its ID.
     #[command(after_help = submit::EXAMPLES)]
     #[command(visible_alias = "deploy")]
-    Submit(submit::SubmitArgs),
+    Submit(Box<submit::SubmitArgs>),
     /// List the jobs, newest first.
     List {
         #[command(flatten)]
@@ -37,15 +41,37 @@ pub(crate) enum BatchCommand {
     /// Print the output of one task, or of all tasks in order.
     #[command(after_help = "Examples:\n  mesos batch logs 7 > results.txt\n  mesos batch logs 7 42 --stderr --follow")]
     Logs(logs::LogsArgs),
+    /// Copy the files that a job has collected to this machine. Repeat it to resume.
+    #[command(after_help = "Examples:\n  mesos batch get 7\n  mesos batch get 7 1-10 --to results --wait")]
+    Get(get::GetArgs),
+    /// Print `running`, `success` or `failed`, for workflow tools such as Snakemake.
+    Status(JobArgs),
+    /// Change how many tasks of a job run at a time. No running task is killed.
+    Limit {
+        #[command(flatten)]
+        job: JobArgs,
+        /// A number, or `none`. With 0, the job starts no task.
+        #[arg(value_parser = parse_limit)]
+        limit: Limit,
+    },
     /// Wait for a job to end, and list its failures. The exit status is 0 only if all tasks succeeded.
     Wait(JobArgs),
     /// Kill a job's running tasks, and drop its waiting ones.
     #[command(visible_alias = "kill")]
-    Cancel(JobArgs),
-    /// Run the failed and cancelled tasks of an ended job again.
+    Cancel {
+        #[command(flatten)]
+        job: JobArgs,
+        /// Only these tasks, as in 3 or 1-10,15.
+        #[arg(value_parser = parse_indexes)]
+        indexes: Option<Indexes>,
+    },
+    /// Run the failed and cancelled tasks of an ended job again, or chosen tasks.
     Retry {
         #[command(flatten)]
         job: JobArgs,
+        /// These tasks, as in 3 or 1-10,15, whatever their result. The job need not have ended.
+        #[arg(value_parser = parse_indexes)]
+        indexes: Option<Indexes>,
         /// Wait for the job to end, as `mesos batch wait` does.
         #[arg(long)]
         wait: bool,
@@ -71,11 +97,33 @@ impl JobArgs {
             self.id = id;
             return Ok(());
         }
-        let jobs = json!(Client::with(&self.scheduler, async |client| client.jobs().await)?);
-        let id = names::choose("job", &self.job, list_of(&jobs))?.and_then(|job| job["id"].as_u64());
+        let jobs = Client::with(&self.scheduler, async |client| client.jobs().await)?;
+        let id = names::choose("job", &self.job, &jobs)?.map(|job| job.id);
         self.id = id.ok_or_else(|| Failure::new(format!("no job is named {}; `mesos batch list` shows them", self.job)))?;
         Ok(())
     }
+}
+
+impl names::Named for JobView {
+    fn id(&self) -> String {
+        self.id.to_string()
+    }
+
+    fn has_name(&self, word: &str) -> bool {
+        self.name == word
+    }
+}
+
+fn parse_indexes(text: &str) -> Result<Indexes, String> {
+    if text.contains('%') {
+        return Err("expected indexes without %N; `mesos batch limit` changes the limit".to_owned());
+    }
+    text.parse()
+}
+
+fn parse_limit(text: &str) -> Result<Limit, &'static str> {
+    let max_running = if text == "none" { None } else { Some(text.parse().map_err(|_| "expected a number, or none")?) };
+    Ok(Limit { max_running })
 }
 
 pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failure> {
@@ -85,7 +133,10 @@ pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failur
         | BatchCommand::Logs(logs::LogsArgs { job, .. })
         | BatchCommand::Retry { job, .. }
         | BatchCommand::Wait(job)
-        | BatchCommand::Cancel(job)
+        | BatchCommand::Get(get::GetArgs { job, .. })
+        | BatchCommand::Status(job)
+        | BatchCommand::Limit { job, .. }
+        | BatchCommand::Cancel { job, .. }
         | BatchCommand::Remove(job) => job.resolve()?,
     }
     match command {
@@ -97,15 +148,25 @@ pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failur
             Client::with(&args.job.scheduler, async |client| views::show(client, &args, as_json).await)
         }
         BatchCommand::Logs(args) => logs::run(&args, as_json),
-        BatchCommand::Wait(job) => wait::run(&job.scheduler, as_json, async |_| Ok(job.id)),
-        BatchCommand::Cancel(job) => {
-            print_state(&Client::with(&job.scheduler, async |client| client.cancel(job.id).await)?, as_json)
+        BatchCommand::Get(args) => get::run(&args, as_json),
+        BatchCommand::Status(job) => print_status(&job, as_json),
+        BatchCommand::Limit { job, limit } => {
+            print_state(&Client::with(&job.scheduler, async |client| client.limit(job.id, limit).await)?, as_json)
         }
-        BatchCommand::Retry { job, wait: true } => {
-            wait::run(&job.scheduler, as_json, async |client| Ok(client.retry(job.id).await?.id))
+        BatchCommand::Wait(job) => wait::run(&job.scheduler, None, as_json, async |_| Ok(job.id)),
+        BatchCommand::Cancel { job, indexes } => {
+            let cancel = async |client: &Client| match &indexes {
+                Some(indexes) => client.cancel_tasks(job.id, indexes).await,
+                None => client.cancel(job.id).await,
+            };
+            print_state(&Client::with(&job.scheduler, cancel)?, as_json)
         }
-        BatchCommand::Retry { job, wait: false } => {
-            print_state(&Client::with(&job.scheduler, async |client| client.retry(job.id).await)?, as_json)
+        BatchCommand::Retry { job, indexes, wait } => {
+            let retry = async |client: &Client| client.retry(job.id, indexes.as_ref()).await;
+            match wait {
+                true => wait::run(&job.scheduler, None, as_json, async |client| Ok(retry(client).await?.id)),
+                false => print_state(&Client::with(&job.scheduler, retry)?, as_json),
+            }
         }
         BatchCommand::Remove(job) => {
             Client::with(&job.scheduler, async |client| client.remove(job.id).await)?;
@@ -119,4 +180,18 @@ pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failur
 
 fn print_state(job: &JobView, as_json: bool) -> Result<(), Failure> {
     if as_json { output::json(&json!(job)) } else { output::line(views::summary(job)) }
+}
+
+fn print_status(job: &JobArgs, as_json: bool) -> Result<(), Failure> {
+    let job = Client::with(&job.scheduler, async |client| {
+        // Snakemake gives up its whole workflow if this command fails.
+        client.extend_timeout();
+        client.job(job.id).await
+    })?;
+    let status = match job.state {
+        JobState::Succeeded => "success",
+        JobState::Failed | JobState::Cancelled => "failed",
+        _ => "running",
+    };
+    if as_json { output::json(&json!({ "id": job.id, "status": status })) } else { output::line(status) }
 }

@@ -154,7 +154,7 @@ impl Run<'_> {
         let mut next_notice = clock.now() + QUIET_WAIT;
         let mut shown = None;
         let mut has_started = false;
-        let ended = client.wait(id, |job, _| {
+        let ended = client.wait(id, |_, job, _| {
             has_started = job.started.is_some();
             let is_waiting = matches!(job.state, JobState::Blocked | JobState::Queued);
             if let Some(reason) = job.message.as_ref()

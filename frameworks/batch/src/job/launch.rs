@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mesos_driver::access::SecretName;
-use mesos_executors::batch::protocol::{self, Item, Setup};
+use mesos_executors::batch::protocol::{self, Directory, Item, Options, Setup, Warning};
 use mesos_framework::{container, prelude::*};
 use mesos_protocol::{
     executor::ExecutorInfo, ids::ExecutorId, labels::TaskLabel, messages::task_nodes::NAME_VARIABLE, resources::Name,
@@ -11,6 +11,7 @@ use mesos_protocol::{
 };
 
 use super::{Definition, Job};
+use crate::model::WarningSignal;
 
 impl Definition {
     pub(crate) fn demand(&self, count: u32) -> Demand {
@@ -33,7 +34,10 @@ impl Definition {
 
 impl Job {
     pub(super) fn slot(&self, executor: ExecutorId) -> TaskDraft {
-        let draft = TaskDraft::by(self.executor_info(executor)).name(format!("{} (job {})", self.spec().name, self.id));
+        let mut draft = TaskDraft::by(self.executor_info(executor)).name(format!("{} (job {})", self.spec().name, self.id));
+        if let Some(seconds) = self.spec().grace_period {
+            draft = draft.kill_grace(Duration::from_secs_f64(seconds));
+        }
         match &self.spec().group {
             Some(group) => draft.group_labels(&Labels::none().with(TaskLabel::Group.key(), group)),
             None => draft,
@@ -44,6 +48,11 @@ impl Job {
         let spec = self.spec();
         let mut command = spec.env.iter().fold(CommandInfo::shell(""), |command, (name, value)| command.env(name, value));
         command = command.env("MESOS_JOB_ID", &self.owner);
+        if spec.slurm_variables {
+            for (name, value) in self.slurm_variables().into_iter().filter(|(name, _)| !spec.env.contains_key(*name)) {
+                command = command.env(name, value);
+            }
+        }
         command.user = Some(self.definition.user.clone()).filter(|user| !user.is_empty());
         for (variable, secret) in &spec.secrets {
             // The names were checked at the submission.
@@ -52,15 +61,67 @@ impl Job {
         let fetch =
             |uri: &String| Uri { value: uri.clone(), executable: false, extract: true, cache: false, output_file: None };
         command.uris.extend(spec.fetch.iter().map(fetch));
+        command.uris.extend(spec.uploads.iter().map(|upload| upload.uri()));
 
         let container = spec.image.clone().map(|name| Box::new(container::with_image(name, false, None)));
-        let info = ExecutorInfo { name: Some(format!("batch job {}", self.id)), container, ..ExecutorInfo::new(id) };
+        let mut info = ExecutorInfo { name: Some(format!("batch job {}", self.id)), container, ..ExecutorInfo::new(id) };
+        if self.definition.has_details {
+            info.labels = info.labels.with(protocol::DETAILS_LABEL, "1");
+        }
         let time_limit = spec.time_limit.map(Duration::from_secs_f64);
-        protocol::executor_info(
-            info,
-            command,
-            &Setup { command: spec.command.clone(), time_limit, files: spec.input.files.clone() },
-        )
+        let prefix = if spec.slurm_variables { "export SLURM_SUBMIT_DIR=\"$PWD\"; " } else { "" };
+        let setup = Setup { command: format!("{prefix}{}", spec.command), time_limit, files: spec.input.files.clone() };
+        protocol::executor_info(info, command, setup, self.options())
+    }
+
+    fn options(&self) -> Options {
+        let spec = self.spec();
+        let directory = match &spec.wdir {
+            Some(path) => Directory::Path(path.clone()),
+            None if spec.has_task_directories() => Directory::Own,
+            None => Directory::Sandbox,
+        };
+        let warning = |signal: &WarningSignal| {
+            Some(Warning { signal: signal.number()?, before: Duration::from_secs_f64(signal.before) })
+        };
+        let (item_inputs, shared_inputs) = spec.input_from.iter().partition(|job| spec.after_each.contains(job));
+        Options {
+            directory,
+            collect: spec.collect.clone(),
+            warning: spec.signal.as_ref().and_then(warning),
+            grace_period: spec.grace_period.map(Duration::from_secs_f64),
+            shared_inputs,
+            item_inputs,
+        }
+    }
+
+    fn is_slurm_array(&self) -> bool {
+        let spec = self.spec();
+        spec.slurm_variables && (spec.array.is_some() || spec.input.lines > 0)
+    }
+
+    /// The variables of `sbatch` that are the same for all tasks.
+    fn slurm_variables(&self) -> Vec<(&'static str, String)> {
+        let spec = self.spec();
+        let cpus = spec.cpus.ceil().to_string();
+        let mut variables = vec![
+            ("SLURM_JOB_ID", self.owner.clone()),
+            ("SLURM_JOB_NAME", spec.name.clone()),
+            ("SLURM_CPUS_PER_TASK", cpus.clone()),
+            ("SLURM_CPUS_ON_NODE", cpus),
+            ("SLURM_MEM_PER_NODE", spec.mem.floor().to_string()),
+        ];
+        if self.is_slurm_array() {
+            let step = if spec.total() > 1 { spec.index_at(1) - spec.index_at(0) } else { 1 };
+            variables.extend([
+                ("SLURM_ARRAY_JOB_ID", self.owner.clone()),
+                ("SLURM_ARRAY_TASK_COUNT", spec.total().to_string()),
+                ("SLURM_ARRAY_TASK_MIN", spec.index_at(0).to_string()),
+                ("SLURM_ARRAY_TASK_MAX", spec.index_at(spec.total() - 1).to_string()),
+                ("SLURM_ARRAY_TASK_STEP", step.to_string()),
+            ]);
+        }
+        variables
     }
 
     pub(super) fn item(&mut self, position: u32) -> Item {
@@ -73,6 +134,12 @@ impl Job {
         environment.extend(self.state.gang.iter().flat_map(|gang| gang.variables(position)));
         if self.spec().group.is_some() {
             environment.push((NAME_VARIABLE.to_owned(), self.spec().index_at(position).to_string()));
+        }
+        if self.is_slurm_array() {
+            let index = self.spec().index_at(position);
+            environment.push(("SLURM_ARRAY_TASK_ID".to_owned(), index.to_string()));
+            // Scripts name their scratch directories after it, so it must differ between tasks, as in Slurm.
+            environment.push(("SLURM_JOB_ID".to_owned(), format!("{}_{index}", self.id)));
         }
         Item { position, attempt, environment }
     }

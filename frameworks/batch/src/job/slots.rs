@@ -1,17 +1,15 @@
-//! A job's executors: their slots, the tasks that they hold, and the exchange with them.
+//! A job's executors: their slots, and the tasks that they hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesos_executors::batch::protocol::{
-    self, ItemResult, MAX_QUEUED, MAX_TAIL_BYTES, Reply, Report, ToExecutor, ToScheduler,
-};
+use mesos_executors::batch::protocol::{self, ToExecutor};
 use mesos_framework::{offers::Member, prelude::*};
 use mesos_protocol::ids::ExecutorId;
 
 use super::Job;
 use crate::{
     model::{JobId, JobState, Sandbox},
-    progress::{Cell, Status},
+    progress::Status,
     storage::{self, item_key},
 };
 
@@ -19,33 +17,32 @@ use crate::{
 const MAX_EXECUTOR_FAILURES: u32 = 5;
 /// Beyond this number, a job forgets where its oldest executors ran.
 const MAX_SANDBOXES: usize = 4096;
-const MAX_TAILS: usize = 100;
-/// Bytes of lines in one reply, unless a single line or a gang needs more.
-const MAX_REPLY_BYTES: usize = 256 << 10;
 
 /// A job's executors that have slots.
 #[derive(Default)]
 pub(crate) struct Executors {
     pub(super) live: BTreeMap<ExecutorId, Executor>,
     /// The executor that gets an agent's further slots. This leader has launched it or heard from it.
-    by_agent: BTreeMap<AgentId, ExecutorId>,
+    pub(super) by_agent: BTreeMap<AgentId, ExecutorId>,
     slots: u32,
-    running: u32,
+    pub(super) running: u32,
 }
 
 pub(super) struct Executor {
     pub(super) number: u32,
-    agent: AgentId,
+    pub(super) agent: AgentId,
     pub(super) slots: BTreeSet<TaskId>,
     /// Slots that other work needs.
-    release: BTreeSet<TaskId>,
+    pub(super) release: BTreeSet<TaskId>,
     /// The positions of the tasks that are assigned to it.
     pub(super) items: BTreeSet<u32>,
     /// Those of them that its last report listed as running.
-    running: BTreeSet<u32>,
+    pub(super) running: BTreeSet<u32>,
     /// It has its files, and has asked for work.
     pub(super) is_ready: bool,
-    has_failed: bool,
+    pub(super) has_failed: bool,
+    /// It could not start a task or store its output, and gets no more.
+    pub(super) is_broken: bool,
 }
 
 impl Executor {
@@ -59,6 +56,7 @@ impl Executor {
             running: BTreeSet::new(),
             is_ready: false,
             has_failed: false,
+            is_broken: false,
         }
     }
 }
@@ -84,7 +82,7 @@ impl Executors {
         }
     }
 
-    fn close_to_new_slots(&mut self, agent: &AgentId, id: &ExecutorId) {
+    pub(super) fn close_to_new_slots(&mut self, agent: &AgentId, id: &ExecutorId) {
         if self.by_agent.get(agent) == Some(id) {
             self.by_agent.remove(agent);
         }
@@ -118,10 +116,7 @@ impl Job {
             match by_number.get_mut(&number) {
                 Some(executor) => _ = executor.items.insert(position),
                 // The last leader died between the commit that removed the executor and the one with this page.
-                None => {
-                    let cell = self.progress.get(position);
-                    self.progress.set(position, Cell { status: Status::Waiting, ..cell });
-                }
+                None => self.progress.set_status(position, Status::Waiting),
             }
         }
     }
@@ -218,11 +213,15 @@ impl Job {
             self.abort_gang(format!("a member's slot ended with {cause}"), step);
         }
         if is_first_failure {
+            if outcome == Outcome::Failed {
+                let reason = format!("the executor failed: {message:.500}");
+                self.avoid(&slot.agent, slot.location.hostname().to_owned(), reason, step);
+            }
             self.on_executor_failure(outcome, cause, step);
         }
     }
 
-    fn on_executor_failure(&mut self, outcome: Outcome, cause: String, step: &mut Step) {
+    pub(super) fn on_executor_failure(&mut self, outcome: Outcome, cause: String, step: &mut Step) {
         tracing::warn!(job = self.id, %cause, "an executor failed");
         self.backoff.fail(step.now());
         let another_works =
@@ -237,114 +236,18 @@ impl Job {
         let Some(executor) = self.executors.live.remove(id) else { return };
         self.executors.running -= executor.running.len() as u32;
         for position in executor.items {
-            self.requeue(position);
+            self.progress.set_status(position, Status::Waiting);
         }
         step.shut_down_executor(&executor.agent, id);
     }
 
-    fn requeue(&mut self, position: u32) {
-        let cell = self.progress.get(position);
-        self.progress.set(position, Cell { status: Status::Waiting, ..cell });
-    }
-
-    /// Returns false if the job has no such executor.
-    pub(crate) fn on_message(&mut self, id: &ExecutorId, message: ToScheduler, step: &mut Step) -> bool {
-        let Some(agent) = self.executors.live.get(id).map(|executor| executor.agent.clone()) else { return false };
-        let reply = match message {
-            ToScheduler::Report(report) => self.on_report(id, report, step).map(ToExecutor::Reply),
-            ToScheduler::ReadFile { file, offset } => {
-                let bytes = self.input.file_part(&self.spec().input, file, offset);
-                bytes.map(|bytes| ToExecutor::FilePart { file, offset, bytes })
-            }
-        };
-        if let Some(reply) = reply {
-            step.send(&agent, id, protocol::encode(&reply));
-        }
-        true
-    }
-
-    fn on_report(&mut self, id: &ExecutorId, report: Report, step: &mut Step) -> Option<Reply> {
-        // It is taken out while the tasks' states change.
-        let mut executor = self.executors.live.remove(id)?;
-        if !executor.has_failed {
-            self.executors.by_agent.entry(executor.agent.clone()).or_insert_with(|| id.clone());
-        }
-        executor.is_ready |= report.wanted > 0 || !report.running.is_empty();
-        for result in report.results {
-            // A result is repeated if its acknowledgement was lost.
-            if executor.items.contains(&result.position) && self.progress.get(result.position).attempt == result.attempt {
-                executor.items.remove(&result.position);
-                self.on_result(result, step);
+    /// The list of agents has changed.
+    pub(crate) fn on_agents(&mut self, step: &mut Step) {
+        self.hosts.on_agents(&self.definition, step);
+        for (id, executor) in &self.executors.live {
+            if step.is_agent_deactivated(&executor.agent) {
+                step.send(&executor.agent, id, protocol::encode(&ToExecutor::Poll));
             }
         }
-        for position in report.returned.into_iter().filter(|position| executor.items.remove(position)) {
-            self.requeue(position);
-            self.abort_gang(format!("rank {position} was killed"), step);
-        }
-        self.executors.running -= executor.running.len() as u32;
-        executor.running = report.running.into_iter().filter(|position| executor.items.contains(position)).collect();
-        self.executors.running += executor.running.len() as u32;
-
-        let (is_gang, is_stopping) = (self.spec().gang.is_some(), self.state.verdict.is_some());
-        if !is_gang && !is_stopping {
-            self.assign(&mut executor, report.wanted);
-        }
-        let queued = BTreeSet::from_iter(report.queued);
-        let is_missing = |position: &u32| !executor.running.contains(position) && !queued.contains(position);
-        let missing: Vec<u32> = executor.items.iter().copied().filter(is_missing).collect();
-        let release = executor.release.iter().cloned().collect();
-        self.executors.live.insert(id.clone(), executor);
-
-        self.begin_gang(step);
-        let may_run = !is_stopping && self.state.gang.as_ref().is_none_or(|gang| gang.is_running());
-        Some(Reply {
-            sequence: report.sequence,
-            items: if may_run { missing.into_iter().map(|position| self.item(position)).collect() } else { Vec::new() },
-            is_exhausted: is_stopping || (may_run && self.progress.count(Status::Waiting) == 0),
-            release,
-        })
-    }
-
-    /// Gives an executor work for its idle slots, and ahead of time at most half of its part of the waiting tasks.
-    fn assign(&mut self, executor: &mut Executor, wanted: u32) {
-        let (slots, held) = ((executor.slots.len() - executor.release.len()) as u32, executor.items.len() as u32);
-        let part =
-            u64::from(self.progress.count(Status::Waiting)) * u64::from(slots) / u64::from(self.executors.slots.max(1));
-        let ahead = (part / 2).min(MAX_QUEUED.into()) as u32;
-        let count = wanted.min((slots + ahead).saturating_sub(held));
-        let mut bytes = 0;
-        for _ in 0..count {
-            let Some(position) = self.progress.first_waiting() else { break };
-            if bytes >= MAX_REPLY_BYTES {
-                break;
-            }
-            bytes += self.input.line(position).map_or(0, |line| line.len());
-            let cell = self.progress.get(position);
-            self.progress.set(position, Cell { status: Status::Assigned, executor: executor.number, ..cell });
-            executor.items.insert(position);
-        }
-    }
-
-    fn on_result(&mut self, result: ItemResult, step: &mut Step) {
-        let ItemResult { position, exit_code, timed_out, mut tail, .. } = result;
-        self.backoff.reset();
-        self.executor_failure = None;
-        let cell = Cell { exit_code, ..self.progress.get(position) };
-        if exit_code == 0 && !timed_out {
-            return self.progress.set(position, Cell { status: Status::Succeeded, ..cell });
-        }
-        if self.spec().gang.is_none() && cell.attempt < self.spec().retries {
-            return self.progress.set(position, Cell { status: Status::Waiting, attempt: cell.attempt + 1, ..cell });
-        }
-        self.progress.set(position, Cell { status: if timed_out { Status::TimedOut } else { Status::Failed }, ..cell });
-        tail.truncate(tail.floor_char_boundary(MAX_TAIL_BYTES));
-        // Output is also in the sandbox, so it is the first thing to give up when the store fills.
-        let has_capacity =
-            self.tails.len() < MAX_TAILS && !tail.is_empty() && storage::capacity(tail.len(), step).is_plentiful();
-        if has_capacity && step.try_put(item_key(storage::TAIL, self.id, position), &tail).is_ok() {
-            self.tails.insert(position, tail);
-        }
-        let how = if timed_out { "exceeded the time limit".to_owned() } else { format!("exited with status {exit_code}") };
-        self.abort_gang(format!("rank {position} {how}"), step);
     }
 }

@@ -13,7 +13,11 @@ const MAX_INDEX: u64 = (1 << 53) - 1;
 /// Ascending ranges, separated by commas. Each is `N`, `FIRST-LAST` or `FIRST-LAST:STEP`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Indexes(Vec<Range>);
+pub struct Indexes {
+    ranges: Vec<Range>,
+    /// The `N` of a final `%N`, until it has become the job's `max_running`.
+    pub(crate) limit: Option<u32>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Range {
@@ -32,16 +36,20 @@ impl Range {
 
 impl Indexes {
     pub(super) fn len(&self) -> u32 {
-        self.0.last().map_or(0, |range| range.position + range.count)
+        self.ranges.last().map_or(0, |range| range.position + range.count)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = u64> {
+        (0..self.len()).map(|position| self.at(position))
     }
 
     pub(super) fn at(&self, position: u32) -> u64 {
-        let range = &self.0[self.0.partition_point(|range| range.position <= position) - 1];
+        let range = &self.ranges[self.ranges.partition_point(|range| range.position <= position) - 1];
         range.first + range.step * u64::from(position - range.position)
     }
 
     pub(super) fn position_of(&self, index: u64) -> Option<u32> {
-        let range = &self.0[self.0.partition_point(|range| range.first <= index).checked_sub(1)?];
+        let range = &self.ranges[self.ranges.partition_point(|range| range.first <= index).checked_sub(1)?];
         let distance = index - range.first;
         (index <= range.last() && distance.is_multiple_of(range.step))
             .then(|| range.position + (distance / range.step) as u32)
@@ -52,7 +60,13 @@ impl FromStr for Indexes {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Indexes, String> {
-        let mut indexes = Indexes(Vec::new());
+        let (text, limit) = match text.split_once('%') {
+            Some((text, limit)) => {
+                (text, Some(limit.trim().parse().map_err(|_| "expected a number of tasks after %, as in 1-100%10")?))
+            }
+            None => (text, None),
+        };
+        let mut indexes = Indexes { ranges: Vec::new(), limit };
         for part in text.split(',').map(str::trim) {
             let number = |text: &str| {
                 let number = text.trim().parse::<u64>().ok().filter(|number| *number <= MAX_INDEX);
@@ -65,17 +79,17 @@ impl FromStr for Indexes {
             if step == 0 {
                 return Err(format!("the step of {part} must be at least 1"));
             }
-            if last < first || indexes.0.last().is_some_and(|previous| first <= previous.last()) {
+            if last < first || indexes.ranges.last().is_some_and(|previous| first <= previous.last()) {
                 return Err(format!("indexes must ascend and not overlap, but {part} does not"));
             }
             let (count, position) = ((last - first) / step + 1, indexes.len());
             if count > u64::from(MAX_TASKS - position) {
                 return Err("a job has at most 1,000,000 tasks; split it into several jobs".into());
             }
-            if indexes.0.len() == MAX_RANGES {
+            if indexes.ranges.len() == MAX_RANGES {
                 return Err("an array has at most 1,000 ranges; put the indexes into a file, one on each line".into());
             }
-            indexes.0.push(Range { first, step: if count == 1 { 1 } else { step }, count: count as u32, position });
+            indexes.ranges.push(Range { first, step: if count == 1 { 1 } else { step }, count: count as u32, position });
         }
         Ok(indexes)
     }
@@ -88,7 +102,8 @@ impl fmt::Display for Indexes {
             (_, 1) => format!("{}-{}", range.first, range.last()),
             (_, step) => format!("{}-{}:{step}", range.first, range.last()),
         };
-        f.write_str(&self.0.iter().map(text).collect::<Vec<_>>().join(","))
+        f.write_str(&self.ranges.iter().map(text).collect::<Vec<_>>().join(","))?;
+        self.limit.map_or(Ok(()), |limit| write!(f, "%{limit}"))
     }
 }
 
@@ -117,6 +132,7 @@ mod tests {
         for (text, cause) in [
             ("", "expected N"),
             ("-1", "expected N"),
+            ("1-5%", "after %"),
             ("5-1", "must ascend"),
             ("1-5,5", "must ascend"),
             ("1-5:0", "at least 1"),
@@ -142,6 +158,8 @@ mod tests {
             for index in 0..200 {
                 prop_assert_eq!(indexes.position_of(index), expected.binary_search(&index).ok().map(|position| position as u32));
             }
+            let limited = Indexes { limit: Some(7), ..indexes.clone() };
+            prop_assert_eq!(limited.to_string().parse(), Ok(limited));
             prop_assert_eq!(indexes.to_string().parse(), Ok(indexes));
         }
     }

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use mesos_driver::{access::SecretName, json::Error};
-use mesos_protocol::{labels::group, messages::task_nodes::NAME_VARIABLE};
+use mesos_protocol::{labels::group, messages::task_nodes::NAME_VARIABLE, uploads};
 
 use super::{JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS};
 
 const MAX_COMMAND_BYTES: usize = 64 << 10;
 const MAX_FILES: usize = 100;
 const MAX_DEPENDENCIES: usize = 1000;
+const MAX_PATTERNS: usize = 100;
 const MAX_RETRIES: u8 = 100;
 /// What the agent and the executor put into a sandbox.
 const RESERVED_FILES: [&str; 5] = [".", "..", "stdout", "stderr", ".batch"];
@@ -42,13 +43,69 @@ impl JobSpec {
         require(self.retries <= MAX_RETRIES, "/retries", "expected at most 100")?;
         let is_valid = self.time_limit.is_none_or(|seconds| (0.001..=1e9).contains(&seconds));
         require(is_valid, "/time_limit", "expected seconds, from 0.001 to 1,000,000,000")?;
-        require(self.after.len() <= MAX_DEPENDENCIES, "/after", "expected at most 1,000 jobs")?;
         if let Some(name) = &self.group {
             group::check_name(name).map_err(|why| Error::at("/group", why))?;
         }
+        self.validate_dependencies()?;
+        self.validate_control()?;
+        self.validate_directory()?;
         self.validate_shape()?;
         self.validate_input()?;
         self.validate_variables()
+    }
+
+    fn validate_dependencies(&self) -> Result<(), Error> {
+        require(self.input_from.len() <= MAX_DEPENDENCIES, "/input_from", "expected at most 1,000 jobs")?;
+        let mut named = BTreeSet::new();
+        for (path, jobs) in [
+            ("/after", &self.after),
+            ("/after_any", &self.after_any),
+            ("/after_failure", &self.after_failure),
+            ("/after_each", &self.after_each),
+        ] {
+            require(named.len() + jobs.len() <= MAX_DEPENDENCIES, path, "expected at most 1,000 jobs")?;
+            require(!jobs.iter().any(|job| named.contains(job)), path, "another dependency names the same job; keep one")?;
+            named.extend(jobs.iter().copied());
+        }
+        require(self.after_each.len() <= 10, "/after_each", "expected at most 10 jobs")
+    }
+
+    fn validate_control(&self) -> Result<(), Error> {
+        let in_array = self.array.as_ref().and_then(|array| array.limit);
+        require(in_array.is_none() || self.max_running.is_none(), "/max_running", "the array has a %N too; keep one")?;
+        require(self.max_failures != Some(0), "/max_failures", "expected at least 1")?;
+        for (path, is_set) in [
+            ("/max_running", self.max_running.is_some()),
+            ("/max_failures", self.max_failures.is_some()),
+            ("/after_each", !self.after_each.is_empty()),
+        ] {
+            require(!is_set || self.gang.is_none(), path, "the members of a gang start and fail together; use an array")?;
+        }
+        let is_valid = self.grace_period.is_none_or(|seconds| (0.0..=3600.0).contains(&seconds));
+        require(is_valid, "/grace_period", "expected seconds, from 0 to 3,600")?;
+        let Some(signal) = &self.signal else { return Ok(()) };
+        require(signal.number().is_some(), "/signal", "expected a signal such as USR1")?;
+        let fits = self.time_limit.is_some_and(|limit| (0.0..limit).contains(&signal.before));
+        require(fits, "/signal", &format!("it comes {} s before the time limit, so set a longer limit", signal.before))
+    }
+
+    fn validate_directory(&self) -> Result<(), Error> {
+        if let Some(path) = &self.wdir {
+            require(path.starts_with('/') && is_one_line(path, 4096), "/wdir", "expected an absolute path")?;
+            let conflict = "tasks that collect files, or get them index by index, run in directories of their own; \
+                            on a shared file system, read the files in place";
+            require(!self.has_task_directories(), "/wdir", conflict)?;
+        }
+        require(self.collect.len() <= MAX_PATTERNS, "/collect", "expected at most 100 patterns")?;
+        for pattern in &self.collect {
+            let is_inside = !pattern.starts_with('/') && !pattern.split('/').any(|part| part == "..");
+            let is_valid = is_inside && !pattern.is_empty() && is_one_line(pattern, 1024);
+            require(is_valid, "/collect", "expected a pattern below the task's directory, such as out/*.csv")?;
+            let has_alternatives = pattern.split_once('{').is_some_and(|(_, rest)| rest.contains(','));
+            require(!has_alternatives, "/collect", "patterns have no {A,B}; give one pattern for each alternative")?;
+            glob::Pattern::new(pattern).map_err(|error| Error::at("/collect", error))?;
+        }
+        Ok(())
     }
 
     fn validate_shape(&self) -> Result<(), Error> {
@@ -81,7 +138,12 @@ impl JobSpec {
             require(is_plain, &path, "expected a file name without a directory")?;
             require(names.insert(&file.name), &path, "the sandbox or another upload has this name; rename the file")?;
         }
-        Ok(())
+        require(self.uploads.len() <= MAX_FILES, "/uploads", "expected at most 100 paths; upload their directory")?;
+        for upload in &self.uploads {
+            let path = format!("/uploads/{:.100}", upload.name);
+            require(names.insert(&upload.name), &path, "the sandbox or another upload has this name; rename the file")?;
+        }
+        uploads::check_names(&self.uploads).map_err(|why| Error::at("/uploads", why))
     }
 
     fn validate_variables(&self) -> Result<(), Error> {

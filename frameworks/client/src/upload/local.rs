@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, BufReader, BufWriter, Read, Seek},
-    os::unix::fs::PermissionsExt,
+    os::unix::fs::{FileExt, PermissionsExt},
     path::Path,
 };
 
@@ -21,7 +21,7 @@ pub struct LocalFile {
 
 impl LocalFile {
     /// Blocks.
-    pub(super) fn open(path: &Path) -> io::Result<LocalFile> {
+    pub fn open(path: &Path) -> io::Result<LocalFile> {
         let metadata = fs::metadata(path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => io::Error::other("it does not exist; build it first, or correct the path"),
             _ => error,
@@ -40,6 +40,13 @@ impl LocalFile {
         let mut hasher = Sha256::new();
         let size = io::copy(&mut BufReader::with_capacity(CHUNK_BYTES, (&bytes).take(MAX_FILE_BYTES)), &mut hasher)?;
         Ok(LocalFile { upload: Upload { name, kind, content: Content::new(hasher.finalize().into(), size) }, bytes })
+    }
+
+    /// Reads all of it into memory.
+    pub fn contents(&self) -> io::Result<Vec<u8>> {
+        let mut contents = vec![0; self.upload.content.size() as usize];
+        self.bytes.read_exact_at(&mut contents, 0)?;
+        Ok(contents)
     }
 }
 

@@ -24,6 +24,7 @@ pub(super) struct ClassKey {
     constraints: Vec<Vec<String>>,
     lenient_constraints: Vec<Vec<String>>,
     agents: Option<BTreeSet<AgentId>>,
+    excluded_agents: BTreeSet<AgentId>,
 }
 
 impl ClassKey {
@@ -40,6 +41,7 @@ impl ClassKey {
             constraints: parts(&demand.constraints),
             lenient_constraints: parts(&demand.lenient_constraints),
             agents: demand.agents.clone(),
+            excluded_agents: demand.excluded_agents.clone(),
         }
     }
 }

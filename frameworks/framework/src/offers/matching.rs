@@ -223,7 +223,7 @@ impl Pass {
         let (mut violated, mut closest) = (None, None::<(Vec<Missing>, usize)>);
         let mut unfit_executor = None;
         for (index, slot) in self.slots.iter().enumerate().filter(|(_, slot)| self.is_open(slot, &waiting.role)) {
-            if demand.agents.as_ref().is_some_and(|agents| !agents.contains(&slot.offers.offer().agent_id)) {
+            if !demand.allows_agent(&slot.offers.offer().agent_id) {
                 continue;
             }
             let (location, mut available) = (&slot.offers.location, slot.offers.available.clone());

@@ -37,6 +37,9 @@ pub(super) fn plan<'a>(
     let (demand, mut plan) = (&waiting.demand, Plan::default());
     let mut placed = Placed::new(&demand.constraints, []);
     for agent in offers.keys().copied().chain(other_agents.filter(|agent| !offers.contains_key(agent))) {
+        if !demand.allows_agent(agent) {
+            continue;
+        }
         let mut candidates: Vec<&Task> =
             tasks.on_agent(agent).filter(|task| task.role == waiting.role && may_end(task)).collect();
         // Taken from the end: those that are ending anyway, then those that are last in the queue.

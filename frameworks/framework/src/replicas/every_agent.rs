@@ -69,7 +69,8 @@ impl Coverage {
         self.eligible.clear();
         let role = demand.role.as_ref().unwrap_or(&step.settings.role);
         for (id, agent) in connected {
-            if agent.takes_tasks && demand.allows(&agent.location) && !agent.cpus.allocatable_to(role).is_empty() {
+            let cpus = agent.total.named(&mesos_protocol::resources::Name::CPUS).allocatable_to(role);
+            if agent.takes_tasks && demand.allows(&agent.location) && !cpus.is_empty() {
                 self.eligible.insert(id.clone());
             }
         }

@@ -1,6 +1,6 @@
 //! A typed client for the batch scheduler. Its requests outlast a restart of the scheduler and an election of a master.
 
-use std::{cell::Cell, collections::BTreeMap, pin::pin, time::Duration};
+use std::{cell::Cell, collections::BTreeMap, net::SocketAddr, pin::pin, time::Duration};
 
 use futures_util::{
     future::{Either, select},
@@ -17,13 +17,16 @@ use mesos_client::{
     identity::apply_member_defaults,
     logs::archive::Archived,
     remote::Remote,
-    rest::{LONG_TIMEOUT, Rest, TIMEOUT, advise},
+    rest::{LONG_TIMEOUT, Rest, TIMEOUT, Wait, advise},
+    upload,
 };
 use mesos_framework::preview::Preview;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{flags::SchedulerFlags, progress::Pace, submission::Submission, views::state_name};
-use crate::model::{INPUT_PART_BYTES, JobId, JobSpec, JobState, JobView, TaskPage, TaskState, TaskView};
+use crate::model::{
+    INPUT_PART_BYTES, Indexes, JobId, JobSpec, JobState, JobView, Limit, OutputPage, Sandbox, TaskPage, TaskState, TaskView,
+};
 
 /// After this time without an answer, a wait shows that its progress is out of date.
 const SILENCE: Duration = secs(3);
@@ -75,13 +78,20 @@ impl Client {
         submission.validate()?;
         self.extend_timeout();
         let token = format!("{:032x}", u128::from_be_bytes(self.node().random().bytes()));
-        let spec = JobSpec { token: Some(token), ..self.with_defaults(submission).await };
+        let mut spec = JobSpec { token: Some(token), ..self.with_defaults(submission).await };
+        let mut input = submission.input();
+        if !spec.uploads.is_empty()
+            && let Err(failure) = self.store_uploads(&spec, submission).await
+        {
+            // A cluster may lack the upload store, and files went into the input before there was one.
+            input.extend(submission.move_uploads_to_input(&mut spec).ok_or(failure)?);
+        }
 
         let advice = "The job may exist, so check `mesos batch list` before you submit it again";
         let mut job: JobView = self.call(Request::post("/v1/jobs", &spec), advice).await?;
         let id = job.id;
         let advice = format!("Job {id} may lack its input; run `mesos batch cancel {id}`, and submit it again");
-        for (part, bytes) in submission.input().chunks(INPUT_PART_BYTES).enumerate() {
+        for (part, bytes) in input.chunks(INPUT_PART_BYTES).enumerate() {
             let request = Request { body: bytes.to_vec(), ..request("PUT", &format!("/{id}/input/{part}")) };
             job = self.call(request, &advice).await?;
             if job.state != JobState::Uploading {
@@ -89,6 +99,14 @@ impl Client {
             }
         }
         Ok(job)
+    }
+
+    async fn store_uploads(&self, spec: &JobSpec, submission: &Submission) -> Result<(), Failure> {
+        // The scheduler chooses the role, and refuses a bad job before any file is sent.
+        let preview: Preview = self.call(Request::post("/v1/jobs/plan", spec), "Nothing was submitted").await?;
+        let rollout = preview.rollouts.first().ok_or_else(|| Failure::new("the scheduler names no role; upgrade it"))?;
+        upload::send(self.cluster(), &rollout.role, &submission.uploads).await?;
+        Ok(())
     }
 
     /// What submitting a job would do.
@@ -132,16 +150,30 @@ impl Client {
         self.get(&format!("/{id}/tasks?from={from}&limit={limit}{filter}")).await
     }
 
+    /// Where the collected files are, for some tasks from the position `from` on.
+    pub(super) async fn outputs(&self, id: JobId, from: u32, with_failed: bool) -> Result<OutputPage, Failure> {
+        self.get(&format!("/{id}/outputs?from={from}&failed={with_failed}")).await
+    }
+
+    /// The address and the id of the agent that has a sandbox. An agent keeps its sandboxes when it gets a new id.
+    pub(super) async fn find_agent(&self, sandbox: &Sandbox) -> Result<Option<(SocketAddr, String)>, Failure> {
+        let agents = self.cluster().agents().await?;
+        let same = agents.registered.iter().chain(&agents.recovered).find(|agent| agent.id == sandbox.agent_id);
+        let agent = same.or_else(|| agents.registered.iter().rfind(|agent| agent.hostname == sandbox.host));
+        Ok(agent.and_then(|agent| Some((agent.address?, agent.id.clone()))))
+    }
+
     /// Polls a job until it has ended. `on_poll` gets each earlier state, and an estimate of the remaining time.
     pub(crate) async fn wait(
         &self,
         id: JobId,
-        mut on_poll: impl FnMut(&JobView, Option<Duration>),
+        mut on_poll: impl FnMut(&mut Wait<'_>, &JobView, Option<Duration>),
     ) -> Result<JobView, Failure> {
         self.extend_timeout();
         let advice = format!("Job {id} goes on; resume with `mesos batch wait {id}`");
         let clock = self.node().clock();
         let mut pace = Pace::new(clock.now());
+        let mut wait = Wait::new(self.node(), None).with_status_line();
         let mut previous: Option<JobView> = None;
         loop {
             let poll = pin!(self.call::<JobView>(request("GET", &format!("/{id}")), &advice));
@@ -149,7 +181,11 @@ impl Client {
                 Either::Left((job, _)) => job?,
                 Either::Right((_, poll)) => {
                     if let Some(job) = previous {
-                        on_poll(&JobView { message: Some("waiting for the scheduler to answer".to_owned()), ..job }, None);
+                        on_poll(
+                            &mut wait,
+                            &JobView { message: Some("waiting for the scheduler to answer".to_owned()), ..job },
+                            None,
+                        );
                     }
                     poll.await?
                 }
@@ -158,9 +194,10 @@ impl Client {
                 return Ok(job);
             }
             pace.observe(clock.now(), job.state, job.counts);
-            on_poll(&job, pace.remaining());
+            on_poll(&mut wait, &job, pace.remaining());
             previous = Some(job);
-            self.node().sleep(pace.pause()).await;
+            wait.expect_end(pace.expected_end());
+            wait.pause().await;
         }
     }
 
@@ -170,8 +207,20 @@ impl Client {
         self.call(request("POST", &format!("/{id}/cancel")), &advice).await
     }
 
-    pub(crate) async fn retry(&self, id: JobId) -> Result<JobView, Failure> {
-        self.api.decode(&self.send_once(id, request("POST", &format!("/{id}/retry"))).await?)
+    pub(super) async fn cancel_tasks(&self, id: JobId, indexes: &Indexes) -> Result<JobView, Failure> {
+        self.call(request("POST", &format!("/{id}/tasks/{indexes}/cancel")), "The tasks may go on; repeat the command").await
+    }
+
+    pub(super) async fn limit(&self, id: JobId, limit: Limit) -> Result<JobView, Failure> {
+        self.call(Request::post(&format!("/v1/jobs/{id}/limit"), &limit), "Repeat the command").await
+    }
+
+    pub(super) async fn retry(&self, id: JobId, indexes: Option<&Indexes>) -> Result<JobView, Failure> {
+        let path = match indexes {
+            Some(indexes) => format!("/{id}/tasks/{indexes}/retry"),
+            None => format!("/{id}/retry"),
+        };
+        self.api.decode(&self.send_once(id, request("POST", &path)).await?)
     }
 
     pub(crate) async fn remove(&self, id: JobId) -> Result<(), Failure> {

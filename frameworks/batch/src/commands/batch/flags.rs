@@ -12,11 +12,10 @@ use mesos_client::{
 use mesos_driver::placement::Constraint;
 use mesos_protocol::{
     roles::Role,
-    units::parse_duration,
     values::{MiB, Scalar},
 };
 
-use super::submission::Submission;
+use super::{slurm::parse_time_limit, submission::Submission};
 use crate::model::{JobId, JobSpec};
 
 #[derive(Args, Clone, Debug)]
@@ -52,8 +51,8 @@ pub(crate) struct JobFlags {
     /// Have the agents fetch a URL, or a path of their own, into the sandbox. Archives are extracted. Can be repeated.
     #[arg(long, value_name = "URI")]
     pub(crate) fetch: Vec<String>,
-    /// Copy a file from this machine into the sandbox. Can be repeated.
-    #[arg(long, value_name = "FILE")]
+    /// Copy a file or a directory from this machine into the sandbox. Can be repeated.
+    #[arg(long, value_name = "PATH")]
     pub(crate) upload: Vec<PathBuf>,
     /// Set an environment variable for the command. Can be repeated.
     #[arg(long = "env", value_name = "NAME=VALUE", value_parser = parse_variable)]
@@ -70,8 +69,8 @@ pub(crate) struct JobFlags {
     /// How often a failed task, or a failed gang, is run again.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     pub(crate) retries: u8,
-    /// Kill a task that runs longer than this, such as 90secs or 2hrs.
-    #[arg(long = "time-limit", value_name = "DURATION", value_parser = parse_duration)]
+    /// Kill a task that runs longer than this, such as 90secs, 2hrs or 02:00:00.
+    #[arg(long = "time-limit", value_name = "DURATION", visible_alias = "time", value_parser = parse_time_limit)]
     pub(crate) time_limit: Option<Duration>,
     /// Higher priorities go first among your own jobs.
     #[arg(long, default_value_t = 0, value_name = "NUMBER", allow_negative_numbers = true)]
@@ -114,7 +113,7 @@ impl JobFlags {
     }
 }
 
-fn parse_job(text: &str) -> Result<JobId, String> {
+pub(super) fn parse_job(text: &str) -> Result<JobId, String> {
     text.parse().map_err(|_| "expected a job's number; `mesos batch list` shows them".to_owned())
 }
 

@@ -1,26 +1,15 @@
-//! The progress of a job that a command waits for: an estimate, the polling interval and the display.
+//! The progress of a job that a command waits for, with an estimate of its end.
 
-use std::{
-    io::{self, Write},
-    time::Duration,
-};
+use std::time::Duration;
 
-use libprocess::time::{millis, secs};
 use mesos_client::{
-    status_line::{self, StatusLine},
+    rest::Wait,
+    status_line,
     table::{printable, since},
 };
 
 use super::views::shown_state;
 use crate::model::{Counts, JobState, JobView};
-
-const MIN_PAUSE: Duration = millis(50);
-const MAX_PAUSE: Duration = secs(1);
-/// Polling adds at most about one part in this many to the time of a wait.
-const PAUSE_DIVISOR: u32 = 20;
-/// Without a terminal, the time before the first line. It doubles after each line, up to [`MAX_LINE_INTERVAL`].
-const MIN_LINE_INTERVAL: Duration = secs(2);
-const MAX_LINE_INTERVAL: Duration = secs(60);
 
 fn done(counts: Counts) -> u32 {
     counts.succeeded + counts.failed + counts.cancelled
@@ -28,7 +17,6 @@ fn done(counts: Counts) -> u32 {
 
 /// Measures how fast a job's tasks end.
 pub(super) struct Pace {
-    started: Duration,
     now: Duration,
     counts: Counts,
     /// When the job was first seen running, and how many tasks had ended then.
@@ -39,7 +27,7 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn new(now: Duration) -> Pace {
-        Pace { started: now, now, counts: Counts::default(), baseline: None, changed: now }
+        Pace { now, counts: Counts::default(), baseline: None, changed: now }
     }
 
     pub(super) fn observe(&mut self, now: Duration, state: JobState, counts: Counts) {
@@ -59,44 +47,28 @@ impl Pace {
 
     /// The time until the last task ends, at the average rate so far.
     pub(super) fn remaining(&self) -> Option<Duration> {
+        self.remaining_at(self.now)
+    }
+
+    /// Unlike [`remaining`](Self::remaining), it does not recede while the job stalls.
+    pub(super) fn expected_end(&self) -> Option<Duration> {
+        Some(self.changed + self.remaining_at(self.changed)?)
+    }
+
+    fn remaining_at(&self, time: Duration) -> Option<Duration> {
         let (start, done_before) = self.baseline?;
         let left = self.counts.total.saturating_sub(done(self.counts));
-        (self.now - start).saturating_mul(left).checked_div(done(self.counts) - done_before)
-    }
-
-    /// The time until the next poll. It grows with the wait, and shrinks when the end is near, unless the job stalls.
-    pub(super) fn pause(&self) -> Duration {
-        let usual = (self.now - self.started) / PAUSE_DIVISOR;
-        let stalled = (self.now - self.changed) / PAUSE_DIVISOR;
-        let pause = self.remaining().map_or(usual, |remaining| usual.min(remaining / 2));
-        pause.max(stalled).clamp(MIN_PAUSE, MAX_PAUSE)
+        time.saturating_sub(start).saturating_mul(left).checked_div(done(self.counts) - done_before)
     }
 }
 
-/// Shows progress on stderr: one line that is redrawn on a terminal, and otherwise occasional lines.
-pub(super) struct Display {
-    line: Option<StatusLine>,
-    next_line: Duration,
-    interval: Duration,
-}
-
-impl Display {
-    pub(super) fn new(now: Duration) -> Display {
-        Display { line: StatusLine::on_terminal(), next_line: now + MIN_LINE_INTERVAL, interval: MIN_LINE_INTERVAL }
-    }
-
-    pub(super) fn update(&mut self, now: Duration, job: &JobView, remaining: Option<Duration>) {
-        let status = status(job, remaining);
-        if let Some(line) = &mut self.line {
-            let text = if job.state == JobState::Running { format!("{} {status}", bar(job.counts)) } else { status };
-            line.draw(&text);
-        } else if now >= self.next_line {
-            self.interval = (self.interval * 2).min(MAX_LINE_INTERVAL);
-            self.next_line = now + self.interval;
-            // The wait goes on without a reader of stderr.
-            let _ = writeln!(io::stderr(), "job {}: {status}", job.id);
-        }
-    }
+pub(super) fn show(wait: &mut Wait<'_>, job: &JobView, remaining: Option<Duration>) {
+    let status = status(job, remaining);
+    wait.show(match job.state {
+        _ if !wait.redraws() => format!("job {}: {status}", job.id),
+        JobState::Running => format!("{} {status}", bar(job.counts)),
+        _ => status,
+    });
 }
 
 fn bar(counts: Counts) -> String {
@@ -124,6 +96,8 @@ fn status(job: &JobView, remaining: Option<Duration>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use libprocess::time::secs;
+
     use super::*;
     use crate::commands::batch::views::tests::job;
 
@@ -139,22 +113,10 @@ mod tests {
         assert_eq!(pace.remaining(), None);
         pace.observe(secs(510), JobState::Running, counts(60));
         assert_eq!(pace.remaining(), Some(secs(20)));
+        pace.observe(secs(515), JobState::Running, counts(60));
+        assert_eq!(pace.expected_end(), Some(secs(530)));
         pace.observe(secs(520), JobState::Running, counts(10));
         assert_eq!(pace.remaining(), None);
-    }
-
-    #[test]
-    fn polls_are_quick_at_first_and_near_the_end() {
-        let mut pace = Pace::new(secs(0));
-        let mut pause = |now, succeeded| {
-            pace.observe(now, JobState::Running, counts(succeeded));
-            pace.pause()
-        };
-        assert_eq!(pause(secs(0), 0), MIN_PAUSE);
-        assert_eq!(pause(secs(4), 8), millis(200));
-        assert_eq!(pause(secs(25), 50), MAX_PAUSE);
-        assert_eq!(pause(millis(49_500), 99), millis(250));
-        assert_eq!(pause(secs(70), 99), MAX_PAUSE);
     }
 
     #[test]

@@ -3,17 +3,17 @@
 use std::{
     fs::File,
     io::{self, Read},
-    os::unix::fs::PermissionsExt,
     path::Path,
 };
 
-use mesos_client::failure::Failure;
+use mesos_client::{failure::Failure, upload::LocalFile};
 use mesos_daemon::config::values::decode_verbatim;
 use mesos_driver::json;
+use mesos_protocol::uploads::Kind;
 
 use crate::model::{JobSpec, MAX_INPUT_BYTES, MAX_LINE_BYTES, MAX_TASKS, Upload};
 
-const TOO_LARGE: &str = "the lines and files of a job have at most 48 MiB; split the job, or use --fetch for large files";
+const TOO_LARGE: &str = "the lines and piped data of a job have at most 48 MiB; split the job, or use --upload FILE";
 
 /// A job that is ready to be sent.
 pub(crate) struct Submission {
@@ -21,11 +21,15 @@ pub(crate) struct Submission {
     pub(crate) spec: JobSpec,
     lines: String,
     files: Vec<u8>,
+    /// One for each of the spec's `uploads`.
+    pub(super) uploads: Vec<LocalFile>,
+    /// What the user should know before the job runs.
+    pub(super) warnings: Vec<String>,
 }
 
 impl Submission {
     pub(crate) fn new(spec: JobSpec) -> Submission {
-        Submission { spec, lines: String::new(), files: Vec::new() }
+        Submission { spec, lines: String::new(), files: Vec::new(), uploads: Vec::new(), warnings: Vec::new() }
     }
 
     /// Adds a task with this line, which has no line end.
@@ -71,18 +75,39 @@ impl Submission {
         self.files.extend_from_slice(contents);
     }
 
-    /// Adds a file of this machine, under its own name.
+    /// Adds a file or a directory of this machine, under its own name.
     pub(crate) fn upload(&mut self, path: &Path) -> Result<(), String> {
-        let file = File::open(path).map_err(|error| error.to_string())?;
-        let metadata = file.metadata().map_err(|error| error.to_string())?;
-        if metadata.is_dir() {
-            return Err("it is a directory; upload an archive of it, and extract that in the command".to_owned());
+        let metadata = path.metadata().map_err(|error| error.to_string())?;
+        if metadata.is_file() || metadata.is_dir() {
+            let file = LocalFile::open(path).map_err(|error| error.to_string())?;
+            self.spec.uploads.push(file.upload.clone());
+            self.uploads.push(file);
+            return Ok(());
         }
         let name = path.file_name().and_then(|name| name.to_str()).ok_or("its name is not UTF-8; rename the file")?;
+        self.add_stream(name, File::open(path).map_err(|error| error.to_string())?)
+    }
+
+    /// Adds a file that can be read only once, as the upload store would need it twice.
+    pub(super) fn add_stream(&mut self, name: &str, source: impl Read) -> Result<(), String> {
         let mut contents = Vec::new();
-        read_at_most(file, MAX_INPUT_BYTES.saturating_sub(self.spec.input.size()), &mut contents)?;
-        self.add_file(name, &contents, metadata.permissions().mode() & 0o111 != 0);
+        read_at_most(source, MAX_INPUT_BYTES.saturating_sub(self.spec.input.size()), &mut contents)?;
+        self.add_file(name, &contents, false);
         Ok(())
+    }
+
+    /// Returns the bytes to append to the input, unless the input cannot hold the uploads.
+    pub(super) fn move_uploads_to_input(&self, spec: &mut JobSpec) -> Option<Vec<u8>> {
+        let mut bytes = Vec::new();
+        for (upload, file) in std::mem::take(&mut spec.uploads).into_iter().zip(&self.uploads) {
+            let size = upload.content.size();
+            if upload.kind == Kind::Directory || spec.input.size() + size > MAX_INPUT_BYTES {
+                return None;
+            }
+            spec.input.files.push(Upload { name: upload.name, size, executable: upload.kind == Kind::Executable });
+            bytes.extend(file.contents().ok()?);
+        }
+        Some(bytes)
     }
 
     /// Applies the scheduler's rules. An error names the flag.
@@ -104,6 +129,7 @@ impl Submission {
         match path.split_once('/').unwrap_or((path, "")) {
             ("command", _) => "COMMAND".to_owned(),
             ("constraints", _) => "--constraint".to_owned(),
+            ("uploads", name) => format!("--upload {name}").trim_end().to_owned(),
             ("env", name) => format!("--env {name}"),
             ("secrets", name) => format!("--secret-env {name}"),
             ("input", "lines" | "line_bytes") => "--each-line".to_owned(),

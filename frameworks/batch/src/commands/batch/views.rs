@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{JobArgs, client::Client};
-use crate::model::{JobId, JobSpec, JobState, JobView, MAX_PAGE, TaskState, TaskView};
+use crate::model::{JobId, JobSpec, JobState, JobView, MAX_PAGE, TaskState, TaskUsage, TaskView};
 
 /// Failures in a report, and lines of output for each.
 const MAX_FAILURES: usize = 10;
@@ -65,14 +65,14 @@ pub(super) async fn show(client: &Client, args: &ShowArgs, as_json: bool) -> Res
     }
     let report = Report::of(client, client.job(id).await?).await?;
     if as_json {
-        output::json(&report.json())
+        output::json(&json!(report))
     } else {
         output::line(format!("{}\n\n{}", details(&report.job), report.text()))
     }
 }
 
 async fn list_tasks(client: &Client, id: JobId, state: Option<TaskState>, as_json: bool) -> Result<(), Failure> {
-    let mut table = Table::new(&[">INDEX", "STATE", ">ATTEMPT", "RESULT", "HOST", "LINE"]);
+    let mut table = Table::new(&[">INDEX", "STATE", ">ATTEMPT", "RESULT", "HOST", ">TIME", ">CPU", ">MEMORY", "LINE"]);
     let mut next = Some(0);
     while let Some(from) = next {
         let page = client.tasks(id, state, from, MAX_PAGE).await?;
@@ -84,7 +84,18 @@ async fn list_tasks(client: &Client, id: JobId, state: Option<TaskState>, as_jso
             let result = result(&task).unwrap_or_default();
             let host = task.sandbox.map(|sandbox| sandbox.host).unwrap_or_default();
             let line = task.line.as_deref().map(shortened).unwrap_or_default();
-            table.row([task.index.to_string(), shown_state(task.state), task.attempt.to_string(), result, host, line]);
+            let [time, cpu, memory] = task.usage.map(figures).unwrap_or_default();
+            table.row([
+                task.index.to_string(),
+                shown_state(task.state),
+                task.attempt.to_string(),
+                result,
+                host,
+                time,
+                cpu,
+                memory,
+                line,
+            ]);
         }
         next = page.next;
     }
@@ -122,6 +133,11 @@ fn details(job: &JobView) -> String {
         ("ended", job.ended.map(time).unwrap_or_default()),
     ];
     fields.extend(job.spec.iter().flat_map(spec_fields));
+    fields.extend(job.max_usage.map(|usage| ("most used", usage_text(usage))));
+    for agent in &job.avoided {
+        fields
+            .push(("avoids", format!("{} ({}) until {}: {}", agent.host, agent.agent_id, time(agent.until), agent.reason)));
+    }
     fields.retain(|(_, value)| !value.is_empty());
     fields.iter().map(|(name, value)| format!("{name:<12} {}", printable(value))).collect::<Vec<_>>().join("\n")
 }
@@ -139,15 +155,31 @@ fn spec_fields(spec: &JobSpec) -> Vec<(&'static str, String)> {
         ("gang", joined(spec.gang)),
         ("group", joined(&spec.group)),
         ("after", joined(&spec.after)),
+        ("after any", joined(&spec.after_any)),
+        ("if failed", joined(&spec.after_failure)),
+        ("after each", joined(&spec.after_each)),
+        ("input from", joined(&spec.input_from)),
+        ("max running", joined(spec.max_running)),
+        ("max failures", joined(spec.max_failures)),
+        ("directory", if spec.has_task_directories() { "one for each task".to_owned() } else { joined(&spec.wdir) }),
+        ("collect", joined(&spec.collect)),
         ("each task", format!("cpus {}, mem {} MB, disk {} MB, gpus {}", spec.cpus, spec.mem, spec.disk, spec.gpus)),
         ("image", joined(&spec.image)),
         ("fetch", joined(&spec.fetch)),
-        ("upload", joined(spec.input.files.iter().map(|file| &file.name))),
+        (
+            "upload",
+            joined(spec.input.files.iter().map(|file| &file.name).chain(spec.uploads.iter().map(|upload| &upload.name))),
+        ),
         ("env", joined(spec.env.iter().map(|(name, value)| format!("{name}={value}")))),
         ("secrets", joined(spec.secrets.iter().map(|(name, secret)| format!("{name}={secret}")))),
         ("constraints", joined(&spec.constraints)),
         ("retries", unless_zero(spec.retries.into())),
         ("time limit", joined(spec.time_limit.map(|seconds| format!("{seconds} s")))),
+        (
+            "signal",
+            joined(spec.signal.iter().map(|signal| format!("{}, {} s before the limit", signal.name, signal.before))),
+        ),
+        ("grace period", joined(spec.grace_period.map(|seconds| format!("{seconds} s")))),
         ("priority", unless_zero(spec.priority.into())),
     ]
 }
@@ -185,7 +217,21 @@ pub(super) fn summary(job: &JobView) -> String {
 
 /// How a task's last attempt ended.
 fn result(task: &TaskView) -> Option<String> {
-    if task.timed_out { Some("time limit".to_owned()) } else { task.exit_code.map(|code| format!("exit code {code}")) }
+    match &task.exceeded {
+        Some(resource) => Some(format!("{resource} limit")),
+        None if task.timed_out => Some("time limit".to_owned()),
+        None => task.exit_code.map(|code| format!("exit code {code}")),
+    }
+}
+
+/// The time, the CPU time and the peak memory.
+fn figures(usage: TaskUsage) -> [String; 3] {
+    [format!("{:.2} s", usage.seconds), format!("{:.2} s", usage.cpu_seconds), format!("{:.0} MB", usage.peak_mem.ceil())]
+}
+
+fn usage_text(usage: TaskUsage) -> String {
+    let [time, cpu, memory] = figures(usage);
+    format!("time {time}, CPU {cpu}, peak memory {memory}")
 }
 
 fn shortened(line: &str) -> String {
@@ -203,6 +249,7 @@ fn task_text(task: &TaskView) -> String {
         text += &format!(", attempt {}", task.attempt);
     }
     text.extend(task.sandbox.iter().map(|sandbox| format!(", on {}", printable(&sandbox.host))));
+    text.extend(task.usage.map(|usage| format!("\n  used: {}", usage_text(usage))));
     text.extend(task.line.iter().map(|line| format!("\n  line: {}", printable(&shortened(line)))));
     let lines: Vec<&str> = task.tail.as_deref().unwrap_or_default().trim_end().lines().collect();
     for line in &lines[lines.len().saturating_sub(MAX_TAIL_LINES)..] {
@@ -212,7 +259,9 @@ fn task_text(task: &TaskView) -> String {
 }
 
 /// A job with its first failures.
+#[derive(Serialize)]
 pub(super) struct Report {
+    #[serde(flatten)]
     pub(super) job: JobView,
     failures: Vec<TaskView>,
 }
@@ -230,12 +279,6 @@ impl Report {
             next = page.next;
         }
         Ok(Report { job, failures })
-    }
-
-    pub(super) fn json(&self) -> Value {
-        let mut value = json!(self.job);
-        value["failures"] = json!(self.failures);
-        value
     }
 
     pub(super) fn text(&self) -> String {

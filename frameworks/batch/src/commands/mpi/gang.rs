@@ -151,7 +151,8 @@ mod tests {
     fn only_a_relative_path_is_uploaded() {
         let files = |line: &str| {
             let spec = submission(&parse(line.split(' ')).unwrap()).map_err(|failure| failure.why)?.spec;
-            Ok::<_, String>(Vec::from_iter(spec.input.files.into_iter().map(|file| file.name)))
+            let stored = spec.uploads.into_iter().map(|upload| upload.name);
+            Ok::<_, String>(Vec::from_iter(stored.chain(spec.input.files.into_iter().map(|file| file.name))))
         };
         for line in ["src/lib.rs", "--upload ./src/lib.rs src/lib.rs"] {
             assert_eq!(files(line).unwrap(), ["lib.rs", RANK_SCRIPT], "{line}");

@@ -1,0 +1,115 @@
+//! The requests that retry a job, change its limit, or act on some of its tasks.
+
+use mesos_framework::prelude::*;
+
+use super::find_to_change;
+use crate::{
+    Batch,
+    job::Job,
+    model::{Indexes, JobId, JobState, Limit},
+};
+
+fn conflict(why: String) -> ApiError {
+    ApiError::new(409, why)
+}
+
+pub(super) fn retry(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Step) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let id = job.id;
+    // A script that retries each job of a chain finds that the first retry has resumed the others.
+    if job.state.was_resumed && (!job.stage().has_ended() || job.has_succeeded()) {
+        return Ok(id);
+    }
+    if !job.stage().has_ended() {
+        return Err(conflict(format!("job {id} has not ended; wait for it, cancel it, or name the indexes to run again")));
+    }
+    if job.has_succeeded() {
+        return Err(conflict(format!("job {id} has succeeded, so there is nothing to retry")));
+    }
+    check_reopening(batch, call, job, step)?;
+    batch.change(id, step, Job::retry);
+    batch.follow_dependencies(id, step);
+    Ok(id)
+}
+
+pub(super) fn retry_tasks(
+    batch: &mut Batch,
+    call: &Call<'_>,
+    id: &str,
+    indexes: &str,
+    step: &mut Step,
+) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let id = job.id;
+    let positions = positions(job, indexes)?;
+    if job.stage() == JobState::Stopping {
+        return Err(conflict(format!("job {id} is stopping; try again when it has ended")));
+    }
+    if job.stage().has_ended() {
+        check_reopening(batch, call, job, step)?;
+    } else if let Some(position) = positions.iter().find(|position| job.progress.status(**position).is_unfinished()) {
+        let index = job.spec().index_at(*position);
+        return Err(conflict(format!("task {index} has not ended; wait for it, or run `mesos batch cancel {id} {index}`")));
+    }
+    batch.change(id, step, |job, step| job.retry_tasks(&positions, step));
+    batch.follow_dependencies(id, step);
+    Ok(id)
+}
+
+fn check_reopening(batch: &Batch, call: &Call<'_>, job: &Job, step: &Step) -> Result<(), ApiError> {
+    let id = job.id;
+    if job.has_succeeded() && (job.spec().input.size() > 0 || job.has_large_uploads()) {
+        return Err(conflict(format!(
+            "the input of job {id} was deleted when it succeeded; submit these tasks as a new job"
+        )));
+    }
+    if !job.input.is_ready(&job.spec().input) {
+        return Err(conflict(format!("the input of job {id} is incomplete or invalid; submit it again")));
+    }
+    batch.check_dependencies(job)?;
+    batch.check_capacity(&job.definition.role, job.progress.possible_growth(), call.approver, step)
+}
+
+pub(super) fn cancel_tasks(
+    batch: &mut Batch,
+    call: &Call<'_>,
+    id: &str,
+    indexes: &str,
+    step: &mut Step,
+) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let id = job.id;
+    let positions = positions(job, indexes)?;
+    batch.change(id, step, |job, step| job.cancel_tasks(&positions, step));
+    Ok(id)
+}
+
+pub(super) fn limit(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Step) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let id = job.id;
+    refuse_gang(job)?;
+    let Limit { max_running } = call.json()?;
+    batch.change(id, step, |job, step| job.set_limit(max_running, step));
+    Ok(id)
+}
+
+fn refuse_gang(job: &Job) -> Result<(), ApiError> {
+    match job.spec().gang {
+        Some(_) => Err(conflict(format!("job {} is a gang, whose members run together; cancel or retry all of it", job.id))),
+        None => Ok(()),
+    }
+}
+
+/// The job's tasks among some indexes. A range may include indexes that the job lacks.
+fn positions(job: &Job, text: &str) -> Result<Vec<u32>, ApiError> {
+    refuse_gang(job)?;
+    let indexes: Indexes = text.parse().map_err(ApiError::bad_request)?;
+    if indexes.limit.is_some() {
+        return Err(ApiError::bad_request("expected indexes without %N; `mesos batch limit` changes the limit"));
+    }
+    let positions = Vec::from_iter(indexes.iter().filter_map(|index| job.spec().position_of(index)));
+    if positions.is_empty() {
+        return Err(ApiError::not_found(format!("job {} has no task {text:.40}", job.id)));
+    }
+    Ok(positions)
+}

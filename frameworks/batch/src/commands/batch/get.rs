@@ -1,0 +1,310 @@
+//! `mesos batch get`, and the copying during `submit --collect --wait`.
+
+use std::{
+    cell::Cell,
+    collections::BTreeMap,
+    io::{self, Write},
+    net::SocketAddr,
+    path::PathBuf,
+    time::Duration,
+};
+
+use clap::Args;
+use libprocess::time::{millis, secs};
+use mesos_client::{
+    failure::Failure,
+    output::{self, complain},
+    remote::FAILOVER_TIMEOUT,
+    table::printable,
+};
+use mesos_executors::batch::collected::{Collision, Download, DownloadError, Part, Run, Source, Target};
+use mesos_framework::sandbox;
+use mesos_protocol::uploads;
+use serde::Serialize;
+use serde_json::json;
+
+use super::{JobArgs, client::Client, parse_indexes, wait};
+use crate::{
+    model::{Indexes, JobId, JobView, Sandbox},
+    outputs::read_error,
+};
+
+const RETRY_DELAY: Duration = millis(500);
+/// While a job runs, a sandbox that could not be read is left alone for this long.
+const UNREADABLE_PAUSE: Duration = secs(60);
+/// The number of collisions and errors that are described.
+const MAX_MESSAGES: usize = 5;
+/// The number of indexes in the advice to run tasks again.
+const MAX_ADVISED: usize = 200;
+
+#[derive(Args, Debug)]
+pub(crate) struct GetArgs {
+    #[command(flatten)]
+    pub(super) job: JobArgs,
+    #[command(flatten)]
+    destination: Destination,
+    /// Go on copying as tasks end, and then report as `mesos batch wait` does.
+    #[arg(long)]
+    wait: bool,
+}
+
+/// Which tasks' files go where.
+#[derive(Args, Debug)]
+pub(super) struct Destination {
+    /// Only these tasks, as in 3 or 1-10,15 [default: all].
+    #[arg(value_parser = parse_indexes)]
+    indexes: Option<Indexes>,
+    /// Copy into this directory.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    to: PathBuf,
+    /// Also copy the files of failed tasks, which may be incomplete.
+    #[arg(long)]
+    failed: bool,
+}
+
+impl Destination {
+    pub(super) fn here() -> Destination {
+        Destination { indexes: None, to: ".".into(), failed: false }
+    }
+}
+
+pub(super) fn run(args: &GetArgs, as_json: bool) -> Result<(), Failure> {
+    let JobArgs { id, scheduler, .. } = &args.job;
+    if args.wait {
+        return wait::run(scheduler, Some(&args.destination), as_json, async |_| Ok(*id));
+    }
+    let (job, copied) = Client::with(scheduler, async |client| {
+        let job = client.job(*id).await?;
+        let copied = Collector::new(client, &job, &args.destination)?.finish().await?;
+        Ok((job, copied))
+    })?;
+    if as_json {
+        output::json(&json!(copied))?;
+    }
+    let unfinished = job.counts.waiting + job.counts.running;
+    if unfinished > 0 && args.destination.indexes.is_none() {
+        complain(&format!("warning: {unfinished} tasks have not ended; add --wait to get their files too"), as_json);
+    }
+    if job.counts.failed > 0 && !args.destination.failed {
+        complain(&format!("warning: {} tasks failed; add --failed to get their files too", job.counts.failed), as_json);
+    }
+    copied.report(*id, as_json)
+}
+
+/// The result of the copying.
+#[derive(Default, Serialize)]
+pub(super) struct Copied {
+    copied: u64,
+    unchanged: u64,
+    renamed: usize,
+    /// The indexes of the tasks whose files could not be read.
+    missing: Vec<u64>,
+    /// The indexes of the tasks whose files could not be written.
+    unwritten: Vec<u64>,
+    #[serde(skip)]
+    warnings: Vec<String>,
+    #[serde(skip)]
+    errors: Vec<String>,
+}
+
+impl Copied {
+    /// Prints it on stderr, and fails if files are missing.
+    pub(super) fn report(&self, job: JobId, as_json: bool) -> Result<(), Failure> {
+        for warning in &self.warnings {
+            complain(&format!("warning: {}", printable(warning)), as_json);
+        }
+        if !as_json {
+            let unchanged =
+                if self.unchanged > 0 { format!("; {} were there already", self.unchanged) } else { String::new() };
+            // The exit status tells the result even if stderr is closed.
+            let _ = writeln!(io::stderr(), "copied {} files{unchanged}", self.copied);
+        }
+        if self.errors.is_empty() {
+            return Ok(());
+        }
+        let count = self.missing.len() + self.unwritten.len();
+        let causes = printable(&self.errors.join("; "));
+        let mut why =
+            format!("the files of {count} tasks were not copied: {causes}. `mesos batch get {job} --to DIR` resumes");
+        if !self.missing.is_empty() {
+            let indexes = Vec::from_iter(self.missing.iter().take(MAX_ADVISED).map(ToString::to_string)).join(",");
+            why += &format!(". If they are lost, run `mesos batch retry {job} {indexes}`");
+        }
+        Err(Failure::new(why))
+    }
+
+    fn add_error(&mut self, why: String) {
+        if self.errors.len() < MAX_MESSAGES && !self.errors.contains(&why) {
+            self.errors.push(why);
+        }
+    }
+}
+
+/// Copies the files of each task once.
+pub(super) struct Collector<'a> {
+    client: &'a Client,
+    job: JobId,
+    patterns: Vec<String>,
+    with_failed: bool,
+    target: Target,
+    /// By position.
+    is_wanted: Vec<bool>,
+    /// No earlier position is wanted.
+    first_wanted: usize,
+    copied_tasks: usize,
+    /// How long to wait for an agent.
+    timeout: Duration,
+    /// When each executor's sandbox could not be read.
+    unreadable: BTreeMap<u32, Duration>,
+    result: Copied,
+}
+
+impl<'a> Collector<'a> {
+    pub(super) fn new(client: &'a Client, job: &JobView, destination: &Destination) -> Result<Collector<'a>, Failure> {
+        let id = job.id;
+        let Some(spec) = job.spec.as_ref().filter(|spec| !spec.collect.is_empty()) else {
+            return Err(Failure::new(format!("job {id} collects no files; submit it with --collect GLOB")));
+        };
+        let mut is_wanted = vec![destination.indexes.is_none(); spec.total() as usize];
+        if let Some(indexes) = &destination.indexes {
+            for position in indexes.iter().filter_map(|index| spec.position_of(index)) {
+                is_wanted[position as usize] = true;
+            }
+            if !is_wanted.contains(&true) {
+                return Err(Failure::new(format!("job {id} has no task {indexes}")));
+            }
+        }
+        let failed = |error| Failure::new(format!("cannot copy into {}: {error}", destination.to.display()));
+        let mut target = Target::open(&destination.to).map_err(failed)?;
+        target.expect(id, &spec.collect).map_err(failed)?;
+        Ok(Collector {
+            client,
+            job: id,
+            patterns: spec.collect.clone(),
+            with_failed: destination.failed,
+            target,
+            is_wanted,
+            first_wanted: 0,
+            copied_tasks: 0,
+            timeout: Duration::ZERO,
+            unreadable: BTreeMap::new(),
+            result: Copied::default(),
+        })
+    }
+
+    /// Copies the files of the tasks that have ended since the last call. What fails is tried again by the next.
+    pub(super) async fn copy_ended(&mut self) -> Result<(), Failure> {
+        self.result.errors.clear();
+        self.result.missing.clear();
+        self.result.unwritten.clear();
+        while self.is_wanted.get(self.first_wanted) == Some(&false) {
+            self.first_wanted += 1;
+        }
+        let mut next = Some(self.first_wanted as u32);
+        while let Some(from) = next {
+            let page = self.client.outputs(self.job, from, self.with_failed).await?;
+            for (executor, runs) in page.listing.by_executor() {
+                self.copy_runs(executor, page.sandboxes.get(&executor), runs).await;
+            }
+            next = page.listing.next;
+        }
+        Ok(())
+    }
+
+    async fn copy_runs(&mut self, executor: u32, sandbox: Option<&Sandbox>, runs: Vec<Run>) {
+        let clock = self.client.node().clock();
+        let address = Cell::new(sandbox.and_then(|sandbox| sandbox.agent.as_ref()?.parse().ok()));
+        let mut download = Download::new(AgentFiles { client: self.client, sandbox, address, timeout: self.timeout });
+        for (position, index) in runs.into_iter().flat_map(Run::tasks) {
+            let Some(is_wanted @ true) = self.is_wanted.get_mut(position as usize) else { continue };
+            if self.unreadable.get(&executor).is_some_and(|since| clock.now() < *since + UNREADABLE_PAUSE) {
+                self.result.missing.push(index);
+                continue;
+            }
+            match download.copy(position, index, &mut self.target).await {
+                Ok(()) => {
+                    *is_wanted = false;
+                    self.copied_tasks += 1;
+                }
+                Err(error @ DownloadError::Target(..)) => {
+                    self.result.unwritten.push(index);
+                    self.result.add_error(error.to_string());
+                }
+                Err(error) => {
+                    if matches!(error, DownloadError::Source(_)) {
+                        self.unreadable.insert(executor, clock.now());
+                    }
+                    self.result.missing.push(index);
+                    self.result.add_error(error.to_string());
+                }
+            }
+            self.note_collisions();
+        }
+    }
+
+    fn note_collisions(&mut self) {
+        for Collision { path, first, second, saved_as } in self.target.collisions.drain(..) {
+            self.result.renamed += 1;
+            if self.result.renamed <= MAX_MESSAGES {
+                let warning =
+                    format!("tasks {first} and {second} both wrote {path:?}; that of task {second} is {saved_as:?}");
+                self.result.warnings.push(warning);
+            }
+        }
+    }
+
+    /// Copies the rest, and waits a while for agents that do not answer.
+    pub(super) async fn finish(mut self) -> Result<Copied, Failure> {
+        self.timeout = FAILOVER_TIMEOUT;
+        self.unreadable.clear();
+        self.copy_ended().await?;
+        let mut result = Copied { copied: self.target.copied, unchanged: self.target.unchanged, ..self.result };
+        result.missing.sort_unstable();
+        if result.renamed > MAX_MESSAGES {
+            result
+                .warnings
+                .push(format!("{} files were renamed in all; put $MESOS_ARRAY_INDEX into the names", result.renamed));
+        }
+        if self.copied_tasks > 0 && result.copied + result.unchanged == 0 {
+            result.warnings.push(format!("no task wrote a file that matches {}", self.patterns.join(" or ")));
+        }
+        Ok(result)
+    }
+}
+
+/// One sandbox, through its agent's files API.
+struct AgentFiles<'a> {
+    client: &'a Client,
+    sandbox: Option<&'a Sandbox>,
+    address: Cell<Option<SocketAddr>>,
+    timeout: Duration,
+}
+
+impl Source for AgentFiles<'_> {
+    async fn read(&self, part: Part, offset: u64, length: u64) -> Result<Vec<u8>, String> {
+        let found = self.sandbox.ok_or("the scheduler no longer knows their sandbox")?;
+        let node = self.client.node();
+        let deadline = node.clock().now() + self.timeout;
+        loop {
+            let tried = self.address.get();
+            let why = match tried {
+                None => "the agent is gone".to_owned(),
+                Some(agent) => {
+                    match sandbox::read(node, agent, &found.path_of(part), offset, length).await.map_err(read_error) {
+                        Ok(bytes) => return Ok(bytes),
+                        Err(uploads::DownloadError::Failed(why)) => return Err(format!("{}: {why}", found.host)),
+                        Err(uploads::DownloadError::Unavailable(why)) => why,
+                    }
+                }
+            };
+            // The agent may have restarted at another address.
+            if let Ok(Some((address, _))) = self.client.find_agent(found).await {
+                self.address.set(Some(address));
+            }
+            if node.clock().now() >= deadline && self.address.get() == tried {
+                return Err(format!("{}: {why}", found.host));
+            }
+            node.sleep(RETRY_DELAY).await;
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Finds the local script or program that a command runs, and uploads it.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    os::unix::fs::PermissionsExt,
+    path::{Component, Path, PathBuf},
+};
+
+use mesos_protocol::uploads::Kind;
+
+use super::{flags::shell_words, sbatch::Directives, submission::Submission};
+
+/// Only this much of a file is read as a script.
+const MAX_SCRIPT_BYTES: usize = 1 << 20;
+const INTERPRETERS: [&str; 9] = ["sh", "bash", "zsh", "python", "perl", "ruby", "node", "julia", "Rscript"];
+
+/// A command that names a file of this machine as its program, or as the first argument of an interpreter.
+pub(super) struct Script {
+    interpreter: Option<String>,
+    pub(super) path: PathBuf,
+    /// The rest of the command, as the shell reads it.
+    rest: String,
+    /// The start of the file.
+    head: Vec<u8>,
+}
+
+/// Splits off the first word of a shell command, if it is plain or in single quotes.
+fn first_word(command: &str) -> Option<(&str, &str)> {
+    let command = command.trim_start_matches(' ');
+    let is_plain = |c: char| c.is_alphanumeric() || "_-./:,+@".contains(c);
+    let (word, rest) = match command.strip_prefix('\'') {
+        Some(quoted) => quoted.split_once('\'')?,
+        None => command.split_at(command.find(|c| !is_plain(c)).unwrap_or(command.len())),
+    };
+    let is_whole = rest.is_empty() || rest.starts_with([' ', '\t', '\n', ';', '&', '|', '<', '>']);
+    (is_whole && !word.is_empty()).then_some((word, rest))
+}
+
+fn is_on_path(name: &str) -> bool {
+    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
+        .any(|directory| directory.is_absolute() && directory.join(name).is_file())
+}
+
+impl Script {
+    pub(super) fn find(submission: &mut Submission) -> Result<Option<Script>, String> {
+        let spec = &submission.spec;
+        let command = spec.command.as_str();
+        // The name of a file may have spaces.
+        let split = if Path::new(command).is_file() { Some((command, "")) } else { first_word(command) };
+        let Some((program, arguments)) = split else { return Ok(None) };
+        let is_interpreter = INTERPRETERS.contains(&program.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'));
+        let (interpreter, word, rest) = match first_word(arguments) {
+            Some((file, rest)) if is_interpreter => (Some(program.to_owned()), file, rest),
+            _ => (None, program, arguments),
+        };
+        let path = PathBuf::from(word);
+        if !path.is_file() {
+            let may_exist_there = spec.wdir.is_some() || !spec.input_from.is_empty() || may_be_supplied(submission);
+            if word.starts_with("./") && !may_exist_there && upload_with(submission, &path).is_none() {
+                submission.warnings.push(format!("there is no file {word} here, and nothing brings it to the agents"));
+            }
+            return Ok(None);
+        }
+        let mut head = Vec::new();
+        match File::open(&path).and_then(|file| file.take(MAX_SCRIPT_BYTES as u64).read_to_end(&mut head)) {
+            Ok(_) => {}
+            Err(_) if path.is_absolute() => return Ok(None),
+            Err(error) => return Err(format!("cannot read {word}: {error}")),
+        }
+        let is_bare_program = interpreter.is_none() && !word.contains('/');
+        let script = Script { interpreter, path, rest: rest.to_owned(), head };
+        // `sbatch job.sh` runs the local script, whereas a shell would search its path.
+        if is_bare_program && (!script.has_shebang() || is_on_path(word)) {
+            return Ok(None);
+        }
+        Ok(Some(script))
+    }
+
+    /// Empty for a binary program.
+    fn text(&self) -> String {
+        if self.head.starts_with(b"\x7fELF") {
+            return String::new();
+        }
+        String::from_utf8_lossy(&self.head).trim_start_matches('\u{feff}').replace("\r\n", "\n")
+    }
+
+    fn has_shebang(&self) -> bool {
+        self.text().starts_with("#!")
+    }
+
+    /// Applies the script's `#SBATCH` lines, and makes the command run an uploaded copy where the agents lack the file.
+    pub(super) fn apply(&self, submission: &mut Submission, is_given: impl Fn(&str) -> bool) -> Result<(), String> {
+        let text = self.text();
+        let directives = Directives::parse(&text)?;
+        let mut warnings = directives.apply(&mut submission.spec, is_given)?;
+        submission.spec.slurm_variables |= !directives.is_empty() || text.contains("SLURM_ARRAY_");
+        if text.lines().any(|line| line.trim_start().starts_with("srun ")) {
+            warnings.push("there is no srun; remove that word, or use `mesos mpi`".to_owned());
+        }
+        let shown = self.path.to_string_lossy();
+        submission.warnings.extend(warnings.into_iter().map(|warning| format!("{shown}: {warning}")));
+
+        let Some(program) = self.upload(submission)? else { return Ok(()) };
+        let spec = &mut submission.spec;
+        if spec.name.is_empty() {
+            spec.name = format!("{:.24}", self.name().replace(char::is_control, " "));
+        }
+        spec.command = match &self.interpreter {
+            Some(interpreter) => format!("{interpreter} {program}{}", self.rest),
+            None => format!("{program}{}", self.rest),
+        };
+        Ok(())
+    }
+
+    fn name(&self) -> String {
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    /// Returns the shell word that replaces the path in the command.
+    fn upload(&self, submission: &mut Submission) -> Result<Option<String>, String> {
+        let is_shared = submission.spec.wdir.is_some();
+        let shown = self.path.to_string_lossy();
+        let name = self.name();
+        let copy = match is_shared {
+            true => format!("\"$MESOS_SANDBOX\"/{}", shell_words(&[&name])),
+            false => shell_words(&[format!("./{name}")]),
+        };
+        if let Some(number) = upload_with(submission, &self.path) {
+            let upload = &mut submission.spec.uploads[number];
+            if upload.kind == Kind::Directory || self.interpreter.is_some() {
+                return Ok(None);
+            }
+            upload.kind = Kind::Executable;
+            return Ok((copy != shown).then_some(copy));
+        }
+        if may_be_supplied(submission) {
+            if self.path.is_relative() {
+                let advice = format!("to run the local file, add --upload {shown} and run ./{name}");
+                submission
+                    .warnings
+                    .push(format!("{shown} is not uploaded, since --fetch or --image may supply it; {advice}"));
+            }
+            return Ok(None);
+        }
+        // A file that runs in place finds the modules and libraries beside it.
+        let is_executable = self.path.metadata().is_ok_and(|found| found.permissions().mode() & 0o111 != 0);
+        let may_run_in_place = (is_shared || self.path.is_absolute())
+            && (is_executable || self.interpreter.is_some())
+            && self.converted().is_none();
+        let has_namesake = submission.spec.uploads.iter().any(|upload| upload.name == name);
+        let is_installed = self.path.is_absolute() && (is_shared || has_namesake || !self.is_users_own());
+        if may_run_in_place && is_installed {
+            return Ok(None);
+        }
+        if !has_namesake || !self.is_uploaded(submission) {
+            self.add_copy(submission).map_err(|why| format!("cannot upload it: {why}"))?;
+        }
+        for upload in submission.spec.uploads.iter_mut().filter(|upload| upload.name == name) {
+            upload.kind = Kind::Executable;
+        }
+        if !may_run_in_place {
+            return Ok(Some(copy));
+        }
+        let original = shell_words(&[PathBuf::from_iter(Path::new(".").join(&self.path).components()).to_string_lossy()]);
+        Ok(Some(format!("\"$([ -r {original} ] && echo {original} || echo {copy})\"")))
+    }
+
+    fn is_uploaded(&self, submission: &Submission) -> bool {
+        let Ok(own) = mesos_client::upload::LocalFile::open(&self.path) else { return false };
+        submission.spec.uploads.contains(&own.upload)
+    }
+
+    /// Whether an absolute path is below the current or the home directory.
+    fn is_users_own(&self) -> bool {
+        let directories = [std::env::current_dir().ok(), std::env::home_dir()];
+        directories.iter().flatten().any(|directory| directory.parent().is_some() && self.path.starts_with(directory))
+    }
+
+    /// The script without the byte-order mark and line ends of Windows, if the kernel would fail on its first line.
+    fn converted(&self) -> Option<String> {
+        let original = str::from_utf8(&self.head).ok().filter(|text| text.len() < MAX_SCRIPT_BYTES)?;
+        let (first_line, _) = original.split_once('\n')?;
+        (first_line.starts_with('\u{feff}') || first_line.ends_with('\r')).then(|| self.text())
+    }
+
+    fn add_copy(&self, submission: &mut Submission) -> io::Result<()> {
+        let uploaded = match self.converted() {
+            Some(text) => {
+                let directory = tempfile::tempdir()?;
+                let path = directory.path().join(self.name());
+                fs::write(&path, text)?;
+                submission.upload(&path)
+            }
+            None => submission.upload(&self.path),
+        };
+        uploaded.map_err(io::Error::other)
+    }
+}
+
+fn may_be_supplied(submission: &Submission) -> bool {
+    submission.spec.image.is_some() || !submission.spec.fetch.is_empty()
+}
+
+/// The number of the upload that a path leads to in the sandbox.
+fn upload_with(submission: &Submission, path: &Path) -> Option<usize> {
+    let first = path.components().find(|component| *component != Component::CurDir)?;
+    submission.spec.uploads.iter().position(|upload| first.as_os_str() == upload.name.as_str())
+}
+
+/// Whether a command is one program with its arguments, so that `exec` can precede it.
+pub(super) fn is_simple(command: &str) -> bool {
+    first_word(command).is_some_and(|(word, rest)| word != "exec" && !rest.replace(">&", "").contains([';', '&', '|', '\n']))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn first_word_is_that_of_a_shell(command in "[a.é/ '\"\\\\=]{0,8}") {
+            if let (Some((word, _)), Some(words)) = (first_word(&command), shlex::split(&command)) {
+                prop_assert_eq!(word, &words[0]);
+            }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! What a user can do to a job after its submission.
+
+use mesos_framework::prelude::*;
+
+use super::{Job, State};
+use crate::{
+    model::JobState,
+    progress::{Cell, Status},
+    storage::{self, item_key, key},
+};
+
+impl Job {
+    pub(crate) fn cancel(&mut self, step: &mut Step) {
+        self.state.lacks_dependency = false;
+        self.stop(JobState::Cancelled, None, step);
+    }
+
+    /// Leaves the tasks that have ended alone.
+    pub(crate) fn cancel_tasks(&mut self, positions: &[u32], step: &mut Step) {
+        for &position in positions {
+            if self.progress.get(position).status.is_unfinished() {
+                self.progress.set_status(position, Status::Cancelled);
+            }
+        }
+        for executor in self.executors.live.values_mut() {
+            executor.items.retain(|position| self.progress.status(*position) != Status::Cancelled);
+            executor.running.retain(|position| executor.items.contains(position));
+        }
+        self.executors.running = self.executors.live.values().map(|executor| executor.running.len() as u32).sum();
+        self.executors.poll(step);
+    }
+
+    pub(crate) fn set_limit(&mut self, max_running: Option<u32>, step: &mut Step) {
+        self.definition.spec.max_running = max_running;
+        step.put(key(storage::DEFINITION, self.id), &self.definition);
+        self.executors.poll(step);
+    }
+
+    /// Queues the tasks of an ended job that have not succeeded, or all members of a gang.
+    pub(crate) fn retry(&mut self, step: &mut Step) {
+        let is_gang = self.spec().gang.is_some();
+        self.retry_tasks(&self.progress.positions(|status| is_gang || status != Status::Succeeded), step);
+    }
+
+    /// Queues those of the tasks that have ended.
+    pub(crate) fn retry_tasks(&mut self, positions: &[u32], step: &mut Step) {
+        let has_ended = self.state.ended.is_some();
+        if has_ended {
+            // The tasks that were not chosen stay as the user has seen them.
+            for position in self.progress.positions(Status::is_unfinished) {
+                self.progress.set_status(position, Status::Cancelled);
+            }
+        }
+        for &position in positions {
+            if !self.progress.get(position).status.is_unfinished() {
+                self.progress.set(position, Cell { status: self.first_status(), ..Cell::default() });
+                if self.tails.remove(&position).is_some() {
+                    step.delete(item_key(storage::TAIL, self.id, position));
+                }
+            }
+        }
+        if has_ended {
+            self.reopen();
+        }
+        self.state.earlier_failures = self.state.earlier_failures.min(self.progress.failed());
+    }
+
+    /// Withdraws the verdict.
+    pub(crate) fn reopen(&mut self) {
+        let State { waits_for, follows, executors, .. } = std::mem::take(&mut self.state);
+        self.active_follows = follows.clone();
+        self.state = State { waits_for, follows, executors, earlier_failures: self.progress.failed(), ..State::default() };
+        self.backoff.reset();
+        self.executor_failure = None;
+    }
+}
