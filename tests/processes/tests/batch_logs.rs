@@ -2,10 +2,15 @@
 
 use std::{fs, time::Duration};
 
-use mesos_conformance::{Room, ports};
+use mesos_conformance::{Program, Room, ports};
 use nix::sys::signal::Signal;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn bytes_read(program: &Program) -> u64 {
+    let counters = fs::read_to_string(format!("/proc/{}/io", program.pid())).unwrap();
+    counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
+}
 
 #[test]
 fn output_is_read_from_its_end_and_under_a_new_agent_id() {
@@ -32,16 +37,17 @@ fn output_is_read_from_its_end_and_under_a_new_agent_id() {
         assert_eq!(batch("logs", &["1", "2", count]).stdout.lines().count(), lines);
     }
 
-    // This output starts with a hole that is too large to download.
-    let script =
-        "truncate -s 1T /dev/stdout && seq 5 >>/dev/stdout && touch \"$0\" && while [ -e \"$0\" ]; do sleep 0.1; done";
+    let script = r#"seq 2300000; touch "$0"; while [ -e "$0" ]; do sleep 0.1; done"#;
     let running = room.path("running");
     assert_eq!(batch("submit", &["--", "sh", "-c", script, running.to_str().unwrap()]).status, 0);
     assert!(room.eventually(TIMEOUT, || running.exists()));
-    await_logs(&["2", "-n2"], "4\n5\n");
+    let before = bytes_read(&agent);
+    await_logs(&["2", "-n2"], "2299999\n2300000\n");
     fs::remove_file(running).unwrap();
     assert_eq!(batch("wait", &["2"]).status, 0);
-    await_logs(&["2", "-n2"], "4\n5\n");
+    await_logs(&["2", "-n2"], "2299999\n2300000\n");
+    let read = bytes_read(&agent) - before;
+    assert!(read < 8_000_000, "the agent has read {read} bytes for the end of 17 MB");
 
     for (port, id) in [(port, "-S1"), (ports::free(), "-S2")] {
         agent.signal(Signal::SIGUSR1);

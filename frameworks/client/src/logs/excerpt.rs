@@ -10,7 +10,7 @@ use crate::{remote::Remote, table::printable};
 #[derive(Deserialize, Serialize)]
 pub struct FailedTask {
     pub task: String,
-    pub message: String,
+    pub message: Option<String>,
     pub output: Option<Excerpt>,
 }
 

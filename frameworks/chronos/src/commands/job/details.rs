@@ -77,7 +77,7 @@ pub(crate) fn why(job: &JobArgs, as_json: bool) -> Result<(), Failure> {
     let failure = last_task.filter(|run| run.status == "failure").map(|run| {
         let task = run.task_id.clone().unwrap_or_default();
         let output = on(&job.chronos.remote, async |cluster| Ok(excerpt::read(cluster, &task).await)).unwrap_or_default();
-        FailedTask { task, message: run.message.clone(), output }
+        FailedTask { task, message: Some(run.message.clone()), output }
     });
     if as_json {
         return output::json(

@@ -109,7 +109,7 @@ async fn watch_uptime(client: &Client, ready: &StackView, uptime: Duration) -> R
                 "{} did not stay up for {}: {}; the scheduler keeps trying{}",
                 failed.name,
                 display_duration(uptime),
-                printable(failure.as_ref().map_or("", |failure| &failure.message)),
+                printable(failure.as_ref().and_then(|failure| failure.message.as_deref()).unwrap_or_default()),
                 excerpt::of_failure(failure.as_ref())
             )));
         }

@@ -31,7 +31,7 @@ pub(crate) fn explain(args: &WhyArgs, as_json: bool) -> Result<(), Failure> {
             if service.is_failing || stack.failure.is_some() {
                 let failure = client.last_failure(&stack.name, &service.name).await;
                 if service.message.is_none()
-                    && let Some(excerpt::FailedTask { message, .. }) = &failure
+                    && let Some(excerpt::FailedTask { message: Some(message), .. }) = &failure
                 {
                     reasons.push(format!("{}: a task has failed: {message}", service.name));
                 }
