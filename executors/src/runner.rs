@@ -27,7 +27,7 @@ use mesos_protocol::{
 pub(crate) use docker::DockerRunner;
 pub(crate) use nested::NestedContainers;
 pub use process::ProcessRunner;
-pub(crate) use process::{container_rlimits, spawn, stop_signal, take_container_settings};
+pub(crate) use process::{container_rlimits, disk_watch_interval, spawn, stop_signal, take_container_settings};
 pub use scripted::{ScriptedRunner, Write};
 
 /// A boxed future that can run outside an actor.

@@ -2,7 +2,9 @@
 //! Without a supervisor, these functions do nothing.
 
 use std::{
-    io::{self, BufRead, BufReader, Write},
+    collections::BTreeMap,
+    fs::File,
+    io::{self, BufRead, BufReader, Read, Write},
     net::{IpAddr, UdpSocket},
     os::unix::net::UnixStream,
     sync::OnceLock,
@@ -10,7 +12,7 @@ use std::{
 };
 
 use libprocess::os::process::take_standard_input;
-use mesos_protocol::status::TaskStatus;
+use mesos_protocol::{status::TaskStatus, values::Scalar};
 use parking_lot::Mutex;
 
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,6 +58,29 @@ pub(crate) fn bind_on_host(ip: IpAddr) -> io::Result<UdpSocket> {
         UdpSocket::from(libprocess::os::descriptors::receive(socket.get_ref())?.ok_or(io::ErrorKind::UnexpectedEof)?);
     bound.local_addr().map_err(|_| io::Error::other(format!("the supervisor cannot bind a socket to {ip}")))?;
     Ok(bound)
+}
+
+/// Replaces the cgroup of a batch executor's runner, and returns its control files by name, if there are any. Blocks.
+pub(crate) fn renew_cgroup(runner: u16, cpus: Scalar, memory: u64) -> io::Result<BTreeMap<String, File>> {
+    let mut files = BTreeMap::new();
+    let Some(mut socket) = SOCKET.get().map(Mutex::lock) else { return Ok(files) };
+    // Reading ahead would discard the descriptors.
+    let socket = socket.get_mut();
+    // After a timeout, the reply would go to another runner.
+    socket.set_read_timeout(None)?;
+    let request = serde_json::json!({ "runner": runner, "cpus": cpus, "memory": memory });
+    socket.write_all(format!("cgroup {request}\n").as_bytes())?;
+    let mut length = [0; 4];
+    socket.read_exact(&mut length)?;
+    let mut reply = vec![0; u32::from_be_bytes(length) as usize];
+    socket.read_exact(&mut reply)?;
+    let names = serde_json::from_slice::<Result<Vec<String>, String>>(&reply)?.map_err(io::Error::other)?;
+    // The whole reply is consumed even if one descriptor cannot be received.
+    let received: Vec<_> = names.iter().map(|_| libprocess::os::descriptors::receive(socket)).collect();
+    for (name, descriptor) in names.into_iter().zip(received) {
+        files.insert(name, descriptor?.ok_or(io::ErrorKind::UnexpectedEof)?.into());
+    }
+    Ok(files)
 }
 
 /// Why the last flush could not write all output.

@@ -103,3 +103,27 @@ expect 'neighbour +TASK_RUNNING' mesos tasks
 touch "$(echo agent/slaves/latest/frameworks/*/executors/neighbour/runs/latest)/go"
 eventually grep -q REASON_CONTAINER_LIMITATION_MEMORY neighbour.log
 eventually no_cgroups
+
+# Each task of a batch job has a cgroup of its own, which its user cannot change.
+echo 'nobody:x:65534:65534::/:/bin/sh' >>/etc/passwd
+mount -o remount,nsdelegate /sys/fs/cgroup
+mesos start batch --master=127.0.0.1 >batch.log 2>&1 &
+batch() { mesos batch submit --user=nobody --mem=32 "$@"; }
+eventually mesos batch list
+batch --wait --image=box 'read own </proc/self/cgroup; cd /sys/fs/cgroup${own#0::}; echo $own $(cat memory.max cpu.max)'
+expect '^0::/items/0 33554432 100000 100000$' mesos batch logs 1
+batch --array=1-4 --cpus=2 'case $MESOS_ARRAY_INDEX in
+    1) until [ -e /tmp/go ]; do sleep 1; done ;;
+    2) '"$hog"'; sleep 600 ;;
+    3) setsid sleep 601 & sleep 1 ;;
+    4) touch /tmp/last; ! pgrep -xf "sleep 601" && [ ! -w /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/memory.max ] ;;
+esac'
+eventually test -e /tmp/last
+touch /tmp/go
+expect 'exceeded its memory limit of 32MB' mesos batch wait 2
+expect '"succeeded": ?3' mesos batch show 2 --json
+batch 'touch /tmp/started; sleep 600'
+eventually test -e /tmp/started
+expect '/leaf/main$' mesos exec "$(mesos tasks | awk '/TASK_RUNNING/ {print $1}')" cat /proc/self/cgroup
+mesos batch cancel 3
+eventually no_cgroups

@@ -2,8 +2,10 @@
 //!
 //! Each runner is a thread that starts one item after another, copies its output, and waits for its process group.
 
+mod cgroup;
 mod collector;
 mod directories;
+mod disk;
 mod log;
 mod patterns;
 mod program;
@@ -20,13 +22,14 @@ use std::{
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use libprocess::os::{
     limits::raise_open_files,
     process::{Signal, allow_huge_pages},
 };
-use mesos_protocol::task::TaskInfo;
+use mesos_protocol::{resources::Name, task::TaskInfo, values::Scalar};
 use nix::{
     errno::Errno,
     sys::{
@@ -35,7 +38,7 @@ use nix::{
     },
 };
 
-use self::{collector::Collector, directories::Directories, program::Program, runner::Runner};
+use self::{collector::Collector, directories::Directories, disk::Quota, program::Program, runner::Runner};
 use super::{
     Commands, Outcome,
     output::{DIRECTORY, INDEX},
@@ -43,7 +46,7 @@ use super::{
 };
 use crate::{
     main_thread,
-    runner::{Boxed, container_rlimits, stop_signal},
+    runner::{Boxed, container_rlimits, disk_watch_interval, stop_signal},
 };
 
 /// What the runners share.
@@ -55,6 +58,16 @@ struct Job {
     shared_directory: PathBuf,
     own_directories: Option<Directories>,
     collector: Option<Collector>,
+    request: Request,
+    disk_quota: Option<Quota>,
+}
+
+/// The resources of each item. Sizes are in bytes.
+#[derive(Clone, Copy, Default)]
+struct Request {
+    cpus: Option<Scalar>,
+    memory: Option<u64>,
+    disk: Option<u64>,
 }
 
 /// Why an item fails, whatever its command's exit status.
@@ -74,6 +87,9 @@ pub(crate) struct Processes {
     sandbox: PathBuf,
     rlimits: Vec<sys::Rlimit>,
     options: Options,
+    request: Request,
+    /// Set if the agent enforces disk limits.
+    disk_watch_interval: Option<Duration>,
     job: Option<Arc<Job>>,
     runners: BTreeMap<u16, Runner>,
 }
@@ -91,7 +107,15 @@ impl Processes {
     }
 
     fn new(sandbox: PathBuf, rlimits: Vec<sys::Rlimit>) -> Processes {
-        Processes { sandbox, rlimits, options: Options::default(), job: None, runners: BTreeMap::new() }
+        Processes {
+            sandbox,
+            rlimits,
+            options: Options::default(),
+            request: Request::default(),
+            disk_watch_interval: disk_watch_interval(),
+            job: None,
+            runners: BTreeMap::new(),
+        }
     }
 
     fn runner(&mut self, number: u16) -> io::Result<&Runner> {
@@ -104,8 +128,12 @@ impl Processes {
 }
 
 impl Commands for Processes {
-    fn configure(&mut self, options: &Options, _slot: &TaskInfo) {
+    fn configure(&mut self, options: &Options, slot: &TaskInfo) {
         self.options = options.clone();
+        let bytes =
+            |name: &Name| slot.resources.scalar(name).map(|megabytes| (megabytes.as_f64() * f64::from(1 << 20)) as u64);
+        self.request =
+            Request { cpus: slot.resources.scalar(&Name::CPUS), memory: bytes(&Name::MEM), disk: bytes(&Name::DISK) };
     }
 
     fn prepare(&mut self, command: &str, environment: Vec<(String, String)>) -> io::Result<()> {
@@ -119,7 +147,19 @@ impl Commands for Processes {
             Directory::Path(path) => (path.into(), None),
         };
         let collector = if self.options.collect.is_empty() { None } else { Some(Collector::new(&sandbox)?) };
-        self.job = Some(Arc::new(Job { sandbox, program, index, shared_directory, own_directories, collector }));
+        let request = self.request;
+        let enforced_disk = request.disk.zip(self.disk_watch_interval);
+        let disk_quota = enforced_disk.map(|(limit, interval)| Quota::new(sandbox.clone(), limit, interval));
+        self.job = Some(Arc::new(Job {
+            sandbox,
+            program,
+            index,
+            shared_directory,
+            own_directories,
+            collector,
+            request,
+            disk_quota,
+        }));
         Ok(())
     }
 

@@ -29,6 +29,8 @@ static SETTINGS: OnceLock<Settings> = OnceLock::new();
 /// The image's replacement for SIGTERM.
 static STOP_SIGNAL: OnceLock<Signal> = OnceLock::new();
 
+static DISK_WATCH_INTERVAL: OnceLock<Duration> = OnceLock::new();
+
 /// Moves the container's settings out of the executor's environment, so that the task does not inherit them.
 pub(crate) fn take_container_settings(environment: &mut Vec<(String, String)>) -> Result<(), String> {
     for (name, json) in environment.extract_if(.., |(name, _)| name == "MESOS_TASK_LAUNCH") {
@@ -40,12 +42,21 @@ pub(crate) fn take_container_settings(environment: &mut Vec<(String, String)>) -
         let signal = signal.ok_or_else(|| format!("the variable {name} is not the number of a signal"))?;
         STOP_SIGNAL.get_or_init(|| signal);
     }
+    for (name, millis) in environment.extract_if(.., |(name, _)| name == "MESOS_TASK_DISK_WATCH") {
+        let millis = millis.parse().map_err(|error| format!("the variable {name} is invalid: {error}"))?;
+        DISK_WATCH_INTERVAL.get_or_init(|| Duration::from_millis(millis));
+    }
     Ok(())
 }
 
 /// The rlimits that the container sets for its commands.
 pub(crate) fn container_rlimits() -> Vec<(u32, u64, u64)> {
     SETTINGS.get().map(|(_, _, rlimits)| rlimits.clone()).unwrap_or_default()
+}
+
+/// Set if the agent leaves it to this executor to enforce the disk limits of its commands.
+pub(crate) fn disk_watch_interval() -> Option<Duration> {
+    DISK_WATCH_INTERVAL.get().copied()
 }
 
 /// The signal that asks the container's commands to exit.

@@ -21,6 +21,8 @@ use serde::{Deserialize, Serialize};
 use crate::record::cannot;
 
 const LEAF: &str = "leaf";
+/// The child of a [subdivided](Cgroup::subdivide) leaf that has its processes.
+const MAIN: &str = "main";
 
 /// Attempts to remove a busy cgroup, and the milliseconds between them.
 const DESTROY_ROUNDS: (usize, u16) = (2000, 5);
@@ -136,7 +138,21 @@ impl Cgroup {
         if self.unified { fs::create_dir(&leaf).map_err(cannot("create the cgroup", &leaf)) } else { Ok(()) }
     }
 
-    fn create_directories(&self) -> io::Result<()> {
+    /// Returns the cgroup that `process`, its only member, has joined, and lets it have children with `controllers`.
+    pub(crate) fn subdivide(&self, process: i32, controllers: &[&str]) -> io::Result<Cgroup> {
+        let mut parent = self.limited_leaf().unwrap_or_else(|| self.clone());
+        parent.controllers.retain(|name| controllers.contains(&name.as_str()));
+        if parent.unified {
+            let main = parent.directory("").join(MAIN);
+            fs::create_dir(&main).map_err(cannot("create the cgroup", &main))?;
+            write(&main.join("cgroup.procs"), &process.to_string())?;
+        } else if parent.number("memory.use_hierarchy") == Some(0) {
+            parent.set("memory.use_hierarchy", 1)?;
+        }
+        Ok(parent)
+    }
+
+    pub(crate) fn create_directories(&self) -> io::Result<()> {
         for (_, directory) in self.directories() {
             fs::create_dir_all(&directory).map_err(cannot("create the cgroup", &directory))?;
         }
@@ -157,9 +173,14 @@ impl Cgroup {
 
     /// Moves this process, which must have one thread, into the cgroup.
     pub(crate) fn join(&self) -> io::Result<()> {
-        // In v1, moving just the calling thread skips a lock that waits for an RCU grace period.
-        let file = self.by_version("tasks".into(), Path::new(LEAF).join("cgroup.procs"));
-        self.directories().iter().try_for_each(|(_, directory)| write(&directory.join(&file), "0"))
+        if self.unified {
+            let leaf = self.directory("").join(LEAF);
+            let main = leaf.join(MAIN);
+            let directory = if main.exists() { main } else { leaf };
+            return write(&directory.join("cgroup.procs"), "0");
+        }
+        // Moving just the calling thread skips a lock that waits for an RCU grace period.
+        self.directories().iter().try_for_each(|(_, directory)| write(&directory.join("tasks"), "0"))
     }
 
     /// Kills all members, and removes the cgroup with its descendants if it exists. Blocks.

@@ -4,9 +4,9 @@
 //! restarts with other isolators.
 
 pub(crate) mod capabilities;
-mod cgroups_cpu;
+pub(crate) mod cgroups_cpu;
 pub(crate) mod cgroups_devices;
-mod cgroups_mem;
+pub(crate) mod cgroups_mem;
 mod cgroups_pids;
 mod disk_du;
 mod filesystem_linux;

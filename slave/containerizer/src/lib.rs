@@ -39,6 +39,7 @@ mod handover;
 pub mod host;
 mod init;
 mod isolator;
+mod item_cgroups;
 pub mod launcher;
 mod lifecycle;
 mod log_limits;

@@ -18,6 +18,7 @@ use crate::{
     cgroup::Cgroup,
     docker::DockerContainer,
     isolator::{capabilities::Capabilities, rlimits::Rlimit, seccomp::Filter},
+    item_cgroups::ItemLimits,
     log_limits::LogLimits,
     log_spool,
     mounts::Mount,
@@ -156,6 +157,9 @@ pub(crate) struct Layout {
     /// Its environment or its image names those GPUs, so it can get no others.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_fixed_gpus: bool,
+    /// Set for a batch executor. An item that exceeds a limit ends alone, rather than with the container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) item_limits: Option<ItemLimits>,
     /// At launch.
     pub(crate) allocation: Allocation,
 }
@@ -189,8 +193,6 @@ pub(crate) struct Plan {
     /// The image's replacement for SIGTERM.
     pub(crate) stop_signal: Option<i32>,
     pub(crate) oom_score_adj: Option<u64>,
-    /// At the memory limit, only the process that the kernel kills ends, rather than the container.
-    pub(crate) survives_oom: bool,
     pub(crate) capabilities: Option<Capabilities>,
     pub(crate) seccomp: Vec<Filter>,
 }

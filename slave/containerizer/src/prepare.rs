@@ -24,6 +24,7 @@ use crate::{
     gpu::Edits,
     handover::Program,
     isolator::{NewContainer, refuse, reveal},
+    item_cgroups::ItemLimits,
     launcher::Credential,
     log_limits::LogLimits,
     monitor::Monitor,
@@ -43,6 +44,9 @@ const TASK_LAUNCH: &str = "MESOS_TASK_LAUNCH";
 
 /// Tells the command executor the number of the image's stop signal.
 const TASK_STOP_SIGNAL: &str = "MESOS_TASK_STOP_SIGNAL";
+
+/// Tells the batch executor to enforce the disk limits of its items, at this interval in milliseconds.
+const TASK_DISK_WATCH: &str = "MESOS_TASK_DISK_WATCH";
 
 /// Tells a built-in executor to get the socket for its agent from its supervisor, which is in the host's network.
 const HOST_SOCKET: &str = "MESOS_HOST_SOCKET";
@@ -150,12 +154,12 @@ impl Preparation {
         layout.linux.clone_from(&info.linux);
         layout.privileged = order.privileged || parent.is_some_and(|parent| parent.privileged);
         let parent = monitor.parent.as_ref().and_then(|parent| parent.executor());
-        let survives_oom = order.spec.executor == ExecutorProgram::Batch;
+        layout.item_limits = (order.spec.executor == ExecutorProgram::Batch).then(|| ItemLimits::new(&shared.flags));
         // No task has its output in any other container.
         let runs_tasks = monitor.kind == Kind::Executor || order.graceful;
         let log_spool = work_dir.log_spool.lock().clone().filter(|_| runs_tasks);
         let log_spool = log_spool.map(|spool| spool.add_container(&monitor.id, &layout.sandbox)).transpose()?;
-        let plan = Plan { layout, logs, log_spool, parent, survives_oom, ..Plan::default() };
+        let plan = Plan { layout, logs, log_spool, parent, ..Plan::default() };
         Ok(Preparation {
             order,
             info,
@@ -319,6 +323,10 @@ impl Preparation {
         }
         let mut of_executor = environment.clone();
         of_executor.extend(self.image.stop_signal.map(|signal| (TASK_STOP_SIGNAL.into(), signal.to_string())));
+        if layout.item_limits.is_some_and(|limits| limits.disk) {
+            let interval = monitor.work_dir.shared.flags.container_disk_watch_interval;
+            of_executor.insert(TASK_DISK_WATCH.into(), interval.as_millis().to_string());
+        }
         if layout.namespaces.net == Namespace::Own {
             of_executor.insert(HOST_SOCKET.into(), "1".into());
         }

@@ -8,6 +8,7 @@
 //! - An empty line asks for the output so far to be written to the sandbox. The reply is a line with the error, if any.
 //! - `connect` asks for a connection to `group_service.rs`. The reply is a socket, which is closed if the agent is down.
 //! - `bind IP` asks for a UDP socket in the host's network. The reply is that socket, or one of another kind on failure.
+//! - `cgroup JSON` asks for a new cgroup for a batch item. See `item_cgroups.rs`.
 //! - A number is the wait status of init's program.
 //! - A `TaskStatus` in JSON is recorded with the exit status.
 //! - Any other line is recorded as the cause of the executor's failure.
@@ -49,6 +50,7 @@ use crate::{
     handover::{self, Handover, Program, Report},
     init,
     isolator::refuse,
+    item_cgroups::{self, ItemCgroups},
     oom::OomWatch,
     output::Pipe,
     plan::{Kind, Layout, Namespace},
@@ -175,6 +177,7 @@ struct Supervisor {
     exited: Exited,
     parent: Option<ProcessHandle>,
     oom: Option<OomWatch>,
+    item_cgroups: Option<ItemCgroups>,
     /// Hands the container's terminal to an agent that connects.
     terminal: Option<UnixListener>,
     sockets: PathBuf,
@@ -189,7 +192,7 @@ impl Supervisor {
         become_subreaper()?;
         let (output, [stdin, stdout, stderr]) = open_streams(&handover, agent)?;
         let Handover { plan, program, sockets, nests_as, .. } = handover;
-        let watched = plan.layout.cgroup.as_ref().filter(|cgroup| cgroup.has("memory") && !plan.survives_oom);
+        let watched = plan.layout.cgroup.as_ref().filter(|cgroup| cgroup.has("memory") && plan.layout.item_limits.is_none());
         let oom = watched.map(OomWatch::open).transpose()?;
         let open_parent = |id| ProcessHandle::open(id)?.map_or_else(|| refuse("the parent container has exited"), Ok);
         let parent = plan.parent.map(open_parent).transpose()?;
@@ -213,13 +216,17 @@ impl Supervisor {
         if let Ok(Some(cause)) = handover::read::<Option<String>>(&mut control) {
             return refuse(cause);
         }
+        let item_cgroups = ItemCgroups::create(&plan.layout, executor.id().pid)?;
         control.set_nonblocking(true)?;
         let has_terminal = plan.layout.tty.is_some() && !output.is_empty();
         let terminal = has_terminal.then(|| sockets::listen(&sockets, &sockets::terminal(executor.id()))).transpose()?;
         let inode = |index: usize| output.get(index).map_or(Ok(0), Pipe::inode);
         let processes = Processes { supervisor: me()?, executor: executor.id(), pipes: [inode(0)?, inode(1)?] };
         let (control, line, exited) = (Some(control), Vec::new(), Exited::default());
-        Ok((Supervisor { processes, output, control, line, exited, parent, oom, terminal, sockets, nests_as }, executor))
+        Ok((
+            Supervisor { processes, output, control, line, exited, parent, oom, item_cgroups, terminal, sockets, nests_as },
+            executor,
+        ))
     }
 
     /// Returns true when the executor has exited, and false when the container must be destroyed.
@@ -309,6 +316,8 @@ impl Supervisor {
                         let _ = socket.and_then(|socket| descriptors::send(&control, socket));
                     } else if let Some(ip) = self.line.strip_prefix(b"bind ") {
                         let _ = bind(ip).and_then(|socket| descriptors::send(&control, socket));
+                    } else if let Some(request) = self.line.strip_prefix(b"cgroup ") {
+                        let _ = item_cgroups::serve(self.item_cgroups.as_ref(), request, &control);
                     } else if let Ok(status) = serde_json::from_slice(&self.line) {
                         self.exited.status = Some(status);
                     } else if let Ok(status) = serde_json::from_slice(&self.line) {

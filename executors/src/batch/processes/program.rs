@@ -19,7 +19,10 @@ use nix::{
     unistd::{AccessFlags, access},
 };
 
-use super::sys::{self, Candidate, Child, Exec, Rlimit, Stack};
+use super::{
+    cgroup::Cgroup,
+    sys::{self, Candidate, Child, Exec, Rlimit, Stack},
+};
 
 const SHELL: &CStr = c"/bin/sh";
 
@@ -67,6 +70,7 @@ impl Program {
         variables: &[(String, String)],
         directory: &Path,
         [stdout, stderr]: [BorrowedFd<'_>; 2],
+        cgroup: Option<&Cgroup>,
         stack: &mut Stack,
     ) -> io::Result<Child> {
         let own = assignments(variables)?;
@@ -93,6 +97,7 @@ impl Program {
             directory: &CString::new(directory.as_os_str().as_bytes())?,
             stdio: [self.null.as_fd(), stdout, stderr],
             rlimits: &self.rlimits,
+            cgroup,
         };
         sys::spawn(&exec, stack)
     }

@@ -9,6 +9,7 @@ use std::{
     path::Path,
     process::ExitStatus,
     sync::{Arc, mpsc},
+    time::Duration,
 };
 
 use libprocess::{
@@ -21,12 +22,15 @@ use nix::{
     libc::WNOHANG,
     poll::{PollFd, PollFlags, PollTimeout, poll},
     sys::signal::{SigSet, killpg},
+    time::ClockId,
     unistd::Pid,
 };
 use parking_lot::Mutex;
 
 use super::{
     Failure, Job, cannot,
+    cgroup::Cgroup,
+    disk::{self, Meter},
     log::{Log, line_after},
     sys::{self, Child, Stack},
     usage::Reaped,
@@ -48,6 +52,8 @@ const DRAIN_READS: usize = 16;
 const GROUP_POLL_MILLIS: u8 = 5;
 /// The number of such checks after SIGKILL. A process that survives them belongs to another user, or hangs in the kernel.
 const GROUP_POLLS_MAX: u32 = 1000;
+/// The interval for checking the limits of a running item.
+const LIMITS_POLL_MILLIS: u8 = 250;
 
 /// What the actor and the thread both know about the current item.
 #[derive(Default)]
@@ -71,6 +77,8 @@ impl Runner {
         let mut worker = Worker {
             number,
             logs: [Log::create(&job, Stream::Stdout.path(number))?, Log::create(&job, Stream::Stderr.path(number))?],
+            cgroup: Cgroup::renew(number, &job.request)?,
+            is_cgroup_spent: false,
             job,
             control: control.clone(),
             stack: Stack::new(),
@@ -133,11 +141,24 @@ fn signal_item(group: Pid, with: Signal) {
 /// The writers stay open here too. Otherwise their end would wake the thread just before the process exits.
 type Pipes = [(PipeReader, PipeWriter); 2];
 
+/// What is measured of the running item.
+struct Watch<'a> {
+    reaped: Reaped,
+    disk: Option<Meter<'a>>,
+    /// The size of both output files at its start.
+    earlier_output: u64,
+    /// The limit for which it was killed.
+    excess: Option<Failure>,
+}
+
 struct Worker {
     number: u16,
     job: Arc<Job>,
     control: Arc<Mutex<Control>>,
     logs: [Log; 2],
+    cgroup: Option<Cgroup>,
+    /// No further item may start in `cgroup`.
+    is_cgroup_spent: bool,
     stack: Stack,
     buffer: Vec<u8>,
 }
@@ -219,9 +240,14 @@ impl Worker {
         if let Some(directories) = &self.job.own_directories {
             directories.create(item.position)?;
         }
+        self.renew_spent_cgroup()?;
+        let job = self.job.clone();
+        let own_directory = job.own_directories.is_some().then_some(directory);
+        let disk = job.disk_quota.as_ref().map(|quota| quota.meter(own_directory)).transpose()?;
+        let mut watch = Watch { reaped: Reaped::default(), disk, earlier_output: self.output_bytes(), excess: None };
         let pipes = [io::pipe()?, io::pipe()?];
         let writers = pipes.each_ref().map(|(_, writer)| writer.as_fd());
-        let child = self.job.program.spawn(&item.environment, directory, writers, &mut self.stack)?;
+        let child = self.job.program.spawn(&item.environment, directory, writers, self.cgroup.as_ref(), &mut self.stack)?;
         let mut control = self.control.lock();
         control.group = Some(child.pid);
         if let Some(signal) = control.signal {
@@ -232,32 +258,97 @@ impl Worker {
         }
         drop(control);
 
-        let mut reaped = Reaped::default();
-        let status = self.wait(&child, &pipes, &mut reaped);
+        let status = self.wait(&child, &pipes, &mut watch);
         if status.is_err() {
             let _ = killpg(child.pid, Signal::SIGKILL);
+            self.control.lock().group = None;
         }
-        self.control.lock().group = None;
+        self.finish(status, watch)
+    }
+
+    /// Takes the last measurements of an item whose process group is gone.
+    fn finish(&mut self, status: io::Result<ExitStatus>, mut watch: Watch<'_>) -> io::Result<Outcome> {
+        let mut usage = watch.reaped.usage();
+        let mut memory = Ok(());
+        if let Some(cgroup) = &mut self.cgroup {
+            cgroup.take_usage(&mut usage);
+            memory = cgroup.check();
+            self.is_cgroup_spent = memory.is_err() || !cgroup.is_reusable();
+        }
+        // This kills the item's daemons before its files are read. The next item repeats it after a failure, and reports that.
+        let _ = self.renew_spent_cgroup();
+        let output = self.output_bytes() - watch.earlier_output;
+        let disk = watch.disk.as_mut().map_or(Ok(()), |meter| meter.check(output, watch.reaped.written));
+
         let [stdout, stderr] = &self.logs;
         let tail = if stderr.tail.is_empty() { stdout.tail.clone() } else { stderr.tail.clone() };
-        Ok(Outcome { usage: reaped.usage(), ..Outcome::of(status?, tail) })
+        let mut outcome = Outcome { usage, ..Outcome::of(status?, tail) };
+        if let Some(failure) = watch.excess.or(memory.and(disk).err()) {
+            self.fail(&mut outcome, failure);
+        }
+        Ok(outcome)
+    }
+
+    fn renew_spent_cgroup(&mut self) -> io::Result<()> {
+        if self.is_cgroup_spent {
+            self.cgroup = Cgroup::renew(self.number, &self.job.request)?;
+            self.is_cgroup_spent = false;
+        }
+        Ok(())
+    }
+
+    fn output_bytes(&self) -> u64 {
+        self.logs.iter().map(|log| log.length).sum()
+    }
+
+    fn check_limits(&self, leader: Pid, watch: &mut Watch<'_>) -> Result<(), Failure> {
+        self.cgroup.as_ref().map_or(Ok(()), Cgroup::check)?;
+        match &mut watch.disk {
+            Some(meter) if meter.is_due() => {
+                meter.check(self.output_bytes() - watch.earlier_output, disk::written_by(leader))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Copies output until the leader exits. Kills the item if it exceeds a limit.
+    fn wait_for_leader(&mut self, child: &Child, pipes: &Pipes, watch: &mut Watch<'_>) -> io::Result<()> {
+        let has_limits = self.cgroup.is_some() || watch.disk.is_some();
+        let timeout = if has_limits { LIMITS_POLL_MILLIS.into() } else { PollTimeout::NONE };
+        let now = || ClockId::CLOCK_MONOTONIC.now().map(Duration::from);
+        let mut checked = now()?;
+        while !self.copy_output(pipes, Some(child), timeout)?.has_exited {
+            if watch.excess.is_none() && (now()? - checked).as_millis() >= LIMITS_POLL_MILLIS.into() {
+                watch.excess = self.check_limits(child.pid, watch).err();
+                checked = now()?;
+                if watch.excess.is_some() {
+                    signal_item(child.pid, Signal::SIGKILL);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Copies output until the whole process group is gone, and returns the leader's status.
-    fn wait(&mut self, child: &Child, pipes: &Pipes, reaped: &mut Reaped) -> io::Result<ExitStatus> {
-        while !self.copy_output(pipes, Some(child), PollTimeout::NONE)?.has_exited {}
+    fn wait(&mut self, child: &Child, pipes: &Pipes, watch: &mut Watch<'_>) -> io::Result<ExitStatus> {
+        self.wait_for_leader(child, pipes, watch)?;
         // Before the leader is reaped, its id cannot belong to another group.
         self.kill_unless_in_grace_period(child.pid);
-        let status = sys::wait(child.pid.as_raw(), 0, reaped)?.ok_or(ErrorKind::NotFound)?;
+        let status = sys::wait(child.pid.as_raw(), 0, &mut watch.reaped)?.ok_or(ErrorKind::NotFound)?;
         let mut polls = 0;
         // The other members become children of this process when their parents exit. ECHILD means that none is left.
-        while let Ok(member) = sys::wait(-child.pid.as_raw(), WNOHANG, reaped)
+        while let Ok(member) = sys::wait(-child.pid.as_raw(), WNOHANG, &mut watch.reaped)
             && polls < GROUP_POLLS_MAX
         {
             if member.is_none() {
                 polls += u32::from(self.kill_unless_in_grace_period(child.pid));
                 self.copy_output(pipes, None, GROUP_POLL_MILLIS.into())?;
             }
+        }
+        // Processes in other groups die with the cgroup, and get the grace period too. The group's id may be reused meanwhile.
+        self.control.lock().group = None;
+        while self.is_in_grace_period() && self.cgroup.as_ref().is_some_and(Cgroup::has_processes) {
+            self.copy_output(pipes, None, LIMITS_POLL_MILLIS.into())?;
         }
         for _ in 0..DRAIN_READS {
             if !self.copy_output(pipes, None, PollTimeout::ZERO)?.has_copied {
@@ -267,9 +358,13 @@ impl Worker {
         Ok(status)
     }
 
+    fn is_in_grace_period(&self) -> bool {
+        self.control.lock().signal.is_some_and(|signal| signal != Signal::SIGKILL)
+    }
+
     /// Returns whether it has sent SIGKILL. A shell exits at once on SIGTERM, but its children may need the grace period.
     fn kill_unless_in_grace_period(&self, group: Pid) -> bool {
-        let is_in_grace_period = self.control.lock().signal.is_some_and(|signal| signal != Signal::SIGKILL);
+        let is_in_grace_period = self.is_in_grace_period();
         if !is_in_grace_period {
             let _ = killpg(group, Signal::SIGKILL);
         }

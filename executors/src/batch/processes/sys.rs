@@ -18,7 +18,9 @@ use std::{
 
 use nix::{errno::Errno, libc, sys::signal::SigSet, unistd::Pid};
 
-use super::usage::Reaped;
+use super::{cgroup::Cgroup, usage::Reaped};
+
+const CLONE_FLAGS: c_int = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_PIDFD;
 
 /// The resource's number, the soft limit and the hard limit.
 pub(super) type Rlimit = (u32, u64, u64);
@@ -38,6 +40,7 @@ pub(super) struct Exec<'a> {
     /// Descriptors above 2.
     pub(super) stdio: [BorrowedFd<'a>; 3],
     pub(super) rlimits: &'a [Rlimit],
+    pub(super) cgroup: Option<&'a Cgroup>,
 }
 
 /// The leader of a new process group. It is killed when the thread that started it exits.
@@ -62,11 +65,14 @@ struct Prepared<'a> {
     arguments: Vec<Vec<*const c_char>>,
     environment: Vec<*const c_char>,
     mask: SigSet,
+    /// Empty if the child starts in its cgroup.
+    join_files: Vec<BorrowedFd<'a>>,
     error: Option<SetupError>,
 }
 
 enum SetupError {
     Directory(Errno),
+    Cgroup(Errno),
     Other(Errno),
 }
 
@@ -88,16 +94,16 @@ pub(super) fn spawn(exec: &Exec<'_>, stack: &mut Stack) -> io::Result<Child> {
         arguments: exec.programs.iter().map(|program| pointers(program.arguments.iter().map(CString::as_c_str))).collect(),
         environment: pointers(exec.environment.iter().copied()),
         mask: SigSet::empty(),
+        join_files: Vec::new(),
         error: None,
     };
-    let flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_PIDFD | libc::SIGCHLD;
-    let top = stack.0.as_mut_ptr_range().end;
-    let mut pidfd: c_int = -1;
-    // SAFETY: CLONE_VFORK suspends this thread until the child has executed a program or exited, so only the child uses
-    // `prepared` and the stack meanwhile. The kernel writes a new descriptor to `pidfd`.
-    let child = unsafe {
-        let pid = Errno::result(libc::clone(child_main, top.cast(), flags, (&raw mut prepared).cast(), &raw mut pidfd))?;
-        Child { pid: Pid::from_raw(pid), pidfd: OwnedFd::from_raw_fd(pidfd) }
+    let directory = exec.cgroup.and_then(Cgroup::directory);
+    let child = match directory.and_then(|directory| clone_into(directory, &mut prepared, stack)) {
+        Some(child) => child,
+        None => {
+            prepared.join_files = exec.cgroup.map(Cgroup::join_files).unwrap_or_default();
+            clone(&mut prepared, stack)?
+        }
     };
     let Some(error) = prepared.error else { return Ok(child) };
     wait(child.pid.as_raw(), 0, &mut Reaped::default())?;
@@ -107,8 +113,73 @@ pub(super) fn spawn(exec: &Exec<'_>, stack: &mut Stack) -> io::Result<Child> {
             exec.directory.to_string_lossy(),
             error.desc()
         )),
+        SetupError::Cgroup(error) => io::Error::other(format!("cannot join the task's cgroup: {}", error.desc())),
         SetupError::Other(error) => error.into(),
     })
+}
+
+fn clone(prepared: &mut Prepared<'_>, stack: &mut Stack) -> io::Result<Child> {
+    let top = stack.0.as_mut_ptr_range().end;
+    let argument = ptr::from_mut(prepared).cast();
+    let mut pidfd: c_int = -1;
+    // SAFETY: CLONE_VFORK suspends this thread until the child has executed a program or exited, so only the child uses
+    // `prepared` and the stack meanwhile. The kernel writes a new descriptor to `pidfd`.
+    unsafe {
+        let pid = Errno::result(libc::clone(child_main, top.cast(), CLONE_FLAGS | libc::SIGCHLD, argument, &raw mut pidfd))?;
+        Ok(Child { pid: Pid::from_raw(pid), pidfd: OwnedFd::from_raw_fd(pidfd) })
+    }
+}
+
+/// Starts the child in a v2 cgroup, because moving it there can take milliseconds. A seccomp filter may refuse the call.
+///
+/// libc has no wrapper for `clone3`, and a child with a new stack cannot return from `syscall`.
+#[cfg(target_arch = "x86_64")]
+fn clone_into(cgroup: BorrowedFd<'_>, prepared: &mut Prepared<'_>, stack: &mut Stack) -> Option<Child> {
+    const CLONE_INTO_CGROUP: u64 = 1 << 33;
+    let mut pidfd: c_int = -1;
+    let arguments = libc::clone_args {
+        flags: CLONE_FLAGS as u64 | CLONE_INTO_CGROUP,
+        pidfd: (&raw mut pidfd) as u64,
+        child_tid: 0,
+        parent_tid: 0,
+        exit_signal: libc::SIGCHLD as u64,
+        stack_size: size_of_val(&stack.0[..]) as u64,
+        stack: stack.0.as_mut_ptr() as u64,
+        tls: 0,
+        set_tid: 0,
+        set_tid_size: 0,
+        cgroup: cgroup.as_raw_fd() as u64,
+    };
+    let pid: i64;
+    // SAFETY: as in `clone`. The child starts on the aligned top of its own stack, and never leaves this block.
+    unsafe {
+        std::arch::asm!(
+            "syscall",
+            "test rax, rax",
+            "jnz 2f",
+            "mov rdi, {prepared}",
+            "call {main}",
+            "mov edi, eax",
+            "mov eax, {exit}",
+            "syscall",
+            "2:",
+            prepared = in(reg) ptr::from_mut(prepared),
+            main = sym child_main,
+            exit = const libc::SYS_exit,
+            inout("rax") libc::SYS_clone3 => pid,
+            in("rdi") &raw const arguments,
+            in("rsi") size_of_val(&arguments),
+            out("rcx") _,
+            out("r11") _,
+        );
+        (pid > 0).then(|| Child { pid: Pid::from_raw(pid as i32), pidfd: OwnedFd::from_raw_fd(pidfd) })
+    }
+}
+
+/// On other architectures, the child moves itself.
+#[cfg(not(target_arch = "x86_64"))]
+fn clone_into(_cgroup: BorrowedFd<'_>, _prepared: &mut Prepared<'_>, _stack: &mut Stack) -> Option<Child> {
+    None
 }
 
 extern "C" fn child_main(prepared: *mut c_void) -> c_int {
@@ -121,6 +192,9 @@ extern "C" fn child_main(prepared: *mut c_void) -> c_int {
 /// Returns only on failure. It shares memory with running threads, so it makes only system calls.
 fn execute(prepared: &Prepared<'_>) -> Result<(), SetupError> {
     let exec = prepared.exec;
+    for file in &prepared.join_files {
+        nix::unistd::write(file, b"0").map_err(SetupError::Cgroup)?;
+    }
     // SAFETY: all pointers are to live data, and the arrays of pointers end with null.
     unsafe {
         Errno::result(libc::setpgid(0, 0))?;

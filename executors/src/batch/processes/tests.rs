@@ -1,6 +1,7 @@
 //! Items as real processes.
 
 mod files;
+mod quota;
 
 use std::{os::unix::fs::PermissionsExt, time::Duration};
 

@@ -8,6 +8,7 @@ use nix::{
     unistd::{SysconfVar, sysconf},
 };
 
+use super::disk::BLOCK_BYTES;
 use crate::batch::protocol::Usage;
 
 /// The kernel's counts of resident memory are approximate.
@@ -20,6 +21,8 @@ pub(super) struct Reaped {
     /// Of the largest process, in bytes.
     resident: u64,
     page_faults: u64,
+    /// To files, in bytes.
+    pub(super) written: u64,
 }
 
 impl Reaped {
@@ -28,6 +31,7 @@ impl Reaped {
         self.cpu += duration(process.ru_utime) + duration(process.ru_stime);
         self.resident = self.resident.max((process.ru_maxrss as u64) << 10);
         self.page_faults += (process.ru_minflt + process.ru_majflt) as u64;
+        self.written += process.ru_oublock as u64 * BLOCK_BYTES;
     }
 
     pub(super) fn usage(&self) -> Usage {

@@ -2,10 +2,10 @@
 
 use std::io;
 
-use mesos_protocol::resources::Name;
+use mesos_protocol::{resources::Name, values::Scalar};
 
 use super::{Container, Isolator, posix::ticks_per_second};
-use crate::{control::Usage, plan::Allocation};
+use crate::{cgroup::Cgroup, control::Usage, plan::Allocation};
 
 /// The kernel's default period.
 const PERIOD_MICROS: f64 = 100_000.0;
@@ -30,11 +30,10 @@ impl Isolator for Cpu {
         }
         let capped = flags.cgroups_enable_cfs || allocation.limits.get(&Name::CPUS).is_some();
         let limit = allocation.limit(&Name::CPUS).filter(|_| capped);
-        let quota = limit.map(|cpus| ((cpus.as_f64() * PERIOD_MICROS).round() as u64).clamp(1000, 1 << 40));
-        if quota.is_none() && previous.is_none() {
+        if limit.is_none() && previous.is_none() {
             return Ok(());
         }
-        match cgroup.set_limit(cgroup.by_version("cpu.cfs_quota_us", "cpu.max"), quota) {
+        match set_quota(cgroup, limit) {
             // v1 refuses a quota below that of a child, even for a moment after the child is removed.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput && previous.is_some() => {
                 tracing::warn!(%error, "keeping a container's previous CPU quota");
@@ -60,4 +59,10 @@ impl Isolator for Cpu {
         let (key, unit) = cgroup.by_version(("throttled_time", 1e9), ("throttled_usec", 1e6));
         usage.cpus_throttled_time_secs = stat.get(key).map(|time| time as f64 / unit);
     }
+}
+
+/// `limit` is in CPUs, and `None` is unlimited.
+pub(crate) fn set_quota(cgroup: &Cgroup, limit: Option<Scalar>) -> io::Result<()> {
+    let quota = limit.map(|cpus| ((cpus.as_f64() * PERIOD_MICROS).round() as u64).clamp(1000, 1 << 40));
+    cgroup.set_limit(cgroup.by_version("cpu.cfs_quota_us", "cpu.max"), quota)
 }

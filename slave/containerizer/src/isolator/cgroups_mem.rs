@@ -6,7 +6,9 @@ use mesos_protocol::{resources::Name, values::Scalar};
 
 use super::{Container, Isolator, NewContainer, posix::host_memory};
 use crate::{
+    cgroup::Cgroup,
     control::Usage,
+    item_cgroups,
     plan::{Allocation, Plan, bytes},
 };
 
@@ -36,22 +38,16 @@ impl Isolator for Memory {
         if cgroup.file(soft).exists() {
             cgroup.set_limit(soft, Some(request))?;
         }
+        let extra = if container.layout.item_limits.is_some() { item_cgroups::EXTRA_BYTES } else { 0 };
         let limit = match allocation.limits.get(&Name::MEM) {
             Some(limit) if limit == Scalar::MAX => None,
-            limit => Some(limit.map_or(0, bytes).max(request)),
+            limit => Some(limit.map_or(0, bytes).max(request).saturating_add(extra)),
         };
-        let file = cgroup.by_version("memory.limit_in_bytes", "memory.max");
         // Lowering the hard limit could kill the remaining tasks.
-        if previous.is_some() && limit.unwrap_or(u64::MAX) <= cgroup.number(file).unwrap_or(u64::MAX) {
+        if previous.is_some() && limit.unwrap_or(u64::MAX) <= hard_limit(cgroup).unwrap_or(u64::MAX) {
             return Ok(());
         }
-        let mut limits = vec![(file, limit)];
-        if container.flags.cgroups_limit_swap {
-            // In v1, the limit with swap may never be below the one without.
-            let swap = cgroup.by_version(("memory.memsw.limit_in_bytes", limit), ("memory.swap.max", Some(0)));
-            limits.insert(usize::from(previous.is_none()), swap);
-        }
-        limits.into_iter().try_for_each(|(file, limit)| cgroup.set_limit(file, limit))
+        set_hard_limit(cgroup, limit, container.flags.cgroups_limit_swap)
     }
 
     fn usage(&self, container: &Container, usage: &mut Usage) {
@@ -64,4 +60,23 @@ impl Isolator for Memory {
         usage.mem_cache_bytes = usage.mem_file_bytes;
         usage.mem_rss_bytes = usage.mem_anon_bytes.unwrap_or(0);
     }
+}
+
+fn hard_limit_file(cgroup: &Cgroup) -> &'static str {
+    cgroup.by_version("memory.limit_in_bytes", "memory.max")
+}
+
+pub(crate) fn hard_limit(cgroup: &Cgroup) -> Option<u64> {
+    cgroup.number(hard_limit_file(cgroup))
+}
+
+pub(crate) fn set_hard_limit(cgroup: &Cgroup, limit: Option<u64>, includes_swap: bool) -> io::Result<()> {
+    let mut limits = vec![(hard_limit_file(cgroup), limit)];
+    if includes_swap {
+        // In v1, the limit with swap may never be below the one without.
+        let swap = cgroup.by_version(("memory.memsw.limit_in_bytes", limit), ("memory.swap.max", Some(0)));
+        let is_lowered = limit.unwrap_or(u64::MAX) < hard_limit(cgroup).unwrap_or(u64::MAX);
+        limits.insert(usize::from(is_lowered), swap);
+    }
+    limits.into_iter().try_for_each(|(file, limit)| cgroup.set_limit(file, limit))
 }

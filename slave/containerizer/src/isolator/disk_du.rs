@@ -41,7 +41,13 @@ impl Isolator for Disk {
         if !container.flags.enforce_container_disk_quota {
             return None;
         }
-        excess(usage.disk_used_bytes, quota(container), "the sandbox").or_else(|| {
+        // A batch executor limits each item's part of the sandbox, but cannot see the overlays.
+        let exceeded = match container.layout.item_limits {
+            Some(limits) if limits.disk && container.layout.images.is_empty() => None,
+            Some(limits) if limits.disk => excess(used(&paths[1..]), quota(container), "the image's file system"),
+            _ => excess(usage.disk_used_bytes, quota(container), "the sandbox"),
+        };
+        exceeded.or_else(|| {
             let mut volumes = volumes(container.work_dir, &container.allocation.resources).into_iter();
             volumes.find_map(|volume| {
                 let quota = Some(volume.quota?);

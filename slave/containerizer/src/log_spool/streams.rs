@@ -52,6 +52,8 @@ pub(super) fn executor_streams(sandbox: &Path) -> Vec<String> {
             entries_left -= 1;
             let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
             match (stream_name(&path), entry.metadata()) {
+                // These have the items' input and result files, which are not logs.
+                (_, Ok(metadata)) if metadata.is_dir() && directory == ".batch" => {}
                 (Some(_), Ok(metadata)) if metadata.is_dir() => directories.push(path),
                 (Some(name), Ok(metadata)) if metadata.is_file() && metadata.len() <= bytes_left => {
                     bytes_left -= metadata.len();
@@ -91,6 +93,17 @@ mod tests {
         for path in ["other/stdout", ".logs", ".logs/../x", "/.logs/x", "complete"] {
             assert_eq!(stream_name(path), None, "{path}");
         }
+    }
+
+    #[test]
+    fn skips_collected_files() {
+        let root = tempfile::tempdir().unwrap();
+        let sandbox = root.path().canonicalize().unwrap();
+        fs::create_dir_all(sandbox.join(".batch/collected-1")).unwrap();
+        for file in [".batch/index", ".batch/collected-1/index"] {
+            fs::write(sandbox.join(file), "text").unwrap();
+        }
+        assert_eq!(executor_streams(&sandbox), [".batch!2Findex"]);
     }
 
     proptest! {

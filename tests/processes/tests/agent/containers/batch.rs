@@ -1,6 +1,7 @@
 //! The batch executor in real containers, driven through the batch scheduler's REST API.
 
 use libprocess::http::{Client, Request};
+use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 
 use super::*;
 
@@ -38,6 +39,20 @@ impl Scheduler<'_> {
     fn ends(&self, job: &str, state: &str) {
         self.host.until("the job ends", || self.get(job)["ended"].is_number());
         assert_eq!(self.get(job)["state"], state, "{} {}", self.get(job), self.get(&format!("{job}/tasks")));
+    }
+
+    /// Waits for the job, of which only the task `index` must fail, with `explanation`. One executor must have run all tasks.
+    fn fails_alone(&self, job: &str, index: u64, explanation: &str) {
+        self.ends(job, "failed");
+        let tasks = self.get(&format!("{job}/tasks"))["tasks"].take();
+        for task in tasks.as_array().unwrap() {
+            assert_eq!(task["sandbox"], tasks[0]["sandbox"], "{tasks}");
+            if task["index"] == index {
+                assert!(task["tail"].as_str().is_some_and(|tail| tail.contains(explanation)), "{tasks}");
+            } else {
+                assert_eq!(task["state"], "succeeded", "{tasks}");
+            }
+        }
     }
 
     /// Reads a task's output from the agent, as docs/formats.md describes it.
@@ -101,6 +116,92 @@ fn jobs_run_in_their_containers() {
     assert_eq!([0, 1, 2].map(|position| tasks[position]["exit_code"].clone()), [0, 137, 0]);
     assert_eq!(tasks[0]["sandbox"], tasks[2]["sandbox"]);
     host.assert_clean();
+}
+
+/// Defines `hold SIZE COMMAND`, which keeps that much memory while the command runs, and `await FILE`.
+const FUNCTIONS: &str = r#"hold() { dd if=/dev/zero bs=$1 count=1 | { head -c 1 >/dev/null; eval "$2"; }; }
+                           await() { until [ -e $1 ]; do sleep 0.1; done; }"#;
+
+#[test]
+fn memory_limit_binds_only_the_greedy_task() {
+    let Some(host) = Host::with_image() else { return };
+    let flags = format!("{FULL} --cgroups_limit_swap");
+    let agent = host.agent(&flags);
+    let scheduler = Scheduler::start(&host);
+    // Each worker of the greedy task is smaller than the siblings. The last task gets its slot.
+    let command = format!(
+        "{FUNCTIONS}
+         case $MESOS_ARRAY_INDEX in
+           1|2|3) hold 48M 'touch $MESOS_ARRAY_INDEX; await 5' ;;
+           4) for file in 1 2 3 go; do await $file; done; for n in $(seq 12); do hold 20M 'sleep 1000' & done; sleep 1000 ;;
+           5) hold 48M 'touch 5' ;;
+         esac"
+    );
+    let job = scheduler
+        .submit(json!({ "command": command, "array": "1-5", "cpus": 25, "mem": 64, "image": "box", "user": "nobody" }));
+    host.until("four tasks run", || scheduler.get(&job)["counts"]["running"] == 4);
+    let executor = scheduler.get(&format!("{job}/tasks/1"))["sandbox"]["executor_id"].as_str().unwrap().to_owned();
+    stop(agent, Signal::SIGKILL);
+    let _agent = host.agent(&flags);
+    host.go(&executor);
+    scheduler.fails_alone(&job, 4, "exceeded its memory limit of 64MB; raise --mem");
+    host.assert_clean();
+}
+
+#[test]
+fn successors_inherit_no_daemon_or_memory() {
+    let Some(host) = Host::new() else { return };
+    let _agent = host.agent(&format!("{FULL} --cgroups_limit_swap"));
+    let scheduler = Scheduler::start(&host);
+    let command = format!(
+        "{FUNCTIONS}
+         case $MESOS_ARRAY_INDEX in
+           2) setsid flock lock sh -c 'touch locked; exec sleep 1000' & await locked ;;
+           3) flock -w 30 lock true ;;
+           4) head -c 12M /dev/zero >/dev/shm/left ;;
+           5) hold 54M 'rm /dev/shm/left' ;;
+           6) {EATS_MEMORY}; true ;;
+         esac"
+    );
+    let command = command.replace("/dev/shm/left", &format!("/dev/shm/{}", host.room.tag()));
+    let job = scheduler.submit(json!({ "command": command, "array": "1-7", "cpus": 60, "mem": 64, "user": "nobody" }));
+    scheduler.fails_alone(&job, 6, "raise --mem");
+    host.assert_clean();
+}
+
+#[test]
+fn each_task_has_a_cpu_quota_that_it_cannot_change() {
+    let Some(host) = Host::new() else { return };
+    let _agent = host.agent("--isolation=cgroups/cpu --cgroups_enable_cfs");
+    let scheduler = Scheduler::start(&host);
+    let command = r#"cd /sys/fs/cgroup; own=$(grep -m 1 items /proc/self/cgroup | cut -d: -f3); echo ${own##*/}
+                     for file in cpu$own/cpu.cfs_quota_us .$own/cpu.max; do [ -w $file ] || cut -d' ' -f1 $file; done
+                     cd $MESOS_SANDBOX; touch $RANK; until [ -e 0 -a -e 1 ]; do sleep 0.1; done"#;
+    let job = scheduler.submit(json!({ "command": command, "gang": 2, "cpus": 0.5, "user": "nobody" }));
+    scheduler.ends(&job, "succeeded");
+    let mut outputs = [0, 1].map(|rank| scheduler.stdout(&job, rank));
+    outputs.sort();
+    assert_eq!(outputs, ["0\n50000\n", "1\n50000\n"]);
+    host.assert_clean();
+}
+
+#[test]
+fn disk_limit_binds_only_the_greedy_task() {
+    let Some(host) = Host::new() else { return };
+    if statfs(&host.room.path("")).unwrap().filesystem_type() == TMPFS_MAGIC {
+        return skip::skip("the kernel does not count writes to a tmpfs; set TMPDIR to a directory on a disk");
+    }
+    let _agent = host.agent("--isolation=disk/du --enforce_container_disk_quota --container_disk_watch_interval=100ms");
+    let scheduler = Scheduler::start(&host);
+    let command = format!(
+        "{FUNCTIONS}
+         head -c 3M /dev/zero >$MESOS_ARRAY_INDEX
+         case $MESOS_ARRAY_INDEX in 1) await 6 ;; 2) head -c 40M /dev/zero >large; sleep 1000 ;; esac"
+    );
+    let job = scheduler.submit(json!({ "command": command, "array": "1-6", "cpus": 50, "disk": 4, "user": "nobody" }));
+    scheduler.fails_alone(&job, 2, "exceeded its disk limit of 4MB");
+    let unlimited = scheduler.submit(json!({ "command": "head -c 5M /dev/zero >file" }));
+    scheduler.ends(&unlimited, "succeeded");
 }
 
 #[test]
