@@ -11,6 +11,7 @@ use crate::figure::{Figure, Goal, median};
 
 /// Tasks that run at once.
 const SLOTS: u32 = 2;
+const SMALL_FILE_BYTES: u64 = 1024;
 
 struct Sizes {
     rounds: usize,
@@ -20,16 +21,31 @@ struct Sizes {
     lines: u64,
     /// Of `mesos run`.
     instances: usize,
+    /// Of the large file that a task returns.
+    file_bytes: u64,
 }
 
-const FULL: Sizes = Sizes { rounds: ROUNDS, tasks: 10_000, lines: 1_000_000, instances: 1_000 };
-const QUICK: Sizes = Sizes { rounds: 1, tasks: 1_000, lines: 100_000, instances: 128 };
+const FULL: Sizes = Sizes { rounds: ROUNDS, tasks: 10_000, lines: 1_000_000, instances: 1_000, file_bytes: 2 << 30 };
+const QUICK: Sizes = Sizes { rounds: 1, tasks: 1_000, lines: 100_000, instances: 128, file_bytes: 128 << 20 };
 
 pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     let sizes = if quick { QUICK } else { FULL };
     let mut figures = Vec::new();
     if may_select(only, "batch_rate") || may_select(only, "batch_limit") {
         figures.extend(rates(&sizes, may_select(only, "batch_rate") && hyperqueue::is_installed())?);
+    }
+    if may_select(only, "batch_isolated") {
+        if nix::unistd::geteuid().is_root() {
+            figures.push(isolated(&sizes)?);
+        } else {
+            eprintln!("batch_isolated: skipped, because cgroups need root");
+        }
+    }
+    if may_select(only, "batch_outputs") {
+        figures.push(outputs(&sizes)?);
+    }
+    if may_select(only, "batch_get_memory") {
+        figures.push(get_memory(&sizes)?);
     }
     if may_select(only, "batch_growth") {
         figures.push(growth(&sizes)?);
@@ -60,9 +76,9 @@ fn rates(sizes: &Sizes, with_hyperqueue: bool) -> Outcome<[Figure; 2]> {
     let ours = per_second(ours);
     let mut rate = Figure::new("batch_rate", ours, "/s");
     if with_hyperqueue {
-        rate = rate.beside("hyperqueue", per_second(peer)).goal(Goal::TimesPeer(2.0));
+        rate = rate.beside("hyperqueue", per_second(peer)).goal(Goal::TimesPeer(4.0));
     }
-    Ok([rate, Figure::new("batch_limit", ours, "/s").beside("xargs", per_second(limit)).goal(Goal::TimesPeer(0.6))])
+    Ok([rate, Figure::new("batch_limit", ours, "/s").beside("xargs", per_second(limit)).goal(Goal::TimesPeer(1.0))])
 }
 
 /// `true` leaves no trace, so this job shows that every task that is counted has run once.
@@ -85,6 +101,52 @@ fn xargs(tasks: u64) -> Outcome<f64> {
         return Err(format!("xargs failed with {status}").into());
     }
     Ok(begun.elapsed().as_secs_f64())
+}
+
+/// The rate with a cgroup for each task, beside that without isolators.
+fn isolated(sizes: &Sizes) -> Outcome<Figure> {
+    let sites = [Site::start()?, Site::start()?];
+    let flags = ["--isolation=cgroups/cpu,cgroups/mem", "--cgroups_root=mesos-bench"];
+    let _agents = [sites[0].start_agent_with(SLOTS, &flags)?, sites[1].start_agent(SLOTS)?];
+    sites.iter().try_for_each(warm_up)?;
+    // It fails unless the tasks have cgroups of their own.
+    sites[0].run_array(SLOTS.into(), "grep -q /items/ /proc/self/cgroup")?;
+    let [with, without] =
+        interleaved(sizes.rounds, |side| Ok(sizes.tasks as f64 / sites[side].run_array(sizes.tasks, "true")?))?;
+    Ok(Figure::new("batch_isolated", with, "/s").beside("no isolators", without).goal(Goal::TimesPeer(0.6)))
+}
+
+/// The rate of tasks that each return a small file, beside that of the same tasks without `--collect`.
+fn outputs(sizes: &Sizes) -> Outcome<Figure> {
+    let site = Site::start()?;
+    let _agent = site.start_agent(SLOTS)?;
+    warm_up(&site)?;
+    let command =
+        format!("[ -d out ] || mkdir -p out; printf %{SMALL_FILE_BYTES}s $MESOS_ARRAY_INDEX >out/$MESOS_ARRAY_INDEX");
+    let collect = || -> Outcome<f64> {
+        let seconds = site.run_array_with(sizes.tasks, &["--collect=out/*", &command])?;
+        for index in 1..=sizes.tasks {
+            let text = fs::read_to_string(site.path(&format!("out/{index}"))).unwrap_or_default();
+            if text.len() as u64 != SMALL_FILE_BYTES || text.trim() != index.to_string() {
+                return Err(format!("the file of task {index} is missing or wrong").into());
+            }
+        }
+        fs::remove_dir_all(site.path("out"))?;
+        Ok(seconds)
+    };
+    let [with, without] = interleaved(sizes.rounds, |side| {
+        let seconds = if side == 0 { collect()? } else { site.run_array(sizes.tasks, &command)? };
+        Ok(sizes.tasks as f64 / seconds)
+    })?;
+    Ok(Figure::new("batch_outputs", with, "/s").beside("no --collect", without).goal(Goal::TimesPeer(0.5)))
+}
+
+fn get_memory(sizes: &Sizes) -> Outcome<Figure> {
+    let site = Site::start()?;
+    let _agent = site.start_agent(SLOTS)?;
+    let small = site.megabytes_to_get(SMALL_FILE_BYTES)?;
+    let large = site.megabytes_to_get(sizes.file_bytes)?;
+    Ok(Figure::new("batch_get_memory", large, "MB").beside("1 KB", small).goal(Goal::WithinPeer(2.0)))
 }
 
 /// The scheduler's CPU time for each of the first tasks of a large job, beside that of a small one.

@@ -1,7 +1,7 @@
 //! A master and a batch scheduler, used through `mesos batch` and observed through the REST API.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{BufWriter, Write},
     net::SocketAddr,
     path::PathBuf,
@@ -39,7 +39,11 @@ impl Site {
 
     /// The agent has one CPU for each slot, which is a job's default.
     pub(super) fn start_agent(&self, slots: u32) -> Outcome<Process> {
-        let agent = self.cluster.start_agent_with(10 * slots)?;
+        self.start_agent_with(slots, &[])
+    }
+
+    pub(super) fn start_agent_with(&self, slots: u32, flags: &[&str]) -> Outcome<Process> {
+        let agent = self.cluster.spawn_agent(10 * slots, flags)?;
         self.cluster.wait_for_agent(0)?;
         Ok(agent)
     }
@@ -53,8 +57,12 @@ impl Site {
 
     /// Returns the seconds that `mesos batch submit --wait` takes. Fails unless all tasks have succeeded.
     pub(super) fn run_array(&self, tasks: u64, command: &str) -> Outcome<f64> {
+        self.run_array_with(tasks, &[command])
+    }
+
+    pub(super) fn run_array_with(&self, tasks: u64, arguments: &[&str]) -> Outcome<f64> {
         let begun = Instant::now();
-        self.submit(&[&format!("--array=1-{tasks}"), "--wait", command])?;
+        self.submit(&[&[&format!("--array=1-{tasks}"), "--wait"], arguments].concat())?;
         let seconds = begun.elapsed().as_secs_f64();
         let job = self.newest_job()?;
         if job["state"] != "succeeded" || job["counts"]["succeeded"] != tasks {
@@ -98,6 +106,27 @@ impl Site {
             // Each request adds to the scheduler's CPU time.
             sleep(millis(250));
         }
+    }
+
+    /// The peak memory in MB of `mesos batch get`, for a job that returns one file of this size.
+    pub(super) fn megabytes_to_get(&self, bytes: u64) -> Outcome<f64> {
+        self.submit(&["--collect=file", &format!("truncate -s {bytes} file")])?;
+        self.wait_for_successes(1)?;
+        let job = self.newest_job()?["id"].to_string();
+        let mut get = self.cluster.spawn("batch get", &["--master", self.cluster.list(), &job, "--to=fetched"])?;
+        // `wait4` would include the size of this process. The peak reads as 0 after the exit.
+        let mut peak = 0;
+        while let sample @ 1.. = processes::peak_resident(get.id().cast_signed()) {
+            peak = sample;
+            sleep(millis(1));
+        }
+        get.succeed()?;
+        let fetched = self.path("fetched/file").metadata()?.len();
+        if fetched != bytes {
+            return Err(format!("mesos batch get wrote {fetched} bytes instead of {bytes}").into());
+        }
+        fs::remove_dir_all(self.path("fetched"))?;
+        Ok(peak as f64 / 1e6)
     }
 
     pub(super) fn cpu_seconds(&self) -> Outcome<f64> {

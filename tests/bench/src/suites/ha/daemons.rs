@@ -159,7 +159,7 @@ impl Cluster {
         self.spawn_agent(1000, &["--no-switch_user"])
     }
 
-    fn spawn_agent(&self, slots: u32, flags: &[&str]) -> Outcome<Process> {
+    pub(crate) fn spawn_agent(&self, slots: u32, flags: &[&str]) -> Outcome<Process> {
         let port = format!("--port={}", self.agent_port);
         let resources = format!("--resources=cpus:{};mem:65536", f64::from(slots) / 10.0);
         let common = ["--ip=127.0.0.1", &port, "--work_dir=agent", &resources, "--master", &self.list];
