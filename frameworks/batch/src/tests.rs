@@ -1,5 +1,7 @@
 //! Drives the scheduler through its API and the executors' protocol. It fails over after every step.
 
+mod control;
+
 use std::collections::BTreeMap;
 
 use libprocess::http::Request;
@@ -273,16 +275,19 @@ fn oldest_ended_jobs_are_removed() {
 }
 
 /// The fixture has each value as JSON, or a binary one as `{"bytes": […]}`.
-#[test]
-fn format_1_opens_whole() {
-    let fixture: BTreeMap<String, Value> = serde_json::from_str(include_str!("../fixtures/state-1.json")).unwrap();
+fn open(fixture: &str) -> Rig {
+    let fixture: BTreeMap<String, Value> = serde_json::from_str(fixture).unwrap();
     let entry = |(key, value): (String, Value)| {
         let bytes =
             serde_json::from_value::<Vec<u8>>(value["bytes"].clone()).unwrap_or_else(|_| value.to_string().into_bytes());
         Entry::new(key, bytes.into(), 1)
     };
-    let mut rig =
-        Rig(Harness::load(Settings::default(), Config::default(), fixture.into_iter().map(entry).collect()).unwrap());
+    Rig(Harness::load(Settings::default(), Config::default(), fixture.into_iter().map(entry).collect()).unwrap())
+}
+
+#[test]
+fn format_1_opens_whole() {
+    let mut rig = open(include_str!("../fixtures/state-1.json"));
     assert_eq!([rig.state(1), rig.state(2), rig.state(3)], ["failed", "running", "blocked"]);
     let failed = rig.get("1/tasks/2");
     assert_eq!(json!([failed["line"], failed["exit_code"], failed["tail"]]), json!(["b", 7, "broken"]));

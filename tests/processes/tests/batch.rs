@@ -230,3 +230,38 @@ fn job_outlives_its_wait_until_it_is_cancelled() {
         |waiting| waiting.stderr().lines().any(|line| line.contains("waiting: ") && line.contains("cpus")),
     );
 }
+
+#[test]
+fn slurm_script_runs_and_its_files_pass_through_a_pipeline() {
+    let cluster = Cluster::start(2);
+    fs::create_dir(cluster.room.path("data")).unwrap();
+    cluster.write("data/factor", "10");
+    let script = "#!/bin/bash\n#SBATCH --array=1-6%3 --partition=short\ncd $SLURM_SUBMIT_DIR\ni=$SLURM_ARRAY_TASK_ID\n\
+        echo $((i * $(<data/factor))) >out/$i.csv\n[[ $i -gt 2 ]] || seq 50000 >out/big.csv\n";
+    cluster.write("job.sh", script);
+    let ended = cluster.submit("--upload data/ --collect out/*.csv --wait", "./job.sh");
+    expect(&ended, 0, &["do not apply: --partition", "copied 8 files", "both wrote \"out/big.csv\""]);
+    assert_eq!((cluster.read("out/6.csv").as_str(), cluster.read("out/big.csv").lines().count()), ("60\n", 50_000));
+    fs::remove_file(cluster.room.path("out/4.csv")).unwrap();
+    expect(&cluster.run("get 1 3-6"), 0, &["copied 1 files; 3 were there already"]);
+    expect(&cluster.run("show 1"), 0, &["max running  3", "peak memory"]);
+
+    let each = "--array 1-6 --after-each 1 --input-from 1 --collect lines";
+    expect(&cluster.submit(each, "mkdir -p lines; cat out/* | wc -l >lines/$MESOS_ARRAY_INDEX"), 0, &[]);
+    expect(&cluster.submit("--input-from 2 --wait", "cat lines/*"), 0, &[]);
+    assert_eq!(cluster.stdout("logs 3"), "50001\n50001\n1\n1\n1\n1\n");
+    assert_eq!(cluster.stdout("status 3"), "success\n");
+}
+
+#[test]
+fn stdin_and_the_warning_signal_reach_a_script() {
+    let cluster = Cluster::start(1);
+    cluster.write("data", "abc");
+    cluster.write("job.sh", "#!/bin/sh\ntrap 'echo \"$1\" $(wc -c) >saved; exit 0' USR1\nsleep 600 &\nwait\n");
+    expect(&cluster.submit("--wdir . --stdin data --time 10:00 --signal USR1@595 --wait", "./job.sh 'a b'"), 0, &[]);
+    assert_eq!(cluster.read("saved"), "a b 3\n");
+
+    let mut command = cluster.command("submit", &["wc -c"]);
+    command.stdin(fs::File::open(cluster.room.path("data")).unwrap());
+    expect(&cluster.room.launch(command).wait(TIMEOUT), 0, &["add `--stdin -`"]);
+}

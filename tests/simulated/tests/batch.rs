@@ -1,5 +1,7 @@
 //! The batch scheduler and its executors on a simulated cluster. The ledger shows what really ran.
 
+mod control;
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -269,7 +271,7 @@ fn slots_outlast_their_unacknowledged_results() {
         rig.started(job, 4).await;
         sim.network().filter(filters::first(5, Verdict::Drop, |message: &ToAgent| {
             let ToAgent::Message { data } = message else { return false };
-            matches!(protocol::decode(data), Ok(ToScheduler::Report(report)) if !report.results.is_empty())
+            matches!(protocol::decode(data), Ok(ToScheduler::DetailedReport(report, _)) if !report.results.is_empty())
         }));
         rig.succeeds_once(job, 4).await;
     });

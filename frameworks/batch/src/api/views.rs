@@ -53,7 +53,7 @@ fn message(job: &Job, step: &Step) -> Option<String> {
         JobState::Queued if job.spec().max_running == Some(0) => {
             Some(format!("its limit is 0 tasks; `mesos batch limit {} none` lets it go on", job.id))
         }
-        JobState::Queued if job.hosts.diverted_from().is_some() => Some("its retries wait for another agent".to_owned()),
+        JobState::Queued if !job.hosts.diverted_from().is_empty() => Some("its retries wait for another agent".to_owned()),
         JobState::Queued => {
             failure.or_else(|| Some(step.why_waiting(&job.owner).unwrap_or("waiting for offers").to_owned()))
         }

@@ -17,17 +17,18 @@ const MAX_DOUBLINGS: u32 = 7;
 /// How long retries wait for another agent, likewise.
 const DIVERT_WORKING: Duration = secs(5);
 const DIVERT_BROKEN: Duration = mins(1);
-/// The number of waiting retries whose last agent is remembered.
+/// The number of tasks whose failed attempts are remembered, and the number of agents for each.
 const MAX_DIVERTED: usize = 1024;
+const MAX_REMEMBERED_AGENTS: usize = 4;
 
 #[derive(Default)]
 pub(crate) struct Hosts {
     records: BTreeMap<AgentId, Record>,
     avoided: BTreeMap<AgentId, Avoidance>,
-    /// Where each task that waits for a retry has failed.
-    failed_on: BTreeMap<u32, AgentId>,
+    /// Where each task that is being retried has failed, latest first.
+    failed_on: BTreeMap<u32, Vec<AgentId>>,
     diversion: Option<Diversion>,
-    /// Up to two agents that fit the job and are not avoided. `None` after a change.
+    /// A few agents that fit the job and are not avoided. `None` after a change.
     candidates: Option<Vec<AgentId>>,
     successes: u32,
     /// Failures after which the same agent had a success, and which were therefore the tasks' own.
@@ -52,17 +53,20 @@ struct Avoidance {
     until: Duration,
 }
 
-/// All waiting tasks have failed on this agent, so the job looks for slots elsewhere.
+/// The first waiting task has failed on these agents, so the job looks for slots elsewhere.
 struct Diversion {
-    agent: AgentId,
+    agents: Vec<AgentId>,
     /// `None` once the job has given that up.
     until: Option<Duration>,
 }
 
 impl Hosts {
-    /// The agent that retries are waiting to get away from.
-    pub(crate) fn diverted_from(&self) -> Option<&AgentId> {
-        self.diversion.as_ref().filter(|diversion| diversion.until.is_some()).map(|diversion| &diversion.agent)
+    /// The agents that a retry is waiting to get away from.
+    pub(crate) fn diverted_from(&self) -> &[AgentId] {
+        match &self.diversion {
+            Some(Diversion { agents, until: Some(_) }) => agents,
+            _ => &[],
+        }
     }
 
     /// The agents on which the job wants no slots.
@@ -111,7 +115,7 @@ impl Hosts {
     fn candidates(&mut self, definition: &Definition, step: &Step) -> &[AgentId] {
         self.candidates.get_or_insert_with(|| {
             let demand = definition.demand(1).excluding(self.avoided.keys().cloned());
-            step.agents_for(&demand).take(2).cloned().collect()
+            step.agents_for(&demand).take(MAX_REMEMBERED_AGENTS + 1).cloned().collect()
         })
     }
 
@@ -137,30 +141,37 @@ impl Hosts {
     }
 
     pub(super) fn on_retry(&mut self, position: u32, agent: &AgentId) {
-        if self.failed_on.len() < MAX_DIVERTED {
-            self.failed_on.insert(position, agent.clone());
+        if self.failed_on.len() < MAX_DIVERTED || self.failed_on.contains_key(&position) {
+            let agents = self.failed_on.entry(position).or_default();
+            agents.insert(0, agent.clone());
+            agents.truncate(MAX_REMEMBERED_AGENTS);
         }
-        self.diversion.take_if(|diversion| diversion.until.is_none());
     }
 
-    pub(super) fn on_assigned(&mut self, position: u32) {
-        if self.failed_on.remove(&position).is_some() && self.failed_on.is_empty() {
-            self.diversion = None;
-            self.has_changed = true;
-        }
+    /// A task will not run again.
+    pub(super) fn forget(&mut self, position: u32) {
+        self.failed_on.remove(&position);
+    }
+
+    /// No retry waits for another agent any more.
+    pub(super) fn end_diversion(&mut self) {
+        self.has_changed |= self.diversion.take().is_some();
     }
 
     /// Whether a task should go to another agent than this one.
     pub(super) fn diverts(&mut self, position: u32, agent: &AgentId, definition: &Definition, step: &Step) -> bool {
-        let has_given_up = self.diversion.as_ref().is_some_and(|old| old.agent == *agent && old.until.is_none());
-        self.failed_on.get(&position) == Some(agent) && !has_given_up && self.has_alternative(agent, definition, step)
+        let Some(tried) = self.failed_on.get(&position).filter(|tried| tried.contains(agent)).cloned() else { return false };
+        let has_given_up = self.diversion.as_ref().is_some_and(|diversion| diversion.until.is_none());
+        !has_given_up && self.candidates(definition, step).iter().any(|other| !tried.contains(other))
     }
 
-    pub(super) fn begin_diversion(&mut self, agent: &AgentId, now: Duration) {
-        if self.diverted_from() != Some(agent) {
-            let has_succeeded = self.records.get(agent).is_some_and(|record| record.has_succeeded);
-            let period = if has_succeeded { DIVERT_WORKING } else { DIVERT_BROKEN };
-            self.diversion = Some(Diversion { agent: agent.clone(), until: Some(now + period) });
+    /// Looks for a slot for a task that is [diverted](Self::diverts).
+    pub(super) fn begin_diversion(&mut self, position: u32, now: Duration) {
+        let Some(agents) = self.failed_on.get(&position) else { return };
+        if self.diverted_from() != agents {
+            let works = |agent: &AgentId| self.records.get(agent).is_some_and(|record| record.has_succeeded);
+            let period = if agents.iter().all(works) { DIVERT_WORKING } else { DIVERT_BROKEN };
+            self.diversion = Some(Diversion { agents: agents.clone(), until: Some(now + period) });
             self.has_changed = true;
         }
     }

@@ -128,11 +128,11 @@ impl Job {
             bytes += self.input.line(position).map_or(0, |line| line.len());
             let cell = self.progress.get(position);
             self.progress.set(position, Cell { status: Status::Assigned, executor: executor.number, ..cell });
-            self.hosts.on_assigned(position);
             executor.items.insert(position);
         }
-        if self.progress.count(Status::Waiting) > 0 {
-            self.hosts.begin_diversion(&executor.agent, step.now());
+        match self.progress.waiting().next() {
+            Some(position) => self.hosts.begin_diversion(position, step.now()),
+            None => self.hosts.end_diversion(),
         }
         false
     }
@@ -160,6 +160,7 @@ impl Job {
         let cell = Cell { status, exit_code, ..self.progress.get(position) };
         if status == Status::Succeeded {
             self.hosts.on_success(&executor.agent);
+            self.hosts.forget(position);
             self.newly_succeeded.push(position);
             return self.progress.set(position, cell);
         }
@@ -176,6 +177,7 @@ impl Job {
             return self.progress.set(position, Cell { status: Status::Waiting, attempt: cell.attempt + 1, ..cell });
         }
         self.progress.set(position, cell);
+        self.hosts.forget(position);
         self.keep_tail(position, tail, step);
         self.abort_gang(format!("rank {position} {}", cell.failure()), step);
         let failures = self.progress.failed().saturating_sub(self.state.earlier_failures);

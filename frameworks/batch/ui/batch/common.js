@@ -47,7 +47,14 @@ export function progress({ counts }) {
 }
 
 /** @param {Row} task */
-export const result = (task) => (task.timed_out ? "time limit" : (task.exit_code ?? NONE));
+export function result(task) {
+  if (task.exceeded) return `${task.exceeded} limit`;
+  return task.timed_out ? "time limit" : (task.exit_code ?? NONE);
+}
+
+/** @param {Row} used */
+export const usage = (used) =>
+  `${used.seconds.toFixed(2)} s · ${used.cpu_seconds.toFixed(2)} s of CPU · ${Math.ceil(used.peak_mem)} MiB at most`;
 
 /** The master's page with a task's output, if the task has run.
  * @param {Row} task @param {string} [tab] */

@@ -6,12 +6,13 @@ import { live } from "../lib/live.js";
 import { href } from "../lib/router.js";
 import { button, card, facts, json, link, loaded, mono, muted, notice, tabs, time } from "../lib/widgets.js";
 import { cancel, remove, retry } from "./actions.js";
-import { STATES, finished, hasEnded, jobHref, jobPath, progress, runTime } from "./common.js";
+import { STATES, finished, hasEnded, jobHref, jobPath, progress, runTime, usage } from "./common.js";
 import { failures, taskList } from "./tasks.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
 const SUBTITLE_MAX = 200;
+const DEPENDENCIES = ["after", "after_any", "after_failure", "after_each", "input_from"];
 
 /** @param {Row} job */
 function message(job) {
@@ -19,6 +20,12 @@ function message(job) {
   if (job.state === "failed") return notice("bad", "Why this job failed", h("p", job.message));
   if (hasEnded(job) || job.state === "stopping") return notice("idle", "Why this job stopped", h("p", job.message));
   return notice("warn", "Why this job is waiting", h("p", job.message));
+}
+
+/** @param {Row[]} agents */
+function avoided(agents) {
+  const reasons = agents.map((agent) => h("p", `${agent.host}: ${agent.reason}`));
+  return notice("warn", "Agents that this job avoids", reasons);
 }
 
 /** @param {Row} spec */
@@ -30,7 +37,7 @@ const resources = ({ cpus, mem, disk, gpus }) =>
 /** @param {Row} job */
 function overview(job) {
   /** @type {number[]} */
-  const after = job.spec.after;
+  const after = [...new Set(DEPENDENCIES.flatMap((member) => job.spec[member] ?? []))];
   return card(
     `${number(finished(job))} of ${plural(job.counts.total, "task")} finished`,
     [
@@ -41,6 +48,8 @@ function overview(job) {
         ["Run time", job.started && duration(runTime(job))],
         ["Ended", job.ended && time(job.ended)],
         ["Each task", resources(job.spec)],
+        ["Most used by a task", job.max_usage && usage(job.max_usage)],
+        ["At a time", "max_running" in job.spec && plural(job.spec.max_running, "task")],
         ["Gang", job.spec.gang && plural(job.spec.gang, "member")],
         ["Role", job.role],
         ["Group of actors", job.spec.group],
@@ -80,6 +89,7 @@ export function jobPage(id) {
       () =>
         job && [
           message(job),
+          job.avoided && avoided(job.avoided),
           overview(job),
           tabs([
             ["tasks", "Tasks", () => taskList(job)],

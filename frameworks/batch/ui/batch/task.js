@@ -5,7 +5,7 @@ import { live } from "../lib/live.js";
 import { href } from "../lib/router.js";
 import { card, facts, link, loaded, mono } from "../lib/widgets.js";
 import { onMaster } from "../navigation.js";
-import { STATES, jobHref, jobPath, outputHref, result } from "./common.js";
+import { STATES, jobHref, jobPath, outputHref, result, usage } from "./common.js";
 import { lastLines } from "./tasks.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
@@ -17,6 +17,7 @@ function details(task) {
     "Details",
     facts([
       ["Exit code", result(task)],
+      ["Used", task.usage && usage(task.usage)],
       ["Attempt", sandbox && task.attempt + 1],
       ["Agent", sandbox && link(onMaster(href(["agents", sandbox.agent_id])), sandbox.host)],
       ["Line", task.line !== null && mono(task.line)],

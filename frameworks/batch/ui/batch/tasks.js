@@ -113,7 +113,7 @@ export function failures(job) {
   if (job.counts.failed === 0) return h("section.card", empty("No task has failed"));
   const { entry, pager } = page(job, "failed", FAILURES_PER_PAGE);
   const failure = (/** @type {Row} */ task) => {
-    const cause = task.timed_out ? "reached the time limit" : `exit code ${result(task)}`;
+    const cause = task.timed_out || task.exceeded ? `reached the ${result(task)}` : `exit code ${result(task)}`;
     const title = [link(taskHref(job.id, task.index), `Task ${task.index}`), `: ${cause}`];
     return h("div", { "data-row": true }, card(title, lastLines(task), [muted(task.sandbox?.host), outputLink(task)]));
   };

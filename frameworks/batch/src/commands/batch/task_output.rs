@@ -233,14 +233,12 @@ impl<'a> Reader<'a> {
     }
 
     async fn find_agent(&mut self) -> Result<SocketAddr, Failure> {
-        let agents = self.client.cluster().agents().await?;
-        let mut agent = agents.registered.iter().chain(&agents.recovered).find(|agent| agent.id == self.sandbox.agent_id);
-        self.has_lost_agent = agent.is_none();
-        // An agent that has registered under a new id still has its sandboxes.
-        if self.has_exited && agent.is_none() {
-            agent = agents.registered.iter().rfind(|agent| agent.hostname == self.sandbox.host);
+        let found = self.client.find_agent(&self.sandbox).await?;
+        self.has_lost_agent = found.as_ref().is_none_or(|(_, id)| *id != self.sandbox.agent_id);
+        match found {
+            Some((address, _)) if self.has_exited || !self.has_lost_agent => Ok(address),
+            _ => Err(self.agent_gone()),
         }
-        agent.and_then(|agent| agent.address).ok_or_else(|| self.agent_gone())
     }
 
     fn agent_gone(&self) -> Failure {
