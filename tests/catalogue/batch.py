@@ -71,7 +71,7 @@ with ThreadPoolExecutor() as pool, Network() as network:
     assert {row[3] for row in rows} == {"a1", "a2", "a3"}
 
     step("another job takes those files")
-    laptop.run("mesos batch submit --input-from 1 --collect total --wait 'cat out/*.csv | wc -l >total'")
+    laptop.run("timeout 100 mesos batch submit --input-from 1 --collect total --wait 'cat out/*.csv | wc -l >total'")
     assert laptop.run("cat total").strip() == "200"
 
     step("an agent without the shared directory is avoided")
@@ -82,7 +82,7 @@ with ThreadPoolExecutor() as pool, Network() as network:
     assert [agent["host"] for agent in avoided] == ["a1"] and "/run/shared" in avoided[0]["reason"], avoided
     for agent in agents[1:]:
         agent.run("touch /run/shared/go")
-    laptop.run("mesos batch wait 3")
+    laptop.run("timeout 100 mesos batch wait 3")
 
     step("Snakemake, while the scheduler crashes")
     workflow = network.directory / "workflow"
@@ -91,7 +91,8 @@ with ThreadPoolExecutor() as pool, Network() as network:
     (workflow / "Snakefile").write_text(SNAKEFILE)
     (workflow / "profiles/default/config.yaml").write_text(example("slurm", "yaml"))
     # The tasks' user is not the submitter, and has no home directory.
-    snakemake = f"cd {workflow}; umask 0; MESOS_ENV=HOME={workflow} snakemake --jobs 10 --seconds-between-status-checks 1"
+    setup = f"cd {workflow}; umask 0; export MESOS_ENV=HOME={workflow}"
+    snakemake = f"{setup}; timeout -k 5 170 snakemake --jobs 10 --seconds-between-status-checks 1"
     running = pool.submit(laptop.run, snakemake)
     wait_for("the first jobs", lambda: running.done() or show(6))
     crash_scheduler()

@@ -75,7 +75,7 @@ struct Job {
     time_limit: Option<Duration>,
     options: Options,
     uploads: Uploads,
-    inputs: Inputs,
+    inputs: Arc<Inputs>,
     /// Set until the files of [`Options::shared_inputs`] are here.
     transfer: Option<TransferGuard>,
     /// The scheduler understands detailed reports.
@@ -225,6 +225,11 @@ impl BatchExecutor {
             ToExecutor::Reply(reply) => self.on_reply(reply, ctx),
             ToExecutor::Poll => self.reports.restart(),
             ToExecutor::Cancel(positions) => self.cancel_items(&positions, ctx),
+            ToExecutor::Inputs(number, result) => {
+                if let Some(job) = &self.job {
+                    job.inputs.on_reply(number, result);
+                }
+            }
             ToExecutor::FilePart { file, offset, bytes } => {
                 let Some(job) = &mut self.job else { return Ok(()) };
                 if job.uploads.store(file, offset, &bytes, &mut *self.commands)? {
@@ -294,7 +299,7 @@ impl BatchExecutor {
         let uploads = Uploads::new(setup.files, &mut *self.commands)?;
 
         let sandbox = crate::session::variable(&self.environment, "MESOS_SANDBOX").unwrap_or(".").into();
-        let inputs = Inputs { node: ctx.node(), driver: self.driver.clone(), executor: slot.executor_id(), sandbox };
+        let inputs = Inputs::new(ctx.node(), self.driver.clone(), sandbox);
         let mut transfer = None;
         if !options.shared_inputs.is_empty() {
             let fetch = inputs.fetch(options.shared_inputs.clone(), Selection::From(0), transfer.get_or_insert_default());

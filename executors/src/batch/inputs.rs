@@ -2,57 +2,77 @@
 //! may read no other sandbox.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    pin::pin,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
+use futures_util::{
+    future::{Either, select},
+    lock,
+};
 use libprocess::{
-    Node, Reply, Wire,
+    Node, Reply,
     os::blocking,
     time::{millis, mins, secs},
 };
 use mesos_fetcher::paths;
-use mesos_protocol::{ids::ExecutorId, uploads::DownloadError, values::Blob};
+use mesos_protocol::values::Blob;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::collected::{self, Download, Listing, Part, Source, Target};
+use super::{
+    collected::{self, Download, Listing, Part, Source, Target},
+    protocol::{self, ToScheduler},
+};
 use crate::driver::Driver;
 
-const SCHEDULER: &str = "batch";
-const REQUEST_TIMEOUT: Duration = secs(15);
+/// The master drops messages for an agent whose connection is full.
+const MAX_IN_FLIGHT: usize = 4;
+/// The timeout of a request doubles with each repetition.
+const MIN_TIMEOUT: Duration = secs(2);
+const MAX_TIMEOUT: Duration = secs(15);
 /// How long the scheduler, or the agent with the files, may be out of reach.
 const OUTAGE_TIMEOUT: Duration = mins(5);
 const RETRY_DELAY: Duration = millis(500);
 
-/// A request to the scheduler for the files of a job.
-#[derive(Debug, Serialize, Deserialize)]
+/// A request to the scheduler for the files of a job. The executor repeats it under a new number until a reply arrives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// The sender.
-    pub executor: ExecutorId,
+    /// The reply has the same.
+    pub number: u64,
     /// The job that has collected the files.
     pub job: u64,
-    /// What the sender needs.
+    /// What the executor needs.
     pub query: Query,
 }
 
-impl Wire for Request {
-    const NAME: &'static str = "mesos.batch.inputs";
-    const VERSION: u16 = 1;
+/// See [`Request`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Query {
+    /// Where the files of tasks that have succeeded are. The reply is an encoded [`Located`].
+    List(Selection),
+    /// Some bytes from the sandbox of the executor with this number.
+    Read(u32, Slice),
 }
 
-/// See [`Request`].
-#[derive(Debug, Serialize, Deserialize)]
-pub enum Query {
-    /// Where the files of tasks that have succeeded are.
-    List(Selection, Reply<Result<Located, DownloadError>>),
-    /// Some bytes from the sandbox of the executor with this number.
-    Read(u32, Slice, Reply<Result<Blob, DownloadError>>),
+/// Why collected files cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReadError {
+    /// A retry may succeed.
+    Unavailable(String),
+    /// It will not.
+    Failed(String),
 }
 
 /// Some tasks of the job that has collected the files.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Selection {
     /// Those from this position on.
     From(u32),
@@ -70,7 +90,7 @@ pub struct Located {
 }
 
 /// A range of a file.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slice {
     /// The file.
     pub part: Part,
@@ -81,12 +101,14 @@ pub struct Slice {
 }
 
 /// What every transfer of one executor needs.
-#[derive(Clone)]
 pub(super) struct Inputs {
-    pub(super) node: Node,
-    pub(super) driver: Driver,
-    pub(super) executor: ExecutorId,
-    pub(super) sandbox: PathBuf,
+    node: Node,
+    driver: Driver,
+    sandbox: PathBuf,
+    next_number: AtomicU64,
+    pending: Mutex<BTreeMap<u64, Reply<Result<Blob, ReadError>>>>,
+    /// A request holds one while it is in flight.
+    permits: [lock::Mutex<()>; MAX_IN_FLIGHT],
 }
 
 /// Dropping it makes its transfer fail before the next request.
@@ -94,9 +116,34 @@ pub(super) struct Inputs {
 pub(super) struct TransferGuard(Arc<()>);
 
 impl Inputs {
+    pub(super) fn new(node: Node, driver: Driver, sandbox: PathBuf) -> Arc<Inputs> {
+        let next_number = AtomicU64::new(0);
+        Arc::new(Inputs { node, driver, sandbox, next_number, pending: Mutex::default(), permits: Default::default() })
+    }
+
+    pub(super) fn on_reply(&self, number: u64, result: Result<Blob, ReadError>) {
+        if let Some(reply) = self.pending.lock().remove(&number) {
+            reply.send(result);
+        }
+    }
+
+    async fn ask_once(&self, job: u64, query: Query, timeout: Duration) -> Result<Blob, ReadError> {
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let _permit = self.permits[number as usize % MAX_IN_FLIGHT].lock().await;
+        let (reply, replied) = Reply::pair();
+        self.pending.lock().insert(number, reply);
+        let message = protocol::encode(&ToScheduler::ReadInputs(Request { number, job, query }));
+        self.driver.send_message(message).await.map_err(|exit| ReadError::Failed(exit.to_string()))?;
+        if let Either::Left((Ok(result), _)) = select(pin!(replied), pin!(self.node.sleep(timeout))).await {
+            return result;
+        }
+        self.pending.lock().remove(&number);
+        Err(ReadError::Unavailable("the scheduler does not answer".to_owned()))
+    }
+
     /// Runs a transfer on a thread that may block.
     pub(super) fn fetch(
-        &self,
+        self: &Arc<Self>,
         jobs: Vec<u64>,
         selection: Selection,
         guard: &TransferGuard,
@@ -122,7 +169,7 @@ fn open_target(sandbox: &Path, selection: Selection) -> io::Result<Target> {
 }
 
 struct Transfer {
-    inputs: Inputs,
+    inputs: Arc<Inputs>,
     guard: Weak<()>,
 }
 
@@ -130,7 +177,8 @@ impl Transfer {
     async fn copy(&self, job: u64, first: Selection, target: &mut Target) -> Result<(), String> {
         let mut next = Some(first);
         while let Some(selection) = next {
-            let Located { patterns, listing } = self.ask(job, |reply| Query::List(selection, reply)).await?;
+            let reply = self.ask(job, Query::List(selection)).await?;
+            let Located { patterns, listing } = protocol::decode(&reply).map_err(|error| error.to_string())?;
             target.expect(job, &patterns).map_err(|error| error.to_string())?;
             for (executor, runs) in listing.by_executor() {
                 let mut download = Download::new(Relayed { transfer: self, job, executor });
@@ -146,24 +194,17 @@ impl Transfer {
         Ok(())
     }
 
-    async fn ask<T: Send + 'static>(
-        &self,
-        job: u64,
-        query: impl Fn(Reply<Result<T, DownloadError>>) -> Query,
-    ) -> Result<T, String> {
-        let Inputs { node, driver, executor, .. } = &self.inputs;
+    async fn ask(&self, job: u64, query: Query) -> Result<Blob, String> {
+        let node = &self.inputs.node;
         let deadline = node.clock().now() + OUTAGE_TIMEOUT;
+        let mut timeout = MIN_TIMEOUT;
         while self.guard.strong_count() > 0 {
-            let request = |reply| Request { executor: executor.clone(), job, query: query(reply) };
-            let why = match driver.scheduler::<Request>(SCHEDULER).await {
-                Err(error) => error.to_string(),
-                Ok(scheduler) => match scheduler.ask(request, REQUEST_TIMEOUT).await {
-                    Ok(Ok(value)) => return Ok(value),
-                    Ok(Err(DownloadError::Failed(why))) => return Err(why),
-                    Ok(Err(DownloadError::Unavailable(why))) => why,
-                    Err(error) => format!("the scheduler does not answer: {error}; the agents must reach its UDP port"),
-                },
+            let why = match self.inputs.ask_once(job, query, timeout).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(ReadError::Failed(why)) => return Err(why),
+                Err(ReadError::Unavailable(why)) => why,
             };
+            timeout = (2 * timeout).min(MAX_TIMEOUT);
             if node.clock().now() >= deadline {
                 return Err(why);
             }
@@ -182,7 +223,7 @@ struct Relayed<'a> {
 impl Source for Relayed<'_> {
     async fn read(&self, part: Part, offset: u64, length: u64) -> Result<Vec<u8>, String> {
         let slice = Slice { part, offset, length };
-        let bytes = self.transfer.ask(self.job, |reply| Query::Read(self.executor, slice, reply)).await?;
+        let bytes = self.transfer.ask(self.job, Query::Read(self.executor, slice)).await?;
         Ok(bytes.to_vec())
     }
 }

@@ -20,6 +20,8 @@ use mesos_protocol::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::inputs;
+
 /// The label of an [`ExecutorInfo`] that selects a built-in executor, with the value for this one.
 pub const LABEL: (&str, &str) = (ExecutorLabel::BuiltIn.key(), BATCH_EXECUTOR);
 /// The label by which a scheduler asks for [`ToScheduler::DetailedReport`]. Executors of release 0.3.0 ignore it.
@@ -145,6 +147,8 @@ pub enum ToScheduler {
     },
     /// A report, with the details of each of its results.
     DetailedReport(Report, Vec<Details>),
+    /// Asks for [`ToExecutor::Inputs`].
+    ReadInputs(inputs::Request),
 }
 
 /// A message from the scheduler.
@@ -165,6 +169,8 @@ pub enum ToExecutor {
     },
     /// Stop the items at these positions, and give them back. It is repeated while reports list them.
     Cancel(Vec<u32>),
+    /// The reply to the [`inputs::Request`] with this number.
+    Inputs(u64, Result<Blob, inputs::ReadError>),
 }
 
 /// An executor's state. It is sent when there are results, when work runs low, and at least every 5 s.

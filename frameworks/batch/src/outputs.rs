@@ -2,14 +2,14 @@
 
 use std::net::SocketAddr;
 
-use libprocess::{Actor, Context, Exit, Reply};
-use mesos_driver::access::Action;
+use libprocess::{Actor, Context, Exit};
 use mesos_executors::batch::{
     collected::Listing,
-    inputs::{Located, Query, Request, Selection, Slice},
+    inputs::{Located, Query, ReadError, Request, Selection, Slice},
+    protocol::{self, ToExecutor},
 };
-use mesos_framework::{Origin, prelude::*, sandbox};
-use mesos_protocol::{ids::ExecutorId, uploads::DownloadError, values::Blob};
+use mesos_framework::{Handle, prelude::*, sandbox};
+use mesos_protocol::{ids::ExecutorId, values::Blob};
 
 use crate::{Batch, job::Job, model::JobId, progress::Status};
 
@@ -29,19 +29,36 @@ pub(crate) fn list(job: &Job, from: u32, count: usize, is_wanted: impl Fn(Status
     listing
 }
 
-pub(crate) fn on_request(batch: &mut Batch, origin: &Origin, request: Request, step: &mut Step) {
-    let jobs = authorize(batch, origin, &request.executor, request.job).map_err(DownloadError::Failed);
+/// Where the reply to a request goes.
+#[derive(Debug)]
+pub(crate) struct Requester {
+    agent: AgentId,
+    executor: ExecutorId,
+    number: u64,
+}
+
+impl Requester {
+    fn reply(self, result: Result<Blob, ReadError>, step: &mut Step) {
+        step.send(&self.agent, &self.executor, protocol::encode(&ToExecutor::Inputs(self.number, result)));
+    }
+}
+
+pub(crate) fn on_request(batch: &Batch, agent: &AgentId, executor: &ExecutorId, request: Request, step: &mut Step) {
+    let requester = Requester { agent: agent.clone(), executor: executor.clone(), number: request.number };
+    let (reader, source) = match authorize(batch, agent, executor, request.job) {
+        Ok(jobs) => jobs,
+        Err(why) => return requester.reply(Err(ReadError::Failed(why.to_owned())), step),
+    };
     match request.query {
-        Query::List(selection, reply) => {
-            let located = jobs.and_then(|(reader, source)| locate(reader, source, selection));
-            step.after_commit(move || reply.send(located));
+        Query::List(selection) => {
+            requester.reply(locate(reader, source, selection).map(|found| protocol::encode(&found)), step)
         }
-        Query::Read(executor, slice, reply) => match jobs.and_then(|(_, source)| find(source, executor, slice, step)) {
+        Query::Read(executor, slice) => match find(source, executor, slice, step) {
             Ok(read) => {
                 let Some(relay) = batch.relay.clone() else { return };
-                step.after_commit(move || _ = relay.tell(Message::Read(read, reply)));
+                step.after_commit(move || _ = relay.tell(Message::Read(read, requester)));
             }
-            Err(error) => reply.send(Err(error)),
+            Err(error) => requester.reply(Err(error), step),
         },
     }
 }
@@ -49,23 +66,21 @@ pub(crate) fn on_request(batch: &mut Batch, origin: &Origin, request: Request, s
 /// Returns the executor's job, and the one whose files it may read.
 fn authorize<'a>(
     batch: &'a Batch,
-    origin: &Origin,
+    agent: &AgentId,
     executor: &ExecutorId,
     source: JobId,
-) -> Result<(&'a Job, &'a Job), String> {
-    match &origin.executor {
-        Some((_, sender)) if sender == executor => {}
-        Some(_) => return Err("the request names another executor than its sender".to_owned()),
-        None => origin.approver.check_all(Action::AccessSandboxes).map_err(|denied| denied.to_string())?,
-    }
+) -> Result<(&'a Job, &'a Job), &'static str> {
     let reader = Job::id_of_executor(executor).and_then(|id| batch.jobs.get(&id));
-    let reader = reader.filter(|job| job.spec().input_from.contains(&source)).ok_or("it is no input of this job")?;
+    let reader = reader.filter(|job| job.executors.runs_on(executor, agent)).ok_or("this executor is unknown")?;
+    if !reader.spec().input_from.contains(&source) {
+        return Err("it is no input of this job");
+    }
     Ok((reader, batch.jobs.get(&source).ok_or("it has been removed")?))
 }
 
-fn locate(reader: &Job, source: &Job, selection: Selection) -> Result<Located, DownloadError> {
+fn locate(reader: &Job, source: &Job, selection: Selection) -> Result<Located, ReadError> {
     let has_succeeded = |status| status == Status::Succeeded;
-    let is_rerun = || DownloadError::Unavailable("it is being run again; retry this job afterwards".to_owned());
+    let is_rerun = || ReadError::Unavailable("it is being run again; retry this job afterwards".to_owned());
     let listing = match selection {
         Selection::From(_) if !source.stage().has_ended() => return Err(is_rerun()),
         Selection::From(position) => list(source, position, LISTING_TASKS, has_succeeded),
@@ -79,8 +94,8 @@ fn locate(reader: &Job, source: &Job, selection: Selection) -> Result<Located, D
     Ok(Located { patterns: source.spec().collect.clone(), listing })
 }
 
-fn find(source: &Job, executor: u32, slice: Slice, step: &Step) -> Result<Read, DownloadError> {
-    let unknown = || DownloadError::Failed("its sandbox is no longer known".to_owned());
+fn find(source: &Job, executor: u32, slice: Slice, step: &Step) -> Result<Read, ReadError> {
+    let unknown = || ReadError::Failed("its sandbox is no longer known".to_owned());
     let found = source.sandboxes.get(&executor).ok_or_else(unknown)?;
     let current = AgentId::new(&found.agent_id).ok().and_then(|agent| step.agent_address(&agent));
     let agent = current.or_else(|| found.agent.as_ref()?.parse().ok()).ok_or_else(unknown)?;
@@ -96,33 +111,37 @@ pub(crate) struct Read {
 
 #[derive(Debug)]
 pub(crate) enum Message {
-    Read(Read, Reply<Result<Blob, DownloadError>>),
+    Read(Read, Requester),
     Replied,
 }
 
 /// Reads from sandboxes, so that the leading actor never waits for an agent.
 pub(crate) struct Relay {
+    scheduler: Handle<Batch>,
     reads: usize,
 }
 
 impl Actor for Relay {
-    type Args = ();
+    type Args = Handle<Batch>;
     type Message = Message;
 
-    async fn start((): (), _ctx: &mut Context<Self>) -> Result<Relay, Exit> {
-        Ok(Relay { reads: 0 })
+    async fn start(scheduler: Self::Args, _ctx: &mut Context<Self>) -> Result<Relay, Exit> {
+        Ok(Relay { scheduler, reads: 0 })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
             Message::Replied => self.reads -= 1,
             Message::Read(..) if self.reads == MAX_READS => {}
-            Message::Read(Read { agent, path, slice }, reply) => {
+            Message::Read(Read { agent, path, slice }, requester) => {
                 self.reads += 1;
                 let node = ctx.node();
+                let scheduler = self.scheduler.clone();
                 let relay = async move {
                     let bytes = sandbox::read(&node, agent, &path, slice.offset, slice.length).await;
-                    reply.send(bytes.map(Blob::from).map_err(read_error));
+                    let result = bytes.map(Blob::from).map_err(read_error);
+                    // If this leader has stepped down, the executor asks the next one.
+                    let _ = scheduler.apply(|_, step| requester.reply(result, step)).await;
                 };
                 ctx.on_own_time(|ctx| ctx.pipe(relay, |()| Message::Replied));
             }
@@ -132,10 +151,10 @@ impl Actor for Relay {
 }
 
 /// Describes a failed read of collected files.
-pub(crate) fn read_error(error: ApiError) -> DownloadError {
+pub(crate) fn read_error(error: ApiError) -> ReadError {
     match error.status() {
-        404 => DownloadError::Failed("the agent has deleted the files; see its --gc_delay".to_owned()),
-        500.. => DownloadError::Unavailable(error.to_string()),
-        _ => DownloadError::Failed(error.to_string()),
+        404 => ReadError::Failed("the agent has deleted the files; see its --gc_delay".to_owned()),
+        500.. => ReadError::Unavailable(error.to_string()),
+        _ => ReadError::Failed(error.to_string()),
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::{Args, value_parser};
 use libprocess::{Context, Exit, Pid};
 use mesos_driver::access::{Approver, Capacity};
-use mesos_executors::batch::protocol;
+use mesos_executors::batch::protocol::{self, ToScheduler};
 use mesos_framework::{Handle, Host, prelude::*, table, workloads::WorkloadView};
 use mesos_protocol::{ids::ExecutorId, uploads::Files};
 use serde_json::{Value, json};
@@ -118,6 +118,7 @@ impl Framework for Batch {
 
     fn on_message(&mut self, agent: &AgentId, executor: &ExecutorId, data: &[u8], step: &mut Step) {
         let message = match protocol::decode(data) {
+            Ok(ToScheduler::ReadInputs(request)) => return outputs::on_request(self, agent, executor, request, step),
             Ok(message) => message,
             Err(error) => return tracing::warn!(%executor, %error, "ignoring a malformed message"),
         };
@@ -159,9 +160,8 @@ impl Framework for Batch {
     }
 
     async fn start_actors(&mut self, ctx: &mut Context<Host<Batch>>) -> Result<(), Exit> {
-        let spawn = ctx.spawn::<outputs::Relay>("relay", ());
+        let spawn = ctx.spawn::<outputs::Relay>("relay", Handle::new(ctx));
         self.relay = Some(spawn.await?);
-        Handle::serve(ctx, outputs::on_request);
         Ok(())
     }
 

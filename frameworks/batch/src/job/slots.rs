@@ -75,6 +75,10 @@ impl Executors {
         self.live.values().flat_map(|executor| &executor.running).copied().collect()
     }
 
+    pub(crate) fn runs_on(&self, id: &ExecutorId, agent: &AgentId) -> bool {
+        self.live.get(id).is_some_and(|executor| executor.agent == *agent)
+    }
+
     /// Asks each executor for a report.
     pub(crate) fn poll(&self, step: &mut Step) {
         for (id, executor) in &self.live {

@@ -17,9 +17,11 @@ use mesos_client::{
     remote::FAILOVER_TIMEOUT,
     table::printable,
 };
-use mesos_executors::batch::collected::{Collision, Download, DownloadError, Part, Run, Source, Target};
+use mesos_executors::batch::{
+    collected::{Collision, Download, DownloadError, Part, Run, Source, Target},
+    inputs::ReadError,
+};
 use mesos_framework::sandbox;
-use mesos_protocol::uploads;
 use serde::Serialize;
 use serde_json::json;
 
@@ -292,8 +294,8 @@ impl Source for AgentFiles<'_> {
                 Some(agent) => {
                     match sandbox::read(node, agent, &found.path_of(part), offset, length).await.map_err(read_error) {
                         Ok(bytes) => return Ok(bytes),
-                        Err(uploads::DownloadError::Failed(why)) => return Err(format!("{}: {why}", found.host)),
-                        Err(uploads::DownloadError::Unavailable(why)) => why,
+                        Err(ReadError::Failed(why)) => return Err(format!("{}: {why}", found.host)),
+                        Err(ReadError::Unavailable(why)) => why,
                     }
                 }
             };
