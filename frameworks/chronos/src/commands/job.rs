@@ -25,7 +25,7 @@ use mesos_client::{
 use mesos_protocol::units::parse_duration;
 use serde_json::{Value, json};
 
-use self::replies::{Added, History, JobRow, Overview, Run, trigger};
+use self::replies::{Added, History, JobRow, Overview, Run};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {
@@ -162,11 +162,12 @@ fn add(file: &DefinitionArgs, chronos: &ChronosFlags, as_json: bool) -> Result<(
     }
     chronos.with(async |api| {
         api.call("POST", "/v1/scheduler/iso8601", Some(&definition)).await?;
-        let Added { name, schedule, parents } = typed(&definition)?;
+        let added: Added = typed(&definition)?;
+        let name = added.name();
         if as_json {
             return output::json(&api.get(&format!("/v1/scheduler/job/{}", escaped(&name))).await?);
         }
-        output::line(format!("added {name}: {}", trigger(&parents.unwrap_or_default(), &schedule.unwrap_or_default())))
+        output::line(format!("added {name}: {}", added.trigger()))
     })
 }
 

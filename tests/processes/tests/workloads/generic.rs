@@ -181,6 +181,13 @@ fn task_keeps_a_name_that_a_workload_has_too() {
 }
 
 #[test]
+fn job_may_have_a_number_as_its_name() {
+    let cluster = Cluster::with("chronos", 1);
+    cluster.write("job.yaml", &JOB.replace("report", "12"));
+    cluster.expect("deploy job.yaml", 0, &["added 12: 0 0 1 1 *"]);
+}
+
+#[test]
 fn plain_local_cluster_gives_local_advice() {
     let cluster = Local::start(1, &[]);
     for (command, framework) in [("job", "chronos"), ("app", "marathon"), ("stack", "services"), ("batch", "batch")] {

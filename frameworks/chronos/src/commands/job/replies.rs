@@ -2,6 +2,7 @@
 
 use mesos_client::{table::printable, verbatim::Verbatim};
 use serde::Deserialize;
+use serde_json::Value;
 
 #[derive(Deserialize)]
 pub(super) struct History {
@@ -48,9 +49,24 @@ pub(super) struct Timeline {
 /// A definition that Chronos has accepted.
 #[derive(Deserialize)]
 pub(super) struct Added {
-    pub(super) name: String,
-    pub(super) schedule: Option<String>,
-    pub(super) parents: Option<Vec<String>>,
+    name: Value,
+    schedule: Option<String>,
+    parents: Option<Vec<Value>>,
+}
+
+impl Added {
+    pub(super) fn name(&self) -> String {
+        name_of(&self.name)
+    }
+
+    pub(super) fn trigger(&self) -> String {
+        trigger(&Vec::from_iter(self.parents.iter().flatten().map(name_of)), self.schedule.as_deref().unwrap_or_default())
+    }
+}
+
+/// Chronos also takes a number for a name.
+fn name_of(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// A row of the overview or the timeline.
@@ -76,7 +92,7 @@ impl JobRow {
 }
 
 /// What starts a job.
-pub(super) fn trigger(parents: &[String], schedule: &str) -> String {
+fn trigger(parents: &[String], schedule: &str) -> String {
     match (parents, schedule) {
         ([], "") => "once, now".to_owned(),
         ([], _) => schedule.to_owned(),
