@@ -115,13 +115,13 @@ expect '^0::/items/0 33554432 100000 100000$' mesos batch logs 1
 batch --array=1-4 --cpus=2 'case $MESOS_ARRAY_INDEX in
     1) until [ -e /tmp/go ]; do sleep 1; done ;;
     2) '"$hog"'; sleep 600 ;;
-    3) setsid sleep 601 & sleep 1 ;;
-    4) touch /tmp/last; ! pgrep -xf "sleep 601" && [ ! -w /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/memory.max ] ;;
+    3) setsid sleep 600 & echo $! >daemon; sleep 1 ;;
+    4) touch /tmp/last; ! grep -qs sleep /proc/$(cat daemon)/cmdline && [ ! -w /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/memory.max ] ;;
 esac'
 eventually test -e /tmp/last
 touch /tmp/go
 expect 'exceeded its memory limit of 32MB' mesos batch wait 2
-expect '"succeeded": ?3' mesos batch show 2 --json
+grep -q '3 of 4 tasks succeeded' output.log || fail 'other tasks have failed too'
 batch 'touch /tmp/started; sleep 600'
 eventually test -e /tmp/started
 expect '/leaf/main$' mesos exec "$(mesos tasks | awk '/TASK_RUNNING/ {print $1}')" cat /proc/self/cgroup

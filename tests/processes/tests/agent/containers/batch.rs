@@ -170,6 +170,20 @@ fn successors_inherit_no_daemon_or_memory() {
 }
 
 #[test]
+fn successor_survives_large_files_in_a_tmpfs() {
+    let Some(host) = Host::with_image() else { return };
+    let _agent = host.agent(&format!("{FULL} --cgroups_limit_swap"));
+    let scheduler = Scheduler::start(&host);
+    let command = "case $MESOS_ARRAY_INDEX in
+                     1) dd if=/dev/zero of=/dev/shm/left bs=1M count=50 ;;
+                     2) dd if=/dev/zero of=/dev/null bs=50M count=1 ;;
+                   esac";
+    let job = scheduler.submit(json!({ "command": command, "array": "1-2", "cpus": 60, "mem": 64, "image": "box" }));
+    scheduler.ends(&job, "succeeded");
+    host.assert_clean();
+}
+
+#[test]
 fn each_task_has_a_cpu_quota_that_it_cannot_change() {
     let Some(host) = Host::new() else { return };
     let _agent = host.agent("--isolation=cgroups/cpu --cgroups_enable_cfs");
