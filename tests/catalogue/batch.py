@@ -79,7 +79,7 @@ with ThreadPoolExecutor() as pool, Network() as network:
         agent.run("mkdir /run/shared")
     laptop.run("mesos batch submit --array 1-60 --wdir /run/shared 'until [ -e go ]; do sleep 0.5; done'")
     avoided = wait_for("the avoidance", lambda: show(3).get("avoided"))
-    assert [agent["host"] for agent in avoided] == ["a1"] and "/run/shared" in avoided[0]["reason"], avoided
+    assert [agent["host"] for agent in avoided] == [agents[0].ip] and "/run/shared" in avoided[0]["reason"], avoided
     for agent in agents[1:]:
         agent.run("touch /run/shared/go")
     laptop.run("timeout 100 mesos batch wait 3")

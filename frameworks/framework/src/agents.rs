@@ -88,7 +88,8 @@ impl AgentList {
 
 impl Step {
     /// Starts or stops renewing the list of agents. After each change, the timer with this key is due.
-    #[doc(hidden)]
+    ///
+    /// The list is at most a few seconds old. It needs the cluster key or the grant `framework`, and is empty otherwise.
     pub fn watch_agents(&mut self, key: &str, is_watched: bool) {
         if is_watched {
             self.agents.watch(key);
@@ -99,19 +100,16 @@ impl Step {
     }
 
     /// Whether a [listed](Self::watch_agents) agent is deactivated or draining.
-    #[doc(hidden)]
     pub fn is_agent_deactivated(&self, agent: &AgentId) -> bool {
         self.agents.get(agent).is_some_and(|agent| !agent.is_active)
     }
 
     /// The current address of a [listed](Self::watch_agents) agent.
-    #[doc(hidden)]
     pub fn agent_address(&self, agent: &AgentId) -> Option<SocketAddr> {
         self.agents.get(agent).map(|agent| agent.address)
     }
 
     /// The [listed](Self::watch_agents) agents on which one task of a demand would fit if they were idle.
-    #[doc(hidden)]
     pub fn agents_for<'a>(&'a self, demand: &'a Demand) -> impl Iterator<Item = &'a AgentId> {
         let role = demand.role.as_ref().unwrap_or(&self.settings().role);
         let fits = move |agent: &Agent| {

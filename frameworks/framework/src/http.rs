@@ -125,7 +125,6 @@ pub struct ApiError {
 
 impl ApiError {
     /// The HTTP status.
-    #[doc(hidden)]
     pub fn status(&self) -> u16 {
         self.status
     }

@@ -21,6 +21,7 @@
 //! | [`schedule`] | Cron expressions and time zones |
 //! | [`history`] | Stored records of work that has ended, with a retention |
 //! | [`fetch`] | HTTP requests to other servers, such as health checks and webhooks |
+//! | [`sandbox`] | Reads the files of tasks from their agents |
 //! | [`notify`] | Mail and other notifications, with retries |
 //! | [`workloads`] | What `mesos list`, `status`, `why`, `logs` and `exec` show |
 //! | [`preview`] | The response to a dry run |
@@ -49,7 +50,6 @@ pub mod notify;
 pub mod offers;
 pub mod preview;
 pub mod replicas;
-#[doc(hidden)]
 pub mod sandbox;
 pub mod schedule;
 mod settings;

@@ -198,7 +198,6 @@ impl Demand {
     }
 
     /// Uses none of these agents. It is not for replicas.
-    #[doc(hidden)]
     pub fn excluding(self, agents: impl IntoIterator<Item = AgentId>) -> Demand {
         Demand { excluded_agents: agents.into_iter().collect(), ..self }
     }

@@ -19,6 +19,7 @@ pub fn directory(framework: impl Display, executor: impl Display) -> String {
 
 /// The last lines of a task's stderr, or of its stdout if stderr is empty.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct Excerpt {
     pub stream: String,
     pub lines: Vec<String>,
@@ -43,6 +44,7 @@ impl Excerpt {
 }
 
 /// A file on an agent. One that does not exist is empty.
+#[doc(hidden)]
 pub struct File<'a> {
     pub node: &'a Node,
     pub agent: SocketAddr,
@@ -69,6 +71,7 @@ impl File<'_> {
 }
 
 /// Searches a part of a file backwards for the start of its last lines.
+#[doc(hidden)]
 pub struct LastLines {
     /// It is empty when the search is over.
     unread: Range<u64>,
