@@ -79,7 +79,8 @@ export function attentionCard(cluster, group) {
   const rows = [...unreachable(cluster, group), ...affected.rows, ...others.slice(0, SHOWN_MAX)];
   const content = () => (rows.length > 0 ? table(COLUMNS, rows) : h("p.padded.muted", "Nothing needs attention."));
   const total = (entry.data?.total ?? 0) + affected.total;
-  const label = total > rows.length ? `View all ${number(total)}` : "View all";
+  const leftOut = list(entry.data?.rows).length - others.length;
+  const label = total - leftOut > rows.length ? `View all ${number(total)}` : "View all";
   const all = total > 0 && link(href(["overview", "attention"]), label);
   return card("Needs attention", loaded(entry, content), all);
 }
