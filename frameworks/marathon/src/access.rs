@@ -285,9 +285,15 @@ impl Rights {
                 self.approver.missing_grant(&format!("changing {id}"), &Grant::Member { role, run_as: Default::default() })
             }
             None => {
-                let mut grants = self.approver.user().into_iter().flat_map(|user| user.grants());
-                if let Some(Grant::Member { role, .. }) = grants.find(|grant| matches!(grant, Grant::Member { .. })) {
-                    let advice = format!("use an id in the group of your role, such as /{role}{id}");
+                if let Some(user) = self.approver.user() {
+                    // The role `*` has no group.
+                    let has_group = |grant: &Grant| matches!(grant, Grant::Member { role, .. } if role.as_str() != "*");
+                    let advice = match user.grants().into_iter().find(has_group) {
+                        Some(Grant::Member { role, .. }) => {
+                            format!("use an id in the group of your role, such as /{role}{id}")
+                        }
+                        _ => format!("ask an administrator to make you a member of a named role, and use /ROLE{id}"),
+                    };
                     return Err(Error::Status(403, format!("not authorized: {id} is not in a role's group; {advice}")));
                 }
                 let what = format!("changing {id}, which is not in a role's group such as /ROLE{id}");
