@@ -87,15 +87,16 @@ with ThreadPoolExecutor() as pool, Network() as network:
     step("Snakemake, while the scheduler crashes")
     workflow = network.directory / "workflow"
     (workflow / "profiles/default").mkdir(parents=True)
-    workflow.chmod(0o777)
     (workflow / "Snakefile").write_text(SNAKEFILE)
     (workflow / "profiles/default/config.yaml").write_text(example("slurm", "yaml"))
-    # The tasks' user is not the submitter, and has no home directory.
-    setup = f"cd {workflow}; umask 0; export MESOS_ENV=HOME={workflow}"
-    snakemake = f"{setup}; timeout -k 5 170 snakemake --jobs 10 --seconds-between-status-checks 1"
+    laptop.run(f"chown -R nobody {workflow}")
+    # Snakemake runs as the tasks' user, for whom the workflow's directory stands in for a shared home.
+    as_user = f"setpriv --reuid nobody --regid nogroup --clear-groups env -C {workflow} HOME={workflow}"
+    laptop.run(f"{as_user} {login} --user member --password-file -", input="battery staple")
+    snakemake = f"{as_user} MESOS_ENV=HOME={workflow} timeout -k 5 170 snakemake --jobs 10"
     running = pool.submit(laptop.run, snakemake)
     wait_for("the first jobs", lambda: running.done() or show(6))
     crash_scheduler()
-    running.result()
+    assert running.exception() is None, f"{running.exception()}\n{show(4)['failures']}"
     assert re.fullmatch(r"1 2 a\d\n2 2 a\d\n3 2 a\d\n", (workflow / "result").read_text())
     laptop.refuses(f"{snakemake} never", "Error in rule broken")

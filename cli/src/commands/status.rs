@@ -20,7 +20,8 @@ const MAX_ROWS: usize = 20;
 
 pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
     let findings = ActorFindings::read(&cluster.node, cluster.master);
-    let (status, actors, stuck) = join3(read(cluster), findings, StuckActor::find(&cluster.node, cluster.master)).await;
+    let (status, actors, stuck) =
+        join3(read(cluster, as_json), findings, StuckActor::find(&cluster.node, cluster.master)).await;
     let mut status = status?;
     let actors = actors.unwrap_or_default();
     if let Some(rows) = status["attention"].as_array_mut() {
@@ -51,7 +52,7 @@ pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure
     }
 }
 
-async fn read(cluster: &Remote) -> Result<Value, Failure> {
+async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
     let get = async |path| cluster.json(cluster.master, path).await;
     let Some(response) = cluster.get_optional(ATTENTION).await? else {
         return Err(Failure::new("this master is older than 0.3.0; upgrade it, or use `mesos agents` and `mesos tasks`"));
@@ -80,8 +81,10 @@ async fn read(cluster: &Remote) -> Result<Value, Failure> {
         omitted += listed.omitted as u64;
         attention.extend(workload_rows(&listed));
         attention.extend(volumes);
-        // A framework that describes its workloads has said which failures matter.
-        rows.retain(|row| row["state"] == "unreachable" || !listed.described.contains(&text(row, "framework_id")));
+        // A framework that describes its workloads has said which failures matter. Scripts rely on all rows.
+        if !as_json {
+            rows.retain(|row| row["state"] == "unreachable" || !listed.described.contains(&text(row, "framework_id")));
+        }
     }
     omitted += rows.len().saturating_sub(MAX_ROWS) as u64;
     attention.extend(rows.into_iter().take(MAX_ROWS).cloned());

@@ -39,6 +39,7 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
             id
         }
         ("POST", [id, "retry"]) => control::retry(batch, call, id, step)?,
+        ("POST", [id, "resize"]) => control::resize(batch, call, id, step)?,
         ("POST", [id, "limit"]) => control::limit(batch, call, id, step)?,
         ("POST", [id, "tasks", indexes, "cancel"]) => control::cancel_tasks(batch, call, id, indexes, step)?,
         ("POST", [id, "tasks", indexes, "retry"]) => control::retry_tasks(batch, call, id, indexes, step)?,
@@ -112,7 +113,9 @@ fn admit(call: &Call<'_>, step: &Step) -> Result<Definition, ApiError> {
 
 fn check_dependencies(batch: &Batch, call: &Call<'_>, spec: &JobSpec) -> Result<(), ApiError> {
     for id in spec.dependencies() {
-        let other = find(batch, call, &id.to_string()).map_err(|error| ApiError::bad_request(format!("/after: {error}")))?;
+        let member = if spec.input_from.contains(&id) { "/input_from" } else { "/after" };
+        let other =
+            find(batch, call, &id.to_string()).map_err(|error| ApiError::bad_request(format!("{member}: {error}")))?;
         if spec.input_from.contains(&id) {
             call.approver.check_in(Action::AccessSandboxes, Some(&other.definition.role), &other.definition.user)?;
             if other.spec().collect.is_empty() {

@@ -32,7 +32,7 @@ const UPLOAD_TIMEOUT: Duration = mins(10);
 /// A job that has succeeded keeps uploads of up to this size, so that tasks of a script can be run again.
 const MAX_KEPT_UPLOAD_BYTES: u64 = 1 << 20;
 
-/// What was submitted. Only `max_running` changes later.
+/// What was submitted. Only `max_running` and the tasks' sizes change later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Definition {
     pub(crate) spec: JobSpec,

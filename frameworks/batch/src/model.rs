@@ -11,6 +11,7 @@
 //! | `GET /ID/tasks/INDEX` | | [`TaskView`] |
 //! | `POST /ID/cancel`, `POST /ID/retry` | | [`JobView`] |
 //! | `POST /ID/tasks/INDEXES/cancel`, `POST /ID/tasks/INDEXES/retry` | | [`JobView`] |
+//! | `POST /ID/resize` | `cpus`, `mem`, `disk` or `time_limit` | [`JobView`]; the job must have ended |
 //! | `POST /ID/limit` | [`Limit`] | [`JobView`] |
 //! | `GET /ID/outputs?from=POSITION&failed=true` | | [`OutputPage`] |
 //! | `DELETE /ID` | | 204; the job must have ended |
@@ -161,6 +162,16 @@ impl WarningSignal {
         };
         signal.ok().map(|signal| signal as i32)
     }
+}
+
+/// The body of `POST /ID/resize`. Each member that is set replaces that of the [`JobSpec`].
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Resize {
+    pub(crate) cpus: Option<f64>,
+    pub(crate) mem: Option<f64>,
+    pub(crate) disk: Option<f64>,
+    pub(crate) time_limit: Option<f64>,
 }
 
 /// The body of `POST /ID/limit`.

@@ -419,11 +419,10 @@ fn reads_untyped_json(line: &str) -> bool {
 #[test]
 fn commands_of_frameworks_read_typed_replies() {
     assert!(reads_untyped_json(r#"shown["id"] = reply["id"];"#) && !reads_untyped_json(r#"shown["id"] = json!(["a"]);"#));
-    let exempt = ["frameworks/client/src/json.rs", "frameworks/batch/src/commands/batch.rs"];
     let mut wrong = code_lines("frameworks");
     wrong.retain(|(path, line)| {
         let is_command = path.contains("/src/commands") || path.starts_with("frameworks/client/");
-        is_command && !exempt.contains(&path.as_str()) && reads_untyped_json(line)
+        is_command && path != "frameworks/client/src/json.rs" && reads_untyped_json(line)
     });
     assert!(wrong.is_empty(), "give the reply a type; Verbatim keeps its JSON for --json: {wrong:#?}");
 }

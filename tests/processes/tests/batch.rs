@@ -187,6 +187,8 @@ fn failures_are_listed_and_retried() {
     expect(&cluster.submit("--retries 2 --wait", "echo $MESOS_TASK_ATTEMPT; [ $MESOS_TASK_ATTEMPT = 2 ]"), 0, &[]);
     assert_eq!(cluster.stdout("logs 3"), "2\n");
     expect(&cluster.submit("--time-limit 100ms --wait", "sleep 600"), 1, &["task 1: failed, time limit"]);
+    expect(&cluster.run("retry 4 --time-limit 200ms --wait"), 1, &["time limit"]);
+    assert_eq!(cluster.json("show 4")["spec"]["time_limit"], 0.2);
 }
 
 #[test]
@@ -243,7 +245,8 @@ fn slurm_script_runs_and_its_files_pass_through_a_pipeline() {
     expect(&ended, 0, &["do not apply: --partition", "copied 8 files", "both wrote \"out/big.csv\""]);
     assert_eq!((cluster.read("out/6.csv").as_str(), cluster.read("out/big.csv").lines().count()), ("60\n", 50_000));
     fs::remove_file(cluster.room.path("out/4.csv")).unwrap();
-    expect(&cluster.run("get 1 3-6"), 0, &["copied 1 files; 3 were there already"]);
+    expect(&cluster.run("get 1 3-6"), 0, &["copied 1 file; 3 already there"]);
+    expect(&cluster.submit("--collect out/1.csv out/2.csv", "./job.sh"), 1, &["put the pattern in quotes"]);
     expect(&cluster.run("show 1"), 0, &["max running  3", "peak memory"]);
 
     let each = "--array 1-6 --after-each 1 --input-from 1 --collect lines";

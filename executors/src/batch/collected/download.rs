@@ -88,7 +88,7 @@ impl<S: Source> Download<S> {
             if bytes.len() as u64 == length { Ok(bytes) } else { Err(damaged(part)) }
         };
         let offsets = (partial.length()..entry.size).step_by(BLOCK_BYTES as usize);
-        let mut blocks = stream::iter(offsets).map(|offset| read(offset)).buffered(READ_AHEAD);
+        let mut blocks = stream::iter(offsets).map(read).buffered(READ_AHEAD);
         while let Some(bytes) = blocks.next().await {
             partial.append(&bytes?).map_err(unwritable)?;
         }

@@ -44,6 +44,8 @@ pub struct Target {
     writers: BTreeMap<PathBuf, Writer>,
     /// The number of files that were written.
     pub copied: u64,
+    /// The number of those that have replaced another file.
+    pub replaced: u64,
     /// The number of files that were there already.
     pub unchanged: u64,
     /// For the caller to take and report.
@@ -68,6 +70,7 @@ impl Target {
             patterns: Vec::new(),
             writers: BTreeMap::new(),
             copied: 0,
+            replaced: 0,
             unchanged: 0,
             collisions: Vec::new(),
         })
@@ -111,7 +114,9 @@ impl Target {
 
     pub(super) fn finish(&mut self, entry: &Entry, partial: Partial) -> io::Result<()> {
         partial.file.set_modified(modified(entry))?;
+        let replaces = partial.path.symlink_metadata().is_ok();
         fs::rename(partial.temporary, partial.path)?;
+        self.replaced += u64::from(replaces);
         self.copied += 1;
         Ok(())
     }

@@ -111,7 +111,8 @@ proptest! {
         let root = tempfile::tempdir().unwrap();
         sandbox.copy_to(root.path()).unwrap();
         for (number, size) in sizes.iter().enumerate() {
-            prop_assert!(fs::read(root.path().join(format!("out/{number}"))).unwrap() == vec![number as u8 + 8; *size]);
+            let copied = fs::read(root.path().join(format!("out/{number}"))).unwrap();
+            prop_assert!(copied == vec![number as u8 + 8; *size]);
         }
     }
 

@@ -5,8 +5,9 @@ use mesos_framework::prelude::*;
 use super::find_to_change;
 use crate::{
     Batch,
-    job::Job,
-    model::{Indexes, JobId, JobState, Limit},
+    job::{Job, dependencies},
+    model::{Indexes, JobId, JobSpec, JobState, Limit, Resize},
+    progress::Status,
 };
 
 fn conflict(why: String) -> ApiError {
@@ -25,6 +26,11 @@ pub(super) fn retry(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Ste
     }
     if job.has_succeeded() {
         return Err(conflict(format!("job {id} has succeeded, so there is nothing to retry")));
+    }
+    let is_only_blocked = job.progress.count(Status::Blocked) + job.progress.count(Status::Succeeded) == job.spec().total();
+    if is_only_blocked && job.state.lacks_dependency && batch.stays_blocked(job) {
+        let jobs = dependencies::list(&job.state.follows);
+        return Err(conflict(format!("its other tasks need those of job {jobs}; retry that, which resumes job {id}")));
     }
     check_reopening(batch, call, job, step)?;
     batch.change(id, step, Job::retry);
@@ -89,7 +95,25 @@ pub(super) fn limit(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Ste
     let id = job.id;
     refuse_gang(job)?;
     let Limit { max_running } = call.json()?;
-    batch.change(id, step, |job, step| job.set_limit(max_running, step));
+    let spec = JobSpec { max_running, ..job.spec().clone() };
+    batch.change(id, step, |job, step| job.set_spec(spec, step));
+    Ok(id)
+}
+
+pub(super) fn resize(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Step) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let id = job.id;
+    if !job.stage().has_ended() {
+        return Err(conflict(format!("job {id} has not ended, so its tasks keep their size; wait for it, or cancel it")));
+    }
+    let resize: Resize = call.json()?;
+    let mut spec = job.spec().clone();
+    spec.cpus = resize.cpus.unwrap_or(spec.cpus);
+    spec.mem = resize.mem.unwrap_or(spec.mem);
+    spec.disk = resize.disk.unwrap_or(spec.disk);
+    spec.time_limit = resize.time_limit.or(spec.time_limit);
+    spec.validate()?;
+    batch.change(id, step, |job, step| job.set_spec(spec, step));
     Ok(id)
 }
 

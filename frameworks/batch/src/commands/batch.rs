@@ -72,6 +72,8 @@ pub(crate) enum BatchCommand {
         /// These tasks, as in 3 or 1-10,15, whatever their result. The job need not have ended.
         #[arg(value_parser = parse_indexes)]
         indexes: Option<Indexes>,
+        #[command(flatten)]
+        resize: flags::ResizeFlags,
         /// Wait for the job to end, as `mesos batch wait` does.
         #[arg(long)]
         wait: bool,
@@ -99,6 +101,11 @@ impl JobArgs {
         }
         let jobs = Client::with(&self.scheduler, async |client| client.jobs().await)?;
         let id = names::choose("job", &self.job, &jobs)?.map(|job| job.id);
+        if id.is_none()
+            && let Some((job, index)) = flags::job_and_index(&self.job)
+        {
+            return Err(Failure::new(format!("no job is named {}; for that task, write `{job} {index}`", self.job)));
+        }
         self.id = id.ok_or_else(|| Failure::new(format!("no job is named {}; `mesos batch list` shows them", self.job)))?;
         Ok(())
     }
@@ -159,10 +166,21 @@ pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failur
                 Some(indexes) => client.cancel_tasks(job.id, indexes).await,
                 None => client.cancel(job.id).await,
             };
-            print_state(&Client::with(&job.scheduler, cancel)?, as_json)
+            let job = Client::with(&job.scheduler, cancel)?;
+            if let Some(indexes) = &indexes
+                && !as_json
+            {
+                output::line(format!("cancelled the unfinished tasks of job {} with the indexes {indexes}", job.id))?;
+            }
+            print_state(&job, as_json)
         }
-        BatchCommand::Retry { job, indexes, wait } => {
-            let retry = async |client: &Client| client.retry(job.id, indexes.as_ref()).await;
+        BatchCommand::Retry { job, indexes, resize, wait } => {
+            let retry = async |client: &Client| {
+                if let Some(resize) = resize.request() {
+                    client.resize(job.id, &resize).await?;
+                }
+                client.retry(job.id, indexes.as_ref()).await
+            };
             match wait {
                 true => wait::run(&job.scheduler, None, as_json, async |client| Ok(retry(client).await?.id)),
                 false => print_state(&Client::with(&job.scheduler, retry)?, as_json),

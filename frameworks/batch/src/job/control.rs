@@ -4,7 +4,7 @@ use mesos_framework::prelude::*;
 
 use super::{Job, State};
 use crate::{
-    model::JobState,
+    model::{JobSpec, JobState},
     progress::{Cell, Status},
     storage::{self, item_key, key},
 };
@@ -30,8 +30,8 @@ impl Job {
         self.executors.poll(step);
     }
 
-    pub(crate) fn set_limit(&mut self, max_running: Option<u32>, step: &mut Step) {
-        self.definition.spec.max_running = max_running;
+    pub(crate) fn set_spec(&mut self, spec: JobSpec, step: &mut Step) {
+        self.definition.spec = spec;
         step.put(key(storage::DEFINITION, self.id), &self.definition);
         self.executors.poll(step);
     }

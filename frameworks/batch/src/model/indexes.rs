@@ -10,7 +10,7 @@ const MAX_RANGES: usize = 1000;
 /// Larger integers lose digits in JavaScript.
 const MAX_INDEX: u64 = (1 << 53) - 1;
 
-/// Ascending ranges, separated by commas. Each is `N`, `FIRST-LAST` or `FIRST-LAST:STEP`.
+/// Ranges in any order, separated by commas. Each is `N`, `FIRST-LAST` or `FIRST-LAST:STEP`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Indexes {
@@ -67,7 +67,9 @@ impl FromStr for Indexes {
             None => (text, None),
         };
         let mut indexes = Indexes { ranges: Vec::new(), limit };
-        for part in text.split(',').map(str::trim) {
+        let mut parts = Vec::from_iter(text.split(',').map(str::trim).take(MAX_RANGES + 1));
+        parts.sort_by_key(|part| part.split(['-', ':']).next().and_then(|first| first.trim().parse::<u64>().ok()));
+        for part in parts {
             let number = |text: &str| {
                 let number = text.trim().parse::<u64>().ok().filter(|number| *number <= MAX_INDEX);
                 number
@@ -80,7 +82,7 @@ impl FromStr for Indexes {
                 return Err(format!("the step of {part} must be at least 1"));
             }
             if last < first || indexes.ranges.last().is_some_and(|previous| first <= previous.last()) {
-                return Err(format!("indexes must ascend and not overlap, but {part} does not"));
+                return Err(format!("a range must ascend and overlap no other, but {part} does not"));
             }
             let (count, position) = ((last - first) / step + 1, indexes.len());
             if count > u64::from(MAX_TASKS - position) {
@@ -154,6 +156,7 @@ mod tests {
                 let step = if part.contains(':') { numbers[numbers.len() - 1] } else { 1 };
                 expected.extend((numbers[0]..=last).step_by(step as usize));
             }
+            expected.sort_unstable();
             prop_assert_eq!(&Vec::from_iter((0..indexes.len()).map(|position| indexes.at(position))), &expected);
             for index in 0..200 {
                 prop_assert_eq!(indexes.position_of(index), expected.binary_search(&index).ok().map(|position| position as u32));

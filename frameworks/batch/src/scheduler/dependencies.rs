@@ -117,6 +117,13 @@ impl Batch {
             && step.check_capacity(self.reserved_bytes + job.progress.possible_growth()).is_ok()
     }
 
+    /// Whether none of a job's blocked tasks can run, unless a job that it follows is retried.
+    pub(crate) fn stays_blocked(&self, job: &Job) -> bool {
+        let blocked = job.progress.positions(|status| status == Status::Blocked);
+        job.state.follows.iter().all(|id| self.state_of(*id).has_ended())
+            && !blocked.into_iter().any(|position| self.is_unblocked(job, position))
+    }
+
     /// Whether a task's index has succeeded in all jobs that it follows.
     fn is_unblocked(&self, job: &Job, position: u32) -> bool {
         let index = job.spec().index_at(position);

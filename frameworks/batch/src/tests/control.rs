@@ -46,6 +46,7 @@ fn retry_resumes_a_chain_but_no_cancelled_job() {
     rig.run(|index| u8::from(index == 3));
     assert_eq!(rig.run(|_| 0), [2, 4]);
     assert_eq!([2, 3, 4].map(|job| rig.state(job)), ["failed"; 3]);
+    assert_eq!(rig.post("2/retry"), 409);
     assert_eq!([rig.post("4/cancel"), rig.post("1/retry")], [200, 200]);
     assert_eq!([2, 3, 4].map(|job| rig.state(job)), ["blocked", "blocked", "failed"]);
     assert_eq!([(); 3].map(|()| rig.run(|_| 0)), [[3], [3], [1]]);
@@ -97,11 +98,6 @@ fn format_2_opens_whole() {
     let slots = new.offer("a", 2);
     new.fail_with(&slots[0], Cause::Memory);
     new.post("1/tasks/3/cancel");
-    //DUMP
-    for (k, v) in new.0.stored().bytes("") {
-        println!("  {k:?}: {},", serde_json::from_slice::<Value>(v).unwrap_or(json!({"bytes": v.to_vec()})));
-    }
-    //END
     for mut rig in [new, open(include_str!("../../fixtures/state-2.json"))] {
         let usage = json!({ "seconds": 2.0, "cpu_seconds": 1.5, "peak_mem": 200.0 });
         let task = rig.get("1/tasks/1");
@@ -110,4 +106,16 @@ fn format_2_opens_whole() {
         assert_eq!(json!([job["slots"], job["counts"]["cancelled"], job["spec"]["uploads"]]), json!([1, 1, upload(5)]));
         assert_eq!(rig.get("2")["message"], "waiting for the tasks of job 1");
     }
+}
+
+#[test]
+fn only_an_ended_job_is_resized() {
+    let mut rig = Rig::new();
+    rig.submit(json!({}));
+    assert_eq!(rig.call("POST", "1/resize", json!({ "mem": 512 })).0, 409);
+    rig.run(|_| 1);
+    assert_eq!([1, 512].map(|mem| rig.call("POST", "1/resize", json!({ "mem": mem })).0), [400, 200]);
+    rig.post("1/retry");
+    let memory = rig.offer("a", 1)[0].resources.scalar(&mesos_protocol::resources::Name::MEM);
+    assert_eq!(memory.unwrap().as_f64(), 512.0);
 }

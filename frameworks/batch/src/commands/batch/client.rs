@@ -25,7 +25,8 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{flags::SchedulerFlags, progress::Pace, submission::Submission, views::state_name};
 use crate::model::{
-    INPUT_PART_BYTES, Indexes, JobId, JobSpec, JobState, JobView, Limit, OutputPage, Sandbox, TaskPage, TaskState, TaskView,
+    INPUT_PART_BYTES, Indexes, JobId, JobSpec, JobState, JobView, Limit, OutputPage, Resize, Sandbox, TaskPage, TaskState,
+    TaskView,
 };
 
 /// After this time without an answer, a wait shows that its progress is out of date.
@@ -213,6 +214,10 @@ impl Client {
 
     pub(super) async fn limit(&self, id: JobId, limit: Limit) -> Result<JobView, Failure> {
         self.call(Request::post(&format!("/v1/jobs/{id}/limit"), &limit), "Repeat the command").await
+    }
+
+    pub(super) async fn resize(&self, id: JobId, resize: &Resize) -> Result<JobView, Failure> {
+        self.call(Request::post(&format!("/v1/jobs/{id}/resize"), resize), "Repeat the command").await
     }
 
     pub(super) async fn retry(&self, id: JobId, indexes: Option<&Indexes>) -> Result<JobView, Failure> {

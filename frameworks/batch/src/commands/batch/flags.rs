@@ -16,7 +16,7 @@ use mesos_protocol::{
 };
 
 use super::{slurm::parse_time_limit, submission::Submission};
-use crate::model::{JobId, JobSpec};
+use crate::model::{JobId, JobSpec, Resize};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct SchedulerFlags {
@@ -113,7 +113,47 @@ impl JobFlags {
     }
 }
 
+/// New sizes for the tasks of a job that is retried. They have variables of their own, so that defaults for `submit` change no job.
+#[derive(Args, Debug)]
+pub(crate) struct ResizeFlags {
+    /// Change the CPUs of each task.
+    #[arg(long, env = "MESOS_RETRY_CPUS", value_parser = parse_cpus)]
+    cpus: Option<Scalar>,
+    /// Change the memory of each task.
+    #[arg(long, env = "MESOS_RETRY_MEM", value_name = "SIZE", value_parser = parse_size)]
+    mem: Option<MiB>,
+    /// Change the disk space of each task.
+    #[arg(long, env = "MESOS_RETRY_DISK", value_name = "SIZE", value_parser = parse_size)]
+    disk: Option<MiB>,
+    /// Change the time limit.
+    #[arg(long, env = "MESOS_RETRY_TIME_LIMIT", alias = "time", value_name = "DURATION", value_parser = parse_time_limit)]
+    time_limit: Option<Duration>,
+}
+
+impl ResizeFlags {
+    pub(super) fn request(&self) -> Option<Resize> {
+        let resize = Resize {
+            cpus: self.cpus.map(Scalar::as_f64),
+            mem: self.mem.map(|size| size.0 as f64),
+            disk: self.disk.map(|size| size.0 as f64),
+            time_limit: self.time_limit.map(|limit| limit.as_secs_f64()),
+        };
+        (resize != Resize::default()).then_some(resize)
+    }
+}
+
+/// Reads Slurm's `JOB_INDEX`.
+pub(super) fn job_and_index(text: &str) -> Option<(JobId, u64)> {
+    let (job, index) = text.split_once('_')?;
+    job.parse().ok().zip(index.parse().ok())
+}
+
 pub(super) fn parse_job(text: &str) -> Result<JobId, String> {
+    if let Some((job, index)) = job_and_index(text) {
+        return Err(format!(
+            "a dependency names a whole job; to wait for that task, use --array {index} --after-each {job}"
+        ));
+    }
     text.parse().map_err(|_| "expected a job's number; `mesos batch list` shows them".to_owned())
 }
 

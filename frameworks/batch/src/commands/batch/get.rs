@@ -25,7 +25,7 @@ use mesos_framework::sandbox;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{JobArgs, client::Client, parse_indexes, wait};
+use super::{JobArgs, client::Client, flags::shell_words, parse_indexes, wait};
 use crate::{
     model::{Indexes, JobId, JobView, Sandbox},
     outputs::read_error,
@@ -36,7 +36,7 @@ const RETRY_DELAY: Duration = millis(500);
 const UNREADABLE_PAUSE: Duration = secs(60);
 /// The number of collisions and errors that are described.
 const MAX_MESSAGES: usize = 5;
-/// The number of indexes in the advice to run tasks again.
+/// The number of ranges in the advice to run tasks again.
 const MAX_ADVISED: usize = 200;
 
 #[derive(Args, Debug)]
@@ -97,12 +97,15 @@ pub(super) fn run(args: &GetArgs, as_json: bool) -> Result<(), Failure> {
 #[derive(Default, Serialize)]
 pub(super) struct Copied {
     copied: u64,
+    replaced: u64,
     unchanged: u64,
     renamed: usize,
     /// The indexes of the tasks whose files could not be read.
     missing: Vec<u64>,
     /// The indexes of the tasks whose files could not be written.
     unwritten: Vec<u64>,
+    #[serde(skip)]
+    directory: PathBuf,
     #[serde(skip)]
     warnings: Vec<String>,
     #[serde(skip)]
@@ -116,20 +119,31 @@ impl Copied {
             complain(&format!("warning: {}", printable(warning)), as_json);
         }
         if !as_json {
-            let unchanged =
-                if self.unchanged > 0 { format!("; {} were there already", self.unchanged) } else { String::new() };
+            let mut text = format!("copied {} {}", self.copied, if self.copied == 1 { "file" } else { "files" });
+            if self.replaced > 0 {
+                text += &format!("; replaced {} of the same name", self.replaced);
+            }
+            if self.unchanged > 0 {
+                text += &format!("; {} already there", self.unchanged);
+            }
             // The exit status tells the result even if stderr is closed.
-            let _ = writeln!(io::stderr(), "copied {} files{unchanged}", self.copied);
+            let _ = writeln!(io::stderr(), "{text}");
         }
         if self.errors.is_empty() {
             return Ok(());
         }
         let count = self.missing.len() + self.unwritten.len();
+        let directory = shell_words(&[self.directory.to_string_lossy()]);
         let causes = printable(&self.errors.join("; "));
-        let mut why =
-            format!("the files of {count} tasks were not copied: {causes}. `mesos batch get {job} --to DIR` resumes");
+        let mut why = format!(
+            "the files of {count} tasks were not copied: {causes}. To try again, run `mesos batch get {job} --to {directory}`"
+        );
         if !self.missing.is_empty() {
-            let indexes = Vec::from_iter(self.missing.iter().take(MAX_ADVISED).map(ToString::to_string)).join(",");
+            let ranges = self.missing.chunk_by(|one, next| one + 1 == *next).take(MAX_ADVISED).map(|range| match range {
+                [first, .., last] => format!("{first}-{last}"),
+                _ => range[0].to_string(),
+            });
+            let indexes = Vec::from_iter(ranges).join(",");
             why += &format!(". If they are lost, run `mesos batch retry {job} {indexes}`");
         }
         Err(Failure::new(why))
@@ -190,7 +204,7 @@ impl<'a> Collector<'a> {
             copied_tasks: 0,
             timeout: Duration::ZERO,
             unreadable: BTreeMap::new(),
-            result: Copied::default(),
+            result: Copied { directory: destination.to.clone(), ..Copied::default() },
         })
     }
 
@@ -260,7 +274,8 @@ impl<'a> Collector<'a> {
         self.timeout = FAILOVER_TIMEOUT;
         self.unreadable.clear();
         self.copy_ended().await?;
-        let mut result = Copied { copied: self.target.copied, unchanged: self.target.unchanged, ..self.result };
+        let Target { copied, replaced, unchanged, .. } = self.target;
+        let mut result = Copied { copied, replaced, unchanged, ..self.result };
         result.missing.sort_unstable();
         if result.renamed > MAX_MESSAGES {
             result

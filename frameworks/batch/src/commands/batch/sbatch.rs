@@ -8,13 +8,14 @@ use mesos_driver::placement::Constraint;
 use super::slurm;
 use crate::model::JobSpec;
 
-const SHORT_OPTIONS: [(char, &str); 15] = [
+const SHORT_OPTIONS: [(char, &str); 16] = [
     ('a', "array"),
     ('c', "cpus-per-task"),
     ('d', "dependency"),
     ('D', "chdir"),
     ('e', "error"),
     ('G', "gpus"),
+    ('H', "hold"),
     ('J', "job-name"),
     ('n', "ntasks"),
     ('N', "nodes"),
@@ -117,6 +118,7 @@ fn overriding_flags(option: &str) -> &'static [&'static str] {
         "dependency" => &["dependency", "after", "after_any", "after_failure", "after_each"],
         "export" => &["export"],
         "gpus" | "gpus-per-task" | "gpus-per-node" | "gres" => &["gpus"],
+        "hold" => &["max_running"],
         "job-name" => &["name"],
         "mem" | "mem-per-cpu" => &["mem"],
         "nice" => &["priority"],
@@ -144,6 +146,10 @@ fn apply_one(spec: &mut JobSpec, option: &str, value: &str) -> Result<bool, Stri
         "export" => slurm::export(spec, value)?,
         "gpus" | "gpus-per-task" | "gpus-per-node" => return Ok(apply_gpus(spec, value)),
         "gres" => return Ok(apply_resources(spec, value)),
+        "hold" if spec.array.as_ref().is_some_and(|array| array.limit.is_some()) => {
+            return Err("remove the array's %N, and release the job with `mesos batch limit JOB N`".to_owned());
+        }
+        "hold" => spec.max_running = Some(0),
         "job-name" => spec.name = value.to_owned(),
         "mem" if value != "0" => spec.mem = size()?,
         "mem-per-cpu" => spec.mem = size()? * spec.cpus.ceil(),
@@ -190,6 +196,7 @@ fn apply_hosts(spec: &mut JobSpec, operator: &str, hosts: &str) -> Result<bool, 
 fn advice(option: &str) -> Option<&'static str> {
     Some(match option {
         "output" | "error" => "use `mesos batch logs`",
+        "dependency" => "name the earlier job with afterany",
         "partition" => "use --role or --constraint",
         "nodes" | "ntasks" | "ntasks-per-node" => "use --cpus, --gang or `mesos mpi`",
         "nodelist" | "exclude" => "list the hosts without ranges",

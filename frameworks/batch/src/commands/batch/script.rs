@@ -9,7 +9,7 @@ use std::{
 
 use mesos_protocol::uploads::Kind;
 
-use super::{flags::shell_words, sbatch::Directives, submission::Submission};
+use super::{flags::shell_words, sbatch::Directives, slurm, submission::Submission};
 
 /// Only this much of a file is read as a script.
 const MAX_SCRIPT_BYTES: usize = 1 << 20;
@@ -77,9 +77,13 @@ impl Script {
         Ok(Some(script))
     }
 
+    fn is_binary(&self) -> bool {
+        self.head.starts_with(b"\x7fELF")
+    }
+
     /// Empty for a binary program.
     fn text(&self) -> String {
-        if self.head.starts_with(b"\x7fELF") {
+        if self.is_binary() {
             return String::new();
         }
         String::from_utf8_lossy(&self.head).trim_start_matches('\u{feff}').replace("\r\n", "\n")
@@ -95,6 +99,12 @@ impl Script {
         let directives = Directives::parse(&text)?;
         let mut warnings = directives.apply(&mut submission.spec, is_given)?;
         submission.spec.slurm_variables |= !directives.is_empty() || text.contains("SLURM_ARRAY_");
+        if submission.spec.slurm_variables {
+            let unset = Vec::from_iter(slurm::provide_variables(&mut submission.spec, &text));
+            if !unset.is_empty() {
+                warnings.push(format!("these variables are not set: {}", unset.join(", ")));
+            }
+        }
         if text.lines().any(|line| line.trim_start().starts_with("srun ")) {
             warnings.push("there is no srun; remove that word, or use `mesos mpi`".to_owned());
         }
@@ -149,8 +159,8 @@ impl Script {
             && (is_executable || self.interpreter.is_some())
             && self.converted().is_none();
         let has_namesake = submission.spec.uploads.iter().any(|upload| upload.name == name);
-        let is_installed = self.path.is_absolute() && (is_shared || has_namesake || !self.is_users_own());
-        if may_run_in_place && is_installed {
+        let is_installed = self.path.is_absolute() && (has_namesake || !self.is_users_own());
+        if may_run_in_place && (is_installed || (is_shared && self.is_binary())) {
             return Ok(None);
         }
         if !has_namesake || !self.is_uploaded(submission) {
@@ -163,7 +173,8 @@ impl Script {
             return Ok(Some(copy));
         }
         let original = shell_words(&[PathBuf::from_iter(Path::new(".").join(&self.path).components()).to_string_lossy()]);
-        Ok(Some(format!("\"$([ -r {original} ] && echo {original} || echo {copy})\"")))
+        let test = if self.interpreter.is_some() { "-r" } else { "-x" };
+        Ok(Some(format!("\"$([ {test} {original} ] && echo {original} || echo {copy})\"")))
     }
 
     fn is_uploaded(&self, submission: &Submission) -> bool {

@@ -1,6 +1,9 @@
 //! The syntax of Slurm's times, signals, dependencies and exported variables.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use mesos_protocol::units::parse_duration;
 
@@ -73,6 +76,27 @@ pub(super) fn export(spec: &mut JobSpec, text: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Sets the counts of tasks and nodes that a script uses. Returns the variables of Slurm that it uses in vain.
+///
+/// Other scripts do not get the counts, since libraries take them as a sign that `srun` has started them.
+pub(super) fn provide_variables(spec: &mut JobSpec, script: &str) -> BTreeSet<String> {
+    let mut unset = BTreeSet::new();
+    for rest in script.split('$').skip(1) {
+        let mut words = rest.trim_start_matches('{').split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let Some(suffix) = words.next().and_then(|name| name.strip_prefix("SLURM_")) else { continue };
+        let name = format!("SLURM_{suffix}");
+        match suffix {
+            _ if spec.env.contains_key(&name) || suffix.starts_with("ARRAY_") => {}
+            "JOB_ID" | "JOB_NAME" | "CPUS_PER_TASK" | "CPUS_ON_NODE" | "MEM_PER_NODE" | "SUBMIT_DIR" => {}
+            "NTASKS" | "NTASKS_PER_NODE" | "NNODES" | "JOB_NUM_NODES" if spec.gang.is_none() => {
+                spec.env.insert(name, "1".to_owned());
+            }
+            _ => _ = unset.insert(name),
+        }
+    }
+    unset
+}
+
 fn select_variables(text: &str, own: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, String> {
     let mut selected = BTreeMap::new();
     for word in text.split(',') {
@@ -113,6 +137,13 @@ mod tests {
         assert_eq!(serde_json::json!(select_variables("B=2,ALL", &own).unwrap()).to_string(), r#"{"A":"1","B":"2"}"#);
         assert!(select_variables("MESOS_TOKEN", &own).unwrap_err().contains("never exported"));
         assert!(select_variables("C", &own).unwrap_err().contains("is not set"));
+    }
+
+    #[test]
+    fn variables_of_a_script_are_set_or_named() {
+        let mut spec = JobSpec::default();
+        let unset = provide_variables(&mut spec, "make -j${SLURM_NTASKS} $SLURM_JOB_ID/$SLURM_NODELIST $");
+        assert_eq!(serde_json::json!([spec.env, unset]).to_string(), r#"[{"SLURM_NTASKS":"1"},["SLURM_NODELIST"]]"#);
     }
 
     proptest! {

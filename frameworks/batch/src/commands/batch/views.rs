@@ -292,7 +292,12 @@ impl Report {
         if let Some(first) = self.failures.first() {
             lines.push(format!("`mesos batch logs {id} {} --stderr` prints a task's whole output", first.index));
             if self.job.state.has_ended() {
-                lines.push(format!("`mesos batch retry {id}` runs the failed tasks again"));
+                let flag = match first.exceeded.as_deref() {
+                    Some("memory") => " --mem SIZE",
+                    Some(_) => " --disk SIZE",
+                    None => "",
+                };
+                lines.push(format!("`mesos batch retry {id}{flag}` runs the failed tasks again"));
             }
         }
         lines.join("\n")

@@ -122,6 +122,7 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
             get(""),
             post(batch_job()),
             Request::post("/v1/jobs/plan", &batch_job()),
+            Request::post("/v1/jobs/1/resize", &json!({})),
             Request::post("/v1/jobs/1/limit", &json!({})),
             Request::post("/v1/jobs/1/tasks/1/cancel", &json!({})),
             Request::post("/v1/jobs/1/cancel", &json!({})),

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fs::File,
     io::{self, Read},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -89,6 +90,12 @@ pub(crate) struct SubmitArgs {
     /// Wait for the job to end, and copy the files of --collect to the current directory.
     #[arg(long)]
     pub(super) wait: bool,
+    /// As in sbatch. The command may be a shell command anyway.
+    #[arg(long = "wrap", hide = true)]
+    _wrap: bool,
+    /// As in sbatch. Only the ID is printed anyway.
+    #[arg(long = "parsable", hide = true)]
+    _parsable: bool,
     /// Only show the job, and how many of its tasks fit now.
     #[arg(long, conflicts_with = "wait")]
     pub(super) dry_run: bool,
@@ -103,6 +110,7 @@ pub(crate) struct SubmitArgs {
 
 impl SubmitArgs {
     pub(super) fn submission(&self) -> Result<Submission, Failure> {
+        self.check_patterns_are_quoted()?;
         let command = match &self.command[..] {
             [script] => script.clone(),
             words => shell_words(words),
@@ -128,6 +136,21 @@ impl SubmitArgs {
         self.read_input(&mut submission)?;
         submission.validate()?;
         Ok(submission)
+    }
+
+    /// A shell that expands a pattern makes its second match the command.
+    fn check_patterns_are_quoted(&self) -> Result<(), Failure> {
+        let [program, _, ..] = &self.command[..] else { return Ok(()) };
+        let path = Path::new(program);
+        let is_data = path.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 == 0);
+        let is_sibling =
+            |first: &Path| first.is_file() && first.parent() == path.parent() && first.extension() == path.extension();
+        if is_data && self.collect.iter().any(|first| is_sibling(Path::new(first))) {
+            return Err(Failure::new(format!(
+                "--collect: your shell has made {program} the command; put the pattern in quotes"
+            )));
+        }
+        Ok(())
     }
 
     fn apply(&self, spec: &mut JobSpec) -> Result<(), Failure> {
