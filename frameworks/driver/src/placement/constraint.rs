@@ -48,6 +48,7 @@ impl Location {
     }
 
     /// The agent's name for messages. The agents of `mesos local` share a host name, and differ in the attribute `name`.
+    #[doc(hidden)]
     pub fn display_name(&self) -> &str {
         match (self.hostname(), self.get("name")) {
             ("localhost", Some(name)) => name,
