@@ -86,7 +86,8 @@ impl Script {
         if self.is_binary() {
             return String::new();
         }
-        String::from_utf8_lossy(&self.head).trim_start_matches('\u{feff}').replace("\r\n", "\n")
+        let line_end = if self.head.contains(&b'\n') { "\r\n" } else { "\r" };
+        String::from_utf8_lossy(&self.head).trim_start_matches('\u{feff}').replace(line_end, "\n")
     }
 
     fn has_shebang(&self) -> bool {
@@ -191,8 +192,8 @@ impl Script {
     /// The script without the byte-order mark and line ends of Windows, if the kernel would fail on its first line.
     fn converted(&self) -> Option<String> {
         let original = str::from_utf8(&self.head).ok().filter(|text| text.len() < MAX_SCRIPT_BYTES)?;
-        let (first_line, _) = original.split_once('\n')?;
-        (first_line.starts_with('\u{feff}') || first_line.ends_with('\r')).then(|| self.text())
+        let first_line = original.split('\n').next()?;
+        (first_line.starts_with('\u{feff}') || first_line.contains('\r')).then(|| self.text())
     }
 
     fn add_copy(&self, submission: &mut Submission) -> io::Result<()> {

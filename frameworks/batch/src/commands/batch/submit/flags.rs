@@ -90,9 +90,9 @@ pub(crate) struct SubmitArgs {
     /// Wait for the job to end, and copy the files of --collect to the current directory.
     #[arg(long)]
     pub(super) wait: bool,
-    /// As in sbatch. The command may be a shell command anyway.
-    #[arg(long = "wrap", hide = true)]
-    _wrap: bool,
+    /// The shell command, as sbatch takes it.
+    #[arg(long, hide = true, conflicts_with = "command")]
+    wrap: Option<String>,
     /// As in sbatch. Only the ID is printed anyway.
     #[arg(long = "parsable", hide = true)]
     _parsable: bool,
@@ -112,6 +112,7 @@ impl SubmitArgs {
     pub(super) fn submission(&self) -> Result<Submission, Failure> {
         self.check_patterns_are_quoted()?;
         let command = match &self.command[..] {
+            [] => self.wrap.clone().unwrap_or_default(),
             [script] => script.clone(),
             words => shell_words(words),
         };
@@ -313,6 +314,7 @@ mod tests {
             ("--fetch /a.tgz src/lib.rs", "src/lib.rs", ""),
             ("/bin/cat Cargo.toml", "/bin/cat Cargo.toml", ""),
             ("Cargo.toml", "Cargo.toml", ""),
+            ("--wrap=a;b", "a;b", ""),
         ] {
             let spec = submission(line).unwrap().spec;
             let names = Vec::from_iter(spec.uploads.into_iter().map(|upload| upload.name)).join(" ");
