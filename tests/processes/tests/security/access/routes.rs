@@ -122,10 +122,11 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
             get(""),
             post(batch_job()),
             Request::post("/v1/jobs/plan", &batch_job()),
-            Request::post("/v1/jobs/1/resize", &json!({})),
             Request::post("/v1/jobs/1/limit", &json!({})),
             Request::post("/v1/jobs/1/tasks/1/cancel", &json!({})),
             Request::post("/v1/jobs/1/cancel", &json!({})),
+            // It needs a job that has ended.
+            Request::post("/v1/jobs/1/resize", &json!({})),
         ],
         "/v1/stacks" => {
             let scale = Request::post("/v1/stacks/classified-stack/services/main/scale", &json!({ "instances": 1 }));
