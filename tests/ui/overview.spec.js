@@ -24,7 +24,7 @@ test("find failing and waiting apps from the overview, and by search", async ({ 
   await checkLayout(page, "overview-attention");
   await follow(card(page, "Needs attention"), "View all");
   await expect(page.getByLabel("Search problems")).toBeVisible();
-  await expect(rows(page)).toContainText([/shop.crash.*failing.*status 3/, /shop.huge.*waiting/, /crash.shop.*failed \d+ tasks/]);
+  await expect(rows(page)).toContainText([/shop.crash.*failing.*status 3/, /shop.huge.*waiting/, /crash.shop.*failed \d+ tasks.*3/]);
   await checkLayout(page, "attention");
   await follow(page, "crash.shop");
   await follow(page.locator(".subtitle"), "App /shop/crash");
