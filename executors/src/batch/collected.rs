@@ -2,7 +2,7 @@
 //!
 //! When an item ends, its executor appends a *bundle* to [`Part::Bundles`], and then writes the bundle's range to
 //! [`Part::Index`]. A bundle has a line of JSON with an [`Entry`] for each file. The contents of a small file follow its line,
-//! so one request returns the files of many items. A larger file is moved to [`Part::File`].
+//! so one request returns the files of many items. A larger file is stored as a [`Part::File`].
 
 mod download;
 mod target;

@@ -29,8 +29,6 @@ use crate::{
 
 /// A job fails if no part of its input arrives for this long.
 const UPLOAD_TIMEOUT: Duration = mins(10);
-/// A job that has succeeded keeps uploads of up to this size, so that tasks of a script can be run again.
-const MAX_KEPT_UPLOAD_BYTES: u64 = 1 << 20;
 
 /// What was submitted. Only `max_running` and the tasks' sizes change later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -223,15 +221,11 @@ impl Job {
             self.stored_state = self.state.clone();
             if self.has_succeeded() {
                 self.drop_input(step);
-                if self.has_large_uploads() {
+                if self.spec().has_large_uploads() {
                     step.delete(storage::references_key(self.id));
                 }
             }
         }
-    }
-
-    pub(crate) fn has_large_uploads(&self) -> bool {
-        self.spec().uploads.iter().map(|upload| upload.content.size()).sum::<u64>() > MAX_KEPT_UPLOAD_BYTES
     }
 
     /// The job's result, once no task can run any more.

@@ -40,6 +40,8 @@ pub const MAX_LINE_BYTES: usize = 16 << 10;
 pub const MAX_INPUT_BYTES: u64 = 48 << 20;
 /// The size of each part of an upload but the last.
 pub const INPUT_PART_BYTES: usize = 512 << 10;
+/// A job that has succeeded keeps uploads of up to this size, so that tasks of a script can be run again.
+const MAX_KEPT_UPLOAD_BYTES: u64 = 1 << 20;
 /// Tasks in one page.
 pub const MAX_PAGE: usize = 1000;
 
@@ -236,6 +238,15 @@ impl JobSpec {
             let words = self.command.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
             self.name = format!("{:.24}", Vec::from_iter(words.take(12)).join(" ")).trim_end().to_owned();
         }
+    }
+
+    pub(crate) fn has_large_uploads(&self) -> bool {
+        self.uploads.iter().map(|upload| upload.content.size()).sum::<u64>() > MAX_KEPT_UPLOAD_BYTES
+    }
+
+    /// Whether a success deletes something that the tasks would need to run again.
+    pub(crate) fn loses_input_on_success(&self) -> bool {
+        self.input.size() > 0 || self.has_large_uploads()
     }
 
     /// All jobs that this one waits for, in any way.

@@ -64,7 +64,7 @@ pub(super) fn retry_tasks(
 
 fn check_reopening(batch: &Batch, call: &Call<'_>, job: &Job, step: &Step) -> Result<(), ApiError> {
     let id = job.id;
-    if job.has_succeeded() && (job.spec().input.size() > 0 || job.has_large_uploads()) {
+    if job.has_succeeded() && job.spec().loses_input_on_success() {
         return Err(conflict(format!(
             "the input of job {id} was deleted when it succeeded; submit these tasks as a new job"
         )));

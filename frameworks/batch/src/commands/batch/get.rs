@@ -27,7 +27,7 @@ use serde_json::json;
 
 use super::{JobArgs, client::Client, flags::shell_words, parse_indexes, wait};
 use crate::{
-    model::{Indexes, JobId, JobView, Sandbox},
+    model::{Indexes, JobId, JobState, JobView, Sandbox},
     outputs::read_error,
 };
 
@@ -90,7 +90,7 @@ pub(super) fn run(args: &GetArgs, as_json: bool) -> Result<(), Failure> {
     if job.counts.failed > 0 && !args.destination.failed {
         complain(&format!("warning: {} tasks failed; add --failed to get their files too", job.counts.failed), as_json);
     }
-    copied.report(*id, as_json)
+    copied.report(&job, as_json)
 }
 
 /// The result of the copying.
@@ -114,7 +114,7 @@ pub(super) struct Copied {
 
 impl Copied {
     /// Prints it on stderr, and fails if files are missing.
-    pub(super) fn report(&self, job: JobId, as_json: bool) -> Result<(), Failure> {
+    pub(super) fn report(&self, job: &JobView, as_json: bool) -> Result<(), Failure> {
         for warning in &self.warnings {
             complain(&format!("warning: {}", printable(warning)), as_json);
         }
@@ -132,11 +132,12 @@ impl Copied {
         if self.errors.is_empty() {
             return Ok(());
         }
+        let id = job.id;
         let count = self.missing.len() + self.unwritten.len();
         let directory = shell_words(&[self.directory.to_string_lossy()]);
         let causes = printable(&self.errors.join("; "));
         let mut why = format!(
-            "the files of {count} tasks were not copied: {causes}. To try again, run `mesos batch get {job} --to {directory}`"
+            "the files of {count} tasks were not copied: {causes}. To try again, run `mesos batch get {id} --to {directory}`"
         );
         if !self.missing.is_empty() {
             let ranges = self.missing.chunk_by(|one, next| one + 1 == *next).take(MAX_ADVISED).map(|range| match range {
@@ -144,7 +145,7 @@ impl Copied {
                 _ => range[0].to_string(),
             });
             let indexes = Vec::from_iter(ranges).join(",");
-            why += &format!(". If they are lost, run `mesos batch retry {job} {indexes}`");
+            why += &format!(". If they are lost, {}", rerun_advice(job, &indexes));
         }
         Err(Failure::new(why))
     }
@@ -153,6 +154,16 @@ impl Copied {
         if self.errors.len() < MAX_MESSAGES && !self.errors.contains(&why) {
             self.errors.push(why);
         }
+    }
+}
+
+fn rerun_advice(job: &JobView, indexes: &str) -> String {
+    match &job.spec {
+        Some(spec) if spec.gang.is_some() => "submit the gang again".to_owned(),
+        Some(spec) if job.state == JobState::Succeeded && spec.loses_input_on_success() => {
+            format!("submit the tasks {indexes} as a new job")
+        }
+        _ => format!("run `mesos batch retry {} {indexes}`", job.id),
     }
 }
 
@@ -322,6 +333,26 @@ impl Source for AgentFiles<'_> {
                 return Err(format!("{}: {why}", found.host));
             }
             node.sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{commands::batch::views::tests::job, model::Counts};
+
+    #[test]
+    fn retry_is_advised_only_where_it_is_accepted() {
+        let lines = json!({ "input": { "lines": 2, "line_bytes": 4 } });
+        for (state, spec, advice) in [
+            (JobState::Succeeded, json!({}), "run `mesos batch retry 7 1-2`"),
+            (JobState::Failed, lines.clone(), "run `mesos batch retry 7 1-2`"),
+            (JobState::Succeeded, lines, "submit the tasks 1-2 as a new job"),
+            (JobState::Succeeded, json!({ "gang": 3 }), "submit the gang again"),
+        ] {
+            let job = JobView { spec: serde_json::from_value(spec).unwrap(), ..job(state, Counts::default()) };
+            assert_eq!(rerun_advice(&job, "1-2"), advice);
         }
     }
 }

@@ -110,7 +110,7 @@ fn print((report, copied): (Report, Option<Copied>), as_json: bool) -> Result<()
         let _ = writeln!(io::stderr(), "{text}");
     }
     if let Some(copied) = copied {
-        copied.report(job.id, as_json)?;
+        copied.report(job, as_json)?;
     }
     if job.state == JobState::Succeeded { Ok(()) } else { Err(Failure::silent(1)) }
 }
