@@ -16,6 +16,8 @@
 //! or, with `MESOS_CHECKPOINT=1`, after `MESOS_RECOVERY_TIMEOUT`.
 
 #[doc(hidden)]
+pub mod backups;
+#[doc(hidden)]
 pub mod batch;
 pub mod command;
 pub mod driver;

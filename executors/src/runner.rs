@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::blocking;
+use libprocess::{Node, os::blocking};
 use mesos_protocol::{
     ids::ContainerId,
     status::TaskStatus,
@@ -29,6 +29,8 @@ pub(crate) use nested::NestedContainers;
 pub use process::ProcessRunner;
 pub(crate) use process::{container_rlimits, disk_watch_interval, spawn, stop_signal, take_container_settings};
 pub use scripted::{ScriptedRunner, Write};
+
+use crate::backups::Transfer;
 
 /// A boxed future that can run outside an actor.
 pub type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -102,6 +104,12 @@ pub trait Runner: Send + Sync + 'static {
     fn capture_command(&self, command: TaskCommand) -> Boxed<io::Result<(ExitStatus, String)>> {
         let ended = self.check_command(command);
         Box::pin(async move { Ok((ended.await?, String::new())) })
+    }
+
+    /// Runs a step of a backup or restore, with the task's environment and sandbox.
+    #[doc(hidden)]
+    fn transfer(&self, _transfer: Transfer, _node: Node, _task: TaskCommand) -> Boxed<io::Result<String>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
 
     /// The CPU time of the task's processes, including their children that have exited.

@@ -9,8 +9,6 @@
 
 mod flags;
 pub(crate) mod manifest;
-mod s3;
-pub(crate) mod store;
 mod uploader;
 
 use std::{
@@ -25,9 +23,10 @@ use std::{
 
 use libprocess::prelude::*;
 use mesos_containerizer::{host::Host, log_spool::LogSpool};
+use mesos_fetcher::objects::Store;
 
 pub(crate) use self::flags::ArchiveFlags;
-use self::{manifest::Manifest, store::Store};
+use self::manifest::Manifest;
 use crate::Config;
 
 /// Manifests that may wait for their upload.

@@ -19,13 +19,13 @@ use super::{
     Executor, Message,
     task::{Phase, task_environment},
 };
-use crate::runner::TaskCommand;
+use crate::{backups::Transfer, runner::TaskCommand};
 
 /// The key of the label, whose value must be `true`.
 pub const LABEL: &str = TaskLabel::Requests.key();
 
 /// The number of names, and so of commands that can run at one time.
-const MAX_NAMES: usize = 8;
+const MAX_NAMES: usize = 16;
 const MAX_TIMEOUT: Duration = secs(30 * 24 * 3600);
 
 /// A message from the framework.
@@ -41,6 +41,9 @@ pub struct Request {
     pub environment: Vec<(String, String)>,
     /// The command is killed after this time.
     pub timeout: Duration,
+    /// Runs in place of `script`, which is then only for executors that lack transfers. It cancels an earlier run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer: Option<Transfer>,
 }
 
 /// The result of a request.
@@ -88,13 +91,13 @@ impl Executor {
                 run.is_sent = false;
                 return self.send_replies(ctx);
             }
-            Some(run) if run.reply.get().is_none() => return,
+            Some(run) if run.reply.get().is_none() && request.transfer.is_none() => return,
             None if is_full => return tracing::warn!("ignoring a request: there are at most {MAX_NAMES} names"),
             _ if task.phase != Phase::Running => return,
             _ => {}
         }
 
-        let Request { name, run, script, environment: added, timeout } = request;
+        let Request { name, run, script, environment: added, timeout, transfer } = request;
         let own = task.info.command.as_ref();
         let mut environment = own.map(|own| task_environment(&self.environment, own, &task.info)).unwrap_or_default();
         environment.extend(added);
@@ -104,13 +107,18 @@ impl Executor {
             sandbox: self.sandbox.clone(),
         });
         let (node, runner) = (ctx.node(), self.runner.clone());
+        let own_node = node.clone();
         let work = async move {
-            match command {
-                Some(command) => {
+            match (command, transfer) {
+                (Some(command), Some(transfer)) => match runner.transfer(transfer, own_node, command).await {
+                    Ok(output) => Ok((None, output)),
+                    Err(error) => Ok((Some(error.to_string()), String::new())),
+                },
+                (Some(command), None) => {
                     let (status, output) = runner.capture_command(command).await?;
                     Ok(((!status.success()).then(|| describe_status(status)), output))
                 }
-                None => runner.cpu_time().await.map(|time| (None, time.as_secs_f64().to_string())),
+                (None, _) => runner.cpu_time().await.map(|time| (None, time.as_secs_f64().to_string())),
             }
         };
         let reply = Arc::new(OnceLock::new());

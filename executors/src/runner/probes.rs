@@ -37,19 +37,29 @@ impl Drop for Cleanup {
 /// Runs a program whose output goes to the executor's standard error. Dropping the future kills its process tree.
 pub(crate) async fn command(launch: Launch) -> io::Result<ExitStatus> {
     let stderr = Output::Descriptor(io::stderr().as_fd().try_clone_to_owned()?);
-    run(launch.stdout(stderr)).await
+    run(launch.stdout(stderr).stderr(Output::Inherit)).await
 }
 
 /// Like [`command`], but the standard output goes to an empty file. Returns its last 2 KiB.
 pub(super) async fn capture(launch: Launch, output: File) -> io::Result<(ExitStatus, String)> {
-    let status = run(launch.stdout(Output::Descriptor(output.try_clone()?.into()))).await?;
+    let status = run(launch.stdout(Output::Descriptor(output.try_clone()?.into())).stderr(Output::Inherit)).await?;
+    Ok((status, read_tail(&output)?))
+}
+
+/// Like [`capture`], for the standard error.
+pub(crate) async fn capture_errors(launch: Launch, errors: File) -> io::Result<(ExitStatus, String)> {
+    let status = run(launch.stderr(Output::Descriptor(errors.try_clone()?.into()))).await?;
+    Ok((status, read_tail(&errors)?))
+}
+
+fn read_tail(output: &File) -> io::Result<String> {
     let mut tail = [0; 2048];
     let length = output.read_at(&mut tail, output.metadata()?.len().saturating_sub(2048))?;
-    Ok((status, String::from_utf8_lossy(&tail[..length]).into_owned()))
+    Ok(String::from_utf8_lossy(&tail[..length]).into_owned())
 }
 
 async fn run(launch: Launch) -> io::Result<ExitStatus> {
-    let launch = launch.stderr(Output::Inherit).dies_with_parent(Signal::SIGKILL);
+    let launch = launch.dies_with_parent(Signal::SIGKILL);
     let (_cleanup, child) = blocking::run(move || launch.spawn().map(|child| (Cleanup(child.id()), child))).await?;
     child.wait().await
 }

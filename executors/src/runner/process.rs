@@ -9,14 +9,15 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::process::{
-    Launch, Output, Signal, descendants, has_children, kill_descendants, me, reap_orphans, signal,
+use libprocess::{
+    Node,
+    os::process::{Launch, Output, Signal, descendants, has_children, kill_descendants, me, reap_orphans, signal},
 };
 use mesos_fetcher::subprocess::find_program;
 use mesos_protocol::{status::TaskStatus, task::CommandInfo};
 
 use super::{Boxed, Runner, Started, TaskCommand, probes};
-use crate::{main_thread, supervisor};
+use crate::{backups::Transfer, main_thread, supervisor};
 
 /// Timeout for killing the remaining processes. After it, the parent process takes over.
 pub(super) const KILL_MAX: Duration = Duration::from_secs(5);
@@ -114,6 +115,10 @@ impl Runner for ProcessRunner {
             let launch = launch(&task.command, &[]).map_err(io::Error::other)?;
             probes::capture(launch.envs(task.environment).dir(task.sandbox), output).await
         })
+    }
+
+    fn transfer(&self, transfer: Transfer, node: Node, task: TaskCommand) -> Boxed<io::Result<String>> {
+        Box::pin(transfer.run(node, task))
     }
 
     fn cpu_time(&self) -> Boxed<io::Result<Duration>> {

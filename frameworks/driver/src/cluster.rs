@@ -5,7 +5,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use libprocess::{Actor, Context, Exit, Name, Node, Reply, http::Request, time::secs};
+use libprocess::{
+    Actor, Context, Exit, Name, Node, Reply,
+    http::{Request, Response},
+    time::secs,
+};
 use mesos_access::security::Security;
 use mesos_detector::Detector;
 use mesos_protocol::ids::{ClusterId, FrameworkId};
@@ -87,10 +91,7 @@ pub async fn read_master_if_served<T: DeserializeOwned>(
     path: &str,
     timeout: Duration,
 ) -> Result<Option<T>, Exit> {
-    let cluster = node.find(NAME).ok_or_else(|| Exit::failed("this node has not joined a cluster"))?;
-    let detector = cluster.ask(Message::Detector, secs(1)).await?;
-    let master = detector.find(node).await?;
-    let response = node.fetch(master, Request::get(path), timeout).await?;
+    let response = call_master(node, Request::get(path), timeout).await?;
     if response.status == 404 {
         return Ok(None);
     }
@@ -101,6 +102,14 @@ pub async fn read_master_if_served<T: DeserializeOwned>(
         return Err(Exit::failed(format!("the master responded with status {}", response.status)));
     }
     Ok(Some(serde_json::from_slice(&response.body)?))
+}
+
+/// Sends a request to the leading master.
+pub async fn call_master(node: &Node, request: Request, timeout: Duration) -> Result<Response, Exit> {
+    let cluster = node.find(NAME).ok_or_else(|| Exit::failed("this node has not joined a cluster"))?;
+    let detector = cluster.ask(Message::Detector, secs(1)).await?;
+    let master = detector.find(node).await?;
+    Ok(node.fetch(master, request, timeout).await?)
 }
 
 /// Keeps the identities of this node's frameworks.

@@ -41,9 +41,9 @@ pub mod state;
 pub mod ui;
 
 pub use backoff::Backoff;
-pub use cluster::{current_user, join};
 #[doc(hidden)]
-pub use cluster::{read_master, read_master_if_served};
+pub use cluster::{call_master, read_master, read_master_if_served};
+pub use cluster::{current_user, join};
 pub use driver::Driver;
 pub use event::{DeferredUpdate, Event, Update};
 #[doc(hidden)]

@@ -135,7 +135,8 @@ pub(crate) struct Claim {
     /// Where it was last offered.
     pub(crate) hostname: String,
     pub(crate) ports: Vec<u16>,
-    pub(crate) has_volume: bool,
+    /// The least size of its volume, if it has one. A smaller volume is grown.
+    pub(crate) volume: Option<Scalar>,
 }
 
 impl Demand {

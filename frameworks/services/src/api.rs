@@ -1,10 +1,13 @@
 //! The REST API. [`crate::model`] lists its routes.
 
+mod backups;
 mod balancer;
+mod changes;
 mod checks;
 pub(crate) mod control;
 pub(crate) mod failure;
 mod preview;
+mod secrets;
 mod shares;
 pub(crate) mod up;
 pub(crate) mod views;
@@ -45,6 +48,9 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
             control::down(services, call, name, flag(call, "destroy_data")?, step)?;
             return Ok(empty(202));
         }
+        ("POST", ["stacks", name, "services", service, action @ ("backup" | "restore" | "cancel")]) => {
+            json!(backups::respond(control::find_service(services, call, name, service)?, call, action, step)?)
+        }
         ("POST", ["stacks", name, "services", service, action]) => {
             control::change_service(services, call, name, service, action, step)?;
             services.before_commit(step);
@@ -76,7 +82,7 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
             return Ok(ui::stacks(visible(services, call).map(|stack| views::stack(services, stack, false, step)), call));
         }
         ("GET", ["ui", "stacks", name]) => json!(views::stack(services, find(services, call, name)?, false, step)),
-        ("GET", ["ui", "stacks", name, number]) => ui::revision(find(services, call, name)?, number)?,
+        ("GET", ["ui", "stacks", name, number]) => ui::revision(find(services, call, name)?, number, call)?,
         ("GET", ["ui", "instances"]) => return Ok(ui::page(views::instances(services, call, step)?, call)),
         ("GET", ["ui", "volumes"]) => return Ok(ui::volumes(volumes::list(services, call, step), call)),
         ("GET", ["ui", "packages"]) => return Ok(ui::packages(services.catalogue.search(""), call)),

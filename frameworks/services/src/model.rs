@@ -12,6 +12,9 @@
 //! | `POST /v1/stacks/STACK/services/SERVICE/restart` | [`RestartRequest`] | [`StackView`] |
 //! | `POST /v1/stacks/STACK/services/SERVICE/replace` | [`ReplaceRequest`] | [`StackView`] |
 //! | `GET /v1/stacks/STACK/services/SERVICE/failure` | | The last failed `task`, its `message` and the end of its `output`; or null |
+//! | `POST /v1/stacks/STACK/services/SERVICE/backup` | [`BackupRequest`] | [`BackupView`] |
+//! | `POST /v1/stacks/STACK/services/SERVICE/restore` | [`RestoreRequest`] | [`BackupView`] |
+//! | `POST /v1/stacks/STACK/services/SERVICE/cancel` | | The [`BackupView`] of the cancelled backup or restore |
 //! | `GET /v1/instances[?pattern=GLOB]` | | `{"instances": [`[`InstanceView`]`]}` |
 //! | `GET /v1/volumes` | | `{"volumes": [`[`VolumeView`]`]}` |
 //! | `GET /v1/volumes/lost` | | `{"volumes": […]}`: the `id`, `tasks` and `advice` of unknown volumes that nobody gave up |
@@ -74,6 +77,8 @@ pub struct Plan {
     /// One line for each change.
     pub changes: Vec<String>,
     pub notes: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// Only for a dry run: the differences, and the effect on each instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview: Option<Preview>,
@@ -115,6 +120,57 @@ pub struct ReplaceRequest {
     /// Also replaces an instance that is ready.
     #[serde(default)]
     pub force: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct BackupRequest {
+    /// The default is the service's `backup.to`.
+    pub to: Option<String>,
+    /// Allows a backup that stops the instances.
+    pub stop: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RestoreRequest {
+    /// The default is the service's `backup.to`.
+    pub from: Option<String>,
+    /// The default is the newest.
+    pub backup: Option<String>,
+    /// Must be true.
+    pub destroy_data: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupKind {
+    Backup,
+    Scheduled,
+    Restore,
+}
+
+/// A backup or a restore. It has succeeded if it has neither `progress` nor `failure`. It is also stored.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BackupView {
+    pub id: String,
+    pub kind: BackupKind,
+    pub location: String,
+    /// The backup's name. It is empty until a restore has found the newest.
+    pub name: String,
+    /// In seconds since the Unix epoch.
+    pub started: u64,
+    pub bytes: Option<u64>,
+    pub progress: Option<String>,
+    pub failure: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Credential {
+    Text(String),
+    /// A path in the sandbox of each instance. The scheduler does not know the value.
+    File(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,6 +241,15 @@ pub struct ServiceView {
     /// The names of the ports.
     pub ports: Vec<String>,
     pub dns: String,
+    /// Nearly full volumes and failed backups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// The last backups and restores, oldest first. Lists of stacks omit them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<BackupView>,
+    /// What a client needs to connect, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub credentials: BTreeMap<String, Credential>,
     pub instances: Vec<InstanceView>,
 }
 

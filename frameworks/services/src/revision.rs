@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::{
     service::calls::Purpose,
-    stack::{Options, Package, Param, Program, Service, StackFile, Start, Text},
+    stack::{OptionSpec, Options, Package, Param, Program, Security, Service, StackFile, Start, Text},
     template,
     uploads::Uploads,
 };
@@ -67,10 +67,17 @@ pub(crate) struct Spec {
     pub(crate) program: Program,
     pub(crate) uploads: Vec<Upload>,
     pub(crate) options: Arc<Options>,
+    /// The options that limit their changes.
+    pub(crate) rules: Arc<BTreeMap<String, OptionSpec>>,
+    pub(crate) security: Option<Arc<Security>>,
+    /// The package that the stack was installed from.
+    pub(crate) package: Option<String>,
     pub(crate) policy: Policy,
     pub(crate) constraints: Vec<Constraint>,
     /// One of its templates mentions `peers`, including those of hooks and probes.
     pub(crate) uses_peers: bool,
+    /// The option that decides the size of its volumes.
+    pub(crate) volume_option: Option<String>,
     /// The names that the template of `instances` mentions.
     count_mentions: BTreeSet<String>,
     /// The names that the templates of its tasks mention.
@@ -91,6 +98,14 @@ impl Revision {
             }
         }
         let context = Serde(json!({ "options": options, "stack": { "name": stack.name, "id": stack.id } })).into();
+        let mut security = file.security.clone();
+        if let Some(security) = &mut security {
+            security.resolve(&context)?;
+        }
+        let security = security.map(Arc::new);
+        let mut rules = file.options.clone();
+        rules.retain(|_, option| option.change.is_some() || !option.upgrades.is_empty());
+        let rules = Arc::new(rules);
         let mut services = BTreeMap::new();
         for (name, mut service) in file.services {
             let at = |why: String| format!("services.{name:.60}.{why}");
@@ -98,7 +113,16 @@ impl Revision {
                 Param::Template(text) => template::mentions(text),
                 Param::Value(_) => BTreeSet::new(),
             };
+            let volume_option = match &service.volume {
+                Some(Param::Template(text)) => {
+                    template::mentions(text).iter().find_map(|name| name.strip_prefix("options.")).map(str::to_owned)
+                }
+                _ => None,
+            };
             service.resolve(&stack.name, &context).map_err(at)?;
+            for (variable, secret) in security.iter().flat_map(|security| security.secrets(stack)) {
+                service.secrets.entry(variable).or_insert(secret);
+            }
             let constraints =
                 service.placement.constraints.iter().map(|parts| Constraint::new(parts.iter().map(|part| &part.0)));
             let mut spec = Spec {
@@ -111,10 +135,14 @@ impl Revision {
                 policy: policy(&service),
                 mentions: task_templates(&service).flat_map(|text| template::mentions(&text.0)).collect(),
                 count_mentions,
+                volume_option,
                 uses_peers: false,
                 program: program.clone(),
                 uploads: service.upload.iter().filter_map(|path| record.uploads.get(path)).cloned().collect(),
                 options: options.clone(),
+                rules: rules.clone(),
+                security: security.clone(),
+                package: record.package.clone(),
                 service,
             };
             let scripts = Purpose::ALL.map(|purpose| purpose.script(&spec));
@@ -225,6 +253,9 @@ impl Spec {
             "stateful": service.stateful, "volume": service.volume, "max_unavailable": self.holds_up_drains(),
             "placement": placement, "actors": service.actors, "framework": service.framework,
         });
+        if self.security.is_some() {
+            members["security"] = true.into();
+        }
         for upload in &self.uploads {
             members[format!("upload {}", upload.name)] = json!(upload);
         }

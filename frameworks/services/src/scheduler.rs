@@ -18,7 +18,7 @@ use crate::{
     deployment::{Deployment, Phase},
     revision::Spec,
     service::{
-        Conditions, Service, calls,
+        Conditions, Service, backups, calls,
         members::{Dependencies, Dependency, Surroundings},
     },
     storage,
@@ -97,11 +97,12 @@ impl Framework for Services {
         let service = self.service(group)?;
         let version = service.replicas.all().get(&index_of(&placement.owner)?)?.version;
         let dependencies = self.dependencies(service.spec_of(version));
+        let framework = self.name.clone();
         let service = self.change(group)?;
         if let Some(Ok(address)) = placement.member().address.as_deref().map(str::parse) {
             service.agents.insert(placement.owner.to_string(), address);
         }
-        service.launch(placement, &dependencies, step)
+        service.launch(placement, &dependencies, &framework, step)
     }
 
     fn on_reserved(&mut self, owner: &str, home: Home, step: &mut Step) {
@@ -126,7 +127,7 @@ impl Framework for Services {
         } else if let Some(group) = key.strip_prefix(calls::TIMER) {
             self.send_calls(group, step);
         } else {
-            self.change(key);
+            self.change(key.strip_prefix(backups::TIMER).unwrap_or(key));
         }
     }
 

@@ -1,9 +1,11 @@
 //! One running service: its replicas, and the specifications that they were made from.
 
 mod actor_load;
+pub(crate) mod backups;
 pub(crate) mod calls;
 pub(crate) mod launch;
 pub(crate) mod members;
+mod warnings;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,11 +17,12 @@ use std::{
 
 use mesos_framework::{
     prelude::*,
-    replicas::{Autoscaler, Replicas, Site, Target, index_of},
+    replicas::{Autoscaler, Replicas, Run, Site, Target, index_of},
 };
 use serde::{Deserialize, Serialize};
 
 use self::{
+    backups::{Backups, IDLE},
     calls::Calls,
     launch::{Configuration, Rendered},
     members::{Dependencies, Member, Surroundings, peers},
@@ -40,6 +43,11 @@ pub(crate) struct State {
     /// The instances whose volumes were not [found](crate::recovery) with those of the others.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) missing: BTreeSet<u32>,
+    /// The last revision for which the hook `updated` has succeeded, unless the service has been stopped or restored since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) updated: Option<u64>,
+    #[serde(default, skip_serializing_if = "Backups::is_unused")]
+    pub(crate) backups: Backups,
 }
 
 /// What a service's stack and dependencies allow.
@@ -153,21 +161,28 @@ impl Service {
 
     pub(crate) fn advance(&mut self, conditions: Conditions, step: &mut Step) {
         self.conditions = conditions;
+        self.advance_backups(step);
         let (spec, versions) = (&self.spec, &self.versions);
         let demand = |version| versions.get(&version).unwrap_or(spec).demand();
         let mut target = Target::new(self.version, self.index_limit(), &spec.policy, &demand);
         target.is_on_every_agent = spec.service.is_on_every_agent();
         target.is_held = conditions.is_held;
-        target.may_fail = conditions.may_fail;
+        target.may_fail = conditions.may_fail && !self.state.backups.needs_idle_tasks();
         target.skips_canaries = conditions.is_rolling_back;
         target.skips_leaving = self.state.skips_leaving;
         target.data_set = Some(&spec.stack.id);
         target.waiting.clone_from(&self.search.waiting);
+        if let Some(role) = &spec.service.update.last {
+            target.last = self.with_role(role).collect();
+        }
         self.replicas.advance(&target, step);
         self.has_converged = self.replicas.has_converged(&target);
         self.reloads.retain(|index, _| *index < target.count && self.replicas.all().contains_key(index));
         if conditions.stops {
-            self.change(step, |state| state.ready_version = None);
+            self.change(step, |state| {
+                state.ready_version = None;
+                state.updated = None;
+            });
         } else if self.has_converged {
             let version = self.version;
             self.change(step, |state| state.ready_version = Some(version));
@@ -176,7 +191,32 @@ impl Service {
 
     /// Whether nothing is left to start, stop, update or reconfigure.
     pub(crate) fn is_settled(&self) -> bool {
+        self.has_settled_instances() && !self.awaits_updated_hook()
+    }
+
+    fn has_settled_instances(&self) -> bool {
         self.has_converged && !self.is_settling && !self.is_reloading()
+    }
+
+    pub(crate) fn awaits_updated_hook(&self) -> bool {
+        self.spec.service.hooks.updated.is_some()
+            && self.instance_count() > 0
+            && self.state.updated != Some(self.spec.revision)
+    }
+
+    /// The ready instances whose role probe has printed `role`.
+    fn with_role(&self, role: &str) -> impl Iterator<Item = u32> {
+        let has_role = move |run: &Run| self.calls.role(&run.task).as_deref() == Some(role);
+        self.ready().filter(move |index| self.running(*index).is_some_and(has_role))
+    }
+
+    /// The instances in service that are ready.
+    fn ready(&self) -> impl Iterator<Item = u32> + Clone {
+        self.replicas.all().range(..self.index_limit()).filter(|(_, replica)| replica.is_ready()).map(|(index, _)| *index)
+    }
+
+    fn running(&self, index: u32) -> Option<&Run> {
+        self.replicas.all().get(&index)?.run.as_ref().filter(|run| run.is_running && !run.is_stopping)
     }
 
     pub(crate) fn is_reloading(&self) -> bool {
@@ -204,19 +244,26 @@ impl Service {
         &mut self,
         placement: &Placement,
         dependencies: &Dependencies,
+        framework: &str,
         step: &mut Step,
     ) -> Option<TaskDraft> {
         let (spec, versions, state) = (&self.spec, &self.versions, &self.state);
         self.replicas.on_placed(placement, step, |replicas, index, version, site| {
             let spec = versions.get(&version).unwrap_or(spec);
-            let surroundings = Surroundings::new(spec, &peers(spec, versions, replicas, state.count), dependencies);
-            let (rendered, configuration) = render(spec, &surroundings, replicas, index, site, state.restarts)?;
-            Ok((rendered.task(spec, &Member::at(spec, index, site), dependencies), configuration.text()))
+            let surroundings = Surroundings::new(spec, &peers(spec, versions, replicas, state.count), dependencies)
+                .with_data_id(spec, state.backups.data_id.as_ref());
+            let (mut rendered, configuration) = render(spec, &surroundings, replicas, index, site, state.restarts)?;
+            rendered.name_certificate(spec, site, framework);
+            let member = Member::at(spec, index, site);
+            if state.backups.needs_idle_tasks() {
+                return Ok((rendered.idle().task(spec, &member, dependencies), IDLE.to_owned()));
+            }
+            Ok((rendered.task(spec, &member, dependencies), configuration.text()))
         })
     }
 
     pub(crate) fn surroundings(&self, spec: &Spec, dependencies: &Dependencies) -> Surroundings {
-        Surroundings::new(spec, &self.peers(spec), dependencies)
+        Surroundings::new(spec, &self.peers(spec), dependencies).with_data_id(spec, self.state.backups.data_id.as_ref())
     }
 
     /// Finds the tasks that must be restarted or reloaded. Without an entry in `surroundings`, a version's tasks are
@@ -226,7 +273,7 @@ impl Service {
         let mut stale = Vec::new();
         self.reloads.clear();
         for (index, replica) in self.replicas.all().range(..self.state.count) {
-            for run in replica.runs() {
+            for run in replica.runs().filter(|run| run.configuration != IDLE) {
                 let (spec, had) = (self.spec_of(run.version).clone(), Configuration::parse(&run.configuration));
                 let render = |around| render(&spec, around, &self.replicas, *index, &run.site, self.state.restarts).ok();
                 // A task that could not be launched again is better left running.

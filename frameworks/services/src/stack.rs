@@ -1,8 +1,11 @@
 //! The stack file. Its types give both the parser and the JSON Schema, whose descriptions are these comments.
 
+mod backup;
+mod changes;
 mod options;
 mod parse;
 mod resolve;
+mod security;
 mod validate;
 mod values;
 
@@ -12,8 +15,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::{
-    options::number,
+    backup::Backup,
+    changes::Change,
+    options::{hide_passwords, number},
     parse::suggestion,
+    security::Security,
     validate::{check_name, max_instances},
     values::{Dependencies, Instances, Param, Port, Text, Time},
 };
@@ -42,6 +48,8 @@ pub struct StackFile {
     pub options: BTreeMap<String, OptionSpec>,
     /// Where the services' program comes from.
     pub(crate) program: Option<Program>,
+    /// Passwords and certificates that are generated for the services.
+    pub(crate) security: Option<Security>,
     /// The services, by name.
     pub(crate) services: BTreeMap<String, Service>,
 }
@@ -137,8 +145,10 @@ pub(crate) struct Service {
     pub(crate) kill_grace: Time,
     /// Whether each instance keeps its agent and ports.
     pub(crate) stateful: bool,
-    /// The size of each instance's persistent volume, in MiB.
+    /// The size of each instance's persistent volume, in MiB. It can grow.
     pub(crate) volume: Option<Param<f64>>,
+    /// Allows backups and restores.
+    pub(crate) backup: Option<Backup>,
     /// Scripts for the events in an instance's life.
     pub(crate) hooks: Hooks,
     /// How long the members must be unchanged before instances are reconfigured.
@@ -182,6 +192,7 @@ impl Default for Service {
             kill_grace: Time::secs(10),
             stateful: false,
             volume: None,
+            backup: None,
             hooks: Hooks::default(),
             settle: Time::secs(5),
         }
@@ -262,12 +273,14 @@ pub(crate) struct Update {
     pub(crate) rollback: bool,
     /// Whether a replacement starts before the old instance stops. The default is true, unless the service is stateful.
     pub(crate) surge: Option<bool>,
+    /// An instance whose role probe prints this is updated last.
+    pub(crate) last: Option<String>,
 }
 
 impl Default for Update {
     fn default() -> Update {
         let (watch, canary_watch, timeout) = (Time::secs(5), Time::secs(60), Time::secs(600));
-        Update { batch: 1, canary: 0, watch, canary_watch, timeout, failures: 2, rollback: true, surge: None }
+        Update { batch: 1, canary: 0, watch, canary_watch, timeout, failures: 2, rollback: true, surge: None, last: None }
     }
 }
 
@@ -318,6 +331,12 @@ pub(crate) struct Hooks {
     pub(crate) leave: Option<Text>,
     /// Runs in place of a restart when a change of members affects only files.
     pub(crate) reload: Option<Text>,
-    /// How long one run of join, leave or reload may take. The default is 10mins.
+    /// Runs beside one instance when all are ready with a new revision, until it succeeds.
+    pub(crate) updated: Option<Text>,
+    /// Writes a backup to stdout, beside a ready instance. Without it, the instances stop and their volumes are copied.
+    pub(crate) backup: Option<Text>,
+    /// Reads that backup from stdin into the empty volume of instance 0. Without the hook backup, it adapts each restored volume.
+    pub(crate) restore: Option<Text>,
+    /// How long one run of join, leave, reload or updated may take. The default is 10mins.
     pub(crate) timeout: Option<Time>,
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::{
     deployment::Deployment,
     model::{PackageView, StackView, VolumeView},
-    stack::StackFile,
+    stack::{StackFile, hide_passwords},
 };
 
 pub(crate) const MAIN: &str = "stacks/main.js";
@@ -44,10 +44,11 @@ pub(crate) fn stacks(stacks: impl Iterator<Item = StackView>, call: &Call<'_>) -
     let row = |stack: StackView| {
         let waiting =
             stack.services.iter().find_map(|service| Some(format!("{}: {}", service.name, service.message.as_ref()?)));
+        let warning = stack.services.iter().find_map(|service| service.warnings.first().cloned());
         json!({
             "name": stack.name,
             "state": stack.state,
-            "message": stack.failure.or(waiting),
+            "message": stack.failure.or(waiting).or(warning),
             "package": stack.package,
             "version": stack.version,
             "role": stack.role,
@@ -83,16 +84,19 @@ pub(crate) fn volumes(mut volumes: Vec<VolumeView>, call: &Call<'_>) -> Response
 }
 
 /// A revision's file, the options that it declares, their values, and those of the values that were set.
-pub(crate) fn revision(stack: &Deployment, number: &str) -> Result<Value, ApiError> {
+pub(crate) fn revision(stack: &Deployment, number: &str, call: &Call<'_>) -> Result<Value, ApiError> {
     let revision = number.parse().ok().and_then(|number| stack.revisions.get(&number));
     let revision =
         revision.ok_or_else(|| ApiError::not_found(format!("the stack {} has no revision {number:.20}", stack.name())))?;
     let file = StackFile::parse(&revision.record.source).map_err(|why| ApiError::new(500, why))?;
+    // The form sends a map back whole, so those who may change the stack need its real entries.
+    let may_change = call.approver.check_workload(&stack.workload()).is_ok();
+    let set = &revision.record.options;
     Ok(json!({
         "source": revision.record.source,
         "options": file.all_options(),
-        "values": *revision.options,
-        "set": revision.record.options,
+        "values": hide_passwords(&revision.options),
+        "set": if may_change { set.clone() } else { hide_passwords(set) },
         "notes": file.package.and_then(|package| package.notes),
     }))
 }

@@ -10,6 +10,8 @@ pub mod compression;
 mod extract;
 mod flags;
 pub mod http;
+#[doc(hidden)]
+pub mod objects;
 pub mod paths;
 #[doc(hidden)]
 pub mod progress;

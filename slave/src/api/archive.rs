@@ -7,16 +7,14 @@ use libprocess::{
     http::{Request, Response, pipe},
 };
 use mesos_containerizer::log_spool::{STREAMS, stream_name, stream_path};
+use mesos_fetcher::objects::Store;
 use mesos_http::{acl::Action, files::number};
 use mesos_protocol::ids::{ExecutorId, TaskId};
 use serde_json::json;
 
 use super::{Api, Served, files::attachment};
-use crate::archive::{
-    manifest::{
-        COMPLETE, Manifest, SEVERAL_ROLES, container_directory, executor_directory, parse_part_name, task_directory,
-    },
-    store::Store,
+use crate::archive::manifest::{
+    COMPLETE, Manifest, SEVERAL_ROLES, container_directory, executor_directory, parse_part_name, task_directory,
 };
 
 /// Requests in progress. Each may hold an object in memory, and a thread of the blocking pool.

@@ -1,12 +1,16 @@
 //! The flags of the log archive. No error repeats a value that may hold a secret.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
+use mesos_fetcher::objects::{Keys, S3, SettingNames, Target, parse_location};
 use mesos_protocol::units::parse_bytes;
-use reqwest::Url;
-use rusty_s3::{Bucket, UrlStyle};
 
-use super::{s3::S3, store::Target};
+const NAMES: SettingNames =
+    SettingNames { endpoint: "--log_archive_endpoint", keys_and_region: "--log_archive_credentials, --log_archive_region" };
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ArchiveFlags {
@@ -63,54 +67,20 @@ impl ArchiveFlags {
     }
 
     fn s3(&self, location: &str) -> Result<S3, String> {
-        let (bucket, prefix) = parse_location(location)
-            .ok_or("--log_archive must be s3://BUCKET/PREFIX, with names of letters, digits, '-', '_' and '.'")?;
+        let location = parse_location(location).map_err(|why| format!("--log_archive {why}"))?;
         let endpoint = self.log_archive_endpoint.as_deref().ok_or("--log_archive=s3://... needs --log_archive_endpoint")?;
-        let invalid = "--log_archive_endpoint must be a URL such as https://s3.example.com, without a user or a query";
-        let is_plain = |url: &Url| url.username().is_empty() && url.password().is_none() && url.query().is_none();
-        let endpoint = Url::parse(endpoint).ok().filter(is_plain).ok_or(invalid)?;
-        let region = self.log_archive_region.clone().unwrap_or_else(|| "us-east-1".into());
-        let bucket = Bucket::new(endpoint, UrlStyle::Path, bucket.to_owned(), region).map_err(|_| invalid)?;
-        let file = self.log_archive_credentials.clone().ok_or("--log_archive=s3://... needs --log_archive_credentials")?;
-        if file.to_string_lossy().contains('{') {
-            return Err("--log_archive_credentials must name a file; put the JSON into one".into());
-        }
-        S3::new(bucket, prefix, file).map_err(|error| error.to_string())
+        let file = self.log_archive_credentials.clone();
+        S3::new(location, endpoint, self.log_archive_region.clone(), &NAMES, move || read_keys(file.as_deref()))
     }
 }
 
-/// Splits `BUCKET/PREFIX`. The prefix is empty or ends with a slash.
-fn parse_location(location: &str) -> Option<(&str, String)> {
-    let is_name = |name: &&str| {
-        !name.trim_matches('.').is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
-    };
-    let names: Vec<_> = location.trim_end_matches('/').split('/').collect();
-    let (bucket, prefix) = names.split_first().filter(|_| names.iter().all(is_name))?;
-    Some((bucket, prefix.iter().map(|name| format!("{name}/")).collect()))
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
-        #[test]
-        fn valid_locations_are_split(bucket in "[a-z][a-z0-9.-]{0,9}", prefix in "([a-z_][a-z.]{0,4}/){0,3}") {
-            let location = format!("{bucket}/{prefix}");
-            prop_assert_eq!(parse_location(&location), Some((bucket.as_str(), prefix)));
-        }
-
-        #[test]
-        fn locations_stay_in_their_bucket(location in "[ab./@:?é]{0,8}") {
-            if let Some((bucket, prefix)) = parse_location(&location) {
-                let path = format!("/{bucket}/{prefix}");
-                let url = Url::parse(&format!("http://localhost{path}")).unwrap();
-                prop_assert_eq!(url.path(), path);
-            }
-        }
+fn read_keys(file: Option<&Path>) -> Result<Keys, String> {
+    let file = file.ok_or("--log_archive=s3://... needs --log_archive_credentials")?;
+    if file.to_string_lossy().contains('{') {
+        return Err("--log_archive_credentials must name a file; put the JSON into one".into());
     }
+    let refusal = |cause| format!("--log_archive_credentials: {}: {cause}", file.display());
+    let bytes = fs::read(file).map_err(|error| refusal(error.to_string()))?;
+    // The parser's message could quote the secret.
+    serde_json::from_slice(&bytes).map_err(|_| refusal("expected JSON with only access_key_id and secret_access_key".into()))
 }

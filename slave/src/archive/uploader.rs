@@ -9,12 +9,12 @@ use std::{
 
 use libprocess::{os::blocking, prelude::*};
 use mesos_containerizer::log_spool::{LogFile, Waiting};
+use mesos_fetcher::objects::{OBJECT_MAX, list_files};
 use mesos_protocol::ids::ContainerId;
 
 use super::{
     Archive,
     manifest::{COMPLETE, Manifest, SEVERAL_ROLES, container_directory, executor_directory, part_name, task_directory},
-    store::{OBJECT_MAX, list_files},
 };
 
 const SCAN_INTERVAL: Duration = secs(1);

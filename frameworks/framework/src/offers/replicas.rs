@@ -4,7 +4,7 @@ use mesos_driver::placement::{Available, Matched, Missing, Needs};
 use mesos_protocol::{
     ids::AgentId,
     operation::Operation,
-    resources::{Name, Resources},
+    resources::{Name, Resource, Resources},
     roles::Role,
     values::{Labels, Scalar},
 };
@@ -172,9 +172,25 @@ impl Pass {
         Ok(home)
     }
 
+    /// The grown volume comes with the next offer.
+    fn grow(&mut self, index: usize, volume: &Resource, added: Scalar) -> Result<(), Option<String>> {
+        let slot = &mut self.slots[index];
+        let taken = slot.offers.available.take(&Needs::new(0.0, 0.0, added.as_f64()).roles([Role::any()]), 0);
+        let matched = taken.map_err(|missing| {
+            format!("cannot grow its volume: {}; free disk space there, or ask for less", describe(&missing, &slot.offers))
+        })?;
+        let reservation = volume.reservation().ok_or(None)?;
+        let resources = matched.resources.push_reservation(reservation).map_err(|error| error.to_string())?;
+        let addition = resources.iter().next().cloned().ok_or(None)?;
+        slot.operations.push(Operation::Reserve { source: None, resources });
+        slot.operations.push(Operation::GrowVolume { volume: volume.clone(), addition });
+        slot.wants_rest = true;
+        Ok(())
+    }
+
     /// Takes a whole reservation, after growing or shrinking it to what its replica now needs.
     fn resize(&mut self, claim: &Claim, needs: &Needs, step: &Step) -> Result<(usize, Matched), Option<String>> {
-        let Claim { id, hostname, ports, has_volume } = claim;
+        let Claim { id, hostname, ports, volume } = claim;
         let waits = || {
             format!(
                 "waiting for {hostname} to offer its reservation; if `mesos drain` lists that agent, an administrator can \
@@ -183,7 +199,8 @@ impl Pass {
         };
         let (index, mut held) = self.reservations.get(id).cloned().ok_or_else(waits)?;
         let held_ports = held.ranges(&Name::PORTS);
-        if (*has_volume && held.persistent_volumes().is_empty()) || !ports.iter().all(|port| held_ports.has((*port).into()))
+        if (volume.is_some() && held.persistent_volumes().is_empty())
+            || !ports.iter().all(|port| held_ports.has((*port).into()))
         {
             return Err(Some(format!(
                 "its reservation on {hostname} lacks the volume or a port; if that lasts, replace the instance"
@@ -192,6 +209,14 @@ impl Pass {
         let slot = &mut self.slots[index];
         if step.maintenance.phase_of(slot.offers.offer(), step.now) == Some(Phase::Begun) {
             return Err(Some(format!("{hostname} is under maintenance")));
+        }
+        if let Some(present) = held.iter().find(|one| one.is_persistent_volume())
+            && let Some((size, wanted)) = present.scalar().zip(*volume)
+            && size < wanted
+        {
+            self.grow(index, present, wanted.minus_or_zero(size))?;
+            self.reservations.remove(id);
+            return Err(Some(format!("growing its volume on {hostname}")));
         }
         let (mut lacking, mut surplus) = (Needs::default(), Resources::none());
         for name in [Name::CPUS, Name::MEM, Name::DISK, Name::GPUS] {

@@ -209,7 +209,15 @@ impl Replicas {
         let count = versions.last_key_value().map_or(0, |(index, _)| index + 1);
         let version_of = |index| versions.get(&index).copied();
         let waiting = BTreeSet::new();
-        let assigned = Target { count, versions: Some(&version_of), skips_leaving: true, order: None, waiting, ..*target };
+        let assigned = Target {
+            count,
+            versions: Some(&version_of),
+            skips_leaving: true,
+            order: None,
+            waiting,
+            last: target.last.clone(),
+            ..*target
+        };
         self.advance_indexes(&assigned, step);
     }
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use mesos_protocol::task::TaskDraft;
+use mesos_driver::placement::Needs;
+use mesos_protocol::{resources::Name, task::TaskDraft, values::Scalar};
 
 use super::{
     Home, Replica, Replicas, Run, Site, Target,
@@ -36,10 +37,13 @@ impl Replicas {
         let member = placement.member();
         let site = Site::from(member);
         let replica = self.edit(index)?;
-        let version = replica.queued.take()?.version;
+        let Queued { version, kind, .. } = replica.queued.take()?;
         if let Some(home) = &mut replica.home {
             home.site = site.clone();
             home.is_confirmed = true;
+            if let Kind::OnReservation(claim) = kind {
+                home.volume = claim.volume.map(Scalar::as_f64);
+            }
         }
         let described = describe(self, index, version, &site);
         let replica = self.replicas.get_mut(&index)?;
@@ -75,6 +79,10 @@ impl Replicas {
             let must_leave = plan.removal == Removal::AfterLeaving && replica.is_member();
             let is_wanted = target.version_of(index).is_some() || must_leave;
             let is_new = replica.stage().is_new();
+            // Its tasks may have failed because the volume was full.
+            if replica.home.as_ref().is_some_and(|home| home.has_volume() && home.volume < policy.volume.map(f64::floor)) {
+                replica.backoff.reset();
+            }
             let launch_at = target.launches_after.max(step.now + replica.backoff.remaining(step.now));
             let kind = if !is_wanted || replica.run.is_some() || target.waiting.contains(&index) {
                 None
@@ -86,7 +94,7 @@ impl Replicas {
             } else if let Some(agent) = self.coverage.as_ref().and_then(|coverage| coverage.agent(index)) {
                 Some(Kind::OnAgent(agent.clone()))
             } else {
-                Some(launch_on(replica.home.as_ref(), &self.group))
+                Some(launch_on(replica.home.as_ref(), policy.volume, &self.group))
             };
             if let Some(home) = &replica.home {
                 step.own(&home.id, &home.role, is_wanted || replica.run.is_some());
@@ -151,13 +159,13 @@ impl Replica {
     }
 }
 
-fn launch_on(home: Option<&Home>, group: &str) -> Kind {
+fn launch_on(home: Option<&Home>, volume: Option<f64>, group: &str) -> Kind {
     let Some(home) = home else { return Kind::Launch { group: group.to_owned() } };
     Kind::OnReservation(Claim {
         id: home.id.clone(),
         hostname: home.site.location.hostname().to_owned(),
         ports: home.site.ports.clone(),
-        has_volume: home.has_volume(),
+        volume: home.volume.map(|size| Needs::new(0.0, 0.0, size.max(volume.unwrap_or(0.0))).amount(&Name::DISK)),
     })
 }
 

@@ -44,6 +44,16 @@ impl Replicas {
         self.save(step);
     }
 
+    /// Makes all replicas new, so that they form their group again. They keep their tasks and reservations.
+    #[doc(hidden)]
+    pub fn disband(&mut self, step: &mut Step) {
+        for (index, replica) in &mut self.replicas {
+            replica.on_disbanded();
+            self.edited.insert(*index);
+        }
+        self.save(step);
+    }
+
     pub(super) fn add_replicas(&mut self, plan: &Plan<'_>, step: &mut Step) {
         let target = plan.target;
         for index in 0..target.count {

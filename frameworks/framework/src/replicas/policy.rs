@@ -52,6 +52,9 @@ pub struct Target<'a> {
     /// These replicas get neither a reservation nor a task.
     #[doc(hidden)]
     pub waiting: BTreeSet<u32>,
+    /// These replicas are updated after the others that are ready.
+    #[doc(hidden)]
+    pub last: BTreeSet<u32>,
 }
 
 impl<'a> Target<'a> {
@@ -73,6 +76,7 @@ impl<'a> Target<'a> {
             launches_after: Duration::ZERO,
             order: None,
             data_set: None,
+            last: BTreeSet::new(),
             waiting: BTreeSet::new(),
         }
     }
@@ -102,7 +106,7 @@ pub struct Policy {
     pub counts_replaced: bool,
     /// Each replica reserves its resources and ports, and always runs there. The role must not be `*`.
     pub is_stateful: bool,
-    /// The size of a stateful replica's volume, in MiB.
+    /// The size of a stateful replica's volume, in MiB. A smaller volume grows before its next task starts. None shrinks.
     pub volume: Option<f64>,
     /// A new replica starts when the new ones before it have been watched. Do not combine it with `switches_together`, which
     /// watches them only once all run.

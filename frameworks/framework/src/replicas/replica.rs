@@ -276,6 +276,13 @@ impl Replica {
         true
     }
 
+    /// Any state → `Outside` and `Starting`.
+    pub(super) fn on_disbanded(&mut self) {
+        self.set_membership(Membership::Outside);
+        self.set_stage(Stage::Starting);
+        self.replaced = None;
+    }
+
     /// Any state → `Outside` and `Starting`, if it has a reservation. One without a volume is always released.
     pub(super) fn give_up_home(&mut self, volume: VolumeFate, step: &mut Step) {
         let Some(home) = self.home.take() else { return };

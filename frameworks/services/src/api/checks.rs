@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use mesos_driver::access::Action;
 use mesos_framework::prelude::*;
 
-use super::{conflict, visible};
+use super::{changes, conflict, visible};
 use crate::{
     Services,
     deployment::Deployment,
@@ -31,6 +31,9 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
     for (name, spec) in &next.services {
         check_name("service", name).map_err(ApiError::bad_request)?;
         spec.program.validate().map_err(|why| ApiError::bad_request(format!("program: {why}")))?;
+        if let Some(security) = &spec.security {
+            security.validate(&spec.service).map_err(|why| ApiError::bad_request(format!("security.{why}")))?;
+        }
         let checked = spec
             .service
             .validate(&spec.program, &spec.stack.role, &spec.constraints)
@@ -47,11 +50,12 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
         }
     }
     for (name, service) in &stack.services {
+        service.check_no_backup().map_err(conflict)?;
         if !next.services.contains_key(name) {
             check_unused(services, call, &service.spec)?;
         }
     }
-    Ok(())
+    changes::check_options(stack, next)
 }
 
 /// Refuses to stop a service that another running stack depends on.
@@ -152,7 +156,11 @@ impl Checker<'_> {
         let Some(running) = self.stack.services.get(&spec.name) else { return Ok(()) };
         let (before, after) = (running.spec.task_members(), spec.task_members());
         let fixed: &[&str] = if spec.service.stateful { &["stateful", "volume", "ports"] } else { &["stateful"] };
-        match fixed.iter().find(|member| before[**member] != after[**member]) {
+        let has_changed = |member: &str| match member {
+            "volume" => before[member].is_null() != after[member].is_null(),
+            _ => before[member] != after[member],
+        };
+        match fixed.iter().find(|member| has_changed(member)) {
             Some(member) => Err(conflict(format!(
                 "services.{}.{member}: cannot change from {} while the service has instances or volumes; use another name",
                 spec.name, before[*member]

@@ -40,14 +40,13 @@ pub(crate) fn down(
     Ok(())
 }
 
-pub(super) fn change_service(
-    services: &mut Services,
+/// A service of a running stack that the caller may change. It is advanced before the next commit.
+pub(super) fn find_service<'a>(
+    services: &'a mut Services,
     call: &Call<'_>,
     stack_name: &str,
     name: &str,
-    action: &str,
-    step: &mut Step,
-) -> Result<(), ApiError> {
+) -> Result<&'a mut Service, ApiError> {
     let stack = find_to_change(services, call, stack_name)?;
     if stack.is_down() {
         return Err(conflict(format!(
@@ -59,6 +58,18 @@ pub(super) fn change_service(
         let advice = suggestion(name, known.keys().map(String::as_str));
         return Err(ApiError::not_found(format!("the stack {stack_name} has no service {name:.60?}{advice}")));
     }
+    services.change(&format!("{stack_name}.{name}")).ok_or_else(|| call.no_route())
+}
+
+pub(super) fn change_service(
+    services: &mut Services,
+    call: &Call<'_>,
+    stack_name: &str,
+    name: &str,
+    action: &str,
+    step: &mut Step,
+) -> Result<(), ApiError> {
+    find_service(services, call, stack_name, name)?.check_no_backup().map_err(conflict)?;
     let group = format!("{stack_name}.{name}");
     if action == "scale" {
         return scale(services, call, &group, step);

@@ -9,7 +9,7 @@ use mesos_driver::{
 use mesos_framework::{prelude::*, table};
 use sha2::{Digest, Sha256};
 
-use super::{checks, conflict, find, find_to_change, preview, shares};
+use super::{changes, checks, conflict, find, find_to_change, preview, shares};
 use crate::{
     Services,
     deployment::{Deployment, Phase},
@@ -17,7 +17,7 @@ use crate::{
     recovery,
     revision::{Identity, Record, Revision},
     scheduler::default_role,
-    stack::{Options, StackFile, check_name},
+    stack::{Options, StackFile, check_name, hide_passwords},
     storage, uploads,
 };
 
@@ -69,12 +69,16 @@ pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, s
     let mut next = Revision::new(&identity, number, record).map_err(ApiError::bad_request)?;
     assign_versions(stack, &mut next, number);
     checks::check(services, call, stack, &next)?;
+    changes::check_versions(stack, &next)?;
+    changes::check_volumes(stack, &next, call)?;
     let revision_bytes = if is_same { 0 } else { table::size(&next.record) };
     let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;
-    let plan = plan(stack, &next, number, &request.options, step);
+    let plan =
+        Plan { warnings: changes::warnings(stack, &next, call), ..plan(stack, &next, number, &request.options, step) };
     if request.dry_run {
-        let preview = preview::of(stack, &next, &request.options, plan.changes.clone());
+        let warnings = plan.warnings.iter().map(|warning| format!("warning: {warning}"));
+        let preview = preview::of(stack, &next, &request.options, plan.changes.iter().cloned().chain(warnings).collect());
         let upload_role = if next.record.uploads.is_empty() { None } else { Some(identity.role.clone()) };
         return Ok(Plan { preview: Some(preview), upload_role, ..plan });
     }
@@ -111,6 +115,12 @@ pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, st
         ApiError::not_found(format!("the stack has only the revisions {:?}", Vec::from_iter(stack.revisions.keys())))
     })?;
     checks::check(services, call, stack, next)?;
+    if request.revision.is_none() && changes::check_versions(stack, next).is_err() {
+        return Err(conflict(format!(
+            "revision {number} has an older version of the program, which may not read the data; restore a backup into a new \
+             stack, or add --to {number} if the program's guide allows that downgrade"
+        )));
+    }
     let plan = plan(stack, next, number, &Options::new(), step);
 
     let stack = find_to_change(services, call, name)?;
@@ -250,11 +260,19 @@ fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &
         changes.push("store the revision, which restarts no instance".to_owned());
     }
     let notes = next.package.as_ref().and_then(|package| package.notes.clone());
-    Plan { stack: stack.name().to_owned(), revision: number, changes, notes, preview: None, upload_role: None }
+    Plan {
+        stack: stack.name().to_owned(),
+        revision: number,
+        changes,
+        notes,
+        warnings: Vec::new(),
+        preview: None,
+        upload_role: None,
+    }
 }
 
 fn option_changes(before: &Options, after: &Options) -> Vec<String> {
-    let changed =
-        after.iter().filter_map(|(name, value)| Some((name, before.get(name).filter(|old| *old != value)?, value)));
-    changed.map(|(name, old, new)| format!("change the option {name} from {old} to {new}")).collect()
+    let changed = after.keys().filter(|name| before.get(*name).is_some_and(|old| *old != after[*name]));
+    let [old, new] = [before, after].map(hide_passwords);
+    changed.map(|name| format!("change the option {name} from {} to {}", old[name], new[name])).collect()
 }

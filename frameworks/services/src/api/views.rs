@@ -3,12 +3,13 @@
 use mesos_framework::{prelude::*, replicas::Replica};
 use wildmatch::WildMatch;
 
-use super::visible;
+use super::{secrets, visible};
 use crate::{
     Services,
     deployment::{Deployment, Phase},
     model::{InstanceView, RevisionView, ServiceView, StackState, StackView},
     service::{Service, members::Member},
+    stack::hide_passwords,
 };
 
 /// A response between nodes has at most a few MiB.
@@ -37,7 +38,7 @@ pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool
         revision: stack.state.revision,
         package: current.record.package.clone(),
         version: current.package.as_ref().map(|package| package.version.clone()),
-        options: (*current.options).clone(),
+        options: hide_passwords(&current.options),
         revisions: revisions.collect(),
         services: stack.services.values().map(describe).collect(),
     }
@@ -52,11 +53,13 @@ fn state(stack: &Deployment) -> StackState {
                 replica.run.is_none()
             }
         };
-        service.is_settling || service.is_reloading() || !service.replicas.all().iter().all(is_in_place)
+        let is_busy = service.state.backups.progress().is_some() || service.awaits_updated_hook();
+        is_busy || service.is_settling || service.is_reloading() || !service.replicas.all().iter().all(is_in_place)
     };
     match stack.state.phase {
         Phase::Down if !stack.services.values().any(|service| service.replicas.has_tasks()) => StackState::Down,
         Phase::Down | Phase::Destroying => StackState::Stopping,
+        _ if stack.services.values().any(has_failed_restore) => StackState::Degraded,
         Phase::RollingOut if stack.state.fallback.is_none() => StackState::Starting,
         Phase::RollingOut => StackState::Updating,
         Phase::RollingBack => StackState::RollingBack,
@@ -65,6 +68,11 @@ fn state(stack: &Deployment) -> StackState {
         Phase::Done if stack.services.values().any(is_changing) => StackState::Updating,
         Phase::Done => StackState::Degraded,
     }
+}
+
+fn has_failed_restore(service: &Service) -> bool {
+    let backups = &service.state.backups;
+    backups.is_incomplete && backups.progress().is_none() && !service.conditions.stops
 }
 
 /// The replicas that are in service or have tasks.
@@ -99,9 +107,19 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
             .max()
             .unwrap_or(0),
         is_failing: service.is_failing(step),
-        message: first_message.or(incomplete).or(awaited.map(|group| format!("waiting for {group}"))).or_else(unready),
+        message: service
+            .state
+            .backups
+            .progress()
+            .or(first_message)
+            .or(incomplete)
+            .or(awaited.map(|group| format!("waiting for {group}")))
+            .or_else(unready),
         ports: service.spec.port_names().cloned().collect(),
         dns: service.spec.dns_name(&services.name),
+        warnings: service.warnings(step),
+        backups: if max_instances > 0 { service.state.backups.views() } else { Vec::new() },
+        credentials: secrets::credentials(&service.spec),
         instances: active(service)
             .take(max_instances)
             .map(|(index, replica)| instance(service, index, replica, step))
@@ -123,6 +141,9 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
         let failure = if replica.failures > 0 { replica.message.as_deref() } else { None };
         return failure.or(waiting).or(replica.message.as_deref()).map(str::to_owned);
     };
+    if service.state.backups.needs_idle_tasks() {
+        return service.state.backups.progress().or_else(|| Some("stopped until a restore succeeds".to_owned()));
+    }
     if service.calls.is_silent(&run.task) {
         return Some("its agent does not answer, so no other instance is stopped".to_owned());
     }

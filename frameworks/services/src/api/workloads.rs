@@ -61,6 +61,9 @@ fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> Worklo
                 view.reasons.push(reason);
             }
         }
+        for warning in &shown.warnings {
+            view.report(Problem::Failing, format!("{}: {warning}", shown.name));
+        }
         view.instances.extend(shown.instances.into_iter().map(describe_instance));
         view.keywords.push(shown.name);
     }

@@ -1,6 +1,8 @@
 //! `mesos service`: runs and inspects stacks.
 
+mod backups;
 pub(super) mod client;
+mod credentials;
 mod logs;
 pub(super) mod up;
 mod uploads;
@@ -71,6 +73,9 @@ pub(crate) enum ServiceCommand {
     Show(views::ShowArgs),
     /// Print the addresses of a service's ready instances, separated by commas.
     Endpoints(views::EndpointsArgs),
+    /// Print what a client needs to connect to a service that has auth or tls.
+    #[command(after_help = "Examples:\n  mesos service credentials redis\n  mesos service credentials redis ca > ca.pem")]
+    Credentials(credentials::CredentialsArgs),
     /// Print the output of instances: by default, the last 100 lines of both streams.
     Logs(logs::LogsArgs),
     /// Set the number of a service's instances. Removed instances keep their volumes.
@@ -115,6 +120,14 @@ pub(crate) enum ServiceCommand {
         #[command(flatten)]
         change: ChangeFlags,
     },
+    /// Back up a service's data, to a directory that all agents mount or to S3.
+    #[command(after_help = "Example:\n  mesos service backup redis --to /mnt/backups")]
+    Backup(backups::BackupArgs),
+    /// Replace a service's data with a backup, which may be that of another stack.
+    #[command(after_help = "Example:\n  mesos service restore redis --from /mnt/backups --destroy-data")]
+    Restore(backups::RestoreArgs),
+    /// List a service's last backups and restores, or cancel the one in progress.
+    Backups(backups::ListArgs),
     /// Stop a stack. Its volumes are kept.
     #[command(visible_alias = "remove")]
     Down(DownArgs),
@@ -223,6 +236,10 @@ pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure>
             let plan: Plan = client.send_once("POST", &path, &RollbackRequest { revision: to }).await?;
             up::report(client, &Plan { notes: None, ..plan }, &change.wait, as_json).await
         }),
+        ServiceCommand::Credentials(args) => credentials::print(&args, as_json),
+        ServiceCommand::Backup(args) => backups::back_up(args, as_json),
+        ServiceCommand::Restore(args) => backups::restore(args, as_json),
+        ServiceCommand::Backups(args) => backups::list(&args, as_json),
         ServiceCommand::Down(args) => down(&args, as_json),
         ServiceCommand::Volumes { action: None, scheduler } => {
             Client::with(&scheduler, async |client| views::volumes(client, as_json).await)

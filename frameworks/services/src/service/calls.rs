@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use mesos_executors::command::requests::{Reply, Request};
-use mesos_framework::{prelude::*, replicas::Run};
+use mesos_framework::{
+    prelude::*,
+    replicas::{Run, VOLUME_PATH},
+};
 use mesos_protocol::messages::task_nodes::load::Sample;
 
 use super::{Service, actor_load, context, launch::prologue, members::Surroundings, render};
@@ -25,24 +28,34 @@ pub(crate) enum Purpose {
     Join,
     Leave,
     Reload,
+    Updated,
     Role,
     Load,
     Actors,
     Cpu,
     /// Any reply shows that the task's agent is alive.
     Ping,
+    /// The space that the volume uses.
+    Disk,
+    /// The steps of a [backup](super::backups).
+    Backup,
+    Restore,
 }
 
 impl Purpose {
-    pub(crate) const ALL: [Purpose; 8] = [
+    pub(crate) const ALL: [Purpose; 12] = [
         Purpose::Join,
         Purpose::Leave,
         Purpose::Reload,
+        Purpose::Updated,
         Purpose::Role,
         Purpose::Load,
         Purpose::Actors,
         Purpose::Cpu,
         Purpose::Ping,
+        Purpose::Disk,
+        Purpose::Backup,
+        Purpose::Restore,
     ];
 
     /// The member of the stack file, which also names its requests.
@@ -51,6 +64,10 @@ impl Purpose {
             Purpose::Join => "hooks.join",
             Purpose::Leave => "hooks.leave",
             Purpose::Reload => "hooks.reload",
+            Purpose::Updated => "hooks.updated",
+            Purpose::Backup => "hooks.backup",
+            Purpose::Restore => "hooks.restore",
+            Purpose::Disk => "volume",
             Purpose::Role => "role_probe.command",
             Purpose::Load => "autoscale.command",
             Purpose::Actors => "autoscale.actor",
@@ -65,16 +82,20 @@ impl Purpose {
             Purpose::Join => service.hooks.join.as_ref(),
             Purpose::Leave => service.hooks.leave.as_ref(),
             Purpose::Reload => service.hooks.reload.as_ref(),
+            Purpose::Updated => service.hooks.updated.as_ref(),
+            Purpose::Backup => service.hooks.backup.as_ref(),
+            Purpose::Restore => service.hooks.restore.as_ref(),
             Purpose::Role => Some(&service.role_probe.as_ref()?.command),
             Purpose::Load => service.autoscale.as_ref()?.command.as_ref(),
-            Purpose::Actors | Purpose::Cpu | Purpose::Ping => None,
+            Purpose::Actors | Purpose::Cpu | Purpose::Ping | Purpose::Disk => None,
         }
     }
 
     /// `None` for a hook.
     fn interval(self, spec: &Spec) -> Option<Duration> {
         match self {
-            Purpose::Join | Purpose::Leave | Purpose::Reload => None,
+            Purpose::Join | Purpose::Leave | Purpose::Reload | Purpose::Updated | Purpose::Backup | Purpose::Restore => None,
+            Purpose::Disk => Some(secs(30)),
             Purpose::Ping => Some(secs(1)),
             Purpose::Role => Some(Time::or(spec.service.role_probe.as_ref()?.interval, 10)),
             Purpose::Load | Purpose::Actors | Purpose::Cpu => Some(Time::or(spec.service.autoscale.as_ref()?.interval, 15)),
@@ -94,7 +115,7 @@ struct Call {
     was_up: bool,
     failures: u32,
     failure: Option<String>,
-    /// A probe's last line. For a reload, the configuration that it applies.
+    /// A probe's last line. For a reload, the configuration that it applies, and for `updated` the revision.
     value: Option<String>,
     /// When the CPU time was last read and its value.
     sample: Option<(Duration, f64)>,
@@ -114,6 +135,12 @@ pub(crate) struct Calls {
 impl Calls {
     pub(crate) fn role(&self, task: &TaskId) -> Option<String> {
         self.calls.get(&(task.clone(), Purpose::Role))?.value.clone()
+    }
+
+    /// In MiB.
+    pub(crate) fn used_space(&self, task: &TaskId) -> Option<f64> {
+        let kibibytes: u64 = self.calls.get(&(task.clone(), Purpose::Disk))?.value.as_ref()?.parse().ok()?;
+        Some(kibibytes as f64 / 1024.0)
     }
 
     /// The failures in a row of a task's hook or load probe, and the last one.
@@ -143,13 +170,12 @@ fn next_multiple(now: Duration, interval: Duration) -> Duration {
 }
 
 impl Service {
-    fn running(&self, index: u32) -> Option<&Run> {
-        self.replicas.all().get(&index)?.run.as_ref().filter(|run| run.is_running && !run.is_stopping)
-    }
-
-    /// Makes the list of calls match the instances. Returns the versions of the tasks whose calls are due.
-    pub(crate) fn plan_calls(&mut self, step: &Step) -> Vec<u64> {
-        let mut wanted = Vec::new();
+    /// The calls that should be in progress, each with its instance.
+    fn wanted_calls(&self) -> Vec<(u32, Purpose)> {
+        let mut wanted = self.state.backups.wanted_calls();
+        if self.state.backups.needs_idle_tasks() {
+            return wanted;
+        }
         wanted.extend(self.replicas.joining().map(|index| (index, Purpose::Join)));
         wanted.extend(self.replicas.leaving().map(|index| (index, Purpose::Leave)));
         wanted.extend(
@@ -159,7 +185,13 @@ impl Service {
         if service.role_probe.is_some() {
             wanted.extend(all.keys().map(|index| (*index, Purpose::Role)));
         }
-        let ready = all.range(..self.index_limit()).filter(|(_, replica)| replica.is_ready()).map(|(index, _)| *index);
+        let ready = self.ready();
+        if service.volume.is_some() {
+            wanted.extend(all.keys().map(|index| (*index, Purpose::Disk)));
+        }
+        if self.awaits_updated_hook() && self.has_settled_instances() {
+            wanted.extend(ready.clone().take(1).map(|index| (index, Purpose::Updated)));
+        }
         if self.replicas.needs_confirmations(&self.spec.policy) {
             wanted.extend(ready.clone().map(|index| (index, Purpose::Ping)));
         }
@@ -169,7 +201,12 @@ impl Service {
             Some(_) => wanted.extend(ready.take(1).map(|index| (index, Purpose::Load))),
             None => {}
         }
+        wanted
+    }
 
+    /// Makes the list of calls match the instances. Returns the versions of the tasks whose calls are due.
+    pub(crate) fn plan_calls(&mut self, step: &Step) -> Vec<u64> {
+        let wanted = self.wanted_calls();
         let (mut before, mut due) = (std::mem::take(&mut self.calls.calls), Vec::new());
         for (index, purpose) in wanted {
             let Some(run) = self.running(index) else { continue };
@@ -225,6 +262,11 @@ impl Service {
         // A task of an older version may lack the script, which then counts as done.
         let own = renderer.render(purpose.name(), purpose.script(spec).map_or("", |text| &text.0), Format::Shell)?;
         let mut environment = Vec::from_iter(renderer.variables);
+        if matches!(purpose, Purpose::Backup | Purpose::Restore) {
+            let request = self.backup_request(call.index, spec, &own, environment)?;
+            call.run = Some(request.run.clone());
+            return Ok(request);
+        }
         let is_hook = purpose.interval(&self.spec).is_none();
         let mut script = prologue(spec) + if is_hook { "exec 2>&1\nset -e\n" } else { "" };
         if purpose == Purpose::Reload {
@@ -233,12 +275,13 @@ impl Service {
             let (write_files, contents) = rendered.write_files();
             script += &write_files;
             environment.extend(contents);
-            // Other files need another run.
-            let configuration = Some(configuration.text());
-            if call.value != configuration {
-                call.value = configuration;
-                call.run = None;
-            }
+            call.apply(configuration.text());
+        }
+        if purpose == Purpose::Updated {
+            call.apply(self.spec.revision.to_string());
+        }
+        if purpose == Purpose::Disk {
+            script += &format!("du -sk {VOLUME_PATH}/ 2>/dev/null | cut -f 1");
         }
         if purpose == Purpose::Actors {
             let actor = self.spec.service.autoscale.as_ref().and_then(|autoscale| autoscale.actor.clone());
@@ -251,6 +294,7 @@ impl Service {
             script: (!matches!(purpose, Purpose::Cpu | Purpose::Ping)).then(|| script + &own),
             environment,
             timeout: if is_hook { Time::or(spec.service.hooks.timeout, 600) } else { PROBE_TIMEOUT },
+            transfer: None,
         })
     }
 
@@ -263,6 +307,11 @@ impl Service {
         }
         call.attempts = 0;
         let (now, index) = (step.now(), call.index);
+        if matches!(purpose, Purpose::Backup | Purpose::Restore) {
+            call.due = now;
+            self.on_backup_reply(index, reply, step);
+            return true;
+        }
         let line = format!("{:.200}", reply.output.trim_end().lines().last().unwrap_or_default().trim());
         let number = line.parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0);
         let lacks_number = matches!(purpose, Purpose::Load | Purpose::Cpu) && number.is_none();
@@ -300,7 +349,8 @@ impl Service {
         match purpose {
             Purpose::Ping => self.replicas.confirm(index, step),
             _ if !has_succeeded => return false,
-            Purpose::Role => return false,
+            Purpose::Role | Purpose::Disk | Purpose::Backup | Purpose::Restore => return false,
+            Purpose::Updated => self.change(step, |state| state.updated = applied.and_then(|text| text.parse().ok())),
             Purpose::Actors | Purpose::Cpu => return self.follow_instances(purpose, step),
             Purpose::Load => {
                 let target = self.spec.service.autoscale.as_ref().and_then(|autoscale| autoscale.target.as_ref());
@@ -338,6 +388,14 @@ impl Service {
 }
 
 impl Call {
+    /// Sets what a hook applies. Anything else than before needs another run.
+    fn apply(&mut self, value: String) {
+        if self.value.as_ref() != Some(&value) {
+            self.value = Some(value);
+            self.run = None;
+        }
+    }
+
     fn measure_actors(&mut self, autoscale: &Autoscale, output: &str) {
         let Ok(sample) = serde_json::from_str::<Sample>(output) else {
             self.failure = Some("autoscale.actor: the node's figures are malformed".to_owned());

@@ -2,12 +2,17 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     time::Duration,
 };
 
 use mesos_driver::access::SecretName;
 use mesos_executors::command::requests;
-use mesos_framework::{container::with_image, prelude::*, replicas::VOLUME_PATH};
+use mesos_framework::{
+    container::with_image,
+    prelude::*,
+    replicas::{Site, VOLUME_PATH},
+};
 use mesos_protocol::{
     checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol},
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, Visibility},
@@ -22,10 +27,12 @@ use sha2::{Digest, Sha256};
 use super::members::{Dependencies, Member};
 use crate::{
     revision::Spec,
-    stack::{Check, Text, Time},
+    stack::{Check, Security, Text, Time},
     template::{Format, Renderer},
 };
 
+/// An idle task creates it when it has written its files.
+pub(super) const IDLE_FILE: &str = ".idle";
 const MAX_RENDERED_BYTES: usize = 512 << 10;
 const MAX_INJECTED_ADDRESSES: usize = 256;
 
@@ -37,6 +44,7 @@ pub(crate) struct Rendered {
     ready: Option<String>,
     env: BTreeMap<String, String>,
     files: BTreeMap<String, String>,
+    is_idle: bool,
 }
 
 /// Tells whether a task must be restarted or reloaded. It is stored with the task as three words.
@@ -80,6 +88,7 @@ impl Rendered {
             ready: script("ready.command", service.ready.as_ref().and_then(|check| check.command.as_ref()))?,
             env: BTreeMap::new(),
             files: BTreeMap::new(),
+            is_idle: false,
         };
         for (name, text) in &service.env {
             rendered.env.insert(name.clone(), render(&format!("env.{name}"), text, Format::Plain)?);
@@ -89,6 +98,12 @@ impl Rendered {
         }
         rendered.env.append(&mut renderer.variables);
         Ok(rendered)
+    }
+
+    /// A task that has the instance's files and volume, but does not run its program and is never ready.
+    pub(crate) fn idle(self) -> Rendered {
+        let command = Some(format!("touch {IDLE_FILE}\nexec sleep 2000000000"));
+        Rendered { command, is_idle: true, ..self }
     }
 
     pub(crate) fn configuration(&self, restarts: u64) -> Configuration {
@@ -115,6 +130,22 @@ impl Rendered {
         (script, variables)
     }
 
+    /// Sets the names for the instance's certificate, if it gets one.
+    pub(crate) fn name_certificate(&mut self, spec: &Spec, site: &Site, framework: &str) {
+        if !spec.security.as_ref().is_some_and(|security| security.tls.get()) {
+            return;
+        }
+        let mut names = BTreeSet::new();
+        for name in [site.host.as_str(), site.location.hostname(), &spec.dns_name(framework)] {
+            if name.parse::<IpAddr>().is_ok() {
+                names.insert(format!("IP:{name}"));
+            } else if name.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c)) {
+                names.insert(format!("DNS:{name}"));
+            }
+        }
+        self.env.insert("SERVICE_TLS_NAMES".to_owned(), Vec::from_iter(names).join(","));
+    }
+
     pub(crate) fn task(self, spec: &Spec, member: &Member, dependencies: &Dependencies) -> TaskDraft {
         let service = &spec.service;
         let mut draft = TaskDraft::new(self.command(spec, member, dependencies))
@@ -133,6 +164,11 @@ impl Rendered {
         }
         if let Some(container) = container(spec) {
             draft = draft.container(container);
+        }
+
+        if self.is_idle {
+            let probe = CheckProbe::Command(Box::new(CommandInfo::shell("exit 1")));
+            return draft.check(CheckInfo { probe, delay: secs(1), interval: secs(3600), timeout: secs(20) });
         }
 
         let script = |script: &str| Box::new(CommandInfo::shell(prologue(spec) + script));
@@ -176,7 +212,9 @@ impl Rendered {
                 let (write_files, contents) = self.write_files();
                 variables.extend(contents);
                 variables.extend(self.init.clone().map(|init| ("SERVICE_INIT".to_owned(), init)));
-                CommandInfo::shell([prologue(spec), check_needs(spec), write_files, run_init(spec), own.clone()].concat())
+                let security = spec.security.as_ref().map(|security| security.script()).unwrap_or_default();
+                let init = if self.is_idle { String::new() } else { run_init(spec) };
+                CommandInfo::shell([prologue(spec), check_needs(spec), security, write_files, init, own.clone()].concat())
             }
             None => CommandInfo { shell: false, value: None, ..CommandInfo::shell("") },
         };
@@ -212,6 +250,9 @@ fn with_identity(mut draft: TaskDraft, spec: &Spec) -> TaskDraft {
 /// The start of every script. The sandbox's path is known only on the agent.
 pub(crate) fn prologue(spec: &Spec) -> String {
     let mut script = "cd \"$MESOS_SANDBOX\" || exit\n".to_owned();
+    if spec.security.is_some() {
+        script += &format!("export SERVICE_PRIVATE=\"$PWD/{}\"\n", Security::DIRECTORY);
+    }
     if spec.service.volume.is_some() {
         script += &format!("export SERVICE_DATA=\"$PWD/{VOLUME_PATH}\"\n");
     }

@@ -132,6 +132,14 @@ impl Surroundings {
         Surroundings { values, stateless_peers }
     }
 
+    /// Volumes that were restored from another stack have its id in their data.
+    pub(crate) fn with_data_id(mut self, spec: &Spec, id: Option<&String>) -> Surroundings {
+        if let Some(id) = id {
+            self.values.insert("stack", Serde(json!({ "name": spec.stack.name, "id": id })).into());
+        }
+        self
+    }
+
     /// For a stateless service that uses `peers`: the surroundings of an instance that is the only one.
     pub(crate) fn alone(&self) -> Option<Surroundings> {
         let alone = || Surroundings { values: self.values.clone(), stateless_peers: Some(BTreeMap::new()) };

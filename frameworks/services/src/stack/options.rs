@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{StackFile, check_name, suggestion};
+use super::{Change, StackFile, check_name, suggestion};
 
 const MAX_VALUE_BYTES: usize = 4096;
 const MAX_MAP_ENTRIES: usize = 200;
@@ -34,6 +34,12 @@ pub struct OptionSpec {
     /// The allowed values.
     #[serde(default)]
     pub choices: Vec<Value>,
+    /// Limits changes, once the stack has run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) change: Option<Change>,
+    /// For the version of a program: each supported series, such as "4.1", with those that it can be upgraded to directly.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) upgrades: BTreeMap<String, Vec<String>>,
 }
 
 /// The type of an option.
@@ -68,6 +74,9 @@ impl OptionSpec {
         {
             return Err(format!("{converted} is not one of {}", Value::from(self.choices.clone())));
         }
+        if !self.upgrades.is_empty() {
+            self.check_series(converted.as_str().ok_or("upgrades needs the type string")?)?;
+        }
         Ok(converted)
     }
 }
@@ -90,6 +99,18 @@ impl OptionKind {
         };
         converted.ok_or_else(|| format!("expected {expected}, found {text:.40?}"))
     }
+}
+
+/// Replaces the entries of maps whose keys suggest a password, such as `config.requirepass`.
+pub(crate) fn hide_passwords(options: &Options) -> Options {
+    const ENDINGS: [&str; 7] = ["pass", "password", "passwd", "secret", "token", "masterauth", "jaas.config"];
+    let mut shown = options.clone();
+    for (key, value) in shown.values_mut().filter_map(Value::as_object_mut).flatten() {
+        if ENDINGS.iter().any(|ending| key.to_lowercase().ends_with(ending)) {
+            *value = "(hidden)".into();
+        }
+    }
+    shown
 }
 
 /// A whole number is written without a fraction.
@@ -128,6 +149,8 @@ impl StackFile {
                 minimum: None,
                 maximum: None,
                 choices: Vec::new(),
+                change: None,
+                upgrades: BTreeMap::new(),
             });
         }
         all

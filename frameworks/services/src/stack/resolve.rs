@@ -1,9 +1,10 @@
 //! Fills in the members of a service that depend only on the options.
 
+use mesos_executors::backups::SECRET_VARIABLE;
 use mesos_protocol::messages::task_nodes::READY_FILE;
 use minijinja::Value;
 
-use super::{Param, Service, values::Scalar};
+use super::{Param, Security, Service, values::Scalar};
 use crate::template::{Format, Renderer};
 
 struct Resolver<'a>(&'a Value);
@@ -34,6 +35,18 @@ impl Resolver<'_> {
             self.text(member, text)?;
         }
         list.retain(|text| !text.is_empty());
+        Ok(())
+    }
+}
+
+impl Security {
+    pub(crate) fn resolve(&mut self, context: &Value) -> Result<(), String> {
+        let resolver = Resolver(context);
+        resolver.param("security.auth", &mut self.auth)?;
+        resolver.param("security.tls", &mut self.tls)?;
+        for value in self.client.values_mut() {
+            resolver.text("security.client", &mut value.0)?;
+        }
         Ok(())
     }
 }
@@ -72,6 +85,15 @@ impl Service {
                 resolver.text(member, name)?;
             }
             secrets.retain(|_, name| !name.is_empty());
+        }
+        if let Some(backup) = &mut self.backup {
+            resolver.text("backup.to", &mut backup.to)?;
+            resolver.text("backup.schedule", &mut backup.schedule)?;
+            resolver.text("backup.secret", &mut backup.secret)?;
+            resolver.param("backup.keep", &mut backup.keep)?;
+            if !backup.secret.is_empty() {
+                self.secrets.insert(SECRET_VARIABLE.to_owned(), backup.secret.clone());
+            }
         }
         for label in self.labels.values_mut() {
             resolver.text("labels", &mut label.0)?;

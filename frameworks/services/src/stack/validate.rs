@@ -28,7 +28,7 @@ pub(crate) fn check_name(kind: &str, name: &str) -> Result<(), String> {
     })
 }
 
-fn require<T: Into<String>>(condition: bool, why: impl FnOnce() -> T) -> Result<(), String> {
+pub(super) fn require<T: Into<String>>(condition: bool, why: impl FnOnce() -> T) -> Result<(), String> {
     if condition { Ok(()) } else { Err(why().into()) }
 }
 
@@ -90,6 +90,8 @@ impl Service {
         check_distinct("depends_on", "dependency", self.depends_on.0.iter().map(|(alias, _)| alias))?;
         check_interval("role_probe.interval", self.role_probe.as_ref().and_then(|probe| probe.interval))?;
         check_interval("hooks.timeout", self.hooks.timeout)?;
+        require(self.update.last.is_none() || self.role_probe.is_some(), || "update.last: needs role_probe")?;
+        self.validate_backup()?;
         self.validate_ports()?;
         self.validate_environment(role)?;
         if let Some(check) = &self.health {

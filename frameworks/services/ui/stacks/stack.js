@@ -37,6 +37,12 @@ function failure(stack) {
 }
 
 /** @param {Row} stack */
+const warnings = (stack) =>
+  list(stack.services).flatMap((service) =>
+    list(service.warnings).map((text) => notice("warn", `${service.name} needs attention`, [h("p", String(text))])),
+  );
+
+/** @param {Row} stack */
 const failedTasks = (stack) =>
   list(stack.services)
     .filter((service) => service.is_failing || stack.failure)
@@ -124,6 +130,7 @@ export function stackPage(name) {
     actions: known && buttons(known),
     content: loaded(entry, (stack) => [
       failure(stack),
+      warnings(stack),
       failedTasks(stack),
       services(stack),
       tabs([

@@ -23,6 +23,9 @@ struct Put {
     name: SecretName,
     /// In base64.
     value: String,
+    /// Keeps the value of a secret that exists.
+    #[serde(default)]
+    if_absent: bool,
 }
 
 #[derive(Deserialize)]
@@ -77,15 +80,26 @@ pub(in crate::access) fn list(services: Services, request: Request) -> Served {
 
 pub(in crate::access) fn put(services: Services, request: Request) -> Served {
     Box::pin(async move {
-        let Put { name, value } = body(&request)?;
-        authorize(&Approver::of(&services.node, &request), &name)?;
+        let Put { name, value, if_absent } = body(&request)?;
+        let approver = Approver::of(&services.node, &request);
+        if if_absent {
+            // A shared scheduler generates the passwords of its users' services.
+            approver.check(Action::RegisterFrameworks, name.role().as_str())?;
+        } else {
+            authorize(&approver, &name)?;
+        }
         let value = BASE64_STANDARD.decode(value).map_err(|_| Response::error(400, "`value` must be in base64"))?;
         if value.is_empty() || value.len() > MAX_VALUE_BYTES {
             let why = format!("a secret must have 1 to {MAX_VALUE_BYTES} bytes, and this one has {}", value.len());
             return Err(Response::error(400, &why));
         }
-        audit(&request, "storing a secret", &name);
-        services.vault.put(name.clone(), &value).await?;
+        if if_absent {
+            audit(&request, "storing a secret unless it exists", &name);
+            services.vault.create(name.clone(), &value).await?;
+        } else {
+            audit(&request, "storing a secret", &name);
+            services.vault.put(name.clone(), &value).await?;
+        }
         Ok(Response::json(&json!({ "name": name, "role": name.role().as_str() })))
     })
 }

@@ -97,6 +97,16 @@ impl Vault {
         self.commit(edit).await
     }
 
+    /// Like [`put`](Self::put), but a secret that exists keeps its value.
+    pub(super) async fn create(&self, name: SecretName, value: &[u8]) -> Result<(), CommitError> {
+        let _writing = self.writing.lock().await;
+        if self.replica.read(|state| state.access.secrets.values.contains_key(&name)) {
+            return Ok(());
+        }
+        let edit = self.encrypt(name, value).await.map_err(CommitError::Refused)?;
+        self.commit(edit).await
+    }
+
     async fn encrypt(&self, name: SecretName, value: &[u8]) -> Result<Edit, String> {
         let wrapping = self.wrapping_keys()?;
         let key = self.unlock().await?.map_or_else(Key::generate, Ok)?;

@@ -25,6 +25,7 @@ enum Need {
 struct Candidate {
     is_outside_batch: bool,
     is_ready: bool,
+    is_last: bool,
     index: u32,
 }
 
@@ -75,7 +76,12 @@ impl Replicas {
                         Batching::AllAtOnce { .. } => all_at_once::is_in_batch(replica, version, &self.rollout),
                         _ => replica.is_updating(),
                     };
-                    candidates.push(Candidate { is_outside_batch: !is_in_batch, is_ready: replica.is_ready(), index });
+                    candidates.push(Candidate {
+                        is_outside_batch: !is_in_batch,
+                        is_ready: replica.is_ready(),
+                        is_last: target.last.contains(&index),
+                        index,
+                    });
                 }
             }
         }
@@ -98,7 +104,7 @@ impl Replicas {
         if plan.replacement == Replacement::InPlace && !candidates.is_empty() {
             self.is_disrupting = true;
         }
-        for Candidate { is_outside_batch, is_ready, index } in candidates {
+        for Candidate { is_outside_batch, is_ready, index, .. } in candidates {
             let Some(replica) = self.replicas.get_mut(&index) else { continue };
             // An added member may become ready only once the stale ones have been restarted to know it.
             let is_stale = replica.run.as_ref().is_some_and(|run| run.is_stale);

@@ -91,6 +91,9 @@ pub(super) async fn report(client: &Client, plan: &Plan, wait: &WaitFlags, as_js
             output::line(format!("  {}", printable(change)))?;
         }
     }
+    for warning in &plan.warnings {
+        eprintln!("warning: {}", printable(warning));
+    }
     if wait.follows_rollout() {
         let view = wait::until_ready(client, &plan.stack, Some(plan.revision), wait).await?;
         if !as_json {

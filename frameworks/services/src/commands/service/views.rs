@@ -144,6 +144,11 @@ pub(super) async fn show(client: &Client, args: &ShowArgs, as_json: bool) -> Res
     if let Some(why) = &stack.failure {
         output::line(format!("The last update failed: {}", printable(why)))?;
     }
+    for service in &stack.services {
+        for warning in &service.warnings {
+            output::line(format!("Warning for {}: {}", service.name, printable(warning)))?;
+        }
+    }
 
     let mut services = Table::new(&["SERVICE", ">READY", ">CURRENT", "PORTS", "DNS", "MESSAGE"]);
     for service in &stack.services {

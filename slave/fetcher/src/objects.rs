@@ -1,4 +1,6 @@
-//! Objects by key, in a directory or a bucket.
+//! Objects by key, in a directory or a bucket. The log archive and the backups of services use them.
+
+mod s3;
 
 use std::{
     fs, io,
@@ -8,24 +10,24 @@ use std::{
 
 use libprocess::os::{blocking, files::Disk};
 
-use super::s3::S3;
+pub use self::s3::{Keys, S3, SettingNames, parse_location};
 
 /// The size of the largest object. One is held in memory whole.
-pub(super) const OBJECT_MAX: u64 = 4 << 20;
+pub const OBJECT_MAX: u64 = 4 << 20;
 
 #[derive(Clone)]
-pub(crate) enum Target {
+pub enum Target {
     Directory(PathBuf),
     S3(Arc<S3>),
 }
 
-pub(crate) struct Store {
+pub struct Store {
     target: Target,
     disk: Arc<dyn Disk>,
 }
 
 impl Store {
-    pub(super) fn new(target: Target, disk: Arc<dyn Disk>) -> Store {
+    pub fn new(target: Target, disk: Arc<dyn Disk>) -> Store {
         Store { target, disk }
     }
 
@@ -33,12 +35,12 @@ impl Store {
     async fn below(&self, root: &Path, directory: &str) -> io::Result<PathBuf> {
         match self.disk.exists(root).await? {
             true => Ok(root.join(directory)),
-            false => Err(io::Error::other(format!("--log_archive: {} is gone; create or mount it", root.display()))),
+            false => Err(io::Error::other(format!("{} is gone; create or mount it", root.display()))),
         }
     }
 
     /// Creates or replaces an object, atomically and durably.
-    pub(super) async fn put(&self, directory: &str, name: &str, data: Vec<u8>) -> io::Result<()> {
+    pub async fn put(&self, directory: &str, name: &str, data: Vec<u8>) -> io::Result<()> {
         match self.target.clone() {
             Target::Directory(root) => {
                 let directory = self.below(&root, directory).await?;
@@ -52,7 +54,7 @@ impl Store {
         }
     }
 
-    pub(crate) async fn get(&self, directory: &str, name: &str) -> io::Result<Vec<u8>> {
+    pub async fn get(&self, directory: &str, name: &str) -> io::Result<Vec<u8>> {
         let key = format!("{directory}/{name}");
         match self.target.clone() {
             Target::Directory(root) => self.disk.read_at(&root.join(key), 0, OBJECT_MAX as usize).await,
@@ -60,8 +62,28 @@ impl Store {
         }
     }
 
+    /// Removes an object.
+    pub async fn remove(&self, directory: &str, name: &str) -> io::Result<()> {
+        let key = format!("{directory}/{name}");
+        match self.target.clone() {
+            Target::Directory(root) => self.disk.remove(&root.join(key)).await,
+            Target::S3(s3) => blocking::run(move || s3.remove(&key)).await,
+        }
+    }
+
+    /// Removes a directory with its objects, if it exists.
+    pub async fn remove_all(&self, directory: &str) -> io::Result<()> {
+        if let Target::Directory(root) = &self.target {
+            return self.disk.remove(&root.join(directory)).await;
+        }
+        for (name, _) in self.list(directory, usize::MAX).await? {
+            self.remove(directory, &name).await?;
+        }
+        Ok(())
+    }
+
     /// The names and sizes of the first `limit` objects in a directory, sorted by name.
-    pub(crate) async fn list(&self, directory: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
+    pub async fn list(&self, directory: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
         let mut objects = match self.target.clone() {
             Target::Directory(root) => {
                 let directory = self.below(&root, directory).await?;
@@ -79,7 +101,7 @@ impl Store {
 }
 
 /// Names and sizes. Unlike [`Disk::list`], it allows files to be renamed or removed meanwhile. Blocks.
-pub(super) fn list_files(directory: &Path) -> io::Result<Vec<(String, u64)>> {
+pub fn list_files(directory: &Path) -> io::Result<Vec<(String, u64)>> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(io::Error::other(format!("cannot list {}: {error}", directory.display()))),

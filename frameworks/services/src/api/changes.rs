@@ -1,0 +1,108 @@
+//! Refuses the changes that a stack's data does not allow, and warns of risky settings.
+
+use std::net::SocketAddr;
+
+use mesos_driver::access::Action;
+use mesos_framework::prelude::*;
+use serde_json::Value;
+
+use super::conflict;
+use crate::{
+    deployment::Deployment,
+    revision::{Revision, Spec},
+    stack::{Change, hide_passwords},
+};
+
+/// The members of the stack as a whole are the same in each of its specifications.
+fn any_spec(revision: &Revision) -> Option<&Spec> {
+    revision.services.values().next().map(|spec| &**spec)
+}
+
+/// The revision that was last rolled out completely. Without one, the stack has no data worth protecting.
+fn established(stack: &Deployment) -> Option<&Revision> {
+    let candidates = stack.revisions.range(..=stack.state.fallback.unwrap_or(stack.state.revision));
+    candidates.map(|(_, revision)| revision).rfind(|revision| revision.record.has_succeeded)
+}
+
+pub(super) fn check_options(stack: &Deployment, next: &Revision) -> Result<(), ApiError> {
+    let Some((before, spec)) = established(stack).zip(any_spec(next)) else { return Ok(()) };
+    let name = stack.name();
+    let current = stack.current();
+    // A revision may lack an option, which then has its default.
+    let rules = any_spec(current).into_iter().chain([spec]).flat_map(|spec| spec.rules.iter());
+    for (option, rule) in rules {
+        let value_in = |revision: &Revision| revision.options.get(option).or(rule.default.as_ref()).cloned();
+        let is_running = stack.services.values().any(|service| service.replicas.has_tasks());
+        match rule.change {
+            Some(Change::Never) if value_in(before) != value_in(next) => {
+                return Err(conflict(format!("option {option}: it cannot change; install another stack with --name")));
+            }
+            Some(Change::WhileDown) if is_running && value_in(current) != value_in(next) => {
+                return Err(conflict(format!(
+                    "option {option}: all instances must change it together; run `mesos service down {name} --wait`, which \
+                     keeps the data, and then set it with `mesos service up --name {name}` or `mesos package upgrade {name}`"
+                )));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn check_versions(stack: &Deployment, next: &Revision) -> Result<(), ApiError> {
+    let Some((before, spec)) = established(stack).zip(any_spec(next)) else { return Ok(()) };
+    for (option, rule) in spec.rules.iter() {
+        let versions = [before, next].map(|revision| revision.options.get(option).and_then(Value::as_str));
+        let [Some(from), Some(to)] = versions else { continue };
+        rule.check_upgrade(from, to).map_err(|why| conflict(format!("option {option}: {why}")))?;
+        let is_finishing = stack.state.fallback == Some(stack.state.revision)
+            && stack.services.values().any(|service| service.awaits_updated_hook());
+        if is_finishing && rule.series_of(from) != rule.series_of(to) {
+            return Err(conflict(format!(
+                "option {option}: the last update is not complete; wait until the stack is ready"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// A size may go back only as far as a volume that has not grown yet.
+pub(super) fn check_volumes(stack: &Deployment, next: &Revision, call: &Call<'_>) -> Result<(), ApiError> {
+    for (name, spec) in &next.services {
+        let Some(service) = stack.services.get(name) else { continue };
+        let Some((before, after)) = service.spec.policy.volume.zip(spec.policy.volume) else { continue };
+        let sizes = service.replicas.all().values().filter_map(|replica| replica.home.as_ref()?.volume);
+        let Some(smallest) = sizes.reduce(f64::min) else { continue };
+        if after < before.min(smallest) {
+            return Err(conflict(format!(
+                "services.{name}.volume: cannot shrink from {smallest} MiB; move the data to a new stack with smaller volumes"
+            )));
+        }
+        if after > before {
+            call.approver.check(Action::ResizeVolumes, spec.stack.role.as_str())?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn warnings(stack: &Deployment, next: &Revision, call: &Call<'_>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    // A scheduler on loopback cannot reach other hosts, so its cluster is on this one.
+    let is_local = call.leader.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+    let is_open = any_spec(next).and_then(|spec| spec.security.as_ref()).is_some_and(|security| !security.auth.get());
+    let has_auth_option = next.options.contains_key("auth");
+    if is_open && !is_local && stack.is_down() {
+        let advice = if has_auth_option { "to require a password, add --set auth=true" } else { "use a trusted network" };
+        warnings
+            .push(format!("{} has no authentication, so anyone who reaches the agents can use it; {advice}", stack.name()));
+    }
+    if has_auth_option && hide_passwords(&next.options) != *next.options {
+        warnings.push("a password in an option is stored unencrypted; --set auth=true uses the secret store".to_owned());
+    }
+    for (name, spec) in &next.services {
+        if spec.service.copies_volumes() && spec.service.backup.as_ref().is_some_and(|backup| !backup.schedule.is_empty()) {
+            warnings.push(format!("each scheduled backup stops all instances of {name} while it copies their volumes"));
+        }
+    }
+    warnings
+}

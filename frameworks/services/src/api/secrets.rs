@@ -1,0 +1,70 @@
+//! Generates a stack's passwords and certificate authority into the secret store. The scheduler keeps none of them.
+
+use std::collections::BTreeMap;
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use libprocess::{Node, http::Request};
+use mesos_framework::prelude::*;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose};
+use ring::rand::{self, SystemRandom};
+use serde_json::json;
+
+use crate::{
+    model::Credential,
+    revision::{Revision, Spec},
+    stack::Security,
+};
+
+/// The names of the secrets that a revision has generated, by variable.
+pub(super) fn of(revision: &Revision) -> BTreeMap<String, String> {
+    let generated = revision.services.values().find_map(|spec| Some(spec.security.as_ref()?.secrets(&spec.stack)));
+    generated.unwrap_or_default()
+}
+
+/// Creates those that do not exist.
+pub(super) async fn create(node: &Node, secrets: BTreeMap<String, String>) -> Result<(), ApiError> {
+    for (variable, name) in secrets {
+        let failed = |status, why: String| ApiError::new(status, format!("cannot create the secret {name}: {why:.500}"));
+        let value =
+            if variable == Security::AUTHORITY { authority(&name).map_err(|error| error.to_string()) } else { password() };
+        let value = BASE64_STANDARD.encode(value.map_err(|why| failed(500, why))?);
+        let request = Request::post("/master/secrets/put", &json!({ "name": name, "value": value, "if_absent": true }));
+        let response = mesos_driver::call_master(node, request, secs(10)).await;
+        let response = response.map_err(|error| failed(502, format!("{error}; try again")))?;
+        if !response.is_success() {
+            return Err(failed(409, String::from_utf8_lossy(&response.body).into_owned()));
+        }
+    }
+    Ok(())
+}
+
+fn password() -> Result<String, String> {
+    let random = rand::generate::<[u8; 16]>(&SystemRandom::new()).map_err(|_| "the system has no random numbers")?;
+    Ok(format!("{:032x}", u128::from_le_bytes(random.expose())))
+}
+
+/// A key and its certificate, in PEM.
+fn authority(name: &str) -> Result<String, rcgen::Error> {
+    let key = KeyPair::generate()?;
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name.push(DnType::CommonName, format!("{name:.64}"));
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    Ok(key.serialize_pem() + &parameters.self_signed(&key)?.pem())
+}
+
+pub(super) fn credentials(spec: &Spec) -> BTreeMap<String, Credential> {
+    let mut credentials = BTreeMap::new();
+    let Some(security) = &spec.security else { return credentials };
+    let file = |name: &str| Credential::File(format!("{}/{name}", Security::DIRECTORY));
+    if security.auth.get() {
+        for (key, value) in &security.client {
+            credentials
+                .insert(key.clone(), value.0.strip_prefix('$').map_or_else(|| Credential::Text(value.0.clone()), file));
+        }
+    }
+    if security.tls.get() {
+        credentials.insert("ca".to_owned(), file("ca.pem"));
+    }
+    credentials
+}

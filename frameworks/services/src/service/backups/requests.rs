@@ -1,0 +1,136 @@
+//! What each stage asks of an instance's executor, and which backups fit a service.
+
+use std::collections::BTreeMap;
+
+use mesos_executors::{
+    backups::{Action, FORMAT, Manifest, Transfer},
+    command::requests::Request,
+};
+use mesos_framework::{prelude::secs, replicas::VOLUME_PATH};
+
+use super::{Operation, Stage};
+use crate::{
+    model::BackupKind,
+    revision::Spec,
+    service::{
+        Service,
+        launch::{IDLE_FILE, prologue},
+    },
+    stack::Time,
+};
+
+/// An executor that lacks transfers runs this.
+const REFUSAL: &str = "echo 'the task was started by an older agent; upgrade the agent, and restart the service'; exit 1";
+const MAX_NAME_BYTES: usize = 200;
+
+impl Service {
+    /// `hook` is the rendered hook of the operation, and `environment` has the values that it refers to.
+    pub(in crate::service) fn backup_request(
+        &self,
+        index: u32,
+        spec: &Spec,
+        hook: &str,
+        environment: Vec<(String, String)>,
+    ) -> Result<Request, String> {
+        let operation = self.state.backups.operation.as_ref().ok_or("no backup is in progress")?;
+        let settings = self.spec.service.backup.clone().unwrap_or_default();
+        let copies_volumes = spec.service.copies_volumes();
+        let part = if copies_volumes { index } else { 0 };
+        let mut start = prologue(spec) + "set -e\n";
+        if operation.stop_deadline.is_some() {
+            start += &format!("until [ -e {IDLE_FILE} ]; do sleep 0.2; done\n");
+        }
+        let erase = format!("{start}chmod -R u+rwX {VOLUME_PATH}/\nfind {VOLUME_PATH}/ -mindepth 1 -delete\n");
+        let sync = format!("sync -f {VOLUME_PATH}/ 2>/dev/null || sync\n");
+        let mut request = Request {
+            name: operation.purpose().name().to_owned(),
+            run: operation.run_id(),
+            script: Some(REFUSAL.to_owned()),
+            environment,
+            timeout: match operation.stage {
+                Stage::Begin | Stage::Find | Stage::Describe => secs(120),
+                _ => Time::or(settings.timeout, 6 * 3600),
+            },
+            transfer: None,
+        };
+        let action = match operation.stage {
+            Stage::Stop => return Err("stopping needs no request".to_owned()),
+            Stage::Begin => Action::Begin { stack_id: spec.stack.id.clone() },
+            Stage::Find => Action::Find,
+            Stage::Save if copies_volumes => {
+                // BusyBox's tar has no sparse files.
+                let sparse = "$(tar --help 2>&1 | grep -q -e --sparse && echo --sparse)";
+                Action::Save { part, script: format!("{start}exec tar -C {VOLUME_PATH}/ {sparse} -cf - .") }
+            }
+            Stage::Save => Action::Save { part, script: start + hook },
+            Stage::Commit => Action::Commit { manifest: self.manifest(operation), keep: settings.keep.get() },
+            Stage::Describe => Action::Describe { service: spec.group() },
+            Stage::Verify => Action::Verify { part },
+            Stage::Load if part != index => {
+                return Ok(Request { script: Some(format!("exec 2>&1\n{erase}{sync}")), ..request });
+            }
+            Stage::Load => {
+                let unpack = if copies_volumes { &format!("tar -C {VOLUME_PATH}/ -xopf -\n") } else { "" };
+                Action::Load { part, script: format!("{erase}{unpack}(\n:\n{hook}\n)\n{sync}") }
+            }
+        };
+        let view = &operation.view;
+        request.transfer = Some(Transfer { location: view.location.clone(), backup: view.name.clone(), action });
+        Ok(request)
+    }
+
+    fn program_versions(&self) -> BTreeMap<String, String> {
+        let names = self.spec.rules.iter().filter(|(_, option)| !option.upgrades.is_empty()).map(|(name, _)| name);
+        names.filter_map(|name| Some((name.clone(), self.spec.options.get(name)?.as_str()?.to_owned()))).collect()
+    }
+
+    fn manifest(&self, operation: &Operation) -> Manifest {
+        let stack_id = &self.spec.stack.id;
+        let has_volumes = self.spec.service.copies_volumes();
+        Manifest {
+            format: FORMAT,
+            name: operation.view.name.clone(),
+            stack_id: stack_id.clone(),
+            data_id: self.state.backups.data_id.as_ref().unwrap_or(stack_id).clone(),
+            package: self.spec.package.clone(),
+            versions: self.program_versions(),
+            has_volumes,
+            is_scheduled: operation.view.kind == BackupKind::Scheduled,
+            sizes: vec![0; if has_volumes { self.index_limit() as usize } else { 1 }],
+        }
+    }
+
+    /// An error continues a sentence that starts with the backup's name.
+    pub(super) fn check_manifest(&self, manifest: &Manifest) -> Result<(), String> {
+        let is_id = manifest.data_id.len() == 32 && manifest.data_id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if !is_id || manifest.name.len() > MAX_NAME_BYTES {
+            return Err("has a damaged manifest; use another backup".to_owned());
+        }
+        if let Some((theirs, ours)) = manifest.package.as_ref().zip(self.spec.package.as_ref())
+            && theirs != ours
+        {
+            return Err(format!("is from the package {theirs}; restore it into a stack of that package"));
+        }
+        if manifest.has_volumes != self.spec.service.copies_volumes() {
+            let hook = if manifest.has_volumes { "without" } else { "with" };
+            return Err(format!("was made {hook} the hook backup; restore it into a service like the one that made it"));
+        }
+        for (name, ours) in self.program_versions() {
+            let option = &self.spec.rules[&name];
+            if let Some(theirs) = manifest.versions.get(&name)
+                && option.series_of(theirs) != option.series_of(&ours)
+            {
+                return Err(format!("is from another version; restore it into a new stack with --set {name}={theirs}"));
+            }
+        }
+        let count = manifest.sizes.len();
+        if manifest.has_volumes && count != self.index_limit() as usize {
+            return Err(format!("has the volumes of {count} instances; restore it into a service with as many"));
+        }
+        let largest = manifest.sizes.iter().max().map_or(0, |bytes| bytes.div_ceil(1 << 20));
+        if self.spec.policy.volume.is_some_and(|size| size < largest as f64) {
+            return Err(format!("needs at least {largest} MiB; grow the volumes first"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,40 @@
+//! What an operator should attend to, although the service may be ready.
+
+use mesos_framework::prelude::Step;
+
+use super::Service;
+
+/// The share of a volume from which it is reported.
+const NEARLY_FULL: f64 = 0.8;
+
+impl Service {
+    pub(crate) fn warnings(&self, step: &Step) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.fullest_volume());
+        let backups = &self.state.backups;
+        if self.conditions.stops {
+            return warnings;
+        }
+        if backups.is_incomplete && backups.progress().is_none() {
+            warnings.push("a restore has failed, so the data is incomplete; run `mesos service restore` again".to_owned());
+        }
+        warnings.extend(backups.failure().map(|why| format!("the last backup failed: {why}")));
+        warnings.extend(self.backup_delay(step).map(|why| format!("a scheduled backup is overdue: {why}")));
+        warnings
+    }
+
+    fn fullest_volume(&self) -> Option<String> {
+        let shares = self.replicas.all().iter().filter_map(|(index, replica)| {
+            let size = replica.home.as_ref()?.volume?;
+            Some((self.calls.used_space(&replica.run.as_ref()?.task)? / size, index, size))
+        });
+        let (share, index, size) = shares.max_by(|a, b| a.0.total_cmp(&b.0))?;
+        if share < NEARLY_FULL {
+            return None;
+        }
+        let advice = match &self.spec.volume_option {
+            Some(option) => format!("run `mesos service up --name {} --set {option}={}`", self.spec.stack.name, size * 2.0),
+            None => "raise `volume` in the stack file".to_owned(),
+        };
+        Some(format!("the volume of instance {index} is {:.0} % full; to grow it, {advice}", share * 100.0))
+    }
+}

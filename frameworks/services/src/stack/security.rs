@@ -1,0 +1,80 @@
+//! The passwords and certificates of a stack: their names in the secret store, and their files in the sandbox.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Param, Service, Text, validate::require};
+use crate::revision::Identity;
+
+const MAX_PASSWORDS: usize = 8;
+
+/// Passwords and certificates that are generated into the secret store.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Security {
+    /// Whether clients must log in. If not, starting the stack beyond loopback warns.
+    pub(crate) auth: Param<bool>,
+    /// Whether each instance gets a certificate.
+    pub(crate) tls: Param<bool>,
+    /// With auth, each of these variables holds a password.
+    pub(crate) passwords: Vec<String>,
+    /// What `mesos service credentials` prints with auth. The value $NAME stands for that password.
+    pub(crate) client: BTreeMap<String, Text>,
+}
+
+impl Security {
+    /// The directory in the sandbox that only the task's user can read.
+    pub(crate) const DIRECTORY: &str = "private";
+    /// The variable with the key and the certificate of the stack's certificate authority.
+    pub(crate) const AUTHORITY: &str = "TLS_AUTHORITY";
+
+    fn used_passwords(&self) -> &[String] {
+        if self.auth.get() { &self.passwords } else { &[] }
+    }
+
+    /// The names of the secrets, by variable.
+    pub(crate) fn secrets(&self, stack: &Identity) -> BTreeMap<String, String> {
+        let mut variables = self.used_passwords().to_vec();
+        if self.tls.get() {
+            variables.push(Security::AUTHORITY.to_owned());
+        }
+        let name = |variable: &str| format!("{}/{}.{}", stack.role, stack.name, variable.to_lowercase());
+        variables.iter().map(|variable| (variable.clone(), name(variable))).collect()
+    }
+
+    pub(crate) fn validate(&self, service: &Service) -> Result<(), String> {
+        require(self.passwords.len() <= MAX_PASSWORDS, || format!("passwords: at most {MAX_PASSWORDS} are allowed"))?;
+        for name in &self.passwords {
+            let is_valid = name.starts_with(|c: char| c.is_ascii_uppercase())
+                && name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_')
+                && name != Security::AUTHORITY;
+            require(is_valid, || format!("passwords: {name:.60?} is not a valid name; use capitals, digits and _"))?;
+        }
+        for (key, value) in &self.client {
+            let is_known = value.0.strip_prefix('$').is_none_or(|name| self.passwords.iter().any(|known| known == name));
+            require(is_known, || format!("client.{key:.60}: {:.60} is not among passwords", value.0))?;
+        }
+        let has_files = self.tls.get() || !self.used_passwords().is_empty();
+        require(!has_files || service.command.is_some(), || "tls and passwords need a command in each service")
+    }
+
+    /// The part of a task's command that fills the private directory.
+    pub(crate) fn script(&self) -> String {
+        let mut script = "mkdir -p -m 700 \"$SERVICE_PRIVATE\" || exit\n".to_owned();
+        for name in self.used_passwords() {
+            // Users may store their own, which must be safe in any configuration file.
+            script += &format!(
+                "case ${name} in *[!A-Za-z0-9._-]*)\n\
+                 echo 'the secret for {name} may have only letters, digits and ._- and no line break; put it again' >&2; exit 1\n\
+                 esac\n\
+                 (umask 077 && printf %s \"${name}\" > \"$SERVICE_PRIVATE/{name}\") || exit\n"
+            );
+        }
+        if self.tls.get() {
+            script += include_str!("certificate.sh");
+        }
+        script
+    }
+}

@@ -1,0 +1,186 @@
+//! A bucket of an S3-compatible server. Everything here blocks. Errors omit URLs, which hold signatures.
+
+use std::{
+    error::Error,
+    io::{self, Read},
+    sync::OnceLock,
+    time::Duration,
+};
+
+use reqwest::{Method, StatusCode, Url};
+use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle, actions::ListObjectsV2};
+use serde::Deserialize;
+
+use super::OBJECT_MAX;
+use crate::http::Client;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Keys in one reply, which has to stay below [`OBJECT_MAX`].
+const PAGE_MAX: usize = 1000;
+
+/// It also covers the difference between the clocks.
+const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
+
+/// What errors call the settings.
+pub struct SettingNames {
+    pub endpoint: &'static str,
+    pub keys_and_region: &'static str,
+}
+
+pub struct S3 {
+    bucket: Bucket,
+    prefix: String,
+    names: &'static SettingNames,
+    /// It is called for each request, so that the keys can be replaced.
+    read_keys: Box<dyn Fn() -> Result<Keys, String> + Send + Sync>,
+    /// Made at the first request, because it starts a thread.
+    client: OnceLock<Client>,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Keys {
+    pub access_key_id: String,
+    pub secret_access_key: String,
+}
+
+impl S3 {
+    /// Checks the settings, without contacting the server. The first argument comes from [`parse_location`].
+    pub fn new(
+        (bucket, prefix): (&str, String),
+        endpoint: &str,
+        region: Option<String>,
+        names: &'static SettingNames,
+        read_keys: impl Fn() -> Result<Keys, String> + Send + Sync + 'static,
+    ) -> Result<S3, String> {
+        let invalid =
+            || format!("{} must be a URL such as https://s3.example.com, without a user or a query", names.endpoint);
+        let is_plain = |url: &Url| url.username().is_empty() && url.password().is_none() && url.query().is_none();
+        let endpoint = Url::parse(endpoint).ok().filter(is_plain).ok_or_else(invalid)?;
+        let region = region.unwrap_or_else(|| "us-east-1".into());
+        let bucket = Bucket::new(endpoint, UrlStyle::Path, bucket.to_owned(), region).map_err(|_| invalid())?;
+        read_keys()?;
+        Ok(S3 { bucket, prefix, names, read_keys: Box::new(read_keys), client: OnceLock::new() })
+    }
+
+    fn credentials(&self) -> io::Result<Credentials> {
+        let keys = (self.read_keys)().map_err(io::Error::other)?;
+        Ok(Credentials::new(keys.access_key_id, keys.secret_access_key))
+    }
+
+    pub(super) fn put(&self, key: &str, data: Vec<u8>) -> io::Result<()> {
+        let (credentials, key) = (self.credentials()?, format!("{}{key}", self.prefix));
+        self.send(Method::PUT, self.bucket.put_object(Some(&credentials), &key).sign(SIGNATURE_LIFETIME), data).map(drop)
+    }
+
+    pub(super) fn get(&self, key: &str) -> io::Result<Vec<u8>> {
+        let (credentials, key) = (self.credentials()?, format!("{}{key}", self.prefix));
+        self.send(Method::GET, self.bucket.get_object(Some(&credentials), &key).sign(SIGNATURE_LIFETIME), Vec::new())
+    }
+
+    pub(super) fn remove(&self, key: &str) -> io::Result<()> {
+        let credentials = self.credentials()?;
+        let key = format!("{}{key}", self.prefix);
+        let url = self.bucket.delete_object(Some(&credentials), &key).sign(SIGNATURE_LIFETIME);
+        self.send(Method::DELETE, url, Vec::new()).map(drop)
+    }
+
+    /// See [`Store::list`](super::Store::list).
+    pub(super) fn list(&self, directory: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
+        let (credentials, prefix) = (self.credentials()?, format!("{}{directory}/", self.prefix));
+        let mut action = self.bucket.list_objects_v2(Some(&credentials));
+        action.with_prefix(&prefix);
+        action.with_max_keys(limit.min(PAGE_MAX));
+        let mut objects = Vec::new();
+        loop {
+            let reply = self.send(Method::GET, action.sign(SIGNATURE_LIFETIME), Vec::new())?;
+            let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&reply))
+                .map_err(|error| io::Error::other(format!("{} sent an invalid listing: {error}", self.names.endpoint)))?;
+            for object in &page.contents {
+                objects.extend(object.key.strip_prefix(&prefix).map(|name| (name.to_owned(), object.size.unwrap_or(0))));
+            }
+            match page.next_continuation_token {
+                Some(token) if objects.len() < limit => action.with_continuation_token(token),
+                _ => return Ok(objects),
+            }
+        }
+    }
+
+    fn send(&self, method: Method, url: Url, body: Vec<u8>) -> io::Result<Vec<u8>> {
+        let SettingNames { endpoint, keys_and_region } = self.names;
+        let client = match self.client.get() {
+            Some(client) => client,
+            None => Client::new(None, None).map(|client| self.client.get_or_init(|| client))?,
+        };
+        let mut request = client.request(method.clone(), url.as_str()).timeout(REQUEST_TIMEOUT);
+        if method == Method::PUT {
+            request = request.body(body);
+        }
+        let response = request.send().map_err(|error| no_reply(endpoint, &error.without_url()))?;
+        let status = response.status();
+        // A redirect may have turned a PUT into a GET that succeeds.
+        if *response.url() != url {
+            return Err(io::Error::other(format!("{endpoint} redirects; set it to the bucket's own endpoint")));
+        }
+        if !status.is_success() {
+            let advice = match status {
+                StatusCode::FORBIDDEN => &format!("; check {keys_and_region} and the clock"),
+                StatusCode::NOT_FOUND => "; check that the bucket exists",
+                _ => "",
+            };
+            return Err(io::Error::other(format!("{endpoint} replied {status} to a {method}{advice}")));
+        }
+        let mut reply = Vec::new();
+        response.take(OBJECT_MAX).read_to_end(&mut reply).map_err(|error| no_reply(endpoint, &error))?;
+        Ok(reply)
+    }
+}
+
+/// Only the innermost cause says what happened.
+fn no_reply(endpoint: &str, error: &(dyn Error + 'static)) -> io::Error {
+    match error.source() {
+        Some(cause) => no_reply(endpoint, cause),
+        None => io::Error::other(format!("no reply from {endpoint}: {error}")),
+    }
+}
+
+/// Splits `BUCKET/PREFIX`. The prefix is empty or ends with a slash.
+pub fn parse_location(location: &str) -> Result<(&str, String), &'static str> {
+    let is_name = |name: &&str| {
+        !name.trim_matches('.').is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    };
+    let names: Vec<_> = location.trim_end_matches('/').split('/').collect();
+    match names.split_first() {
+        Some((bucket, prefix)) if names.iter().all(is_name) => {
+            Ok((bucket, prefix.iter().map(|name| format!("{name}/")).collect()))
+        }
+        _ => Err("must be s3://BUCKET/PREFIX, with names of letters, digits, '-', '_' and '.'"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn valid_locations_are_split(bucket in "[a-z][a-z0-9.-]{0,9}", prefix in "([a-z_][a-z.]{0,4}/){0,3}") {
+            let location = format!("{bucket}/{prefix}");
+            prop_assert_eq!(parse_location(&location), Ok((bucket.as_str(), prefix)));
+        }
+
+        #[test]
+        fn locations_stay_in_their_bucket(location in "[ab./@:?é]{0,8}") {
+            if let Ok((bucket, prefix)) = parse_location(&location) {
+                let path = format!("/{bucket}/{prefix}");
+                let url = Url::parse(&format!("http://localhost{path}")).unwrap();
+                prop_assert_eq!(url.path(), path);
+            }
+        }
+    }
+}
