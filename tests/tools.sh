@@ -84,6 +84,26 @@ need_maven() { # name, GROUP:ARTIFACT:VERSION[:TYPE[:CLASSIFIER]]...
     echo "$*" >"$prefix/installed"
 }
 
+# Downloads what an agent needs to install one program, for tests/catalogue/mirror.py. Fails with status 2 without micromamba.
+need_mirror() { # 'CONDA SPECS', 'MAVEN COORDINATES'
+    local name packages artifacts
+    name=mirror-$(sha256sum <<<"$*" | cut -c -16)
+    read -ra packages <<<"$1"
+    read -ra artifacts <<<"${2:-}"
+    export CATALOGUE_MIRROR=$target/tools
+    command -v micromamba >/dev/null || return 2
+    [ ! -e "$target/tools/$name.done" ] || return 0
+    if [ ${#artifacts[@]} -gt 0 ]; then
+        packages+=(maven=3.9)
+        need_debian mvn=maven && need_maven "$name" "${artifacts[@]}" || return 1
+    fi
+    CONDA_PKGS_DIRS=$target/tools/micromamba/pkgs exclusively micromamba create --yes --quiet --download-only \
+        --root-prefix "$target/tools/micromamba" --prefix "$target/tools/$name/env" \
+        --override-channels --channel conda-forge "${packages[@]}" >/dev/null || return 1
+    rm -rf "${target:?}/tools/$name"
+    touch "$target/tools/$name.done"
+}
+
 need_rust_component() { # cargo subcommand, rustup component, Debian package
     cargo "$1" --version >/dev/null 2>&1 && return
     if command -v rustup >/dev/null && rustup component add "$2"; then
@@ -177,6 +197,15 @@ need_conda_or_skip() { # test, package, version
         exit 0
     fi
     return $status
+}
+
+# The same for need_mirror.
+need_mirror_or_skip() { # test, 'CONDA SPECS', 'MAVEN COORDINATES'
+    if ! command -v micromamba >/dev/null; then
+        skip "$1" "needs micromamba"
+        exit 0
+    fi
+    need_mirror "${@:2}"
 }
 
 # Runs tests/DIRECTORY/NAME.py in a network namespace that has only loopback. Its processes end with its PID namespace.

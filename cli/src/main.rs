@@ -53,6 +53,7 @@ fn main() -> ExitCode {
     }
     match first.as_ref().and_then(|word| word.to_str()) {
         Some("fetcher") => return mesos_fetcher::main(),
+        Some("installer") => return mesos_fetcher::programs::main(),
         Some("puller") => return mesos_images::main(),
         _ => {}
     }

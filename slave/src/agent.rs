@@ -20,6 +20,7 @@ mod ending;
 mod executor_api;
 mod executor_runs;
 mod executors;
+mod installations;
 mod kill;
 mod launch_queue;
 mod manifests;
@@ -150,6 +151,8 @@ pub(crate) enum Message {
     Launched(ContainerId, Result<Result<Launched, LaunchError>, AskError>, containers::Over),
     /// A container ended.
     Ended(ContainerId, Result<Ended, AskError>),
+    /// An executor's program may still be being installed.
+    Installing(ContainerId),
     /// An executor took too long to register.
     NotRegistered(ContainerId),
     /// An executor took too long to end.
@@ -314,6 +317,7 @@ impl Actor for Agent {
             Message::Resend => self.on_resend(ctx),
             Message::Launched(container_id, outcome, over) => self.on_launched(&container_id, outcome, over, ctx),
             Message::Ended(container_id, outcome) => self.on_ended(&container_id, outcome, ctx),
+            Message::Installing(container_id) => self.on_installing(&container_id, ctx),
             Message::NotRegistered(container_id) => self.on_not_registered(&container_id, ctx),
             Message::NotEnded(container_id) => self.destroy(&container_id, ctx),
             Message::StopAccepting(done) => self.on_stop_accepting(done, ctx),

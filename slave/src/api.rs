@@ -10,6 +10,7 @@ mod containers;
 mod files;
 mod legacy;
 mod operator;
+mod programs;
 mod sandbox_access;
 mod usage;
 
@@ -49,6 +50,7 @@ enum Route {
     Containers,
     Statistics,
     Pending,
+    Programs,
     Read,
     Browse,
     Download,
@@ -56,13 +58,14 @@ enum Route {
     Paths,
 }
 
-const ROUTES: [(&str, Route, &str); 11] = [
+const ROUTES: [(&str, Route, &str); 12] = [
     ("/state", Route::State, "frameworks, executors, tasks and resources"),
     ("/slave(1)/state", Route::State, "the same as /state"),
     ("/containers", Route::Containers, "containers and their usage; ?container_id= or ?framework_id=[&executor_id=]"),
     ("/slave(1)/containers", Route::Containers, "the same as /containers"),
     ("/monitor/statistics", Route::Statistics, "the resource usage of each executor"),
     ("/containerizer/debug", Route::Pending, "containers that are being launched or destroyed"),
+    ("/containerizer/programs", Route::Programs, "whether a service's program is there or can be installed: ?query="),
     ("/files/read", Route::Read, "part of a file: ?path=&offset=&length=[&format=raw]; at most 64 KB"),
     ("/files/browse", Route::Browse, "the entries of a directory: ?path="),
     ("/files/download", Route::Download, "a whole file: ?path="),
@@ -84,6 +87,7 @@ pub(crate) async fn start(args: &agent::Args, ctx: &mut Context<Agent>) -> Resul
         archive: args.archive.clone(),
         archive_readers: Arc::new(Semaphore::new(archive::READERS_MAX)),
         switch_user: args.config.flags.switch_user,
+        task_path: crate::environment::search_path(args.config.flags.executor_environment_variables.as_ref()),
         heartbeat_interval: args.config.api.http_heartbeat_interval,
         usage: usage::Cache::default(),
         sessions: attach::Claims::default(),
@@ -106,6 +110,8 @@ struct Api {
     archive: Option<Arc<Archive>>,
     archive_readers: Arc<Semaphore>,
     switch_user: bool,
+    /// The `PATH` of tasks.
+    task_path: String,
     heartbeat_interval: Duration,
     usage: usage::Cache,
     sessions: attach::Claims,
@@ -136,6 +142,7 @@ impl Api {
             Route::Containers => self.legacy_containers(&request).await?,
             Route::Statistics => self.statistics(&request).await?,
             Route::Pending => self.pending(&request).await?,
+            Route::Programs => self.check_program(&request).await?,
             Route::Read => self.read(&request).await?,
             Route::Browse => self.browse(&request).await?,
             Route::Paths => self.paths(&request).await?,
@@ -186,11 +193,13 @@ impl Actor for Server {
             ctx.route(path, Access::Read, help, to(route));
             api.node.alias_route(&format!("{path}.json"), path);
         }
-        for path in ["/files/read", "/files/browse", "/files/download", "/files/archive", "/containers"] {
+        for path in
+            ["/files/read", "/files/browse", "/files/download", "/files/archive", "/containers", "/containerizer/programs"]
+        {
             api.node.admit_enrolled(path, Role::Framework);
         }
         // For frameworks that show their tasks to users. A holder of the key could take the role of an operator anyway.
-        for path in ["/files/read", "/files/browse", "/files/download", "/containers"] {
+        for path in ["/files/read", "/files/browse", "/files/download", "/containers", "/containerizer/programs"] {
             api.node.admit_key_holders(path, Role::Framework);
         }
         mesos_http::daemon::serve_version(&api.node);

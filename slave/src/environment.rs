@@ -26,11 +26,16 @@ pub(crate) struct Whose<'a> {
     pub(crate) executor_type: Option<&'static str>,
 }
 
+/// The `PATH` of executors.
+pub(crate) fn search_path(flag: Option<&BTreeMap<String, String>>) -> String {
+    flag.and_then(|variables| variables.get("PATH")).map_or(PATH, String::as_str).to_owned()
+}
+
 /// An executor's environment, by name: the variables of the agent's flag, overridden by the standard ones.
 pub(crate) fn of_executor(whose: Whose<'_>, flag: Option<&BTreeMap<String, String>>) -> Vec<(String, String)> {
     let sandbox = whose.sandbox.to_string_lossy();
     let mut variables = flag.cloned().unwrap_or_default();
-    variables.entry("PATH".to_owned()).or_insert_with(|| PATH.to_owned());
+    variables.insert("PATH".to_owned(), search_path(flag));
     for (name, value) in [
         ("MESOS_FRAMEWORK_ID", whose.framework_id.to_string()),
         ("MESOS_EXECUTOR_ID", whose.executor_id.to_string()),

@@ -145,6 +145,7 @@ class Network:
         os.umask(0o022)
         self.directory = directory or Path(tempfile.mkdtemp(prefix="hosts-"))
         self.directory.chmod(0o755)
+        self.switch = switch
         self.hosts = {}
         programs = self.directory / "bin"
         programs.mkdir()

@@ -16,6 +16,7 @@ mod dcos;
 mod deployment;
 #[doc(hidden)]
 pub mod model;
+mod program;
 mod recovery;
 mod revision;
 mod scheduler;

@@ -3,7 +3,7 @@
 //! | Request | Body | Response |
 //! |---|---|---|
 //! | `GET /v1/stacks` | | `{"stacks": [`[`StackView`]`]}`, without instances |
-//! | `POST /v1/stacks` | [`UpRequest`] | [`Plan`] |
+//! | `POST /v1/stacks[?check_programs=true]` | [`UpRequest`] | [`Plan`] |
 //! | `GET /v1/stacks/STACK` | | [`StackView`] |
 //! | `GET /v1/stacks/STACK/source[?revision=N]` | | The stack file |
 //! | `POST /v1/stacks/STACK/rollback` | [`RollbackRequest`] | [`Plan`] |
@@ -199,6 +199,8 @@ pub struct InstanceView {
     pub state: String,
     /// What the role probe printed.
     pub role: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub program: Option<ProgramView>,
     /// The first port's entry of `addresses`.
     pub address: Option<String>,
     /// `host:port`, by the port's name.
@@ -212,6 +214,17 @@ pub struct InstanceView {
     /// Tasks that have ended without a request.
     pub restarts: u32,
     pub message: Option<String>,
+}
+
+/// The program that an instance runs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ProgramView {
+    /// `installed`, `host`, `path`, `url` or `image`.
+    pub source: String,
+    /// The package, directory, checksum or image.
+    pub origin: String,
+    /// What `version_command` printed.
+    pub version: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
+    program::Program,
     service::calls::Purpose,
-    stack::{Options, Package, Param, Program, Service, StackFile, Start, Text},
+    stack::{Options, Package, Param, Service, StackFile, Start, Text},
     template,
     uploads::Uploads,
 };
@@ -112,7 +113,7 @@ impl Revision {
                 mentions: task_templates(&service).flat_map(|text| template::mentions(&text.0)).collect(),
                 count_mentions,
                 uses_peers: false,
-                program: program.clone(),
+                program: program.of_service(&service, &record.options, &context).map_err(at)?,
                 uploads: service.upload.iter().filter_map(|path| record.uploads.get(path)).cloned().collect(),
                 options: options.clone(),
                 service,
@@ -161,7 +162,7 @@ impl Spec {
     /// Whether both get their programs from the same places.
     pub(crate) fn has_same_program(&self, other: &Spec) -> bool {
         let [own, other] = [self, other].map(|Spec { program, service, uploads, .. }| {
-            (&program.image, &program.sha256, &program.path, &service.image, &service.fetch, uploads)
+            (&program.image, &program.sha256, &program.path, program.request(), &service.fetch, uploads)
         });
         own == other
     }

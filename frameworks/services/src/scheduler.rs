@@ -16,6 +16,7 @@ use crate::{
     catalogue::Catalogue,
     dcos,
     deployment::{Deployment, Phase},
+    program::preflight,
     revision::Spec,
     service::{
         Conditions, Service, calls,
@@ -87,6 +88,9 @@ impl Framework for Services {
             ["capabilities" | "package", ..] => dcos::answer(self, call, step),
             ["v1", "stacks", stack, "services", service, "failure"] if call.method == "GET" => {
                 api::failure::answer(self, call, stack, service, step).unwrap_or_else(|error| Answer::Now(error.into()))
+            }
+            ["v1", "stacks"] if call.method == "POST" && call.query("check_programs") == Some("true") => {
+                preflight::answer(self, call, step).unwrap_or_else(|error| Answer::Now(error.into()))
             }
             _ => Answer::Now(self.on_request(call, step).unwrap_or_else(Response::from)),
         }

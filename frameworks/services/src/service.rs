@@ -24,7 +24,7 @@ use self::{
     launch::{Configuration, Rendered},
     members::{Dependencies, Member, Surroundings, peers},
 };
-use crate::{recovery::Search, revision::Spec, storage};
+use crate::{program::status::Installations, recovery::Search, revision::Spec, storage};
 
 /// The stored part of a service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -77,6 +77,7 @@ pub(crate) struct Service {
     /// The configurations that instances have to reload, by index.
     reloads: BTreeMap<u32, String>,
     pub(crate) calls: Calls,
+    pub(crate) installations: Installations,
     pub(crate) search: Search,
     autoscaler: Autoscaler,
     /// Of the members, to notice changes.
@@ -99,6 +100,7 @@ impl Service {
             is_settling: false,
             reloads: BTreeMap::new(),
             calls: Calls::default(),
+            installations: Installations::default(),
             search: Search::default(),
             autoscaler: Autoscaler::default(),
             digest: None,
@@ -113,6 +115,7 @@ impl Service {
 
     pub(crate) fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
         self.replicas.on_task(task, outcome, status, step);
+        self.installations.on_status(status);
         let replica = index_of(&task.owner).and_then(|index| self.replicas.all().get(&index));
         if let Some(replica) = replica.filter(|replica| replica.last_task.as_ref() == Some(&task.id)) {
             let agent = self.agents.get(&task.owner).copied();

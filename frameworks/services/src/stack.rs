@@ -14,13 +14,15 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::{
     options::number,
     parse::suggestion,
-    validate::{check_name, max_instances},
+    resolve::Resolver,
+    validate::{check_name, is_path_character, max_instances, require},
     values::{Dependencies, Instances, Param, Port, Text, Time},
 };
 pub use self::{
     options::{OptionKind, OptionSpec, Options},
     parse::{MAX_SOURCE_BYTES, schema},
 };
+use crate::program::{Program, ServiceProgram};
 
 /// A stack of services.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -63,22 +65,6 @@ pub struct Package {
     pub notes: Option<String>,
 }
 
-/// The source of a program. Without one, it must be on the agents' PATH.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Program {
-    /// A container image.
-    pub(crate) image: String,
-    /// An archive to fetch and unpack.
-    pub(crate) url: String,
-    /// The archive's SHA-256 checksum.
-    pub(crate) sha256: String,
-    /// The program's directory. A relative one is in the sandbox.
-    pub(crate) path: String,
-    /// Commands that must be on PATH.
-    pub(crate) needs: Vec<String>,
-}
-
 /// Instances that run the same command.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -87,6 +73,8 @@ pub(crate) struct Service {
     pub(crate) command: Option<Text>,
     /// A container image.
     pub(crate) image: Option<String>,
+    /// Replaces members of the stack's program.
+    pub(crate) program: ServiceProgram,
     /// URIs to fetch into the sandbox.
     pub(crate) fetch: Vec<String>,
     /// Local files and directories, relative to the stack file. Each appears in the sandbox under its base name.
@@ -156,6 +144,7 @@ impl Default for Service {
         Service {
             command: None,
             image: None,
+            program: ServiceProgram::default(),
             fetch: Vec::new(),
             upload: Vec::new(),
             instances: Param::Value(Instances::Count(1)),

@@ -60,6 +60,7 @@ mod output;
 mod plan;
 mod prepare;
 pub mod process;
+mod programs;
 mod record;
 mod recovery;
 mod runtime;

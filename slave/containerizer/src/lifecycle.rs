@@ -139,6 +139,10 @@ impl Instance for Monitor {
         self.layout.get().map(|layout| layout.networks.clone()).unwrap_or_default()
     }
 
+    fn installation(&self) -> Option<String> {
+        self.installation.lock().as_ref().map(mesos_fetcher::Progress::describe)
+    }
+
     fn privileges(&self) -> Option<Privileges> {
         let layout = self.layout.get()?;
         let user = layout.user.as_ref().map(|user| Privileges::of_user(&user.name, user.uid));

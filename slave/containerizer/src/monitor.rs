@@ -58,6 +58,8 @@ pub(crate) struct Monitor {
     pub(crate) step: Mutex<Option<io::Result<Box<Preparation>>>>,
     pub(crate) reports: watch::Sender<Reports>,
     pub(crate) destroy: Notify,
+    /// Set while its program is being installed.
+    pub(crate) installation: parking_lot::Mutex<Option<mesos_fetcher::Progress>>,
 }
 
 impl From<Exited> for Outcome {
@@ -81,6 +83,7 @@ impl Monitor {
             step: Mutex::default(),
             reports: watch::Sender::default(),
             destroy: Notify::new(),
+            installation: parking_lot::Mutex::default(),
         }
     }
 

@@ -32,6 +32,7 @@ use crate::{
     order::Order,
     plan::{Kind, Layout, Namespace, Plan},
     process::CONTAINER_ID,
+    programs,
     record::{self, Line},
     spec::ExecutorProgram,
     volumes,
@@ -95,7 +96,7 @@ impl Monitor {
 
     /// The role of the executor that this container is, or is nested in. The resources of other containers come from the
     /// agent's API, where a caller could name any role.
-    fn executor_role(&self, own: &Layout) -> Option<mesos_protocol::roles::Role> {
+    pub(crate) fn executor_role(&self, own: &Layout) -> Option<mesos_protocol::roles::Role> {
         if self.kind == Kind::Executor {
             return own.allocation.resources.iter().find_map(|resource| resource.allocated_to()).cloned();
         }
@@ -112,6 +113,8 @@ pub(crate) struct Preparation {
     image_volumes: BTreeMap<String, PathBuf>,
     /// What its GPUs need.
     devices: Edits,
+    /// The directory of the program that was installed for it.
+    installed: Option<PathBuf>,
 }
 
 impl Preparation {
@@ -173,6 +176,7 @@ impl Preparation {
             image: ImageConfig::default(),
             image_volumes: BTreeMap::new(),
             devices: Edits::default(),
+            installed: None,
         })
     }
 
@@ -203,6 +207,9 @@ impl Preparation {
             self.provision(monitor, transfers).await?;
         }
         self.fetch(monitor, transfers).await?;
+        if self.info.image.is_none() {
+            self.installed = programs::provide(monitor, &self.order, &self.plan.layout, transfers).await?;
+        }
         if monitor.parent.is_none() && network::is_requested(&self.info) {
             self.plan.layout.networks = work_dir.networks.attach(&monitor.id, &self.info).await?;
         }
@@ -316,6 +323,9 @@ impl Preparation {
         let environment = &mut layout.environment;
         environment.extend(self.order.environment().iter().cloned());
         environment.entry("PATH".into()).or_insert_with(|| DEFAULT_PATH.into());
+        if let Some(prefix) = &self.installed {
+            mesos_fetcher::programs::activate(prefix, environment);
+        }
         // A session starts with its parent's variables, which describe the parent's user.
         let is_session = layout.kind == Kind::Session;
         let uid = |user: &Option<Account>| user.as_ref().map_or(Uid::effective().as_raw(), |user| user.uid);

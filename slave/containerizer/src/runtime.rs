@@ -120,6 +120,11 @@ pub(crate) trait Instance: Send + Sync {
         Vec::new()
     }
 
+    /// The progress, while its program is being installed.
+    fn installation(&self) -> Option<String> {
+        None
+    }
+
     /// `None` until it starts.
     fn privileges(&self) -> Option<Privileges> {
         None

@@ -10,7 +10,7 @@ use std::{
 };
 
 use libprocess::os::{blocking, folder_lock::FolderLock, process::Account};
-use mesos_fetcher::Fetcher;
+use mesos_fetcher::{Fetcher, programs::Programs};
 use mesos_images::Provisioner;
 use mesos_protocol::{container::Image, ids::ContainerId};
 use nix::unistd::{User, geteuid};
@@ -50,6 +50,7 @@ pub(crate) struct WorkDir {
     pub(crate) sockets: PathBuf,
     pub(crate) table: Arc<Table>,
     pub(crate) fetcher: Fetcher,
+    pub(crate) programs: Programs,
     pub(crate) provisioner: Provisioner,
     pub(crate) docker: Option<Docker>,
     pub(crate) networks: Networks,
@@ -93,6 +94,7 @@ impl WorkDir {
         Ok(WorkDir {
             provisioner: Provisioner::open(&shared.flags.images, &fetcher, &path)?,
             fetcher,
+            programs: Programs::new(&shared.program, &shared.flags.fetcher, &path),
             docker: Docker::open(&shared.flags.docker, &path)?,
             networks: Networks::new(&shared.flags.networks, &path),
             sockets: private_dir(&path.join("meta/sockets"))?,
@@ -214,6 +216,9 @@ impl WorkDir {
         let in_use = |path: &Path| path.file_name().and_then(|id| id.to_str()).is_some_and(is_live);
         if let Err(error) = self.provisioner.collect_garbage() {
             tracing::warn!(%error, "image garbage collection failed");
+        }
+        if let Err(error) = self.programs.collect_garbage() {
+            tracing::warn!(%error, "cannot remove unused programs");
         }
         self.remove_docker_orphans();
         self.remove_leftovers();

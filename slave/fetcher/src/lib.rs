@@ -12,6 +12,8 @@ mod flags;
 pub mod http;
 pub mod paths;
 #[doc(hidden)]
+pub mod programs;
+#[doc(hidden)]
 pub mod progress;
 mod remove;
 mod single_flight;

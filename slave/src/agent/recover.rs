@@ -107,7 +107,7 @@ impl Agent {
         entry.has_lost_secrets = has_secrets;
         for status in stored.acknowledged.iter().chain(&stored.pending) {
             entry.take(status);
-            entry.heard = true;
+            entry.heard |= super::updates::is_for_executors(status.state);
         }
         // The previous agent may have sent it.
         (entry.checkpointed, entry.sent, entry.pending) = (true, true, stored.pending.len());

@@ -22,13 +22,24 @@ use crate::{
 };
 
 /// The lenient reader drops nulls, which here restore the defaults of options.
-pub(super) fn read_request(call: &Call<'_>) -> Result<UpRequest, ApiError> {
+pub(crate) fn read_request(call: &Call<'_>) -> Result<UpRequest, ApiError> {
     let body = json::parse(&call.request.body)?;
     let options = body["options"].as_object().cloned().unwrap_or_default();
     Ok(UpRequest { options: options.into_iter().collect(), ..json::from_value(&body)? })
 }
 
 pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, step: &mut Step) -> Result<Plan, ApiError> {
+    up_observed(services, call, request, step, |_, _| {})
+}
+
+/// Like [`up`], and shows the valid revision to `observe` before it applies.
+pub(crate) fn up_observed(
+    services: &mut Services,
+    call: &Call<'_>,
+    request: UpRequest,
+    step: &mut Step,
+    observe: impl FnOnce(&Deployment, &Revision),
+) -> Result<Plan, ApiError> {
     let (source, package) = choose_source(services, call, &request)?;
     let file = StackFile::parse(&source).map_err(ApiError::bad_request)?;
     let name = request.name.as_ref().or(file.name.as_ref());
@@ -69,6 +80,7 @@ pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, s
     let mut next = Revision::new(&identity, number, record).map_err(ApiError::bad_request)?;
     assign_versions(stack, &mut next, number);
     checks::check(services, call, stack, &next)?;
+    observe(stack, &next);
     let revision_bytes = if is_same { 0 } else { table::size(&next.record) };
     let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;

@@ -123,6 +123,9 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
         let failure = if replica.failures > 0 { replica.message.as_deref() } else { None };
         return failure.or(waiting).or(replica.message.as_deref()).map(str::to_owned);
     };
+    if let Some(progress) = service.installations.progress(&run.task) {
+        return Some(progress);
+    }
     if service.calls.is_silent(&run.task) {
         return Some("its agent does not answer, so no other instance is stopped".to_owned());
     }
@@ -159,6 +162,7 @@ fn instance(service: &Service, index: u32, replica: &Replica, step: &Step) -> In
         index,
         state: state.to_owned(),
         role: run.and_then(|run| service.calls.role(&run.task)),
+        program: run.and_then(|run| spec.program.view(service.calls.program(&run.task))),
         address: member.as_ref().and_then(|member| member.first_address().cloned()),
         addresses: member.map(|member| member.addresses).unwrap_or_default(),
         agent: agent.map(|(id, _)| id.clone()),

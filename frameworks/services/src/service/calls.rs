@@ -31,10 +31,12 @@ pub(crate) enum Purpose {
     Cpu,
     /// Any reply shows that the task's agent is alive.
     Ping,
+    /// Asks for the source and version of the program.
+    Program,
 }
 
 impl Purpose {
-    pub(crate) const ALL: [Purpose; 8] = [
+    pub(crate) const ALL: [Purpose; 9] = [
         Purpose::Join,
         Purpose::Leave,
         Purpose::Reload,
@@ -43,6 +45,7 @@ impl Purpose {
         Purpose::Actors,
         Purpose::Cpu,
         Purpose::Ping,
+        Purpose::Program,
     ];
 
     /// The member of the stack file, which also names its requests.
@@ -56,6 +59,7 @@ impl Purpose {
             Purpose::Actors => "autoscale.actor",
             Purpose::Cpu => "autoscale.cpu",
             Purpose::Ping => "ping",
+            Purpose::Program => "program.version_command",
         }
     }
 
@@ -67,6 +71,7 @@ impl Purpose {
             Purpose::Reload => service.hooks.reload.as_ref(),
             Purpose::Role => Some(&service.role_probe.as_ref()?.command),
             Purpose::Load => service.autoscale.as_ref()?.command.as_ref(),
+            Purpose::Program => spec.program.probe.as_ref(),
             Purpose::Actors | Purpose::Cpu | Purpose::Ping => None,
         }
     }
@@ -76,6 +81,7 @@ impl Purpose {
         match self {
             Purpose::Join | Purpose::Leave | Purpose::Reload => None,
             Purpose::Ping => Some(secs(1)),
+            Purpose::Program => Some(secs(24 * 3600)),
             Purpose::Role => Some(Time::or(spec.service.role_probe.as_ref()?.interval, 10)),
             Purpose::Load | Purpose::Actors | Purpose::Cpu => Some(Time::or(spec.service.autoscale.as_ref()?.interval, 15)),
         }
@@ -114,6 +120,10 @@ pub(crate) struct Calls {
 impl Calls {
     pub(crate) fn role(&self, task: &TaskId) -> Option<String> {
         self.calls.get(&(task.clone(), Purpose::Role))?.value.clone()
+    }
+
+    pub(crate) fn program(&self, task: &TaskId) -> Option<&str> {
+        self.calls.get(&(task.clone(), Purpose::Program))?.value.as_deref()
     }
 
     /// The failures in a row of a task's hook or load probe, and the last one.
@@ -158,6 +168,9 @@ impl Service {
         let (service, all) = (&self.spec.service, self.replicas.all());
         if service.role_probe.is_some() {
             wanted.extend(all.keys().map(|index| (*index, Purpose::Role)));
+        }
+        if self.spec.program.probe.is_some() {
+            wanted.extend(all.keys().map(|index| (*index, Purpose::Program)));
         }
         let ready = all.range(..self.index_limit()).filter(|(_, replica)| replica.is_ready()).map(|(index, _)| *index);
         if self.replicas.needs_confirmations(&self.spec.policy) {
@@ -277,7 +290,8 @@ impl Service {
         }
         if let Some(interval) = purpose.interval(&self.spec) {
             call.due = next_multiple(now, interval);
-            call.value = Some(format!("{line:.40}")).filter(|line| has_succeeded && !line.is_empty());
+            let width = if purpose == Purpose::Program { 120 } else { 40 };
+            call.value = Some(format!("{line:.width$}")).filter(|line| has_succeeded && !line.is_empty());
         }
         let autoscale = self.spec.service.autoscale.as_ref();
         if purpose == Purpose::Actors
@@ -300,7 +314,7 @@ impl Service {
         match purpose {
             Purpose::Ping => self.replicas.confirm(index, step),
             _ if !has_succeeded => return false,
-            Purpose::Role => return false,
+            Purpose::Role | Purpose::Program => return false,
             Purpose::Actors | Purpose::Cpu => return self.follow_instances(purpose, step),
             Purpose::Load => {
                 let target = self.spec.service.autoscale.as_ref().and_then(|autoscale| autoscale.target.as_ref());

@@ -176,7 +176,9 @@ impl Rendered {
                 let (write_files, contents) = self.write_files();
                 variables.extend(contents);
                 variables.extend(self.init.clone().map(|init| ("SERVICE_INIT".to_owned(), init)));
-                CommandInfo::shell([prologue(spec), check_needs(spec), write_files, run_init(spec), own.clone()].concat())
+                CommandInfo::shell(
+                    [prologue(spec), spec.program.checks(), write_files, run_init(spec), own.clone()].concat(),
+                )
             }
             None => CommandInfo { shell: false, value: None, ..CommandInfo::shell("") },
         };
@@ -215,31 +217,7 @@ pub(crate) fn prologue(spec: &Spec) -> String {
     if spec.service.volume.is_some() {
         script += &format!("export SERVICE_DATA=\"$PWD/{VOLUME_PATH}\"\n");
     }
-    if let Some(path) = program_path(spec) {
-        if !path.starts_with('/') {
-            script += "SERVICE_PROGRAM=$PWD/$SERVICE_PROGRAM\n";
-        }
-        script += "export PATH=\"$SERVICE_PROGRAM/bin:$PATH\"\n";
-    }
-    script
-}
-
-fn program_path(spec: &Spec) -> Option<&str> {
-    let program = &spec.program;
-    if !program.path.is_empty() {
-        Some(&program.path)
-    } else if !program.url.is_empty() {
-        Some(".")
-    } else {
-        None
-    }
-}
-
-fn check_needs(spec: &Spec) -> String {
-    let advice = "install it on the agents, or set the option path, url or image";
-    let check =
-        |name| format!("command -v {name} > /dev/null || {{ echo '{name} is not on PATH; {advice}' >&2; exit 127; }}\n");
-    spec.program.needs.iter().map(check).collect()
+    script + &spec.program.prologue()
 }
 
 fn run_init(spec: &Spec) -> String {
@@ -270,17 +248,17 @@ fn standard_variables(spec: &Spec, member: &Member, dependencies: &Dependencies)
         ("SERVICE_NAME", Some(spec.name.clone())),
         ("SERVICE_INDEX", Some(member.index.to_string())),
         ("SERVICE_HOST", Some(member.host.clone())),
-        ("SERVICE_PROGRAM", program_path(spec).map(str::to_owned)),
         ("MESOS_TASK_IDENTITY", spec.service.framework.then(|| "true".to_owned())),
         ("PORT", member.first_port().map(|port| port.to_string())),
     ];
     variables.extend(own.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+    variables.extend(spec.program.variables());
     variables.extend(member.ports.iter().map(|(name, port)| (format!("PORT_{}", upper(name)), port.to_string())));
     variables
 }
 
 fn container(spec: &Spec) -> Option<ContainerInfo> {
-    let name = spec.service.image.clone().or_else(|| Some(spec.program.image.clone()).filter(|name| !name.is_empty()));
+    let name = Some(spec.program.image.clone()).filter(|name| !name.is_empty());
     let file = |(path, secret): (&String, &String)| Some(secret.parse::<SecretName>().ok()?.file(path));
     let volumes: Vec<_> = spec.service.secret_files.iter().filter_map(file).collect();
     let container = match name {

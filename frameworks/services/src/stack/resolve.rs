@@ -6,10 +6,10 @@ use minijinja::Value;
 use super::{Param, Service, values::Scalar};
 use crate::template::{Format, Renderer};
 
-struct Resolver<'a>(&'a Value);
+pub(crate) struct Resolver<'a>(pub(crate) &'a Value);
 
 impl Resolver<'_> {
-    fn text(&self, member: &str, text: &mut String) -> Result<(), String> {
+    pub(crate) fn text(&self, member: &str, text: &mut String) -> Result<(), String> {
         *text = Renderer::new(self.0).render(member, text, Format::Line)?;
         Ok(())
     }
@@ -29,7 +29,7 @@ impl Resolver<'_> {
         }
     }
 
-    fn list(&self, member: &str, list: &mut Vec<String>) -> Result<(), String> {
+    pub(crate) fn list(&self, member: &str, list: &mut Vec<String>) -> Result<(), String> {
         for text in list.iter_mut() {
             self.text(member, text)?;
         }

@@ -28,7 +28,7 @@ pub(crate) fn check_name(kind: &str, name: &str) -> Result<(), String> {
     })
 }
 
-fn require<T: Into<String>>(condition: bool, why: impl FnOnce() -> T) -> Result<(), String> {
+pub(crate) fn require<T: Into<String>>(condition: bool, why: impl FnOnce() -> T) -> Result<(), String> {
     if condition { Ok(()) } else { Err(why().into()) }
 }
 
@@ -46,24 +46,14 @@ fn check_interval(member: &str, interval: Option<Time>) -> Result<(), String> {
     require(interval.is_none_or(|time| time.0 >= MIN_INTERVAL), || format!("{member}: must be at least 100ms"))
 }
 
-impl Program {
-    pub(crate) fn validate(&self) -> Result<(), String> {
-        require(self.url.is_empty() == self.sha256.is_empty(), || "url and sha256 must be set together")?;
-        let is_checksum = self.sha256.len() == 64 && self.sha256.bytes().all(|byte| byte.is_ascii_hexdigit());
-        require(self.sha256.is_empty() || is_checksum, || "sha256: expected 64 hexadecimal digits")?;
-        let is_word = |name: &String| !name.is_empty() && name.chars().all(is_path_character);
-        require(self.needs.iter().all(is_word), || "needs: a command has only letters, digits and ._-/")
-    }
-}
-
-fn is_path_character(c: char) -> bool {
+pub(crate) fn is_path_character(c: char) -> bool {
     c.is_ascii_alphanumeric() || "._-/".contains(c)
 }
 
 impl Service {
     pub(crate) fn validate(&self, program: &Program, role: &Role, constraints: &[Constraint]) -> Result<(), String> {
         if self.command.is_none() {
-            require(self.image.is_some() || !program.image.is_empty(), || "command: a service needs a command or an image")?;
+            require(!program.image.is_empty(), || "command: a service needs a command or an image")?;
             let needs_shell = !self.files.is_empty() || self.hooks.init.is_some();
             require(!needs_shell, || "command: files and the hook init need a command")?;
         }

@@ -65,6 +65,12 @@ impl Client {
         self.table.get(id).map(|entry| entry.instance.networks()).unwrap_or_default()
     }
 
+    /// The progress, while a container's program is being installed.
+    #[doc(hidden)]
+    pub fn installation(&self, id: &ContainerId) -> Option<String> {
+        self.table.get(id).ok()?.instance.installation()
+    }
+
     /// Destroys a container if it still runs, and forgets it. Its sandbox becomes garbage.
     pub fn release(&self, id: &ContainerId) {
         let (Ok(entry), Some((node, _))) = (self.table.get(id), self.table.actors()) else { return };

@@ -75,7 +75,7 @@ impl ChangeFlags {
 }
 
 pub(super) async fn submit(client: &Client, request: &UpRequest, wait: &WaitFlags, as_json: bool) -> Result<(), Failure> {
-    let mut plan: Plan = client.send_once("POST", "stacks", request).await?;
+    let mut plan: Plan = client.send_once("POST", "stacks?check_programs=true", request).await?;
     if let Some(planned) = &plan.preview {
         return preview::print(client.cluster(), planned, as_json).await;
     }

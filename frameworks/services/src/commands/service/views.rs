@@ -1,5 +1,7 @@
 //! Prints stacks, instances and volumes.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use mesos_client::{
     deploy::states,
@@ -170,13 +172,27 @@ pub(super) async fn show(client: &Client, args: &ShowArgs, as_json: bool) -> Res
         let created = jiff::Timestamp::from_second(revision.created.cast_signed()).unwrap_or_default().to_string();
         revisions.row([revision.revision.to_string(), created, or_dash(revision.author.clone()), state.to_owned()]);
     }
-    for table in [services, options, revisions] {
+    for table in [services, program_table(&stack), options, revisions] {
         if !table.is_empty() {
             output::line("")?;
             print(&table)?;
         }
     }
     Ok(())
+}
+
+fn program_table(stack: &StackView) -> Table {
+    let mut table = Table::new(&["PROGRAM OF", ">INSTANCES", "SOURCE", "FROM", "VERSION"]);
+    for service in &stack.services {
+        let mut counts = BTreeMap::<_, u32>::new();
+        for program in service.instances.iter().filter_map(|instance| instance.program.clone()) {
+            *counts.entry(program).or_default() += 1;
+        }
+        for (program, count) in counts {
+            table.row([service.name.clone(), count.to_string(), program.source, program.origin, program.version]);
+        }
+    }
+    table
 }
 
 /// A stack file has no control characters that a terminal would act on, or YAML would refuse it.

@@ -1,0 +1,122 @@
+//! Asks some agents whether they can get a revision's programs, before anything is created.
+
+use futures_util::future::join_all;
+use libprocess::{Node, http::Request};
+use mesos_fetcher::programs::{Query, Verdict};
+use mesos_framework::{capacity, http::Answer, offers::Demand, prelude::*};
+use serde_json::json;
+
+use crate::{
+    Services,
+    api::up::{read_request, up, up_observed},
+    deployment::Deployment,
+    model::UpRequest,
+    revision::{Revision, Spec},
+};
+
+/// The agents that are asked about each service.
+const SAMPLE: usize = 16;
+
+struct Check {
+    service: String,
+    demand: Demand,
+    query: Query,
+}
+
+/// Some agents cannot run a service.
+struct Finding {
+    message: String,
+    affects_all: bool,
+}
+
+/// Answers `POST /v1/stacks?check_programs=true`.
+pub(crate) fn answer(services: &mut Services, call: &Call<'_>, step: &mut Step) -> Result<Answer<Services>, ApiError> {
+    services.before_commit(step);
+    let request = read_request(call)?;
+    let mut checks = Vec::new();
+    let trial = UpRequest { dry_run: true, ..request.clone() };
+    up_observed(services, call, trial, step, |stack, next| checks = checks_of(stack, next))?;
+    if checks.is_empty() {
+        return apply(services, call, request, &[], step);
+    }
+    Ok(Answer::later(
+        move |node| async move {
+            let agents = capacity::agents(&node).await.unwrap_or_default();
+            Vec::from_iter(join_all(checks.iter().map(|check| check.run(&node, &agents))).await.into_iter().flatten())
+        },
+        move |findings, services, call, step| {
+            apply(services, call, request, &findings, step).unwrap_or_else(|error| Answer::Now(error.into()))
+        },
+    ))
+}
+
+fn apply(
+    services: &mut Services,
+    call: &Call<'_>,
+    request: UpRequest,
+    findings: &[Finding],
+    step: &mut Step,
+) -> Result<Answer<Services>, ApiError> {
+    if let Some(finding) = findings.iter().find(|finding| finding.affects_all) {
+        return Err(ApiError::new(409, finding.message.clone()));
+    }
+    services.before_commit(step);
+    let mut plan = up(services, call, request, step)?;
+    let lines = plan.preview.as_mut().map_or(&mut plan.changes, |preview| &mut preview.steps);
+    lines.extend(findings.iter().map(|finding| format!("warning: {}", finding.message)));
+    Ok(Answer::Now(Response::json(&json!(plan))))
+}
+
+/// A running service whose program stays the same is not checked.
+fn checks_of(stack: &Deployment, next: &Revision) -> Vec<Check> {
+    let mut checks = Vec::new();
+    for (name, spec) in &next.services {
+        let Some(query) = query_of(spec) else { continue };
+        let running = stack.services.get(name).filter(|service| service.state.ready_version.is_some());
+        if running.is_none_or(|service| query_of(&service.spec).as_ref() != Some(&query)) {
+            checks.push(Check { service: spec.group(), demand: spec.demand(), query });
+        }
+    }
+    checks
+}
+
+/// `None` if there is nothing to ask, or only the task can find out.
+fn query_of(spec: &Spec) -> Option<Query> {
+    let program = &spec.program;
+    if program.explicit_source().is_some() || spec.service.env.contains_key("PATH") {
+        return None;
+    }
+    let needs = Vec::from_iter(program.needs.iter().filter(|name| !name.contains('/')).cloned());
+    (program.installs() || !needs.is_empty()).then(|| Query {
+        role: spec.stack.role.clone(),
+        request: program.request(),
+        needs,
+    })
+}
+
+impl Check {
+    async fn run(&self, node: &Node, agents: &[capacity::Agent]) -> Option<Finding> {
+        let eligible = Vec::from_iter(agents.iter().filter(|agent| self.allows(agent)));
+        let sample = eligible.iter().step_by(eligible.len().div_ceil(SAMPLE).max(1));
+        let replies = join_all(sample.map(|agent| self.ask(node, agent))).await;
+        let obstacles = Vec::from_iter(replies.iter().flatten());
+        let (failed, asked) = (obstacles.len(), replies.len());
+        let message = format!("{} cannot run on {failed} of {asked} checked agents; {}", self.service, obstacles.first()?);
+        Some(Finding { message, affects_all: failed == asked })
+    }
+
+    fn allows(&self, agent: &capacity::Agent) -> bool {
+        let location =
+            mesos_driver::placement::Location::of_agent(&agent.hostname, &agent.attributes, agent.domain.as_ref());
+        agent.is_active && self.demand.allows(&location) && !agent.total.allocatable_to(&self.query.role).is_empty()
+    }
+
+    /// The agent's obstacle. One that does not reply, or is too old to know the route, may well have the program.
+    async fn ask(&self, node: &Node, agent: &capacity::Agent) -> Option<String> {
+        let mut request = Request::get("/containerizer/programs");
+        request.query.insert("query".into(), json!(self.query).to_string());
+        let response = node.fetch(agent.address, request, secs(3)).await.ok()?;
+        let verdict: Verdict = serde_json::from_slice(&response.body).ok()?;
+        Some(format!("on {}: {:.600}", agent.hostname, verdict.obstacle?))
+    }
+}
