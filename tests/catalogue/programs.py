@@ -47,7 +47,7 @@ with cluster:
     (agent,) = cluster.agents
     programs = agent.work_dir / "programs"
     (cluster.directory / "demo.yaml").write_text(STACK)
-    up = ["service", "up", "-f", "demo.yaml"]
+    up = ["service", "up", "demo.yaml"]
 
     step("without a package manager, nothing is created")
     for more in ([], ["--dry-run"]):
