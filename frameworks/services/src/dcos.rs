@@ -57,7 +57,7 @@ fn route(services: &mut Services, call: &Call<'_>, step: &mut Step) -> Result<An
             if package.is_universe {
                 return install_app(services, call, &package, request, is_dry_run);
             }
-            native::install(services, call, &package, request, is_dry_run, step)?
+            return native::install(services, call, &package, request, is_dry_run, step);
         }
         ("POST", ["package", "list"]) => return Ok(installed::list(call, call.json()?)),
         ("POST", ["package", "uninstall"]) => return installed::uninstall(call, call.json()?),

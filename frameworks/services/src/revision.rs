@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
+    program::Program,
     service::calls::Purpose,
-    stack::{OptionSpec, Options, Package, Param, Program, Security, Service, StackFile, Start, Text},
+    stack::{OptionSpec, Options, Package, Param, Security, Service, StackFile, Start, Text},
     template,
     uploads::Uploads,
 };
@@ -137,7 +138,7 @@ impl Revision {
                 count_mentions,
                 volume_option,
                 uses_peers: false,
-                program: program.clone(),
+                program: program.of_service(&service, &record.options, &context).map_err(at)?,
                 uploads: service.upload.iter().filter_map(|path| record.uploads.get(path)).cloned().collect(),
                 options: options.clone(),
                 rules: rules.clone(),
@@ -189,7 +190,7 @@ impl Spec {
     /// Whether both get their programs from the same places.
     pub(crate) fn has_same_program(&self, other: &Spec) -> bool {
         let [own, other] = [self, other].map(|Spec { program, service, uploads, .. }| {
-            (&program.image, &program.sha256, &program.path, &service.image, &service.fetch, uploads)
+            (&program.image, &program.sha256, &program.path, program.request(), &service.fetch, uploads)
         });
         own == other
     }

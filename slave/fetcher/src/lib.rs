@@ -14,6 +14,8 @@ pub mod http;
 pub mod objects;
 pub mod paths;
 #[doc(hidden)]
+pub mod programs;
+#[doc(hidden)]
 pub mod progress;
 mod remove;
 mod single_flight;

@@ -4,25 +4,54 @@ use std::collections::BTreeMap;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use libprocess::{Node, http::Request};
-use mesos_framework::prelude::*;
+use mesos_framework::{http::Answer, prelude::*};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose};
 use ring::rand::{self, SystemRandom};
 use serde_json::json;
 
+use super::up::{up, up_observed};
 use crate::{
-    model::Credential,
+    Services,
+    model::{Credential, Plan, UpRequest},
     revision::{Revision, Spec},
     stack::Security,
 };
 
-/// The names of the secrets that a revision has generated, by variable.
-pub(super) fn of(revision: &Revision) -> BTreeMap<String, String> {
+/// Applies a request once the secrets of its revision exist, and passes the result to `respond`.
+pub(crate) fn create_and_apply(
+    services: &mut Services,
+    call: &Call<'_>,
+    request: UpRequest,
+    step: &mut Step,
+    respond: impl FnOnce(&Call<'_>, Result<Plan, ApiError>) -> Answer<Services> + Send + 'static,
+) -> Answer<Services> {
+    services.before_commit(step);
+    let mut secrets = BTreeMap::new();
+    let trial = UpRequest { dry_run: true, ..request.clone() };
+    let planned = up_observed(services, call, trial, step, |_, next| secrets = of(next));
+    if request.dry_run || planned.is_err() {
+        return respond(call, planned);
+    }
+    if secrets.is_empty() {
+        return respond(call, up(services, call, request, step));
+    }
+    Answer::later(
+        move |node| async move { create(&node, secrets).await },
+        move |created, services: &mut Services, call, step| {
+            services.before_commit(step);
+            respond(call, created.and_then(|()| up(services, call, request, step)))
+        },
+    )
+}
+
+/// The names of the secrets that are generated for a revision, by variable.
+fn of(revision: &Revision) -> BTreeMap<String, String> {
     let generated = revision.services.values().find_map(|spec| Some(spec.security.as_ref()?.secrets(&spec.stack)));
     generated.unwrap_or_default()
 }
 
 /// Creates those that do not exist.
-pub(super) async fn create(node: &Node, secrets: BTreeMap<String, String>) -> Result<(), ApiError> {
+async fn create(node: &Node, secrets: BTreeMap<String, String>) -> Result<(), ApiError> {
     for (variable, name) in secrets {
         let failed = |status, why: String| ApiError::new(status, format!("cannot create the secret {name}: {why:.500}"));
         let value =

@@ -22,13 +22,24 @@ use crate::{
 };
 
 /// The lenient reader drops nulls, which here restore the defaults of options.
-pub(super) fn read_request(call: &Call<'_>) -> Result<UpRequest, ApiError> {
+pub(crate) fn read_request(call: &Call<'_>) -> Result<UpRequest, ApiError> {
     let body = json::parse(&call.request.body)?;
     let options = body["options"].as_object().cloned().unwrap_or_default();
     Ok(UpRequest { options: options.into_iter().collect(), ..json::from_value(&body)? })
 }
 
 pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, step: &mut Step) -> Result<Plan, ApiError> {
+    up_observed(services, call, request, step, |_, _| {})
+}
+
+/// Like [`up`], and shows the valid revision to `observe` before it applies.
+pub(crate) fn up_observed(
+    services: &mut Services,
+    call: &Call<'_>,
+    request: UpRequest,
+    step: &mut Step,
+    observe: impl FnOnce(&Deployment, &Revision),
+) -> Result<Plan, ApiError> {
     let (source, package) = choose_source(services, call, &request)?;
     let file = StackFile::parse(&source).map_err(ApiError::bad_request)?;
     let name = request.name.as_ref().or(file.name.as_ref());
@@ -71,14 +82,14 @@ pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, s
     checks::check(services, call, stack, &next)?;
     changes::check_versions(stack, &next)?;
     changes::check_volumes(stack, &next, call)?;
+    observe(stack, &next);
     let revision_bytes = if is_same { 0 } else { table::size(&next.record) };
     let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;
     let plan =
         Plan { warnings: changes::warnings(stack, &next, call), ..plan(stack, &next, number, &request.options, step) };
     if request.dry_run {
-        let warnings = plan.warnings.iter().map(|warning| format!("warning: {warning}"));
-        let preview = preview::of(stack, &next, &request.options, plan.changes.iter().cloned().chain(warnings).collect());
+        let preview = preview::of(stack, &next, &request.options, plan.changes.clone());
         let upload_role = if next.record.uploads.is_empty() { None } else { Some(identity.role.clone()) };
         return Ok(Plan { preview: Some(preview), upload_role, ..plan });
     }

@@ -141,6 +141,9 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
         let failure = if replica.failures > 0 { replica.message.as_deref() } else { None };
         return failure.or(waiting).or(replica.message.as_deref()).map(str::to_owned);
     };
+    if let Some(progress) = service.installations.progress(&run.task) {
+        return Some(progress);
+    }
     if service.state.backups.needs_idle_tasks() {
         return service.state.backups.progress().or_else(|| Some("stopped until a restore succeeds".to_owned()));
     }
@@ -180,6 +183,7 @@ fn instance(service: &Service, index: u32, replica: &Replica, step: &Step) -> In
         index,
         state: state.to_owned(),
         role: run.and_then(|run| service.calls.role(&run.task)),
+        program: run.and_then(|run| spec.program.view(service.calls.program(&run.task))),
         address: member.as_ref().and_then(|member| member.first_address().cloned()),
         addresses: member.map(|member| member.addresses).unwrap_or_default(),
         agent: agent.map(|(id, _)| id.clone()),

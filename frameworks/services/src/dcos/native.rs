@@ -4,11 +4,11 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use mesos_framework::prelude::*;
 use serde_json::{Map, Value, json};
 
-use super::PackageRequest;
+use super::{Answer, PackageRequest, respond};
 use crate::{
     Services,
-    api::up::up,
-    model::{OptionKind, OptionSpec, PackageView, UpRequest},
+    api::secrets,
+    model::{OptionKind, OptionSpec, PackageView, Plan, UpRequest},
 };
 
 /// By DC/OS' convention, its member `name` names an installation. A package's own option of this name takes precedence.
@@ -59,7 +59,7 @@ pub(super) fn install(
     request: PackageRequest,
     is_dry_run: bool,
     step: &mut Step,
-) -> Result<Value, ApiError> {
+) -> Result<Answer, ApiError> {
     let mut options = request.options.unwrap_or_default();
     let mut name = request.app_id;
     if !view.options.contains_key(SERVICE)
@@ -79,12 +79,14 @@ pub(super) fn install(
         dry_run: is_dry_run,
         ..UpRequest::default()
     };
-    let plan = up(services, call, request, step)?;
-    let id = format!("/{}", plan.stack);
-    if is_dry_run {
-        return Ok(json!({ "marathonJson": { "id": id, "changes": plan.changes } }));
-    }
-    Ok(
-        json!({ "packageName": view.name, "packageVersion": view.package.version, "appId": id, "postInstallNotes": plan.notes }),
-    )
+    let package = view.name.clone();
+    let version = view.package.version.clone();
+    let describe = move |plan: Plan| {
+        let id = format!("/{}", plan.stack);
+        if is_dry_run {
+            return json!({ "marathonJson": { "id": id, "changes": plan.changes } });
+        }
+        json!({ "packageName": package, "packageVersion": version, "appId": id, "postInstallNotes": plan.notes })
+    };
+    Ok(secrets::create_and_apply(services, call, request, step, |call, plan| respond(call, plan.map(describe))))
 }

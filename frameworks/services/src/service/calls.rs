@@ -35,6 +35,8 @@ pub(crate) enum Purpose {
     Cpu,
     /// Any reply shows that the task's agent is alive.
     Ping,
+    /// Asks for the source and version of the program.
+    Program,
     /// The space that the volume uses.
     Disk,
     /// The steps of a [backup](super::backups).
@@ -43,7 +45,7 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    pub(crate) const ALL: [Purpose; 12] = [
+    pub(crate) const ALL: [Purpose; 13] = [
         Purpose::Join,
         Purpose::Leave,
         Purpose::Reload,
@@ -53,6 +55,7 @@ impl Purpose {
         Purpose::Actors,
         Purpose::Cpu,
         Purpose::Ping,
+        Purpose::Program,
         Purpose::Disk,
         Purpose::Backup,
         Purpose::Restore,
@@ -73,6 +76,7 @@ impl Purpose {
             Purpose::Actors => "autoscale.actor",
             Purpose::Cpu => "autoscale.cpu",
             Purpose::Ping => "ping",
+            Purpose::Program => "program.version_command",
         }
     }
 
@@ -87,6 +91,7 @@ impl Purpose {
             Purpose::Restore => service.hooks.restore.as_ref(),
             Purpose::Role => Some(&service.role_probe.as_ref()?.command),
             Purpose::Load => service.autoscale.as_ref()?.command.as_ref(),
+            Purpose::Program => spec.program.probe.as_ref(),
             Purpose::Actors | Purpose::Cpu | Purpose::Ping | Purpose::Disk => None,
         }
     }
@@ -97,6 +102,7 @@ impl Purpose {
             Purpose::Join | Purpose::Leave | Purpose::Reload | Purpose::Updated | Purpose::Backup | Purpose::Restore => None,
             Purpose::Disk => Some(secs(30)),
             Purpose::Ping => Some(secs(1)),
+            Purpose::Program => Some(secs(24 * 3600)),
             Purpose::Role => Some(Time::or(spec.service.role_probe.as_ref()?.interval, 10)),
             Purpose::Load | Purpose::Actors | Purpose::Cpu => Some(Time::or(spec.service.autoscale.as_ref()?.interval, 15)),
         }
@@ -143,6 +149,10 @@ impl Calls {
         Some(kibibytes as f64 / 1024.0)
     }
 
+    pub(crate) fn program(&self, task: &TaskId) -> Option<&str> {
+        self.calls.get(&(task.clone(), Purpose::Program))?.value.as_deref()
+    }
+
     /// The failures in a row of a task's hook or load probe, and the last one.
     pub(crate) fn failure(&self, task: &TaskId) -> Option<(u32, &str)> {
         let calls = self.calls.range((task.clone(), Purpose::Join)..=(task.clone(), Purpose::Cpu));
@@ -184,6 +194,9 @@ impl Service {
         let (service, all) = (&self.spec.service, self.replicas.all());
         if service.role_probe.is_some() {
             wanted.extend(all.keys().map(|index| (*index, Purpose::Role)));
+        }
+        if self.spec.program.probe.is_some() {
+            wanted.extend(all.keys().map(|index| (*index, Purpose::Program)));
         }
         let ready = self.ready();
         if service.volume.is_some() {
@@ -326,7 +339,8 @@ impl Service {
         }
         if let Some(interval) = purpose.interval(&self.spec) {
             call.due = next_multiple(now, interval);
-            call.value = Some(format!("{line:.40}")).filter(|line| has_succeeded && !line.is_empty());
+            let width = if purpose == Purpose::Program { 120 } else { 40 };
+            call.value = Some(format!("{line:.width$}")).filter(|line| has_succeeded && !line.is_empty());
         }
         let autoscale = self.spec.service.autoscale.as_ref();
         if purpose == Purpose::Actors
@@ -349,7 +363,7 @@ impl Service {
         match purpose {
             Purpose::Ping => self.replicas.confirm(index, step),
             _ if !has_succeeded => return false,
-            Purpose::Role | Purpose::Disk | Purpose::Backup | Purpose::Restore => return false,
+            Purpose::Role | Purpose::Program | Purpose::Disk | Purpose::Backup | Purpose::Restore => return false,
             Purpose::Updated => self.change(step, |state| state.updated = applied.and_then(|text| text.parse().ok())),
             Purpose::Actors | Purpose::Cpu => return self.follow_instances(purpose, step),
             Purpose::Load => {

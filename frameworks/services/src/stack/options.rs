@@ -40,6 +40,9 @@ pub struct OptionSpec {
     /// For the version of a program: each supported series, such as "4.1", with those that it can be upgraded to directly.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) upgrades: BTreeMap<String, Vec<String>>,
+    /// For a map: patterns with * of the keys that cannot be set, each with advice.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) refused: BTreeMap<String, String>,
 }
 
 /// The type of an option.
@@ -76,6 +79,13 @@ impl OptionSpec {
         }
         if !self.upgrades.is_empty() {
             self.check_series(converted.as_str().ok_or("upgrades needs the type string")?)?;
+        }
+        for (pattern, advice) in &self.refused {
+            let pattern = wildmatch::WildMatch::new(pattern);
+            let mut keys = converted.as_object().ok_or("refused needs the type map")?.keys();
+            if let Some(key) = keys.find(|key| pattern.matches(key)) {
+                return Err(format!("{key:.100} cannot be set; {advice:.300}"));
+            }
         }
         Ok(converted)
     }
@@ -150,6 +160,7 @@ impl StackFile {
                 maximum: None,
                 choices: Vec::new(),
                 change: None,
+                refused: BTreeMap::new(),
                 upgrades: BTreeMap::new(),
             });
         }
