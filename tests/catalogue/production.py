@@ -22,8 +22,6 @@ ERRORS = (Failed, OSError, *ledger.ERRORS)
 BATCH = 5
 # No two writers use the same number.
 batches = (range(first, first + BATCH) for first in itertools.count(step=BATCH))
-# Takes the first free port of every agent.
-PORT_HOLDER = "{name: holder, services: {port: {instances: every_agent, ports: [held], command: exec sleep 10000}}}"
 
 
 class Stack:
@@ -35,7 +33,7 @@ class Stack:
         self.look_up()
 
     def instances(self):
-        return site.json("service", "ps", f"{self.name}.*")["instances"]
+        return site.json("service", "ps", f"{self.name}.*")
 
     def look_up(self):
         """Finds the addresses and credentials, as a client's operator would."""
@@ -44,7 +42,7 @@ class Stack:
             stack=self.name,
             endpoints=site.mesos("service", "endpoints", self.name).strip().split(","),
             instances=instances,
-            execute=lambda command: site.mesos("exec", instances[0]["name"], *shlex.split(command)),
+            execute=lambda command: site.mesos("exec", instances[0]["name"], "--", *shlex.split(command)),
         )
         if self.options.get("auth"):
             credentials = site.json("service", "credentials", self.name)
@@ -89,7 +87,7 @@ class Stack:
         wait_for("the volumes to go", lambda: not self.volumes(), interval=1)
 
     def volumes(self):
-        return [volume for volume in site.json("service", "volumes")["volumes"] if volume["id"].startswith(f"{self.name}.")]
+        return [volume for volume in site.json("service", "volumes") if volume["id"].startswith(f"{self.name}.")]
 
     def read(self):
         (numbers,) = wait_for("a reading", lambda: [ledger.read(self.access)], interval=1, ignore=ERRORS)
@@ -212,9 +210,8 @@ def lifecycle():
     stack.check_secrecy()
     stack.destroy()
 
-    # The new stack gets other addresses and ports.
+    # The new stack gets other addresses. Its ports are chosen at random.
     site.move(site.agents)
-    site.laptop.run("cat >holder.yaml; mesos service up holder.yaml --wait", input=PORT_HOLDER)
     restored = Stack("second", 3, disk=3072, auth=True, tls=True)
     restored.restore(location)
     with Writer(restored, saved) as writer:
@@ -222,7 +219,6 @@ def lifecycle():
     restored.check_refusals(wrong_password=stack.access.password)
     restored.check_secrecy()
     restored.destroy()
-    site.mesos("service", "down", "holder", "--wait")
 
 
 def only_member():
