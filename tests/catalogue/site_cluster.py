@@ -20,6 +20,8 @@ for directory in /usr/lib/jvm /usr/share/java /usr/share/maven /usr/lib/erlang /
     [ ! -d $directory ] || mount -t tmpfs none $directory
 done
 """
+# They also share its kernel. An agent accepts a new address only after a reboot.
+NEW_BOOT_ID = "cat /proc/sys/kernel/random/uuid >/run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id"
 MASTER_FLAGS = {"agent_ping_timeout": "3secs", "allocation_interval": "200ms"}
 # A nearly full disk would otherwise take the output of failed tasks with it.
 AGENT_FLAGS = {"resources": "cpus:8;mem:16384;disk:100000", "gc_disk_headroom": "0", "registration_backoff_factor": "100ms"}
@@ -67,6 +69,7 @@ class Site(Network):
         for agent in agents:
             agent.ip = next(self.free_addresses)
             agent.boot()
+            agent.run(NEW_BOOT_ID)
             self.join(agent)
 
     def mesos(self, *arguments, **others):
