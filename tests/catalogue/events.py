@@ -106,7 +106,8 @@ with SeparateHosts(agents=4) as cluster:
     run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", *names, "-keyout", pem, "-out", pem)
     cluster.mesos("secret", "put", "services/tls", "--file", pem)
     put_key(cluster, "services/events-key")
-    cluster.install("kafka", brokers=3, mem=768, java_options="-XX:+UseSerialGC")
+    fast_start = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
+    cluster.install("kafka", path=os.environ["KAFKA_HOME"], brokers=3, mem=768, java_options=fast_start)
     cluster.install("events", path=program, **cluster.enrol("events"), tls_secret="services/tls", partitions=PARTITIONS)
 
     step("publish and tail")

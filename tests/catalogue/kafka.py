@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import os
 import threading
 
 from cluster import Failed, run, step, wait_for
@@ -60,9 +61,13 @@ def wait_in_sync(brokers, nodes):
     wait_for(f"brokers {nodes} to hold every partition", lambda: partitions(brokers) == [[nodes, nodes]] * PARTITIONS)
 
 
-def voters(brokers):
+def tool(*arguments):
+    return cluster.mesos("exec", "kafka.broker-1", "--", "sh", "kafka.sh", "tool", *arguments)
+
+
+def voters():
     """The directory id of each controller that votes."""
-    table = run("kafka-metadata-quorum.sh", "--bootstrap-server", brokers, "describe", "--replication")
+    table = tool("kafka-metadata-quorum.sh", "describe", "--replication")
     rows = [line.split() for line in table.splitlines()]
     return sorted((int(row[0]), row[1]) for row in rows if row[-1] in ("Leader", "Follower"))
 
@@ -76,14 +81,15 @@ def endpoints(cluster):
 
 
 with SeparateHosts(agents=5) as cluster:
-    cluster.install("kafka", brokers=3, mem=768, java_options="-XX:+UseSerialGC")
+    fast_start = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
+    cluster.install("kafka", path=os.environ["KAFKA_HOME"], brokers=3, mem=768, java_options=fast_start)
     brokers = endpoints(cluster)
     run("kcat", "-b", brokers, "-P", "-t", "demo", input="hello\n")
     assert consume(brokers, "demo") == ["hello"]
-    first_voters = voters(brokers)
+    first_voters = voters()
     assert [node for node, _ in first_voters] == [0, 1, 2], first_voters
 
-    run("kafka-topics.sh", "--bootstrap-server", brokers, "--create", "--topic", TOPIC, "--partitions", PARTITIONS)
+    tool("kafka-topics.sh", "--create", "--topic", TOPIC, "--partitions", PARTITIONS)
     producer = Producer(brokers)
     producer.check()
 
@@ -115,14 +121,14 @@ with SeparateHosts(agents=5) as cluster:
     assert all(cluster.instance(before["name"])["task"] == before["task"] for before in survivors)
     brokers = producer.brokers = endpoints(cluster)
     wait_in_sync(brokers, {0, 1, 2})
-    new_voters = voters(brokers)
+    new_voters = voters()
     assert [node for node, _ in new_voters] == [0, 1, 2], new_voters
     assert new_voters[0] != first_voters[0]
     producer.check()
 
     cluster.scale("kafka", 4)
     assert len(cluster.endpoints("kafka")) == 4
-    run("kafka-topics.sh", "--bootstrap-server", brokers, "--create", "--topic", "single", "--replica-assignment", "3")
+    tool("kafka-topics.sh", "--create", "--topic", "single", "--replica-assignment", "3")
     run("kcat", "-b", brokers, "-P", "-t", "single", input="only-on-broker-3\n")
     cluster.scale("kafka", 3)
     assert consume(brokers, "single") == ["only-on-broker-3"]
