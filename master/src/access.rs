@@ -120,6 +120,8 @@ impl Actor for Server {
         for &(path, access, help, handler) in ROUTES {
             ctx.route(path, access, help, move |request, reply| Message::Http(handler, request, reply));
         }
+        node.admit_enrolled("/master/secrets/put", libprocess::Role::Framework);
+        node.admit_key_holders("/master/secrets/put", libprocess::Role::Framework);
         ctx.every(secs(1), Key("refresh"), || Message::RefreshDue);
         let publisher = Publisher::new(&Security::of(&node), root_submissions);
         let vault = secrets::Vault::new(node.clone(), replica.clone());

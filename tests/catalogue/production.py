@@ -73,6 +73,7 @@ class Stack:
     def back_up(self):
         step(f"back up {self.name}")
         location = site.shared / self.name
+        site.master.run(f"install -d -o nobody {location}")
         site.mesos("service", "backup", self.name, "--to", location, *(["--stop"] if ledger.COPIES_VOLUMES else []))
         return location
 

@@ -1,15 +1,15 @@
 name: redis
 package:
-  version: "1.1.0"
+  version: "2.0.0"
   description: Redis, an in-memory data store, as a primary and replicas with failover by Sentinel
   tags: [database, cache, key-value]
-  tested: Redis 7.0.15 from Debian 12
+  tested: Redis 7.4.7 and 8.8.0 from conda-forge, and 7.0.15 from Debian 12
   notes: |
     Clients ask a Sentinel for the primary, under the stack's name: `mesos service endpoints STACK --port sentinel`.
     Redis replicates asynchronously. A write that must survive the loss of the primary needs `WAIT 1 TIMEOUT` after it.
     A replica is promoted only if it has been in sync since it started. If the primary's host stays away after a power cut,
     `mesos exec STACK.node-1 sh redis.sh promote`, on any running node, promotes the replica that has the most data.
-    There is no authentication.
+    With auth or tls, `mesos service credentials STACK` prints what clients need, for the servers and the Sentinels alike.
 
 options:
   nodes: { type: integer, default: 3, minimum: 1, description: Number of nodes. Failover needs a majority of them. }
@@ -18,10 +18,34 @@ options:
   disk: { type: integer, default: 2048, minimum: 64, description: Size of each node's volume in MiB }
   one_per_agent: { type: boolean, default: true, description: Never run two nodes on one agent }
   down_after: { type: integer, default: 5000, minimum: 1000, description: Milliseconds of silence after which a primary is replaced }
-  config: { type: map, default: {}, description: Further settings for redis.conf }
+  config:
+    type: map
+    default: {}
+    description: Further settings for redis.conf
+    refused: { tls-port: set tls=true instead }
+  version:
+    type: string
+    default: "8.8.0"
+    description: The version to install from conda-forge
+    # An older series cannot read the files of a newer one.
+    upgrades: { "7.0": ["7.2", "7.4", "8.6", "8.8"], "7.2": ["7.4", "8.6", "8.8"], "7.4": ["8.6", "8.8"], "8.6": ["8.8"], "8.8": [] }
+  auth: { type: boolean, default: false, change: while_down, description: Require a generated password from clients and members }
+  tls: { type: boolean, default: false, change: while_down, description: Encrypt the connections of clients and members }
+  backup_to: { type: string, default: "", description: "Where backups go: a directory that all agents mount, or s3://BUCKET/PREFIX" }
+  backup_schedule: { type: string, default: "", description: "When to make backups, as a cron expression in UTC" }
+  backup_keep: { type: integer, default: 0, minimum: 0, description: Number of scheduled backups to keep. 0 keeps all. }
+  backup_secret: { type: string, default: "", description: The secret with the endpoint and the keys for S3 }
 
 program:
   needs: [redis-server, redis-cli]
+  conda: ["redis-server={{ options.version }}", openssl]
+  version_command: redis-server --version | sed 's/.* v=\([^ ]*\).*/Redis \1/'
+
+security:
+  auth: "{{ options.auth }}"
+  tls: "{{ options.tls }}"
+  passwords: [PASSWORD]
+  client: { user: default, password: $PASSWORD, primary_name: "{{ stack.name }}" }
 
 services:
   node:
@@ -35,13 +59,23 @@ services:
     command: exec sh redis.sh start
     ready: { command: sh redis.sh ready, interval: 1s }
     role_probe: { command: sh redis.sh role, interval: 3s }
-    update: { watch: 2s }
+    # A replica cannot copy the data of a primary that has a newer version.
+    update: { watch: 2s, last: primary }
     # A primary that is told to stop waits up to 10 s for its replicas.
     kill_grace: 30s
+    backup:
+      to: "{{ options.backup_to }}"
+      schedule: "{{ options.backup_schedule }}"
+      keep: "{{ options.backup_keep }}"
+      secret: "{{ options.backup_secret }}"
+      role: primary
     hooks:
       reload: sh redis.sh reload
+      backup: sh redis.sh backup
+      restore: sh redis.sh restore
     env:
       DOWN_AFTER: "{{ options.down_after }}"
+      CONFIG_PASSWORD: "{{ options.config.requirepass | default('') }}"
     files:
       redis.conf: |
         bind {{ instance.host }}
@@ -54,7 +88,7 @@ services:
         maxmemory {{ service.mem // 2 }}mb
         repl-diskless-sync-delay 0
         min-replicas-to-write {{ 1 if peers|length > 1 else 0 }}
-        {% for key, value in options.config|items %}
+        {% for key, value in options.config|items if key != "requirepass" %}
         {{ key }} {{ value }}
         {% endfor %}
       redis.sh: |
@@ -62,6 +96,11 @@ services:
         set -eu
         # `mesos exec` does not put the program on PATH.
         [ -z "${SERVICE_PROGRAM:-}" ] || PATH=$(cd "$SERVICE_PROGRAM" && pwd)/bin:$PATH
+        # Redis and Sentinel write the password into their configuration files.
+        umask 077
+        password=${PASSWORD:-$CONFIG_PASSWORD}
+        [ -z "$password" ] || export REDISCLI_AUTH="$password"
+        tls="{% if options.tls %}--tls --cacert private/ca.pem{% endif %}"
         self=$SERVICE_HOST:$PORT_CLIENT
         sentinel=$SERVICE_HOST:$PORT_SENTINEL
         count={{ peers|length }}
@@ -78,7 +117,43 @@ services:
         ask() { # address, command...
           address=$1
           shift
-          timeout 5 redis-cli -h "${address%:*}" -p "${address##*:}" "$@" </dev/null 2>/dev/null
+          timeout 5 redis-cli $tls -h "${address%:*}" -p "${address##*:}" "$@" </dev/null 2>/dev/null
+        }
+
+        # A host may return at another address, so data/addresses has the recent addresses of each index, the newest last.
+        remember_addresses() {
+          touch data/addresses
+          { grep -vxF "$(nodes)" data/addresses || true; nodes; } | tail -n 1000 >data/addresses.new
+          sync data/addresses.new
+          mv data/addresses.new data/addresses
+        }
+
+        # Prints the present address of the server that had this one.
+        present_address() {
+          index=$({ cat data/addresses 2>/dev/null || true; nodes; } | awk -v old="$1" '$2 == old { found = $1 } END { print found }')
+          nodes | awk -v wanted="${index:--1}" -v address="$1" '$1 == wanted { address = $2 } END { print address }'
+        }
+
+        # Points this node's Sentinel and server at a primary that has moved.
+        follow_primary() {
+          known=$(view_of "$sentinel" | cut -d ' ' -f 2)
+          [ "$(present_address "$known")" = "$known" ] || ask "$sentinel" shutdown || true
+          known=$(ask "$self" role | paste -s | awk '$1 == "slave" { print $2 ":" $3 }')
+          present=$(present_address "$known")
+          [ "$present" = "$known" ] || [ "$present" = "$self" ] || ask "$self" replicaof "${present%:*}" "${present##*:}"
+        }
+
+        # Prints the settings for auth and tls.
+        security_config() { # port, the setting with the password for the primary
+          if [ -n "$password" ]; then
+            quoted=\"$(printf %s "$password" | sed 's/["\\]/\\&/g')\"
+            printf '%s\n' "requirepass $quoted" "$2 $quoted"
+          fi
+          if [ -n "$tls" ]; then
+            printf '%s\n' "port 0" "tls-port $1" "tls-replication yes" "tls-auth-clients no"
+            printf '%s "%s"\n' tls-cert-file "$PWD/private/cert.pem" tls-key-file "$PWD/private/key.pem" \
+              tls-ca-cert-file "$PWD/private/ca.pem"
+          fi
         }
 
         # Prints the epoch and the primary that a Sentinel knows, and the primary's flags.
@@ -97,7 +172,7 @@ services:
         # Keeps the stored primary and epochs. The members are listed anew, since a Sentinel never forgets one by itself.
         sentinel_config() {
           primary=$(awk '$2 == "monitor" { print $4 ":" $5 }' data/sentinel.conf)
-          primary=${primary:-$(nodes | awk 'NR == 1 { print $2 }')}
+          primary=$(present_address "${primary:-$(nodes | awk 'NR == 1 { print $2 }')}")
           echo "bind $SERVICE_HOST"
           echo "port $PORT_SENTINEL"
           echo "protected-mode no"
@@ -106,6 +181,7 @@ services:
           echo "sentinel monitor $SERVICE_STACK ${primary%:*} ${primary##*:} $majority"
           echo "sentinel down-after-milliseconds $SERVICE_STACK $DOWN_AFTER"
           echo "sentinel failover-timeout $SERVICE_STACK $((2 * DOWN_AFTER))"
+          security_config "$PORT_SENTINEL" "sentinel auth-pass $SERVICE_STACK"
           awk '$1 == "sentinel" && $2 ~ /-epoch$/' data/sentinel.conf
           nodes | while read -r index server other; do
             [ "$server" = "$primary" ] || echo "sentinel known-replica $SERVICE_STACK ${server%:*} ${server##*:}"
@@ -114,6 +190,7 @@ services:
         }
 
         run_sentinel() {
+          remember_addresses
           touch data/sentinel.conf
           sentinel_config >data/sentinel.conf.new
           sync data/sentinel.conf.new
@@ -123,8 +200,9 @@ services:
 
         # Prints the primary with the highest epoch, if enough Sentinels answer.
         elected_primary() { # number of answers
-          nodes | while read -r _ _ other; do view_of "$other"; done | sort -n |
-            awk -v needed="$1" '{ primary = $2 } END { if (NR >= needed) print primary }'
+          elected=$(nodes | while read -r _ _ other; do view_of "$other"; done | sort -n |
+            awk -v needed="$1" '{ primary = $2 } END { if (NR >= needed) print primary }')
+          present_address "$elected"
         }
 
         is_promotable() {
@@ -154,7 +232,7 @@ services:
         # Until then, its data may be empty or old. A failover that began before the primary returned goes on, and would
         # lose that primary's last writes, so it must find no replica to promote.
         allow_promotion_when_synced() {
-          until ! is_failing_over && [ -n "$(synced_primary)" ] && ask "$self" config set replica-priority 100 | grep -q OK; do
+          until ! sh redis.sh is_failing_over && [ -n "$(synced_primary)" ] && ask "$self" config set replica-priority 100 | grep -q OK; do
             sleep 0.5
           done
           touch data/synced
@@ -166,7 +244,7 @@ services:
           while sleep 5; do
             mark=mesos-mark-$(date +%s)
             [ "$(role)" != primary ] || printf 'multi\nset %s 1\ndel %s\nexec\n' "$mark" "$mark" |
-              timeout 5 redis-cli -h "$SERVICE_HOST" -p "$PORT_CLIENT" >/dev/null 2>&1 || true
+              timeout 5 redis-cli $tls -h "$SERVICE_HOST" -p "$PORT_CLIENT" >/dev/null 2>&1 || true
           done
         }
 
@@ -221,9 +299,13 @@ services:
         }
 
         start() {
+          [ -z "${PASSWORD:-}" ] || [ -z "$CONFIG_PASSWORD" ] || fail "auth replaces config.requirepass; --unset one of them"
           # Each round reads this file again, which may have new members.
           while :; do
             sh redis.sh run_sentinel || sleep 1
+          done &
+          while sleep 3; do
+            sh redis.sh follow_primary || true
           done &
           attempts=0
           until arguments=$(sh redis.sh server_arguments $attempts); do
@@ -233,8 +315,9 @@ services:
           done
           allow_promotion_when_synced &
           leave_marks &
+          { cat redis.conf; security_config "$PORT_CLIENT" masterauth; } >private/redis.conf
           # The other nodes read the position from this setting, which is otherwise unused.
-          exec redis-server redis.conf --replica-priority 0 --syslog-ident "redis-$(stored_position)" $arguments
+          exec redis-server private/redis.conf --replica-priority 0 --syslog-ident "redis-$(stored_position)" $arguments
         }
 
         server_arguments() { # earlier attempts
@@ -274,6 +357,41 @@ services:
             ask "$self" config set min-replicas-to-write $((count > 1)) | grep -q OK
           fi
           {% endif %}
+        }
+
+        backup() {
+          [ "$(role)" = primary ] || fail "this node is no longer the primary; try again"
+          redis-cli $tls -h "$SERVICE_HOST" -p "$PORT_CLIENT" --rdb -
+        }
+
+        # A server with an append-only file ignores a dump. So a private one loads the dump, and writes that file.
+        restore() {
+          dump={{ options.config.dbfilename | default("dump.rdb") }}
+          cat >"data/$dump"
+          unset REDISCLI_AUTH
+          redis-server redis.conf --port 0 --unixsocket restore.sock --appendonly no --maxmemory 0 >&2 &
+          server=$!
+          await_server loading:0
+          {% if options.config.appendonly | default("yes") != "no" %}
+          redis-cli -s data/restore.sock config set appendonly yes | grep -q OK || fail "Redis cannot write its append-only file"
+          await_server aof_rewrite_scheduled:0
+          await_server aof_rewrite_in_progress:0
+          server_shows aof_last_bgrewrite_status:ok || fail "Redis cannot write its append-only file; check disk and mem"
+          rm "data/$dump"
+          {% endif %}
+          redis-cli -s data/restore.sock shutdown nosave
+          wait "$server"
+        }
+
+        server_shows() { # line of INFO
+          redis-cli -s data/restore.sock info persistence 2>/dev/null | grep -q "^$1"
+        }
+
+        await_server() { # line of INFO
+          until server_shows "$1"; do
+            kill -0 "$server" 2>/dev/null || fail "Redis cannot load the backup; see mesos service logs $SERVICE_STACK"
+            sleep 0.2
+          done
         }
 
         "$@"

@@ -1,11 +1,13 @@
 name: zookeeper
 package:
-  version: "1.0.0"
+  version: "2.0.0"
   description: Apache ZooKeeper, a replicated coordination service
   tags: [coordination, consensus, hadoop]
-  tested: ZooKeeper 3.8.0 from Debian 12 (libzookeeper-java)
+  tested: ZooKeeper 3.8.6 and 3.9.5 from Maven Central, and 3.8.0 from Debian 12 (libzookeeper-java)
   notes: |
-    `mesos service endpoints zookeeper` prints the connection string. Clients need no authentication.
+    `mesos service endpoints zookeeper` prints the connection string.
+    With auth, clients log in with SASL DIGEST-MD5, for which the Java client of 3.9 needs -Dzookeeper.fips-mode=false.
+    `mesos service credentials STACK` prints the password, and with tls the certificate to trust.
     Scaling and `replace` change the ensemble without restarts, and need a majority of its servers.
     Replace a lost server before you scale down: `scale --force` leaves it in the ensemble, where it counts as failed.
 
@@ -16,10 +18,40 @@ options:
   disk: { type: integer, default: 2048, minimum: 256, description: Size of each server's volume in MiB }
   one_per_agent: { type: boolean, default: true, description: Never run two servers on one agent }
   java_options: { type: string, default: "", description: Further options for the JVM }
-  config: { type: map, default: {}, description: Further settings for zoo.cfg }
+  config:
+    type: map
+    default: {}
+    description: Further settings for zoo.cfg
+    refused: { "enforce.auth.*": set auth=true instead, sessionRequireClientSASLAuth: set auth=true instead }
+  version:
+    type: string
+    default: "3.9.5"
+    description: The version to install with Maven
+    upgrades: { "3.8": ["3.9"], "3.9": [] }
+  auth: { type: boolean, default: false, change: while_down, description: Require a generated password from clients and members }
+  tls: { type: boolean, default: false, change: while_down, description: Encrypt the connections of clients and members }
+  backup_to: { type: string, default: "", description: "Where backups go: a directory that all agents mount, or s3://BUCKET/PREFIX" }
+  backup_schedule: { type: string, default: "", description: "When to make backups, as a cron expression in UTC" }
+  backup_keep: { type: integer, default: 0, minimum: 0, description: Number of scheduled backups to keep. 0 keeps all. }
+  backup_secret: { type: string, default: "", description: The secret with the endpoint and the keys for S3 }
 
 program:
   needs: [java, bash]
+  provides: [java, zkServer.sh|/usr/share/java/zookeeper.jar]
+  conda: [openjdk=21, openssl]
+  maven:
+    - org.apache.zookeeper:zookeeper:{{ options.version }}
+    # ZooKeeper leaves these to its distribution.
+    - io.dropwizard.metrics:metrics-core:4.1.12.1
+    - org.xerial.snappy:snappy-java:1.1.10.5
+    - commons-cli:commons-cli:1.5.0
+  version_command: bash zookeeper.sh version
+
+security:
+  auth: "{{ options.auth }}"
+  tls: "{{ options.tls }}"
+  passwords: [PASSWORD, MEMBER_KEY]
+  client: { user: admin, password: $PASSWORD, mechanism: DIGEST-MD5 }
 
 services:
   server:
@@ -35,12 +67,20 @@ services:
     command: exec bash zookeeper.sh start
     ready: { command: bash zookeeper.sh role, interval: 1s }
     role_probe: { command: bash zookeeper.sh role, interval: 3s }
-    update: { watch: 2s }
+    update: { watch: 2s, last: leader }
+    backup:
+      to: "{{ options.backup_to }}"
+      schedule: "{{ options.backup_schedule }}"
+      keep: "{{ options.backup_keep }}"
+      secret: "{{ options.backup_secret }}"
+      role: leader
     hooks:
       join: bash zookeeper.sh join
       leave: bash zookeeper.sh leave
       # The servers learn of new members from their leader.
       reload: "true"
+      backup: bash zookeeper.sh backup
+      restore: mkdir data/version-2 && tar -C data/version-2 -xzof -
     files:
       zoo.cfg: |
         dataDir=data
@@ -53,6 +93,24 @@ services:
         standaloneEnabled=false
         reconfigEnabled=true
         4lw.commands.whitelist=srvr,conf,mntr,ruok
+        {% if options.auth %}
+        authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider
+        sessionRequireClientSASLAuth=true
+        quorum.auth.enableSasl=true
+        quorum.auth.learnerRequireSasl=true
+        quorum.auth.serverRequireSasl=true
+        {% endif %}
+        {% if options.tls %}
+        serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory
+        secureClientPortAddress={{ instance.host }}
+        secureClientPort={{ instance.ports.client }}
+        ssl.clientAuth=none
+        ssl.keyStore.location=private/both.pem
+        ssl.trustStore.location=private/ca.pem
+        sslQuorum=true
+        ssl.quorum.keyStore.location=private/both.pem
+        ssl.quorum.trustStore.location=private/ca.pem
+        {% endif %}
         {% for key, value in options.config|items %}
         {{ key }}={{ value }}
         {% endfor %}
@@ -62,6 +120,7 @@ services:
             <encoder><pattern>%d %level %logger{0} - %msg%n</pattern></encoder>
           </appender>
           <logger name="org.apache.zookeeper.server.NIOServerCnxn" level="WARN"/>
+          <logger name="org.apache.zookeeper.server.NettyServerCnxn" level="WARN"/>
           <root level="INFO"><appender-ref ref="console"/></root>
         </configuration>
       logging/simplelogger.properties: |
@@ -77,6 +136,18 @@ services:
         self=$SERVICE_HOST:$PORT_CLIENT
         peers=({% for peer in peers %} {{ peer.addresses.client }}{% endfor %} )
         is_first={{ "true" if instance.index == 0 and (not instance.replaces or peers|length == 1) else "false" }}
+        has_tls={{ options.tls }}
+        {% if options.auth %}
+        JAVA_OPTIONS+=" -Djava.security.auth.login.config=private/jaas.conf -Dzookeeper.fips-mode=false"
+        {% endif %}
+
+        # Prints the digit, the host and the three ports of each server.
+        places() {
+          {% for peer in peers %}
+          echo {{ peer.index + 1 }} {{ peer.host }} {{ peer.ports.quorum }} {{ peer.ports.election }} {{ peer.ports.client }}
+          {% endfor %}
+          echo "$digit $SERVICE_HOST $PORT_QUORUM $PORT_ELECTION $PORT_CLIENT"
+        }
 
         fail() {
           echo "$1" >&2
@@ -88,7 +159,9 @@ services:
           if [ -z "$home" ] && script=$(command -v zkServer.sh); then
             home=${script%/*}/..
           fi
-          if [ -n "$home" ] && compgen -G "$home/lib/zookeeper*.jar" >/dev/null; then
+          if [ "${SERVICE_SOURCE:-}" = installed ]; then
+            jars="$home/jars/*"
+          elif [ -n "$home" ] && compgen -G "$home/lib/zookeeper*.jar" >/dev/null; then
             jars="$home/lib/*"
           elif [ -z "${SERVICE_PROGRAM:-}" ] && [ -e /usr/share/java/zookeeper.jar ]; then
             jars=/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar
@@ -98,7 +171,19 @@ services:
           exec java $JAVA_OPTIONS -cp "logging:$jars" "$@"
         }
 
+        run_tool() { # arguments for java
+          (zookeeper_java -Xmx96m -XX:TieredStopAtLevel=1 "$@")
+        }
+
+        version() {
+          run_tool org.apache.zookeeper.Version --short | sed 's/^/ZooKeeper /; s/[-,].*//'
+        }
+
         ask() { # address, four-letter command
+          if $has_tls; then
+            timeout 5 openssl s_client -quiet -verify_return_error -CAfile private/ca.pem -connect "$1" <<<"$2" 2>/dev/null
+            return
+          fi
           timeout 5 bash -c 'exec 3<>"/dev/tcp/${1%:*}/${1##*:}" && echo "$2" >&3 && cat <&3' ask "$1" "$2" 2>/dev/null
         }
 
@@ -116,8 +201,45 @@ services:
           return 1
         }
 
+        # Gives the members on standard input their present hosts. A server keeps its ports when its host moves, unlike one that
+        # was replaced. A member's entry can name only a client port without TLS.
+        at_present_hosts() {
+          awk -F '[ =:;]' -v has_tls=$has_tls '
+            NR == FNR { host[$1, $3, $4] = $2; client[$1, $3, $4] = $5; next }
+            { key = substr($1, length($1)) SUBSEP $3 SUBSEP $4 }
+            !(key in host) { print; next }
+            { print $1 "=" host[key] ":" $3 ":" $4 ":" $5 (has_tls == "true" ? "" : ";" host[key] ":" client[key]) }
+          ' <(places) -
+        }
+
         own_entry() {
-          echo "server.$(cat data/myid)=$SERVICE_HOST:$PORT_QUORUM:$PORT_ELECTION:participant;$self"
+          at_present_hosts <<<"server.$(cat data/myid)=$SERVICE_HOST:$PORT_QUORUM:$PORT_ELECTION:participant"
+        }
+
+        # ZooKeeper stores each new ensemble beside zoo.cfg, and writes the file's name into zoo.cfg.
+        stored_ensemble() {
+          sed -n 's|^dynamicConfigFile=.*/||p' data/conf/zoo.cfg 2>/dev/null || true
+        }
+
+        # A leader tells the ensemble of new addresses. A server without a leader has to restart with them.
+        follow_moves() {
+          local file moved
+          file=data/conf/$(stored_ensemble)
+          [ -f "$file" ] || return 0
+          moved=$(at_present_hosts <"$file" | grep -vxFf "$file" | paste -s -d ,)
+          [ -n "$moved" ] || return 0
+          case $(role) in
+          leader) reconfig -add "$moved" ;;
+          "") touch restarting && kill "$(cat server.pid)" ;;
+          esac
+        }
+
+        write_logins() {
+          local module="org.apache.zookeeper.server.auth.DigestLoginModule required"
+          echo "Server { $module user_admin=\"$PASSWORD\"; };"
+          echo "Client { $module username=admin password=\"$PASSWORD\"; };"
+          echo "QuorumServer { $module user_member=\"$MEMBER_KEY\"; };"
+          echo "QuorumLearner { $module username=member password=\"$MEMBER_KEY\"; };"
         }
 
         # Of the members on standard input, prints the ids that belong to this index.
@@ -127,7 +249,7 @@ services:
 
         write_first_members() {
           local current previous
-          until current=$(members) || $is_first; do
+          until current=$(bash zookeeper.sh members) || $is_first; do
             echo "waiting for the ensemble"
             sleep 1
           done
@@ -138,18 +260,35 @@ services:
           { grep -v "^server\.[0-9]*$digit=" <<<"$current"; own_entry; } | grep . >data/conf/members
         }
 
+        # Each round of these loops reads this file again, which may have new addresses.
         start() {
-          # ZooKeeper stores each new ensemble beside zoo.cfg, and writes the file's name into zoo.cfg.
+          trap 'wait; exit' TERM
+          while sleep 3; do
+            bash zookeeper.sh follow_moves || true
+          done &
+          while :; do
+            bash zookeeper.sh serve &
+            echo $! >server.pid
+            status=0
+            wait $! || status=$?
+            rm restarting 2>/dev/null || exit $status
+          done
+        }
+
+        serve() {
           local stored digest
           mkdir -p data/conf
-          stored=$(sed -n 's|^dynamicConfigFile=.*/||p' data/conf/zoo.cfg 2>/dev/null || true)
+          stored=$(stored_ensemble)
           if [ -z "$stored" ] || ! grep -q "^server\.$(cat data/myid)=" "data/conf/$stored"; then
             write_first_members
             stored=members
           fi
           { cat zoo.cfg; echo "dynamicConfigFile=data/conf/$stored"; } >data/conf/zoo.cfg.new
-          sync data/conf/zoo.cfg.new data/myid "data/conf/$stored"
+          at_present_hosts <"data/conf/$stored" >data/conf/members.new
+          sync data/conf/zoo.cfg.new data/myid data/conf/members.new
+          mv data/conf/members.new "data/conf/$stored"
           mv data/conf/zoo.cfg.new data/conf/zoo.cfg
+          [ -z "${PASSWORD:-}" ] || write_logins >private/jaas.conf
 
           # Only the superuser may change the ensemble. Its password is valid on this server, for this task.
           (umask 077 && echo "super:$(head -c 24 /dev/urandom | base64)" >superuser)
@@ -160,8 +299,14 @@ services:
 
         # The client's exit status does not tell whether it has worked.
         reconfig() {
-          printf '%s\n' "addauth digest $(cat superuser)" "reconfig $*" quit |
-            zookeeper_java org.apache.zookeeper.ZooKeeperMain -server "$self" || true
+          local flags=(-Dzookeeper.sasl.client.canonicalize.hostname=false)
+          if $has_tls; then
+            flags+=(-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=private/ca.pem)
+            flags+=(-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty)
+          fi
+          # The first command waits for the login.
+          printf '%s\n' whoami "addauth digest $(cat superuser)" "reconfig $*" quit |
+            run_tool "${flags[@]}" org.apache.zookeeper.ZooKeeperMain -server "$self" || true
         }
 
         is_member() {
@@ -186,6 +331,38 @@ services:
           has_left && return
           reconfig -remove "$(cat data/myid)"
           has_left || fail "the ensemble has not removed this server"
+        }
+
+        # Succeeds if the newest copied log is intact, and has this transaction. Number 0 of an epoch is never logged.
+        has_copied() { # transaction id
+          local newest last
+          newest=$(find copy -name 'log.*' | awk '{ print length, $0 }' | LC_ALL=C sort -k 1,1n -k 2 | tail -n 1 | cut -d ' ' -f 2)
+          if [ -n "$newest" ]; then
+            last=$(run_tool org.apache.zookeeper.server.persistence.TxnLogToolkit --dump "$newest" | LC_ALL=C awk '
+              /^CRC ERROR/ { exit }
+              match($0, / zxid 0x[0-9a-f]+ /) { zxid = substr($0, RSTART + 6, RLENGTH - 7) }
+              /^EOF reached after/ { print zxid }')
+            [ -n "$last" ] || return 1
+          fi
+          [ $(($1 & 0xffffffff)) = 0 ] || [ $((${last:-0})) -ge $(($1)) ]
+        }
+
+        # A snapshot is consistent together with the logs that were written during and after it, so those are copied second.
+        backup() {
+          local wanted
+          trap 'rm -rf copy' EXIT
+          [ "$(role)" = leader ] || fail "this server is no longer the leader; try again"
+          wanted=$(ask "$self" srvr | sed -n 's/^Zxid: //p')
+          for _ in 1 2 3 4 5; do
+            rm -rf copy
+            mkdir -m 700 copy
+            if cp data/version-2/snapshot.* copy && find data/version-2 -name 'log.*' -exec cp -t copy {} + && has_copied "$wanted"; then
+              tar -C copy --sparse -czf - .
+              return
+            fi
+            sleep 1
+          done
+          fail "cannot get an intact copy of the transaction log; try again"
         }
 
         [ "$digit" -le 9 ] || fail "this package runs at most 9 servers; scale down with --force"

@@ -85,6 +85,8 @@ pub(in crate::access) fn put(services: Services, request: Request) -> Served {
         if if_absent {
             // A shared scheduler generates the passwords of its users' services.
             approver.check(Action::RegisterFrameworks, name.role().as_str())?;
+        } else if request.role == Some(libprocess::Role::Framework) {
+            return Err(Response::error(403, "a framework may only create a secret; set if_absent"));
         } else {
             authorize(&approver, &name)?;
         }
