@@ -10,7 +10,7 @@ import shlex
 import time
 import traceback
 
-from cluster import PACKAGES, TIMEOUT, Failed, step, wait_for
+from cluster import PACKAGES, TIMEOUT, Failed, run, step, wait_for
 from hosts import Network, join_token
 from mirror import Mirror
 
@@ -34,6 +34,8 @@ def configure(host, directory, flags):
 
 class Site(Network):
     def start(self):
+        # Some clients wake their own threads through loopback.
+        run("ip", "link", "set", "lo", "up")
         mirror = Mirror(self)
         self.master = self.add("m1", "10.0.0.1")
         self.laptop = self.add("laptop", "10.0.0.2")

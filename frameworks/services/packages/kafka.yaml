@@ -51,7 +51,7 @@ options:
 program:
   needs: [bash]
   provides: [kafka-server-start.sh]
-  conda: [openjdk=21]
+  conda: [openjdk=21, openssl]
   maven:
     - "org.apache.kafka:kafka_2.13:{{ options.version }}"
     - "org.apache.kafka:kafka-tools:{{ options.version }}"

@@ -41,7 +41,7 @@ options:
 program:
   needs: [erl]
   provides: [erl, rabbitmq-server|/usr/lib/rabbitmq/bin/rabbitmq-server]
-  conda: ["rabbitmq-server={{ options.version }}"]
+  conda: ["rabbitmq-server={{ options.version }}", openssl]
   version_command: sh rabbitmq.sh version
 
 security:
@@ -127,9 +127,10 @@ services:
         % Takes the place of epmd, which needs the same port on all hosts.
         % A node cannot be renamed, so only the index in its name rabbit-INDEX-… counts. data/addresses/INDEX says where it is now.
         -module(mesos_epmd).
-        -export([start_link/0, register_node/3, address_please/3, port_please/2, names/1, address/1, node_at/1]).
+        -export([start_link/0, register_node/2, register_node/3, address_please/3, port_please/2, names/1, address/1, node_at/1]).
 
         start_link() -> ignore.
+        register_node(_Name, _Port) -> {ok, -1}.
         register_node(_Name, _Port, _Family) -> {ok, -1}.
         names(_Host) -> {ok, []}.
 
@@ -225,7 +226,7 @@ services:
 
         % The stored users may be from a backup, or from before a change of auth.
         set_up_users() ->
-            case file:read_file(in_sandbox("private/password")) of
+            case file:read_file(in_sandbox("private/PASSWORD")) of
                 {ok, Password} ->
                     put_administrator(?ADMIN, Password),
                     case has_password(<<"guest">>, <<"guest">>) of
@@ -340,7 +341,6 @@ services:
           umask 077
           {% if options.auth %}
           printf %s "${COOKIE:-$MEMBER_KEY}" >private/.erlang.cookie
-          printf %s "$PASSWORD" >private/password
           {% else %}
           printf %s "${COOKIE:-{{ stack.id }}}" >private/.erlang.cookie
           {% endif %}

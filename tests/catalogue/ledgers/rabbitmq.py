@@ -1,4 +1,4 @@
-"""The ledger is a quorum queue. The client is pika."""
+"""The ledger is kept twice, in a quorum queue and in a stream. The client is pika."""
 
 import json
 import random
@@ -32,17 +32,26 @@ def write(access, numbers):
         channel = connection.channel()
         channel.confirm_delivery()
         channel.queue_declare("ledger", durable=True, arguments=ARGUMENTS)
+        channel.queue_declare("stream", durable=True, arguments={"x-queue-type": "stream"})
         for number in numbers:
-            channel.basic_publish("", "ledger", str(number), pika.BasicProperties(delivery_mode=2), mandatory=True)
+            for queue in ("stream", "ledger"):
+                channel.basic_publish("", queue, str(number), pika.BasicProperties(delivery_mode=2), mandatory=True)
 
 
 def read(access):
-    numbers = set()
+    queued, streamed = set(), set()
     with connect(access) as connection:
         channel = connection.channel()
         while (body := channel.basic_get("ledger")[2]) is not None:
-            numbers.add(int(body))
-    return numbers
+            queued.add(int(body))
+        channel.basic_qos(prefetch_count=65535)
+        for _, _, body in channel.consume("stream", arguments={"x-stream-offset": "first"}, inactivity_timeout=10):
+            if body is None:
+                raise TimeoutError("this node's replica of the stream is behind")
+            streamed.add(int(body))
+            if int(body) >= max(queued, default=0):
+                break
+    return queued & streamed
 
 
 def is_refused(access):
