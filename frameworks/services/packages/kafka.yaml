@@ -294,7 +294,8 @@ services:
                     wait "$server" || true
                     start_server
                 fi
-                sleep 1
+                # SIGTERM reaches this process too.
+                sleep 1 || true
             done
             wait "$server"
         }

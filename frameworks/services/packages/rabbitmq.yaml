@@ -8,7 +8,7 @@ package:
     Queues are quorum queues by default, with a replica on every node. Scaling and `replace` move these replicas.
     Classic queues are not replicated. A node does not leave while its classic queues hold messages, or while it has the only
     current replica of a queue or stream. A node that returns starts empty, and keeps its old files as data/node.TIME.
-    Add the replicas of streams yourself: `mesos exec TASK sh rabbitmq.sh rabbitmq-streams add_replica …` runs the tools.
+    Add the replicas of streams yourself: `mesos exec TASK -- sh rabbitmq.sh rabbitmq-streams add_replica …` runs the tools.
     With auth, clients log in as `mesos service credentials STACK` says, and the user guest is deleted if its password is guest.
     Without auth or the two secrets, anyone who reaches the nodes can log in as guest with the password guest,
     and anyone who can see the stack knows its Erlang cookie, with which they can run code on the nodes.
@@ -36,7 +36,7 @@ options:
   backup_keep: { type: integer, default: 0, minimum: 0, description: Number of backups to keep. 0 keeps all. }
   backup_secret: { type: string, default: "", description: The secret with the endpoint and keys for S3 }
   plugins: { type: string, default: "", description: "Plugins besides rabbitmq_management, separated by commas" }
-  config: { type: map, default: {}, description: Further settings for rabbitmq.conf }
+  config: { type: map, default: {}, description: "Further settings for rabbitmq.conf. `show` prints them, so use auth for passwords." }
 
 program:
   needs: [erl]
@@ -64,7 +64,7 @@ services:
       COOKIE: "{{ options.cookie_secret }}"
     command: exec sh rabbitmq.sh start
     # See `watch` in mesos_node.erl.
-    ready: { command: '[ -e serving ] && [ $(($(date +%s) - $(stat -c %Y serving))) -lt 30 ]' }
+    ready: { command: '[ -e serving ] && [ $(($(date +%s) - $(stat -c %Y serving))) -lt 20 ]' }
     kill_grace: 90s
     backup:
       to: "{{ options.backup_to }}"
@@ -206,19 +206,19 @@ services:
 
         % Touches the file `serving` while this node is a member that reaches a majority. Its replicas must first have recovered.
         watch(HasServed) ->
-            IsServing = (catch is_serving() andalso (HasServed orelse has_recovered())) =:= true,
-            case IsServing of
-                true -> file:write_file(in_sandbox("serving"), <<"yes">>);
-                false -> file:delete(in_sandbox("serving"))
+            IsUp = filelib:is_file(in_sandbox("data/member")) andalso (catch rabbit:is_serving()) =:= true,
+            IsServing = IsUp andalso (catch reaches_majority() andalso (HasServed orelse has_recovered())) =:= true,
+            if
+                IsServing -> file:write_file(in_sandbox("serving"), <<"yes">>);
+                % The file only ages, so that an election does not make every node unready.
+                IsUp -> ok;
+                true -> file:delete(in_sandbox("serving"))
             end,
             timer:sleep(1000),
             watch(HasServed or IsServing).
 
-        is_serving() ->
-            filelib:is_file(in_sandbox("data/member")) andalso rabbit:is_serving() andalso reaches_majority().
-
         reaches_majority() ->
-            element(1, ra:consistent_query({rabbit_khepri:get_store_id(), node()}, fun erlang:is_atom/1, 15000)) =:= ok.
+            element(1, ra:consistent_query({rabbit_khepri:get_store_id(), node()}, fun erlang:is_atom/1, 5000)) =:= ok.
 
         has_recovered() ->
             States = [element(2, Replica) || Replica <- ets:tab2list(ra_state)],
@@ -229,10 +229,8 @@ services:
             case file:read_file(in_sandbox("private/PASSWORD")) of
                 {ok, Password} ->
                     put_administrator(?ADMIN, Password),
-                    case has_password(<<"guest">>, <<"guest">>) of
-                        true -> delete_user(<<"guest">>);
-                        false -> ok
-                    end;
+                    {ok, Default} = application:get_env(rabbit, default_user),
+                    [delete_user(User) || User <- [<<"guest">>, Default], has_password(User, <<"guest">>)];
                 {error, enoent} ->
                     case rabbit_auth_backend_internal:exists(?ADMIN) of
                         true -> restore_default_user(), delete_user(?ADMIN);
