@@ -292,6 +292,23 @@ services:
                 true -> rabbit_upgrade_preparation:await_online_quorum_plus_one(20000) andalso rabbit_maintenance:drain();
                 false -> ok
             end.
+      mesos_repair.erl: |
+        % RabbitMQ saves its list of Raft replicas, names.dets, about a second late. After a crash in that time, it would start a new
+        % queue again without its confirmed messages. So this adds such replicas to the list, before the node starts.
+        -module(mesos_repair).
+        -export([start/0]).
+
+        start() -> lists:foreach(fun repair/1, filelib:wildcard("data/node/*/{quorum,coordination}/*/names.dets")).
+
+        repair(File) ->
+            Configs = filelib:wildcard(filename:dirname(File) ++ "/*/config"),
+            % An older directory that is not listed is left over from a deleted queue.
+            Recent = [Config || Config <- Configs, modified(Config) >= modified(File) - 10],
+            {ok, Names} = dets:open_file(File, []),
+            [dets:insert_new(Names, {Name, Id}) || Config <- Recent, {ok, [#{id := {Name, _}, uid := Id}]} <- [file:consult(Config)]],
+            ok = dets:close(Names).
+
+        modified(File) -> calendar:datetime_to_gregorian_seconds(filelib:last_modified(File)).
       rabbitmq.sh: |
         # Instance 0 starts the cluster, and the others join it. data/member marks a node that has joined and not left.
         set -eu
@@ -356,7 +373,8 @@ services:
           (store_credentials)
           # At the level debug, RabbitMQ logs its environment.
           unset PASSWORD MEMBER_KEY COOKIE
-          ERL_AFLAGS= erl -noshell -eval '[{ok, _} = compile:file(Module, [report]) || Module <- [mesos_epmd, mesos_node]], halt().'
+          ERL_AFLAGS= erl -noshell -eval '[{ok, _} = compile:file(File, [report]) || File <- filelib:wildcard("mesos_*.erl")]' \
+            -pa . -s mesos_repair -s erlang halt
           # The replica of a stream tells its leader the address of the host's name.
           export ERL_INETRC="$PWD/inetrc"
           printf '{host, %s, ["%s"]}.\n{hosts_file, ""}.\n{lookup, [file, native]}.\n' \
