@@ -8,8 +8,6 @@
 //! | `NAME/PART/…` | The output of one script; see `backups/parts.rs` |
 
 mod parts;
-#[cfg(test)]
-mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

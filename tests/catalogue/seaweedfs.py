@@ -1,4 +1,4 @@
-"""The agents' log archive in SeaweedFS: rotation, an outage, wrong credentials, and reading without the task's agent."""
+"""Backups and the log archive in SeaweedFS: rotation, an outage, wrong credentials, and reading without the task's agent."""
 
 import json
 import urllib.parse
@@ -65,12 +65,43 @@ def assert_archived(cluster, name, expected):
         assert summary["complete"] and summary["files"]["stdout"] == {"size": len(expected), "missing": 0}, summary
 
 
+def check_backups(cluster):
+    keys = {"endpoint": "http://127.0.0.1:8333", "access_key_id": "agent", "secret_access_key": SECRET}
+    cluster.mesos("secret", "put", "services/s3", input=json.dumps(keys))
+    restored = cluster.directory / "restored"
+    backup = {"to": "s3://logs/backups", "secret": "services/s3", "keep": 1}
+    hooks = {"backup": "seq 1500000", "restore": f"cat >{restored}"}
+    service = {"stateful": True, "volume": 20, "command": "exec sleep 1000", "backup": backup, "hooks": hooks}
+
+    def deploy():
+        return cluster.mesos("service", "up", "-", "--name", "db", "--wait", input=json.dumps({"services": {"main": service}}))
+
+    def stored(name):
+        listing = run("weed", "shell", "-master=127.0.0.1:9333", input="fs.tree /buckets/logs/backups\n", env=cluster.env)
+        return listing.count(name)
+
+    deploy()
+    cluster.mesos("service", "backup", "db")
+    cluster.mesos("service", "restore", "db", "--destroy-data")
+    assert restored.read_text() == numbers(1_500_000)
+    backup["schedule"] = "*/5 * * * * *"
+    deploy()
+    wait_for("three scheduled backups", lambda: cluster.mesos("service", "backups", "db").count("succeeded") >= 5)
+    del backup["schedule"]
+    wait_for("a pause between the backups", deploy)
+    assert (stored("Z.json"), stored("data.00000002"), stored(".started")) == (2, 2, 0)
+    cluster.mesos("service", "down", "db", "--destroy-data", "--wait")
+
+
 def main():
-    with Cluster(agents=2, agent_flags=FLAGS, services=False, before_start=write_credentials) as cluster:
+    with Cluster(agents=2, agent_flags=FLAGS, before_start=write_credentials) as cluster:
         step("start SeaweedFS")
         server = start_server(cluster)
         wait_for("the filer", lambda: get_json("http://127.0.0.1:8888/", {"Accept": "application/json"}))
         wait_for("the bucket", lambda: create_bucket(cluster))
+
+        step("backups of a service")
+        check_backups(cluster)
 
         step("archive a file of several objects, and an id that needs escaping")
         execute(cluster, "large", "seq 1500000")

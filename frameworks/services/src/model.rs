@@ -244,6 +244,9 @@ pub struct ServiceView {
     /// Nearly full volumes and failed backups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// A restore has failed halfway, so the service does not start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_restore: bool,
     /// The last backups and restores, oldest first. Lists of stacks omit them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<BackupView>,

@@ -1,5 +1,6 @@
 //! The API and the stack file, without a cluster. `tests/simulated` has the behaviour over time.
 
+mod data;
 mod every_agent;
 mod templates;
 mod uploads;
@@ -81,6 +82,11 @@ fn errors_name_the_place_and_the_fix() {
         ("instances: every_agent\n    placement: {spread: [rack]}", "web.placement.spread: cannot be combined"),
         ("instances: every_agent\n    placement: {constraints: [[rack, UNIQUE]]}", "UNIQUE cannot be combined"),
         ("hooks: {join: '{{ instance.port }}'}", "services.web.hooks.join: undefined value"),
+        ("backup: {}", "backup: needs a volume"),
+        ("hooks: {backup: dump}", "need the service's member backup"),
+        ("update: {last: primary}", "needs role_probe"),
+        ("mem: 1\nsecurity: {client: {password: $KEY}}", "security.client.password: $KEY is not among passwords"),
+        ("mem: 1\nsecurity: {passwords: ['A B']}", "use capitals"),
         ("env: {A B: c}", "is not a valid name"),
         ("secrets: {KEY: ops/key}", "the stack's role eng may not use ops/key"),
         ("labels: {mesos.drain: cooperative}", "is reserved"),
@@ -182,7 +188,7 @@ fn changes_that_would_strand_data_or_dependents_are_refused() {
     let mut rig = Rig::new();
     rig.up(WITH_OPTIONS).unwrap();
     for (old, new, expected) in [
-        ("volume: 5", "volume: 6", "services.db.volume: cannot change from 5"),
+        (", volume: 5", "", "services.db.volume: cannot change from 5"),
         ("volume: 5", "volume: 5, ports: [a]", "services.db.ports: cannot change"),
         (", stateful: true, volume: 5", "", "services.db.stateful: cannot change"),
         ("name: app", "name: app\nrole: ops", "cannot change; use another name"),

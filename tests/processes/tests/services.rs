@@ -1,5 +1,7 @@
 //! `mesos service` and `mesos package` against `mesos local`. `tests/catalogue` has the real programs.
 
+mod data;
+
 use std::{collections::BTreeSet, fs, net::TcpStream, time::Duration};
 
 use mesos_conformance::{clusters::Local, docker, image::digest, ports, skip};

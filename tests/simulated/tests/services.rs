@@ -1,5 +1,6 @@
 //! Stacks on a simulated cluster. The ledger shows what really ran.
 
+mod data;
 mod every_agent;
 mod restore;
 mod stateful;

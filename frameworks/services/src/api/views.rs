@@ -59,7 +59,7 @@ fn state(stack: &Deployment) -> StackState {
     match stack.state.phase {
         Phase::Down if !stack.services.values().any(|service| service.replicas.has_tasks()) => StackState::Down,
         Phase::Down | Phase::Destroying => StackState::Stopping,
-        _ if stack.services.values().any(has_failed_restore) => StackState::Degraded,
+        _ if stack.services.values().any(Service::needs_restore) => StackState::Degraded,
         Phase::RollingOut if stack.state.fallback.is_none() => StackState::Starting,
         Phase::RollingOut => StackState::Updating,
         Phase::RollingBack => StackState::RollingBack,
@@ -68,11 +68,6 @@ fn state(stack: &Deployment) -> StackState {
         Phase::Done if stack.services.values().any(is_changing) => StackState::Updating,
         Phase::Done => StackState::Degraded,
     }
-}
-
-fn has_failed_restore(service: &Service) -> bool {
-    let backups = &service.state.backups;
-    backups.is_incomplete && backups.progress().is_none() && !service.conditions.stops
 }
 
 /// The replicas that are in service or have tasks.
@@ -117,6 +112,7 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
             .or_else(unready),
         ports: service.spec.port_names().cloned().collect(),
         dns: service.spec.dns_name(&services.name),
+        needs_restore: service.needs_restore(),
         warnings: service.warnings(step),
         backups: if max_instances > 0 { service.state.backups.views() } else { Vec::new() },
         credentials: secrets::credentials(&service.spec),

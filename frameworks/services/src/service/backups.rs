@@ -37,7 +37,7 @@ pub(crate) struct Backups {
     results: Vec<BackupView>,
     next: Option<schedule::Next>,
     /// A restore has begun to overwrite the volumes, and none has finished. The program must not start on them.
-    pub(crate) is_incomplete: bool,
+    is_incomplete: bool,
     /// The id of the stack whose volumes were restored.
     pub(super) data_id: Option<String>,
 }
@@ -121,6 +121,11 @@ impl Backups {
 }
 
 impl Service {
+    /// Whether a restore has failed halfway.
+    pub(crate) fn needs_restore(&self) -> bool {
+        self.state.backups.is_incomplete && self.state.backups.operation.is_none() && !self.conditions.stops
+    }
+
     /// Refuses a change that would disturb an operation.
     pub(crate) fn check_no_backup(&self) -> Result<(), String> {
         let group = self.spec.group();
@@ -134,7 +139,10 @@ impl Service {
     fn check_unchanging(&self) -> Result<(), String> {
         self.check_no_backup()?;
         let count = self.index_limit();
-        let is_current = self.replicas.all().range(..count).all(|(_, replica)| replica.is_current(self.version));
+        let is_current = self.replicas.all().range(..count).all(|(_, replica)| {
+            // Idle tasks are all restarted at once, so it is enough that their successors will be current.
+            replica.is_current(self.version) || (self.state.backups.is_incomplete && replica.version == self.version)
+        });
         if count == 0 {
             Err("the service has no instances; scale it up".to_owned())
         } else if !is_current || !self.replicas.is_placed(count) {

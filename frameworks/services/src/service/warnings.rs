@@ -14,7 +14,7 @@ impl Service {
         if self.conditions.stops {
             return warnings;
         }
-        if backups.is_incomplete && backups.progress().is_none() {
+        if self.needs_restore() {
             warnings.push("a restore has failed, so the data is incomplete; run `mesos service restore` again".to_owned());
         }
         warnings.extend(backups.failure().map(|why| format!("the last backup failed: {why}")));

@@ -23,7 +23,7 @@ impl Rig {
         self.becomes("ready").await;
     }
 
-    async fn until_reserved(&self, cpus: f64, disk: f64) {
+    pub(super) async fn until_reserved(&self, cpus: f64, disk: f64) {
         let matches = async |_: &Cluster| (self.reserved("cpus").await, self.reserved("disk").await) == (cpus, disk);
         self.cluster.until(&format!("{cpus} cpus and {disk} MiB are reserved"), matches).await;
     }

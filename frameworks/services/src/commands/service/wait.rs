@@ -70,6 +70,9 @@ pub(super) async fn until_ready(
             StackState::Ready if !is_replaced => {
                 return watch_uptime(client, &stack, flags.min_uptime).await.map(|()| stack);
             }
+            _ if stack.services.iter().any(|service| service.needs_restore) => {
+                format!("the change is stored, but a restore of {name} has failed; run `mesos service restore` again")
+            }
             StackState::Paused => {
                 format!("the update has failed and is paused: {cause}; run `mesos service up` or `rollback`")
             }

@@ -103,3 +103,44 @@ fn member_can_neither_read_another_roles_volume_nor_hold_up_a_drain() {
     expect(&site.run(KEY, &format!("drain start {agent} --force --wait")), 0, "killing the task db");
     expect(&drain.wait(TIMEOUT), 0, "draining");
 }
+
+#[test]
+fn generated_credentials_are_for_members_only() {
+    if !skip::needs_root() {
+        return;
+    }
+    let site = Site::new(&[]);
+    let _agent = site.agent();
+    let mut scheduler = site.start(KEY, &words(&format!("start services --port={}", ports::free())));
+    scheduler.wait_for("subscribed", TIMEOUT);
+    site.add_user("bob --role eng --run-as nobody");
+    site.add_user("eve --viewer");
+    let source = "
+name: db
+security: {auth: true, tls: true, passwords: [OWN, PASSWORD], client: {user: admin, own: $OWN, password: $PASSWORD}}
+services:
+  main:
+    stateful: true
+    volume: 1
+    backup: {to: /nowhere}
+    command: echo $PASSWORD; touch started; exec sleep 1000
+    ready:
+      command: test -e started && openssl verify -x509_strict -verify_ip $SERVICE_HOST -CAfile private/ca.pem private/cert.pem
+";
+    fs::write(site.room.path("db.yaml"), source).unwrap();
+    fs::write(site.room.path("own"), "swordfish").unwrap();
+    expect(&site.run("bob", "secret put eng/db.own --file own"), 0, "");
+    expect(&site.run("bob", "service plan db.yaml"), 0, "");
+    assert!(!site.run("bob", "secret list").stdout.contains("db.password"));
+    expect(&site.run("bob", "service up db.yaml --wait"), 0, "1/1 ready");
+
+    let password = site.run("bob", "service credentials db password").stdout;
+    assert_eq!(password.trim().len(), 32);
+    expect(&site.run("bob", "service logs db"), 0, &password);
+    expect(&site.run("bob", "service credentials db"), 0, "own: swordfish\n");
+    expect(&site.run("bob", "service credentials db ca"), 0, "-----END CERTIFICATE-----");
+    assert!(!site.run("bob", "service show db --json").stdout.contains(password.trim()));
+    for line in ["credentials db", "backup db --stop", "restore db --destroy-data", "backups db --cancel"] {
+        expect(&site.run("eve", &format!("service {line}")), 1, "mesos grant eve member");
+    }
+}

@@ -1,0 +1,66 @@
+//! Settings that protect data: backups, passwords, and the versions of a program.
+
+use super::*;
+use crate::{service::backups::Backups, stack::OptionSpec};
+
+fn database(backup: &str) -> String {
+    with_members(&format!("stateful: true\n    volume: 5\n    backup: {backup}"))
+}
+
+#[test]
+fn invalid_backup_settings_are_refused() {
+    for (backup, expected) in [
+        ("{to: backups}", "must be the absolute path"),
+        ("{to: 's3://a/../b', secret: eng/s3}", "must be s3://BUCKET/PREFIX"),
+        ("{to: 's3://a'}", "S3 needs a secret"),
+        ("{secret: ops/s3}", "may not use ops/s3"),
+        ("{schedule: '0 3 * * *'}", "needs backup.to"),
+        ("{to: /b, schedule: nightly}", "cron's five fields"),
+        ("{role: primary}", "needs role_probe and hooks.backup"),
+    ] {
+        let error = Rig::new().up(&database(backup)).unwrap_err();
+        assert!(error.contains(expected), "{backup}: {error}");
+    }
+}
+
+#[test]
+fn plan_warns_of_downtime_and_of_open_ports() {
+    let warnings = |source: String| {
+        Rig::new().0.call("POST", "/v1/stacks", json!({ "source": source, "dry_run": true })).1["warnings"].to_string()
+    };
+    assert!(warnings(database("{to: /b, schedule: '0 3 * * *'}")).contains("stops all instances of web"));
+    assert!(warnings(database("{}") + "security: {auth: false}").contains("no authentication"));
+    assert_eq!(warnings(database("{}") + "security: {auth: true}"), "null");
+}
+
+#[test]
+fn passwords_in_maps_are_hidden_or_refused() {
+    let mut rig = Rig::new();
+    rig.up(&(with_members("") + "options: {config: {type: map, refused: {'sasl.*': set auth=true}}}")).unwrap();
+    let refusal = rig.send(json!({ "name": "app", "options": { "config.sasl.user": "x" } })).unwrap_err();
+    assert_eq!(refusal, "option config: sasl.user cannot be set; set auth=true");
+    let changes = rig.send(json!({ "name": "app", "options": { "config.requirepass": "swordfish", "config.hz": "20" } }));
+    assert!(!changes.unwrap().to_string().contains("swordfish"));
+    assert_eq!(rig.get("stacks/app")["options"]["config"], json!({ "hz": "20", "requirepass": "(hidden)" }));
+}
+
+#[test]
+fn upgrades_go_series_by_series() {
+    let upgrades = json!({ "4.1": ["4.2"], "4.2": ["4.10"], "4.10": [] });
+    let option: OptionSpec = serde_json::from_value(json!({ "type": "string", "upgrades": upgrades })).unwrap();
+    for (from, to) in [("4.1.9", "4.1.0"), ("4.1", "4.2.3"), ("4.2.0", "4.10.1")] {
+        assert_eq!(option.check_upgrade(from, to), Ok(()));
+    }
+    for (from, to) in [("4.1.0", "4.10.0"), ("4.2.0", "4.1.0"), ("3.9.0", "4.1.0")] {
+        assert!(option.check_upgrade(from, to).is_err(), "{from} to {to}");
+    }
+    assert!(option.convert(&json!("4.11.0")).unwrap_err().contains("is not supported"));
+}
+
+#[test]
+fn record_of_backups_opens_whole() {
+    let stored: Value = serde_json::from_str(include_str!("../../fixtures/backups-1.json")).unwrap();
+    let backups: Backups = serde_json::from_value(stored.clone()).unwrap();
+    assert_eq!(json!(backups), stored);
+    assert!(backups.needs_idle_tasks());
+}
