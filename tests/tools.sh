@@ -47,13 +47,13 @@ need_debian() {
 }
 
 # Installs a conda-forge package and puts its programs on PATH. Fails with status 2 if that needs micromamba and it is missing.
-need_conda() { # package, version
+need_conda() { # package, version, further packages...
     local prefix=$target/tools/$1-$2
     if [ ! -e "$prefix/installed" ]; then
         command -v micromamba >/dev/null || return 2
         rm -rf "$prefix"
         exclusively micromamba create --yes --quiet --root-prefix "$target/tools/micromamba" --prefix "$prefix" \
-            --override-channels --channel conda-forge "$1=$2" >/dev/null || return 1
+            --override-channels --channel conda-forge "$1=$2" "${@:3}" >/dev/null || return 1
         touch "$prefix/installed"
     fi
     export PATH=$prefix/bin:$PATH

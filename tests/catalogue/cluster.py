@@ -306,9 +306,9 @@ class Cluster:
         self.mesos("secret", "put", secret, input=token)
         return {"master": self.master_list, "join_token_secret": secret}
 
-    def install(self, package, **options):
+    def install(self, package, *flags, **options):
         step(f"install {package}")
-        self.mesos("package", "install", package, *settings(options), "--wait", timeout=2 * TIMEOUT)
+        self.mesos("package", "install", package, *flags, *settings(options), "--wait", timeout=2 * TIMEOUT)
 
     def update(self, stack, **options):
         """Changes options, and waits until that has been rolled out."""

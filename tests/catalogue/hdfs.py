@@ -9,9 +9,11 @@ import os
 import random
 import re
 import shutil
+import subprocess
 from pathlib import Path
 
-from cluster import run, step, wait_for
+from cluster import ROOT, TIMEOUT, run, step, wait_for
+from mirror import use_mirror
 from separate_hosts import SeparateHosts
 
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto"
@@ -89,6 +91,24 @@ def fetch_in_task(cluster, client):
     assert "TASK_FINISHED" in output, output
 
 
+def update_under_writer(cluster, client):
+    flushed = client.written / "flushed"
+    command = ["hadoop", ROOT / "tests/catalogue/Flusher.java", "/files/flushed", flushed]
+    writer = subprocess.Popen(command, env=cluster.env, stdin=subprocess.PIPE)
+    wait_for("the first flush", flushed.read_text)
+    cluster.update("hdfs", config={"dfs.blocksize": "2097152"})
+    writer.communicate(b"\n", timeout=TIMEOUT)
+    assert writer.returncode == 0
+
+
+def move_all(cluster, client):
+    cluster.move(*(instance["name"] for instance in cluster.instances("hdfs.")))
+    cluster.with_role("hdfs.name", "active")
+    client.configure()
+    client.write("after-move")
+    client.read_everything()
+
+
 def scale(cluster, client):
     cluster.scale("hdfs.data", 4)
     # Files with one copy survive only if the DataNode that leaves hands over its blocks.
@@ -116,7 +136,7 @@ def replace_each_kind(cluster, client):
     client.write("after-replacements")
 
 
-cluster = SeparateHosts(agents=5, agent_flags=["--executor_registration_timeout=5mins"])
+cluster = SeparateHosts(agents=5, before_start=use_mirror, agent_flags=["--executor_registration_timeout=5mins"])
 # The agents pass these on to the fetcher.
 cluster.env.update(HADOOP_CONF_DIR=str(cluster.directory / "hadoop-conf"), HADOOP_OPTS=JAVA_OPTIONS)
 with cluster:
@@ -130,10 +150,11 @@ with cluster:
     fetch_in_task(cluster, client)
     lose_active_name_node(cluster, client)
 
-    cluster.update("hdfs", config={"dfs.blocksize": "2097152"})
+    update_under_writer(cluster, client)
     assert "<name>dfs.blocksize</name><value>2097152</value>" in client.configure()
     client.write("after-update")
 
+    move_all(cluster, client)
     scale(cluster, client)
     replace_each_kind(cluster, client)
     client.read_everything()

@@ -310,8 +310,16 @@ def scaling():
     until("the tasks to end", lambda: not web_tasks())
 
 
+def move():
+    cluster.move("kubernetes.etcd-1")
+    # Without another member, writes need the one that has moved.
+    lost = cluster.kill_agent_of("kubernetes.etcd-2")
+    cluster.use_api_server("kubernetes.api-1" if cluster.agent_of("kubernetes.api-0") is lost else "kubernetes.api-0")
+    until("a write", lambda: cluster.kubectl("annotate", "--overwrite", "namespace/default", "moved=true"))
+
+
 with KubernetesOnHosts() as cluster:
     cluster.install_kubernetes(namespaces={"default": "*:root", "shop": "eng:nobody=65534"})
     generic_commands()
-    for part in (deployments, jobs_and_logs, containers, actors, rights, authentication, restarts, lost_agent, scaling):
+    for part in (deployments, jobs_and_logs, containers, actors, rights, authentication, restarts, lost_agent, scaling, move):
         part()

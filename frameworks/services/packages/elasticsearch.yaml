@@ -1,31 +1,45 @@
 name: elasticsearch
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: Elasticsearch, a search engine for JSON documents
   tags: [search, database, data]
   tested: Elasticsearch 8.15.5, the integ-test-zip from Maven Central
   notes: |
     Clients connect to the addresses that `mesos service endpoints STACK` prints. Elasticsearch has no authentication or
-    encryption here. It refuses to run as root. Unless it listens on loopback, it needs vm.max_map_count=262144 and a limit of
-    65535 open files.
+    encryption here. It refuses to run as root, so add --user if the scheduler is root. Unless it listens on loopback, it needs
+    vm.max_map_count=262144 and a limit of 65535 open files.
     Scaling down moves a node's shards to the others, and waits while an index has more copies than nodes would remain.
+    What agents install is Elastic's minimal distribution, the only one on Maven Central. It indexes and searches, but lacks most
+    modules, such as Painless, reindexing and the language analyzers. For those, set `image`, `url` or `path`.
+    This package has no options for authentication, TLS or backups. A change of `version` only restarts the instances in turn,
+    so follow Elasticsearch's upgrade guide.
 options:
+  version: { type: string, default: "8.15.5", description: "The version of Elasticsearch to install. If you set it, PATH is not searched." }
+  java: { type: string, default: "21", description: "The version of Java to install. If you set it, PATH is not searched." }
   nodes: { type: integer, default: 3, minimum: 1, maximum: 100, description: Number of nodes }
   cpus: { type: number, default: 0.5, minimum: 0.1, description: CPUs of each node }
   mem: { type: integer, default: 2048, minimum: 768, description: Memory of each node in MiB. Half of it is the Java heap. }
-  volume: { type: integer, default: 4096, minimum: 256, description: Size of each node's volume in MiB. It cannot change. }
+  volume: { type: integer, default: 4096, minimum: 256, description: Size of each node's volume in MiB. }
+  disk: { type: integer, default: 0, minimum: 0, description: "Replaces `volume`, unless it is 0" }
   one_per_agent: { type: boolean, default: true, description: Never put two nodes on one agent }
   java_options: { type: string, default: "", description: More options for the JVM }
   config: { type: map, default: {}, description: "Settings for elasticsearch.yml, such as config.action.auto_create_index=false" }
 program:
-  needs: [elasticsearch, curl]
+  needs: [bash, curl]
+  provides: [elasticsearch]
+  conda: ["openjdk={{ options.java }}", curl=8]
+  maven: ["org.elasticsearch.distribution.integ-test-zip:elasticsearch:{{ options.version }}:zip"]
+  version_command: |
+    . ./api.sh
+    api GET '' 2>/dev/null | sed -n 's/.*"number" : "\(.*\)".*/\1/p'
+security: { auth: false }
 services:
   node:
     stateful: true
     instances: "{{ options.nodes }}"
     cpus: "{{ options.cpus }}"
     mem: "{{ options.mem }}"
-    volume: "{{ options.volume }}"
+    volume: "{{ options.disk or options.volume }}"
     ports: [http, transport]
     placement: { one_per_agent: "{{ options.one_per_agent }}" }
     kill_grace: 60s
@@ -78,8 +92,16 @@ services:
             api DELETE '_cluster/voting_config_exclusions?wait_for_removal=false'
         }
     command: |
+      if [ "$(id -u)" = 0 ]; then
+          echo "Elasticsearch refuses to run as root; uninstall it with --destroy-data, and install it with --user NAME" >&2
+          exit 1
+      fi
       mkdir -p tmp logs
       export ES_PATH_CONF="$PWD/config" ES_TMPDIR="$PWD/tmp" ES_JAVA_OPTS={{ options.java_options }}
+      if [ "$SERVICE_SOURCE" = installed ]; then
+          jar xf "$SERVICE_PROGRAM"/jars/elasticsearch-*.zip && mv elasticsearch-* program && chmod +x program/bin/* || exit
+          export ES_JAVA_HOME="$JAVA_HOME" PATH="$PWD/program/bin:$PATH"
+      fi
       exec elasticsearch
     # A node is ready once no shard is left to recover. From then on, the failure of another node does not make it unready.
     ready:

@@ -1,13 +1,13 @@
 name: spark
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: Apache Spark's dispatcher, which runs the drivers of submitted jobs on the cluster
   tags: [analytics, compute, sql]
-  tested: Spark 3.5.3, the package pyspark from PyPI
+  tested: Spark 3.5.3, the package pyspark from conda-forge
   notes: |
     Submit a job whose file every agent can fetch:
       spark-submit --master "mesos://$(mesos service endpoints STACK)" --deploy-mode cluster --conf spark.master.rest.enabled=true URL
-    Every agent needs Spark 3 in the same directory, and libmesos.so. Spark 4 cannot run on Mesos.
+    Every agent needs libmesos.so. Your own copy of Spark must be in the same directory on all. Spark 4 cannot run on Mesos.
     A job cannot set spark.executor.uri, spark.mesos.executor.home or an image, because of a bug in Spark (SPARK-39617).
     The dispatcher has no authentication: anyone who reaches it can run code as the stack's user.
     Unless the agents have the cluster key, give each job spark.mesos.principal and spark.mesos.secret, and set
@@ -15,8 +15,11 @@ package:
       mesos cluster token --role framework --principal spark | mesos secret put services/spark-token
     In a cluster with users, the principal must be a user with the grant `framework`.
     Uninstalling leaves the jobs running. To end them, tear down the framework that has the stack's name.
+    This package has no options for authentication or TLS.
 
 options:
+  version: { type: string, default: "3.5.3", description: "The version of Spark to install. If you set it, PATH is not searched." }
+  java: { type: string, default: "17", description: "The version of Java to install. If you set it, PATH is not searched." }
   zookeeper: { type: string, default: zookeeper, description: The stack of the package zookeeper that holds the queue of jobs }
   master: { type: string, default: "127.0.0.1:5050", description: "The masters, separated by commas, or a zk:// URL" }
   join_token_secret: { type: string, default: "", description: "A secret in the stack's role that holds a join token" }
@@ -28,6 +31,10 @@ options:
 
 program:
   needs: [spark-class, java, bash]
+  conda: ["pyspark={{ options.version }}", python=3.11, "openjdk={{ options.java }}"]
+  version_command: spark-submit --version 2>&1 | sed -n 's/.*  version //p'
+
+security: { auth: false }
 
 services:
   dispatcher:
@@ -60,10 +67,20 @@ services:
       # `--driver-cores 1.0` (SPARK-39617), so this function removes the fraction.
       submit='submit() {
         for word; do shift; [ "$last" != --driver-cores ] || word=${word%.0}; set -- "$@" "$word"; last=$word; done
+        if [ "$SERVICE_SOURCE" = installed ]; then
+          export "$1" "$2"; shift 3
+          set -- spark-submit --conf "spark.mesos.executor.home=\$SERVICE_PROGRAM" \
+            --conf "spark.executorEnv.SERVICE_INSTALL=$SERVICE_INSTALL" "$@"
+        fi
         exec env "$@"
       }; submit'
       words=$(bash -c 'printf " %q" "$@"' bash "HOME=$HOME" "MESOS_NATIVE_JAVA_LIBRARY=$MESOS_NATIVE_JAVA_LIBRARY" \
         "$(dirname "$(command -v spark-class)")/..")
+      # Drivers and executors have their own agents install the same Spark.
+      if [ "$SERVICE_SOURCE" = installed ]; then
+        echo "spark.mesos.dispatcher.driverDefault.spark.mesos.driverEnv.SERVICE_INSTALL=$SERVICE_INSTALL" |
+          sed 's/"provides":\[[^]]*]/"provides":[]/' >>dispatcher.properties
+      fi
       exec spark-class org.apache.spark.deploy.mesos.MesosClusterDispatcher --properties-file dispatcher.properties \
         --conf "spark.home=$submit$words" \
         --master mesos://{{ options.master }} --name {{ stack.name }} \

@@ -4,13 +4,15 @@ pub(crate) mod preflight;
 pub(crate) mod status;
 mod task;
 
+use std::collections::BTreeSet;
+
 use mesos_fetcher::programs::Request;
 use minijinja::Value;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    stack::{Options, Resolver, Service, Text, is_path_character, require},
+    stack::{Options, Resolver, Service, StackFile, Text, is_path_character, require},
     template,
 };
 
@@ -40,6 +42,9 @@ pub(crate) struct Program {
     /// Prints the source and the version.
     #[serde(skip)]
     pub(crate) probe: Option<Text>,
+    /// The options that were set for packages, although path, url or image takes precedence.
+    #[serde(skip)]
+    overridden_options: Vec<String>,
 }
 
 /// The members of the stack's program that are different for one service.
@@ -66,6 +71,20 @@ pub(crate) struct ServiceProgram {
     version_command: Option<String>,
 }
 
+impl StackFile {
+    /// Whether a service would run in an image, if these options were set.
+    pub(crate) fn has_image(&self, set: &Options) -> bool {
+        let default = self.all_options().remove("image").and_then(|option| option.default);
+        set.get("image").or(default.as_ref()).and_then(|image| image.as_str()).is_some_and(|image| !image.is_empty())
+            || self
+                .services
+                .values()
+                .flat_map(|service| [&service.image, &service.program.image])
+                .flatten()
+                .any(|image| !image.is_empty())
+    }
+}
+
 impl Program {
     /// The program of a resolved service. `set` has the options that the user has set.
     pub(crate) fn of_service(&self, service: &Service, set: &Options, context: &Value) -> Result<Program, String> {
@@ -74,17 +93,20 @@ impl Program {
         if let Some(image) = &service.image {
             program.image.clone_from(image);
         }
-        let mut mentions = program.conda.iter().chain(&program.maven).flat_map(|entry| template::mentions(entry));
-        let is_chosen = mentions.any(|name| name.strip_prefix("options.").is_some_and(|option| set.contains_key(option)));
+        let mentions =
+            BTreeSet::from_iter(program.conda.iter().chain(&program.maven).flat_map(|entry| template::mentions(entry)));
+        let chosen = Vec::from_iter(set.keys().filter(|name| mentions.contains(&format!("options.{name}"))).cloned());
         resolver.list("program.conda", &mut program.conda)?;
         resolver.list("program.maven", &mut program.maven)?;
         resolver.list("program.needs", &mut program.needs)?;
-        if program.explicit_source().is_some() {
+        let inherits_packages = service.program.conda.is_none() && service.program.maven.is_none();
+        if program.explicit_source().is_some() || (inherits_packages && self.explicit_source().is_some()) {
+            program.overridden_options.clone_from(&chosen);
             program.conda.clear();
             program.maven.clear();
         }
         let mut provides = Vec::new();
-        if program.installs() && !is_chosen {
+        if program.installs() && chosen.is_empty() {
             provides = program.provides.take().unwrap_or_else(|| program.needs.clone());
             resolver.list("program.provides", &mut provides)?;
         }
@@ -110,6 +132,7 @@ impl Program {
             maven: own.maven.unwrap_or(stack.maven),
             version_command: own.version_command.unwrap_or(stack.version_command),
             probe: None,
+            overridden_options: Vec::new(),
         })
     }
 

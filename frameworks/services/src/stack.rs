@@ -1,8 +1,12 @@
 //! The stack file. Its types give both the parser and the JSON Schema, whose descriptions are these comments.
 
+mod backup;
+mod changes;
+mod compose;
 mod options;
 mod parse;
 mod resolve;
+mod security;
 mod validate;
 mod values;
 
@@ -12,9 +16,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::{
-    options::number,
+    backup::Backup,
+    changes::Change,
+    options::{hide_passwords, number},
     parse::suggestion,
     resolve::Resolver,
+    security::Security,
     validate::{check_name, is_path_character, max_instances, require},
     values::{Dependencies, Instances, Param, Port, Text, Time},
 };
@@ -44,6 +51,8 @@ pub struct StackFile {
     pub options: BTreeMap<String, OptionSpec>,
     /// Where the services' program comes from.
     pub(crate) program: Option<Program>,
+    /// Passwords and certificates that are generated for the services.
+    pub(crate) security: Option<Security>,
     /// The services, by name.
     pub(crate) services: BTreeMap<String, Service>,
 }
@@ -125,8 +134,10 @@ pub(crate) struct Service {
     pub(crate) kill_grace: Time,
     /// Whether each instance keeps its agent and ports.
     pub(crate) stateful: bool,
-    /// The size of each instance's persistent volume, in MiB.
+    /// The size of each instance's persistent volume, in MiB. It can grow.
     pub(crate) volume: Option<Param<f64>>,
+    /// Allows backups and restores.
+    pub(crate) backup: Option<Backup>,
     /// Scripts for the events in an instance's life.
     pub(crate) hooks: Hooks,
     /// How long the members must be unchanged before instances are reconfigured.
@@ -171,6 +182,7 @@ impl Default for Service {
             kill_grace: Time::secs(10),
             stateful: false,
             volume: None,
+            backup: None,
             hooks: Hooks::default(),
             settle: Time::secs(5),
         }
@@ -251,12 +263,14 @@ pub(crate) struct Update {
     pub(crate) rollback: bool,
     /// Whether a replacement starts before the old instance stops. The default is true, unless the service is stateful.
     pub(crate) surge: Option<bool>,
+    /// An instance whose role probe prints this is updated last.
+    pub(crate) last: Option<String>,
 }
 
 impl Default for Update {
     fn default() -> Update {
         let (watch, canary_watch, timeout) = (Time::secs(5), Time::secs(60), Time::secs(600));
-        Update { batch: 1, canary: 0, watch, canary_watch, timeout, failures: 2, rollback: true, surge: None }
+        Update { batch: 1, canary: 0, watch, canary_watch, timeout, failures: 2, rollback: true, surge: None, last: None }
     }
 }
 
@@ -307,6 +321,12 @@ pub(crate) struct Hooks {
     pub(crate) leave: Option<Text>,
     /// Runs in place of a restart when a change of members affects only files.
     pub(crate) reload: Option<Text>,
-    /// How long one run of join, leave or reload may take. The default is 10mins.
+    /// Runs beside one instance when all are ready with a new revision, until it succeeds.
+    pub(crate) updated: Option<Text>,
+    /// Writes a backup to stdout, beside a ready instance. Without it, the instances stop and their volumes are copied.
+    pub(crate) backup: Option<Text>,
+    /// Reads that backup from stdin into the empty volume of instance 0. Without the hook backup, it adapts each restored volume.
+    pub(crate) restore: Option<Text>,
+    /// How long one run of join, leave, reload or updated may take. The default is 10mins.
     pub(crate) timeout: Option<Time>,
 }

@@ -1,6 +1,7 @@
 //! The API and the stack file, without a cluster. `tests/simulated` has the behaviour over time.
 
 mod every_agent;
+mod programs;
 mod templates;
 mod uploads;
 

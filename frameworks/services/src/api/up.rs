@@ -9,7 +9,7 @@ use mesos_driver::{
 use mesos_framework::{prelude::*, table};
 use sha2::{Digest, Sha256};
 
-use super::{checks, conflict, find, find_to_change, preview, shares};
+use super::{changes, checks, conflict, find, find_to_change, preview, shares};
 use crate::{
     Services,
     deployment::{Deployment, Phase},
@@ -17,7 +17,7 @@ use crate::{
     recovery,
     revision::{Identity, Record, Revision},
     scheduler::default_role,
-    stack::{Options, StackFile, check_name},
+    stack::{Options, StackFile, check_name, hide_passwords},
     storage, uploads,
 };
 
@@ -52,7 +52,8 @@ pub(crate) fn up_observed(
     if stack.state.phase == Phase::Destroying {
         return Err(conflict(format!("the stack {name} is being destroyed; wait until it is gone")));
     }
-    if request.only_new && !stack.is_down() {
+    let is_retry = request.only_new && has_failed_to_install(stack, package.as_ref(), step);
+    if request.only_new && !stack.is_down() && !is_retry {
         return Err(conflict(format!("the stack {name} exists; upgrade it, or choose another name")));
     }
     if request.if_revision.is_some_and(|expected| expected != stack.state.revision) {
@@ -60,7 +61,10 @@ pub(crate) fn up_observed(
     }
 
     let current = stack.revisions.get(&stack.state.revision);
-    let before = current.map(|current| current.record.options.clone()).unwrap_or_default();
+    let before = match current {
+        Some(current) if !is_retry => current.record.options.clone(),
+        _ => Options::new(),
+    };
     let record = Record {
         options: file.set_options(&before, &request.options).map_err(ApiError::bad_request)?,
         source,
@@ -80,13 +84,17 @@ pub(crate) fn up_observed(
     let mut next = Revision::new(&identity, number, record).map_err(ApiError::bad_request)?;
     assign_versions(stack, &mut next, number);
     checks::check(services, call, stack, &next)?;
+    changes::check_versions(stack, &next)?;
+    changes::check_volumes(stack, &next, call)?;
     observe(stack, &next);
     let revision_bytes = if is_same { 0 } else { table::size(&next.record) };
     let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;
-    let plan = plan(stack, &next, number, &request.options, step);
+    let plan =
+        Plan { warnings: changes::warnings(stack, &next, call), ..plan(stack, &next, number, &request.options, step) };
     if request.dry_run {
-        let preview = preview::of(stack, &next, &request.options, plan.changes.clone());
+        let warnings = plan.warnings.iter().map(|warning| format!("warning: {warning}"));
+        let preview = preview::of(stack, &next, &request.options, plan.changes.iter().cloned().chain(warnings).collect());
         let upload_role = if next.record.uploads.is_empty() { None } else { Some(identity.role.clone()) };
         return Ok(Plan { preview: Some(preview), upload_role, ..plan });
     }
@@ -106,6 +114,14 @@ pub(crate) fn up_observed(
     Ok(plan)
 }
 
+/// Whether the stack is from this package, has never been ready, and has had a task fail.
+fn has_failed_to_install(stack: &Deployment, package: Option<&String>, step: &Step) -> bool {
+    let mut records = stack.revisions.values().map(|revision| &revision.record);
+    package.is_some()
+        && records.all(|record| !record.has_succeeded && record.package.as_ref() == package)
+        && stack.services.values().any(|service| service.last_failure.is_some() || service.is_failing(step))
+}
+
 pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, step: &mut Step) -> Result<Plan, ApiError> {
     let request: RollbackRequest = if call.request.body.is_empty() { RollbackRequest::default() } else { call.json()? };
     find_to_change(services, call, name)?;
@@ -123,6 +139,12 @@ pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, st
         ApiError::not_found(format!("the stack has only the revisions {:?}", Vec::from_iter(stack.revisions.keys())))
     })?;
     checks::check(services, call, stack, next)?;
+    if request.revision.is_none() && changes::check_versions(stack, next).is_err() {
+        return Err(conflict(format!(
+            "revision {number} has an older version of the program, which may not read the data; restore a backup into a new \
+             stack, or add --to {number} if the program's guide allows that downgrade"
+        )));
+    }
     let plan = plan(stack, next, number, &Options::new(), step);
 
     let stack = find_to_change(services, call, name)?;
@@ -185,6 +207,9 @@ fn identity(
         return Err(ApiError::bad_request("role: resources cannot be reserved for *; name another role"));
     }
     let own_user = step.settings().user.clone().unwrap_or_default();
+    // The image could name any user.
+    let may_use_any = approver.check_workload(&Workload::new(&role, "")).is_ok();
+    let leaves_user_to_image = user.is_none() && own_user == "root" && may_use_any && file.has_image(&request.options);
     let user = user.or_else(|| approver.default_user(&role, &own_user)).unwrap_or(own_user);
     approver.check_workload(&Workload::new(&role, &user))?;
     shares::check_new_stack(services, call, &role)?;
@@ -201,7 +226,8 @@ fn identity(
         )));
     }
     let id = format!("{:.32}", format!("{:x}", Sha256::digest(step.new_id())));
-    Ok(Arc::new(Identity { name: name.to_owned(), id, role, user, has_only_labelled_volumes: true }))
+    let uses_image_user = leaves_user_to_image && user == "root";
+    Ok(Arc::new(Identity { name: name.to_owned(), id, role, user, has_only_labelled_volumes: true, uses_image_user }))
 }
 
 /// A service keeps the version of a revision that describes the same tasks, so that those keep running.
@@ -262,11 +288,19 @@ fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &
         changes.push("store the revision, which restarts no instance".to_owned());
     }
     let notes = next.package.as_ref().and_then(|package| package.notes.clone());
-    Plan { stack: stack.name().to_owned(), revision: number, changes, notes, preview: None, upload_role: None }
+    Plan {
+        stack: stack.name().to_owned(),
+        revision: number,
+        changes,
+        notes,
+        warnings: Vec::new(),
+        preview: None,
+        upload_role: None,
+    }
 }
 
 fn option_changes(before: &Options, after: &Options) -> Vec<String> {
-    let changed =
-        after.iter().filter_map(|(name, value)| Some((name, before.get(name).filter(|old| *old != value)?, value)));
-    changed.map(|(name, old, new)| format!("change the option {name} from {old} to {new}")).collect()
+    let changed = after.keys().filter(|name| before.get(*name).is_some_and(|old| *old != after[*name]));
+    let [old, new] = [before, after].map(hide_passwords);
+    changed.map(|name| format!("change the option {name} from {} to {}", old[name], new[name])).collect()
 }

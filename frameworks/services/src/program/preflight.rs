@@ -1,5 +1,7 @@
 //! Asks some agents whether they can get a revision's programs, before anything is created.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join_all;
 use libprocess::{Node, http::Request};
 use mesos_fetcher::programs::{Query, Verdict};
@@ -23,10 +25,10 @@ struct Check {
     query: Query,
 }
 
-/// Some agents cannot run a service.
+/// A warning, or a reason to refuse the request.
 struct Finding {
     message: String,
-    affects_all: bool,
+    is_fatal: bool,
 }
 
 /// Answers `POST /v1/stacks?check_programs=true`.
@@ -34,15 +36,20 @@ pub(crate) fn answer(services: &mut Services, call: &Call<'_>, step: &mut Step) 
     services.before_commit(step);
     let request = read_request(call)?;
     let mut checks = Vec::new();
+    let mut findings = Vec::new();
     let trial = UpRequest { dry_run: true, ..request.clone() };
-    up_observed(services, call, trial, step, |stack, next| checks = checks_of(stack, next))?;
+    up_observed(services, call, trial, step, |stack, next| {
+        checks = checks_of(stack, next);
+        findings = overridden_options(next);
+    })?;
     if checks.is_empty() {
-        return apply(services, call, request, &[], step);
+        return apply(services, call, request, &findings, step);
     }
     Ok(Answer::later(
         move |node| async move {
             let agents = capacity::agents(&node).await.unwrap_or_default();
-            Vec::from_iter(join_all(checks.iter().map(|check| check.run(&node, &agents))).await.into_iter().flatten())
+            findings.extend(join_all(checks.iter().map(|check| check.run(&node, &agents))).await.into_iter().flatten());
+            findings
         },
         move |findings, services, call, step| {
             apply(services, call, request, &findings, step).unwrap_or_else(|error| Answer::Now(error.into()))
@@ -57,14 +64,27 @@ fn apply(
     findings: &[Finding],
     step: &mut Step,
 ) -> Result<Answer<Services>, ApiError> {
-    if let Some(finding) = findings.iter().find(|finding| finding.affects_all) {
+    if let Some(finding) = findings.iter().find(|finding| finding.is_fatal) {
         return Err(ApiError::new(409, finding.message.clone()));
     }
     services.before_commit(step);
     let mut plan = up(services, call, request, step)?;
-    let lines = plan.preview.as_mut().map_or(&mut plan.changes, |preview| &mut preview.steps);
-    lines.extend(findings.iter().map(|finding| format!("warning: {}", finding.message)));
+    for finding in findings {
+        plan.warnings.push(finding.message.clone());
+        if let Some(preview) = &mut plan.preview {
+            preview.steps.push(format!("warning: {}", finding.message));
+        }
+    }
     Ok(Answer::Now(Response::json(&json!(plan))))
+}
+
+fn overridden_options(next: &Revision) -> Vec<Finding> {
+    let names = BTreeSet::from_iter(next.services.values().flat_map(|spec| &spec.program.overridden_options));
+    let warn = |name| Finding {
+        message: format!("the option {name} installs nothing while path, url or image is set"),
+        is_fatal: false,
+    };
+    names.into_iter().map(warn).collect()
 }
 
 /// A running service whose program stays the same is not checked.
@@ -102,7 +122,7 @@ impl Check {
         let obstacles = Vec::from_iter(replies.iter().flatten());
         let (failed, asked) = (obstacles.len(), replies.len());
         let message = format!("{} cannot run on {failed} of {asked} checked agents; {}", self.service, obstacles.first()?);
-        Some(Finding { message, affects_all: failed == asked })
+        Some(Finding { message, is_fatal: failed == asked })
     }
 
     fn allows(&self, agent: &capacity::Agent) -> bool {

@@ -57,6 +57,9 @@ impl Service {
             let needs_shell = !self.files.is_empty() || self.hooks.init.is_some();
             require(!needs_shell, || "command: files and the hook init need a command")?;
         }
+        require(self.ports.iter().all(|port| !port.0.name.contains(':')), || {
+            format!("ports: {}", super::compose::PORT_ADVICE)
+        })?;
         let max = max_instances(self);
         match self.instances.get() {
             Instances::Count(count) => require(count <= max, || format!("instances: at most {max} are allowed"))?,
@@ -80,6 +83,8 @@ impl Service {
         check_distinct("depends_on", "dependency", self.depends_on.0.iter().map(|(alias, _)| alias))?;
         check_interval("role_probe.interval", self.role_probe.as_ref().and_then(|probe| probe.interval))?;
         check_interval("hooks.timeout", self.hooks.timeout)?;
+        require(self.update.last.is_none() || self.role_probe.is_some(), || "update.last: needs role_probe")?;
+        self.validate_backup()?;
         self.validate_ports()?;
         self.validate_environment(role)?;
         if let Some(check) = &self.health {
