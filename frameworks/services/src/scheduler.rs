@@ -89,7 +89,7 @@ impl Framework for Services {
             ["v1", "stacks", stack, "services", service, "failure"] if call.method == "GET" => {
                 api::failure::answer(self, call, stack, service, step).unwrap_or_else(|error| Answer::Now(error.into()))
             }
-            ["v1", "stacks"] if call.method == "POST" && call.query("check_programs") == Some("true") => {
+            ["v1", "stacks"] if call.method == "POST" => {
                 preflight::answer(self, call, step).unwrap_or_else(|error| Answer::Now(error.into()))
             }
             _ => Answer::Now(self.on_request(call, step).unwrap_or_else(Response::from)),

@@ -93,8 +93,7 @@ pub(crate) fn up_observed(
     let plan =
         Plan { warnings: changes::warnings(stack, &next, call), ..plan(stack, &next, number, &request.options, step) };
     if request.dry_run {
-        let warnings = plan.warnings.iter().map(|warning| format!("warning: {warning}"));
-        let preview = preview::of(stack, &next, &request.options, plan.changes.iter().cloned().chain(warnings).collect());
+        let preview = preview::of(stack, &next, &request.options, plan.changes.clone());
         let upload_role = if next.record.uploads.is_empty() { None } else { Some(identity.role.clone()) };
         return Ok(Plan { preview: Some(preview), upload_role, ..plan });
     }

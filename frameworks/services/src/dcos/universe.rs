@@ -120,6 +120,9 @@ pub(super) fn required(schema: &Value) -> impl Iterator<Item = &str> {
 /// The option that a JSON Schema describes, unless it is an array, an object or untyped.
 pub(super) fn single_value(schema: &Value) -> Option<OptionSpec> {
     Some(OptionSpec {
+        change: None,
+        upgrades: Default::default(),
+        refused: Default::default(),
         kind: OptionKind::deserialize(&schema["type"]).ok()?,
         description: schema["description"].as_str().unwrap_or_default().to_owned(),
         default: schema.get("default").cloned(),

@@ -10,7 +10,10 @@ use serde_json::json;
 
 use crate::{
     Services,
-    api::up::{read_request, up, up_observed},
+    api::{
+        secrets,
+        up::{read_request, up_observed},
+    },
     deployment::Deployment,
     model::UpRequest,
     revision::{Revision, Spec},
@@ -31,17 +34,19 @@ struct Finding {
     is_fatal: bool,
 }
 
-/// Answers `POST /v1/stacks?check_programs=true`.
+/// Answers `POST /v1/stacks`. It asks the agents only with `check_programs=true`.
 pub(crate) fn answer(services: &mut Services, call: &Call<'_>, step: &mut Step) -> Result<Answer<Services>, ApiError> {
     services.before_commit(step);
     let request = read_request(call)?;
     let mut checks = Vec::new();
     let mut findings = Vec::new();
-    let trial = UpRequest { dry_run: true, ..request.clone() };
-    up_observed(services, call, trial, step, |stack, next| {
-        checks = checks_of(stack, next);
-        findings = overridden_options(next);
-    })?;
+    if call.query("check_programs") == Some("true") {
+        let trial = UpRequest { dry_run: true, ..request.clone() };
+        up_observed(services, call, trial, step, |stack, next| {
+            checks = checks_of(stack, next);
+            findings = overridden_options(next);
+        })?;
+    }
     if checks.is_empty() {
         return apply(services, call, request, &findings, step);
     }
@@ -67,15 +72,17 @@ fn apply(
     if let Some(finding) = findings.iter().find(|finding| finding.is_fatal) {
         return Err(ApiError::new(409, finding.message.clone()));
     }
-    services.before_commit(step);
-    let mut plan = up(services, call, request, step)?;
-    for finding in findings {
-        plan.warnings.push(finding.message.clone());
-        if let Some(preview) = &mut plan.preview {
-            preview.steps.push(format!("warning: {}", finding.message));
+    let warnings = Vec::from_iter(findings.iter().map(|finding| finding.message.clone()));
+    Ok(secrets::create_and_apply(services, call, request, step, |_, result| match result {
+        Ok(mut plan) => {
+            plan.warnings.extend(warnings);
+            if let Some(preview) = &mut plan.preview {
+                preview.steps.extend(plan.warnings.iter().map(|warning| format!("warning: {warning}")));
+            }
+            Answer::Now(Response::json(&json!(plan)))
         }
-    }
-    Ok(Answer::Now(Response::json(&json!(plan))))
+        Err(error) => Answer::Now(error.into()),
+    }))
 }
 
 fn overridden_options(next: &Revision) -> Vec<Finding> {

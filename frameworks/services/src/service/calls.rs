@@ -143,14 +143,14 @@ impl Calls {
         self.calls.get(&(task.clone(), Purpose::Role))?.value.clone()
     }
 
-    pub(crate) fn program(&self, task: &TaskId) -> Option<&str> {
-        self.calls.get(&(task.clone(), Purpose::Program))?.value.as_deref()
-    }
-
     /// In MiB.
     pub(crate) fn used_space(&self, task: &TaskId) -> Option<f64> {
         let kibibytes: u64 = self.calls.get(&(task.clone(), Purpose::Disk))?.value.as_ref()?.parse().ok()?;
         Some(kibibytes as f64 / 1024.0)
+    }
+
+    pub(crate) fn program(&self, task: &TaskId) -> Option<&str> {
+        self.calls.get(&(task.clone(), Purpose::Program))?.value.as_deref()
     }
 
     /// The failures in a row of a task's hook or load probe, and the last one.
