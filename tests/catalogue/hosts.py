@@ -62,6 +62,8 @@ touch "$DISK/booted"
 while :; do sleep 1000; done
 """
 
+# The hosts share the test's kernel. An agent accepts a new address only after a reboot.
+NEW_BOOT_ID = "cat /proc/sys/kernel/random/uuid >/run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id"
 
 # Lets addresses in 127.0.0.0/8, apart from 127.0.0.1, belong to other hosts.
 ROUTE_LOOPBACK = """

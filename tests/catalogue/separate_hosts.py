@@ -4,7 +4,7 @@ The master, the scheduler and the test's clients are on the switch.
 """
 
 from cluster import PROGRAM, Agent, Cluster, step, wait_for
-from hosts import Network
+from hosts import NEW_BOOT_ID, Network
 
 PASSWORD = "correct horse"
 WORK_DIR = "/var/lib/mesos"
@@ -23,6 +23,9 @@ class HostAgent(Agent):
     def start(self):
         if self.host:
             self.host.boot()
+            if self.host.ip != self.ip:
+                self.host.set_address(self.ip)
+                self.host.run(NEW_BOOT_ID)
         else:
             self.host = self.cluster.network.add(self.name, self.ip)
         self.host.run("cat >/etc/hosts", input=f"{self.cluster.host_names}{self.ip} {self.name}\n")
@@ -67,7 +70,7 @@ class SeparateHosts(Cluster):
         for agent in agents:
             subnet, _, number = agent.ip.rpartition(".")
             agent.flags.remove(f"--ip={agent.ip}")
-            agent.ip = agent.host.ip = f"{subnet}.{int(number) + 20}"
+            agent.ip = f"{subnet}.{int(number) + 20}"
             agent.flags.append(f"--ip={agent.ip}")
             agent.start()
         addresses = {agent.ip for agent in agents}

@@ -11,7 +11,7 @@ import time
 import traceback
 
 from cluster import PACKAGES, TIMEOUT, Failed, step, wait_for
-from hosts import Network, join_token
+from hosts import NEW_BOOT_ID, Network, join_token
 from mirror import Mirror
 
 # The hosts share the test's /usr.
@@ -20,8 +20,6 @@ for directory in /usr/lib/jvm /usr/share/java /usr/share/maven /usr/lib/erlang /
     [ ! -d $directory ] || mount -t tmpfs none $directory
 done
 """
-# They also share its kernel. An agent accepts a new address only after a reboot.
-NEW_BOOT_ID = "cat /proc/sys/kernel/random/uuid >/run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id"
 MASTER_FLAGS = {"agent_ping_timeout": "3secs", "allocation_interval": "200ms"}
 # A nearly full disk would otherwise take the output of failed tasks with it.
 AGENT_FLAGS = {"resources": "cpus:8;mem:16384;disk:100000", "gc_disk_headroom": "0", "registration_backoff_factor": "100ms"}
