@@ -6,6 +6,7 @@ from cassandra.cluster import Cluster as Driver
 from cassandra.connection import DefaultEndPoint
 from cassandra.policies import HostFilterPolicy, RoundRobinPolicy
 from cluster import step, wait_for
+from mirror import use_mirror
 from separate_hosts import SeparateHosts
 
 JAVA_OPTIONS = (
@@ -66,7 +67,7 @@ def create(keyspace, replicas):
     )
 
 
-with SeparateHosts(agents=5) as cluster:
+with SeparateHosts(agents=5, before_start=use_mirror) as cluster:
     cluster.install("cassandra", nodes=3, mem=1024, java_options=JAVA_OPTIONS)
     wait_for_ring(3)
     create("shop", 3)
@@ -76,6 +77,11 @@ with SeparateHosts(agents=5) as cluster:
     write("cassandra.node-0")
     cluster.restart_agent(agent, "cassandra.node-1")
     check("cassandra.node-1")
+
+    cluster.move(*(f"cassandra.node-{index}" for index in range(3)))
+    wait_for_ring(3)
+    write("cassandra.node-0")
+    check("cassandra.node-2", consistency=ConsistencyLevel.ALL)
 
     cluster.update("cassandra", config={"concurrent_writes": "24"})
     query = "SELECT value FROM system_views.settings WHERE name = 'concurrent_writes'"

@@ -3,6 +3,7 @@
 import json
 
 from cluster import run, step, wait_for
+from mirror import use_mirror
 from separate_hosts import SeparateHosts
 
 written = set()
@@ -46,10 +47,14 @@ class LoopbackHosts(SeparateHosts):
     IP = "127.1.0.254"
 
 
-with LoopbackHosts(agents=5) as cluster:
+cluster = LoopbackHosts(agents=5, before_start=use_mirror)
+for agent in cluster.agents:
+    agent.flags.remove("--no-switch_user")
+with cluster:
     # The disk that holds the test may be nearly full.
     config = {"cluster.routing.allocation.disk.threshold_enabled": "false"}
-    cluster.install("elasticsearch", nodes=3, mem=768, java_options="-XX:TieredStopAtLevel=1 -Xverify:none", config=config)
+    options = {"nodes": 3, "mem": 768, "java_options": "-XX:TieredStopAtLevel=1 -Xverify:none", "config": config}
+    cluster.install("elasticsearch", "--user=nobody", **options)
     wait_green(3)
     settings = {"number_of_shards": 3, "number_of_replicas": 1, "unassigned.node_left.delayed_timeout": "20s"}
     request("elasticsearch.node-0", "PUT", "items", {"settings": settings})
@@ -61,6 +66,10 @@ with LoopbackHosts(agents=5) as cluster:
     agent = cluster.kill_agent_of(master)
     write(survivor)
     cluster.restart_agent(agent, master)
+    check(master)
+
+    cluster.move(*(f"elasticsearch.node-{index}" for index in range(3)))
+    wait_green(3)
     check(master)
 
     cluster.update("elasticsearch", config={"node.attr.tier": "hot"})

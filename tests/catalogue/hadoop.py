@@ -5,6 +5,7 @@ import os
 import subprocess
 
 from cluster import PROGRAM, Cluster, Failed, get_json, run, step, wait_for
+from mirror import use_mirror
 
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xshare:auto"
 CONTAINER_OPTIONS = f"{JAVA_OPTIONS} -Xmx200m -Djava.net.preferIPv4Stack=true"
@@ -29,7 +30,8 @@ CONFIG = {
 def cluster_with_workers(workers, cpus, kind=Cluster, **arguments):
     """The first agent is for the stacks. The others are reserved for ROLE, and each has its own address and host name."""
     os.environ["PATH"] = f"{PROGRAM.parent}:{os.environ['PATH']}"
-    cluster = kind(agents=1, resources="cpus:16;mem:16384;disk:100000", share_key=True, **arguments)
+    resources = "cpus:16;mem:16384;disk:100000"
+    cluster = kind(agents=1, resources=resources, share_key=True, before_start=use_mirror, **arguments)
     for n in range(1, workers + 1):
         flags = [f"--hostname=worker{n}", f"--executor_environment_variables={json.dumps({'PATH': os.environ['PATH']})}"]
         cluster.agents.append(kind.AGENT(cluster, n, f"127.0.0.{n + 1}", f"cpus({ROLE}):{cpus};mem({ROLE}):4096", flags))

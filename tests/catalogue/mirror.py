@@ -93,3 +93,8 @@ class Mirror:
             if record["subdir"] == platform:
                 index["packages.conda" if name.endswith(".conda") else "packages"][name] = record
         return json.dumps(index).encode()
+
+
+def use_mirror(cluster):
+    """A cluster's `before_start`, which serves all its agents."""
+    Mirror(getattr(cluster, "network", None)).configure_home(cluster.directory)

@@ -3,8 +3,8 @@
 The master, the scheduler and the test's clients are on the switch.
 """
 
-from cluster import PROGRAM, Agent, Cluster, wait_for
-from hosts import Network
+from cluster import PROGRAM, Agent, Cluster, step, wait_for
+from hosts import NEW_BOOT_ID, Network
 
 PASSWORD = "correct horse"
 WORK_DIR = "/var/lib/mesos"
@@ -23,9 +23,12 @@ class HostAgent(Agent):
     def start(self):
         if self.host:
             self.host.boot()
+            if self.host.ip != self.ip:
+                self.host.set_address(self.ip)
+                self.host.run(NEW_BOOT_ID)
         else:
             self.host = self.cluster.network.add(self.name, self.ip)
-            self.host.run("cat >/etc/hosts", input=f"{self.cluster.host_names}{self.ip} {self.name}\n")
+        self.host.run("cat >/etc/hosts", input=f"{self.cluster.host_names}{self.ip} {self.name}\n")
         self.work_dir = self.host.disk / "data"
         supervised = ["sh", "-c", self.SUPERVISE, "sh", PROGRAM, "agent", *self.flags]
         self.process = self.cluster.spawn(self.name, *self.host.enter(), *supervised)
@@ -57,6 +60,22 @@ class SeparateHosts(Cluster):
         add = ["user", "add", "admin", "--administrator", "--password-file", "-"]
         wait_for("the first user", lambda: self.mesos(*add, input=PASSWORD))
         self.log_in("admin", PASSWORD)
+
+    def move(self, *instances):
+        """Restarts the hosts of these instances at other addresses, and waits until their stack is ready there."""
+        agents = {self.agent_of(instance) for instance in instances}
+        step(f"move the hosts of {', '.join(instances)}")
+        for agent in agents:
+            agent.kill()
+        for agent in agents:
+            subnet, _, number = agent.ip.rpartition(".")
+            agent.flags.remove(f"--ip={agent.ip}")
+            agent.ip = f"{subnet}.{int(number) + 20}"
+            agent.flags.append(f"--ip={agent.ip}")
+            agent.start()
+        addresses = {agent.ip for agent in agents}
+        wait_for("the new addresses", lambda: {self.instance(each)["address"].split(":")[0] for each in instances} == addresses)
+        self.wait_ready(instances[0].partition(".")[0])
 
     def enrol(self, principal):
         """As the package's notes describe, with the identity of its tasks."""

@@ -8,6 +8,7 @@ from pathlib import Path
 from urllib.parse import quote_plus
 
 from cluster import ROOT, run, step, wait_for
+from mirror import use_mirror
 from separate_hosts import SeparateHosts
 
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto"
@@ -60,10 +61,10 @@ def has_worker(cluster, supervisor):
     return any(list(executor.glob("runs/*/data/workers/*/pids/*")) for executor in executors)
 
 
-with SeparateHosts(agents=5) as cluster:
+with SeparateHosts(agents=5, before_start=use_mirror) as cluster:
     # With all CPUs of an agent, ZooKeeper and Nimbus do not share it with a supervisor.
     cluster.install("zookeeper", servers=1, cpus=3.9, mem=256, java_options=JAVA_OPTIONS)
-    cluster.install("storm", path=HOME, supervisors=2, slots=1, nimbus_cpus=3.9, java_options=JAVA_OPTIONS, config=CONFIG)
+    cluster.install("storm", supervisors=2, slots=1, nimbus_cpus=3.9, java_options=JAVA_OPTIONS, config=CONFIG)
     topology = Topology(cluster)
     topology.submit()
     topology.check()
@@ -77,6 +78,9 @@ with SeparateHosts(agents=5) as cluster:
     agent = cluster.kill_agent_of("storm.nimbus-0")
     topology.check()
     cluster.restart_agent(agent, "storm.nimbus-0")
+
+    cluster.move("storm.nimbus-0")
+    topology.check()
 
     # The new supervisors get the topology's code from Nimbus' volume.
     cluster.update("storm", slots=2)

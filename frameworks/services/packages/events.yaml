@@ -1,6 +1,6 @@
 name: events
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: An event service on Kafka, with encryption, grants and no duplicates
   tags: [messaging, streaming]
   tested: The `mesos` program of the same release, on Kafka 4.2.0
@@ -27,6 +27,9 @@ options:
 
 program:
   needs: [mesos, curl]
+  provides: [curl]
+  conda: [curl=8]
+  version_command: mesos --version
 
 services:
   backend:

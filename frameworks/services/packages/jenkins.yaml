@@ -1,6 +1,6 @@
 name: jenkins
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: The Jenkins automation server
   tags: [ci, automation]
   tested: Untested. It is written from Jenkins' documentation, and has never run with a Jenkins server.
@@ -9,8 +9,11 @@ package:
     `mesos service logs jenkins` shows the first administrator's password until you have finished the setup.
     Jenkins has one controller, so do not scale it. Its volume holds all jobs and builds: back it up, because `replace` starts empty.
     Builds run on the controller until you add agents in Jenkins. Inbound agents connect to the port `agents`, or by WebSocket.
+    Agents install only Java. Put jenkins.war into /usr/share/jenkins on them, or set `path`, `url` or `image`, which need their own Java.
+    This package has no options for TLS or backups.
 
 options:
+  java: { type: string, default: "21", description: "The version of Java to install. If you set it, PATH is not searched." }
   cpus: { type: number, default: 1, minimum: 0.01, description: CPUs of the controller }
   mem: { type: integer, default: 2048, minimum: 512, description: Memory of the controller in MiB. Half of it is the Java heap. }
   disk: { type: integer, default: 4096, minimum: 1024, description: Size of the volume for JENKINS_HOME in MiB }
@@ -19,6 +22,7 @@ options:
 
 program:
   needs: [java]
+  conda: ["openjdk={{ options.java }}"]
 
 services:
   controller:
@@ -32,7 +36,8 @@ services:
       JAVA_OPTIONS: "-Xmx{{ service.mem // 2 }}m -XX:+ExitOnOutOfMemoryError {{ options.java_options }}"
     command: |
       # The default places are those of the official image, and of the packages for Debian and Red Hat.
-      if [ -n "${SERVICE_PROGRAM:-}" ]; then set -- "$SERVICE_PROGRAM"; else set -- /usr/share/jenkins /usr/share/java; fi
+      set -- /usr/share/jenkins /usr/share/java
+      if [ -n "${SERVICE_PROGRAM:-}" ] && [ "$SERVICE_SOURCE" != installed ]; then set -- "$SERVICE_PROGRAM"; fi
       for directory; do
         [ -f "$directory/jenkins.war" ] || continue
         export JENKINS_HOME="$SERVICE_DATA/home"

@@ -1,6 +1,6 @@
 name: kubernetes
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: A Kubernetes control plane whose pods run as Mesos task groups
   tags: [containers, k8s, scheduler]
   tested: Kubernetes 1.34.3 and etcd 3.4.16 from conda-forge
@@ -11,8 +11,13 @@ package:
     Agents need root, --image_providers=docker and the CNI plug-ins. Uninstalling leaves pods running, so delete them first.
     In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
       mesos user add task/services/kubernetes --framework --no-password
+    This package has no backups, and does not check that a change of version is one that Kubernetes or etcd allows.
+    A host of etcd may return at another address while a majority of the members keeps running, but not several at once.
+    An `image` needs etcd, Kubernetes, bash, curl and openssl. The bridge runs outside it, with the agents' `mesos`.
 
 options:
+  version: { type: string, default: "1.34.3", description: "The version of Kubernetes to install. If you set it, PATH is not searched." }
+  etcd_version: { type: string, default: "3.4.16", description: "The version of etcd to install. If you set it, PATH is not searched." }
   ca_secret: { type: string, default: services/kubernetes-ca, description: The secret with the authority's PEM key and certificate }
   join_token_secret: { type: string, default: "", description: "A secret with a join token, for another principal than the task's" }
   master: { type: string, default: "127.0.0.1:5050", description: "Not needed, since the default stands for the task's own masters" }
@@ -29,10 +34,14 @@ options:
   config: { type: map, default: {}, description: "Further flags of `mesos start kubernetes`, without dashes. A switch has an empty value." }
 
 program:
-  needs: [etcd, etcdctl, kube-apiserver, kube-controller-manager, kube-scheduler, mesos, openssl, curl, bash]
+  conda: ["kubernetes-server={{ options.version }}", openssl=3, curl=8]
 
 services:
   etcd:
+    program:
+      needs: [etcd, etcdctl, openssl, curl, bash]
+      conda: ["etcd={{ options.etcd_version }}", openssl=3, curl=8]
+      version_command: etcd --version | head -n 1
     stateful: true
     instances: "{{ options.etcd_members }}"
     cpus: "{{ options.cpus }}"
@@ -150,12 +159,24 @@ services:
           cluster=$(ask "$endpoint" member add "$name" --learner --peer-urls "$peer_url" | sed -n 's/^ETCD_INITIAL_CLUSTER="\(.*\)"/\1/p')
         }
 
+        # Tells the cluster if this member's host has returned at another address.
+        announce() {
+          local id
+          if ! find_cluster; then
+            endpoint=$client_url
+            members=$(ask "$endpoint" member list 2>/dev/null) || return
+          fi
+          for id in $(member_ids '$3 == name && $4 != url'); do
+            ask "$endpoint" member update "$id" --peer-urls "$peer_url" || return
+          done
+        }
+
         start() {
           issue etcd /CN=etcd "IP:$SERVICE_HOST,DNS:etcd-client"
           cluster=$name=$peer_url
           local state=existing
           # A member that has left cannot come back with its data.
-          if [ -d data/etcd/member ] && find_cluster && [ -z "$(member_ids '$4 == url')" ]; then
+          if [ -d data/etcd/member ] && find_cluster && [ -z "$(member_ids '$3 == name || $4 == url')" ]; then
             mv data/etcd "data/left-$(date +%s)"
           fi
           if [ ! -d data/etcd/member/wal ]; then
@@ -167,6 +188,8 @@ services:
                 sleep 1
               done
             fi
+          else
+            until announce; do sleep 2; done &
           fi
           # Users have certificates from the same authority, so etcd also checks the names in them.
           local status=0
@@ -214,6 +237,7 @@ services:
         "$1"
 
   api:
+    program: { needs: [kube-apiserver, openssl, curl, bash], version_command: kube-apiserver --version }
     # It has no volume, but clients need its address to stay.
     stateful: true
     instances: "{{ options.replicas }}"
@@ -254,6 +278,7 @@ services:
           --endpoint-reconciler-type=none
 
   controllers:
+    program: { needs: [kube-controller-manager, openssl, curl, bash], version_command: kube-controller-manager --version }
     instances: "{{ options.replicas }}"
     cpus: "{{ options.cpus }}"
     mem: "{{ options.mem }}"
@@ -279,6 +304,7 @@ services:
           --root-ca-file=ca.crt --flex-volume-plugin-dir=plugins --terminated-pod-gc-threshold=1000
 
   scheduler:
+    program: { needs: [kube-scheduler, openssl, curl, bash], version_command: kube-scheduler --version }
     instances: "{{ options.replicas }}"
     cpus: "{{ options.cpus }}"
     mem: "{{ options.mem }}"
@@ -300,6 +326,12 @@ services:
         exec kube-scheduler --kubeconfig=client.conf --secure-port=0
 
   bridge:
+    program:
+      image: ""
+      needs: [mesos, openssl, curl, bash]
+      provides: [openssl, curl]
+      conda: [openssl=3, curl=8]
+      version_command: mesos --version
     instances: "{{ options.replicas }}"
     cpus: "{{ options.cpus }}"
     mem: "{{ options.mem }}"

@@ -1,6 +1,6 @@
 name: marathon
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: Marathon, which keeps services running, with standbys
   tags: [services, scheduler]
   tested: The `mesos` program of the same release
@@ -21,6 +21,9 @@ options:
 
 program:
   needs: [mesos, curl]
+  provides: [curl]
+  conda: [curl=8]
+  version_command: mesos --version
 
 services:
   scheduler:

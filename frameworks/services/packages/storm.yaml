@@ -1,6 +1,6 @@
 name: storm
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: Apache Storm, which processes streams, with Nimbus and supervisors
   tags: [streaming, analytics]
   tested: Storm 2.8.0 from Maven Central
@@ -11,8 +11,13 @@ package:
     Topologies keep running while Nimbus is down, but get no new workers. Its volume holds their code, so do not `replace` or scale
     it: if its agent is lost, uninstall with --destroy-data, install, and submit the topologies again.
     The workers' logs are in the supervisors' sandboxes, below logs/. This package does not run Storm's web UI.
+    An installed Storm has only the daemons. The command `storm` is in Storm's distribution.
+    This package has no options for authentication, TLS or backups. A change of `version` only restarts the instances in turn,
+    so follow Storm's upgrade guide.
 
 options:
+  version: { type: string, default: "2.8.0", description: "The version of Storm to install. If you set it, PATH is not searched." }
+  java: { type: string, default: "17", description: "The version of Java to install. If you set it, PATH is not searched." }
   zookeeper: { type: string, default: zookeeper, description: The stack of the package zookeeper that holds Storm's state }
   supervisors: { type: integer, default: 3, minimum: 1, maximum: 1000, description: Number of supervisors }
   slots: { type: integer, default: 2, minimum: 1, maximum: 4, description: Most workers of each supervisor }
@@ -21,18 +26,25 @@ options:
   nimbus_cpus: { type: number, default: 0.2, minimum: 0.01, description: CPUs of Nimbus }
   nimbus_mem: { type: integer, default: 1024, minimum: 256, description: Memory of Nimbus in MiB. Half of it is the Java heap. }
   nimbus_disk: { type: integer, default: 2048, minimum: 256, description: Size of Nimbus' volume in MiB }
+  disk: { type: integer, default: 0, minimum: 0, description: "Replaces `nimbus_disk`, unless it is 0" }
   java_options: { type: string, default: "", description: "Further options for the JVMs, including the workers'" }
   config: { type: map, default: {}, description: Further settings for storm.yaml. Each value is YAML. }
 
 program:
   needs: [java]
+  provides: [storm]
+  conda: ["openjdk={{ options.java }}"]
+  maven: ["org.apache.storm:storm-server:{{ options.version }}", "org.apache.storm:storm-client:{{ options.version }}"]
+  version_command: cat version 2>/dev/null
+
+security: { auth: false }
 
 services:
   nimbus:
     stateful: true
     cpus: "{{ options.nimbus_cpus }}"
     mem: "{{ options.nimbus_mem }}"
-    volume: "{{ options.nimbus_disk }}"
+    volume: "{{ options.disk or options.nimbus_disk }}"
     ports: [thrift]
     depends_on: { zookeeper: "{{ options.zookeeper }}.server" }
     env:
@@ -67,13 +79,20 @@ services:
         # Starts a daemon as `storm` does, but with its configuration, logs and data in the sandbox.
         set -eu
         home=${SERVICE_PROGRAM:-}
-        if [ -z "$home" ] && script=$(command -v storm); then
+        if [ "$SERVICE_SOURCE" = installed ]; then
+          # Storm's distribution has a second directory with the jars of the workers.
+          home=$PWD/program
+          mkdir "$home"
+          ln -s "$SERVICE_PROGRAM/jars" "$home/lib"
+          ln -s lib "$home/lib-worker"
+        elif [ -z "$home" ] && script=$(command -v storm); then
           home=$(dirname "$(readlink -f "$script")")/..
         fi
         if ! ls "$home"/lib/storm-server-*.jar >/dev/null 2>&1; then
           echo "cannot find Storm; put storm on PATH, or set the option path to the directory with lib/storm-server-*.jar" >&2
           exit 1
         fi
+        basename "$home"/lib/storm-server-*.jar .jar | sed s/storm-server-// >version
         export STORM_CONF_DIR="$PWD/conf"
         # Storm takes a relative path to be in its own directory.
         cat - common.yaml "$2" settings >conf/storm.yaml <<END

@@ -1,9 +1,9 @@
 name: yarn
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: Hadoop YARN, whose NodeManagers borrow resources from Mesos while jobs need them
   tags: [analytics, compute, hadoop, mapreduce]
-  tested: Hadoop 3.4.1 from Maven Central, without the shell scripts of its distribution
+  tested: Hadoop 3.4.1 from Maven Central
   notes: |
     YARN starts without capacity, and Myriad adds NodeManagers when a job waits. See `mesos myriad state --name STACK`.
     Clients need this configuration in HADOOP_CONF_DIR:
@@ -15,8 +15,12 @@ package:
     In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
       mesos user add task/services/yarn --framework --no-password
     Uninstalling leaves the NodeManagers running. First set min_nodes and max_nodes to 0, and flex the others down.
+    This package has no options for authentication or TLS. An installed Hadoop has only the daemons, so clients need their own.
 
 options:
+  version: { type: string, default: "3.4.1", description: "The version of Hadoop to install. If you set it, PATH is not searched." }
+  java: { type: string, default: "17", description: "The version of Java to install. If you set it, PATH is not searched." }
+  java_home: { type: string, default: "", description: "The directory of the Java to run, in place of the installed one or that on PATH" }
   hdfs: { type: string, default: hdfs, description: "The stack of the package hdfs. If it is empty, set fs.defaultFS in `config`." }
   master: { type: string, default: "127.0.0.1:5050", description: "Not needed, since the default stands for the task's own masters" }
   join_token_secret: { type: string, default: "", description: "A secret with a join token, for another principal than the task's" }
@@ -34,7 +38,26 @@ options:
   myriad: { type: map, default: {}, description: "Further flags of `mesos start myriad`, without dashes" }
 
 program:
-  needs: [yarn, hadoop, mesos, curl]
+  needs: [curl]
+  provides: [yarn, hadoop]
+  # The packages hdfs and yarn have the same lists, so that they share an installation.
+  conda: ["openjdk={{ options.java }}", curl=8]
+  maven:
+    - "org.apache.hadoop:hadoop-common:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-hdfs:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-hdfs-client:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-hdfs:{{ options.version }}:jar:tests"
+    - "org.apache.hadoop:hadoop-yarn-server-resourcemanager:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-yarn-server-nodemanager:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-yarn-server-timelineservice:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-mapreduce-client-app:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-mapreduce-client-jobclient:{{ options.version }}"
+    # Otherwise Maven picks an older version than Hadoop ships.
+    - com.fasterxml.jackson.core:jackson-core:2.12.7
+  version_command: |
+    curl -sf --noproxy '*' "http://$SERVICE_HOST:$PORT_HTTP/ws/v1/cluster/info" | sed -n 's/.*"hadoopVersion":"\([^"]*\).*/\1/p'
+
+security: { auth: false }
 
 services:
   manager:
@@ -46,7 +69,11 @@ services:
     depends_on: { hdfs: &hdfs "{{ options.hdfs ~ '.name' if options.hdfs else '' }}" }
     env:
       HADOOP_HEAPSIZE_MAX: "{{ service.mem // 2 }}m"
-      HADOOP_OPTS: &java "-Djava.net.preferIPv4Stack=true -XX:+ExitOnOutOfMemoryError {{ options.java_options }}"
+      # Java 17 needs --add-opens, and Java 8 must ignore it.
+      HADOOP_OPTS: &java >-
+        -Djava.net.preferIPv4Stack=true -XX:+ExitOnOutOfMemoryError
+        -XX:+IgnoreUnrecognizedVMOptions --add-opens=java.base/java.lang=ALL-UNNAMED {{ options.java_options }}
+      CHOSEN_JAVA: "{{ options.java_home }}"
     command: |
       HADOOP_SITE=$(cat site.xml) exec sh start.sh resourcemanager
     ready:
@@ -78,6 +105,8 @@ services:
             <name>dfs.client.failover.proxy.provider.{{ options.hdfs }}</name>
             <value>org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider</value>
           </property>
+          <!-- With few DataNodes, a writer finds no substitute for one that restarts. It then goes on with the others. -->
+          <property><name>dfs.client.block.write.replace-datanode-on-failure.best-effort</name><value>true</value></property>
           {% endif %}
 
           <!-- A NodeManager must register with the minimum allocation, and only this scheduler allows a minimum of zero. -->
@@ -114,6 +143,7 @@ services:
       start.sh: &start |
         set -e
         export HADOOP_CONF_DIR="$PWD/conf" HADOOP_LOG_DIR="$PWD" HADOOP_PID_DIR="$PWD"
+        export JAVA_HOME="${CHOSEN_JAVA:-$JAVA_HOME}"
         if [ -z "$JAVA_HOME" ]; then
           java=$(readlink -f "$(command -v java)") || { echo "cannot find java; put it on PATH, or set JAVA_HOME" >&2; exit 1; }
           export JAVA_HOME="${java%/bin/java}"
@@ -131,11 +161,26 @@ services:
         log4j.appender.console.layout.ConversionPattern=%d %p %c{1}: %m%n
         log4j.logger.http.requests=WARN
         END
-        NODE_CLASSPATH=$(hadoop classpath)
         export NODE_CLASSPATH HISTORY_ADDRESS=0.0.0.0:10020
-        exec yarn "$@"
+        if [ "$SERVICE_SOURCE" != installed ]; then
+          NODE_CLASSPATH=$(hadoop classpath)
+          exec yarn "$@"
+        fi
+        # Maven has only the jars, without Hadoop's scripts.
+        mkdir lib
+        ln -s "$SERVICE_PROGRAM"/jars/*.jar lib
+        rm lib/hadoop-hdfs-*-tests.jar
+        NODE_CLASSPATH="$HADOOP_CONF_DIR:$PWD/lib/*"
+        case $1 in
+        resourcemanager) class=resourcemanager.ResourceManager ;;
+        nodemanager) class=nodemanager.NodeManager ;;
+        esac
+        shift
+        exec "$JAVA_HOME/bin/java" "-Xmx$HADOOP_HEAPSIZE_MAX" $HADOOP_OPTS -cp "$NODE_CLASSPATH" "org.apache.hadoop.yarn.server.$class" "$@"
 
   myriad:
+    # It passes the stack's source of Hadoop on to the NodeManagers.
+    program: { image: "", needs: [mesos, curl], version_command: mesos --version }
     instances: "{{ options.schedulers }}"
     cpus: 0.1
     mem: 256
@@ -146,6 +191,7 @@ services:
       MESOS_JOIN_TOKEN: "{{ options.join_token_secret }}"
     env:
       HADOOP_OPTS: *java
+      CHOSEN_JAVA: "{{ options.java_home }}"
       NODE_PROGRAM: "{{ options.path or ('.' if options.url else '') }}"
     files:
       site.xml: *site
@@ -164,6 +210,7 @@ services:
         --resource_manager=http://{{ dependencies.manager.instances|map(attribute="addresses.http")|join("") }} \
         --min_nodes={{ options.min_nodes }} --max_nodes={{ options.max_nodes }} --scaling_profile={{ options.profile }} \
         --node_command="$(cat node.sh start.sh)" --node_env=HADOOP_SITE --node_env=HADOOP_OPTS --node_env=NODE_PROGRAM \
+        --node_env=CHOSEN_JAVA ${SERVICE_INSTALL:+--node_env=SERVICE_INSTALL} \
         {% if options.constraint %}
         --scaling_constraint={{ options.constraint }} \
         {% endif %}

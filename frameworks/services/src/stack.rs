@@ -2,6 +2,7 @@
 
 mod backup;
 mod changes;
+mod compose;
 mod options;
 mod parse;
 mod resolve;

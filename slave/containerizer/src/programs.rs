@@ -1,4 +1,4 @@
-//! Gets the program that an executor's command asks to have installed.
+//! Gets the program that a container's command asks to have installed.
 
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -31,20 +31,28 @@ pub(crate) async fn provide(
     layout: &Layout,
     transfers: &Transfers,
 ) -> io::Result<Option<PathBuf>> {
-    let (Kind::Executor, Some(text)) = (monitor.kind, variable(order, REQUEST_VARIABLE)) else { return Ok(None) };
+    let (Kind::Executor | Kind::Nested, Some(text)) = (monitor.kind, variable(order, REQUEST_VARIABLE)) else {
+        return Ok(None);
+    };
     let request = Request::parse(text).or_else(|why| refuse(format!("invalid {REQUEST_VARIABLE}: {why}")))?;
     let Some(role) = monitor.executor_role(layout) else {
         return refuse("programs are installed for a role, and this container has none");
     };
     let agent_path = order.environment().iter().find(|(name, _)| name == "PATH").map(|(_, path)| path.as_str());
     let search_path = variable(order, "PATH").or(agent_path).unwrap_or(DEFAULT_PATH);
+    // The resources of a nested container come from the agent's API, where a caller could name any volume.
+    let volumes = if monitor.kind == Kind::Executor {
+        volumes(&monitor.work_dir.path, &layout.allocation.resources)
+    } else {
+        Vec::new()
+    };
     let install = |progress: Progress| {
         let work_dir = monitor.work_dir.clone();
         let consumer = Consumer {
             role: role.clone(),
             search_path: search_path.to_owned(),
             record: work_dir.record(&monitor.id),
-            volumes: volumes(&work_dir.path, &layout.allocation.resources).into_iter().map(|volume| volume.source).collect(),
+            volumes: volumes.iter().map(|volume| volume.source.clone()).collect(),
         };
         progress.set("looking for its program");
         *monitor.installation.lock() = Some(progress.clone());

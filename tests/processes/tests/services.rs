@@ -194,7 +194,16 @@ fn package_comes_from_a_repository_and_its_program_from_an_archive() {
     cluster.expect("package search greet", 0, &["greeter  1"]);
     cluster.expect("package describe greeter", 0, &["sha256", "Be nice"]);
     cluster.expect("package install greter", 1, &[r#"did you mean "greeter"?"#]);
-    cluster.expect("package install greeter --wait", 1, &["greet is not on PATH; install it"]);
+    for flag in ["--dry-run", "--wait"] {
+        cluster.expect(
+            &format!("package install greeter {flag}"),
+            1,
+            &["checked agents", "greet is not on PATH; install it"],
+        );
+    }
+    cluster.expect("service show greeter", 1, &["there is no stack"]);
+    cluster.expect("package install greeter --set path=/none --wait", 1, &["greet is not on PATH; install it"]);
+    cluster.expect("package install greeter --set path=/other", 0, &["revision 2"]);
 
     let archive = cluster.room.path("program.tgz");
     let checksum = digest(fs::read(&archive).unwrap()).replace("sha256:", "");

@@ -222,7 +222,9 @@ impl Rendered {
         };
         variables.retain(|name, _| !spec.service.secrets.contains_key(name));
         command = variables.into_iter().fold(command, |command, (name, value)| command.env(name, value));
-        command.user = Some(spec.stack.user.clone()).filter(|user| !user.is_empty());
+        if !spec.stack.uses_image_user || spec.program.image.is_empty() {
+            command.user = Some(spec.stack.user.clone()).filter(|user| !user.is_empty());
+        }
         for (variable, secret) in &spec.service.secrets {
             // The names were validated with the revision.
             command.environment.extend(secret.parse::<SecretName>().map(|secret| secret.variable(variable)));

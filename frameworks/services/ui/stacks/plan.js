@@ -9,7 +9,7 @@ import { stackHref } from "./common.js";
 /** @param {Row} change The body of `POST /v1/stacks`. @param {string} verb Such as `Install`.
  * @param {number} [opened] The revision that the form was opened with. */
 export async function showPlan(change, verb, opened) {
-  const { data: plan } = await request("POST", "/v1/stacks", { ...change, dry_run: true });
+  const { data: plan } = await request("POST", "/v1/stacks?check_programs=true", { ...change, dry_run: true });
   confirmPlan(plan.preview, {
     title: `${verb} ${plan.stack}?`,
     opened,
