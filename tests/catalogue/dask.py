@@ -1,7 +1,8 @@
 """The package dask computes through the loss of a worker, follows the load, and keeps results when workers leave."""
 
 from cluster import step, wait_for
-from distributed import Client, Event
+from distributed import Client, Event, __version__
+from mirror import use_mirror
 from separate_hosts import SeparateHosts
 
 
@@ -29,8 +30,8 @@ def setting(name):
     return dask.config.get(name)
 
 
-with SeparateHosts() as cluster:
-    cluster.install("dask", workers=3)
+with SeparateHosts(before_start=use_mirror) as cluster:
+    cluster.install("dask", workers=3, version=__version__)
     with connect() as client:
         wait_for_workers(client, 3)
         squares = client.map(lambda number: number * number, range(100))

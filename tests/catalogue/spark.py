@@ -3,17 +3,20 @@
 import re
 
 from cluster import LIBRARY, get_json, run, step, wait_for
+from mirror import use_mirror
 from separate_hosts import SeparateHosts
 from spark_cluster import ENV, JAVA_OPTIONS, JOB, submit_command
 
-cluster = SeparateHosts(agents=3, env=ENV, share_key=True)
+cluster = SeparateHosts(agents=3, env=ENV, share_key=True, before_start=use_mirror)
 cluster.env.update(ENV)
 # Spark's executors reach their driver by its host's name.
 cluster.name_hosts({agent.name: agent.ip for agent in cluster.agents})
 with cluster:
     # With nearly all CPUs of an agent, ZooKeeper and the dispatcher share it with nothing.
     cluster.install("zookeeper", servers=1, cpus=3.9, mem=256, java_options=JAVA_OPTIONS)
-    cluster.install("spark", master=cluster.master_list, cpus=3.9, library=LIBRARY, java_options=JAVA_OPTIONS)
+    # The test's own Spark is on the agents' PATH, and only a chosen version is installed in spite of that.
+    options = {"version": "3.5.3", "master": cluster.master_list, "library": LIBRARY}
+    cluster.install("spark", **options, cpus=3.9, java_options=JAVA_OPTIONS)
     (dispatcher,) = cluster.endpoints("spark")
 
     step("submit a job")

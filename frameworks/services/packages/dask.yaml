@@ -1,16 +1,20 @@
 name: dask
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: Dask, parallel computing for Python, as a scheduler with workers that can follow the load
   tags: [python, analytics, compute]
-  tested: Dask 2026.11.0 from PyPI
+  tested: Dask 2026.8.0 from conda-forge
   notes: |
     Pass the output of `mesos service endpoints dask.scheduler` to distributed.Client. The dashboard needs bokeh.
     A worker that scaling removes hands over its results. Those of a lost or restarted worker are computed again.
     A restart of the scheduler ends all computations.
     There is no authentication: anyone who reaches the scheduler or a worker can run code as the stack's user.
+    This package has no options for authentication or TLS. Clients need the same versions of Dask and Python as the stack.
+    An installed Dask has no other libraries, such as NumPy. For those, set `path` to your own environment, or `image`.
 
 options:
+  version: { type: string, default: "2026.8.0", description: "The version of Dask to install. If you set it, PATH is not searched." }
+  python: { type: string, default: "3.12", description: "The version of Python to install. If you set it, PATH is not searched." }
   workers: { type: integer, default: 2, minimum: 1, description: Number of workers }
   max_workers: { type: integer, default: 0, minimum: 0, description: "If above `workers`, more start while Dask has work for them" }
   threads: { type: integer, default: 1, minimum: 1, description: Threads of each worker }
@@ -22,6 +26,10 @@ options:
 
 program:
   needs: [dask, python3]
+  conda: ["distributed={{ options.version }}", "python={{ options.python }}"]
+  version_command: dask --version
+
+security: { auth: false }
 
 services:
   scheduler:

@@ -1,9 +1,9 @@
 name: hdfs
 package:
-  version: "1.0.1"
+  version: "1.1.0"
   description: The Hadoop Distributed File System, with a standby NameNode and automatic failover
   tags: [storage, filesystem, hadoop]
-  tested: Hadoop 3.4.1 from Maven Central, without the shell scripts of its distribution
+  tested: Hadoop 3.4.1 from Maven Central
   notes: |
     The file system is hdfs://STACK. Clients need no authentication, and can act as any user.
     Clients, and agents that fetch hdfs:// URIs, need this configuration in HADOOP_CONF_DIR, and again after a NameNode was replaced:
@@ -14,8 +14,14 @@ package:
     Replace one instance at a time. A new DataNode is ready when HDFS has given up the old one, by default after up to 16 minutes.
     The NameNodes hold the only copies of the directory tree, so never replace both.
     A DataNode does not know the size of its volume, and uses the free space of the agent's disk.
+    Each DataNode has the command `hdfs`: mesos exec hdfs.data-0 sh run.sh dfs -ls /
+    This package has no options for authentication, TLS or backups. A change of `version` only restarts the instances in turn,
+    so follow Hadoop's upgrade guide.
 
 options:
+  version: { type: string, default: "3.4.1", description: "The version of Hadoop to install. If you set it, PATH is not searched." }
+  java: { type: string, default: "17", description: "The version of Java to install. If you set it, PATH is not searched." }
+  java_home: { type: string, default: "", description: "The directory of the Java to run, in place of the installed one or that on PATH" }
   zookeeper: { type: string, default: zookeeper, description: The stack of the package zookeeper that elects the active NameNode }
   data_nodes: { type: integer, default: 3, minimum: 1, maximum: 100, description: Number of DataNodes }
   replication: { type: integer, default: 3, minimum: 1, description: Default number of copies of a block }
@@ -26,12 +32,31 @@ options:
   journal_disk: { type: integer, default: 1024, minimum: 256, description: Size of each JournalNode's volume in MiB }
   name_disk: { type: integer, default: 2048, minimum: 256, description: Size of each NameNode's volume in MiB }
   data_disk: { type: integer, default: 4096, minimum: 256, description: Size of each DataNode's volume in MiB }
+  disk: { type: integer, default: 0, minimum: 0, description: "Replaces `data_disk`, unless it is 0" }
   one_per_agent: { type: boolean, default: true, description: Never run two instances of a service on one agent }
   java_options: { type: string, default: "", description: Further options for the JVMs }
   config: { type: map, default: {}, description: Further settings for hdfs-site.xml }
 
 program:
-  needs: [hdfs, bash, curl]
+  needs: [curl]
+  provides: [hdfs]
+  # The packages hdfs and yarn have the same lists, so that they share an installation.
+  conda: ["openjdk={{ options.java }}", curl=8]
+  maven:
+    - "org.apache.hadoop:hadoop-common:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-hdfs:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-hdfs-client:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-hdfs:{{ options.version }}:jar:tests"
+    - "org.apache.hadoop:hadoop-yarn-server-resourcemanager:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-yarn-server-nodemanager:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-yarn-server-timelineservice:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-mapreduce-client-app:{{ options.version }}"
+    - "org.apache.hadoop:hadoop-mapreduce-client-jobclient:{{ options.version }}"
+    # Otherwise Maven picks an older version than Hadoop ships.
+    - com.fasterxml.jackson.core:jackson-core:2.12.7
+  version_command: sh run.sh version | grep '^Hadoop'
+
+security: { auth: false }
 
 services:
   journal:
@@ -44,11 +69,14 @@ services:
     placement: { one_per_agent: "{{ options.one_per_agent }}" }
     env: &env
       HADOOP_HEAPSIZE_MAX: "{{ service.mem // 2 }}m"
-      HADOOP_OPTS: "-Djava.net.preferIPv4Stack=true -XX:+ExitOnOutOfMemoryError {{ options.java_options }}"
-    command: exec bash hdfs.sh journal_start
-    ready: { command: bash hdfs.sh journal_ready }
+      # Java 17 needs --add-opens, and Java 8 must ignore it.
+      HADOOP_OPTS: >-
+        -Djava.net.preferIPv4Stack=true -XX:+ExitOnOutOfMemoryError
+        -XX:+IgnoreUnrecognizedVMOptions --add-opens=java.base/java.lang=ALL-UNNAMED {{ options.java_options }}
+    command: exec sh hdfs.sh journal_start
+    ready: { command: sh hdfs.sh journal_ready }
     hooks:
-      init: bash hdfs.sh journal_init
+      init: sh hdfs.sh journal_init
       # A JournalNode needs its peers only to fill gaps in its log, and the remaining one is enough for that.
       reload: "true"
     files: &files
@@ -73,6 +101,8 @@ services:
             <value>org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider</value>
           </property>
           <property><name>dfs.replication</name><value>{{ options.replication }}</value></property>
+          <!-- With few DataNodes, a writer finds no substitute for one that restarts. It then goes on with the others. -->
+          <property><name>dfs.client.block.write.replace-datanode-on-failure.best-effort</name><value>true</value></property>
           {% endif %}
 
           {% if service.name == "journal" %}
@@ -124,25 +154,64 @@ services:
         log4j.logger.http.requests=WARN
         log4j.logger.NameNodeMetricsLog=WARN
         log4j.logger.DataNodeMetricsLog=WARN
+      run.sh: |
+        # Runs `hdfs` with the sandbox's configuration. Maven has only the jars, without that script.
+        set -eu
+        export HADOOP_CONF_DIR="$PWD/conf" HADOOP_LOG_DIR="$PWD" HADOOP_PID_DIR="$PWD"
+        {% if options.java_home %}
+        export JAVA_HOME={{ options.java_home }} PATH={{ options.java_home }}/bin:"$PATH"
+        {% endif %}
+        if [ -z "${JAVA_HOME:-}" ]; then
+          java=$(readlink -f "$(command -v java)") || { echo "cannot find java; put it on PATH, or set the option java_home" >&2; exit 1; }
+          export JAVA_HOME="${java%/bin/java}"
+        fi
+        [ "${SERVICE_SOURCE:-}" = installed ] || exec hdfs "$@"
+
+        case $1 in
+        journalnode) class=hdfs.qjournal.server.JournalNode ;;
+        namenode) class=hdfs.server.namenode.NameNode ;;
+        datanode) class=hdfs.server.datanode.DataNode ;;
+        zkfc) class=hdfs.tools.DFSZKFailoverController ;;
+        balancer) class=hdfs.server.balancer.Balancer ;;
+        dfs) class=fs.FsShell ;;
+        dfsadmin) class=hdfs.tools.DFSAdmin ;;
+        haadmin) class=hdfs.tools.DFSHAAdmin ;;
+        version) class=util.VersionInfo ;;
+        *) echo "unknown command $1; use balancer, dfs, dfsadmin, haadmin or version" >&2 && exit 1 ;;
+        esac
+        export CLASSPATH="$HADOOP_CONF_DIR:$PWD/web"
+        for jar in "$SERVICE_PROGRAM"/jars/*.jar; do
+          case $1:$jar in
+          # The daemons need their web pages, which Maven has only in the jar of the tests.
+          *node:*-tests.jar) (mkdir -p web && cd web && jar xf "$jar" webapps) ;;
+          *-tests.jar) ;;
+          *) CLASSPATH=$CLASSPATH:$jar ;;
+          esac
+        done
+        shift
+        exec "$JAVA_HOME/bin/java" "-Xmx$HADOOP_HEAPSIZE_MAX" $HADOOP_OPTS "org.apache.hadoop.$class" "$@"
       hdfs.sh: |
         set -eu
-        export HADOOP_CONF_DIR=$PWD/conf HADOOP_LOG_DIR=$PWD HADOOP_PID_DIR=$PWD
-        if [ -z "${JAVA_HOME:-}" ]; then
-          java=$(readlink -f "$(command -v java)") || { echo "cannot find java; put it on PATH, or set JAVA_HOME" >&2; exit 1; }
-          export JAVA_HOME=${java%/bin/java}
-        fi
         self=$SERVICE_HOST:$PORT_HTTP
         # The JournalNodes for a JournalNode, otherwise the NameNodes.
         {% if service.name == "data" %}
-        servers=({% for node in dependencies.name.instances %} {{ node.addresses.http }}{% endfor %} )
+        servers="{% for node in dependencies.name.instances %} {{ node.addresses.http }}{% endfor %}"
         {% else %}
-        servers=({% for node in peers %} {{ node.addresses.http }}{% endfor %} )
+        servers="{% for node in peers %} {{ node.addresses.http }}{% endfor %}"
         {% endif %}
         is_replacement={{ "true" if instance.replaces else "false" }}
 
         fail() {
           echo "$1" >&2
           exit 1
+        }
+
+        exists() { # the matches of a pattern
+          [ -e "$1" ]
+        }
+
+        other_name_node() {
+          echo $servers | cut -d ' ' -f $((2 - SERVICE_INDEX))
         }
 
         http() {
@@ -155,27 +224,23 @@ services:
         }
 
         active_name_node() {
-          local server
-          for server in "${servers[@]}"; do
+          for server in $servers; do
             http "http://$server/isActive" >/dev/null && echo "$server" && return
           done
           return 1
         }
 
-        # A NameNode reads the DataNodes to decommission from a local file. So a DataNode that leaves creates a directory
-        # in HDFS with the name HOST_PORT, and both NameNodes copy these names into that file.
+        # A NameNode reads the DataNodes to decommission from a        # in HDFS with the name HOST_PORT, and both NameNodes copy these names into that file.
         leaving() { # method, name, operation
-          local active
           active=$(active_name_node) || return
           http --request "$1" "http://$active/webhdfs/v1/.mesos/leaving/$2?op=$3&user.name=$(id -un)"
         }
 
         # A restarted JournalNode keeps the segment that it was writing. Once it has fetched the finished one, it could serve either.
         hide_unfinished_segments() {
-          local file
           while sleep 1; do
             for file in data/journal/edits/current/edits_inprogress_*[0-9]; do
-              if compgen -G "${file/inprogress_/}-*[0-9]" >/dev/null; then
+              if exists "${file%inprogress_*}${file##*_}"-*[0-9]; then
                 mv "$file" "$file.stale" || true
               fi
             done
@@ -184,16 +249,16 @@ services:
 
         journal_start() {
           hide_unfinished_segments &
-          exec hdfs journalnode
+          exec sh run.sh journalnode
         }
 
         # The first NameNode formats the journals. A later JournalNode takes the file system's identity from a peer.
         journal_init() {
-          local server info directory=data/journal/edits/current
-          for server in "${servers[@]}"; do
+          directory=data/journal/edits/current
+          for server in $servers; do
             info=$(jmx "$server" service=JournalNode,name=JournalNodeInfo | grep '^StorageInfos:.*NamespaceId=[1-9]') || continue
             mkdir -p "$directory/paxos"
-            tr -s '{},' '\n' <<<"$info" | sed -n 's/^NamespaceId=/namespaceID=/p; s/^ClusterId=/clusterID=/p
+            echo "$info" | tr -s '{},' '\n' | sed -n 's/^NamespaceId=/namespaceID=/p; s/^ClusterId=/clusterID=/p
               s/^CreationTime=/cTime=/p; s/^LayoutVersion=/layoutVersion=/p' >"$directory/VERSION"
             echo storageType=JOURNAL_NODE >>"$directory/VERSION"
             sync "$directory/VERSION"
@@ -208,10 +273,9 @@ services:
 
         # The active NameNode exits if it loses a majority. So while it writes to others, it must write to this one too.
         journal_ready() {
-          local server
           has_written "$self" && return
           jmx "$self" service=JournalNode,name=RpcActivityForPort"$PORT_RPC" | grep -q '^name:' || fail "starting"
-          for server in "${servers[@]}"; do
+          for server in $servers; do
             ! has_written "$server" || fail "waiting for the next segment of the log"
           done
         }
@@ -220,33 +284,36 @@ services:
           touch data/leaving
           if [ "$SERVICE_INDEX" = 0 ] && ! $is_replacement; then
             # This refuses to overwrite journals that are in use.
-            exec hdfs namenode -format -nonInteractive
+            exec sh run.sh namenode -format -nonInteractive
           fi
-          until jmx "${servers[1 - SERVICE_INDEX]}" service=NameNode,name=NameNodeStatus | grep -q '^State:\(active\|standby\)'; do
+          until jmx "$(other_name_node)" service=NameNode,name=NameNodeStatus | grep -q -E '^State:(active|standby)'; do
             sleep 1
           done
           # The check fails while a restarted JournalNode has an unfinished segment. The NameNode itself checks for gaps.
-          hdfs namenode -bootstrapStandby -force -skipSharedEditsCheck
+          sh run.sh namenode -bootstrapStandby -force -skipSharedEditsCheck
+        }
+
+        # ZooKeeper has the address of the last active NameNode. If that was replaced or has moved, no controller accepts it.
+        # Clearing it can collide with the other controller's attempts.
+        clear_election() {
+          until active_name_node || sh run.sh zkfc -formatZK -force; do
+            sleep 1
+          done
         }
 
         name_init() {
-          # If the replaced NameNode was the last active one, ZooKeeper has its old address, and no controller accepts that.
-          # Clearing it can collide with the other controller's attempts.
-          while $is_replacement && ! active_name_node && ! hdfs zkfc -formatZK -force; do
-            sleep 1
-          done
-          compgen -G 'data/name/current/fsimage_*.md5' >/dev/null || create_image
+          ! $is_replacement || clear_election
+          exists data/name/current/fsimage_*.md5 || create_image
         }
 
         follow_leaving() {
-          local listing wanted applied
           applied=$(cat data/leaving)
           while sleep 5; do
             listing=$(leaving GET "" LISTSTATUS) || continue
-            wanted=$(grep -o '"pathSuffix":"[0-9.]*_[0-9]*"' <<<"$listing" | cut -d '"' -f 4 | tr _ :) || true
+            wanted=$(echo "$listing" | grep -o '"pathSuffix":"[0-9.]*_[0-9]*"' | cut -d '"' -f 4 | tr _ :) || true
             [ "$wanted" != "$applied" ] || continue
             echo "$wanted" >data/leaving
-            if hdfs dfsadmin -fs "hdfs://$SERVICE_HOST:$PORT_RPC" -refreshNodes; then
+            if sh run.sh dfsadmin -fs "hdfs://$SERVICE_HOST:$PORT_RPC" -refreshNodes; then
               applied=$wanted
             fi
           done
@@ -255,8 +322,7 @@ services:
         # A failover controller stores its host's name in ZooKeeper, and the other one takes over only if it can resolve that.
         # With this hosts file, the name is the IP address. The other names are for entries that are stored already.
         controller_hosts() {
-          local server
-          for server in "${servers[@]}"; do
+          for server in $servers; do
             echo "${server%:*} ${server%:*}"
             getent hosts "${server%:*}" || true
           done
@@ -266,17 +332,28 @@ services:
 
         # The task ends with the NameNode or with its failover controller.
         name_start() {
-          trap 'kill $(jobs -p) 2>/dev/null; wait' EXIT
-          trap exit TERM
-          hdfs namenode &
+          if [ -e data/name-nodes ] && [ "$(cat data/name-nodes)" != "$servers" ]; then
+            clear_election
+          fi
+          echo "$servers" >data/name-nodes
+          sh run.sh namenode &
+          name_node=$!
           {
             # This fails if the election's node exists in ZooKeeper.
-            hdfs zkfc -formatZK -nonInteractive || true
+            sh run.sh zkfc -formatZK -nonInteractive || true
             controller_hosts >controller-hosts
-            HADOOP_OPTS="${HADOOP_OPTS:-} -Djdk.net.hosts.file=controller-hosts" exec hdfs zkfc
+            export HADOOP_OPTS="$HADOOP_OPTS -Djdk.net.hosts.file=controller-hosts"
+            exec sh run.sh zkfc
           } &
+          controller=$!
           follow_leaving &
-          wait -n
+          follower=$!
+          trap 'kill $name_node $controller $follower 2>/dev/null || true; wait' EXIT
+          trap exit TERM
+          while kill -0 $name_node && kill -0 $controller && kill -0 $follower; do
+            sleep 1
+          done 2>/dev/null
+          fail "the NameNode or its failover controller has exited"
         }
 
         name_role() {
@@ -290,25 +367,37 @@ services:
         # A NameNode leaves safe mode when the DataNodes have reported their blocks. They start only after the NameNodes are
         # ready, so safe mode counts only while the other NameNode has left it.
         name_ready() {
-          name_role | grep -q 'active\|standby' || fail "starting"
-          (: <>"/dev/tcp/$SERVICE_HOST/$PORT_CONTROLLER") 2>/dev/null || fail "the failover controller is starting"
-          ! in_safe_mode "$self" || in_safe_mode "${servers[1 - SERVICE_INDEX]}" || fail "in safe mode"
+          name_role | grep -q -E 'active|standby' || fail "starting"
+          # Its RPC port answers an HTTP request with an error.
+          [ "$(http --write-out '%{http_code}' "http://$SERVICE_HOST:$PORT_CONTROLLER")" != 000 ] || fail "the failover controller is starting"
+          ! in_safe_mode "$self" || in_safe_mode "$(other_name_node)" || fail "in safe mode"
         }
 
+        # A writer never returns to a DataNode that has failed, so an update would leave it without any. It does return to one
+        # that has announced a restart. The DataNode ignores SIGTERM, so that it lives to do that.
         data_start() {
-          exec hdfs datanode
+          (trap '' TERM && exec sh run.sh datanode) &
+          data_node=$!
+          trap data_stop TERM
+          wait $data_node
+        }
+
+        data_stop() {
+          trap '' TERM
+          sh run.sh dfsadmin -Dipc.client.connect.max.retries=0 -shutdownDatanode "$SERVICE_HOST:$PORT_RPC" upgrade || kill -KILL $data_node
+          wait $data_node
+          exit
         }
 
         data_ready() {
-          local connections reports
           connections=$(jmx "$self" service=DataNode,name=DataNodeInfo | grep '^BPServiceActorInfo:' | tr '}' '\n' | grep ActorState:RUNNING) ||
             fail "not connected to a NameNode"
           reports=$(jmx "$self" 'service=DataNode,name=DataNodeActivity-*' | sed -n 's/^BlockReportsNumOps:\([0-9]*\).*/\1/p')
-          [ "${reports:-0}" -ge "$(wc -l <<<"$connections")" ] || fail "has not reported its blocks"
+          [ "${reports:-0}" -ge "$(echo "$connections" | wc -l)" ] || fail "has not reported its blocks"
         }
 
         data_reload() {
-          hdfs dfsadmin -refreshNamenodes "$SERVICE_HOST:$PORT_RPC"
+          sh run.sh dfsadmin -refreshNamenodes "$SERVICE_HOST:$PORT_RPC"
         }
 
         wait_until() { # description, command
@@ -318,15 +407,13 @@ services:
         }
 
         active_jmx() { # bean
-          local active
           active=$(active_name_node) && jmx "$active" "service=NameNode,name=$1"
         }
 
         # The state is empty for a DataNode that the active NameNode considers dead.
         has_state() { # address, state
-          local nodes
           nodes=$(active_jmx NameNodeInfo | grep '^LiveNodes:') || return
-          [ "$(sed -n "s/.*xferaddr:$1,[^}]*adminState:\([A-Za-z]*\).*/\1/p" <<<"$nodes")" = "$2" ]
+          [ "$(echo "$nodes" | sed -n "s/.*xferaddr:$1,[^}]*adminState:\([A-Za-z]*\).*/\1/p")" = "$2" ]
         }
 
         is_zero() { # bean, attribute
@@ -368,11 +455,11 @@ services:
     depends_on: { journal: journal, zookeeper: "{{ options.zookeeper }}.server" }
     placement: { one_per_agent: "{{ options.one_per_agent }}" }
     env: *env
-    command: exec bash hdfs.sh name_start
-    ready: { command: bash hdfs.sh name_ready }
-    role_probe: { command: bash hdfs.sh name_role, interval: 3s }
+    command: exec sh hdfs.sh name_start
+    ready: { command: sh hdfs.sh name_ready }
+    role_probe: { command: sh hdfs.sh name_role, interval: 3s }
     hooks:
-      init: bash hdfs.sh name_init
+      init: sh hdfs.sh name_init
     files: *files
 
   data:
@@ -380,16 +467,17 @@ services:
     instances: "{{ options.data_nodes }}"
     cpus: "{{ options.cpus }}"
     mem: "{{ options.data_mem }}"
-    volume: "{{ options.data_disk }}"
+    volume: "{{ options.disk or options.data_disk }}"
     ports: [transfer, rpc, http]
     depends_on: [name]
     placement: { one_per_agent: "{{ options.one_per_agent }}" }
     env: *env
-    command: exec bash hdfs.sh data_start
-    ready: { command: bash hdfs.sh data_ready }
+    kill_grace: 60s
+    command: exec sh hdfs.sh data_start
+    ready: { command: sh hdfs.sh data_ready }
     hooks:
-      join: bash hdfs.sh data_join
-      leave: bash hdfs.sh data_leave
-      reload: bash hdfs.sh data_reload
+      join: sh hdfs.sh data_join
+      leave: sh hdfs.sh data_leave
+      reload: sh hdfs.sh data_reload
       timeout: 1hrs
     files: *files

@@ -31,6 +31,9 @@ pub(crate) struct Identity {
     /// False if it may have volumes from release 0.3.0, which lack the label with the id.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_only_labelled_volumes: bool,
+    /// Its tasks with an image run as that image's `USER`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) uses_image_user: bool,
 }
 
 /// The stored part of a revision.

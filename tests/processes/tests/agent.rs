@@ -11,6 +11,7 @@ mod hosts;
 mod images;
 mod log_archive;
 mod operator;
+mod programs;
 mod recovery;
 mod thermos;
 

@@ -52,7 +52,8 @@ pub(crate) fn up_observed(
     if stack.state.phase == Phase::Destroying {
         return Err(conflict(format!("the stack {name} is being destroyed; wait until it is gone")));
     }
-    if request.only_new && !stack.is_down() {
+    let is_retry = request.only_new && has_failed_to_install(stack, package.as_ref(), step);
+    if request.only_new && !stack.is_down() && !is_retry {
         return Err(conflict(format!("the stack {name} exists; upgrade it, or choose another name")));
     }
     if request.if_revision.is_some_and(|expected| expected != stack.state.revision) {
@@ -60,7 +61,10 @@ pub(crate) fn up_observed(
     }
 
     let current = stack.revisions.get(&stack.state.revision);
-    let before = current.map(|current| current.record.options.clone()).unwrap_or_default();
+    let before = match current {
+        Some(current) if !is_retry => current.record.options.clone(),
+        _ => Options::new(),
+    };
     let record = Record {
         options: file.set_options(&before, &request.options).map_err(ApiError::bad_request)?,
         source,
@@ -107,6 +111,14 @@ pub(crate) fn up_observed(
     stack.prune(step);
     services.on_stack_changed(&name);
     Ok(plan)
+}
+
+/// Whether the stack is from this package, has never been ready, and has had a task fail.
+fn has_failed_to_install(stack: &Deployment, package: Option<&String>, step: &Step) -> bool {
+    let mut records = stack.revisions.values().map(|revision| &revision.record);
+    package.is_some()
+        && records.all(|record| !record.has_succeeded && record.package.as_ref() == package)
+        && stack.services.values().any(|service| service.last_failure.is_some() || service.is_failing(step))
 }
 
 pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, step: &mut Step) -> Result<Plan, ApiError> {
@@ -194,6 +206,9 @@ fn identity(
         return Err(ApiError::bad_request("role: resources cannot be reserved for *; name another role"));
     }
     let own_user = step.settings().user.clone().unwrap_or_default();
+    // The image could name any user.
+    let may_use_any = approver.check_workload(&Workload::new(&role, "")).is_ok();
+    let leaves_user_to_image = user.is_none() && own_user == "root" && may_use_any && file.has_image(&request.options);
     let user = user.or_else(|| approver.default_user(&role, &own_user)).unwrap_or(own_user);
     approver.check_workload(&Workload::new(&role, &user))?;
     shares::check_new_stack(services, call, &role)?;
@@ -210,7 +225,8 @@ fn identity(
         )));
     }
     let id = format!("{:.32}", format!("{:x}", Sha256::digest(step.new_id())));
-    Ok(Arc::new(Identity { name: name.to_owned(), id, role, user, has_only_labelled_volumes: true }))
+    let uses_image_user = leaves_user_to_image && user == "root";
+    Ok(Arc::new(Identity { name: name.to_owned(), id, role, user, has_only_labelled_volumes: true, uses_image_user }))
 }
 
 /// A service keeps the version of a revision that describes the same tasks, so that those keep running.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use serde_saphyr::Error;
 
-use super::StackFile;
+use super::{StackFile, compose};
 
 /// The largest stack file.
 pub const MAX_SOURCE_BYTES: usize = 128 << 10;
@@ -18,12 +18,17 @@ impl StackFile {
             return Err("the stack file is larger than 128 KiB; move its data into a file to fetch".to_owned());
         }
         // Aliases can multiply a file's size.
-        let options = serde_saphyr::options! {
-            strict_booleans: true,
-            with_snippet: false,
-            budget: serde_saphyr::budget! { max_nodes: 50_000, max_depth: 32, max_total_scalar_bytes: 4 * MAX_SOURCE_BYTES },
+        let options = || {
+            serde_saphyr::options! {
+                strict_booleans: true,
+                with_snippet: false,
+                budget: serde_saphyr::budget! { max_nodes: 50_000, max_depth: 32, max_total_scalar_bytes: 4 * MAX_SOURCE_BYTES },
+            }
         };
-        serde_saphyr::from_str_with_options(source, options).map_err(|error| describe(&error))
+        serde_saphyr::from_str_with_options(source, options()).map_err(|error| {
+            let document = serde_saphyr::from_str_with_options(source, options()).unwrap_or_default();
+            compose::explain(&document).unwrap_or_else(|| describe(&error))
+        })
     }
 }
 

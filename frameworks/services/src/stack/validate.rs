@@ -57,6 +57,9 @@ impl Service {
             let needs_shell = !self.files.is_empty() || self.hooks.init.is_some();
             require(!needs_shell, || "command: files and the hook init need a command")?;
         }
+        require(self.ports.iter().all(|port| !port.0.name.contains(':')), || {
+            format!("ports: {}", super::compose::PORT_ADVICE)
+        })?;
         let max = max_instances(self);
         match self.instances.get() {
             Instances::Count(count) => require(count <= max, || format!("instances: at most {max} are allowed"))?,
