@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::Node;
+use libprocess::{Node, os::blocking};
 use mesos_fetcher::objects::{Keys, S3, SettingNames, Store, Target, parse_location};
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +58,8 @@ pub enum Action {
     Verify { part: u32 },
     /// Runs a script with a part as its standard input.
     Load { part: u32, script: String },
+    /// Does nothing, and so only ends the transfer in progress.
+    Cancel,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -90,7 +92,8 @@ fn service_of(backup: &str) -> &str {
     backup.rsplit_once('-').map_or(backup, |(service, _)| service)
 }
 
-fn target(location: &str, task: &TaskCommand) -> Result<Target, String> {
+/// Blocks, for as long as a network file system hangs.
+fn target(location: &str, secret: &str) -> Result<Target, String> {
     let Some(bucket) = location.strip_prefix("s3://") else {
         // It is not created, because it may be on a file system that is not mounted.
         if !Path::new(location).is_dir() {
@@ -98,7 +101,7 @@ fn target(location: &str, task: &TaskCommand) -> Result<Target, String> {
         }
         return Ok(Target::Directory(location.into()));
     };
-    let text = variable(&task.environment, SECRET_VARIABLE).unwrap_or_default().trim_start_matches('\u{feff}');
+    let text = secret.trim_start_matches('\u{feff}');
     // The parser's message could quote the secret.
     let secret: Secret = serde_json::from_str(text).map_err(|_| {
         "the backups' secret must be JSON with endpoint, access_key_id, secret_access_key and optionally region; correct it, \
@@ -112,7 +115,9 @@ fn target(location: &str, task: &TaskCommand) -> Result<Target, String> {
 impl Transfer {
     /// Returns the reply's output.
     pub(crate) async fn run(self, node: Node, task: TaskCommand) -> io::Result<String> {
-        let store = Store::new(target(&self.location, &task).map_err(io::Error::other)?, node.disk());
+        let secret = variable(&task.environment, SECRET_VARIABLE).unwrap_or_default().to_owned();
+        let target = blocking::run(move || target(&self.location, &secret)).await.map_err(io::Error::other)?;
+        let store = Store::new(target, node.disk());
         let backup = &self.backup;
         let mark = format!("{backup}.started");
         let part_at = |number| Part::new(&node, &store, backup, number);
@@ -149,6 +154,7 @@ impl Transfer {
             }
             Action::Verify { part } => part_at(part).verify().await?,
             Action::Load { part, script } => part_at(part).load(&script, task).await?,
+            Action::Cancel => {}
         }
         Ok(String::new())
     }

@@ -7,14 +7,15 @@ use std::{
 };
 
 use libprocess::{
-    Address, Node, Reply, Wire,
-    time::{hours, secs},
+    Address, AskError, Node, Reply, Wire,
+    time::{hours, millis, secs},
 };
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub const ACTOR: &str = "issuer";
 const REPLY_TIMEOUT: Duration = secs(30);
+const START_TIMEOUT: Duration = secs(10);
 /// The lifetime of a host's certificate. Apple's clients accept at most 825 days.
 pub const CERTIFICATE_LIFETIME: Duration = hours(730 * 24);
 /// The file with the cluster's authority, in the same directory as the certificates.
@@ -69,8 +70,25 @@ pub struct HostCertificate {
     pub trust: Trust,
 }
 
-fn unanswered(master: SocketAddr, error: impl fmt::Display) -> String {
-    format!("the master {master} did not answer: {error}; check that it runs with --https_authority")
+/// A master that has just started answers other requests before it has its issuer.
+async fn ask<T: Serialize + DeserializeOwned + Send + 'static>(
+    node: &Node,
+    master: SocketAddr,
+    request: impl Fn(Reply<Result<T, String>>) -> Request,
+) -> Result<T, String> {
+    let issuer = node.pid::<Request>(&Address::new(ACTOR, master));
+    let deadline = node.clock().now() + START_TIMEOUT;
+    loop {
+        match issuer.ask(&request, REPLY_TIMEOUT).await {
+            Ok(reply) => return reply,
+            Err(AskError::NoSuchActor) if node.clock().now() < deadline => node.sleep(millis(200)).await,
+            Err(error) => {
+                return Err(format!(
+                    "the master {master} did not answer: {error}; check that it runs with --https_authority"
+                ));
+            }
+        }
+    }
 }
 
 /// Gets a certificate for the node's IP address. The private key stays on this host.
@@ -81,15 +99,13 @@ pub async fn request_certificate(
 ) -> Result<HostCertificate, String> {
     let key = generate_key()?;
     let public_key = key.public_key_raw().to_vec();
-    let issuer = node.pid::<Request>(&Address::new(ACTOR, master));
-    let reply = issuer.ask(|reply| Request::Certificate { public_key, hostname, reply }, REPLY_TIMEOUT).await;
-    let Signed { certificate, trust } = reply.map_err(|error| unanswered(master, error))??;
+    let request = |reply| Request::Certificate { public_key: public_key.clone(), hostname: hostname.clone(), reply };
+    let Signed { certificate, trust } = ask(node, master, request).await?;
     Ok(HostCertificate { pem: key.serialize_pem() + &certificate, trust })
 }
 
 pub async fn request_master_keys(node: &Node, master: SocketAddr) -> Result<MasterKeys, String> {
-    let issuer = node.pid::<Request>(&Address::new(ACTOR, master));
-    issuer.ask(|reply| Request::MasterKeys { reply }, REPLY_TIMEOUT).await.map_err(|error| unanswered(master, error))?
+    ask(node, master, |reply| Request::MasterKeys { reply }).await
 }
 
 pub fn generate_key() -> Result<KeyPair, String> {

@@ -277,7 +277,9 @@ impl Service {
 
     /// Ends the operation in progress, if there is one.
     pub(crate) fn fail_backup(&mut self, why: &str, step: &mut Step) {
-        let Some(Operation { view, .. }) = self.state.backups.operation.clone() else { return };
+        let Some(operation) = self.state.backups.operation.clone() else { return };
+        self.cancel_transfers(&operation, step);
+        let view = operation.view;
         tracing::warn!(service = self.spec.group(), kind = ?view.kind, why, "a backup or restore has failed");
         let effect = match view.kind {
             BackupKind::Restore if self.state.backups.is_incomplete => {

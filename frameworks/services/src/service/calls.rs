@@ -1,5 +1,7 @@
 //! Runs hooks and probes beside instances, through requests to their executors. Nothing here is stored.
 
+mod purpose;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use mesos_executors::command::requests::{Reply, Request};
@@ -9,10 +11,11 @@ use mesos_framework::{
 };
 use mesos_protocol::messages::task_nodes::load::Sample;
 
+pub(crate) use self::purpose::Purpose;
 use super::{Service, actor_load, context, launch::prologue, members::Surroundings, render};
 use crate::{
     revision::Spec,
-    stack::{Autoscale, Text, Time},
+    stack::{Autoscale, Time},
     template::{Format, Renderer},
 };
 
@@ -22,92 +25,6 @@ pub(crate) const TIMER: &str = "calls:";
 const RESEND_INTERVAL: Duration = secs(2);
 const MAX_RETRY_DELAY: Duration = secs(30);
 const PROBE_TIMEOUT: Duration = secs(30);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Purpose {
-    Join,
-    Leave,
-    Reload,
-    Updated,
-    Role,
-    Load,
-    Actors,
-    Cpu,
-    /// Any reply shows that the task's agent is alive.
-    Ping,
-    /// Asks for the source and version of the program.
-    Program,
-    /// The space that the volume uses.
-    Disk,
-    /// The steps of a [backup](super::backups).
-    Backup,
-    Restore,
-}
-
-impl Purpose {
-    pub(crate) const ALL: [Purpose; 13] = [
-        Purpose::Join,
-        Purpose::Leave,
-        Purpose::Reload,
-        Purpose::Updated,
-        Purpose::Role,
-        Purpose::Load,
-        Purpose::Actors,
-        Purpose::Cpu,
-        Purpose::Ping,
-        Purpose::Program,
-        Purpose::Disk,
-        Purpose::Backup,
-        Purpose::Restore,
-    ];
-
-    /// The member of the stack file, which also names its requests.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Purpose::Join => "hooks.join",
-            Purpose::Leave => "hooks.leave",
-            Purpose::Reload => "hooks.reload",
-            Purpose::Updated => "hooks.updated",
-            Purpose::Backup => "hooks.backup",
-            Purpose::Restore => "hooks.restore",
-            Purpose::Disk => "volume",
-            Purpose::Role => "role_probe.command",
-            Purpose::Load => "autoscale.command",
-            Purpose::Actors => "autoscale.actor",
-            Purpose::Cpu => "autoscale.cpu",
-            Purpose::Ping => "ping",
-            Purpose::Program => "program.version_command",
-        }
-    }
-
-    pub(crate) fn script(self, spec: &Spec) -> Option<&Text> {
-        let service = &spec.service;
-        match self {
-            Purpose::Join => service.hooks.join.as_ref(),
-            Purpose::Leave => service.hooks.leave.as_ref(),
-            Purpose::Reload => service.hooks.reload.as_ref(),
-            Purpose::Updated => service.hooks.updated.as_ref(),
-            Purpose::Backup => service.hooks.backup.as_ref(),
-            Purpose::Restore => service.hooks.restore.as_ref(),
-            Purpose::Role => Some(&service.role_probe.as_ref()?.command),
-            Purpose::Load => service.autoscale.as_ref()?.command.as_ref(),
-            Purpose::Program => spec.program.probe.as_ref(),
-            Purpose::Actors | Purpose::Cpu | Purpose::Ping | Purpose::Disk => None,
-        }
-    }
-
-    /// `None` for a hook.
-    fn interval(self, spec: &Spec) -> Option<Duration> {
-        match self {
-            Purpose::Join | Purpose::Leave | Purpose::Reload | Purpose::Updated | Purpose::Backup | Purpose::Restore => None,
-            Purpose::Disk => Some(secs(30)),
-            Purpose::Ping => Some(secs(1)),
-            Purpose::Program => Some(secs(24 * 3600)),
-            Purpose::Role => Some(Time::or(spec.service.role_probe.as_ref()?.interval, 10)),
-            Purpose::Load | Purpose::Actors | Purpose::Cpu => Some(Time::or(spec.service.autoscale.as_ref()?.interval, 15)),
-        }
-    }
-}
 
 #[derive(Default)]
 struct Call {
@@ -171,6 +88,12 @@ impl Calls {
             step.wake_at(format!("{TIMER}{}", spec.group()), time);
         }
     }
+}
+
+/// A command executor has the id of its task.
+pub(super) fn send(run: &Run, request: &Request, step: &mut Step) {
+    let data = serde_json::to_vec(request).expect("a request has only text and numbers");
+    step.send(&run.site.agent, &run.task.clone().into(), data);
 }
 
 /// Calls fall on multiples of their interval, so that one timer serves all instances.
@@ -239,7 +162,7 @@ impl Service {
     /// Sends the requests that are due. `surroundings` has the versions that `plan_calls` returned.
     pub(crate) fn send_calls(&mut self, surroundings: &BTreeMap<u64, Surroundings>, step: &mut Step) {
         let (mut calls, now) = (std::mem::take(&mut self.calls.calls), step.now());
-        for ((task, purpose), call) in calls.iter_mut().filter(|(_, call)| call.due <= now) {
+        for ((_, purpose), call) in calls.iter_mut().filter(|(_, call)| call.due <= now) {
             let Some((run, around)) = self.running(call.index).and_then(|run| Some((run, surroundings.get(&run.version)?)))
             else {
                 continue;
@@ -248,8 +171,7 @@ impl Service {
                 Ok(request) => {
                     call.attempts = call.attempts.saturating_add(1);
                     call.due = next_multiple(now + RESEND_INTERVAL / 2, RESEND_INTERVAL);
-                    let data = serde_json::to_vec(&request).expect("a request has only text and numbers");
-                    step.send(&run.site.agent, &task.clone().into(), data);
+                    send(run, &request, step);
                 }
                 Err(why) => call.fail(why, now),
             }

@@ -6,14 +6,17 @@ use mesos_executors::{
     backups::{Action, FORMAT, Manifest, Transfer},
     command::requests::Request,
 };
-use mesos_framework::{prelude::secs, replicas::VOLUME_PATH};
+use mesos_framework::{
+    prelude::{Step, secs},
+    replicas::VOLUME_PATH,
+};
 
 use super::{Operation, Stage};
 use crate::{
     model::BackupKind,
     revision::Spec,
     service::{
-        Service,
+        Service, calls,
         launch::{IDLE_FILE, prologue},
     },
     stack::Time,
@@ -77,6 +80,21 @@ impl Service {
         let view = &operation.view;
         request.transfer = Some(Transfer { location: view.location.clone(), backup: view.name.clone(), action });
         Ok(request)
+    }
+
+    /// It is sent once. If it is lost, a transfer goes on until its end or the next operation.
+    pub(super) fn cancel_transfers(&self, operation: &Operation, step: &mut Step) {
+        let request = Request {
+            name: operation.purpose().name().to_owned(),
+            run: step.new_id(),
+            script: Some(String::new()),
+            environment: Vec::new(),
+            timeout: secs(1),
+            transfer: Some(Transfer { location: String::new(), backup: String::new(), action: Action::Cancel }),
+        };
+        for run in operation.pending.iter().filter_map(|index| self.running(*index)) {
+            calls::send(run, &request, step);
+        }
     }
 
     fn program_versions(&self) -> BTreeMap<String, String> {
