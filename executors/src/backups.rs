@@ -116,7 +116,7 @@ impl Transfer {
     /// Returns the reply's output.
     pub(crate) async fn run(self, node: Node, task: TaskCommand) -> io::Result<String> {
         let secret = variable(&task.environment, SECRET_VARIABLE).unwrap_or_default().to_owned();
-        let target = blocking::run(move || target(&self.location, &secret)).await.map_err(io::Error::other)?;
+        let target = blocking::run(move || target(&self.location, &secret).map_err(io::Error::other)).await?;
         let store = Store::new(target, node.disk());
         let backup = &self.backup;
         let mark = format!("{backup}.started");
