@@ -150,7 +150,7 @@ use std::{
 };
 
 use libprocess::time::secs;
-use mesos_protocol::status::TaskStatus;
+use mesos_protocol::status::{Source, TaskState, TaskStatus};
 
 pub use self::{
     autoscale::Autoscaler,
@@ -357,6 +357,15 @@ impl Replicas {
     pub fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
         let Some(index) = index_of(&task.owner) else { return };
         let Some(replica) = self.replicas.get_mut(&index) else { return };
+        let has_reached_agent = status.source != Source::Master || status.state == TaskState::Running;
+        let is_on_home = replica.run.as_ref().zip(replica.home.as_ref()).is_some_and(|(run, home)| run.site == home.site);
+        if has_reached_agent
+            && is_on_home
+            && let Some(home) = replica.home.as_mut().filter(|home| !home.is_confirmed)
+        {
+            home.is_confirmed = true;
+            self.edited.insert(index);
+        }
         if outcome.is_final() {
             if let Some(version) = replica.on_task_ended(task, outcome, status, step) {
                 let message = replica.describe_failure(index);

@@ -45,6 +45,7 @@ program:
     - io.dropwizard.metrics:metrics-core:4.1.12.1
     - org.xerial.snappy:snappy-java:1.1.10.5
     - commons-cli:commons-cli:1.5.0
+    - ch.qos.logback:logback-classic:1.3.15
   version_command: bash zookeeper.sh version
 
 security:
@@ -65,7 +66,7 @@ services:
     env:
       JAVA_OPTIONS: "-Xmx{{ service.mem // 2 }}m -XX:+ExitOnOutOfMemoryError {{ options.java_options }}"
     command: exec bash zookeeper.sh start
-    ready: { command: bash zookeeper.sh role, interval: 1s }
+    ready: { command: bash zookeeper.sh role >/dev/null, interval: 1s }
     role_probe: { command: bash zookeeper.sh role, interval: 3s }
     update: { watch: 2s, last: leader }
     backup:
@@ -223,13 +224,12 @@ services:
 
         # A leader tells the ensemble of new addresses. A server without a leader has to restart with them.
         follow_moves() {
-          local file moved
+          local file
           file=data/conf/$(stored_ensemble)
           [ -f "$file" ] || return 0
-          moved=$(at_present_hosts <"$file" | grep -vxFf "$file" | paste -s -d ,)
-          [ -n "$moved" ] || return 0
+          at_present_hosts <"$file" | grep -qvxFf "$file" || return 0
           case $(role) in
-          leader) reconfig -add "$moved" ;;
+          leader) reconfig cat ;;
           "") touch restarting && kill "$(cat server.pid)" ;;
           esac
         }
@@ -247,6 +247,15 @@ services:
           sed -n "s/^server\.\([0-9]*$digit\)=.*/\1/p"
         }
 
+        without_this_index() {
+          sed "/^server\.[0-9]*$digit=/d"
+        }
+
+        with_this_server() {
+          without_this_index
+          own_entry
+        }
+
         write_first_members() {
           local current previous
           until current=$(bash zookeeper.sh members) || $is_first; do
@@ -257,7 +266,7 @@ services:
             previous=$(ids_of_index <<<"$current" | tail -n 1)
             echo $((previous ? (previous + 10) % 250 : digit)) >data/myid
           fi
-          { grep -v "^server\.[0-9]*$digit=" <<<"$current"; own_entry; } | grep . >data/conf/members
+          with_this_server <<<"$current" | grep . >data/conf/members
         }
 
         # Each round of these loops reads this file again, which may have new addresses.
@@ -297,15 +306,21 @@ services:
             org.apache.zookeeper.server.quorum.QuorumPeerMain data/conf/zoo.cfg
         }
 
-        # The client's exit status does not tell whether it has worked.
-        reconfig() {
+        # Replaces the members with what a filter makes of them. ZooKeeper's incremental changes refuse entries without a
+        # client port. The client's exit status does not tell whether it has worked.
+        reconfig() { # filter
+          local current version wanted
+          current=$(ask "$self" conf || true)
+          version=$(sed -n 's/^version=//p' <<<"$current")
+          [ -n "$version" ] || return 0
+          wanted=$(grep '^server\.' <<<"$current" | "$1" | at_present_hosts | paste -s -d ,)
           local flags=(-Dzookeeper.sasl.client.canonicalize.hostname=false)
           if $has_tls; then
             flags+=(-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=private/ca.pem)
             flags+=(-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty)
           fi
           # The first command waits for the login.
-          printf '%s\n' whoami "addauth digest $(cat superuser)" "reconfig $*" quit |
+          printf '%s\n' whoami "addauth digest $(cat superuser)" "reconfig -v $version -members $wanted" quit |
             run_tool "${flags[@]}" org.apache.zookeeper.ZooKeeperMain -server "$self" || true
         }
 
@@ -314,11 +329,9 @@ services:
         }
 
         join() {
-          local previous
           until role >/dev/null; do sleep 0.5; done
           is_member && return
-          previous=$(ask "$self" conf | ids_of_index | paste -s -d ,)
-          reconfig -add "$(own_entry)" ${previous:+-remove "$previous"}
+          reconfig with_this_server
           is_member || fail "the ensemble has not added this server"
         }
 
@@ -329,7 +342,7 @@ services:
 
         leave() {
           has_left && return
-          reconfig -remove "$(cat data/myid)"
+          reconfig without_this_index
           has_left || fail "the ensemble has not removed this server"
         }
 

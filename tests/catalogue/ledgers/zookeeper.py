@@ -1,7 +1,10 @@
 """The ledger is the children of a node. The client is Kazoo."""
 
 import logging
+import socket
+import ssl
 from contextlib import contextmanager
+from unittest.mock import patch
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError, KazooException, SessionClosedRequireSaslError
@@ -42,13 +45,21 @@ def read(access):
 
 
 def is_refused(access):
-    try:
-        read(access)
-    except (AuthFailedError, SessionClosedRequireSaslError):
-        return True
+    """A refused login ends Kazoo's own thread with that error, and the caller sees only a lost connection."""
+    errors = []
+    with patch("threading.excepthook", lambda thread: errors.append(thread.exc_value)):
+        try:
+            read(access)
+        except ERRORS as error:
+            return any(isinstance(each, (AuthFailedError, SessionClosedRequireSaslError)) for each in [error, *errors])
     return False
 
 
 def check_version(access, version):
-    with connect(access) as client:
-        assert f"version: {version}-" in client.command(b"srvr")
+    """Kazoo cannot send this command over TLS."""
+    context = ssl.create_default_context(cafile=access.ca)
+    for endpoint in access.endpoints:
+        host, port = endpoint.split(":")
+        with context.wrap_socket(socket.create_connection((host, port)), server_hostname=host) as connection:
+            connection.sendall(b"srvr")
+            assert f"version: {version}-" in connection.makefile().readline()

@@ -40,7 +40,6 @@ impl Replicas {
         let Queued { version, kind, .. } = replica.queued.take()?;
         if let Some(home) = &mut replica.home {
             home.site = site.clone();
-            home.is_confirmed = true;
             if let Kind::OnReservation(claim) = kind {
                 home.volume = claim.volume.map(Scalar::as_f64);
             }

@@ -16,7 +16,7 @@ use crate::{
     tasks::{Outcome, Task},
 };
 
-/// A volume that was never offered probably does not exist, so the record of its release expires soon unless it appears.
+/// A volume that no task has reached probably does not exist, so the record of its release expires soon unless it appears.
 const UNCONFIRMED_RELEASE_TIME: Duration = mins(24 * 60);
 
 /// Whether the other replicas count this one as their peer. The [module's documentation](super) has the diagram.

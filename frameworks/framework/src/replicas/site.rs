@@ -53,7 +53,8 @@ pub struct Home {
     pub role: Role,
     /// The size of its volume, in MiB.
     pub volume: Option<f64>,
-    /// It has been offered, so it is known to exist.
+    /// A task has reached it, so it is known to exist. An offer does not show that: the master offers a new reservation at
+    /// once, even if its agent has just died.
     pub(super) is_confirmed: bool,
 }
 

@@ -215,7 +215,7 @@ impl Rendered {
                 let security = spec.security.as_ref().map(|security| security.script()).unwrap_or_default();
                 let init = if self.is_idle { String::new() } else { run_init(spec) };
                 CommandInfo::shell(
-                    [prologue(spec), spec.program.checks(), security, write_files, init, own.clone()].concat(),
+                    [prologue(spec), spec.program.checks(), write_files, security, init, own.clone()].concat(),
                 )
             }
             None => CommandInfo { shell: false, value: None, ..CommandInfo::shell("") },
