@@ -46,5 +46,9 @@ def use_images(cluster):
     images.mkdir()
     for agent in cluster.agents:
         agent.flags.remove("--no-switch_user")
-        agent.flags += ["--image_providers=docker", f"--docker_registry={images}", f"--docker_store_dir={agent.work_dir}/store"]
+        agent.flags += [
+            "--image_providers=docker",
+            f"--docker_registry={images}",
+            f"--docker_store_dir={agent.work_dir}/store",
+        ]
     return images

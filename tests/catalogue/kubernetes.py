@@ -321,5 +321,6 @@ def move():
 with KubernetesOnHosts() as cluster:
     cluster.install_kubernetes(namespaces={"default": "*:root", "shop": "eng:nobody=65534"})
     generic_commands()
-    for part in (deployments, jobs_and_logs, containers, actors, rights, authentication, restarts, lost_agent, scaling, move):
+    for part in (deployments, jobs_and_logs, containers, actors, rights, authentication, restarts, lost_agent, scaling):
         part()
+    move()

@@ -1,7 +1,7 @@
 """A conda channel and a Maven repository for hosts without a route out. `need_mirror` in tests/tools.sh fills them.
 
-    mirror = Mirror(network)
-    mirror.configure(host)
+mirror = Mirror(network)
+mirror.configure(host)
 """
 
 import hashlib
@@ -12,7 +12,9 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-SETTINGS = "<settings><mirrors><mirror><id>test</id><mirrorOf>*</mirrorOf><url>{}/maven</url></mirror></mirrors></settings>\n"
+SETTINGS = (
+    "<settings><mirrors><mirror><id>test</id><mirrorOf>*</mirrorOf><url>{}/maven</url></mirror></mirrors></settings>\n"
+)
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -74,7 +74,9 @@ class SeparateHosts(Cluster):
             agent.flags.append(f"--ip={agent.ip}")
             agent.start()
         addresses = {agent.ip for agent in agents}
-        wait_for("the new addresses", lambda: {self.instance(each)["address"].split(":")[0] for each in instances} == addresses)
+        wait_for(
+            "the new addresses", lambda: {self.instance(each)["address"].split(":")[0] for each in instances} == addresses
+        )
         self.wait_ready(instances[0].partition(".")[0])
 
     def enrol(self, principal):

@@ -10,7 +10,7 @@ package:
     vm.max_map_count=262144 and a limit of 65535 open files.
     Scaling down moves a node's shards to the others, and waits while an index has more copies than nodes would remain.
     What agents install is Elastic's minimal distribution, the only one on Maven Central. It indexes and searches, but lacks most
-    modules, such as Painless, reindexing and the language analyzers. For those, set `image`, `url` or `path`.
+    modules, such as Painless, reindexing, the language analyzers and the page `/`. For those, set `image`, `url` or `path`.
     This package has no options for authentication, TLS or backups. A change of `version` only restarts the instances in turn,
     so follow Elasticsearch's upgrade guide.
 options:
@@ -31,7 +31,7 @@ program:
   maven: ["org.elasticsearch.distribution.integ-test-zip:elasticsearch:{{ options.version }}:zip"]
   version_command: |
     . ./api.sh
-    api GET '' 2>/dev/null | sed -n 's/.*"number" : "\(.*\)".*/\1/p'
+    api GET '_nodes/_local?filter_path=nodes.*.version' 2>/dev/null | sed -n 's/.*"version":"\([^"]*\).*/\1/p'
 security: { auth: false }
 services:
   node:
