@@ -8,7 +8,7 @@ package:
     Queues are quorum queues by default, with a replica on every node. Scaling and `replace` move these replicas.
     Classic queues are not replicated. A node does not leave while its classic queues hold messages, or while it has the only
     current replica of a queue or stream. A node that returns starts empty, and keeps its old files as data/node.TIME.
-    Add the replicas of streams yourself: `mesos exec TASK sh rabbitmq.sh rabbitmq-streams add_replica …` runs the tools.
+    Add the replicas of streams yourself: `mesos exec TASK -- sh rabbitmq.sh rabbitmq-streams add_replica …` runs the tools.
     With auth, clients log in as `mesos service credentials STACK` says, and the user guest is deleted if its password is guest.
     Without auth or the two secrets, anyone who reaches the nodes can log in as guest with the password guest,
     and anyone who can see the stack knows its Erlang cookie, with which they can run code on the nodes.
@@ -36,12 +36,12 @@ options:
   backup_keep: { type: integer, default: 0, minimum: 0, description: Number of backups to keep. 0 keeps all. }
   backup_secret: { type: string, default: "", description: The secret with the endpoint and keys for S3 }
   plugins: { type: string, default: "", description: "Plugins besides rabbitmq_management, separated by commas" }
-  config: { type: map, default: {}, description: Further settings for rabbitmq.conf }
+  config: { type: map, default: {}, description: "Further settings for rabbitmq.conf. `show` prints them, so use auth for passwords." }
 
 program:
   needs: [erl]
   provides: [erl, rabbitmq-server|/usr/lib/rabbitmq/bin/rabbitmq-server]
-  conda: ["rabbitmq-server={{ options.version }}"]
+  conda: ["rabbitmq-server={{ options.version }}", openssl]
   version_command: sh rabbitmq.sh version
 
 security:
@@ -64,7 +64,7 @@ services:
       COOKIE: "{{ options.cookie_secret }}"
     command: exec sh rabbitmq.sh start
     # See `watch` in mesos_node.erl.
-    ready: { command: '[ -e serving ] && [ $(($(date +%s) - $(stat -c %Y serving))) -lt 30 ]' }
+    ready: { command: '[ -e serving ] && [ $(($(date +%s) - $(stat -c %Y serving))) -lt 20 ]' }
     kill_grace: 90s
     backup:
       to: "{{ options.backup_to }}"
@@ -127,9 +127,10 @@ services:
         % Takes the place of epmd, which needs the same port on all hosts.
         % A node cannot be renamed, so only the index in its name rabbit-INDEX-… counts. data/addresses/INDEX says where it is now.
         -module(mesos_epmd).
-        -export([start_link/0, register_node/3, address_please/3, port_please/2, names/1, address/1, node_at/1]).
+        -export([start_link/0, register_node/2, register_node/3, address_please/3, port_please/2, names/1, address/1, node_at/1]).
 
         start_link() -> ignore.
+        register_node(_Name, _Port) -> {ok, -1}.
         register_node(_Name, _Port, _Family) -> {ok, -1}.
         names(_Host) -> {ok, []}.
 
@@ -205,19 +206,19 @@ services:
 
         % Touches the file `serving` while this node is a member that reaches a majority. Its replicas must first have recovered.
         watch(HasServed) ->
-            IsServing = (catch is_serving() andalso (HasServed orelse has_recovered())) =:= true,
-            case IsServing of
-                true -> file:write_file(in_sandbox("serving"), <<"yes">>);
-                false -> file:delete(in_sandbox("serving"))
+            IsUp = filelib:is_file(in_sandbox("data/member")) andalso (catch rabbit:is_serving()) =:= true,
+            IsServing = IsUp andalso (catch reaches_majority() andalso (HasServed orelse has_recovered())) =:= true,
+            if
+                IsServing -> file:write_file(in_sandbox("serving"), <<"yes">>);
+                % The file only ages, so that an election does not make every node unready.
+                IsUp -> ok;
+                true -> file:delete(in_sandbox("serving"))
             end,
             timer:sleep(1000),
             watch(HasServed or IsServing).
 
-        is_serving() ->
-            filelib:is_file(in_sandbox("data/member")) andalso rabbit:is_serving() andalso reaches_majority().
-
         reaches_majority() ->
-            element(1, ra:consistent_query({rabbit_khepri:get_store_id(), node()}, fun erlang:is_atom/1, 15000)) =:= ok.
+            element(1, ra:consistent_query({rabbit_khepri:get_store_id(), node()}, fun erlang:is_atom/1, 5000)) =:= ok.
 
         has_recovered() ->
             States = [element(2, Replica) || Replica <- ets:tab2list(ra_state)],
@@ -225,13 +226,11 @@ services:
 
         % The stored users may be from a backup, or from before a change of auth.
         set_up_users() ->
-            case file:read_file(in_sandbox("private/password")) of
+            case file:read_file(in_sandbox("private/PASSWORD")) of
                 {ok, Password} ->
                     put_administrator(?ADMIN, Password),
-                    case has_password(<<"guest">>, <<"guest">>) of
-                        true -> delete_user(<<"guest">>);
-                        false -> ok
-                    end;
+                    {ok, Default} = application:get_env(rabbit, default_user),
+                    [delete_user(User) || User <- [<<"guest">>, Default], has_password(User, <<"guest">>)];
                 {error, enoent} ->
                     case rabbit_auth_backend_internal:exists(?ADMIN) of
                         true -> restore_default_user(), delete_user(?ADMIN);
@@ -293,6 +292,23 @@ services:
                 true -> rabbit_upgrade_preparation:await_online_quorum_plus_one(20000) andalso rabbit_maintenance:drain();
                 false -> ok
             end.
+      mesos_repair.erl: |
+        % RabbitMQ saves its list of Raft replicas, names.dets, about a second late. After a crash in that time, it would start a new
+        % queue again without its confirmed messages. So this adds such replicas to the list, before the node starts.
+        -module(mesos_repair).
+        -export([start/0]).
+
+        start() -> lists:foreach(fun repair/1, filelib:wildcard("data/node/*/{quorum,coordination}/*/names.dets")).
+
+        repair(File) ->
+            Configs = filelib:wildcard(filename:dirname(File) ++ "/*/config"),
+            % An older directory that is not listed is left over from a deleted queue.
+            Recent = [Config || Config <- Configs, modified(Config) >= modified(File) - 10],
+            {ok, Names} = dets:open_file(File, []),
+            [dets:insert_new(Names, {Name, Id}) || Config <- Recent, {ok, [#{id := {Name, _}, uid := Id}]} <- [file:consult(Config)]],
+            ok = dets:close(Names).
+
+        modified(File) -> calendar:datetime_to_gregorian_seconds(filelib:last_modified(File)).
       rabbitmq.sh: |
         # Instance 0 starts the cluster, and the others join it. data/member marks a node that has joined and not left.
         set -eu
@@ -340,7 +356,6 @@ services:
           umask 077
           {% if options.auth %}
           printf %s "${COOKIE:-$MEMBER_KEY}" >private/.erlang.cookie
-          printf %s "$PASSWORD" >private/password
           {% else %}
           printf %s "${COOKIE:-{{ stack.id }}}" >private/.erlang.cookie
           {% endif %}
@@ -358,7 +373,8 @@ services:
           (store_credentials)
           # At the level debug, RabbitMQ logs its environment.
           unset PASSWORD MEMBER_KEY COOKIE
-          ERL_AFLAGS= erl -noshell -eval '[{ok, _} = compile:file(Module, [report]) || Module <- [mesos_epmd, mesos_node]], halt().'
+          ERL_AFLAGS= erl -noshell -eval '[{ok, _} = compile:file(File, [report]) || File <- filelib:wildcard("mesos_*.erl")]' \
+            -pa . -s mesos_repair -s erlang halt
           # The replica of a stream tells its leader the address of the host's name.
           export ERL_INETRC="$PWD/inetrc"
           printf '{host, %s, ["%s"]}.\n{hosts_file, ""}.\n{lookup, [file, native]}.\n' \
