@@ -381,7 +381,8 @@ class Cluster:
                 print(*(instance[key] for key in ("name", "state", "role", "address", "restarts", "message")), sep="  ")
         except OSError as error:
             print(f"cannot list the instances: {error}")
-        outputs = [path for path in self.directory.glob("agent*/**/runs/*/std*") if path.parent.name != "latest"]
+        found = [path for agent in self.agents for path in Path(agent.work_dir).glob("slaves/**/runs/*/std*")]
+        outputs = [path for path in found if path.parent.name != "latest"]
         outputs.sort(key=lambda path: path.stat().st_mtime)
         for path in [*sorted(self.directory.glob("*.log")), *outputs[-16:]]:
             name = path.name if path.suffix == ".log" else f"{path.parents[2].name}/{path.name}"

@@ -31,7 +31,7 @@ with cluster:
         return get_json(f"http://{dispatcher}/v1/submissions/status/{submission}").get("driverState")
 
     def results():
-        outputs = cluster.directory.glob(f"agent*/**/executors/{submission}/runs/latest/stdout")
+        outputs = cluster.directory.glob(f"agent*/data/slaves/**/executors/{submission}/runs/latest/stdout")
         return sum(path.read_text().count("the result is right") for path in outputs)
 
     wait_for("a result", results)
