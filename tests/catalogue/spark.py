@@ -23,6 +23,8 @@ with cluster:
     running = cluster.directory / "running"
     running.touch()
     submit = submit_command("clustered", dispatcher, {"spark.cores.max": 2, "spark.master.rest.enabled": "true"})
+    program = cluster.mesos("exec", "spark.dispatcher-0", "cat", "install.json").strip()
+    submit += ["--conf", f"spark.mesos.driverEnv.SERVICE_INSTALL={program}"]
     output = run("sh", "-c", '"$@" 2>&1', "sh", *submit, "--deploy-mode", "cluster", JOB, running, env=cluster.env)
     (submission,) = set(re.findall(r"driver-\d+-\d+", output))
 

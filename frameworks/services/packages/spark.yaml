@@ -7,6 +7,8 @@ package:
   notes: |
     Submit a job whose file every agent can fetch:
       spark-submit --master "mesos://$(mesos service endpoints STACK)" --deploy-mode cluster --conf spark.master.rest.enabled=true URL
+    If `mesos service show STACK` says that Spark is installed, add this, so that the job's agents install it too:
+      --conf "spark.mesos.driverEnv.SERVICE_INSTALL=$(mesos exec STACK.dispatcher-0 cat install.json)"
     Every agent needs libmesos.so. Your own copy of Spark must be in the same directory on all. Spark 4 cannot run on Mesos.
     A job cannot set spark.executor.uri, spark.mesos.executor.home or an image, because of a bug in Spark (SPARK-39617).
     The dispatcher has no authentication: anyone who reaches it can run code as the stack's user.
@@ -76,10 +78,11 @@ services:
       }; submit'
       words=$(bash -c 'printf " %q" "$@"' bash "HOME=$HOME" "MESOS_NATIVE_JAVA_LIBRARY=$MESOS_NATIVE_JAVA_LIBRARY" \
         "$(dirname "$(command -v spark-class)")/..")
-      # Drivers and executors have their own agents install the same Spark.
+      # The dispatcher cannot set a driver's variables, so each job passes this file on. See the notes.
       if [ "$SERVICE_SOURCE" = installed ]; then
-        echo "spark.mesos.dispatcher.driverDefault.spark.mesos.driverEnv.SERVICE_INSTALL=$SERVICE_INSTALL" |
-          sed 's/"provides":\[[^]]*]/"provides":[]/' >>dispatcher.properties
+        echo "$SERVICE_INSTALL" | sed 's/"provides":\[[^]]*]/"provides":[]/' >install.json
+        advice="submit the job with spark.mesos.driverEnv.SERVICE_INSTALL; see mesos package describe spark"
+        submit=": \"\${SERVICE_INSTALL:?$advice}\"; $submit"
       fi
       exec spark-class org.apache.spark.deploy.mesos.MesosClusterDispatcher --properties-file dispatcher.properties \
         --conf "spark.home=$submit$words" \
