@@ -222,6 +222,12 @@ def lifecycle():
     restored.destroy()
 
 
+def missing_program():
+    """The scheduler may ask the agents, although it has only the grant `framework`."""
+    source = "{name: none, program: {needs: [no-such-program]}, services: {main: {command: no-such-program}}}"
+    site.laptop.refuses("mesos service up -", "cannot run on 3 of 3 checked agents", input=source)
+
+
 def only_member():
     stack = Stack("single", 1)
     with Writer(stack) as writer:
@@ -263,7 +269,7 @@ def clone():
     original.destroy()
 
 
-CASES = {case.__name__: case for case in (lifecycle, only_member, late_auth, clone)}
+CASES = {case.__name__: case for case in (lifecycle, missing_program, only_member, late_auth, clone)}
 chosen = [CASES[name] for name in os.environ.get("PRODUCTION_CASES", "").split() or CASES]
 
 with Site() as site, Processes() as processes:

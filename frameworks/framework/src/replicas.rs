@@ -357,7 +357,7 @@ impl Replicas {
     pub fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
         let Some(index) = index_of(&task.owner) else { return };
         let Some(replica) = self.replicas.get_mut(&index) else { return };
-        let has_reached_agent = status.source != Source::Master || status.state == TaskState::Running;
+        let has_reached_agent = status.source != Some(Source::Master) || status.state == TaskState::Running;
         let is_on_home = replica.run.as_ref().zip(replica.home.as_ref()).is_some_and(|(run, home)| run.site == home.site);
         if has_reached_agent
             && is_on_home

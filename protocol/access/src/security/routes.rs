@@ -88,6 +88,8 @@ fn check_master_or_agent(security: &Security, approver: &Approver, route: &str, 
         "/containerizer/debug" | "/containers" | "/files/debug" | "/monitor/statistics" => {
             approver.check(Action::GetEndpoints, route)
         }
+        // For shared schedulers, which could find out the same with a task.
+        "/containerizer/programs" => approver.check_all(Action::RegisterFrameworks),
         // The agent applies the policy, but may have no ACLs of its own.
         "/master/agent" => {
             require_any_grant(approver, request)?;

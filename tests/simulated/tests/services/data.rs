@@ -3,13 +3,6 @@
 use super::{stateful::database, *};
 
 impl Rig {
-    async fn conflict(&self, path: &str, body: Value) -> String {
-        let response = self.standby.serve(Request::post(&format!("/v1/{path}"), &body)).await;
-        let text = String::from_utf8_lossy(&response.body).into_owned();
-        assert_eq!(response.status, 409, "{text}");
-        text
-    }
-
     async fn until_backup(&self, number: usize, progress: Value) -> Value {
         let backup = |stack: &Value| stack["services"][0]["backups"][number].clone();
         backup(&self.until("stacks/app", |stack| backup(stack).get("progress") == Some(&progress)).await)
@@ -30,7 +23,7 @@ fn volumes_grow_in_place() {
         rig.until_reserved(3.0, 75.0).await;
 
         let smaller = json!({"name": "app", "services": database(json!({"command": "serve"}))});
-        assert!(rig.conflict("stacks", json!({"source": smaller.to_string()})).await.contains("cannot shrink from 25"));
+        assert!(rig.refusal("stacks", json!({"source": smaller.to_string()})).await.contains("cannot shrink from 25"));
 
         rig.up(database(json!({"volume": 900_000_000, "update": {"timeout": "1mins"}}))).await;
         rig.until("instances", |listing| listing.to_string().contains("cannot grow its volume")).await;
@@ -53,18 +46,18 @@ fn options_change_only_as_the_data_allows() {
         rig.post("stacks", json!({"source": source.to_string()})).await;
         rig.becomes("ready").await;
         let set = |name: &str, value: &str| json!({"name": "app", "options": {name: value}});
-        assert!(rig.conflict("stacks", set("tag", "3.0")).await.contains("choose a version of 1 or 2"));
+        assert!(rig.refusal("stacks", set("tag", "3.0")).await.contains("choose a version of 1 or 2"));
         rig.set_tag("2.0").await;
-        assert!(rig.conflict("stacks", set("tag", "3.0")).await.contains("the data of 1.0"));
+        assert!(rig.refusal("stacks", set("tag", "3.0")).await.contains("the data of 1.0"));
         rig.until("stacks/app", |stack| stack["revisions"][1]["succeeded"] == true).await;
-        assert!(rig.conflict("stacks", set("tag", "3.0")).await.contains("the last update is not complete"));
+        assert!(rig.refusal("stacks", set("tag", "3.0")).await.contains("the last update is not complete"));
         rig.becomes("ready").await;
-        assert!(rig.conflict("stacks/app/rollback", json!({})).await.contains("add --to 1"));
+        assert!(rig.refusal("stacks/app/rollback", json!({})).await.contains("add --to 1"));
 
-        assert!(rig.conflict("stacks", set("tls", "true")).await.contains("mesos service down app"));
+        assert!(rig.refusal("stacks", set("tls", "true")).await.contains("mesos service down app"));
         rig.down(false).await;
         rig.becomes("down").await;
-        assert!(rig.conflict("stacks", set("tag", "1.0")).await.contains("the data of 2.0"));
+        assert!(rig.refusal("stacks", set("tag", "1.0")).await.contains("the data of 2.0"));
         rig.post("stacks", set("tls", "true")).await;
         rig.becomes("ready").await;
     });
@@ -82,7 +75,7 @@ fn stopped_instances_return_whatever_happens_to_the_backup() {
             rig.post("stacks/app/services/db/backup", json!({"stop": true})).await;
             rig.until_backup(number, json!("writing the backup")).await;
             assert_eq!(rig.column("state").await, ["running"; 3]);
-            assert!(rig.conflict("stacks/app/services/db/scale", json!({"instances": 1})).await.contains("--cancel"));
+            assert!(rig.refusal("stacks/app/services/db/scale", json!({"instances": 1})).await.contains("--cancel"));
             match number {
                 0 => rig.fail_over().await,
                 1 => rig.post("stacks/app/services/db/cancel", Value::Null).await,

@@ -142,7 +142,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/slave(1)/containers", Listing("get_endpoints")),
     ("/monitor/statistics", Listing("get_endpoints")),
     ("/containerizer/debug", Needs("get_endpoints")),
-    ("/containerizer/programs", Needs("administer")),
+    ("/containerizer/programs", Needs("register_frameworks")),
     ("/files/debug", Needs("get_endpoints")),
     ("/files/archive", Needs("access_sandboxes")),
     ("/files/browse", Needs("access_sandboxes")),
