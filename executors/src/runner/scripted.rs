@@ -157,14 +157,6 @@ impl Runner for ScriptedRunner {
         Box::pin(async move { status.await.map(drop) })
     }
 
-    /// Takes five seconds, and stores nothing.
-    fn transfer(&self, _: crate::backups::Transfer, node: libprocess::Node, _: TaskCommand) -> Boxed<io::Result<String>> {
-        Box::pin(async move {
-            node.sleep(Duration::from_secs(5)).await;
-            Ok(String::new())
-        })
-    }
-
     fn tidy(&self) -> Boxed<()> {
         Box::pin(async {})
     }

@@ -376,6 +376,19 @@ impl Runner for Counting {
         self.scripted.kill()
     }
 
+    /// Takes five seconds, and stores nothing.
+    fn transfer(
+        &self,
+        _: mesos_executors::backups::Transfer,
+        node: Node,
+        _: TaskCommand,
+    ) -> runner::Boxed<io::Result<String>> {
+        Box::pin(async move {
+            node.sleep(Duration::from_secs(5)).await;
+            Ok(String::new())
+        })
+    }
+
     fn check_command(&self, command: TaskCommand) -> runner::Boxed<io::Result<ExitStatus>> {
         self.scripted.check_command(command)
     }
