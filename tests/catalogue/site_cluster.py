@@ -80,7 +80,7 @@ class Site(Network):
 
     def outputs(self):
         """The paths of the tasks' stdout and stderr, oldest first."""
-        paths = self.directory.glob("a*/data/agent/slaves/*/frameworks/*/executors/*/runs/*/std*")
+        paths = self.directory.glob("a*/data/agent/slaves/*-*/frameworks/*/executors/*/runs/*/std*")
         return sorted((path for path in paths if path.parent.name != "latest"), key=lambda path: path.stat().st_mtime)
 
     def __exit__(self, kind, error, trace):
