@@ -18,11 +18,7 @@ options:
   disk: { type: integer, default: 2048, minimum: 64, description: Size of each node's volume in MiB }
   one_per_agent: { type: boolean, default: true, description: Never run two nodes on one agent }
   down_after: { type: integer, default: 5000, minimum: 1000, description: Milliseconds of silence after which a primary is replaced }
-  config:
-    type: map
-    default: {}
-    description: Further settings for redis.conf
-    refused: { tls-port: set tls=true instead }
+  config: { type: map, default: {}, description: Further settings for redis.conf }
   version:
     type: string
     default: "8.8.0"

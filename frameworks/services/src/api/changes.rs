@@ -91,7 +91,7 @@ pub(super) fn warnings(stack: &Deployment, next: &Revision, call: &Call<'_>) -> 
     let is_local = call.leader.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
     let is_open = any_spec(next).and_then(|spec| spec.security.as_ref()).is_some_and(|security| !security.auth.get());
     let has_auth_option = next.options.contains_key("auth");
-    if is_open && !is_local && stack.is_down() {
+    if is_open && !is_local && stack.state.fallback.is_none() {
         let advice = if has_auth_option { "to require a password, add --set auth=true" } else { "use a trusted network" };
         warnings
             .push(format!("{} has no authentication, so anyone who reaches the agents can use it; {advice}", stack.name()));
