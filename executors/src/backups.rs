@@ -52,7 +52,7 @@ pub enum Action {
     Save { part: u32, script: String },
     /// Completes the backup. Then it removes the service's failed ones, and its scheduled ones beyond `keep`, unless that is 0.
     Commit { manifest: Manifest, keep: u32 },
-    /// Replies with the manifest. Without a name, it takes the newest backup of this service, or else of the only one there.
+    /// Replies with the manifest. Without a name, it takes the newest backup of this service, or of the only one like it.
     Describe { service: String },
     /// Compares a part with its checksum.
     Verify { part: u32 },
@@ -178,10 +178,14 @@ async fn list(store: &Store, ending: &str) -> io::Result<Vec<String>> {
 
 fn choose<'a>(names: &'a [String], wanted: &str, service: &str) -> Result<&'a str, String> {
     let newest = BTreeMap::from_iter(names.iter().map(|name| (service_of(name), name.as_str())));
+    let without_stack = |service: &str| service.rsplit('.').next().map(str::to_owned);
+    let similar = Vec::from_iter(newest.iter().filter(|(other, _)| without_stack(other) == without_stack(service)));
     let found = if !wanted.is_empty() {
         names.iter().map(String::as_str).find(|name| *name == wanted)
     } else if newest.len() == 1 {
         newest.values().next().copied()
+    } else if let [(_, name)] = similar[..] {
+        Some(*name)
     } else {
         newest.get(service).copied()
     };
@@ -235,4 +239,18 @@ async fn prune(store: &Store, newest: &Manifest, keep: u32) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::choose;
+
+    #[test]
+    fn default_backup_is_never_a_guess_between_stacks() {
+        let names = ["a.node-1", "a.node-2", "b.node-3", "c.member-1"].map(str::to_owned);
+        assert_eq!(choose(&names, "", "a.node"), Ok("a.node-2"));
+        assert_eq!(choose(&names, "", "new.member"), Ok("c.member-1"));
+        assert_eq!(choose(&names, "a.node-1", "new.node"), Ok("a.node-1"));
+        assert!(choose(&names, "", "new.node").unwrap_err().contains("--backup"));
+    }
 }

@@ -173,7 +173,9 @@ class Network:
         if error is None:
             step("passed")
         else:
-            outputs = [path for path in self.directory.glob("*/data/slaves/**/runs/*/stdout") if path.parent.name != "latest"]
+            outputs = [
+                path for path in self.directory.glob("*/data/slaves/**/runs/*/stdout") if path.parent.name != "latest"
+            ]
             outputs.sort(key=lambda path: path.stat().st_mtime)
             for log in [*sorted(self.directory.glob("*/*.log")), *outputs[-8:]]:
                 lines = log.read_text(errors="replace").splitlines()

@@ -74,7 +74,9 @@ def check_backups(cluster):
     service = {"stateful": True, "volume": 20, "command": "exec sleep 1000", "backup": backup, "hooks": hooks}
 
     def deploy():
-        return cluster.mesos("service", "up", "-", "--name", "db", "--wait", input=json.dumps({"services": {"main": service}}))
+        return cluster.mesos(
+            "service", "up", "-", "--name", "db", "--wait", input=json.dumps({"services": {"main": service}})
+        )
 
     def stored(name):
         listing = run("weed", "shell", "-master=127.0.0.1:9333", input="fs.tree /buckets/logs/backups\n", env=cluster.env)

@@ -32,7 +32,7 @@ options:
   tls: { type: boolean, default: false, change: while_down, description: Encrypt the connections of clients and brokers }
   backup_to: { type: string, default: "", description: "Where backups go: a directory that all agents mount, or s3://BUCKET/PREFIX" }
   backup_schedule: { type: string, default: "", description: "When to stop all brokers for a backup, as a cron expression in UTC" }
-  backup_keep: { type: integer, default: 0, minimum: 0, description: Number of backups to keep. 0 keeps all. }
+  backup_keep: { type: integer, default: 0, minimum: 0, description: Number of scheduled backups to keep. 0 keeps all. }
   backup_secret: { type: string, default: "", description: The secret with the endpoint and keys for S3 }
   java_options: { type: string, default: "", description: JVM options that replace Kafka's options for the garbage collector }
   config:

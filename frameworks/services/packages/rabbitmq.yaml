@@ -33,10 +33,10 @@ options:
   cookie_secret: { type: string, default: "", description: The secret with the Erlang cookie. Change it only while the stack is down. }
   backup_to: { type: string, default: "", description: "Where backups go: a directory that all agents mount, or s3://BUCKET/PREFIX" }
   backup_schedule: { type: string, default: "", description: "When to stop all nodes for a backup, as a cron expression in UTC" }
-  backup_keep: { type: integer, default: 0, minimum: 0, description: Number of backups to keep. 0 keeps all. }
+  backup_keep: { type: integer, default: 0, minimum: 0, description: Number of scheduled backups to keep. 0 keeps all. }
   backup_secret: { type: string, default: "", description: The secret with the endpoint and keys for S3 }
   plugins: { type: string, default: "", description: "Plugins besides rabbitmq_management, separated by commas" }
-  config: { type: map, default: {}, description: "Further settings for rabbitmq.conf. `show` prints them, so use auth for passwords." }
+  config: { type: map, default: {}, description: "Further settings for rabbitmq.conf. For passwords, use auth." }
 
 program:
   needs: [erl]

@@ -94,7 +94,8 @@ services:
         [ -z "${SERVICE_PROGRAM:-}" ] || PATH=$(cd "$SERVICE_PROGRAM" && pwd)/bin:$PATH
         # Redis and Sentinel write the password into their configuration files.
         umask 077
-        password=${PASSWORD:-$CONFIG_PASSWORD}
+        password=$CONFIG_PASSWORD
+        [ -z "${PASSWORD:-}" ] || password=$(cat private/PASSWORD)
         [ -z "$password" ] || export REDISCLI_AUTH="$password"
         tls="{% if options.tls %}--tls --cacert private/ca.pem{% endif %}"
         self=$SERVICE_HOST:$PORT_CLIENT

@@ -85,6 +85,7 @@ impl Programs {
         .await
     }
 
+    #[allow(clippy::disallowed_methods, reason = "the installer is a real process, which no simulation runs")]
     async fn install(&self, key: &str, request: Request, progress: &Progress) -> io::Result<()> {
         let is_installed = |key: String| self.with_store(move |store| Ok(store.is_installed(&key)));
         if is_installed(key.to_owned()).await? {

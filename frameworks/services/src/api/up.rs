@@ -108,6 +108,15 @@ pub(crate) fn up_observed(
     stack.revisions.entry(number).or_insert(next);
     stack.state.failure = None;
     stack.switch_to(number, Phase::RollingOut, &request.options, step);
+    if is_retry {
+        // The cause may have been outside the stack, so its instances do not wait for their back-off.
+        for service in stack.services.values_mut() {
+            let waiting = service.replicas.all().iter().filter(|(_, replica)| replica.run.is_none());
+            for index in Vec::from_iter(waiting.map(|(index, _)| *index)) {
+                service.replicas.restart(index, step);
+            }
+        }
+    }
     stack.prune(step);
     services.on_stack_changed(&name);
     Ok(plan)

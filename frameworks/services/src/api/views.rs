@@ -86,7 +86,12 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
     let awaited = if service.has_converged || service.conditions.stops { None } else { services.awaited(&service.spec) };
     let unready = || {
         let (index, _) = active(service).find(|(index, replica)| *index < service.index_limit() && !replica.is_ready())?;
-        Some(format!("waiting for instance {index} to be ready"))
+        let has_secrets = service.spec.security.as_ref().is_some_and(|security| security.auth.get() || security.tls.get());
+        let is_restarting =
+            in_service().any(|replica| replica.version == service.version && !replica.is_current(service.version));
+        let advice =
+            if has_secrets && is_restarting { "; a changed password needs `mesos service down` and `up`" } else { "" };
+        Some(format!("waiting for instance {index} to be ready{advice}"))
     };
     let incomplete = service.replicas.why_incomplete(step).map(str::to_owned);
     ServiceView {

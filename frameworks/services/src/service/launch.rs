@@ -27,7 +27,7 @@ use sha2::{Digest, Sha256};
 use super::members::{Dependencies, Member};
 use crate::{
     revision::Spec,
-    stack::{Check, Security, Text, Time},
+    stack::{Check, Text, Time},
     template::{Format, Renderer},
 };
 
@@ -212,7 +212,7 @@ impl Rendered {
                 let (write_files, contents) = self.write_files();
                 variables.extend(contents);
                 variables.extend(self.init.clone().map(|init| ("SERVICE_INIT".to_owned(), init)));
-                let security = spec.security.as_ref().map(|security| security.script()).unwrap_or_default();
+                let security = spec.security.as_ref().map(|security| security.script(&spec.service)).unwrap_or_default();
                 let init = if self.is_idle { String::new() } else { run_init(spec) };
                 CommandInfo::shell(
                     [prologue(spec), spec.program.checks(), write_files, security, init, own.clone()].concat(),
@@ -254,8 +254,8 @@ fn with_identity(mut draft: TaskDraft, spec: &Spec) -> TaskDraft {
 /// The start of every script. The sandbox's path is known only on the agent.
 pub(crate) fn prologue(spec: &Spec) -> String {
     let mut script = "cd \"$MESOS_SANDBOX\" || exit\n".to_owned();
-    if spec.security.is_some() {
-        script += &format!("export SERVICE_PRIVATE=\"$PWD/{}\"\n", Security::DIRECTORY);
+    if let Some(security) = &spec.security {
+        script += &security.prologue();
     }
     if spec.service.volume.is_some() {
         script += &format!("export SERVICE_DATA=\"$PWD/{VOLUME_PATH}\"\n");

@@ -60,14 +60,24 @@ impl Security {
         require(!has_files || service.command.is_some(), || "tls and passwords need a command in each service")
     }
 
+    /// The part of every script. It drops the line break that `echo` or an editor has left at the end of a password.
+    pub(crate) fn prologue(&self) -> String {
+        let mut script = format!("export SERVICE_PRIVATE=\"$PWD/{}\"\n", Security::DIRECTORY);
+        for name in self.used_passwords() {
+            script += &format!("{name}=${{{name}%[\r\n]}}\n").repeat(2);
+        }
+        script
+    }
+
     /// The part of a task's command that fills the private directory.
-    pub(crate) fn script(&self) -> String {
+    pub(crate) fn script(&self, service: &Service) -> String {
         let mut script = "mkdir -p -m 700 \"$SERVICE_PRIVATE\" || exit\n".to_owned();
         for name in self.used_passwords() {
             // Users may store their own, which must be safe in any configuration file.
+            let secret = service.secrets[name].replace('\'', "");
             script += &format!(
-                "case ${name} in *[!A-Za-z0-9._-]*)\n\
-                 echo 'the secret for {name} may have only letters, digits and ._- and no line break; put it again' >&2; exit 1\n\
+                "case ${name} in '' | *[!A-Za-z0-9._-]*)\n\
+                 echo 'the secret {secret} may have only letters, digits and ._-; put it again' >&2; exit 1\n\
                  esac\n\
                  (umask 077 && printf %s \"${name}\" > \"$SERVICE_PRIVATE/{name}\") || exit\n"
             );

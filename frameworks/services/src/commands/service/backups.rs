@@ -48,7 +48,7 @@ pub(crate) struct RestoreArgs {
     /// The location that `backup` was given [default: the service's backup.to].
     #[arg(long, value_name = "LOCATION")]
     from: Option<String>,
-    /// The backup's name [default: the newest of this service, or of the only service that has backups there].
+    /// The backup's name [default: the newest of this service, or else of the only one like it there].
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// Confirm that the service's present data is replaced.
@@ -120,7 +120,7 @@ fn run(args: &CommonArgs, action: &str, request: &impl Serialize, as_json: bool)
         }
         // A degraded service may be backed up, and stays degraded.
         if state != StackState::Ready && (is_restore || was_ready) {
-            wait::until_ready(client, &stack, None, &WaitFlags::default()).await?;
+            wait::until_ready(client, &stack, None, &WaitFlags::after_backup_or_restore()).await?;
         }
         Ok(())
     })

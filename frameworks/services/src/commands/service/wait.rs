@@ -32,9 +32,16 @@ pub(crate) struct WaitFlags {
     /// Succeed only if no instance fails for this long after all are ready.
     #[arg(long, value_name = "DURATION", requires = "wait", value_parser = parse_duration, default_value = MIN_UPTIME)]
     min_uptime: Duration,
+    #[arg(skip)]
+    ignores_pause: bool,
 }
 
 impl WaitFlags {
+    /// An update that was paused before a restore ends when the restored instances are ready.
+    pub(super) fn after_backup_or_restore() -> WaitFlags {
+        WaitFlags { ignores_pause: true, ..WaitFlags::default() }
+    }
+
     pub(super) fn follows_rollout(&self) -> bool {
         self.wait || (!self.detach && stdout().is_terminal())
     }
@@ -73,7 +80,7 @@ pub(super) async fn until_ready(
             _ if stack.services.iter().any(|service| service.needs_restore) => {
                 format!("the change is stored, but a restore of {name} has failed; run `mesos service restore` again")
             }
-            StackState::Paused => {
+            StackState::Paused if !flags.ignores_pause => {
                 format!("the update has failed and is paused: {cause}; run `mesos service up` or `rollback`")
             }
             StackState::Stopping | StackState::Down => format!("{name} has been taken down"),

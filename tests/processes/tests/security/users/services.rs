@@ -128,7 +128,7 @@ services:
       command: test -e started && openssl verify -x509_strict -verify_ip $SERVICE_HOST -CAfile private/ca.pem private/cert.pem
 ";
     fs::write(site.room.path("db.yaml"), source).unwrap();
-    fs::write(site.room.path("own"), "swordfish").unwrap();
+    fs::write(site.room.path("own"), "swordfish\r\n").unwrap();
     expect(&site.run("bob", "secret put eng/db.own --file own"), 0, "");
     expect(&site.run("bob", "service plan db.yaml"), 0, "");
     assert!(!site.run("bob", "secret list").stdout.contains("db.password"));
@@ -137,7 +137,7 @@ services:
     let password = site.run("bob", "service credentials db password").stdout;
     assert_eq!(password.trim().len(), 32);
     expect(&site.run("bob", "service logs db"), 0, &password);
-    expect(&site.run("bob", "service credentials db"), 0, "own: swordfish\n");
+    expect(&site.run("bob", "service credentials db"), 0, "own: swordfish\npassword");
     expect(&site.run("bob", "service credentials db ca"), 0, "-----END CERTIFICATE-----");
     assert!(!site.run("bob", "service show db --json").stdout.contains(password.trim()));
     for line in ["credentials db", "backup db --stop", "restore db --destroy-data", "backups db --cancel"] {
