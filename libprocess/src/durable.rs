@@ -58,7 +58,8 @@ use self::reader::Reader;
 use crate::{
     Actor, Context, Exit,
     actor::awaited::{self, Kind},
-    journal::{Append, JournalError, Message, Opened},
+    hosted::{self, History, Write, Written},
+    journal::{Append, JournalError, Message, Opened, Stored},
 };
 
 /// An event-sourced actor. Its node needs a journal: see [`Node::open_journal`](crate::Node::open_journal).
@@ -93,12 +94,11 @@ impl<A: Durable> Context<A> {
     /// The node has no readable journal, or the stored events have another type or layout.
     pub async fn recover(&mut self, mut state: A) -> Result<A, Exit> {
         let _wait = awaited::record(Kind::Journal);
-        let journal = self.node().journal().ok_or(JournalError::None)?;
-        let (reply, answer) = Reply::pair();
         let wire = WireType::of::<A::Event>();
-        let open = Message::Open { name: self.name().clone(), events: wire, reply };
-        journal.send(open).await.map_err(|_| JournalError::Ended)?;
-        let Opened { stream, history, layouts } = answer.await.map_err(|_| JournalError::Ended)??;
+        let Opened { stream, history, layouts } = match hosted::history(self) {
+            Some(history) => open_hosted(&*history)?,
+            None => self.open_stream(wire).await?,
+        };
         let mut reader = Reader::new(wire, &layouts);
         // Checked even without a history, because this actor could not write beside the events of the others.
         reader.check(wire.version()).map_err(|why| JournalError::Event(self.name().clone(), why.to_string()))?;
@@ -127,13 +127,19 @@ impl<A: Durable> Context<A> {
     ///
     /// # Errors
     /// See [`Context::persist`].
-    pub async fn persist_all(&mut self, actor: &mut A, events: Vec<A::Event>) -> Result<(), JournalError> {
-        let compact = self.append(&events, false, false).await?;
+    pub async fn persist_all(&mut self, actor: &mut A, mut events: Vec<A::Event>) -> Result<(), JournalError> {
+        let Written { should_compact, converted } = self.write(&events, Write::Append).await?;
+        // Apply what a recovery would, since a conversion may drop a field.
+        if let Some(converted) = converted {
+            let decoded = converted.iter().map(|(version, bytes)| WireType::decode(*version, bytes));
+            let decoded: Result<_, _> = decoded.collect();
+            events = decoded.map_err(|why| JournalError::Event(self.name().clone(), why.to_string()))?;
+        }
         events.iter().for_each(|event| actor.apply(event));
         // The events are already durable, so a failed compaction does not fail the write.
-        if compact
+        if should_compact
             && let Some(history) = actor.compact()
-            && let Err(error) = self.append(&history, true, false).await
+            && let Err(error) = self.write(&history, Write::Replace).await
         {
             tracing::warn!(actor = %self.name(), %error, "cannot compact the actor's history");
         }
@@ -145,27 +151,49 @@ impl<A: Durable> Context<A> {
     /// # Errors
     /// The disk fails, which stops the node.
     pub async fn forget(&mut self) -> Result<(), JournalError> {
-        self.append(&[], true, true).await?;
+        self.write(&[], Write::Forget).await?;
         self.set_history(None);
         Ok(())
     }
 
-    async fn append(&mut self, events: &[A::Event], base: bool, forget: bool) -> Result<bool, JournalError> {
+    async fn open_stream(&mut self, events: &'static WireType) -> Result<Opened, JournalError> {
+        let journal = self.node().journal().ok_or(JournalError::None)?;
+        let (reply, answer) = Reply::pair();
+        let open = Message::Open { name: self.name().clone(), events, reply };
+        journal.send(open).await.map_err(|_| JournalError::Ended)?;
+        answer.await.map_err(|_| JournalError::Ended)?
+    }
+
+    async fn write(&mut self, events: &[A::Event], kind: Write) -> Result<Written, JournalError> {
         let name = self.name().clone();
         let stream = self.history().ok_or_else(|| JournalError::NotRecovered(name.clone()))?;
         let encoded = events.iter().map(round_trip::encode).collect::<Result<Vec<_>, _>>();
         let events = encoded.map_err(|why| JournalError::Event(name, why))?;
+        if let Some(history) = hosted::history(self) {
+            return self.await_write(history.write(events, kind), kind).await;
+        }
         let journal = self.node().journal().ok_or(JournalError::None)?;
         let (reply, answer) = Reply::pair();
-        let append = Append { stream, version: A::Event::VERSION, events, base, forget, reply };
+        let base = kind != Write::Append;
+        let append = Append { stream, version: A::Event::VERSION, events, base, forget: kind == Write::Forget, reply };
         journal.send(Message::Append(append)).await.map_err(|_| JournalError::Ended)?;
-        // Compaction does not change the recovered state, so cancelling it is harmless.
-        let mut writing = Writing { ctx: self, is_over: base && !forget };
-        let _wait = awaited::record(Kind::Journal);
-        let written = answer.await;
-        writing.is_over = true;
-        written.map_err(|_| JournalError::Ended)?
+        let should_compact = self.await_write(answer, kind).await.map_err(|_| JournalError::Ended)??;
+        Ok(Written { should_compact, converted: None })
     }
+
+    async fn await_write<T>(&mut self, write: impl Future<Output = T>, kind: Write) -> T {
+        // Compaction does not change the recovered state, so cancelling it is harmless.
+        let mut writing = Writing { ctx: self, is_over: kind == Write::Replace };
+        let _wait = awaited::record(Kind::Journal);
+        let written = write.await;
+        writing.is_over = true;
+        written
+    }
+}
+
+fn open_hosted(history: &dyn History) -> Result<Opened, JournalError> {
+    let events = (1..).zip(history.read()?).map(|(seq, (version, bytes))| Stored { seq, version, bytes });
+    Ok(Opened { stream: 0, history: events.collect(), layouts: Default::default() })
 }
 
 /// Guards a pending journal write. If dropped early, it fails the actor, whose state may no longer match its history.

@@ -19,6 +19,8 @@ mod changed_types;
 mod durable;
 mod engine;
 pub mod groups;
+#[doc(hidden)]
+pub mod hosted;
 pub mod http;
 pub mod identity;
 mod inspect;

@@ -110,7 +110,7 @@ impl Actor for ReplicaActor {
             Some(image) => applier.restore(image).await.map(|()| None)?,
             None => Seed::verify(&node, &shared).await?,
         };
-        let network = Network::new(store.clone(), ctx.name().clone(), config.election_timeout);
+        let network = Network::new(store.clone(), ctx.name().clone(), config);
         let formation = Arc::new(Formation::new(shared.clone(), store.clone(), network.clone(), seed));
         ctx.join_shutdown(Phase::Leave, Message::Leave);
 

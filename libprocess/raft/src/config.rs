@@ -1,6 +1,6 @@
 //! The settings of a replica.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{
     Exit, Role,
@@ -8,6 +8,9 @@ use libprocess::{
     time::{hours, millis, secs},
 };
 use openraft::{SnapshotPolicy, StepDownPolicy};
+
+/// Finds the node of a member that is listed by a name of the application's.
+pub(crate) type Resolver = Arc<dyn Fn(&str) -> Option<SocketAddr> + Send + Sync>;
 
 /// The settings of a [`Replica`](crate::Replica).
 #[derive(Clone)]
@@ -21,6 +24,8 @@ pub struct Config {
     pub(crate) election_timeout: Duration,
     pub(crate) snapshot_every: u64,
     pub(crate) roles: Option<Vec<Role>>,
+    pub(crate) own_name: Option<String>,
+    pub(crate) resolver: Option<Resolver>,
 }
 
 impl Default for Config {
@@ -41,6 +46,8 @@ impl Config {
             election_timeout: secs(3),
             snapshot_every: 10_000,
             roles: None,
+            own_name: None,
+            resolver: None,
         }
     }
 
@@ -74,6 +81,14 @@ impl Config {
     #[doc(hidden)]
     pub fn require_state(mut self, advice: &'static str) -> Self {
         self.missing_state = Some(advice);
+        self
+    }
+
+    /// Lists members by names of the form `host:port`, which `resolver` looks up in place of the name server.
+    #[doc(hidden)]
+    pub fn named(mut self, own: String, resolver: impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static) -> Self {
+        self.own_name = Some(own);
+        self.resolver = Some(Arc::new(resolver));
         self
     }
 

@@ -183,7 +183,8 @@ impl Formation {
                 self.report(reason);
                 return std::future::pending().await;
             }
-            return Membership::of_voters([(self.store.id(), self.store.node.address().to_string())].into());
+            let own = config.own_name.clone().unwrap_or_else(|| self.store.node.address().to_string());
+            return Membership::of_voters([(self.store.id(), own)].into());
         }
         let mut pause = millis(20);
         loop {

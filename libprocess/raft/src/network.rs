@@ -1,6 +1,6 @@
 //! Requests to other replicas.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt,
@@ -23,7 +23,8 @@ use openraft::{
 use parking_lot::Mutex;
 
 use crate::{
-    Member,
+    Config, Member,
+    config::Resolver,
     machine::SnapshotData,
     protocol::{GetLayouts, Identity, Rejection, Request, Response, Rpc},
     runtime::{race, timeout},
@@ -41,6 +42,7 @@ pub(crate) struct Network {
     store: Arc<Store>,
     name: Name,
     timeout: Duration,
+    resolver: Option<Resolver>,
     routes: Mutex<BTreeMap<String, Route>>,
     /// The current address of each member. openraft keeps its [`Peer`] for a member that has moved.
     addresses: Mutex<BTreeMap<u64, String>>,
@@ -52,7 +54,7 @@ pub(crate) struct Network {
     pub(crate) failures: Mutex<BTreeMap<u64, Rejection>>,
 }
 
-pub(crate) async fn resolve(node: &Node, address: &str) -> Result<Vec<SocketAddr>, Rejection> {
+async fn resolve(node: &Node, address: &str) -> Result<Vec<SocketAddr>, Rejection> {
     match address.parse().map_err(Rejection::unavailable)? {
         Seed::At(address) => Ok(vec![address]),
         Seed::Host { name, port } => {
@@ -85,11 +87,12 @@ async fn connect(node: Node, name: Name, address: String) -> Result<Pid<Rpc>, Re
 }
 
 impl Network {
-    pub(crate) fn new(store: Arc<Store>, name: Name, timeout: Duration) -> Arc<Self> {
+    pub(crate) fn new(store: Arc<Store>, name: Name, config: &Config) -> Arc<Self> {
         Arc::new(Network {
             store,
             name,
-            timeout,
+            timeout: config.election_timeout,
+            resolver: config.resolver.clone(),
             routes: Mutex::default(),
             addresses: Mutex::default(),
             versions: Mutex::default(),
@@ -100,6 +103,21 @@ impl Network {
 
     pub(crate) fn set_addresses(&self, members: &[Member]) {
         *self.addresses.lock() = members.iter().map(|member| (member.id, member.address.clone())).collect();
+    }
+
+    pub(crate) async fn resolve(&self, address: &str) -> Result<Vec<SocketAddr>, Rejection> {
+        resolve(&self.store.node, &self.translate(address)?).await
+    }
+
+    /// Replaces a name of the application's by the member's current address.
+    fn translate<'a>(&self, address: &'a str) -> Result<Cow<'a, str>, Rejection> {
+        match &self.resolver {
+            Some(resolver) if address.parse::<SocketAddr>().is_err() => match resolver(address) {
+                Some(node) => Ok(node.to_string().into()),
+                None => Err(Rejection::unavailable("its address is not known yet")),
+            },
+            _ => Ok(address.into()),
+        }
     }
 
     fn route(&self, address: &str) -> Route {
@@ -124,6 +142,7 @@ impl Network {
         within: Duration,
         rpc: impl FnOnce(Reply<T>) -> Rpc,
     ) -> Result<T, Rejection> {
+        let address = &*self.translate(address)?;
         let pid = timeout(self.timeout, self.route(address)).await.ok_or_else(|| Rejection::unavailable("no reply"))?;
         let result = async { pid?.ask(rpc, within).await.map_err(Rejection::unavailable) }.await;
         result.inspect_err(|_| self.forget(address))

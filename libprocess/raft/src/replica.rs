@@ -101,6 +101,12 @@ impl<S: StateMachine> Replica<S> {
         self.handle.shared.status.leading_term().is_some()
     }
 
+    /// The term in which this node is leading.
+    #[doc(hidden)]
+    pub fn leading_term(&self) -> Option<u64> {
+        self.handle.shared.status.leading_term()
+    }
+
     /// Waits until `leading`, `term`, `leader`, `formed` or the member list differs from `seen`.
     pub async fn leadership_changed(&self, seen: &Status) -> Status {
         self.handle.shared.status.until(|status| !status.same_leadership(seen)).await

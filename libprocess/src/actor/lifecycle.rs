@@ -91,6 +91,7 @@ pub(crate) struct Relations {
     /// Set if it is not the default.
     pub(crate) shutdown: Option<Shutdown>,
     pub(crate) kept_mailbox: Weak<KeptMailbox>,
+    pub(crate) history: Option<Arc<dyn crate::hosted::History>>,
     stop_cause: Option<Arc<StopCause>>,
     /// Replaces [`Exit::Killed`].
     kill_reason: Option<Box<Exit>>,

@@ -21,6 +21,7 @@ use crate::{
         lifecycle::{self, Child, KeptMailbox, Watcher, watch},
     },
     engine::{Placement, Worker},
+    hosted::History,
     mailbox::{self, AnySlot, Overflow, Parent, Slot},
     node::NodeCore,
     supervisor::Shutdown,
@@ -140,14 +141,22 @@ impl<A: Actor> Spawn<A> {
 
     pub(crate) fn begin(self) -> Starting {
         let supervised = self.options.supervised.then_some(self.options.shutdown);
-        Starting { state: Some(self.start()), supervised, failed: None, wait: None }
+        Starting { state: Some(self.start(None)), supervised, failed: None, wait: None }
     }
 
-    fn start(self) -> Result<Started, SpawnError> {
+    pub(crate) fn start_hosted(mut self, history: Arc<dyn History>, kept: Weak<KeptMailbox>) -> Result<Started, SpawnError> {
+        self.options.kept_mailbox = kept;
+        self.start(Some(history))
+    }
+
+    fn start(self, history: Option<Arc<dyn History>>) -> Result<Started, SpawnError> {
         let new_slot: NewSlot =
             |name, core, worker, tenant| Slot::<A::Message>::new(name, core, worker, std::any::type_name::<A>, tenant);
         let start_timeout = self.options.start_timeout;
         let (any, life) = self.options.begin_incarnation(TypeId::of::<Slot<A::Message>>(), new_slot)?;
+        if history.is_some() {
+            any.head().family.lock().relations.get_or_insert_default().history = history;
+        }
         let slot = typed::<A::Message>(any.clone());
         let (reply, answer) = Reply::pair();
         let ctx = Context::new(slot.clone(), life);

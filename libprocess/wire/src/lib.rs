@@ -34,6 +34,8 @@ pub use conversions::{Conversions, Down, Unconverted};
 pub use error::{AskError, TellError};
 pub use oneshot::{Answer, Dropped, dropping_because};
 pub use pid::{AnyRoute, Ask, Encode, Far, FarAway, Path, Pid, Protocol, Route, Runtime, Send, Term, TimerKey, Untyped};
+#[doc(hidden)]
+pub use reply::relayed::{EncodedReply, relay};
 pub use reply::{LetGo, Reply, Token, Unwanted};
 pub use scope::{Asked, Exported, Scope, enter_scope, with_scope};
 pub use wire_type::WireType;

@@ -1,6 +1,7 @@
 //! [`Reply`]: the return channel of a local or remote request.
 
 mod adapted;
+pub(crate) mod relayed;
 
 use std::{
     cell::Cell,
@@ -254,6 +255,13 @@ fn is_wanted(scope: &Arc<dyn Scope>, asked: &Asked, deadline: Option<Duration>) 
     deadline.is_none_or(|at| scope.runtime().now() < at) && scope.is_wanted(asked)
 }
 
+fn encode_answer<T: Serialize>(answer: &T) -> Result<Vec<u8>, AskError> {
+    codec::encode(answer).map_err(|error| match error {
+        codec::CodecError::TooLarge => AskError::TooLarge,
+        codec::CodecError::Malformed(_) => AskError::NotUnderstood,
+    })
+}
+
 fn decode_result<T: DeserializeOwned>(result: Result<&[u8], AskError>) -> Result<T, AskError> {
     codec::decode(result?).map_err(|_| AskError::NotUnderstood)
 }
@@ -273,6 +281,9 @@ impl<T: DeserializeOwned + Send> Exported for Pending<T> {
 impl<T: Serialize + DeserializeOwned + Send + 'static> Serialize for Reply<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let token = match self.port.take() {
+            port @ Some(_) if relayed::is_active() => {
+                relayed::put(Reply { port: Cell::new(port) }).map_err(S::Error::custom)?
+            }
             Some(Port::Local(shot)) => {
                 let (node, token) = scope::export(Box::new(Pending(shot.clone()))).map_err(S::Error::custom)?;
                 shot.goes_away(node, token.id);
@@ -313,16 +324,14 @@ impl<'de, T: Serialize + DeserializeOwned + Send + 'static> serde::de::Visitor<'
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<Reply<T>, D::Error> {
         let token = Token::deserialize(deserializer)?;
+        if relayed::is_active() {
+            return relayed::take().map_err(serde::de::Error::custom);
+        }
         let answers = scope::current().map_err(serde::de::Error::custom)?;
         let asked = answers.asked(token).map_err(serde::de::Error::custom)?;
         let (scope, deadline) = (answers.clone(), answers.deadline());
         let send = move |result: Result<T, AskError>| {
-            let bytes = result.and_then(|answer| {
-                codec::encode(&answer).map_err(|error| match error {
-                    codec::CodecError::TooLarge => AskError::TooLarge,
-                    codec::CodecError::Malformed(_) => AskError::NotUnderstood,
-                })
-            });
+            let bytes = result.and_then(|answer| encode_answer(&answer));
             answers.answer(token, bytes);
         };
         Ok(Reply { port: Cell::new(Some(Port::Far(Box::new(FarPort { asked, deadline, scope, send: Box::new(send) })))) })

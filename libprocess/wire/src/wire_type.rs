@@ -151,6 +151,14 @@ impl WireType {
         &self.downs
     }
 
+    /// The conversion for readers of an older version: the newest that they read, or else the oldest.
+    pub fn down_to(&self, version: u16) -> Option<&Down> {
+        if version >= self.version {
+            return None;
+        }
+        self.downs.iter().find(|down| down.older.version <= version).or(self.downs.last())
+    }
+
     /// Whether `version` is the current one, or has a conversion to it.
     pub fn accepts(&self, version: u16) -> bool {
         version == self.version || self.up(version).is_some()

@@ -9,7 +9,6 @@ use openraft::{BasicNode, ChangeMembers, errors::ClientWriteError};
 use super::Group;
 use crate::{
     Error, Member,
-    network::resolve,
     protocol::{Identity, Rejection},
     runtime::{now, race, sleep, timeout},
 };
@@ -127,9 +126,9 @@ impl Group {
         if listed.iter().any(|listed| listed == address) {
             return Ok(address.to_owned());
         }
-        let wanted = resolve(&self.store.node, address).await.unwrap_or_default();
+        let wanted = self.network.resolve(address).await.unwrap_or_default();
         for name in &listed {
-            if resolve(&self.store.node, name).await.unwrap_or_default().iter().any(|found| wanted.contains(found)) {
+            if self.network.resolve(name).await.unwrap_or_default().iter().any(|found| wanted.contains(found)) {
                 return Ok(name.clone());
             }
         }

@@ -62,13 +62,9 @@ impl Group {
     pub(super) fn prepare(&self, command: Command) -> Result<Command, Error> {
         let wire = self.store.types.command;
         let common = if self.may_convert_down() { self.common_version() } else { wire.version() };
-        let suitable = wire.downs().iter().find(|down| down.older.version() <= common);
-        let down = match suitable.or(wire.downs().last()) {
-            Some(down) if common < wire.version() => down,
-            _ => {
-                self.store.record_layout(wire);
-                return Ok(command);
-            }
+        let Some(down) = wire.down_to(common) else {
+            self.store.record_layout(wire);
+            return Ok(command);
         };
         let version = down.older.version();
         let bytes = (down.transcode)(&command.bytes).map_err(|cause| {

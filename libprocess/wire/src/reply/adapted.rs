@@ -27,11 +27,11 @@ struct Adapter<T: Send + 'static, F> {
     convert: F,
 }
 
-impl<T: Send + 'static, U, F: FnOnce(U) -> T + Send> AnyAdapter<U> for Adapter<T, F> {
+impl<T: Send + 'static, U, F: FnOnce(U) -> Result<T, AskError> + Send> AnyAdapter<U> for Adapter<T, F> {
     fn finish(self: Box<Self>, result: Result<U, AskError>) {
         let Adapter { original, convert } = *self;
         // The conversion is user code, and may run in the reader of a connection.
-        let convert = |value| catch_unwind(AssertUnwindSafe(|| convert(value))).map_err(|_| AskError::NotUnderstood);
+        let convert = |value| catch_unwind(AssertUnwindSafe(|| convert(value))).unwrap_or(Err(AskError::NotUnderstood));
         original.finish(result.and_then(convert));
     }
 
@@ -59,6 +59,10 @@ impl<T: Send + 'static> Reply<T> {
     /// Returns a reply that takes a `U`, and sends `convert` of it to this reply's caller. Use it in
     /// [`Conversions`](crate::Conversions) when the type of a reply has changed.
     pub fn adapt<U: Send + 'static>(self, convert: impl FnOnce(U) -> T + Send + 'static) -> Reply<U> {
+        self.try_adapt(|value| Ok(convert(value)))
+    }
+
+    pub(super) fn try_adapt<U: Send>(self, convert: impl FnOnce(U) -> Result<T, AskError> + Send + 'static) -> Reply<U> {
         let port = AdaptedPort(Box::new(Adapter { original: self, convert }));
         Reply { port: Cell::new(Some(Port::Adapted(Box::new(port)))) }
     }

@@ -1,0 +1,112 @@
+//! Durable actors whose parent keeps their history and starts them on demand. `libprocess-keyed` is built on this.
+
+use std::{
+    any::Any,
+    fmt::Debug,
+    sync::{Arc, atomic::Ordering},
+};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use libprocess_wire::{Answer, Pid, Reply, Route};
+
+use crate::{
+    Actor, Context, Exit, Spawn, SpawnError,
+    actor::{lifecycle::KeptMailbox, spawn::typed},
+    journal::JournalError,
+    mailbox::{AnySlot, Head, Mark},
+    node::current_slot,
+};
+
+/// An encoded event and the version of its type.
+pub type Event = (u16, Vec<u8>);
+
+/// What a write does to the earlier events.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Write {
+    Append,
+    Replace,
+    Forget,
+}
+
+/// The result of a write.
+#[derive(Debug, Default)]
+pub struct Written {
+    pub should_compact: bool,
+    /// The stored events, if they were converted to an older version.
+    pub converted: Option<Vec<Event>>,
+}
+
+/// Replaces the node's journal for one incarnation. It is responsible for checking layouts.
+pub trait History: Any + Send + Sync {
+    fn read(&self) -> Result<Vec<Event>, JournalError>;
+    fn write(&self, events: Vec<Vec<u8>>, kind: Write) -> BoxFuture<'_, Result<Written, JournalError>>;
+}
+
+/// An incarnation. After its exit, queued messages stay for the next one until this is dropped.
+pub struct Hosted {
+    slot: Arc<dyn AnySlot>,
+    counter: u64,
+    started: Answer<Result<(), Exit>>,
+    _mailbox: Arc<KeptMailbox>,
+}
+
+impl Hosted {
+    /// Spawns the actor without waiting for its `start`. The mailbox takes messages at once.
+    pub fn spawn<A: Actor>(spawn: Spawn<A>, history: Arc<dyn History>) -> Result<Hosted, SpawnError> {
+        let mailbox = Arc::default();
+        let (slot, counter, started) = spawn.start_hosted(history, Arc::downgrade(&mailbox))?;
+        Ok(Hosted { slot, counter, started, _mailbox: mailbox })
+    }
+
+    /// `M` must be the actor's message type.
+    pub fn pid<M: Debug + Send + 'static>(&self) -> Pid<M> {
+        Pid::from_route(typed::<M>(self.slot.clone()) as Arc<dyn Route<M>>)
+    }
+
+    pub fn untyped(&self) -> Pid {
+        self.slot.pid()
+    }
+
+    /// Call it once, after the exit.
+    pub fn had_started(&mut self) -> bool {
+        matches!((&mut self.started).now_or_never(), Some(Ok(Ok(()))))
+    }
+
+    pub fn has_messages(&self) -> bool {
+        self.slot.progress().0 > 0
+    }
+
+    pub fn is_idle(&self) -> bool {
+        let head = self.slot.head();
+        !self.has_messages() && head.current.load(Ordering::Relaxed) == 0
+    }
+
+    /// Succeeds once this incarnation has handled the messages that are queued now.
+    pub fn handled(&self) -> Answer<u64> {
+        let (reply, reached) = Reply::pair();
+        if let Err(Mark::Reached(reply)) = self.slot.mark(self.counter, Mark::Reached(reply)) {
+            reply.refuse(crate::AskError::NoSuchActor);
+        }
+        reached
+    }
+
+    /// Counts a restart after a failure in the figures of the actor's type.
+    pub fn count_restart(&self) {
+        let head = self.slot.head();
+        head.node.type_totals.on_restart(head);
+    }
+}
+
+fn history_of(head: &Head) -> Option<Arc<dyn History>> {
+    head.family.lock().relations.as_ref()?.history.clone()
+}
+
+/// The history of a hosted actor.
+pub fn history<A: Actor>(ctx: &Context<A>) -> Option<Arc<dyn History>> {
+    history_of(&ctx.slot.head)
+}
+
+/// Whether the caller is a hosted actor, or one of its futures.
+pub fn is_running() -> bool {
+    current_slot().is_some_and(|(_, slot)| history_of(slot.head()).is_some())
+}
