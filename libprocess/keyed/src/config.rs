@@ -1,0 +1,135 @@
+//! Settings and limits.
+
+use std::{fmt::Debug, ops::RangeInclusive, path::PathBuf, time::Duration};
+
+use libprocess::{prelude::*, time::hours};
+
+pub(crate) const REPLICAS: u32 = 3;
+/// Also for a reminder's name.
+pub(crate) const MAX_KEY_BYTES: usize = 128;
+/// For a message, and for the events of one write.
+pub(crate) const MAX_VALUE_BYTES: usize = 1 << 20;
+/// A snapshot of a partition must fit in one message.
+pub(crate) const MAX_PARTITION_BYTES: u64 = 60 << 20;
+
+/// Where a node stands among the program's instances.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct SiteConfig {
+    pub(crate) instance: u32,
+    pub(crate) instances: u32,
+    pub(crate) directory: PathBuf,
+    pub(crate) domain: String,
+    pub(crate) max_state_bytes: u64,
+}
+
+impl SiteConfig {
+    /// This node is `instance`, counted from 0, of up to 64 `instances`. It keeps its replicas in `directory`.
+    pub fn new(instance: u32, instances: u32, directory: impl Into<PathBuf>) -> Self {
+        SiteConfig { instance, instances, directory: directory.into(), domain: String::new(), max_state_bytes: u64::MAX }
+    }
+
+    /// The fault domain. A partition's replicas are spread over domains, and then over IP addresses.
+    pub fn domain(mut self, domain: impl Into<String>) -> Self {
+        self.domain = domain.into();
+        self
+    }
+
+    /// Limits the state of each keyed type. Each partition gets an equal share, and at most 60 MiB.
+    pub fn max_state_bytes(mut self, bytes: u64) -> Self {
+        self.max_state_bytes = bytes;
+        self
+    }
+}
+
+/// The settings of a keyed type. Use the same on all instances.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Config {
+    pub(crate) partitions: u32,
+    pub(crate) idle_after: Duration,
+    pub(crate) max_active: usize,
+    pub(crate) capacity: usize,
+    pub(crate) election_timeout: Duration,
+    pub(crate) handover_timeout: Duration,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Config {
+            partitions: 8,
+            idle_after: mins(2),
+            max_active: 32_768,
+            capacity: libprocess::CAPACITY,
+            election_timeout: secs(2),
+            handover_timeout: secs(3),
+        }
+    }
+}
+
+impl Config {
+    /// The defaults.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// The number of partitions: 1 to 256, and 8 by default. Only a backup and a restore can change it later.
+    pub fn partitions(mut self, count: u32) -> Self {
+        self.partitions = count;
+        self
+    }
+
+    /// An actor stops when it has had no message for this long: 2 minutes by default.
+    pub fn idle_after(mut self, time: Duration) -> Self {
+        self.idle_after = time;
+        self
+    }
+
+    /// Above this many actors in all partitions, the least recently used ones stop early: 32,768 by default.
+    pub fn max_active(mut self, actors: usize) -> Self {
+        self.max_active = actors;
+        self
+    }
+
+    /// The capacity of each actor's mailbox: 512 by default.
+    pub fn capacity(mut self, messages: usize) -> Self {
+        self.capacity = messages;
+        self
+    }
+
+    /// How long a silent leader keeps its partition: 2 s by default.
+    pub fn election_timeout(mut self, timeout: Duration) -> Self {
+        self.election_timeout = timeout;
+        self
+    }
+
+    /// How long an instance that stops or leaves waits for its actors to finish their requests: 3 s by default.
+    pub fn handover_timeout(mut self, timeout: Duration) -> Self {
+        self.handover_timeout = timeout;
+        self
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), Exit> {
+        check_range("partitions", self.partitions, 1..=256)?;
+        check_range("max_active", self.max_active, self.partitions as usize..=1 << 28)?;
+        check_range("capacity", self.capacity, 1..=1 << 20)?;
+        check_range("election_timeout", self.election_timeout, millis(50)..=hours(1))?;
+        check_range("handover_timeout", self.handover_timeout, millis(50)..=hours(1))
+    }
+}
+
+pub(crate) fn check_range<T: PartialOrd + Debug>(setting: &str, value: T, range: RangeInclusive<T>) -> Result<(), Exit> {
+    if range.contains(&value) {
+        return Ok(());
+    }
+    Err(Exit::failed(format!("{setting} is {value:?}; set it to between {:?} and {:?}", range.start(), range.end())))
+}
+
+/// A type's name is part of actors' names and of a path.
+pub(crate) fn check_name(name: &str) -> Result<(), Exit> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    if (1..=64).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(Exit::failed(format!("invalid name {name:?} for a keyed type; use up to 64 letters, digits, - and _")))
+}

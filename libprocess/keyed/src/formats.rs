@@ -1,0 +1,111 @@
+//! The versions and layouts of the user's events and messages, which this crate handles as bytes.
+
+use std::{collections::BTreeSet, fmt, sync::Arc};
+
+use libprocess::{WireType, prelude::*, wire::layout::Layout};
+use serde_bytes::ByteBuf;
+
+/// A message without its reply.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Encoded {
+    pub(crate) version: u16,
+    pub(crate) bytes: Arc<ByteBuf>,
+}
+
+impl Encoded {
+    pub(crate) fn new(version: u16, bytes: Vec<u8>) -> Self {
+        Encoded { version, bytes: Arc::new(bytes.into()) }
+    }
+}
+
+impl fmt::Debug for Encoded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.bytes.len())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Versions {
+    pub(crate) event: u16,
+    pub(crate) message: u16,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Types {
+    pub(crate) event: &'static WireType,
+    pub(crate) message: &'static WireType,
+}
+
+impl Types {
+    pub(crate) fn versions(self) -> Versions {
+        Versions { event: self.event.version(), message: self.message.version() }
+    }
+}
+
+/// One version of a type.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Format {
+    pub(crate) version: u16,
+    name: String,
+    /// `None` if it cannot be traced.
+    layout: Option<String>,
+}
+
+fn layout_text(wire: &WireType) -> Option<&str> {
+    wire.layout().ok().map(|layout| layout.text())
+}
+
+impl Format {
+    pub(crate) fn of(wire: &WireType) -> Format {
+        Format { version: wire.version(), name: wire.name().to_owned(), layout: layout_text(wire).map(str::to_owned) }
+    }
+
+    pub(crate) fn describes(&self, wire: &WireType) -> bool {
+        (&*self.name, self.version) == wire.protocol() && self.layout.as_deref() == layout_text(wire)
+    }
+
+    pub(crate) fn check_sent(&self, reader: &WireType) -> Result<(), String> {
+        if self.name != reader.name() {
+            return Err(format!("its actors take {}, not {}; use that message type", reader.name(), self.name));
+        }
+        let layout = self.layout.as_deref().map(Layout::parse).transpose();
+        layout.and_then(|layout| reader.check_sent(self.version, layout.as_deref())).map_err(|error| error.to_string())
+    }
+
+    fn check_stored(&self, reader: &WireType) -> Result<(), String> {
+        let Format { version, name, layout } = self;
+        if name != reader.name() {
+            return Err(format!("{name} is stored, but this program has {}; restore the type's NAME", reader.name()));
+        }
+        if *version > reader.version() {
+            let own = reader.version();
+            return Err(format!("{name} version {version} is stored, but this program has {own}; run the newer program"));
+        }
+        let layouts = layout.as_deref().unwrap_or_default().parse();
+        layouts.and_then(|layouts| reader.check_stored(*version, &layouts)).map_err(|error| error.to_string())
+    }
+}
+
+/// The formats of stored data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Formats {
+    pub(crate) events: BTreeSet<Format>,
+    pub(crate) reminders: BTreeSet<Format>,
+}
+
+impl Formats {
+    pub(crate) fn extend(&mut self, other: &Formats) {
+        self.events.extend(other.events.iter().cloned());
+        self.reminders.extend(other.reminders.iter().cloned());
+    }
+
+    pub(crate) fn check(&self, types: Types) -> Result<(), String> {
+        for format in &self.events {
+            format.check_stored(types.event)?;
+        }
+        for format in &self.reminders {
+            format.check_stored(types.message).map_err(|cause| format!("in a reminder: {cause}"))?;
+        }
+        Ok(())
+    }
+}

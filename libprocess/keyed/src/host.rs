@@ -1,0 +1,175 @@
+//! The host of a keyed type on one node. At each tick it compares the instances' reports with its own replicas, and acts.
+
+mod leadership;
+mod manifest;
+mod overview;
+mod peers;
+mod placement;
+mod replicas;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use libprocess::{Phase, prelude::*};
+use libprocess_raft::StateMachine;
+use serde_bytes::ByteBuf;
+
+pub(crate) use self::overview::Overview;
+use self::{
+    manifest::{Manifest, Restore},
+    peers::Peers,
+    replicas::Partition,
+};
+use crate::{
+    backup,
+    formats::Format,
+    keyed::KeyedType,
+    protocol::{Location, POLL_INTERVAL, ROUTE_LIFETIME, Report, ToHost},
+};
+
+/// After its last handover, a stopping node keeps answering until no router has a route to it.
+const LINGER: Duration = ROUTE_LIFETIME.saturating_add(millis(500));
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Request(ToHost),
+    Reported(Address, Result<Report, AskError>),
+    LeadershipChanged(u32),
+    Claimed { partition: u32, term: u64, epoch: Result<u64, libprocess_raft::Error> },
+    Transferred(u32),
+    MembersChanged(u32),
+    Exported,
+    Tick,
+    Stop(Reply<()>),
+}
+
+pub(crate) struct Host {
+    keyed: Arc<KeyedType>,
+    instance: u32,
+    manifest: Manifest,
+    /// Of the replicas.
+    supervisor: Supervisor,
+    partitions: BTreeMap<u32, Partition>,
+    /// The partitions of a backup that is being restored.
+    seeds: Vec<Vec<u8>>,
+    peers: Peers,
+    is_stopping: bool,
+    /// The node's shutdown, and when it may go on.
+    shutdown: Option<(Reply<()>, Duration)>,
+}
+
+impl Actor for Host {
+    type Args = Arc<KeyedType>;
+    type Message = Message;
+
+    async fn start(keyed: Arc<KeyedType>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        let manifest = Manifest::open(&*ctx.disk(), &keyed).await?;
+        let seeds = if manifest.restore == Restore::Begun { backup::read(&ctx.node(), &keyed).await? } else { Vec::new() };
+        manifest.save(&*ctx.disk(), &keyed).await?;
+        let mut host = Host {
+            instance: manifest.instance,
+            manifest,
+            supervisor: ctx.supervisor(format!("{}.replicas", keyed.name)).start().await?,
+            partitions: BTreeMap::new(),
+            seeds,
+            peers: Peers::new(&keyed),
+            is_stopping: false,
+            shutdown: None,
+            keyed,
+        };
+        host.open_stored_replicas(ctx).await?;
+        host.tick(ctx).await?;
+        ctx.port(|_, request| Message::Request(request));
+        ctx.join(host.peers.group.clone()).await?;
+        ctx.join_shutdown(Phase::StopAccepting, Message::Stop);
+        ctx.every(POLL_INTERVAL, Key("tick"), || Message::Tick);
+        Ok(host)
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Request(ToHost::Report(reply)) => reply.send(self.peers.own().clone()),
+            Message::Request(ToHost::Locate(formats, reply)) => reply.send(self.locate(&formats)),
+            Message::Request(ToHost::Export(partition, reply)) => self.export(partition, reply, ctx),
+            Message::Reported(address, result) => self.peers.on_report(address, result, ctx.clock().now()),
+            Message::LeadershipChanged(partition) => {
+                self.watch_leadership(partition, ctx);
+                self.claim(partition, ctx);
+            }
+            Message::Claimed { partition, term, epoch } => self.on_claimed(partition, term, epoch, ctx).await?,
+            Message::Transferred(partition) => self.on_transferred(partition, ctx),
+            Message::MembersChanged(partition) => self.on_members_changed(partition),
+            Message::Exported => {}
+            Message::Tick => self.tick(ctx).await?,
+            Message::Stop(reply) => {
+                self.is_stopping = true;
+                self.shutdown = Some((reply, ctx.clock().now() + LINGER));
+                self.tick(ctx).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        if notice.pid.unpin() == self.supervisor.pid().unpin() {
+            return Err(Exit::failed(format!("the replicas have stopped: {}", notice.reason)));
+        }
+        self.on_owner_exit(&notice, ctx);
+        Ok(())
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection(self.keyed.describe())
+    }
+}
+
+impl Host {
+    async fn tick(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let now = ctx.clock().now();
+        self.peers.set_own(self.report(), ctx);
+        self.peers.poll(ctx);
+        self.record_leaders();
+        let overview = self.overview();
+        self.update_manifest(&overview, ctx).await?;
+        *self.keyed.overview.lock() = overview;
+        for partition in 0..self.keyed.config.partitions {
+            self.maintain_replica(partition, ctx).await?;
+            self.lead(partition, ctx);
+        }
+        if let Some((_, until)) = &mut self.shutdown
+            && self.partitions.values().any(Partition::is_owned)
+        {
+            *until = now + LINGER;
+        }
+        if let Some((reply, _)) = self.shutdown.take_if(|(_, until)| now >= *until) {
+            reply.send(());
+        }
+        Ok(())
+    }
+
+    fn locate(&self, formats: &[Format]) -> Location {
+        let reader = self.keyed.types.message;
+        let version = match formats.iter().find(|format| reader.accepts(format.version)).or(formats.first()) {
+            Some(format) => format.check_sent(reader).map(|()| format.version),
+            None => Err("the request names no message type".to_owned()),
+        };
+        let tenures = self.partitions.iter().filter_map(|(number, partition)| Some((*number, partition.tenure()?)));
+        Location {
+            partitions: self.keyed.config.partitions,
+            owned: tenures.filter(|(_, tenure)| tenure.has_lease()).map(|(number, tenure)| (number, tenure.epoch)).collect(),
+            version,
+            nodes: self.peers.live().map(|peer| peer.address.node).collect(),
+        }
+    }
+
+    fn export(&self, partition: u32, reply: Reply<Result<ByteBuf, String>>, ctx: &mut Context<Self>) {
+        let replica = self.partitions.get(&partition).map(|partition| partition.replica.clone());
+        let node = ctx.node();
+        let snapshot = async move {
+            let replica = replica.ok_or("it has moved")?;
+            replica.barrier().await.map_err(|error| error.to_string())?;
+            let snapshot = node.offload(move || replica.read(StateMachine::snapshot)).await;
+            snapshot.map_err(|error| error.to_string())?.map(ByteBuf::from)
+        };
+        ctx.pipe(async move { reply.send(snapshot.await) }, |()| Message::Exported);
+    }
+}

@@ -1,0 +1,153 @@
+//! What a host reports: its own part to the other instances, and all partitions to the user.
+
+use std::{collections::BTreeMap, net::SocketAddr, sync::atomic::Ordering::Relaxed};
+
+use libprocess::prelude::*;
+use libprocess_raft::Status;
+
+use super::{Host, peers::instance_of, placement, replicas::Partition};
+use crate::{
+    formats::Versions,
+    protocol::{Led, Member, Report},
+};
+
+#[derive(Default)]
+pub(crate) struct Overview {
+    pub(crate) waiting_for: Option<String>,
+    pub(crate) partitions: Vec<PartitionView>,
+    /// The number of replicas on this node.
+    pub(crate) replicas: usize,
+    /// The versions that all instances read.
+    pub(crate) common: Versions,
+}
+
+impl Overview {
+    pub(crate) fn starting() -> Overview {
+        Overview { waiting_for: Some("opening the replicas".to_owned()), ..Overview::default() }
+    }
+}
+
+#[derive(Serialize)]
+pub(crate) struct PartitionView {
+    partition: u32,
+    leader: Option<u32>,
+    /// The leader's address.
+    pub(crate) node: Option<SocketAddr>,
+    #[serde(flatten)]
+    led: Led,
+}
+
+impl Host {
+    /// This instance's report, without the partitions that it leads.
+    pub(super) fn report(&self) -> Report {
+        let site = self.keyed.site.lock().clone();
+        let mut report = Report {
+            instance: self.instance,
+            instances: site.instances,
+            partitions: self.keyed.config.partitions,
+            domain: site.domain,
+            versions: self.keyed.types.versions(),
+            is_stopping: self.is_stopping,
+            formed: self.manifest.formed.clone(),
+            readable: Default::default(),
+            led: BTreeMap::new(),
+        };
+        for (number, Partition { replica, .. }) in &self.partitions {
+            if replica.status().formed {
+                report.formed.insert(*number);
+            }
+            if replica.read(|state| state.formats.check(self.keyed.types)).is_ok() {
+                report.readable.insert(*number);
+            }
+        }
+        report
+    }
+
+    /// Adds the led partitions to the report. Their placement depends on the rest of it.
+    pub(super) fn record_leaders(&mut self) {
+        let mut all = BTreeMap::new();
+        for (number, partition) in &self.partitions {
+            let status = partition.replica.status();
+            if status.leading {
+                let led = self.describe(partition, status);
+                all.insert(*number, Led { wanted: placement::wanted(*number, &led.replicas, &self.peers), ..led });
+            }
+        }
+        self.peers.set_own_led(all);
+    }
+
+    fn describe(&self, partition: &Partition, status: Status) -> Led {
+        let members = status.members.iter().filter_map(|member| {
+            let instance = instance_of(&member.address)?;
+            let reachable = member.reachable.unwrap_or_else(|| self.peers.get(instance).is_some());
+            Some(Member { instance, voter: member.voter, reachable, lag: member.lag })
+        });
+        let limit = self.keyed.max_partition_bytes();
+        partition.replica.read(|state| {
+            let nearly_full = (state.bytes() > limit / 10 * 9).then(|| self.keyed.explain_full());
+            Led {
+                term: status.term,
+                replicas: members.collect(),
+                wanted: Vec::new(),
+                keys: state.keys() as u64,
+                bytes: state.bytes(),
+                active: partition.tenure().map_or(0, |tenure| tenure.active.load(Relaxed)),
+                reminders: state.reminders.iter().len() as u64,
+                problem: state.formats.check(self.keyed.types).err().or(status.disk_full).or(nearly_full),
+            }
+        })
+    }
+
+    pub(super) fn overview(&self) -> Overview {
+        let partitions: Vec<PartitionView> = (0..self.keyed.config.partitions).map(|number| self.view(number)).collect();
+        let waiting_for =
+            partitions.iter().find_map(|view| Some(format!("partition {}: {}", view.partition, self.obstacle(view)?)));
+        Overview { waiting_for, partitions, replicas: self.partitions.len(), common: self.peers.common_versions() }
+    }
+
+    fn view(&self, number: u32) -> PartitionView {
+        if let Some((leader, led)) = self.peers.leader_of(number) {
+            let node = Some(leader.address.node);
+            return PartitionView { partition: number, leader: Some(leader.report.instance), node, led: led.clone() };
+        }
+        let local = self.partitions.get(&number).map(|partition| self.describe(partition, partition.replica.status()));
+        let led = Led { problem: Some(self.explain_no_leader(number)), ..local.unwrap_or_default() };
+        PartitionView { partition: number, leader: None, node: None, led }
+    }
+
+    fn explain_no_leader(&self, number: u32) -> String {
+        if let Some(conflict) = self.peers.conflicts.values().next() {
+            return conflict.clone();
+        }
+        let own = self.peers.own();
+        let silent: Vec<u32> = (0..own.instances).filter(|instance| self.peers.get(*instance).is_none()).collect();
+        if own.formed.contains(&number) {
+            let cause = if silent.is_empty() { String::new() } else { format!(", and instances {silent:?} do not answer") };
+            return format!("it has no leader{cause}; if most of its replicas are lost for good, restore a backup");
+        }
+        match self.peers.live().find(|peer| peer.report.instances != own.instances) {
+            Some(peer) => format!("instance {} expects another number of instances; use one number", peer.report.instance),
+            None if silent.is_empty() => "it is forming".to_owned(),
+            None => format!("it forms once instances {silent:?} answer"),
+        }
+    }
+
+    /// Why this instance does not yet count for the partition's majority.
+    fn obstacle(&self, view: &PartitionView) -> Option<String> {
+        if view.leader.is_none() {
+            return view.led.problem.clone();
+        }
+        if !view.led.involves(self.instance) {
+            return None;
+        }
+        let status = self.partitions.get(&view.partition).map(|partition| partition.replica.status()).unwrap_or_default();
+        if status.leader.is_some() && status.waiting_for.is_none() && view.led.is_healthy(self.instance) {
+            return None;
+        }
+        if !self.seeds.is_empty() && !status.formed {
+            return Some("other instances hold data, so the backup is not restored; stop and empty them all".to_owned());
+        }
+        let conflict = self.peers.conflicts.values().next().cloned();
+        Some(status.disk_full.or(conflict).unwrap_or_else(|| "the replica here is catching up".to_owned()))
+    }
+}

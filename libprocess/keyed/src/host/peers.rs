@@ -1,0 +1,151 @@
+//! The instances of a type, including this one. A libprocess group supplies their addresses, and polls supply the rest.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use libprocess::prelude::*;
+use parking_lot::Mutex;
+
+use super::{Host, Message};
+use crate::{
+    formats::Versions,
+    keyed::KeyedType,
+    protocol::{Led, POLL_TIMEOUT, Report, ToHost},
+};
+
+/// Raft lists a member by its instance, in the form of `host:port`.
+pub(super) fn member_name(instance: u32) -> String {
+    format!("instance-{instance}:1")
+}
+
+pub(super) fn instance_of(member: &str) -> Option<u32> {
+    member.strip_prefix("instance-")?.strip_suffix(":1")?.parse().ok()
+}
+
+pub(super) struct Peer {
+    pub(super) address: Address,
+    pub(super) report: Report,
+    /// Since when it has answered every poll.
+    pub(super) live_since: Option<Duration>,
+}
+
+pub(super) struct Peers {
+    pub(super) group: String,
+    instance: u32,
+    /// The last report of each instance.
+    known: BTreeMap<u32, Peer>,
+    asked: BTreeSet<Address>,
+    /// Why a node that answers is ignored.
+    pub(super) conflicts: BTreeMap<Address, String>,
+    /// For the replicas.
+    pub(super) addresses: Arc<Mutex<BTreeMap<u32, SocketAddr>>>,
+}
+
+impl Peers {
+    pub(super) fn new(keyed: &KeyedType) -> Peers {
+        Peers {
+            group: format!("keyed.{}", keyed.name),
+            instance: keyed.site.lock().instance,
+            known: BTreeMap::new(),
+            asked: BTreeSet::new(),
+            conflicts: BTreeMap::new(),
+            addresses: Arc::default(),
+        }
+    }
+
+    pub(super) fn own(&self) -> &Report {
+        &self.known[&self.instance].report
+    }
+
+    pub(super) fn set_own(&mut self, report: Report, ctx: &Context<Host>) {
+        self.insert(ctx.me().pin().address(), report, ctx.clock().now());
+    }
+
+    pub(super) fn set_own_led(&mut self, led: BTreeMap<u32, Led>) {
+        if let Some(own) = self.known.get_mut(&self.instance) {
+            own.report.led = led;
+        }
+    }
+
+    pub(super) fn live(&self) -> impl Iterator<Item = &Peer> {
+        self.known.values().filter(|peer| peer.live_since.is_some())
+    }
+
+    /// The instance, if it is live.
+    pub(super) fn get(&self, instance: u32) -> Option<&Peer> {
+        self.known.get(&instance).filter(|peer| peer.live_since.is_some())
+    }
+
+    /// Whether scaling down has removed the instance. A live one speaks for itself.
+    pub(super) fn is_removed(&self, instance: u32) -> bool {
+        self.get(instance).map_or(instance >= self.own().instances, |peer| peer.report.is_leaving())
+    }
+
+    pub(super) fn leader_of(&self, partition: u32) -> Option<(&Peer, &Led)> {
+        self.live().filter_map(|peer| Some((peer, peer.report.led.get(&partition)?))).max_by_key(|(_, led)| led.term)
+    }
+
+    /// The versions that every instance reads. One that has never answered counts as old.
+    pub(super) fn common_versions(&self) -> Versions {
+        let mut common = self.own().versions;
+        for instance in 0..self.own().instances {
+            let versions = self.known.get(&instance).map(|peer| peer.report.versions).unwrap_or_default();
+            common.event = common.event.min(versions.event);
+            common.message = common.message.min(versions.message);
+        }
+        common
+    }
+
+    pub(super) fn poll(&mut self, ctx: &mut Context<Host>) {
+        let node = ctx.node();
+        let mut addresses: BTreeSet<Address> = node.group_pids(&self.group).iter().map(Pid::address).collect();
+        // A stopping node leaves the group before it hands its partitions over.
+        addresses.extend(self.live().map(|peer| peer.address.clone()));
+        self.conflicts.retain(|address, _| addresses.contains(address));
+        for address in addresses {
+            if address.node != node.address() && self.asked.insert(address.clone()) {
+                let report = node.pid(&address).ask(ToHost::Report, POLL_TIMEOUT);
+                ctx.pipe(report, |result| Message::Reported(address, result));
+            }
+        }
+    }
+
+    pub(super) fn on_report(&mut self, address: Address, result: Result<Report, AskError>, now: Duration) {
+        self.asked.remove(&address);
+        self.conflicts.remove(&address);
+        let Ok(report) = result else {
+            if let Some(peer) = self.known.values_mut().find(|peer| peer.address == address) {
+                peer.live_since = None;
+            }
+            return;
+        };
+        match self.conflict(&address, &report) {
+            Some(conflict) => drop(self.conflicts.insert(address, conflict)),
+            None => self.insert(address, report, now),
+        }
+    }
+
+    fn conflict(&self, address: &Address, Report { instance, partitions, .. }: &Report) -> Option<String> {
+        let own = self.own().partitions;
+        if *partitions != own {
+            return Some(format!("instance {instance} has {partitions} partitions, and this one has {own}; use one number"));
+        }
+        let holder = self.get(*instance)?.address.node;
+        (holder != address.node).then(|| format!("{holder} and {} both run as instance {instance}; stop one", address.node))
+    }
+
+    fn insert(&mut self, address: Address, report: Report, now: Duration) {
+        let mut addresses = self.addresses.lock();
+        addresses.retain(|_, node| *node != address.node);
+        addresses.insert(report.instance, address.node);
+        let live_since = match self.get(report.instance) {
+            Some(peer) if peer.address == address => peer.live_since,
+            _ => Some(now),
+        };
+        self.known.insert(report.instance, Peer { address, report, live_since });
+    }
+}

@@ -1,0 +1,32 @@
+//! Durable actors that are addressed by key, and survive the loss of their host. The guide is `docs/keyed-actors.md`.
+//!
+//! ```text
+//!   Pid ─▶ router ─▶ owner of the partition ─▶ the key's actor
+//!                          │      ▲──── persist, reply ───┘
+//!                          ▼
+//!                     Raft replica ─▶ two more instances
+//! ```
+//!
+//! Each node opens a [`Site`], and starts each type with [`Keyed`]. A type's *host* actor exchanges reports with the other
+//! instances, places the replicas, and starts an *owner* for each partition that it leads.
+
+mod backup;
+mod config;
+mod context;
+mod formats;
+mod host;
+mod keyed;
+mod keys;
+mod owner;
+mod protocol;
+mod router;
+mod site;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use config::{Config, SiteConfig};
+pub use context::KeyedContext;
+pub use keyed::Keyed;
+pub use keys::Keys;
+pub use site::Site;

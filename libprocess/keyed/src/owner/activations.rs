@@ -1,0 +1,212 @@
+//! Starts a key's actor for its first message, restarts it with its queued messages, and stops it when it is unused.
+
+use std::{sync::Arc, time::Duration};
+
+use libprocess::{hosted::Hosted, prelude::*, wire::Term};
+
+use super::{Answer, Message, Owner, Request, reminders::Firing};
+use crate::{context::Storage, protocol::actor_name};
+
+/// Busy actors cannot be stopped, so a partition may exceed its share of `max_active` by this many.
+const MAX_EXCESS: usize = 16_384;
+/// One search for unused actors passes over this many busy ones.
+const MAX_SKIPPED: usize = 8;
+
+#[derive(PartialEq)]
+enum Stage {
+    Running,
+    Stopping,
+    /// The next incarnation waits for this one's writes, since it must recover them.
+    Exited(Exit),
+}
+
+pub(super) struct Activation {
+    pub(super) actor: Hosted,
+    stage: Stage,
+    last_used: Duration,
+    /// Each unanswered request holds a clone.
+    requests: Arc<()>,
+    /// Uncommitted writes.
+    pub(super) writes: usize,
+    /// Requests for the next incarnation.
+    waiting: Vec<Request>,
+    /// Each message allows one restart, so an actor that exits without handling any cannot loop.
+    restarts_left: usize,
+    pub(super) reminder: Option<Firing>,
+}
+
+impl Activation {
+    pub(super) fn is_running(&self) -> bool {
+        self.stage == Stage::Running && self.waiting.is_empty()
+    }
+
+    pub(super) fn may_stop(&self) -> bool {
+        self.stage == Stage::Running && Arc::strong_count(&self.requests) == 1
+    }
+
+    /// The actor handles its queued messages first.
+    pub(super) fn finish(&mut self, ctx: &mut Context<Owner>) {
+        self.stage = Stage::Stopping;
+        ctx.finish_child(&self.actor.untyped());
+    }
+
+    pub(super) fn abort(&self, ctx: &mut Context<Owner>) {
+        if self.actor.is_idle() {
+            ctx.finish_child(&self.actor.untyped());
+        } else {
+            ctx.node().kill(&self.actor.untyped());
+        }
+    }
+}
+
+impl Owner {
+    fn max_active(&self) -> usize {
+        let config = &self.tenure.keyed.config;
+        config.max_active / config.partitions as usize
+    }
+
+    fn spawn(&self, key: &Arc<str>, ctx: &mut Context<Self>) -> Result<Hosted, AskError> {
+        let keyed = &self.tenure.keyed;
+        let storage = Storage { key: key.clone(), tenure: self.tenure.clone(), owner: ctx.me().pin() };
+        keyed.factory.spawn(ctx, actor_name(&keyed.name, key), Arc::new(storage)).map_err(|error| {
+            tracing::warn!(?key, "cannot start a keyed actor: {error}");
+            AskError::HandlerFailed
+        })
+    }
+
+    /// The activation that is about to get a message.
+    pub(super) fn activate(&mut self, key: &Arc<str>, ctx: &mut Context<Self>) -> Result<&mut Activation, AskError> {
+        let now = ctx.clock().now();
+        if !self.actors.contains_key(key) {
+            self.stop_unused(ctx);
+            if self.actors.len() >= self.max_active() + MAX_EXCESS {
+                return Err(AskError::Full);
+            }
+            let activation = Activation {
+                actor: self.spawn(key, ctx)?,
+                stage: Stage::Running,
+                last_used: now,
+                requests: Arc::default(),
+                writes: 0,
+                waiting: Vec::new(),
+                restarts_left: 0,
+                reminder: None,
+            };
+            self.actors.insert(key.clone(), activation);
+        }
+        let activation = self.actors.to_back(key).expect("the key is active");
+        activation.last_used = now;
+        activation.restarts_left = self.tenure.keyed.config.capacity.min(activation.restarts_left + 1);
+        Ok(activation)
+    }
+
+    pub(super) fn deliver(&mut self, request: Request, ctx: &mut Context<Self>) {
+        let keyed = self.tenure.keyed.clone();
+        let Request { envelope, deadline, .. } = &request;
+        let activation = match self.activate(&envelope.key, ctx) {
+            Ok(activation) => activation,
+            Err(cause) => return request.caller.finish(Err(cause)),
+        };
+        let mut answer = None;
+        let delivered = if !activation.is_running() {
+            Err(AskError::NoSuchActor)
+        } else if envelope.has_reply {
+            let (reply, awaited) = Reply::pair();
+            answer = Some(awaited);
+            let term = deadline.map(|ends| Term { asked: activation.last_used, ends });
+            keyed.factory.deliver(&activation.actor, &envelope.message, Some(reply), term)
+        } else {
+            keyed.factory.deliver(&activation.actor, &envelope.message, None, None)
+        };
+        match delivered {
+            Ok(()) => {}
+            Err(AskError::NoSuchActor) if activation.waiting.len() < keyed.config.capacity => {
+                return activation.waiting.push(request);
+            }
+            Err(AskError::NoSuchActor) => return request.caller.finish(Err(AskError::Full)),
+            Err(cause) => return request.caller.finish(Err(cause)),
+        }
+        let mut caller = request.caller;
+        caller.is_delivered = true;
+        let (Some(answer), Some(reply)) = (answer, &caller.reply) else { return caller.finish(Ok(Vec::new())) };
+        let open = activation.requests.clone();
+        let delivered_in = self.rounds.started;
+        self.unanswered += 1;
+        ctx.pipe(reply.while_wanted(answer), move |result| {
+            drop(open);
+            Message::Answered(Answer { caller, result: result.unwrap_or(Err(AskError::TimedOut)), delivered_in })
+        });
+    }
+
+    /// Stops the actors that have been idle for long, and the least recently used ones above the limit.
+    pub(super) fn stop_unused(&mut self, ctx: &mut Context<Self>) {
+        let now = ctx.clock().now();
+        let mut skipped = 0;
+        while skipped < MAX_SKIPPED
+            && let Some((key, oldest)) = self.actors.front()
+            && (now - oldest.last_used >= self.tenure.keyed.config.idle_after
+                || self.actors.len() - self.stopping > self.max_active())
+        {
+            let key = key.clone();
+            let activation = self.actors.to_back(&key).expect("the key is active");
+            activation.last_used = now;
+            if activation.may_stop() && activation.actor.is_idle() {
+                activation.finish(ctx);
+                self.stopping += 1;
+            } else {
+                skipped += 1;
+            }
+        }
+    }
+
+    pub(super) fn on_exit(&mut self, key: Arc<str>, reason: Exit, ctx: &mut Context<Self>) {
+        let Some(activation) = self.actors.get_mut(&key) else { return };
+        if activation.stage == Stage::Running {
+            self.stopping += 1;
+        }
+        activation.stage = Stage::Exited(reason);
+        if activation.writes == 0 {
+            self.restart_or_remove(key, ctx);
+        }
+    }
+
+    pub(super) fn on_written(&mut self, key: Arc<str>, ctx: &mut Context<Self>) {
+        let Some(activation) = self.actors.get_mut(&key) else { return };
+        activation.writes -= 1;
+        if activation.writes == 0 && matches!(activation.stage, Stage::Exited(_)) {
+            self.restart_or_remove(key, ctx);
+        }
+    }
+
+    fn restart_or_remove(&mut self, key: Arc<str>, ctx: &mut Context<Self>) {
+        let Some(mut activation) = self.actors.remove(&key) else { return };
+        self.stopping -= 1;
+        let has_failed = !matches!(&activation.stage, Stage::Exited(reason) if reason.is_orderly());
+        let has_messages = activation.actor.has_messages();
+        let may_restart = activation.actor.had_started() && activation.restarts_left > 0;
+        let next = if has_messages && may_restart { self.spawn(&key, ctx).ok() } else { None };
+        if has_failed {
+            activation.actor.count_restart();
+        }
+        match (activation.reminder.take(), &next) {
+            (Some(firing), Some(actor)) if !has_failed => activation.reminder = Some(firing.watch(actor, ctx)),
+            (Some(firing), _) if has_failed || has_messages => self.postpone_reminder(firing, ctx),
+            (Some(firing), _) => self.complete_reminder(firing, ctx),
+            (None, _) => {}
+        }
+        let waiting = std::mem::take(&mut activation.waiting);
+        match next {
+            Some(actor) => {
+                activation.actor = actor;
+                activation.stage = Stage::Running;
+                activation.restarts_left -= 1;
+                self.actors.insert(key, activation);
+            }
+            // This fails the queued messages, which a new activation would otherwise inherit.
+            None => drop(activation),
+        }
+        for request in waiting {
+            self.deliver(request, ctx);
+        }
+    }
+}

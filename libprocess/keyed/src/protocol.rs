@@ -1,0 +1,150 @@
+//! The messages between nodes, and the names of their receivers. The encoding is positional: only append variants.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use libprocess::prelude::*;
+use serde_bytes::ByteBuf;
+
+use crate::formats::{Encoded, Format, Versions};
+
+/// A router sends only to an owner that it has heard of within this time.
+pub(crate) const ROUTE_LIFETIME: Duration = secs(1);
+pub(crate) const POLL_INTERVAL: Duration = millis(250);
+/// A node that takes longer to answer a poll counts as down.
+pub(crate) const POLL_TIMEOUT: Duration = secs(2);
+
+/// A replica that is at most this many entries behind has caught up.
+const MAX_LAG: u64 = 256;
+
+/// Part of the stored format.
+pub(crate) fn partition_of(key: &str, partitions: u32) -> u32 {
+    // The multiplication spreads keys whose checksums share their low bits.
+    let hash = crc32fast::hash(key.as_bytes()).wrapping_mul(0x9e37_79b1);
+    ((u64::from(hash) * u64::from(partitions)) >> 32) as u32
+}
+
+pub(crate) fn owner_name(name: &str, partition: u32) -> String {
+    format!("{name}.partition-{partition}")
+}
+
+pub(crate) fn actor_name(name: &str, key: &str) -> String {
+    format!("{name}/{key}")
+}
+
+/// A message for a key's actor. The error `NoSuchActor` proves that it was not delivered.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Deliver {
+    pub(crate) epoch: u64,
+    pub(crate) envelope: Envelope,
+    /// Gets the actor's reply. If the message has none, it gets no bytes, once the message is in the mailbox.
+    pub(crate) reply: Reply<ByteBuf>,
+}
+
+impl Wire for Deliver {
+    const NAME: &'static str = "libprocess.keyed.deliver";
+    const VERSION: u16 = 1;
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Envelope {
+    pub(crate) key: Arc<str>,
+    pub(crate) message: Encoded,
+    pub(crate) has_reply: bool,
+    /// The sender is a keyed actor, which a handover may be waiting for.
+    pub(crate) is_nested: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ToHost {
+    Report(Reply<Report>),
+    /// Has the formats in which the router can send messages, newest first.
+    Locate(Vec<Format>, Reply<Location>),
+    /// Gets the snapshot of a partition from its leader.
+    Export(u32, Reply<Result<ByteBuf, String>>),
+}
+
+impl Wire for ToHost {
+    const NAME: &'static str = "libprocess.keyed.host";
+    const VERSION: u16 = 1;
+}
+
+/// What a router learns from one instance.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Location {
+    pub(crate) partitions: u32,
+    /// The epoch of each partition that it owns.
+    pub(crate) owned: BTreeMap<u32, u64>,
+    /// The version of messages to send.
+    pub(crate) version: Result<u16, String>,
+    pub(crate) nodes: Vec<SocketAddr>,
+}
+
+/// What an instance tells the others.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) instance: u32,
+    pub(crate) instances: u32,
+    pub(crate) partitions: u32,
+    pub(crate) domain: String,
+    pub(crate) versions: Versions,
+    pub(crate) is_stopping: bool,
+    /// The partitions that it knows to have formed, anywhere.
+    pub(crate) formed: BTreeSet<u32>,
+    /// The partitions of which it runs a replica that its program can read.
+    pub(crate) readable: BTreeSet<u32>,
+    pub(crate) led: BTreeMap<u32, Led>,
+}
+
+impl Report {
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.instance >= self.instances
+    }
+}
+
+/// A partition, as its leader sees it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Led {
+    pub(crate) term: u64,
+    /// A wiped instance is listed twice until it has caught up.
+    pub(crate) replicas: Vec<Member>,
+    /// The instances that should have a replica. The first should lead.
+    pub(crate) wanted: Vec<u32>,
+    pub(crate) keys: u64,
+    pub(crate) bytes: u64,
+    pub(crate) active: u64,
+    pub(crate) reminders: u64,
+    pub(crate) problem: Option<String>,
+}
+
+impl Led {
+    pub(crate) fn has_member(&self, instance: u32) -> bool {
+        self.replicas.iter().any(|member| member.instance == instance)
+    }
+
+    pub(crate) fn involves(&self, instance: u32) -> bool {
+        self.has_member(instance) || self.wanted.contains(&instance)
+    }
+
+    pub(crate) fn is_healthy(&self, instance: u32) -> bool {
+        self.replicas.iter().any(|member| member.instance == instance && member.is_healthy())
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Member {
+    pub(crate) instance: u32,
+    pub(crate) voter: bool,
+    pub(crate) reachable: bool,
+    pub(crate) lag: Option<u64>,
+}
+
+impl Member {
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.voter && self.reachable && self.lag.is_some_and(|lag| lag <= MAX_LAG)
+    }
+}

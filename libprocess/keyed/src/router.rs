@@ -1,0 +1,323 @@
+//! Sends calls to the owners of their keys, and repeats those that provably were not delivered.
+//!
+//! A key's calls stay in order: none goes to a new owner while one is open at the old, and none passes a one-way message that
+//! a full mailbox may still turn away.
+
+mod routes;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use libprocess::{
+    Phase, Spawning, WireType,
+    prelude::*,
+    time::hours,
+    wire::{self, EncodedReply},
+};
+use serde_bytes::ByteBuf;
+
+use self::routes::{Destination, Routes};
+use crate::{
+    formats::Encoded,
+    keys::{MAX_CALLS, Permit},
+    protocol::{Deliver, Envelope, Location, POLL_INTERVAL},
+};
+
+/// Permits limit the calls, and each has at most one message in the mailbox.
+pub(crate) const CAPACITY: usize = 2 * MAX_CALLS;
+
+const RETRY_INTERVAL: Duration = millis(25);
+/// How long a call without a deadline waits for an owner.
+const DELIVERY_TIMEOUT: Duration = mins(1);
+/// How long a node's shutdown waits for open calls.
+const DRAIN_TIMEOUT: Duration = secs(3);
+/// Routes are kept fresh for this long after the last call.
+const IDLE_AFTER: Duration = secs(5);
+
+#[derive(Clone)]
+pub(crate) struct Args {
+    pub(crate) name: Arc<str>,
+    pub(crate) wire: &'static WireType,
+    pub(crate) look_up: Arc<dyn Fn() -> BoxFuture<'static, Vec<SocketAddr>> + Send + Sync>,
+}
+
+pub(crate) struct Call {
+    envelope: Envelope,
+    reply: Option<EncodedReply>,
+    deadline: Option<Duration>,
+    _permit: Permit,
+}
+
+impl fmt::Debug for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.envelope.fmt(f)
+    }
+}
+
+pub(crate) fn refuse(reply: Option<EncodedReply>, cause: AskError) -> AskError {
+    if let Some(reply) = reply {
+        reply.refuse(cause);
+    }
+    cause
+}
+
+impl Call {
+    pub(crate) fn new(envelope: Envelope, reply: Option<EncodedReply>, deadline: Option<Duration>, permit: Permit) -> Call {
+        Call { envelope, reply, deadline, _permit: permit }
+    }
+
+    fn finish(mut self, result: Result<ByteBuf, AskError>) {
+        match (self.reply.take(), result) {
+            (Some(reply), Ok(bytes)) => reply.send(bytes.into_vec()),
+            (Some(reply), Err(cause)) => reply.refuse(cause),
+            (None, Ok(_)) => {}
+            (None, Err(cause)) => tracing::warn!(key = ?self.envelope.key, "a one-way message may be lost: {cause}"),
+        }
+    }
+
+    fn convert(&mut self, wire: &WireType, version: u16) -> Result<(), AskError> {
+        let message = &mut self.envelope.message;
+        if message.version == version {
+            return Ok(());
+        }
+        let transcode = |reply| {
+            wire::relay(reply, || {
+                let current = wire.transcode(message.version, &message.bytes).ok()?;
+                match wire.down_to(version) {
+                    Some(down) => (down.transcode)(&current).ok(),
+                    None => Some(current.into_owned()),
+                }
+            })
+        };
+        // A failed conversion drops the reply, so try it first with one that nobody awaits.
+        let (trial, _) = transcode(self.envelope.has_reply.then(|| Reply::pair().0));
+        trial.ok_or(AskError::NotUnderstood)?;
+        let (converted, reply) = transcode(self.reply.take());
+        self.reply = reply;
+        *message = Encoded::new(version, converted.ok_or(AskError::NotUnderstood)?);
+        Ok(())
+    }
+
+    /// Sends the call, unless the connection has no capacity for it now.
+    fn send(&self, to: &Destination, now: Duration) -> Option<BoxFuture<'static, Result<ByteBuf, AskError>>> {
+        let timeout = self.deadline.map_or(hours(24), |deadline| deadline.saturating_sub(now));
+        let deliver = |reply| Deliver { epoch: to.epoch, envelope: self.envelope.clone(), reply };
+        let mut is_sent = false;
+        let answer = to.owner.ask_by(deliver, timeout, |message, term| {
+            to.owner.route().ask(None, message, term)?;
+            is_sent = true;
+            Ok(to.owner.route().clone())
+        });
+        is_sent.then(|| match &self.reply {
+            Some(reply) => reply.while_wanted(answer).map(|result| result.unwrap_or(Err(AskError::TimedOut))).boxed(),
+            None => answer.boxed(),
+        })
+    }
+}
+
+/// The default error of a dropped reply would claim that the call was not delivered.
+impl Drop for Call {
+    fn drop(&mut self) {
+        refuse(self.reply.take(), AskError::ConnectionLost);
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Call(Call),
+    Answered { key: Arc<str>, number: u64, result: Result<ByteBuf, AskError> },
+    Located { node: SocketAddr, asked_at: Duration, result: Result<Location, AskError> },
+    Seeds(Vec<SocketAddr>),
+    Poll,
+    Retry,
+    Drain(Reply<()>),
+}
+
+/// The open calls of one key, by their numbers.
+#[derive(Default)]
+struct Lane {
+    queued: BTreeMap<u64, Box<Call>>,
+    sent: BTreeMap<u64, Box<Call>>,
+    /// The node and epoch that have the sent calls.
+    sent_to: Option<(SocketAddr, u64)>,
+    /// Since when the key has had no route.
+    unrouted_since: Option<Duration>,
+}
+
+pub(crate) struct Router {
+    wire: &'static WireType,
+    routes: Routes,
+    lanes: BTreeMap<Arc<str>, Lane>,
+    /// The lanes to try again at the next `Retry`.
+    stalled: BTreeSet<Arc<str>>,
+    calls: u64,
+    /// `None` while the router does not poll.
+    last_call: Option<Duration>,
+    /// The node's shutdown, and when it stops waiting.
+    draining: Option<(Reply<()>, Duration)>,
+}
+
+impl Actor for Router {
+    type Args = Args;
+    type Message = Message;
+
+    async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.join_shutdown(Phase::Drain, Message::Drain);
+        Ok(Router {
+            wire: args.wire,
+            routes: Routes::new(args),
+            lanes: BTreeMap::new(),
+            stalled: BTreeSet::new(),
+            calls: 0,
+            last_call: None,
+            draining: None,
+        })
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let now = ctx.clock().now();
+        match message {
+            Message::Call(call) => self.accept(call, now, ctx),
+            Message::Answered { key, number, result } => self.on_answer(key, number, result, now, ctx),
+            Message::Located { node, asked_at, result } => {
+                self.routes.on_location(node, asked_at, result, ctx);
+                for key in self.stalled.clone() {
+                    self.advance(key, now, ctx);
+                }
+            }
+            Message::Seeds(seeds) => self.routes.on_seeds(seeds, ctx),
+            Message::Poll => self.poll(now, ctx),
+            Message::Retry => {
+                for key in std::mem::take(&mut self.stalled) {
+                    self.advance(key, now, ctx);
+                }
+            }
+            Message::Drain(reply) => self.draining = Some((reply, now + DRAIN_TIMEOUT)),
+        }
+        if let Some((reply, _)) = self.draining.take_if(|(_, until)| self.lanes.is_empty() || now >= *until) {
+            reply.send(());
+        }
+        Ok(())
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection(
+            serde_json::json!({ "calls": self.calls, "open_keys": self.lanes.len(), "stalled_keys": self.stalled.len() }),
+        )
+    }
+}
+
+impl Router {
+    /// Starts the router of a client.
+    pub(crate) fn spawn(node: &Node, args: Args) -> Spawning<Message> {
+        let name = format!("{}.router-{:016x}", args.name, node.random().bits());
+        node.spawn::<Router>(name, args).capacity(CAPACITY).into_future()
+    }
+
+    fn accept(&mut self, call: Call, now: Duration, ctx: &mut Context<Self>) {
+        if self.last_call.replace(now).is_none() {
+            ctx.every(POLL_INTERVAL, Key("poll"), || Message::Poll);
+        }
+        self.calls += 1;
+        let key = call.envelope.key.clone();
+        self.lanes.entry(key.clone()).or_default().queued.insert(self.calls, Box::new(call));
+        self.advance(key, now, ctx);
+    }
+
+    /// Sends the queued calls of a key, as far as their order allows.
+    fn advance(&mut self, key: Arc<str>, now: Duration, ctx: &mut Context<Self>) {
+        let Some(lane) = self.lanes.get_mut(&key) else { return };
+        while let Some(mut first) = lane.queued.first_entry() {
+            if first.get().reply.as_ref().is_some_and(|reply| !reply.is_wanted()) {
+                first.remove();
+                continue;
+            }
+            let Some(to) = self.routes.find(&key, now) else {
+                let since = *lane.unrouted_since.get_or_insert(now);
+                if now >= first.get().deadline.unwrap_or(since + DELIVERY_TIMEOUT) {
+                    first.remove().finish(Err(AskError::TimedOut));
+                    continue;
+                }
+                self.routes.search(now - since, ctx);
+                return self.stall(key, ctx);
+            };
+            lane.unrouted_since = None;
+            if let Some((_, last)) = lane.sent.last_key_value()
+                && (lane.sent_to != Some((to.node, to.epoch)) || !last.envelope.has_reply)
+            {
+                return;
+            }
+            if let Err(cause) = to.version.and_then(|version| first.get_mut().convert(self.wire, version)) {
+                first.remove().finish(Err(cause));
+                continue;
+            }
+            let Some(answer) = first.get().send(to, now) else { return self.stall(key, ctx) };
+            let (number, call) = first.remove_entry();
+            lane.sent.insert(number, call);
+            lane.sent_to = Some((to.node, to.epoch));
+            let key = key.clone();
+            ctx.pipe(answer, move |result| Message::Answered { key, number, result });
+        }
+        if lane.sent.is_empty() {
+            self.lanes.remove(&key);
+        }
+    }
+
+    fn stall(&mut self, key: Arc<str>, ctx: &mut Context<Self>) {
+        if self.stalled.is_empty() {
+            ctx.after(RETRY_INTERVAL, Key("retry"), Message::Retry);
+        }
+        self.stalled.insert(key);
+    }
+
+    fn on_answer(
+        &mut self,
+        key: Arc<str>,
+        number: u64,
+        result: Result<ByteBuf, AskError>,
+        now: Duration,
+        ctx: &mut Context<Self>,
+    ) {
+        let Some(lane) = self.lanes.get_mut(&key) else { return };
+        let Some(call) = lane.sent.remove(&number) else { return };
+        if matches!(result, Err(AskError::NoSuchActor | AskError::ConnectionLost)) {
+            self.routes.invalidate(&key, lane.sent_to);
+        }
+        match result {
+            Err(AskError::NoSuchActor) => drop(lane.queued.insert(number, call)),
+            Err(AskError::Full) if !call.envelope.has_reply => {
+                lane.queued.insert(number, call);
+                return self.stall(key, ctx);
+            }
+            result => call.finish(result),
+        }
+        self.advance(key, now, ctx);
+    }
+
+    fn poll(&mut self, now: Duration, ctx: &mut Context<Self>) {
+        if self.lanes.is_empty() && self.last_call.is_none_or(|at| now >= at + IDLE_AFTER) {
+            self.last_call = None;
+            return ctx.cancel(Key("poll"));
+        }
+        self.routes.poll(ctx);
+        // The transport takes much longer to give up on a silent node than its partitions take to elect another leader.
+        let mut abandoned = Vec::new();
+        for (key, lane) in &mut self.lanes {
+            if lane.sent_to.is_some_and(|(node, _)| self.routes.is_superseded(key, node, now)) {
+                for call in std::mem::take(&mut lane.sent).into_values() {
+                    call.finish(Err(AskError::ConnectionLost));
+                }
+                abandoned.push(key.clone());
+            }
+        }
+        for key in abandoned {
+            self.advance(key, now, ctx);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Finds the owner of each partition by polling the instances. Only an instance's word about itself counts.
+
+use std::{collections::BTreeMap, iter, net::SocketAddr, time::Duration};
+
+use libprocess::prelude::*;
+
+use super::{Args, Message, RETRY_INTERVAL, Router};
+use crate::{
+    formats::Format,
+    protocol::{Deliver, Location, POLL_INTERVAL, POLL_TIMEOUT, ROUTE_LIFETIME, ToHost, owner_name, partition_of},
+};
+
+/// Longer than an election.
+const WARN_AFTER: Duration = secs(4);
+const WARNING_INTERVAL: Duration = secs(30);
+
+pub(super) struct Destination {
+    pub(super) owner: Pid<Deliver>,
+    pub(super) node: SocketAddr,
+    pub(super) epoch: u64,
+    /// The version of messages that it reads.
+    pub(super) version: Result<u16, AskError>,
+    expires: Duration,
+}
+
+#[derive(Default)]
+struct Instance {
+    is_asked: bool,
+    has_answered: bool,
+}
+
+pub(super) struct Routes {
+    args: Args,
+    formats: Vec<Format>,
+    partitions: u32,
+    destinations: BTreeMap<u32, Destination>,
+    /// One that fails a poll is dropped, until another instance or a lookup names it again.
+    instances: BTreeMap<SocketAddr, Instance>,
+    last_failure: Option<(SocketAddr, AskError)>,
+    next_search: Duration,
+    next_lookup: Duration,
+    next_warning: Duration,
+}
+
+impl Routes {
+    pub(super) fn new(args: Args) -> Routes {
+        let older = args.wire.downs().iter().map(|down| down.older);
+        Routes {
+            formats: iter::once(args.wire).chain(older).map(Format::of).collect(),
+            args,
+            partitions: 0,
+            destinations: BTreeMap::new(),
+            instances: BTreeMap::new(),
+            last_failure: None,
+            next_search: Duration::ZERO,
+            next_lookup: Duration::ZERO,
+            next_warning: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn find(&self, key: &str, now: Duration) -> Option<&Destination> {
+        self.destinations.get(&partition_of(key, self.partitions)).filter(|destination| now < destination.expires)
+    }
+
+    pub(super) fn invalidate(&mut self, key: &str, failed: Option<(SocketAddr, u64)>) {
+        if let Some(destination) = self.destinations.get_mut(&partition_of(key, self.partitions))
+            && failed == Some((destination.node, destination.epoch))
+        {
+            destination.expires = Duration::ZERO;
+        }
+    }
+
+    /// Whether `node` is silent, and another one owns the key now.
+    pub(super) fn is_superseded(&self, key: &str, node: SocketAddr, now: Duration) -> bool {
+        let answers = self.instances.get(&node).is_some_and(|instance| instance.has_answered);
+        !answers && self.find(key, now).is_some_and(|destination| destination.node != node)
+    }
+
+    /// Looks for an owner that a call has `waited` for, less often as time passes.
+    pub(super) fn search(&mut self, waited: Duration, ctx: &mut Context<Router>) {
+        let now = ctx.clock().now();
+        if now >= self.next_search {
+            self.next_search = now + (waited / 4).clamp(RETRY_INTERVAL, POLL_INTERVAL);
+            self.poll(ctx);
+        }
+        if now >= self.next_lookup {
+            self.next_lookup = Duration::MAX;
+            ctx.pipe((self.args.look_up)(), Message::Seeds);
+        }
+        if waited >= WARN_AFTER && now >= self.next_warning {
+            let cause = match self.last_failure {
+                Some((node, cause)) => {
+                    format!("a partition has no reachable leader; the last error, at {node}, was: {cause}")
+                }
+                None => "a partition has no leader".to_owned(),
+            };
+            self.warn(&cause, now);
+        }
+    }
+
+    fn warn(&mut self, cause: &str, now: Duration) {
+        if now >= self.next_warning {
+            self.next_warning = now + WARNING_INTERVAL;
+            tracing::warn!("cannot call {}: {cause}", self.args.name);
+        }
+    }
+
+    pub(super) fn poll(&mut self, ctx: &mut Context<Router>) {
+        let nodes: Vec<SocketAddr> = self.instances.keys().copied().collect();
+        for node in nodes {
+            self.ask(node, ctx);
+        }
+    }
+
+    fn ask(&mut self, node: SocketAddr, ctx: &mut Context<Router>) {
+        let instance = self.instances.entry(node).or_default();
+        if instance.is_asked {
+            return;
+        }
+        instance.is_asked = true;
+        let asked_at = ctx.clock().now();
+        let host = ctx.node().pid(&Address::new(self.args.name.clone(), node));
+        let answer = host.ask(|reply| ToHost::Locate(self.formats.clone(), reply), POLL_TIMEOUT);
+        ctx.pipe(answer, move |result| Message::Located { node, asked_at, result });
+    }
+
+    fn add(&mut self, nodes: Vec<SocketAddr>, ctx: &mut Context<Router>) {
+        for node in nodes {
+            if !self.instances.contains_key(&node) {
+                self.ask(node, ctx);
+            }
+        }
+    }
+
+    pub(super) fn on_seeds(&mut self, seeds: Vec<SocketAddr>, ctx: &mut Context<Router>) {
+        self.next_lookup = ctx.clock().now() + 2 * POLL_INTERVAL;
+        self.add(seeds, ctx);
+    }
+
+    pub(super) fn on_location(
+        &mut self,
+        node: SocketAddr,
+        asked_at: Duration,
+        result: Result<Location, AskError>,
+        ctx: &mut Context<Router>,
+    ) {
+        let now = ctx.clock().now();
+        self.destinations.retain(|_, destination| destination.node != node && now < destination.expires);
+        let Location { partitions, owned, version, nodes } = match result {
+            Ok(location) => location,
+            Err(cause) => {
+                self.instances.remove(&node);
+                self.last_failure = Some((node, cause));
+                return;
+            }
+        };
+        self.instances.insert(node, Instance { is_asked: false, has_answered: true });
+        self.add(nodes, ctx);
+        if let Err(cause) = &version {
+            self.warn(cause, now);
+        }
+        let version = version.map_err(|_| AskError::NotUnderstood);
+        // A restore can change the number.
+        if partitions != self.partitions && !owned.is_empty() {
+            self.partitions = partitions;
+            self.destinations.clear();
+        }
+        for (partition, epoch) in owned {
+            if self.destinations.get(&partition).is_none_or(|known| known.epoch < epoch) {
+                let owner = ctx.node().pid(&Address::new(owner_name(&self.args.name, partition), node));
+                self.destinations
+                    .insert(partition, Destination { owner, node, epoch, version, expires: asked_at + ROUTE_LIFETIME });
+            }
+        }
+    }
+}

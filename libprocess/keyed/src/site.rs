@@ -1,0 +1,106 @@
+//! What the keyed types of one node share, and the actor `keyed`, through which they find it.
+
+use std::{collections::BTreeMap, path::Path, sync::Arc};
+
+use libprocess::prelude::*;
+use parking_lot::Mutex;
+use serde_json::json;
+
+use crate::{SiteConfig, backup, config::check_range, keyed::KeyedType, keys::Gateway};
+
+const NAME: &str = "keyed";
+
+/// A node's part in a program with keyed actors. Cheap to clone.
+#[derive(Clone)]
+pub struct Site {
+    node: Node,
+    pub(crate) config: Arc<Mutex<SiteConfig>>,
+    pub(crate) started: Arc<Mutex<BTreeMap<String, Started>>>,
+}
+
+pub(crate) struct Started {
+    pub(crate) keyed: Arc<KeyedType>,
+    pub(crate) gateway: Arc<Gateway>,
+}
+
+impl Site {
+    /// Call it once on each node, before [`Keyed::start`](crate::Keyed::start). The nodes must
+    /// [join one cluster](Node::join_cluster).
+    pub async fn open(node: &Node, config: SiteConfig) -> Result<Site, Exit> {
+        check_range("instance", config.instance, 0..=63)?;
+        let instances = config.instances;
+        let site = Site { node: node.clone(), config: Arc::new(config.into()), started: Arc::default() };
+        site.resize(instances)?;
+        let supervisor = node.supervisor("keyed.supervisor").start().await?;
+        supervisor.child::<SiteActor>(NAME, site.clone()).start().await?;
+        Ok(site)
+    }
+
+    /// The site that was opened on this node.
+    pub async fn of(node: &Node) -> Result<Site, Exit> {
+        let Some(actor) = node.find::<Get>(NAME) else {
+            return Err(Exit::failed(
+                "this node is not set up for keyed actors; start the program with mesos_keyed::main, or call Site::open",
+            ));
+        };
+        let (reply, site) = Reply::pair();
+        actor.send(Get(reply)).await?;
+        Ok(site.await?)
+    }
+
+    /// Changes the number of instances. Tell every node. One whose index is no longer below it gives its replicas away.
+    pub fn resize(&self, instances: u32) -> Result<(), Exit> {
+        check_range("instances", instances, 1..=64)?;
+        self.config.lock().instances = instances;
+        Ok(())
+    }
+
+    /// The number of replicas on this node. An instance that is leaving may stop when it has none.
+    pub fn replicas(&self) -> usize {
+        self.types().iter().map(|keyed| keyed.overview.lock().replicas).sum()
+    }
+
+    /// `None` if every partition has a leader, and the replicas on this node have caught up. Stop an instance only while
+    /// that holds on all others.
+    pub fn waiting_for(&self) -> Option<String> {
+        self.types()
+            .iter()
+            .find_map(|keyed| Some(format!("{}: {}", keyed.name, keyed.overview.lock().waiting_for.as_ref()?)))
+    }
+
+    /// Writes the state of all types to an empty directory, while calls go on. Partitions are copied one after another.
+    ///
+    /// To restore it, start instance 0 with a copy of that directory, and all others with empty ones.
+    pub async fn back_up(&self, directory: &Path) -> Result<(), Exit> {
+        backup::write(&self.node, &self.types(), directory).await
+    }
+
+    fn types(&self) -> Vec<Arc<KeyedType>> {
+        self.started.lock().values().map(|started| started.keyed.clone()).collect()
+    }
+}
+
+#[derive(Debug)]
+struct Get(Reply<Site>);
+
+struct SiteActor(Site);
+
+impl Actor for SiteActor {
+    type Args = Site;
+    type Message = Get;
+
+    async fn start(site: Site, _: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(SiteActor(site))
+    }
+
+    async fn handle(&mut self, Get(reply): Get, _: &mut Context<Self>) -> Result<(), Exit> {
+        reply.send(self.0.clone());
+        Ok(())
+    }
+
+    fn inspect(&self) -> Inspection {
+        let types: Vec<_> = self.0.types().iter().map(|keyed| keyed.describe()).collect();
+        let config = self.0.config.lock();
+        Inspection(json!({ "instance": config.instance, "instances": config.instances, "types": types }))
+    }
+}

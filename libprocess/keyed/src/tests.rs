@@ -1,0 +1,42 @@
+//! Simulated programs with keyed accounts.
+
+mod account;
+mod actors;
+mod chaos;
+mod program;
+mod storage;
+
+use std::{cell::Cell, time::Duration};
+
+use libprocess::{
+    prelude::*,
+    testing::{Seeds, Sim, seeds, simulate},
+};
+
+use self::{
+    account::{Action, Request},
+    program::{Program, Release},
+};
+use crate::{Config, Keys};
+
+thread_local! {
+    pub(crate) static DISABLES_FENCE: Cell<bool> = const { Cell::new(false) };
+}
+
+fn few_seeds() -> Seeds {
+    seeds(10).quick(1).once()
+}
+
+fn two_partitions() -> Config {
+    Config::new().partitions(2)
+}
+
+fn call(keys: &Keys<Request>, key: &str, action: Action) -> impl Future<Output = Result<i64, AskError>> + use<> {
+    keys.pid(key).ask(|reply| Request { action, reply: Some(reply) }, secs(10))
+}
+
+#[track_caller]
+fn assert_mentions(text: impl std::fmt::Debug, words: &str) {
+    let text = format!("{text:?}");
+    assert!(text.contains(words), "{words:?} is not in {text}");
+}

@@ -1,0 +1,172 @@
+//! An account, and its events as several releases of a program define them.
+
+use std::{collections::BTreeSet, marker::PhantomData, time::Duration};
+
+use libprocess::{Conversions, Durable, prelude::*};
+use serde_bytes::ByteBuf;
+
+use crate::{KeyedContext, Keys};
+
+/// Applying this amount panics.
+pub(super) const POISON: i64 = i64::MIN;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Action {
+    Read,
+    Add(i64),
+    /// Adds an amount, unless this number was applied before.
+    Once(u64, i64),
+    /// Adds 1 if the balance is this.
+    Follow(i64),
+    /// Stores an event of this size. Replies with -1 if that is refused.
+    Pad(usize),
+    Sleep(Duration),
+    /// Passes the action to another key after 20 ms, and awaits the reply.
+    Forward(String, Box<Action>),
+    /// Replies with -1 if the reminder is refused.
+    Remind(String, Duration, Box<Action>),
+    Cancel(String),
+    PanicIfEmpty,
+    Exit,
+    Forget,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Request {
+    pub(super) action: Action,
+    pub(super) reply: Option<Reply<i64>>,
+}
+
+impl Wire for Request {
+    const NAME: &'static str = "test.request";
+    const VERSION: u16 = 1;
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Added {
+    numbers: Vec<u64>,
+    amount: i64,
+    padding: ByteBuf,
+}
+
+impl Wire for Added {
+    const NAME: &'static str = "test.added";
+    const VERSION: u16 = 1;
+}
+
+pub(super) const UNCONVERTED: u8 = 0;
+pub(super) const UP_ONLY: u8 = 1;
+pub(super) const UP_AND_DOWN: u8 = 2;
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Noted<const CONVERSIONS: u8> {
+    note: String,
+    added: Added,
+}
+
+impl<const CONVERSIONS: u8> From<Added> for Noted<CONVERSIONS> {
+    fn from(added: Added) -> Self {
+        Noted { note: "new".into(), added }
+    }
+}
+
+impl<const CONVERSIONS: u8> From<Noted<CONVERSIONS>> for Added {
+    fn from(noted: Noted<CONVERSIONS>) -> Self {
+        noted.added
+    }
+}
+
+impl<const CONVERSIONS: u8> Wire for Noted<CONVERSIONS> {
+    const NAME: &'static str = Added::NAME;
+    const VERSION: u16 = 2;
+
+    fn conversions() -> Conversions<Self> {
+        match CONVERSIONS {
+            UNCONVERTED => Conversions::new(),
+            UP_ONLY => Conversions::new().up::<Added>(Self::from),
+            _ => Conversions::new().up::<Added>(Self::from).down(|noted: Self| Ok(noted.added)),
+        }
+    }
+}
+
+pub(super) trait Event: Wire + Clone + Sync + From<Added> + Into<Added> {}
+impl<E: Wire + Clone + Sync + From<Added> + Into<Added>> Event for E {}
+
+pub(super) struct Account<E> {
+    balance: i64,
+    numbers: BTreeSet<u64>,
+    is_padded: bool,
+    event: PhantomData<E>,
+}
+
+impl<E: Event> Durable for Account<E> {
+    type Event = E;
+
+    fn apply(&mut self, event: &E) {
+        let added: Added = event.clone().into();
+        assert!(added.amount != POISON, "a bad account");
+        self.balance += added.amount;
+        self.numbers.extend(added.numbers);
+        self.is_padded |= !added.padding.is_empty();
+    }
+
+    fn compact(&self) -> Option<Vec<E>> {
+        let all = Added { numbers: self.numbers.iter().copied().collect(), amount: self.balance, ..Added::default() };
+        (!self.is_padded).then(|| vec![all.into()])
+    }
+}
+
+impl<E: Event> Actor for Account<E> {
+    type Args = ();
+    type Message = Request;
+
+    async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.recover(Account { balance: 0, numbers: BTreeSet::new(), is_padded: false, event: PhantomData }).await
+    }
+
+    async fn handle(&mut self, Request { action, reply }: Request, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let result = self.run(action, ctx).await?;
+        if let Some(reply) = reply {
+            reply.send(result);
+        }
+        Ok(())
+    }
+}
+
+impl<E: Event> Account<E> {
+    async fn run(&mut self, action: Action, ctx: &mut Context<Self>) -> Result<i64, Exit> {
+        let added = |numbers, amount| E::from(Added { numbers, amount, ..Added::default() });
+        match action {
+            Action::Add(amount) => ctx.persist(self, added(vec![], amount)).await?,
+            Action::Once(number, amount) if !self.numbers.contains(&number) => {
+                ctx.persist(self, added(vec![number], amount)).await?
+            }
+            Action::Follow(balance) if balance == self.balance => ctx.persist(self, added(vec![], 1)).await?,
+            Action::Read | Action::Once(..) | Action::Follow(_) => {}
+            Action::Pad(bytes) => {
+                if ctx.persist(self, Added { padding: vec![0; bytes].into(), ..Added::default() }.into()).await.is_err() {
+                    return Ok(-1);
+                }
+            }
+            Action::Sleep(time) => ctx.node().sleep(time).await,
+            Action::Forward(key, action) => {
+                ctx.node().sleep(millis(20)).await;
+                let keys = Keys::local(&ctx.node(), "account").await?;
+                return Ok(super::call(&keys, &key, *action).await?);
+            }
+            Action::Remind(name, delay, action) => {
+                if ctx.remind(&name, delay, Request { action: *action, reply: None }).await.is_err() {
+                    return Ok(-1);
+                }
+            }
+            Action::Cancel(name) => ctx.cancel_reminder(&name).await?,
+            Action::PanicIfEmpty => assert!(self.balance != 0, "a bad account: {}", ctx.key()),
+            Action::Exit => ctx.exit(Exit::Normal),
+            Action::Forget => {
+                ctx.forget().await?;
+                ctx.exit(Exit::Normal);
+            }
+        }
+        Ok(self.balance)
+    }
+}

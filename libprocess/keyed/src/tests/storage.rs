@@ -1,0 +1,157 @@
+//! Lost replicas, backups, changed programs and the stored format.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use libprocess::testing::pin_layout;
+
+use super::*;
+use crate::{protocol, state};
+
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
+
+async fn fill(keys: &Keys<Request>) {
+    for key in 1..=10 {
+        call(keys, &key.to_string(), Action::Add(key)).await.unwrap();
+    }
+    call(keys, "1", Action::Remind("fee".into(), Duration::MAX, Action::Add(1).into())).await.unwrap();
+}
+
+async fn assert_filled(program: &Program, keys: &Keys<Request>) {
+    program.until("the keys and the reminder", || program.total("keys") == 10 && program.total("reminders") == 1).await;
+    for key in 1..=10 {
+        assert_eq!(call(keys, &key.to_string(), Action::Read).await, Ok(key));
+    }
+}
+
+async fn put(node: &Node, path: PathBuf, bytes: Vec<u8>) {
+    node.disk().create_dir_all(path.parent().unwrap()).await.unwrap();
+    node.disk().write_atomic(&path, bytes).await.unwrap();
+}
+
+#[test]
+fn lost_majority_waits_for_a_restore() {
+    simulate(few_seeds(), async |sim| {
+        let (mut program, keys) = Program::running(&sim, 3, two_partitions()).await;
+        fill(&keys).await;
+        program.site(0).back_up(Path::new("/backup")).await.unwrap();
+        assert_mentions(program.site(0).back_up(Path::new("/backup")).await, "not empty");
+        program.wipe(0).await;
+        program.wipe(1).await;
+        program.start(0).await.unwrap();
+        program.start(1).await.unwrap();
+        program.wait(secs(3)).await;
+        assert_eq!(call(&keys, "1", Action::Read).await, Err(AskError::TimedOut));
+        assert_mentions(program.site(0).waiting_for(), "restore a backup");
+
+        for instance in 0..3 {
+            program.wipe(instance).await;
+        }
+        program.config.partitions = 3;
+        let copy = async |file: &str, damage: u8| {
+            let node = program.node(0);
+            let mut bytes = node.disk().read(&Path::new("/backup/account/backup").join(file)).await.unwrap();
+            bytes[30] ^= damage;
+            put(&node, Path::new("/data/account/backup").join(file), bytes).await;
+        };
+        copy("0", 0).await;
+        assert_mentions(program.start(0).await, "use a complete backup");
+        copy("1", 1).await;
+        assert_mentions(program.start(0).await, "it is damaged");
+        copy("1", 0).await;
+        program.start_all().await;
+        assert_filled(&program, &keys).await;
+
+        call(&keys, "1", Action::Add(1)).await.unwrap();
+        program.restart(0).await;
+        assert_eq!(call(&keys, "1", Action::Read).await, Ok(2));
+    });
+}
+
+#[test]
+fn dead_instance_keeps_its_place_until_it_is_scaled_away() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = Program::running(&sim, 1, two_partitions()).await;
+        fill(&keys).await;
+        program.scale(4).await;
+        program
+            .until("three replicas each", || (0..4).map(|instance| program.site(instance).replicas()).sum::<usize>() == 6)
+            .await;
+        let holds = |instance| {
+            let replicas = program.partitions().into_iter().flat_map(|view| view["replicas"].as_array().unwrap().clone());
+            replicas.filter(|replica| replica["instance"] == instance).count()
+        };
+        program.wait(secs(2)).await;
+        program.crash(3);
+        program.wait(secs(15)).await;
+        assert!(holds(3) > 0);
+        program.resize(3);
+        program.until("rebuilt replicas", || [0, 1, 2, 3].map(holds) == [2, 2, 2, 0]).await;
+        program.scale(1).await;
+        program.restart(0).await;
+        assert_filled(&program, &keys).await;
+    });
+}
+
+#[test]
+fn changed_program_is_converted_or_refused() {
+    simulate(few_seeds(), async |sim| {
+        let (mut program, keys) = Program::running(&sim, 3, Config::new().partitions(1)).await;
+        fill(&keys).await;
+        program.stop(0).await;
+        program.config.partitions = 2;
+        assert_mentions(program.start(0).await, "it has 1 partitions");
+        program.config.partitions = 1;
+        program.release.set(Release::Unconverted);
+        assert_mentions(program.start(0).await, "convert version 1 with `up`");
+
+        // While others are old, a new leader writes old events, so it can be rolled back.
+        program.release.set(Release::UpAndDown);
+        program.start(0).await.unwrap();
+        program.until("the new leader", || program.partitions()[0]["leader"] == 0).await;
+        call(&keys, "1", Action::Add(1)).await.unwrap();
+        program.release.set(Release::First);
+        program.restart(0).await;
+
+        program.release.set(Release::UpAndDown);
+        for instance in 0..3 {
+            program.restart(instance).await;
+        }
+        program.wait(secs(1)).await;
+        call(&keys, "1", Action::Add(-1)).await.unwrap();
+        program.stop(0).await;
+        program.release.set(Release::First);
+        assert_mentions(program.start(0).await, "run the newer program");
+        assert_filled(&program, &keys).await;
+    });
+}
+
+#[test]
+fn layouts_are_unchanged() {
+    let file = Path::new(FIXTURES).join("types.layout");
+    pin_layout::<state::Command>(&file);
+    pin_layout::<state::State>(&file);
+    pin_layout::<protocol::Deliver>(&file);
+    pin_layout::<protocol::ToHost>(&file);
+}
+
+#[test]
+fn format_1_opens() {
+    let directory = ["manifest.json", "0/log", "0/snapshot", "0/layouts"];
+    let backup = ["backup/0", "backup/1"];
+    for files in [directory.as_slice(), &backup] {
+        simulate(seeds(1).once(), async |sim| {
+            let (program, keys) = Program::running(&sim, 1, Config::new().partitions(1)).await;
+            program.wipe(0).await;
+            for file in files {
+                let bytes = fs::read(Path::new(FIXTURES).join("v1").join(file)).unwrap();
+                put(&program.node(0), Path::new("/data/account").join(file), bytes).await;
+            }
+            program.start_all().await;
+            assert_filled(&program, &keys).await;
+        });
+    }
+    assert_eq!(["", "1", "17", "anna"].map(|key| protocol::partition_of(key, 256)), [0, 11, 149, 210]);
+}
