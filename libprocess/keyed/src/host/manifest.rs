@@ -64,7 +64,7 @@ impl Manifest {
         if stored.partitions != partitions && !stored.formed.is_empty() {
             return Err(refuse(format!(
                 "it has {} partitions, and this program has {partitions}; undo the change, or back up with the old program and \
-                 restore with the new one",
+                 restore into a new deployment",
                 stored.partitions
             )));
         }

@@ -21,7 +21,7 @@ pub(super) enum Action {
     /// Stores an event of this size. Replies with -1 if that is refused.
     Pad(usize),
     Sleep(Duration),
-    /// Passes the action to another key after 20 ms, and awaits the reply.
+    /// Passes the action to another key after 100 ms, and awaits the reply.
     Forward(String, Box<Action>),
     /// Replies with -1 if the reminder is refused.
     Remind(String, Duration, Box<Action>),
@@ -150,7 +150,7 @@ impl<E: Event> Account<E> {
             }
             Action::Sleep(time) => ctx.node().sleep(time).await,
             Action::Forward(key, action) => {
-                ctx.node().sleep(millis(20)).await;
+                ctx.node().sleep(millis(100)).await;
                 let keys = Keys::local(&ctx.node(), "account").await?;
                 return Ok(super::call(&keys, &key, *action).await?);
             }

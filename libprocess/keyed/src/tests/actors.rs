@@ -109,7 +109,7 @@ fn handover_keeps_order_and_completes_nested_calls() {
             let mut calls = Vec::new();
             while !is_done.get() {
                 calls.push(call(&keys, "ordered", Action::Add(1)));
-                program.wait(millis(30)).await;
+                program.wait(millis(50)).await;
             }
             assert!(join_all(calls).await.into_iter().zip(1..).all(|(reply, balance)| reply == Ok(balance)));
         };
