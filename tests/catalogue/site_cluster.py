@@ -104,7 +104,9 @@ class Site(Network):
             enter = host.disk / "enter"
             enter.write_text(
                 "#!/bin/sh\n"
-                f"first=$(lsns --noheadings --type pid --output NS,PID | awk '$1 == {namespace} {{ print $2 }}')\n"
+                f"for first in $(ps -e -o pidns=,pid= | awk '$1 == {namespace} {{ print $2 }}'); do\n"
+                "    grep -qs '^NSpid:.*[[:space:]]1$' /proc/$first/status && break\n"
+                "done\n"
                 f'exec nsenter --target "$first" --pid --mount {shlex.join([*host.enter(), "env", "-i", *variables])} "$@"\n'
             )
             enter.chmod(0o755)
