@@ -55,6 +55,8 @@ enum Suite {
     Tasks,
     /// Users' own actors as tasks: deployment, membership and identities.
     Actors,
+    /// Keyed actors on three nodes, beside Restate if restate-server is on PATH.
+    Keyed,
     /// Batch jobs of short tasks, and ordinary tasks in few slots.
     Batch,
     /// Stacks of services on emulated agents, and Singularity beside the original server.

@@ -33,27 +33,37 @@ pub(crate) fn peer(name: &str, words: &[&str]) -> Result<Contestant, String> {
 /// The program under `peers/`, built when it is missing or older than its sources.
 fn peers_program() -> Result<PathBuf, String> {
     static BUILT: std::sync::OnceLock<Result<PathBuf, String>> = std::sync::OnceLock::new();
-    BUILT
-        .get_or_init(|| {
-            let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("peers");
-            let target = folder.join("../../../target/peers");
-            eprintln!("building the peers ({})", folder.display());
-            let built = Command::new("cargo")
-                .args(["build", "--release", "--quiet", "--locked", "--manifest-path"])
-                .arg(folder.join("Cargo.toml"))
-                .arg("--target-dir")
-                .arg(&target)
-                .status()
-                .map_err(|error| format!("cargo does not start: {error}"))?;
-            if !built.success() {
-                return Err("the peers do not build; see above".to_owned());
-            }
-            Ok(target.join("release/peers"))
-        })
-        .clone()
+    BUILT.get_or_init(|| build("peers")).clone()
 }
 
-fn run(contestant: &Contestant) -> Result<Vec<f64>, String> {
+const PEERS_TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/peers");
+
+/// Builds a program that has its own workspace, in the directory of that name.
+pub(crate) fn build(name: &str) -> Result<PathBuf, String> {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(name);
+    eprintln!("building {}", folder.display());
+    let status = Command::new("cargo")
+        .args(["build", "--release", "--quiet", "--locked", "--target-dir", PEERS_TARGET, "--manifest-path"])
+        .arg(folder.join("Cargo.toml"))
+        .status()
+        .map_err(|error| format!("cargo does not start: {error}"))?;
+    if !status.success() {
+        return Err(format!("cannot build {name}; see above"));
+    }
+    Ok(built(name))
+}
+
+/// Where [`build`] puts a program.
+pub(crate) fn built(name: &str) -> PathBuf {
+    PathBuf::from(PEERS_TARGET).join("release").join(name)
+}
+
+pub(crate) fn is_on_path(program: &str) -> bool {
+    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|path| path.join(program).is_file())
+}
+
+/// Runs one round, and returns its numbers.
+pub(crate) fn run(contestant: &Contestant) -> Result<Vec<f64>, String> {
     let output = Command::new(&contestant.command[0])
         .args(&contestant.command[1..])
         .output()

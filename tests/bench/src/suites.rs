@@ -9,6 +9,7 @@ mod events;
 mod ha;
 mod http;
 mod isolation;
+mod keyed;
 mod machine;
 mod nomad;
 mod platform;
@@ -78,6 +79,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Soak => soak::plans(quick),
         Suite::Tasks => return tasks::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Actors => return actors::figures(quick, only).map_err(|error| error.to_string()),
+        Suite::Keyed => return keyed::figures(quick, only).map(chosen).map_err(|error| error.to_string()),
         Suite::Batch => return batch::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Platform => return platform::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Spark => return spark::figures(quick, only).map_err(|error| error.to_string()),
@@ -190,6 +192,9 @@ pub(crate) fn round(words: &[String]) -> Result<Vec<f64>, String> {
         }
         if let Some(values) = remote::round(words, n).await {
             return values;
+        }
+        if let Some(values) = keyed::round(words, n).await {
+            return values.map_err(|error| error.to_string());
         }
         if let Some(values) = soak::round(name, n).await {
             return values;

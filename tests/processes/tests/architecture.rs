@@ -12,6 +12,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("libprocess/wire", &[]),
     ("libprocess", &["libprocess/wire"]),
     ("libprocess/raft", &["libprocess"]),
+    ("libprocess/keyed", &["libprocess/raft", "libprocess"]),
     ("protocol", &["libprocess/wire"]),
     ("protocol/detector", &["protocol", "libprocess"]),
     ("protocol/access", &["protocol/detector", "protocol", "libprocess"]),
@@ -48,6 +49,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("frameworks/driver", &["protocol/access", "protocol/detector", "protocol/v1", "protocol", "libprocess"]),
     ("frameworks/task", &["frameworks/driver", "protocol/detector", "protocol", "libprocess"]),
+    ("frameworks/task/keyed", &["frameworks/task", "libprocess/keyed", "protocol", "libprocess"]),
     ("frameworks/daemon", &["frameworks/task", "frameworks/driver", "protocol/access", "protocol/detector", "libprocess"]),
     // Only its example uses the executors.
     (
@@ -157,6 +159,7 @@ const EVERYTHING: &[&str] = &[
     "libprocess/wire",
     "libprocess",
     "libprocess/raft",
+    "libprocess/keyed",
     "protocol",
     "protocol/detector",
     "protocol/v1",
@@ -164,6 +167,7 @@ const EVERYTHING: &[&str] = &[
     "slave/containerizer",
     "executors",
     "frameworks/task",
+    "frameworks/task/keyed",
     "slave",
     "master",
     "frameworks/driver",

@@ -14,7 +14,7 @@ const PROBES: &str = "env_aws,env_gce,env_azure,env_digitalocean,env_hetzner,con
 
 /// Runs a round in a new network namespace and returns its numbers, or `None` if Nomad is not installed.
 pub(super) fn measure(round: &str, rounds: u64) -> Outcome<Option<Vec<f64>>> {
-    if !std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|path| path.join("nomad").is_file()) {
+    if !crate::rounds::is_on_path("nomad") {
         eprintln!("{round}: no comparison, because nomad is not on PATH");
         return Ok(None);
     }

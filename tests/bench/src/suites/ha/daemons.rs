@@ -52,6 +52,11 @@ impl Process {
         Ok(Process(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
     }
 
+    /// The child's errors go to this process's stderr.
+    pub(crate) fn spawn_with_stderr(command: &mut Command) -> Outcome<Process> {
+        Ok(Process(command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?))
+    }
+
     pub(crate) fn id(&self) -> u32 {
         self.0.id()
     }

@@ -1,0 +1,100 @@
+//! The callers, which are the same for keyed actors and for Restate.
+
+use std::{
+    cell::{Cell, RefCell},
+    ops::Range,
+    time::{Duration, Instant},
+};
+
+use futures_util::{TryStreamExt, stream::FuturesUnordered};
+
+use super::{FEW_KEYS, Outcome};
+use crate::figure::median;
+
+const CALLERS: usize = 64;
+
+/// A prime above any number of keys, so that its multiples visit each key once, in a scattered order.
+const STRIDE: usize = 2_654_435_761;
+
+pub(super) trait Counters {
+    /// Adds one durably, and returns the new total.
+    async fn increment(&self, key: usize) -> Outcome<u64>;
+}
+
+#[derive(Clone, Default)]
+struct Tally {
+    calls: u64,
+    highest_reply: u64,
+}
+
+pub(super) struct Load<'a, C> {
+    counters: &'a C,
+    by_key: RefCell<Vec<Tally>>,
+}
+
+impl<'a, C: Counters> Load<'a, C> {
+    pub(super) fn new(counters: &'a C) -> Self {
+        Load { counters, by_key: RefCell::default() }
+    }
+
+    pub(super) async fn call_each(&self, keys: Range<usize>) -> Outcome<usize> {
+        self.call_while(keys.clone(), |calls| calls < keys.len()).await
+    }
+
+    /// Runs all callers while `continues` accepts the number of calls so far, and returns that number.
+    pub(super) async fn call_while(&self, keys: Range<usize>, continues: impl Fn(usize) -> bool) -> Outcome<usize> {
+        let calls = Cell::new(0);
+        let caller = async |_| {
+            while continues(calls.get()) {
+                let number = calls.replace(calls.get() + 1);
+                self.call(&keys, number).await?;
+            }
+            Outcome::Ok(())
+        };
+        (0..CALLERS).map(caller).collect::<FuturesUnordered<_>>().try_collect::<()>().await?;
+        self.check_totals()?;
+        Ok(calls.get())
+    }
+
+    async fn call(&self, keys: &Range<usize>, number: usize) -> Outcome<()> {
+        let key = keys.start + number * STRIDE % keys.len();
+        let total = self.counters.increment(key).await.map_err(|error| format!("a call to key {key} failed: {error}"))?;
+        let mut by_key = self.by_key.borrow_mut();
+        if by_key.len() < keys.end {
+            by_key.resize(keys.end, Tally::default());
+        }
+        let tally = &mut by_key[key];
+        tally.calls += 1;
+        tally.highest_reply = tally.highest_reply.max(total);
+        Ok(())
+    }
+
+    fn check_totals(&self) -> Outcome<()> {
+        for (key, Tally { calls, highest_reply }) in self.by_key.borrow().iter().enumerate() {
+            if calls != highest_reply {
+                return Err(format!("key {key} has the total {highest_reply} after {calls} increments").into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The calls per second of all callers, and the median milliseconds of a single caller.
+pub(super) async fn speed(counters: &impl Counters, duration: Duration) -> Outcome<Vec<f64>> {
+    let load = Load::new(counters);
+    load.call_each(0..FEW_KEYS).await?;
+
+    let started = Instant::now();
+    let calls = load.call_while(0..FEW_KEYS, |_| started.elapsed() < duration).await?;
+    let rate = calls as f64 / started.elapsed().as_secs_f64();
+
+    let deadline = Instant::now() + duration / 2;
+    let mut latencies = Vec::new();
+    while Instant::now() < deadline {
+        let sent = Instant::now();
+        load.call(&(0..FEW_KEYS), latencies.len()).await?;
+        latencies.push(sent.elapsed().as_secs_f64() * 1e3);
+    }
+    load.check_totals()?;
+    Ok(vec![rate, median(latencies)])
+}
