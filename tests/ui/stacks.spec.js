@@ -1,7 +1,9 @@
 // The Stacks section and its catalogue. UI_SCREENSHOTS=DIRECTORY saves the pages that these tests check on a phone.
 
+import { execFile } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { MESOS, call, eventually } from "./cluster.js";
 import { checkLayout, checkOwnerLinks, click, confirm, expect, follow, rows, status, test as base } from "./fixtures.js";
 
@@ -309,6 +311,35 @@ test("install a package from an added repository with its form, and upgrade it",
   await follow(page, "greeter");
   await expect(page.locator(".facts")).toContainText("welcome");
   await call("DELETE", `${services}/v1/stacks/welcome?destroy_data=true`);
+});
+
+test("a keyed stack shows its partitions, and its actors by key", async ({ cluster, page, services }) => {
+  const bank = join(MESOS, "../examples/keyed-bank");
+  const node = { command: `exec '${bank}'`, keyed: true, instances: 2, mem: 256, volume: 64 };
+  await call("POST", `${services}/v1/stacks`, { name: "bank", source: JSON.stringify({ services: { node } }) });
+  try {
+    const section = await cluster.onMaster("services");
+    await page.goto(`${section}#/stacks/bank`);
+    await expectReady(page, 1);
+    const key = `a/b:c@d%41?#${MARKUP}`;
+    const env = { ...cluster.env, MESOS_MASTER: new URL(section).host };
+    await promisify(execFile)(bank, ["bank/account", "deposit", key, "1"], { env });
+
+    await page.locator(".tabs").getByText("Partitions").click();
+    const partitions = page.locator(".card", { hasText: "Partitions of account" });
+    await expect(partitions).toContainText("1 key ");
+    await expect(partitions.locator(".badge.good")).toHaveCount(16);
+    await checkLayout(page, "stack-partitions");
+
+    const withKey = partitions.locator("tbody tr", { has: page.locator("td:nth-child(4)", { hasText: "1" }) });
+    const leader = await withKey.locator("td").nth(1).innerText();
+    await page.locator(".tabs").getByText("Actors").click();
+    await follow(page, `bank.${leader.trim()}`);
+    await follow(page, `account/${key}`);
+    await expect(page.getByText("The mailbox is empty")).toBeVisible();
+  } finally {
+    await call("DELETE", `${services}/v1/stacks/bank?destroy_data=true`);
+  }
 });
 
 test.describe(() => {

@@ -25,6 +25,7 @@ pub(crate) const ASSETS: &[Asset] = ui_assets![
     "stacks/list.js",
     "stacks/main.js",
     "stacks/options.js",
+    "stacks/partitions.js",
     "stacks/plan.js",
     "stacks/revisions.js",
     "stacks/stack.js",

@@ -30,10 +30,17 @@ import { trace } from "./trace.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
+/** An address to paste into a shell. The name of a keyed actor is arbitrary text.
+ * @param {string} node @param {string} id */
+function shellAddress(node, id) {
+  const address = `${encodeURIComponent(id).replaceAll("%2F", "/").replaceAll("'", "%27")}@${addressOf(node)}`;
+  return /^[\w%./:@-]+$/.test(address) ? address : `'${address}'`;
+}
+
 /** @param {string} node @param {Row} data */
 function diagnosis(node, { actor, awaits }) {
   if (actor.suspended) {
-    const command = h("code", `mesos actor resume ${actor.id}@${addressOf(node)}`);
+    const command = h("code", `mesos actor resume ${shellAddress(node, actor.id)}`);
     return notice(
       "bad",
       "This actor is suspended",
@@ -51,7 +58,7 @@ function diagnosis(node, { actor, awaits }) {
         : `Its oldest message has waited for ${millis(actor.oldest_ms)}.`,
       list(awaits).map((phrase) => ` It ${phrase}.`),
       " To find the cause, run ",
-      h("code", `mesos why actor ${actor.id}@${addressOf(node)}`),
+      h("code", `mesos why actor ${shellAddress(node, actor.id)}`),
       ".",
     ),
   );

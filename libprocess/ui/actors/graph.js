@@ -18,9 +18,10 @@ const EDGES_MAX = 40;
 const ROW_HEIGHT = 48;
 const NUMBERED = "(…)";
 
-/** Numbered actors, such as `stream(7)`, count as one.
+/** Numbered actors, such as `stream(7)`, count as one, and so do the keys of a type, such as `account/17`. Only the name of an
+ * actor on another node is escaped and followed by an address.
  * @param {string} name */
-const family = (name) => name.replace(/\(\d+\)/, NUMBERED);
+const family = (name) => name.replace(/\/.*|%2F[^@]*/s, `/${NUMBERED}`).replace(/\(\d+\)/, NUMBERED);
 
 /** The busiest come first.
  * @param {Row[]} records */

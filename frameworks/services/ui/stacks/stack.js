@@ -23,6 +23,7 @@ import {
   stackPath,
 } from "./common.js";
 import { instanceList } from "./instances.js";
+import { partitionList } from "./partitions.js";
 import { currentOptions, currentSource, revisionList } from "./revisions.js";
 import { volumeList } from "./volumes.js";
 
@@ -118,6 +119,16 @@ function actorsTab(stack) {
   return [["actors", "Actors", () => (PREFIX ? taskNodes(query) : elsewhere())]];
 }
 
+/** @param {Row} stack @returns {[string, string, () => import("../lib/dom.js").Child][]} */
+function partitionsTab(stack) {
+  const service = list(stack.services).find(({ keyed }) => keyed);
+  if (!service) return [];
+  const command = h("code", `mesos partitions ${stack.name}`);
+  const section = () => link(onMaster(href(["sections", "services"])), "Stacks on the master");
+  const elsewhere = () => h("p", "To see the partitions, open this stack from ", section(), ", or run ", command, ".");
+  return [["partitions", "Partitions", () => (PREFIX ? partitionList(stack, service.name) : elsewhere())]];
+}
+
 /** @param {string} name @returns {import("../lib/shell.js").View} */
 export function stackPage(name) {
   const entry = liveStack(name);
@@ -136,6 +147,7 @@ export function stackPage(name) {
       tabs([
         ["instances", "Instances", () => [instanceList(stack), notes(stack)]],
         ...actorsTab(stack),
+        ...partitionsTab(stack),
         ["options", "Options", () => currentOptions(stack)],
         ["volumes", "Volumes", () => volumeList(name)],
         ["revisions", "Revisions", () => revisionList(stack)],
