@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use mesos_protocol::messages::task_nodes::{Stage, split_name};
 
 use crate::{
+    commands::list,
     failure::Failure,
-    remote::{Remote, TaskNode, escaped},
+    keyed,
+    remote::{Remote, TaskNode, all, escaped},
     table::printable,
 };
 
@@ -22,18 +24,72 @@ impl LocateActor for Remote {
     async fn locate_actor(&self, actor: &str) -> Result<(SocketAddr, String), Failure> {
         let name = crate::commands::actor::name_of(actor, self.master)?;
         if let Some(node) = &self.only_tasks {
-            return Ok((only_one(node, self.task_nodes_named(node).await?)?, name));
+            return locate_among(self, node, self.task_nodes_named(node).await?, &name).await;
         }
         let (false, Some((node, name_in_task))) = (self.is_node, split_name(actor)) else { return Ok((self.master, name)) };
-        match self.task_nodes_named(node).await {
-            Ok(nodes) => Ok((only_one(node, nodes)?, name_in_task.to_owned())),
-            // The name of one of the master's actors may have a slash too.
-            Err(unknown) => match self.get(self.master, &format!("/inspect/mailbox/{}", escaped(actor))).await {
-                Ok(_) => Ok((self.master, name)),
-                Err(_) => Err(unknown),
-            },
+        let unknown = match self.task_nodes_named(node).await {
+            Ok(nodes) => return locate_among(self, node, nodes, name_in_task).await,
+            Err(unknown) => unknown,
+        };
+        // What looked like the colon after a role may be part of a key, as in `crawler/page/http://host`.
+        if let Some((stack, name_in_task)) = actor.split_once('/')
+            && stack != node
+            && let Ok(nodes) = self.task_nodes_named(stack).await
+        {
+            return locate_among(self, stack, nodes, name_in_task).await;
+        }
+        // The name of one of the master's actors may have a slash too.
+        match self.get(self.master, &mailbox_path(actor)).await {
+            Ok(_) => Ok((self.master, name)),
+            Err(_) => Err(unknown),
         }
     }
+}
+
+fn mailbox_path(actor: &str) -> String {
+    format!("/inspect/mailbox/{}", escaped(actor))
+}
+
+/// A keyed actor is looked for on all `nodes`. For any other actor, their `name` must select one node.
+async fn locate_among(
+    cluster: &Remote,
+    name: &str,
+    mut nodes: Vec<TaskNode>,
+    actor: &str,
+) -> Result<(SocketAddr, String), Failure> {
+    if is_keyed(cluster, &nodes, actor).await {
+        nodes = running_key(cluster, name, nodes, actor).await?;
+    }
+    Ok((only_one(name, nodes)?, actor.to_owned()))
+}
+
+async fn is_keyed(cluster: &Remote, nodes: &[TaskNode], actor: &str) -> bool {
+    let Some((type_name, _key)) = actor.split_once('/') else { return false };
+    let addresses = Vec::from_iter(nodes.iter().map(|node| node.address));
+    let state = keyed::read_state(cluster, &addresses).await.unwrap_or_default();
+    list(&state, "types").any(|keyed_type| keyed_type["name"] == type_name)
+}
+
+/// The nodes on which a keyed actor is awake, ready or not. Fails if there is none.
+async fn running_key(cluster: &Remote, name: &str, nodes: Vec<TaskNode>, actor: &str) -> Result<Vec<TaskNode>, Failure> {
+    let path = mailbox_path(actor);
+    let replies = all(nodes.iter().map(|node| cluster.get(node.address, &path))).await;
+    let mut running = Vec::new();
+    let mut unanswered = String::new();
+    for (node, reply) in nodes.into_iter().zip(replies) {
+        match reply {
+            Ok(_) => running.push(node),
+            Err(failure) if keyed::is_missing_actor(&failure) => {}
+            Err(failure) => unanswered = format!("; {} could not be asked: {}", node.name, failure.why),
+        }
+    }
+    if running.is_empty() {
+        return Err(Failure::new(printable(&format!(
+            "{actor} is not running in {name}, so it may be asleep; its next message starts it on its partition's leader, \
+             and `mesos exits {name}` shows whether it has failed{unanswered}"
+        ))));
+    }
+    Ok(running)
 }
 
 /// During an update, the ready node counts before its successor or predecessor.

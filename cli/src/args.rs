@@ -187,7 +187,9 @@ pub(crate) enum Command {
     )]
     Top(TopArgs),
     /// Show the messages in an actor's mailbox, even if the actor is stuck.
-    #[command(after_help = "Examples:\n  mesos mailbox allocator\n  mesos mailbox agent@127.0.0.1:5051")]
+    #[command(
+        after_help = "Examples:\n  mesos mailbox allocator\n  mesos mailbox bank/account/17\n  mesos mailbox agent@127.0.0.1:5051"
+    )]
     Mailbox(ActorArgs),
     /// Print an actor's state as JSON.
     #[command(after_help = "Examples:\n  mesos state registrar\n  mesos state agent@127.0.0.1:5051")]
@@ -202,6 +204,13 @@ pub(crate) enum Command {
     /// Show each node's connections: round-trip time, traffic, packet loss and queues.
     #[command(after_help = "Example:\n  mesos connections")]
     Connections(NodesArgs),
+    /// Show the partitions of keyed actors: leaders, replicas, sizes and lag.
+    #[command(after_help = "Examples:\n  mesos partitions bank\n  mesos partitions --node 127.0.0.1:7000 --json")]
+    #[command(mut_arg("name", |name| {
+        name.required_unless_present("node").value_name("STACK").help("The stack, or one instance as in bank.node-0")
+    }))]
+    #[command(mut_arg("node", |flag| flag.help("Query this node and its cluster members instead of a stack")))]
+    Partitions(NodesArgs),
     /// Control an actor. Its node logs each action.
     #[command(subcommand)]
     Actor(ActorCommand),

@@ -23,6 +23,7 @@ mod mailbox;
 pub(crate) mod masters;
 pub(crate) mod new;
 pub(crate) mod operator;
+mod partitions;
 pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod resolve;
@@ -128,6 +129,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Trace(args) => on(&args.remote(), async |cluster| trace::show(cluster, &args, as_json).await),
         Command::Exits(args) => on(&args.nodes.remote(), async |cluster| exits::show(cluster, &args, as_json).await),
         Command::Connections(args) => on(&args.remote(), async |cluster| connections::show(cluster, as_json).await),
+        Command::Partitions(args) => on(&args.remote(), async |cluster| partitions::show(cluster, as_json).await),
         Command::Actor(command) => {
             on(&command.target().remote(), async |cluster| actor::run(cluster, &command, as_json).await)
         }

@@ -16,7 +16,7 @@ const GROUPS: [(&str, &str); 9] = [
     ("Cluster", "cluster masters registry doctor config drain maintenance"),
     ("Resources", "roles quota weights reserve volumes"),
     ("Access", "login logout context user grant revoke auth secret"),
-    ("Actors", "tree top mailbox state trace exits connections deadletters actor journal"),
+    ("Actors", "tree top mailbox state trace exits connections deadletters actor partitions journal"),
     ("From Apache Mesos", "execute resolve ps cat tail"),
     ("Other", "new completion version"),
 ];

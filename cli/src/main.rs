@@ -24,6 +24,7 @@ mod embedded;
 mod frameworks;
 mod help;
 mod http_flags;
+mod keyed;
 mod logging;
 mod node_flags;
 mod password;

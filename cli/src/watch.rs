@@ -11,7 +11,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 
 /// The subcommands that take the flag, at any depth.
-const LISTS: [&str; 8] = ["list", "ps", "history", "status", "tasks", "agents", "frameworks", "roles"];
+const LISTS: [&str; 9] = ["list", "ps", "history", "status", "tasks", "agents", "frameworks", "roles", "partitions"];
 
 pub(crate) fn add_flag(command: Command) -> Command {
     if !LISTS.contains(&command.get_name()) {

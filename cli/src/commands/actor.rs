@@ -11,14 +11,14 @@ use crate::{
     args::{ActorArgs, ActorCommand},
     failure::Failure,
     output,
-    remote::{Remote, escaped},
+    remote::{Remote, escaped, split_address},
     table::printable,
 };
 
 /// The name of an actor of the node that was reached, typed alone or as a whole address.
 pub(crate) fn name_of(actor: &str, node: SocketAddr) -> Result<String, Failure> {
-    let Some((name, _)) = actor.rsplit_once('@') else { return Ok(actor.to_owned()) };
-    let address: Address = format!("{name}@{node}").parse().map_err(Failure::new)?;
+    let Some((name, _)) = split_address(actor) else { return Ok(actor.to_owned()) };
+    let address: Address = format!("{}@{node}", name.replace('@', "%40")).parse().map_err(Failure::new)?;
     Ok(address.name.to_string())
 }
 
@@ -52,7 +52,7 @@ impl ActorCommand {
 pub(super) async fn run(cluster: &Remote, command: &ActorCommand, as_json: bool) -> Result<(), Failure> {
     let (node, name) = cluster.locate_actor(&command.target().actor).await?;
     let mut request = Request { method: "POST".into(), ..Request::get(&path(command, &name)) };
-    if let Some((_, life)) = command.target().actor.rsplit_once('@').and_then(|(_, node)| node.split_once('#')) {
+    if let Some((_, life)) = split_address(&command.target().actor).and_then(|(_, node)| node.split_once('#')) {
         request.query.insert("life".into(), life.into());
     }
     let done = cluster.ask(node, request).await?;

@@ -13,6 +13,9 @@ use crate::{
     table::printable,
 };
 
+/// The idle keyed actors that are drawn below one parent.
+const MAX_IDLE_KEYS: usize = 10;
+
 /// Queries `path` on each selected node. A failing node is listed with its error; the call fails only if all do.
 pub(crate) async fn of_nodes(cluster: &Remote, path: &str) -> Result<Vec<(SocketAddr, Value)>, Failure> {
     let nodes = cluster.nodes().await?;
@@ -133,9 +136,12 @@ fn draw(node: SocketAddr, answer: &Value) -> String {
 }
 
 fn branches(of: &Value, field: &str, indent: &str, lines: &mut Vec<(String, String)>) {
-    let actors: Vec<&Value> = list(of, field).collect();
+    let (mut idle_keys, mut actors): (Vec<&Value>, Vec<&Value>) = list(of, field).partition(|actor| is_idle_key(of, actor));
+    let omitted = idle_keys.len().saturating_sub(MAX_IDLE_KEYS);
+    idle_keys.truncate(MAX_IDLE_KEYS);
+    actors.extend(idle_keys);
     for (at, actor) in actors.iter().enumerate() {
-        let (mark, below) = if at + 1 == actors.len() { ("└─", "   ") } else { ("├─", "│  ") };
+        let (mark, below) = if at + 1 == actors.len() + omitted { ("└─", "   ") } else { ("├─", "│  ") };
         let strategy = actor["strategy"].as_str().map_or_else(String::new, |strategy| format!(" ({strategy})"));
         lines.push((format!("{indent}{mark} {}{strategy}", text(actor, "id")), state(actor)));
         let indent = format!("{indent}{below}");
@@ -144,6 +150,15 @@ fn branches(of: &Value, field: &str, indent: &str, lines: &mut Vec<(String, Stri
             lines.push((format!("{indent}└─ {more} more"), "mesos top shows them".to_owned()));
         }
     }
+    if omitted > 0 {
+        lines.push((format!("{indent}└─ {omitted} more"), "idle; --json lists them".to_owned()));
+    }
+}
+
+/// A keyed actor is named `TYPE/KEY`, and its parent `TYPE.partition-N`.
+fn is_idle_key(parent: &Value, actor: &Value) -> bool {
+    let is_key = text(parent, "id").contains(".partition-") && text(actor, "id").contains('/');
+    is_key && state(actor) == "idle" && list(actor, "children").next().is_none()
 }
 
 /// An actor's current activity and queued messages.
@@ -161,6 +176,14 @@ fn state(actor: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn idle_keys_are_summarised() {
+        let keys = Vec::from_iter((0..1000).map(|key| json!({ "id": format!("account/{key}"), "suspended": key == 999 })));
+        let answer = json!({ "tree": [{ "id": "account.partition-0", "children": keys }] });
+        let drawn = draw("10.0.0.1:5050".parse().unwrap(), &answer);
+        assert!(["├─ account/999 ", "├─ account/9 ", "└─ 989 more"].iter().all(|line| drawn.contains(line)), "{drawn}");
+    }
 
     #[test]
     fn children_hang_below_those_who_started_them() {

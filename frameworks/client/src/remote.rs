@@ -102,7 +102,7 @@ impl RemoteFlags {
 
     /// Targets the actor's node instead, if `actor` is a full address.
     pub fn of_actor(self, actor: &str) -> RemoteFlags {
-        match actor.rsplit_once('@') {
+        match split_address(actor) {
             // Printed addresses have the incarnation after `#`.
             Some((_, node)) => self.of_node(node.split('#').next().unwrap_or_default()),
             None => self,
@@ -158,6 +158,16 @@ impl RemoteFlags {
             ..Remote::new(node, target, selected.key.clone())?
         })
     }
+}
+
+/// Splits `NAME@NODE`. In `STACK/TYPE/KEY`, an `@` belongs to the key unless a port follows, as keys are often mail addresses.
+#[doc(hidden)]
+pub fn split_address(actor: &str) -> Option<(&str, &str)> {
+    let (name, node) = actor.rsplit_once('@')?;
+    let host_and_port = node.split('#').next().unwrap_or_default();
+    let has_port = host_and_port.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    let is_key = name.matches('/').count() >= 2 && !has_port;
+    if is_key { None } else { Some((name, node)) }
 }
 
 /// Resolves `host:port`, or the first known host of a list or of a `zk://` URL.

@@ -2,6 +2,7 @@
 
 mod frameworks;
 mod metrics;
+mod partitions;
 
 use std::{
     fs,
