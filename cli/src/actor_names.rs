@@ -72,6 +72,13 @@ async fn is_keyed(cluster: &Remote, nodes: &[TaskNode], actor: &str) -> bool {
 
 /// The nodes on which a keyed actor is awake, ready or not. Fails if there is none.
 async fn running_key(cluster: &Remote, name: &str, nodes: Vec<TaskNode>, actor: &str) -> Result<Vec<TaskNode>, Failure> {
+    // A node refuses `..` in a path. It ignores a final slash, and would reply for another key.
+    if actor.ends_with('/') || actor.split('/').any(|segment| segment == "..") {
+        return Err(Failure::new(printable(&format!(
+            "{actor} cannot be inspected by name, because it ends with a slash or has the segment `..`; \
+             `mesos top {name} --json` shows its queue"
+        ))));
+    }
     let path = mailbox_path(actor);
     let replies = all(nodes.iter().map(|node| cluster.get(node.address, &path))).await;
     let mut running = Vec::new();

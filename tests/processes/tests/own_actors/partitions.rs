@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{TIMEOUT, example};
 use crate::services::Cluster;
 
-const KEYS: [&str; 5] = ["17", "ann@example.com", "http://host:80/a/b/?c=%41#d", "<b>two words</b>", "/é/"];
+const KEYS: [&str; 5] = ["17", "ann@example.com", "http://host:80/a/b/?c=%41#d", "<b>two words</b>", "/é"];
 
 #[test]
 fn commands_show_partitions_and_find_keys() {
@@ -22,8 +22,6 @@ fn commands_show_partitions_and_find_keys() {
     fs::write(room.path("bank.yaml"), json!({ "name": "bank", "services": { "node": node } }).to_string()).unwrap();
     cluster.expect("service up bank.yaml --wait", 0, &[]);
     cluster.expect("mailbox bank/account/17", 1, &["may be asleep"]);
-    // A documented limit: nodes refuse such a path.
-    cluster.expect("mailbox bank/account/a/../b", 1, &["must not contain `..`"]);
 
     for key in KEYS {
         let mut client = room.command_at(example(room, "keyed-bank"), &["bank/account", "deposit", key, "1"]);
@@ -56,4 +54,9 @@ fn commands_show_partitions_and_find_keys() {
     let is_reported = room.eventually(TIMEOUT, || cluster.expect("partitions bank", 0, &[]).contains("no leader"));
     signal_two(Signal::SIGCONT);
     assert!(is_reported);
+
+    // A documented limit: these keys do not fit into a path.
+    for key in ["a/../b", "17/"] {
+        cluster.expect(&format!("mailbox bank/account/{key}"), 1, &["cannot be inspected by name"]);
+    }
 }
