@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::{
     program::Program,
     service::calls::Purpose,
-    stack::{OptionSpec, Options, Package, Param, Security, Service, StackFile, Start, Text},
+    stack::{OptionSpec, Options, Package, Param, Security, Service, StackFile, Start, Text, Time},
     template,
     uploads::Uploads,
 };
@@ -170,7 +170,7 @@ fn task_templates(service: &Service) -> impl Iterator<Item = &Text> {
 fn policy(service: &Service) -> Policy {
     let (update, mut policy) = (&service.update, Policy::default());
     policy.spread = service.placement.spread.clone();
-    policy.is_one_per_agent = service.placement.one_per_agent.get();
+    policy.is_one_per_agent = service.placement.one_per_agent.as_ref().is_some_and(Param::get);
     policy.is_stateful = service.stateful;
     policy.volume = service.volume.as_ref().map(|size| size.get());
     policy.starts_in_order = service.start == Start::Ordered;
@@ -229,6 +229,9 @@ impl Spec {
 
     /// Whether a change of its own members can affect its tasks. A stateless service can only reload its files.
     pub(crate) fn follows_peers(&self) -> bool {
+        if self.service.keyed {
+            return true;
+        }
         self.mentions.contains("peers") && (self.service.stateful || self.service.hooks.reload.is_some())
     }
 
@@ -253,7 +256,8 @@ impl Spec {
             "command": command, "image": image, "fetch": fetch, "cpus": cpus, "mem": mem, "disk": disk, "env": env,
             "files": files, "secrets": secrets, "secret_files": secret_files, "labels": labels, "program": self.program,
             "ports": Vec::from_iter(self.port_names().zip(self.port_numbers())), "depends_on": service.depends_on,
-            "health": service.health, "ready": service.ready, "kill_grace": service.kill_grace, "hooks.init": service.hooks.init,
+            "health": service.health, "ready": service.ready, "kill_grace": Time(service.kill_grace()),
+            "hooks.init": service.hooks.init, "keyed": service.keyed,
             "stateful": service.stateful, "volume": service.volume, "max_unavailable": self.holds_up_drains(),
             "placement": placement, "actors": service.actors, "framework": service.framework,
         });

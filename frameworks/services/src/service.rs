@@ -238,6 +238,9 @@ impl Service {
         if self.spec.follows_peers() {
             self.peers(&self.spec).hash(&mut hasher);
         }
+        if self.spec.service.keyed {
+            self.state.count.hash(&mut hasher);
+        }
         let digest = hasher.finish();
         self.digest.replace(digest).is_some_and(|before| before != digest)
     }
@@ -253,8 +256,9 @@ impl Service {
         let (spec, versions, state) = (&self.spec, &self.versions, &self.state);
         self.replicas.on_placed(placement, step, |replicas, index, version, site| {
             let spec = versions.get(&version).unwrap_or(spec);
-            let surroundings = Surroundings::new(spec, &peers(spec, versions, replicas, state.count), dependencies)
-                .with_data_id(spec, state.backups.data_id.as_ref());
+            let surroundings =
+                Surroundings::new(spec, state.count, &peers(spec, versions, replicas, state.count), dependencies)
+                    .with_data_id(spec, state.backups.data_id.as_ref());
             let (mut rendered, configuration) = render(spec, &surroundings, replicas, index, site, state.restarts)?;
             rendered.name_certificate(spec, site, framework);
             let member = Member::at(spec, index, site);
@@ -266,7 +270,8 @@ impl Service {
     }
 
     pub(crate) fn surroundings(&self, spec: &Spec, dependencies: &Dependencies) -> Surroundings {
-        Surroundings::new(spec, &self.peers(spec), dependencies).with_data_id(spec, self.state.backups.data_id.as_ref())
+        Surroundings::new(spec, self.state.count, &self.peers(spec), dependencies)
+            .with_data_id(spec, self.state.backups.data_id.as_ref())
     }
 
     /// Finds the tasks that must be restarted or reloaded. Without an entry in `surroundings`, a version's tasks are

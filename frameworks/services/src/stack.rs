@@ -3,6 +3,7 @@
 mod backup;
 mod changes;
 mod compose;
+mod keyed;
 mod options;
 mod parse;
 mod resolve;
@@ -10,7 +11,7 @@ mod security;
 mod validate;
 mod values;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -98,6 +99,8 @@ pub(crate) struct Service {
     pub(crate) disk: Param<f64>,
     /// Whether the program is a node of libprocess actors, which joins the group of its stack.
     pub(crate) actors: bool,
+    /// Whether the program replicates keyed actors over the instances. It implies actors and stateful, and needs a volume.
+    pub(crate) keyed: bool,
     /// Whether the program is a Mesos framework, which enrols as the principal task/ROLE/STACK.
     pub(crate) framework: bool,
     /// Host ports. Clients use the first.
@@ -130,8 +133,8 @@ pub(crate) struct Service {
     pub(crate) update: Update,
     /// Lets the number of instances follow the load.
     pub(crate) autoscale: Option<Autoscale>,
-    /// The time between SIGTERM and SIGKILL.
-    pub(crate) kill_grace: Time,
+    /// The time between SIGTERM and SIGKILL. The default is 10s, or 30s for a keyed service.
+    pub(crate) kill_grace: Option<Time>,
     /// Whether each instance keeps its agent and ports.
     pub(crate) stateful: bool,
     /// The size of each instance's persistent volume, in MiB. It can grow.
@@ -145,6 +148,10 @@ pub(crate) struct Service {
 }
 
 impl Service {
+    pub(crate) fn kill_grace(&self) -> Duration {
+        Time::or(self.kill_grace, 10)
+    }
+
     pub(crate) fn is_on_every_agent(&self) -> bool {
         self.instances.get() == Instances::EveryAgent
     }
@@ -163,6 +170,7 @@ impl Default for Service {
             mem: Param::Value(128.0),
             disk: Param::Value(0.0),
             actors: false,
+            keyed: false,
             framework: false,
             ports: Vec::new(),
             env: BTreeMap::new(),
@@ -179,7 +187,7 @@ impl Default for Service {
             max_unavailable: None,
             update: Update::default(),
             autoscale: None,
-            kill_grace: Time::secs(10),
+            kill_grace: None,
             stateful: false,
             volume: None,
             backup: None,
@@ -227,8 +235,8 @@ pub(crate) struct Probe {
 pub(crate) struct Placement {
     /// Attributes to spread over where possible, such as rack or @zone.
     pub(crate) spread: Vec<String>,
-    /// Whether two instances may never share an agent.
-    pub(crate) one_per_agent: Param<bool>,
+    /// Whether two instances may never share an agent. The default is false, or true for a keyed service.
+    pub(crate) one_per_agent: Option<Param<bool>>,
     /// Each is [field, operator] or [field, operator, value].
     pub(crate) constraints: Vec<Vec<Text>>,
 }

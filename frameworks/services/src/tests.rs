@@ -2,6 +2,7 @@
 
 mod data;
 mod every_agent;
+mod keyed;
 mod programs;
 mod templates;
 mod uploads;

@@ -7,6 +7,7 @@
 //! A node always has one [`Sync`] waiting at the leader, and repeats it after any failure. Each one describes the node in full,
 //! so neither the agent nor the masters store anything.
 
+pub mod keyed;
 pub mod load;
 
 use std::{

@@ -42,6 +42,9 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
         checked.map_err(|why| ApiError::bad_request(format!("services.{name}.{why}")))?;
         checker.check_for_cycle(spec)?;
         checker.check_fixed_members(spec)?;
+        if spec.service.keyed {
+            checker.check_only_keyed(spec)?;
+        }
         if spec.service.stateful {
             call.approver.check(Action::ReserveResources, spec.stack.role.as_str())?;
         }
@@ -115,7 +118,7 @@ impl Checker<'_> {
                 .insert(alias.clone(), Dependency { instances: examples(other, count), dns: other.dns_name("services") });
         }
         let members = examples(spec, self.stack.count_after(&spec.name, self.next, &Options::new()));
-        let surroundings = Surroundings::new(spec, &members, &dependencies);
+        let surroundings = Surroundings::new(spec, members.len() as u32, &members, &dependencies);
         let render = |surroundings: &Surroundings, member: &Member| -> Result<(), String> {
             let context = surroundings.context(member, None);
             Rendered::new(spec, &context)?;
@@ -152,10 +155,27 @@ impl Checker<'_> {
         Ok(())
     }
 
+    /// The nodes of a stack form one group, in which a keyed instance is known by its index alone. A service that the revision
+    /// omits counts too, because it runs until the update has ended.
+    fn check_only_keyed(&self, spec: &Spec) -> Result<(), ApiError> {
+        let active =
+            self.stack.services.values().filter(|service| service.index_limit() > 0 || service.replicas.has_tasks());
+        let mut specs = self.next.services.values().chain(active.map(|service| &service.spec));
+        match specs.find(|other| other.service.keyed && other.name != spec.name) {
+            Some(other) => Err(conflict(format!(
+                "services.{}.keyed: the stack already has the keyed service {:.60}; start all keyed types in that service, \
+                 or use another stack",
+                spec.name, other.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
     fn check_fixed_members(&self, spec: &Spec) -> Result<(), ApiError> {
         let Some(running) = self.stack.services.get(&spec.name) else { return Ok(()) };
         let (before, after) = (running.spec.task_members(), spec.task_members());
-        let fixed: &[&str] = if spec.service.stateful { &["stateful", "volume", "ports"] } else { &["stateful"] };
+        let fixed: &[&str] =
+            if spec.service.stateful { &["keyed", "stateful", "volume", "ports"] } else { &["keyed", "stateful"] };
         let has_changed = |member: &str| match member {
             "volume" => before[member].is_null() != after[member].is_null(),
             _ => before[member] != after[member],

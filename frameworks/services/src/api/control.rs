@@ -108,6 +108,9 @@ fn scale(services: &mut Services, call: &Call<'_>, group: &str, step: &mut Step)
     if service.spec.service.is_on_every_agent() {
         return Err(conflict("the service runs on every agent; change its instances or constraints in the stack file"));
     }
+    if service.spec.service.keyed && instances == 0 {
+        return Err(conflict("a keyed service needs an instance for its replicas; stop it with `mesos service down`"));
+    }
     let max = max_instances(&service.spec.service);
     if instances > max {
         return Err(ApiError::bad_request(format!("instances: at most {max} are allowed")));

@@ -98,6 +98,7 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
         name: service.spec.name.clone(),
         stateful: service.spec.service.stateful,
         actors: service.spec.service.actors,
+        keyed: service.spec.service.keyed,
         every_agent: service.spec.service.is_on_every_agent(),
         wanted: service.instance_count(),
         ready: in_service().filter(|replica| replica.is_ready()).count() as u32,
@@ -151,12 +152,15 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
     if service.calls.is_silent(&run.task) {
         return Some("its agent does not answer, so no other instance is stopped".to_owned());
     }
-    let failure = service.calls.failure(&run.task).map(|(_, why)| why.to_owned()).or_else(|| replica.message.clone());
+    let reported = service.calls.failure(&run.task).map(|(_, why)| why).or(service.calls.keyed_wait(&run.task));
+    let failure = reported.map(str::to_owned).or_else(|| replica.message.clone());
     let is_unready = run.is_running && !run.is_stopping && !run.is_up();
-    if failure.is_none() && is_unready && service.spec_of(run.version).service.has_node_check() {
-        return Some(
-            "waiting for its program to serve actors with mesos_task, or it is frozen or blocks its thread".to_owned(),
-        );
+    let described = &service.spec_of(run.version).service;
+    if failure.is_none() && is_unready && (described.keyed || described.has_node_check()) {
+        let library = if described.keyed { "mesos_keyed" } else { "mesos_task" };
+        return Some(format!(
+            "waiting for its program to serve actors with {library}, or it is frozen or blocks its thread"
+        ));
     }
     failure
 }

@@ -248,7 +248,7 @@ impl Service {
             _ => BTreeSet::from([operation.worker]),
         };
         if operation.stage == Stage::Stop {
-            operation.stop_deadline = Some((step.now() + self.spec.service.kill_grace.0 + STOP_TIMEOUT).as_secs());
+            operation.stop_deadline = Some((step.now() + self.spec.service.kill_grace() + STOP_TIMEOUT).as_secs());
             // Instances that wait after a failure must not hold it up.
             for index in 0..self.index_limit() {
                 self.replicas.restart(index, step);

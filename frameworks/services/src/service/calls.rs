@@ -9,7 +9,7 @@ use mesos_framework::{
     prelude::*,
     replicas::{Run, VOLUME_PATH},
 };
-use mesos_protocol::messages::task_nodes::load::Sample;
+use mesos_protocol::messages::task_nodes::{keyed, load::Sample};
 
 pub(crate) use self::purpose::Purpose;
 use super::{Service, actor_load, context, launch::prologue, members::Surroundings, render};
@@ -70,6 +70,11 @@ impl Calls {
         self.calls.get(&(task.clone(), Purpose::Program))?.value.as_deref()
     }
 
+    /// What the node of a keyed instance waits for, if the instance is leaving or not ready.
+    pub(crate) fn keyed_wait(&self, task: &TaskId) -> Option<&str> {
+        self.calls.get(&(task.clone(), Purpose::Keyed))?.value.as_deref()
+    }
+
     /// The failures in a row of a task's hook or load probe, and the last one.
     pub(crate) fn failure(&self, task: &TaskId) -> Option<(u32, &str)> {
         let calls = self.calls.range((task.clone(), Purpose::Join)..=(task.clone(), Purpose::Cpu));
@@ -124,6 +129,10 @@ impl Service {
         let ready = self.ready();
         if service.volume.is_some() {
             wanted.extend(all.keys().map(|index| (*index, Purpose::Disk)));
+        }
+        if service.keyed {
+            let waiting = all.iter().filter(|(_, replica)| replica.is_leaving || !replica.is_ready());
+            wanted.extend(waiting.map(|(index, _)| (*index, Purpose::Keyed)));
         }
         if self.awaits_updated_hook() && self.has_settled_instances() {
             wanted.extend(ready.clone().take(1).map(|index| (index, Purpose::Updated)));
@@ -218,6 +227,9 @@ impl Service {
         if purpose == Purpose::Disk {
             script += &format!("du -sk {VOLUME_PATH}/ 2>/dev/null | cut -f 1");
         }
+        if purpose == Purpose::Keyed {
+            script += &format!("cat {} 2>/dev/null", keyed::WAITING_FILE);
+        }
         if purpose == Purpose::Actors {
             let actor = self.spec.service.autoscale.as_ref().and_then(|autoscale| autoscale.actor.clone());
             environment.push((actor_load::TYPE_VARIABLE.to_owned(), actor.unwrap_or_default()));
@@ -261,7 +273,11 @@ impl Service {
         }
         if let Some(interval) = purpose.interval(&self.spec) {
             call.due = next_multiple(now, interval);
-            let width = if purpose == Purpose::Program { 120 } else { 40 };
+            let width = match purpose {
+                Purpose::Keyed => 200,
+                Purpose::Program => 120,
+                _ => 40,
+            };
             call.value = Some(format!("{line:.width$}")).filter(|line| has_succeeded && !line.is_empty());
         }
         let autoscale = self.spec.service.autoscale.as_ref();
@@ -285,7 +301,9 @@ impl Service {
         match purpose {
             Purpose::Ping => self.replicas.confirm(index, step),
             _ if !has_succeeded => return false,
-            Purpose::Role | Purpose::Program | Purpose::Disk | Purpose::Backup | Purpose::Restore => return false,
+            Purpose::Role | Purpose::Program | Purpose::Disk | Purpose::Keyed | Purpose::Backup | Purpose::Restore => {
+                return false;
+            }
             Purpose::Updated => self.change(step, |state| state.updated = applied.and_then(|text| text.parse().ok())),
             Purpose::Actors | Purpose::Cpu => return self.follow_instances(purpose, step),
             Purpose::Load => {

@@ -150,7 +150,7 @@ impl Rendered {
         let service = &spec.service;
         let mut draft = TaskDraft::new(self.command(spec, member, dependencies))
             .name(format!("{}-{}", spec.group(), member.index))
-            .kill_grace(service.kill_grace.0)
+            .kill_grace(service.kill_grace())
             .discovery(discovery(spec, member))
             .label(requests::LABEL, "true");
         if spec.holds_up_drains() {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use mesos_framework::replicas::{Replicas, Site};
+use mesos_protocol::messages::task_nodes::keyed;
 use minijinja::{Value, value::Serde};
 use serde::Serialize;
 use serde_json::json;
@@ -22,11 +23,15 @@ pub(crate) struct Member {
     /// The name of its first port.
     #[serde(skip)]
     first_port: Option<String>,
+    /// Its agent's value of the first attribute that the service spreads over.
+    #[serde(skip)]
+    domain: Option<String>,
 }
 
 impl Member {
     pub(crate) fn at(spec: &Spec, index: u32, site: &Site) -> Member {
-        Member::new(spec, index, &site.host, site.location.hostname(), &site.ports)
+        let domain = spec.policy.spread.first().and_then(|attribute| site.location.get(attribute)).map(str::to_owned);
+        Member { domain, ..Member::new(spec, index, &site.host, site.location.hostname(), &site.ports) }
     }
 
     /// Stands in for an instance while a stack file is validated.
@@ -44,6 +49,7 @@ impl Member {
             hostname: hostname.to_owned(),
             addresses: ports.iter().map(|(name, port)| (name.clone(), format!("{bracketed}:{port}"))).collect(),
             first_port: spec.port_names().next().cloned(),
+            domain: None,
             ports,
         }
     }
@@ -111,10 +117,13 @@ pub(crate) struct Surroundings {
     values: BTreeMap<&'static str, Value>,
     /// The peers of a stateless service, by index. A new task is not among them yet, so each context adds its own instance.
     stateless_peers: Option<BTreeMap<u32, Value>>,
+    /// For a keyed service. Each context fills in its own instance and domain.
+    keyed: Option<keyed::Settings>,
 }
 
 impl Surroundings {
-    pub(crate) fn new(spec: &Spec, peers: &[Member], dependencies: &Dependencies) -> Surroundings {
+    /// `count` is the wanted number of instances. `peers` lacks those that are being placed, as after a `replace`.
+    pub(crate) fn new(spec: &Spec, count: u32, peers: &[Member], dependencies: &Dependencies) -> Surroundings {
         let service =
             json!({ "name": spec.name, "cpus": number(spec.service.cpus.get()), "mem": number(spec.service.mem.get()) });
         let mut values = BTreeMap::from([
@@ -129,7 +138,13 @@ impl Surroundings {
         } else if spec.uses_peers {
             stateless_peers = Some(peers.iter().map(|peer| (peer.index, Serde(peer).into())).collect());
         }
-        Surroundings { values, stateless_peers }
+        let keyed = spec.service.keyed.then(|| keyed::Settings {
+            instance: 0,
+            instances: count,
+            domain: None,
+            max_state_bytes: spec.service.max_keyed_bytes(),
+        });
+        Surroundings { values, stateless_peers, keyed }
     }
 
     /// Volumes that were restored from another stack have its id in their data.
@@ -142,7 +157,7 @@ impl Surroundings {
 
     /// For a stateless service that uses `peers`: the surroundings of an instance that is the only one.
     pub(crate) fn alone(&self) -> Option<Surroundings> {
-        let alone = || Surroundings { values: self.values.clone(), stateless_peers: Some(BTreeMap::new()) };
+        let alone = || Surroundings { values: self.values.clone(), stateless_peers: Some(BTreeMap::new()), keyed: None };
         self.stateless_peers.is_some().then(alone)
     }
 
@@ -153,6 +168,10 @@ impl Surroundings {
         if let Some(mut peers) = self.stateless_peers.clone() {
             peers.insert(instance.index, Serde(instance).into());
             values.insert("peers", peers.into_values().collect());
+        }
+        if let Some(shared) = &self.keyed {
+            let settings = keyed::Settings { instance: instance.index, domain: instance.domain.clone(), ..*shared };
+            values.insert("keyed_settings", json!(settings).to_string().into());
         }
         values.insert("instance", Serde(described).into());
         values.into()

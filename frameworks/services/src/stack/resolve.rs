@@ -52,8 +52,12 @@ impl Security {
 }
 
 /// Succeeds if an actor node has touched its file in the last 20 seconds.
-fn node_check() -> String {
-    format!("test -e {READY_FILE} && test $(($(date +%s) - $(date -r {READY_FILE} +%s))) -lt 20")
+pub(super) fn node_check() -> String {
+    freshness_check(READY_FILE, 20)
+}
+
+pub(super) fn freshness_check(file: &str, seconds: u32) -> String {
+    format!("test -e {file} && test $(($(date +%s) - $(date -r {file} +%s))) -lt {seconds}")
 }
 
 impl Service {
@@ -99,12 +103,15 @@ impl Service {
             resolver.text("labels", &mut label.0)?;
         }
 
+        if self.keyed {
+            self.expand_keyed()?;
+        }
         if self.actors && self.ready.is_none() {
             self.ready = Some(super::Check { command: Some(super::Text(node_check())), ..Default::default() });
         }
 
         let placement = &mut self.placement;
-        resolver.param("placement.one_per_agent", &mut placement.one_per_agent)?;
+        resolver.param("placement.one_per_agent", placement.one_per_agent.get_or_insert_default())?;
         resolver.list("placement.spread", &mut placement.spread)?;
         for part in placement.constraints.iter_mut().flatten() {
             resolver.text("placement.constraints", &mut part.0)?;

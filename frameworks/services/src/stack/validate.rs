@@ -14,6 +14,9 @@ const MAX_DEPENDENCIES: usize = 32;
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn max_instances(service: &Service) -> u32 {
+    if service.keyed {
+        return super::keyed::MAX_INSTANCES;
+    }
     if service.stateful { 100 } else { 1000 }
 }
 
@@ -52,6 +55,9 @@ pub(crate) fn is_path_character(c: char) -> bool {
 
 impl Service {
     pub(crate) fn validate(&self, program: &Program, role: &Role, constraints: &[Constraint]) -> Result<(), String> {
+        if self.keyed {
+            self.validate_keyed()?;
+        }
         if self.command.is_none() {
             require(!program.image.is_empty(), || "command: a service needs a command or an image")?;
             let needs_shell = !self.files.is_empty() || self.hooks.init.is_some();

@@ -25,13 +25,15 @@ pub(crate) enum Purpose {
     Program,
     /// The space that the volume uses.
     Disk,
+    /// What a keyed instance waits for.
+    Keyed,
     /// The steps of a [backup](crate::service::backups).
     Backup,
     Restore,
 }
 
 impl Purpose {
-    pub(crate) const ALL: [Purpose; 13] = [
+    pub(crate) const ALL: [Purpose; 14] = [
         Purpose::Join,
         Purpose::Leave,
         Purpose::Reload,
@@ -43,6 +45,7 @@ impl Purpose {
         Purpose::Ping,
         Purpose::Program,
         Purpose::Disk,
+        Purpose::Keyed,
         Purpose::Backup,
         Purpose::Restore,
     ];
@@ -57,6 +60,7 @@ impl Purpose {
             Purpose::Backup => "hooks.backup",
             Purpose::Restore => "hooks.restore",
             Purpose::Disk => "volume",
+            Purpose::Keyed => "keyed",
             Purpose::Role => "role_probe.command",
             Purpose::Load => "autoscale.command",
             Purpose::Actors => "autoscale.actor",
@@ -78,7 +82,7 @@ impl Purpose {
             Purpose::Role => Some(&service.role_probe.as_ref()?.command),
             Purpose::Load => service.autoscale.as_ref()?.command.as_ref(),
             Purpose::Program => spec.program.probe.as_ref(),
-            Purpose::Actors | Purpose::Cpu | Purpose::Ping | Purpose::Disk => None,
+            Purpose::Actors | Purpose::Cpu | Purpose::Ping | Purpose::Disk | Purpose::Keyed => None,
         }
     }
 
@@ -87,6 +91,7 @@ impl Purpose {
         match self {
             Purpose::Join | Purpose::Leave | Purpose::Reload | Purpose::Updated | Purpose::Backup | Purpose::Restore => None,
             Purpose::Disk => Some(secs(30)),
+            Purpose::Keyed => Some(secs(2)),
             Purpose::Ping => Some(secs(1)),
             Purpose::Program => Some(secs(24 * 3600)),
             Purpose::Role => Some(Time::or(spec.service.role_probe.as_ref()?.interval, 10)),

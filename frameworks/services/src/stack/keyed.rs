@@ -1,0 +1,117 @@
+//! Expands `keyed: true` into the file, check and hooks that control a node of `mesos_keyed`.
+
+use mesos_framework::replicas::VOLUME_PATH;
+use mesos_protocol::messages::task_nodes::keyed::{self, BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, SETTINGS_FILE};
+
+use super::{
+    Check, Instances, Param, Service, Start, Text, Time, require,
+    resolve::{freshness_check, node_check},
+};
+
+pub(super) const MAX_INSTANCES: u32 = 64;
+
+const DEFAULT_KILL_GRACE: Time = Time::secs(30);
+/// A node shuts down within half of its grace period, and needs up to 8 s of that to hand its partitions over.
+const MIN_KILL_GRACE: Time = Time::secs(20);
+
+/// A frozen node is not ready after this many seconds.
+const MAX_SILENCE_SECONDS: u32 = 8;
+
+impl Service {
+    /// Leaves space for the logs, a snapshot in transit and the active actors.
+    pub(crate) fn max_keyed_bytes(&self) -> u64 {
+        let volume = self.volume.as_ref().map_or(0.0, Param::get);
+        (self.mem.get().min(volume) * 1024.0 * 1024.0 / 4.0) as u64
+    }
+
+    /// The templates that it adds get the node's settings, as JSON text, from `keyed_settings`.
+    pub(super) fn expand_keyed(&mut self) -> Result<(), String> {
+        self.refuse_replaced_members()?;
+        self.actors = true;
+        self.stateful = true;
+        self.kill_grace.get_or_insert(DEFAULT_KILL_GRACE);
+        self.placement.one_per_agent.get_or_insert(Param::Value(true));
+        if self.placement.spread.is_empty() {
+            self.placement.spread.push("@zone".to_owned());
+        }
+        self.backup.get_or_insert_default();
+        self.files.insert(SETTINGS_FILE.to_owned(), Text("{{ keyed_settings }}".to_owned()));
+
+        let check = format!("{} && {}", node_check(), freshness_check(keyed::READY_FILE, MAX_SILENCE_SECONDS));
+        self.ready = Some(Check { command: Some(Text(check)), ..Check::default() });
+        // The node polls its settings, so the hook only has to prevent a restart.
+        self.hooks.reload.get_or_insert(Text("true".to_owned()));
+        self.hooks.leave = Some(leave_hook());
+        self.hooks.backup = Some(backup_hook());
+        self.hooks.restore = Some(restore_hook());
+        Ok(())
+    }
+
+    fn refuse_replaced_members(&self) -> Result<(), String> {
+        let members = [
+            ("ready", self.ready.is_some()),
+            ("hooks.leave", self.hooks.leave.is_some()),
+            ("hooks.backup", self.hooks.backup.is_some()),
+            ("hooks.restore", self.hooks.restore.is_some()),
+            (&format!("files.{SETTINGS_FILE}"), self.files.contains_key(SETTINGS_FILE)),
+        ];
+        for (member, is_set) in members {
+            require(!is_set, || format!("{member}: keyed: true provides this member; remove yours"))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn validate_keyed(&self) -> Result<(), String> {
+        require(self.command.is_some(), || "command: a keyed service needs a command, such as `exec ./bank`")?;
+        require(self.volume.is_some(), || "volume: a keyed service stores its replicas in a volume; add `volume: 1024`")?;
+        require(matches!(self.instances.get(), Instances::Count(1..=MAX_INSTANCES)), || {
+            format!("instances: a keyed service has 1 to {MAX_INSTANCES} instances; 3 survive the loss of one")
+        })?;
+        let max_unavailable = self.max_unavailable.as_ref().map_or(1, Param::get);
+        for (member, count) in [("max_unavailable", max_unavailable), ("update.batch", self.update.batch)] {
+            require(count <= 1, || {
+                format!("{member}: two stopped instances of a keyed service can cost a partition its majority; set it to 1")
+            })?;
+        }
+        require(
+            self.start == Start::Together,
+            || "start: no instance of a new keyed service is ready until all run; remove `start: ordered`",
+        )?;
+        require(self.kill_grace() >= MIN_KILL_GRACE.0, || {
+            let least = String::from(MIN_KILL_GRACE);
+            format!("kill_grace: a keyed instance hands its partitions over before it stops; set at least {least}")
+        })
+    }
+}
+
+/// A leaving instance is not reloaded, so this writes the settings itself.
+fn leave_hook() -> Text {
+    let left = keyed::LEFT_FILE;
+    Text(format!(
+        "printf %s {{{{ keyed_settings }}}} >{SETTINGS_FILE}.new
+mv -f {SETTINGS_FILE}.new {SETTINGS_FILE}
+until test -e {left}; do sleep 1; done"
+    ))
+}
+
+/// Each run has its own directory, because the node may still be writing the backup of a cancelled run.
+fn backup_hook() -> Text {
+    Text(format!(
+        r#"rm -rf .keyed-backup.*
+directory=$(mktemp -d .keyed-backup.XXXXXX)
+trap 'rm -rf "$directory"' EXIT
+echo "$directory" >{BACKUP_REQUEST_FILE}.new
+mv -f {BACKUP_REQUEST_FILE}.new {BACKUP_REQUEST_FILE}
+until test -e "$directory/{BACKUP_RESULT}"; do sleep 1; done
+if test -s "$directory/{BACKUP_RESULT}"; then
+    cat "$directory/{BACKUP_RESULT}" >&2
+    exit 1
+fi
+tar -C "$directory/{BACKUP_DATA}" -cf - ."#
+    ))
+}
+
+fn restore_hook() -> Text {
+    let directory = format!("{VOLUME_PATH}/{}", keyed::DIRECTORY);
+    Text(format!("mkdir {directory}\ntar -C {directory} -xof -"))
+}

@@ -1,0 +1,42 @@
+//! The sandbox files through which a service with `keyed: true` controls its node. The number in their names is the version of
+//! the exchange. Files with content are replaced atomically.
+
+use serde::{Deserialize, Serialize};
+
+/// [`Settings`] as JSON. The scheduler writes it before the program starts, and again when the service is scaled.
+pub const SETTINGS_FILE: &str = ".keyed-1.settings";
+
+/// The node keeps its modification time current while its replicas count towards their majorities, and otherwise removes it.
+pub const READY_FILE: &str = ".keyed-1.ready";
+
+/// One line that says what the node waits for. It is empty if there is nothing.
+pub const WAITING_FILE: &str = ".keyed-1.waiting";
+
+/// Exists once an instance that scaling removes has given all its replicas away.
+pub const LEFT_FILE: &str = ".keyed-1.left";
+
+/// Requests a backup. Its one line names a directory in the sandbox. The node removes this file, and then creates
+/// [`BACKUP_DATA`] and [`BACKUP_RESULT`] in that directory.
+pub const BACKUP_REQUEST_FILE: &str = ".keyed-1.request";
+
+/// The directory with the backup.
+pub const BACKUP_DATA: &str = "data";
+
+/// Empty after a successful backup. Otherwise it has the error.
+pub const BACKUP_RESULT: &str = "result";
+
+/// The directory of the replicas in the volume.
+pub const DIRECTORY: &str = "keyed";
+
+/// An instance's place in its service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// Its index.
+    pub instance: u32,
+    /// The number of instances that the service should have. An instance with this index or a higher one is leaving.
+    pub instances: u32,
+    /// Its agent's value of the first attribute that the service spreads over.
+    pub domain: Option<String>,
+    /// The limit for the state of each keyed type.
+    pub max_state_bytes: u64,
+}
