@@ -20,6 +20,7 @@ Examples:
 
 /// Paths in the sources.
 const ACTORS_EXAMPLE: &str = "frameworks/task/examples/ping";
+const KEYED_EXAMPLE: &str = "frameworks/task/keyed/examples/bank";
 const EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
 const EXAMPLE_TESTS: &str = "tests/simulated/tests/contract/queue.rs";
 
@@ -31,8 +32,14 @@ const RESERVED: &[&str] =
 #[derive(Subcommand, Debug)]
 pub(crate) enum NewCommand {
     /// Create a Rust crate with actors that run on every agent, their stack file, a client and tests.
-    #[command(after_help = "Examples:\n  mesos new actors ping && cd ping && cargo test")]
-    Actors(NewArgs),
+    #[command(after_help = "Examples:\n  mesos new actors ping && cd ping && cargo test\n  mesos new actors bank --keyed")]
+    Actors {
+        #[command(flatten)]
+        args: NewArgs,
+        /// Create durable actors that are addressed by key and replicated on three agents, with bank accounts as the example.
+        #[arg(long)]
+        keyed: bool,
+    },
     /// Create a Rust crate with a highly available job queue and its tests, to build your own framework from.
     #[command(after_help = EXAMPLES)]
     Framework(NewArgs),
@@ -51,15 +58,17 @@ pub(crate) struct NewArgs {
 type Files = Vec<(String, String)>;
 
 pub(super) fn run(command: NewCommand, as_json: bool) -> Result<(), Failure> {
-    let (NewCommand::Actors(NewArgs { name, source }) | NewCommand::Framework(NewArgs { name, source })) = &command;
+    let (NewCommand::Actors { args, .. } | NewCommand::Framework(args)) = &command;
+    let NewArgs { name, source } = args;
     let (kind, program) = match command {
-        NewCommand::Actors(_) => ("stack", name.clone()),
+        NewCommand::Actors { .. } => ("stack", name.clone()),
         NewCommand::Framework(_) => ("framework", format!("mesos-{name}")),
     };
     check_spelling(kind, name)?;
     let sources = Sources::open(&source.clone().unwrap_or_else(own_source))?;
     let mut files = match command {
-        NewCommand::Actors(_) => actor_files(name, &sources)?,
+        NewCommand::Actors { keyed: false, .. } => actor_files(name, &sources)?,
+        NewCommand::Actors { keyed: true, .. } => keyed_files(name, &sources)?,
         NewCommand::Framework(_) => framework_files(name, &sources)?,
     };
     // Cargo keeps the locked versions that the crate needs, and drops the others.
@@ -113,21 +122,26 @@ fn reserved(by: &str, name: &str) -> Failure {
     Failure::new(format!("{by} uses the name {name}; choose another")).with_code(2)
 }
 
-fn actor_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
+/// The manifest of a program that runs as a task. `library` is the crate with its `main`, in `directory` of the sources.
+fn task_manifest(name: &str, library: &str, directory: &str, sources: &Sources) -> Result<String, Failure> {
     if ["build", "deps", "examples", "incremental"].contains(&name) {
         return Err(reserved("Cargo", name));
     }
     if ["journal", "stderr", "stdout"].contains(&name) {
         return Err(reserved("a task's sandbox", name));
     }
-    let manifest = format!(
+    Ok(format!(
         include_str!("new/actors/Cargo.toml.in"),
         name = name,
         libprocess = sources.quoted("libprocess"),
-        task = sources.quoted("frameworks/task"),
-    );
+        library = library,
+        path = sources.quoted(directory),
+    ))
+}
+
+fn actor_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
     let mut files = vec![
-        ("Cargo.toml".to_owned(), manifest),
+        ("Cargo.toml".to_owned(), task_manifest(name, "mesos-task", "frameworks/task", sources)?),
         ("README.md".to_owned(), include_str!("new/actors/README.md.in").replace("{name}", name)),
         (format!("{name}.yaml"), include_str!("new/actors/stack.yaml.in").replace("{name}", name)),
         (".gitignore".to_owned(), "/journal\n/target\n".to_owned()),
@@ -135,6 +149,26 @@ fn actor_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
     for file in ["main.rs", "actors.rs", "client.rs", "tests.rs", "request.layout"] {
         let text = sources.read(&format!("{ACTORS_EXAMPLE}/{file}"))?;
         let text = text.replace("ping.request", &format!("{name}.request")).replace("/examples/ping/", "/src/");
+        files.push((format!("src/{file}"), text));
+    }
+    Ok(files)
+}
+
+fn keyed_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
+    if name == "data" {
+        return Err(reserved("a task's volume", name));
+    }
+    let mut files = vec![
+        ("Cargo.toml".to_owned(), task_manifest(name, "mesos-keyed", "frameworks/task/keyed", sources)?),
+        ("README.md".to_owned(), include_str!("new/keyed/README.md.in").replace("{name}", name)),
+        (format!("{name}.yaml"), include_str!("new/keyed/stack.yaml.in").replace("{name}", name)),
+        (".gitignore".to_owned(), "/journal\n/keyed\n/target\n".to_owned()),
+    ];
+    for file in ["main.rs", "account.rs", "client.rs", "tests.rs", "event.layout", "message.layout"] {
+        let mut text = sources.read(&format!("{KEYED_EXAMPLE}/{file}"))?.replace("/examples/bank/", "/src/");
+        for wire_type in ["event", "message"] {
+            text = text.replace(&format!("bank.{wire_type}"), &format!("{name}.{wire_type}"));
+        }
         files.push((format!("src/{file}"), text));
     }
     Ok(files)

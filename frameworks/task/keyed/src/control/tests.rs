@@ -1,0 +1,99 @@
+//! Plays the scheduler's part, on the simulated disks.
+
+use libprocess::{
+    Durable,
+    testing::{Sim, seeds, simulate},
+};
+use libprocess_keyed::{Config, Keyed};
+
+use super::*;
+use crate::program::start_instance;
+
+const SANDBOX: &str = "/sandbox";
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Idle;
+
+impl Wire for Idle {
+    const NAME: &'static str = "test.idle";
+    const VERSION: u16 = 1;
+}
+
+impl Durable for Idle {
+    type Event = Idle;
+
+    fn apply(&mut self, _: &Idle) {}
+}
+
+impl Actor for Idle {
+    type Args = ();
+    type Message = Idle;
+
+    async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.recover(Idle).await
+    }
+
+    async fn handle(&mut self, _: Idle, _: &mut Context<Self>) -> Result<(), Exit> {
+        Ok(())
+    }
+}
+
+async fn configure(nodes: &[Node], instances: u32) {
+    for (instance, node) in (0..).zip(nodes) {
+        let settings = Settings { instance, instances, domain: None, max_state_bytes: 1 << 25 };
+        let file = Path::new(SANDBOX).join(SETTINGS_FILE);
+        node.disk().create_dir_all(Path::new(SANDBOX)).await.unwrap();
+        node.disk().write_atomic(&file, serde_json::to_vec(&settings).unwrap()).await.unwrap();
+    }
+}
+
+async fn service(sim: &Sim, count: u8) -> Vec<Node> {
+    let nodes = mesos_task::testing::group(sim, count, async |_| Ok(())).await;
+    configure(&nodes, count.into()).await;
+    for node in &nodes {
+        let start = async |node: &Node| {
+            Keyed::<Idle>::start_with(node, "idle", (), Config::new().partitions(2)).await?;
+            Ok(())
+        };
+        start_instance(node, SANDBOX.into(), "/volume".into(), start).await.unwrap();
+    }
+    sim.clock().advance(secs(20)).await;
+    nodes
+}
+
+async fn read(node: &Node, file: &str) -> Option<String> {
+    let bytes = node.disk().read(&Path::new(SANDBOX).join(file)).await.ok()?;
+    Some(String::from_utf8(bytes).unwrap())
+}
+
+#[test]
+fn readiness_outlasts_an_election_but_not_the_majority() {
+    simulate(seeds(3), async |sim| {
+        let nodes = service(&sim, 3).await;
+        sim.crash(&nodes[0]);
+        for _ in 0..15 {
+            assert!(read(&nodes[2], READY_FILE).await.is_some());
+            sim.clock().advance(secs(1)).await;
+        }
+        sim.crash(&nodes[1]);
+        sim.clock().advance(secs(20)).await;
+        assert_eq!(read(&nodes[2], READY_FILE).await, None);
+        assert!(read(&nodes[2], WAITING_FILE).await.unwrap().contains("partition"));
+    });
+}
+
+#[test]
+fn surplus_instance_leaves_without_replicas() {
+    simulate(seeds(3), async |sim| {
+        let nodes = service(&sim, 3).await;
+        let site = Site::of(&nodes[2]).await.unwrap();
+        assert_eq!(site.replicas(), 2);
+        configure(&nodes, 2).await;
+        while read(&nodes[2], LEFT_FILE).await.is_none() {
+            assert!(sim.clock().now() < mins(2), "{:?}", read(&nodes[2], WAITING_FILE).await);
+            sim.clock().advance(millis(100)).await;
+        }
+        assert_eq!(site.replicas(), 0);
+        assert_eq!(read(&nodes[1], LEFT_FILE).await, None);
+    });
+}

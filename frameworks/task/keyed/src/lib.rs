@@ -1,0 +1,22 @@
+//! Runs keyed actors as a service with `keyed: true`, and calls them. The guide is `docs/keyed-actors.md`, and
+//! `mesos new actors NAME --keyed` creates a whole program.
+//!
+//! ```no_run
+//! fn main() -> std::process::ExitCode {
+//!     mesos_keyed::main(async |_node| {
+//!         // Keyed::<Account>::start(node, "account").await?;
+//!         Ok(())
+//!     })
+//! }
+//! ```
+
+mod backups;
+mod client;
+mod control;
+mod program;
+pub mod testing;
+
+pub use libprocess_keyed::{Config, Keyed, KeyedContext, Keys, Site};
+pub use mesos_task::{Client, Error};
+
+pub use self::{client::connect, program::main};

@@ -1,0 +1,55 @@
+//! Opens a program's site, in a task or alone.
+
+use std::{env, path::PathBuf, process::ExitCode};
+
+use libprocess::prelude::*;
+use libprocess_keyed::{Site, SiteConfig};
+use mesos_protocol::messages::task_nodes::keyed::{DIRECTORY, SETTINGS_FILE};
+
+use crate::{
+    backups,
+    control::{Control, read_settings},
+};
+
+const NOT_KEYED: &str = "this program has keyed actors, but its task is not a keyed service; run it from a stack file, \
+                         in a new service with `keyed: true`, `instances: 3` and `volume: 1024`";
+
+/// Runs a node as the whole program, as [`mesos_task::main`] does. `start` must start every keyed type before it returns.
+///
+/// In a service with `keyed: true`, the replicas are in the volume, and follow the service's scaling and backups. Outside a task,
+/// the node is the only instance, and has its data in `./keyed`. In any other task, the program exits with an error.
+pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
+    let Some(sandbox) = env::var_os("MESOS_SANDBOX").map(PathBuf::from) else {
+        return mesos_task::main(async |node| {
+            Site::open(node, SiteConfig::new(0, 1, DIRECTORY)).await?;
+            start(node).await
+        });
+    };
+    // This comes first, because `mesos_task` would advise `actors: true`, which is not enough.
+    let is_keyed = sandbox.join(SETTINGS_FILE).exists();
+    let (true, Some(volume)) = (is_keyed, env::var_os("SERVICE_DATA").map(PathBuf::from)) else {
+        eprintln!("error: {NOT_KEYED}");
+        return ExitCode::FAILURE;
+    };
+    mesos_task::main(async |node| start_instance(node, sandbox, volume, start).await)
+}
+
+pub(crate) async fn start_instance(
+    node: &Node,
+    sandbox: PathBuf,
+    volume: PathBuf,
+    start: impl AsyncFnOnce(&Node) -> Result<(), Exit>,
+) -> Result<(), Exit> {
+    let settings = read_settings(node, &sandbox).await?;
+    let mut config = SiteConfig::new(settings.instance, settings.instances, volume.join(DIRECTORY))
+        .max_state_bytes(settings.max_state_bytes);
+    if let Some(domain) = &settings.domain {
+        config = config.domain(domain);
+    }
+    let site = Site::open(node, config).await?;
+    start(node).await?;
+    // Before its types have started, a site would look ready and empty.
+    node.run_beside(backups::serve(node.clone(), site.clone(), sandbox.clone()));
+    node.run_beside(Control::new(node.clone(), site, sandbox, settings).run());
+    Ok(())
+}
