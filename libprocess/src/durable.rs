@@ -128,7 +128,16 @@ impl<A: Durable> Context<A> {
     /// # Errors
     /// See [`Context::persist`].
     pub async fn persist_all(&mut self, actor: &mut A, mut events: Vec<A::Event>) -> Result<(), JournalError> {
-        let Written { should_compact, converted } = self.write(&events, Write::Append).await?;
+        let mut written = self.write(&events, Write::Append).await;
+        // A full history accepts no event that would lead to its compaction.
+        if matches!(&written, Err(JournalError::Disk(error)) if error.kind() == hosted::HISTORY_FULL)
+            && hosted::history(self).is_some()
+            && let Some(history) = actor.compact()
+        {
+            self.write(&history, Write::Replace).await?;
+            written = self.write(&events, Write::Append).await;
+        }
+        let Written { should_compact, converted } = written?;
         // Apply what a recovery would, since a conversion may drop a field.
         if let Some(converted) = converted {
             let decoded = converted.iter().map(|(version, bytes)| WireType::decode(*version, bytes));

@@ -17,6 +17,9 @@ use crate::{
     node::current_slot,
 };
 
+/// The kind of error with which a history refuses events until it is compacted.
+pub const HISTORY_FULL: std::io::ErrorKind = std::io::ErrorKind::FileTooLarge;
+
 /// An encoded event and the version of its type.
 pub type Event = (u16, Vec<u8>);
 

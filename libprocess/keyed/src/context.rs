@@ -121,9 +121,10 @@ impl Storage {
         self.owner.send(Message::Write(write)).await.map_err(|_| deposed())?;
         match outcome.await.map_err(|_| deposed())? {
             Outcome::PartitionFull => Err(error(self.tenure.keyed.explain_full())),
-            Outcome::HistoryFull => Err(error(format!(
-                "the key's events would exceed {MAX_HISTORY_BYTES} bytes; implement Durable::compact, or split the data over keys"
-            ))),
+            Outcome::HistoryFull => {
+                let text = format!("the key's events would exceed {MAX_HISTORY_BYTES} bytes; implement Durable::compact");
+                Err(io::Error::new(hosted::HISTORY_FULL, text).into())
+            }
             Outcome::TooManyReminders => Err(error(format!("a key may have {MAX_REMINDERS} reminders; cancel one first"))),
             outcome => Ok(outcome),
         }

@@ -52,6 +52,8 @@ pub(crate) struct Host {
     /// The partitions of a backup that is being restored.
     seeds: Vec<Vec<u8>>,
     peers: Peers,
+    /// For how long some partition has had no leader.
+    time_without_leader: Duration,
     is_stopping: bool,
     /// The node's shutdown, and when it may go on.
     shutdown: Option<(Reply<()>, Duration)>,
@@ -72,6 +74,7 @@ impl Actor for Host {
             partitions: BTreeMap::new(),
             seeds,
             peers: Peers::new(&keyed),
+            time_without_leader: Duration::ZERO,
             is_stopping: false,
             shutdown: None,
             keyed,
@@ -129,6 +132,8 @@ impl Host {
         self.peers.poll(ctx);
         self.record_leaders();
         let overview = self.overview();
+        let lacks_leader = overview.partitions.iter().any(|view| view.node.is_none()) && !self.manifest.formed.is_empty();
+        self.time_without_leader = if lacks_leader { self.time_without_leader + POLL_INTERVAL } else { Duration::ZERO };
         self.update_manifest(&overview, ctx).await?;
         *self.keyed.overview.lock() = overview;
         for partition in 0..self.keyed.config.partitions {

@@ -244,6 +244,10 @@ impl Router {
                     first.remove().finish(Err(AskError::TimedOut));
                     continue;
                 }
+                if self.routes.is_unknown_type(now - since) {
+                    first.remove().finish(Err(AskError::NoSuchActor));
+                    continue;
+                }
                 self.routes.search(now - since, ctx);
                 return self.stall(key, ctx);
             };

@@ -221,7 +221,11 @@ impl Formation {
 
     fn report(&self, reason: String) {
         if self.shared.status.get().waiting_for.as_ref() != Some(&reason) {
-            tracing::warn!("{reason}");
+            // An application that names the members also adds them, so the advice is not for its user.
+            match self.shared.config.resolver {
+                Some(_) => tracing::debug!("{reason}"),
+                None => tracing::warn!("{reason}"),
+            }
             self.shared.status.set_waiting(Some(reason));
         }
     }

@@ -246,7 +246,8 @@ impl Peer {
                 network.failures.lock().insert(*id, rejection.clone());
                 let (mut warned, now) = (network.warned.lock(), network.store.node.clock().now());
                 warned.retain(|_, at| now < *at + WARNING_INTERVAL);
-                if matches!(rejection, Rejection::Unavailable(_)) && !warned.contains_key(id) {
+                let is_located = network.translate(address).is_ok();
+                if is_located && matches!(rejection, Rejection::Unavailable(_)) && !warned.contains_key(id) {
                     warned.insert(*id, now);
                     tracing::warn!("Raft member {address} is unavailable: {rejection}");
                 }

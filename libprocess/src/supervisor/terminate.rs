@@ -30,7 +30,9 @@ pub(crate) async fn end_and_wait(
     shutdown: Shutdown,
 ) -> Result<(), AskError> {
     let (watcher, ended) = Watcher::outside();
-    if watch(slot, counter, watcher).is_err() {
+    if let Err(_watcher) = watch(slot, counter, watcher) {
+        // Before the watcher, whose reply would otherwise be logged as dropped.
+        drop(ended);
         return Ok(());
     }
     let _wait = awaited::record_for(Kind::Exit, &**slot);

@@ -1,6 +1,6 @@
 //! What a host reports: its own part to the other instances, and all partitions to the user.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::atomic::Ordering::Relaxed};
+use std::{collections::BTreeMap, net::SocketAddr, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use libprocess::prelude::*;
 use libprocess_raft::Status;
@@ -10,6 +10,9 @@ use crate::{
     formats::Versions,
     protocol::{Led, Member, Report},
 };
+
+/// Longer than forming a partition, or restarting its instances.
+const ADVISE_AFTER: Duration = secs(15);
 
 #[derive(Default)]
 pub(crate) struct Overview {
@@ -122,8 +125,14 @@ impl Host {
         let own = self.peers.own();
         let silent: Vec<u32> = (0..own.instances).filter(|instance| self.peers.get(*instance).is_none()).collect();
         if own.formed.contains(&number) {
-            let cause = if silent.is_empty() { String::new() } else { format!(", and instances {silent:?} do not answer") };
-            return format!("it has no leader{cause}; if most of its replicas are lost for good, restore a backup");
+            let mut text = "it has no leader".to_owned();
+            if !silent.is_empty() {
+                text += &format!(", and instances {silent:?} do not answer");
+            }
+            if self.time_without_leader > ADVISE_AFTER + 2 * self.keyed.config.election_timeout {
+                text += "; if most of its replicas are lost for good, restore a backup";
+            }
+            return text;
         }
         match self.peers.live().find(|peer| peer.report.instances != own.instances) {
             Some(peer) => format!("instance {} expects another number of instances; use one number", peer.report.instance),

@@ -32,6 +32,7 @@ struct Instance {
 pub(super) struct Routes {
     args: Args,
     formats: Vec<Format>,
+    /// 0 until an instance has answered.
     partitions: u32,
     destinations: BTreeMap<u32, Destination>,
     /// One that fails a poll is dropped, until another instance or a lookup names it again.
@@ -74,6 +75,11 @@ impl Routes {
     pub(super) fn is_superseded(&self, key: &str, node: SocketAddr, now: Duration) -> bool {
         let answers = self.instances.get(&node).is_some_and(|instance| instance.has_answered);
         !answers && self.find(key, now).is_some_and(|destination| destination.node != node)
+    }
+
+    /// Whether the nodes lack the type, although they have had time to start it.
+    pub(super) fn is_unknown_type(&self, waited: Duration) -> bool {
+        self.partitions == 0 && waited >= POLL_TIMEOUT && matches!(self.last_failure, Some((_, AskError::NoSuchActor)))
     }
 
     /// Looks for an owner that a call has `waited` for, less often as time passes.
@@ -161,7 +167,7 @@ impl Routes {
         }
         let version = version.map_err(|_| AskError::NotUnderstood);
         // A restore can change the number.
-        if partitions != self.partitions && !owned.is_empty() {
+        if self.partitions == 0 || (partitions != self.partitions && !owned.is_empty()) {
             self.partitions = partitions;
             self.destinations.clear();
         }

@@ -29,6 +29,8 @@ pub(super) enum Action {
     PanicIfEmpty,
     Exit,
     Forget,
+    /// A padded history is compacted only after this.
+    AllowCompaction,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -161,6 +163,7 @@ impl<E: Event> Account<E> {
             }
             Action::Cancel(name) => ctx.cancel_reminder(&name).await?,
             Action::PanicIfEmpty => assert!(self.balance != 0, "a bad account: {}", ctx.key()),
+            Action::AllowCompaction => self.is_padded = false,
             Action::Exit => ctx.exit(Exit::Normal),
             Action::Forget => {
                 ctx.forget().await?;

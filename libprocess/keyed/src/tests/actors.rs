@@ -142,8 +142,10 @@ fn limits_are_refused() {
         }
         program.wait(secs(1)).await;
         assert_mentions(&program.partitions()[0]["problem"], "limit of 5200000 bytes");
-        call(&keys, "a", Action::Forget).await.unwrap();
+        call(&keys, "b", Action::Forget).await.unwrap();
         assert_eq!(call(&keys, "c", Action::Pad(1_000_000)).await, Ok(0));
+        call(&keys, "a", Action::AllowCompaction).await.unwrap();
+        assert_eq!(call(&keys, "a", Action::Pad(1_000_000)).await, Ok(0));
     });
 }
 
@@ -179,5 +181,14 @@ fn changed_message_is_converted_or_refused() {
         let converted = Keys::connect(sim.test_node(), "account", program::addresses()).await.unwrap();
         assert_eq!(converted.pid("a").ask(|reply| Deposit::<2>(5, reply), secs(5)).await, Ok("5".to_owned()));
         assert_eq!(converted.pid("a").ask(|reply| Deposit::<2>(0, reply), secs(5)).await, Err(AskError::NotUnderstood));
+    });
+}
+
+#[test]
+fn misspelt_type_is_no_actor() {
+    simulate(few_seeds(), async |sim| {
+        let _running = Program::running(&sim, 1, two_partitions()).await;
+        let keys = Keys::connect(sim.test_node(), "acount", program::addresses()[..1].to_vec()).await.unwrap();
+        assert_eq!(call(&keys, "a", Action::Read).await, Err(AskError::NoSuchActor));
     });
 }

@@ -42,7 +42,7 @@ fn lost_majority_waits_for_a_restore() {
         program.wipe(1).await;
         program.start(0).await.unwrap();
         program.start(1).await.unwrap();
-        program.wait(secs(3)).await;
+        program.wait(secs(15)).await;
         assert_eq!(call(&keys, "1", Action::Read).await, Err(AskError::TimedOut));
         assert_mentions(program.site(0).waiting_for(), "restore a backup");
 
