@@ -91,7 +91,7 @@ fn start<'a>(
         // Before the host starts, since a reminder may start an actor that calls `Keys::local`.
         site.started.lock().insert(name.to_owned(), Started { keyed: keyed.clone(), gateway: gateway.clone() });
 
-        // On its own thread, busy actors cannot make the instance look dead.
+        // The host and its replicas have their own thread, so that busy actors cannot make the instance look dead.
         let Err(error) = supervisor.child::<Host>(name, keyed).pinned().start().await else { return Ok(gateway) };
         site.started.lock().remove(name);
         node.stop(&supervisor.pid(), secs(5)).await;

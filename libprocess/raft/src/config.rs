@@ -24,6 +24,7 @@ pub struct Config {
     pub(crate) election_timeout: Duration,
     pub(crate) snapshot_every: u64,
     pub(crate) roles: Option<Vec<Role>>,
+    pub(crate) shares_thread: bool,
     pub(crate) own_name: Option<String>,
     pub(crate) resolver: Option<Resolver>,
 }
@@ -46,6 +47,7 @@ impl Config {
             election_timeout: secs(3),
             snapshot_every: 10_000,
             roles: None,
+            shares_thread: false,
             own_name: None,
             resolver: None,
         }
@@ -89,6 +91,13 @@ impl Config {
     pub fn named(mut self, own: String, resolver: impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static) -> Self {
         self.own_name = Some(own);
         self.resolver = Some(Arc::new(resolver));
+        self
+    }
+
+    /// Runs on the supervisor's thread, which must have no busy actors.
+    #[doc(hidden)]
+    pub fn share_thread(mut self) -> Self {
+        self.shares_thread = true;
         self
     }
 

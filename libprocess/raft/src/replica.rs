@@ -165,7 +165,7 @@ impl Handle {
         Box::pin(async move {
             config.validate()?;
             let alone = config.peers.is_empty();
-            let own_thread = !alone || config.directory.is_some();
+            let own_thread = !config.shares_thread && (!alone || config.directory.is_some());
             let shared = Arc::new(Shared::new(node, config, machine));
             let child = supervisor.child::<ReplicaActor>(name, shared.clone()).capacity(2 * MAX_CALLS);
             // On its own thread, busy neighbours cannot delay heartbeats.

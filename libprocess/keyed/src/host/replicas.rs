@@ -54,6 +54,7 @@ impl Host {
         let mut config = libprocess_raft::Config::new()
             .directory(self.replica_directory(number))
             .discover_peers()
+            .share_thread()
             .named(member_name(self.instance), move |member| addresses.lock().get(&instance_of(member)?).copied())
             .election_timeout(self.keyed.config.election_timeout)
             .snapshot_every(SNAPSHOT_EVERY);

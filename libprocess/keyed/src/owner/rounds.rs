@@ -3,7 +3,7 @@
 //! A reply leaves only after a round that began after its request was delivered. So reads are linearizable whatever the
 //! clocks do, and a write pays for no second round.
 
-use std::{collections::VecDeque, fmt, future::ready, mem, sync::Arc};
+use std::{collections::VecDeque, fmt, mem, sync::Arc, time::Duration};
 
 use libprocess::{WireType, prelude::*};
 use libprocess_raft::Error;
@@ -17,6 +17,7 @@ use crate::{
 
 /// A batch ends with the write that exceeds this size.
 const BATCH_BYTES: usize = 1 << 20;
+const MAX_PAUSE: Duration = millis(10);
 
 pub(crate) struct PendingWrite {
     pub(crate) key: Arc<str>,
@@ -37,6 +38,8 @@ impl fmt::Debug for PendingWrite {
 pub(super) struct Rounds {
     pub(super) started: u64,
     confirmed: u64,
+    began: Duration,
+    paused_until: Duration,
     /// A round is scheduled or in flight.
     pub(super) is_busy: bool,
     /// Bounded by the actors, each of which awaits its write.
@@ -52,7 +55,17 @@ impl Rounds {
     fn schedule(&mut self, ctx: &mut Context<Owner>) {
         if !self.is_busy {
             self.is_busy = true;
-            ctx.pipe(ready(()), |()| Message::StartRound);
+            let node = ctx.node();
+            let pause = self.paused_until.saturating_sub(ctx.clock().now());
+            ctx.pipe(async move { node.sleep(pause).await }, |()| Message::StartRound);
+        }
+    }
+
+    /// A round costs much more than a write in it. So with several writers, the next one waits for as long as this one took.
+    fn confirm(&mut self, now: Duration) {
+        self.confirmed = self.started;
+        if self.writers.len() + self.queued.len() > 1 {
+            self.paused_until = now + MAX_PAUSE.min(now - self.began);
         }
     }
 
@@ -106,6 +119,7 @@ impl Owner {
     pub(super) fn start_round(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
         self.check_lease()?;
         self.rounds.started += 1;
+        self.rounds.began = ctx.clock().now();
         let tenure = self.tenure.clone();
         let (changes, new_formats) = tenure.replica.read(|state| self.rounds.take_batch(&state.formats));
         let round = async move {
@@ -135,7 +149,7 @@ impl Owner {
             Err(Error::NotLeader) => return Err(Exit::Shutdown),
             Err(error) => return Err(error.into()),
         };
-        self.rounds.confirmed = self.rounds.started;
+        self.rounds.confirm(ctx.clock().now());
         for serial in self.rounds.fired.drain(..) {
             self.firing.remove(&serial);
         }

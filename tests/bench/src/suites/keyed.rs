@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use libprocess::time::secs;
 
-use self::{cluster::Cluster, load::Load};
+use self::{
+    cluster::Cluster,
+    load::{BULK_CALLERS, CALLERS, Load},
+};
 use super::{durable, ha::daemons::Outcome, isolation};
 use crate::{
     figure::{Figure, Goal, median},
@@ -93,10 +96,10 @@ async fn growth(many_keys: usize) -> Outcome<Vec<f64>> {
     let load = Load::new(&cluster);
     let mut costs = Vec::new();
     for keys in [FEW_KEYS, many_keys, FEW_KEYS] {
-        load.call_each(0..keys).await?;
+        load.call_each(0..keys, BULK_CALLERS).await?;
         let before = cluster.cpu_seconds()?;
-        load.call_while(0..keys, |calls| calls < many_keys).await?;
-        costs.push((cluster.cpu_seconds()? - before) * 1e6 / many_keys as f64);
+        let calls = load.call_while(0..keys, CALLERS, |calls| calls < many_keys / 5).await?;
+        costs.push((cluster.cpu_seconds()? - before) * 1e6 / calls as f64);
     }
     Ok(costs)
 }
@@ -105,9 +108,9 @@ async fn growth(many_keys: usize) -> Outcome<Vec<f64>> {
 async fn bytes(keys: usize) -> Outcome<Vec<f64>> {
     let cluster = Cluster::start(Some(secs(1))).await?;
     let load = Load::new(&cluster);
-    load.call_each(0..FEW_KEYS).await?;
+    load.call_each(0..FEW_KEYS, BULK_CALLERS).await?;
     let before = cluster.resident_bytes_asleep()?;
-    load.call_each(FEW_KEYS..FEW_KEYS + keys).await?;
+    load.call_each(FEW_KEYS..FEW_KEYS + keys, BULK_CALLERS).await?;
     let after = cluster.resident_bytes_asleep()?;
     let growth = after.iter().zip(before).map(|(after, before)| after - before);
     Ok(vec![super::worst(growth.collect()) / keys as f64])

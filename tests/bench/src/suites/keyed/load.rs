@@ -11,7 +11,9 @@ use futures_util::{TryStreamExt, stream::FuturesUnordered};
 use super::{FEW_KEYS, Outcome};
 use crate::figure::median;
 
-const CALLERS: usize = 64;
+pub(super) const CALLERS: usize = 64;
+/// For writing many keys, which is not timed.
+pub(super) const BULK_CALLERS: usize = 1024;
 
 /// A prime above any number of keys, so that its multiples visit each key once, in a scattered order.
 const STRIDE: usize = 2_654_435_761;
@@ -37,12 +39,17 @@ impl<'a, C: Counters> Load<'a, C> {
         Load { counters, by_key: RefCell::default() }
     }
 
-    pub(super) async fn call_each(&self, keys: Range<usize>) -> Outcome<usize> {
-        self.call_while(keys.clone(), |calls| calls < keys.len()).await
+    pub(super) async fn call_each(&self, keys: Range<usize>, callers: usize) -> Outcome<usize> {
+        self.call_while(keys.clone(), callers, |calls| calls < keys.len()).await
     }
 
     /// Runs all callers while `continues` accepts the number of calls so far, and returns that number.
-    pub(super) async fn call_while(&self, keys: Range<usize>, continues: impl Fn(usize) -> bool) -> Outcome<usize> {
+    pub(super) async fn call_while(
+        &self,
+        keys: Range<usize>,
+        callers: usize,
+        continues: impl Fn(usize) -> bool,
+    ) -> Outcome<usize> {
         let calls = Cell::new(0);
         let caller = async |_| {
             while continues(calls.get()) {
@@ -51,7 +58,7 @@ impl<'a, C: Counters> Load<'a, C> {
             }
             Outcome::Ok(())
         };
-        (0..CALLERS).map(caller).collect::<FuturesUnordered<_>>().try_collect::<()>().await?;
+        (0..callers).map(caller).collect::<FuturesUnordered<_>>().try_collect::<()>().await?;
         self.check_totals()?;
         Ok(calls.get())
     }
@@ -82,10 +89,10 @@ impl<'a, C: Counters> Load<'a, C> {
 /// The calls per second of all callers, and the median milliseconds of a single caller.
 pub(super) async fn speed(counters: &impl Counters, duration: Duration) -> Outcome<Vec<f64>> {
     let load = Load::new(counters);
-    load.call_each(0..FEW_KEYS).await?;
+    load.call_each(0..FEW_KEYS, CALLERS).await?;
 
     let started = Instant::now();
-    let calls = load.call_while(0..FEW_KEYS, |_| started.elapsed() < duration).await?;
+    let calls = load.call_while(0..FEW_KEYS, CALLERS, |_| started.elapsed() < duration).await?;
     let rate = calls as f64 / started.elapsed().as_secs_f64();
 
     let deadline = Instant::now() + duration / 2;
