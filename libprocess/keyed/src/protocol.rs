@@ -93,6 +93,8 @@ pub(crate) struct Report {
     pub(crate) domain: String,
     pub(crate) versions: Versions,
     pub(crate) is_stopping: bool,
+    /// The hosts that answer it, including its own.
+    pub(crate) hosts: Vec<Address>,
     /// The partitions that it knows to have formed, anywhere.
     pub(crate) formed: BTreeSet<u32>,
     /// The partitions of which it runs a replica that its program can read.

@@ -51,6 +51,7 @@ impl Host {
             domain: site.domain,
             versions: self.keyed.types.versions(),
             is_stopping: self.is_stopping,
+            hosts: self.peers.live().map(|peer| peer.address.clone()).collect(),
             formed: self.manifest.formed.clone(),
             readable: Default::default(),
             led: BTreeMap::new(),
@@ -148,6 +149,11 @@ impl Host {
         }
         if !view.led.involves(self.instance) {
             return None;
+        }
+        // Without the leader, these two could not hold an election.
+        let mut reachable = view.led.replicas.iter().filter(|member| member.reachable);
+        if let Some(member) = reachable.find(|member| self.peers.get(member.instance).is_none()) {
+            return Some(format!("instance {} answers the leader, but not this instance", member.instance));
         }
         let status = self.partitions.get(&view.partition).map(|partition| partition.replica.status()).unwrap_or_default();
         if status.leader.is_some() && status.waiting_for.is_none() && view.led.is_healthy(self.instance) {

@@ -103,8 +103,8 @@ impl Peers {
     pub(super) fn poll(&mut self, ctx: &mut Context<Host>) {
         let node = ctx.node();
         let mut addresses: BTreeSet<Address> = node.group_pids(&self.group).iter().map(Pid::address).collect();
-        // A stopping node leaves the group before it hands its partitions over.
-        addresses.extend(self.live().map(|peer| peer.address.clone()));
+        // Gossip can take seconds to spread, and a stopping node leaves the group before it hands its partitions over.
+        addresses.extend(self.live().flat_map(|peer| peer.report.hosts.iter().cloned()));
         self.conflicts.retain(|address, _| addresses.contains(address));
         for address in addresses {
             if address.node != node.address() && self.asked.insert(address.clone()) {
