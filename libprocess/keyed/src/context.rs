@@ -35,7 +35,7 @@ pub trait KeyedContext<M>: sealed::Sealed {
     /// The message is sent again until the actor has handled it without failing, so it may arrive more than once.
     fn remind(&mut self, name: &str, delay: Duration, message: M) -> BoxFuture<'_, Result<(), JournalError>>;
 
-    /// Deletes a reminder, if it exists. A message that is already in the mailbox still arrives.
+    /// Deletes a reminder, if it exists. One that has been due for 5 s may still arrive.
     fn cancel_reminder(&mut self, name: &str) -> BoxFuture<'_, Result<(), JournalError>>;
 }
 
@@ -112,8 +112,9 @@ impl Storage {
     async fn commit(&self, change: Change, wire: Option<&'static WireType>) -> Result<Outcome, JournalError> {
         let size = change.size();
         if size > MAX_VALUE_BYTES {
+            let what = if matches!(change, Change::Replace { .. }) { "the result of Durable::compact" } else { "a write" };
             return Err(error(format!(
-                "a write has {size} bytes, and the limit is {MAX_VALUE_BYTES}; split the data over keys"
+                "{what} has {size} bytes, and the limit is {MAX_VALUE_BYTES}; split the data over keys"
             )));
         }
         let (reply, outcome) = Reply::pair();

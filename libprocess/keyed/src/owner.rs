@@ -6,7 +6,7 @@ mod reminders;
 mod rounds;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -134,6 +134,8 @@ pub(crate) struct Owner {
     rounds: Rounds,
     /// The serials of reminders that were sent, until their removal is committed.
     firing: BTreeSet<u64>,
+    /// The keys that get no requests until they are idle for a reminder, and since when.
+    paused: BTreeMap<Arc<str>, Duration>,
     handover: Option<Handover>,
 }
 
@@ -151,6 +153,7 @@ impl Actor for Owner {
             unanswered: 0,
             rounds: Rounds::default(),
             firing: BTreeSet::new(),
+            paused: BTreeMap::new(),
             handover: None,
         })
     }

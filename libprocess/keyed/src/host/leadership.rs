@@ -7,7 +7,7 @@ use libprocess_raft::Error;
 
 use super::{
     Host, Message,
-    peers::{Peer, member_name},
+    peers::{Peer, STABLE_AFTER, member_name},
     placement::{self, Step},
     replicas::Partition,
 };
@@ -17,8 +17,6 @@ use crate::{
     state::Command,
 };
 
-/// An instance gets its partitions back once it has been up for this long.
-const STABLE_AFTER: Duration = secs(3);
 /// A handover stalls the partition, so one that only serves balance is not repeated sooner.
 const BALANCING_INTERVAL: Duration = secs(30);
 
@@ -52,7 +50,7 @@ impl Host {
         let must_go =
             self.is_stopping || !self.peers.own().readable.contains(&number) || (is_removed && successor.is_some());
         let prefers_successor = successor.is_some_and(|peer| {
-            let is_stable = peer.live_since.is_some_and(|since| now >= since + STABLE_AFTER);
+            let is_stable = peer.stable_at.is_some_and(|at| now >= at);
             is_stable && led.wanted.first() == Some(&peer.report.instance)
         });
         let Some(partition) = self.partitions.get_mut(&number) else { return };

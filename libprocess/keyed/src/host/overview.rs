@@ -17,6 +17,8 @@ const ADVISE_AFTER: Duration = secs(15);
 #[derive(Default)]
 pub(crate) struct Overview {
     pub(crate) waiting_for: Option<String>,
+    /// No partition has formed, because some instances do not run the type.
+    pub(crate) awaits_instances: bool,
     pub(crate) partitions: Vec<PartitionView>,
     /// The number of replicas on this node.
     pub(crate) replicas: usize,
@@ -106,7 +108,15 @@ impl Host {
         let partitions: Vec<PartitionView> = (0..self.keyed.config.partitions).map(|number| self.view(number)).collect();
         let waiting_for =
             partitions.iter().find_map(|view| Some(format!("partition {}: {}", view.partition, self.obstacle(view)?)));
-        Overview { waiting_for, partitions, replicas: self.partitions.len(), common: self.peers.common_versions() }
+        let is_new = self.peers.live().all(|peer| peer.report.formed.is_empty());
+        let awaits_instances = is_new && (0..self.peers.own().instances).any(|instance| self.peers.get(instance).is_none());
+        Overview {
+            waiting_for,
+            awaits_instances,
+            partitions,
+            replicas: self.partitions.len(),
+            common: self.peers.common_versions(),
+        }
     }
 
     fn view(&self, number: u32) -> PartitionView {

@@ -17,6 +17,11 @@ use crate::{
     protocol::{Led, POLL_TIMEOUT, Report, ToHost},
 };
 
+/// A new instance is given partitions once it has been up for this long.
+pub(super) const STABLE_AFTER: Duration = secs(3);
+/// After a failure, clients may hold a dead connection to the same address until the transport gives it up.
+const RECONNECTED_AFTER: Duration = secs(12);
+
 /// Raft lists a member by its instance, in the form of `host:port`.
 pub(super) fn member_name(instance: u32) -> String {
     format!("instance-{instance}:1")
@@ -29,8 +34,8 @@ pub(super) fn instance_of(member: &str) -> Option<u32> {
 pub(super) struct Peer {
     pub(super) address: Address,
     pub(super) report: Report,
-    /// Since when it has answered every poll.
-    pub(super) live_since: Option<Duration>,
+    /// When it may get its partitions back. `None` if it has not answered its last poll.
+    pub(super) stable_at: Option<Duration>,
 }
 
 pub(super) struct Peers {
@@ -72,12 +77,12 @@ impl Peers {
     }
 
     pub(super) fn live(&self) -> impl Iterator<Item = &Peer> {
-        self.known.values().filter(|peer| peer.live_since.is_some())
+        self.known.values().filter(|peer| peer.stable_at.is_some())
     }
 
     /// The instance, if it is live.
     pub(super) fn get(&self, instance: u32) -> Option<&Peer> {
-        self.known.get(&instance).filter(|peer| peer.live_since.is_some())
+        self.known.get(&instance).filter(|peer| peer.stable_at.is_some())
     }
 
     /// Whether scaling down has removed the instance. A live one speaks for itself.
@@ -119,7 +124,7 @@ impl Peers {
         self.conflicts.remove(&address);
         let Ok(report) = result else {
             if let Some(peer) = self.known.values_mut().find(|peer| peer.address == address) {
-                peer.live_since = None;
+                peer.stable_at = None;
             }
             return;
         };
@@ -142,10 +147,11 @@ impl Peers {
         let mut addresses = self.addresses.lock();
         addresses.retain(|_, node| *node != address.node);
         addresses.insert(report.instance, address.node);
-        let live_since = match self.get(report.instance) {
-            Some(peer) if peer.address == address => peer.live_since,
-            _ => Some(now),
+        let stable_at = match self.known.get(&report.instance) {
+            Some(peer) if peer.address == address && peer.stable_at.is_some() => peer.stable_at,
+            Some(peer) if peer.address.node == address.node && !peer.report.is_stopping => Some(now + RECONNECTED_AFTER),
+            _ => Some(now + STABLE_AFTER),
         };
-        self.known.insert(report.instance, Peer { address, report, live_since });
+        self.known.insert(report.instance, Peer { address, report, stable_at });
     }
 }

@@ -28,8 +28,8 @@ pub(super) struct Activation {
     requests: Arc<()>,
     /// Uncommitted writes.
     pub(super) writes: usize,
-    /// Requests for the next incarnation.
-    waiting: Vec<Request>,
+    /// Requests for the next incarnation, or behind a reminder.
+    pub(super) waiting: Vec<Request>,
     /// Each message allows one restart, so an actor that exits without handling any cannot loop.
     restarts_left: usize,
     pub(super) reminder: Option<Firing>,
@@ -37,7 +37,7 @@ pub(super) struct Activation {
 
 impl Activation {
     pub(super) fn is_running(&self) -> bool {
-        self.stage == Stage::Running && self.waiting.is_empty()
+        self.stage == Stage::Running
     }
 
     pub(super) fn may_stop(&self) -> bool {
@@ -103,12 +103,13 @@ impl Owner {
     pub(super) fn deliver(&mut self, request: Request, ctx: &mut Context<Self>) {
         let keyed = self.tenure.keyed.clone();
         let Request { envelope, deadline, .. } = &request;
+        let is_paused = self.paused.contains_key(&envelope.key);
         let activation = match self.activate(&envelope.key, ctx) {
             Ok(activation) => activation,
             Err(cause) => return request.caller.finish(Err(cause)),
         };
         let mut answer = None;
-        let delivered = if !activation.is_running() {
+        let delivered = if is_paused || !activation.is_running() || !activation.waiting.is_empty() {
             Err(AskError::NoSuchActor)
         } else if envelope.has_reply {
             let (reply, awaited) = Reply::pair();

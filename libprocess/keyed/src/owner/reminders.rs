@@ -1,6 +1,8 @@
 //! Sends due reminders, one at a time for each key, and deletes each once its handler has succeeded.
+//!
+//! A message cannot be taken out of a mailbox. So a reminder waits until its actor is idle, since an earlier handler may cancel it.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use libprocess::{hosted::Hosted, prelude::*};
 
@@ -10,6 +12,9 @@ use crate::state::{Change, Reminder, ReminderId};
 /// How many due reminders one tick looks at.
 const MAX_PER_TICK: usize = 1024;
 const RETRY_DELAY: Duration = secs(10);
+const IDLE_CHECK_INTERVAL: Duration = millis(10);
+/// An actor that sends itself messages may never be idle.
+const MAX_PAUSE: Duration = secs(5);
 
 /// A reminder that is in an actor's mailbox or handler.
 pub(super) struct Firing {
@@ -28,26 +33,40 @@ impl Firing {
 
 impl Owner {
     pub(super) fn fire_reminders(&mut self, ctx: &mut Context<Self>) {
-        if self.handover.is_some() {
-            return;
-        }
+        let limit = if self.handover.is_some() { 0 } else { MAX_PER_TICK };
         let now_ms = ctx.clock().since_epoch().as_millis() as u64;
         let due: Vec<(ReminderId, Reminder)> = self.tenure.replica.read(|state| {
-            let due = state.reminders.due(now_ms).take(MAX_PER_TICK);
+            let due = state.reminders.due(now_ms).take(limit);
             let unsent = due.filter(|(_, reminder)| !self.firing.contains(&reminder.serial));
             unsent.map(|(id, reminder)| (id.clone(), reminder.clone())).collect()
         });
+        let now = ctx.clock().now();
+        let mut were_paused = mem::take(&mut self.paused);
         for (id, reminder) in due {
-            self.fire(id, &reminder, ctx);
+            let since = were_paused.get(&id.key).copied().unwrap_or(now);
+            match self.actors.get(&id.key) {
+                Some(activation) if activation.reminder.is_some() || !activation.is_running() => {}
+                Some(activation) if !activation.actor.is_idle() && now < since + MAX_PAUSE => {
+                    self.paused.insert(id.key, since);
+                }
+                _ => self.fire(id, &reminder, ctx),
+            }
+        }
+        were_paused.retain(|key, _| !self.paused.contains_key(key));
+        for key in were_paused.keys() {
+            let Some(activation) = self.actors.get_mut(key) else { continue };
+            for request in mem::take(&mut activation.waiting) {
+                self.deliver(request, ctx);
+            }
+        }
+        if !self.paused.is_empty() {
+            ctx.after(IDLE_CHECK_INTERVAL, Key("paused"), Message::Tick);
         }
     }
 
     fn fire(&mut self, id: ReminderId, reminder: &Reminder, ctx: &mut Context<Self>) {
         let keyed = self.tenure.keyed.clone();
         let Ok(activation) = self.activate(&id.key, ctx) else { return };
-        if activation.reminder.is_some() || !activation.is_running() {
-            return;
-        }
         let firing = Firing { id, serial: reminder.serial };
         match keyed.factory.deliver(&activation.actor, &reminder.message, None, None) {
             Ok(()) => activation.reminder = Some(firing.watch(&activation.actor, ctx)),

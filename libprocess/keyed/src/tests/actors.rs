@@ -95,6 +95,25 @@ fn reminders_are_replaced_cancelled_and_retried() {
 }
 
 #[test]
+fn due_reminder_can_be_cancelled_and_is_not_starved() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = Program::running(&sim, 1, two_partitions()).await;
+        for undo in [Action::Cancel("due".into()), remind("due", 1000, Action::Read), Action::Forget] {
+            join_all(
+                [remind("due", 0, Action::Add(1)), Action::Sleep(secs(1)), undo].map(|action| call(&keys, "a", action)),
+            )
+            .await;
+            program.wait(secs(1)).await;
+            assert_eq!(call(&keys, "a", Action::Read).await, Ok(0));
+        }
+        call(&keys, "a", remind("due", 1, Action::Add(1))).await.unwrap();
+        let began = sim.clock().now();
+        join_all((0..3).map(async |_| while call(&keys, "a", Action::Sleep(millis(100))).await.unwrap() == 0 {})).await;
+        assert!(sim.clock().now() - began < secs(3));
+    });
+}
+
+#[test]
 fn handover_keeps_order_and_completes_nested_calls() {
     simulate(few_seeds(), async |sim| {
         let (program, keys) = Program::running(&sim, 3, two_partitions()).await;

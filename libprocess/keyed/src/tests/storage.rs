@@ -8,7 +8,7 @@ use std::{
 use libprocess::testing::pin_layout;
 
 use super::*;
-use crate::{protocol, state};
+use crate::{Keyed, protocol, state};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
 
@@ -125,6 +125,20 @@ fn changed_program_is_converted_or_refused() {
         program.release.set(Release::First);
         assert_mentions(program.start(0).await, "run the newer program");
         assert_filled(&program, &keys).await;
+    });
+}
+
+#[test]
+fn added_type_does_not_hold_up_its_update() {
+    simulate(few_seeds(), async |sim| {
+        let (program, _) = Program::running(&sim, 3, two_partitions()).await;
+        for instance in 0..3 {
+            let node = program.node(instance);
+            Keyed::<account::Account<account::Added>>::start_with(&node, "loan", (), two_partitions()).await.unwrap();
+            program.ready().await;
+        }
+        let loans = Keys::local(&program.node(0), "loan").await.unwrap();
+        assert_eq!(call(&loans, "a", Action::Add(1)).await, Ok(1));
     });
 }
 

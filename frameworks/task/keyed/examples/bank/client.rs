@@ -30,6 +30,9 @@ pub(crate) fn main() -> ExitCode {
 
 async fn run(arguments: &[&str]) -> Outcome<()> {
     let [name, command, key, rest @ ..] = arguments else { return Err(USAGE.into()) };
+    if arguments.iter().any(|argument| argument.len() > 128) {
+        return Err("an account's name may have up to 128 bytes".into());
+    }
     let client = Client::connect().await?;
     let accounts = mesos_keyed::connect::<Message>(&client, name).await?;
     let number = client.node().random().bits();
