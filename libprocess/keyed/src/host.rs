@@ -132,7 +132,7 @@ impl Host {
         self.peers.poll(ctx);
         self.record_leaders();
         let overview = self.overview();
-        let lacks_leader = overview.partitions.iter().any(|view| view.node.is_none()) && !self.manifest.formed.is_empty();
+        let lacks_leader = overview.lacks_leader() && !self.manifest.formed.is_empty();
         self.time_without_leader = if lacks_leader { self.time_without_leader + POLL_INTERVAL } else { Duration::ZERO };
         self.update_manifest(&overview, ctx).await?;
         *self.keyed.overview.lock() = overview;

@@ -63,13 +63,16 @@ impl Site {
     /// `None` if every partition has a leader, and the replicas on this node have caught up. Stop an instance only while
     /// that holds on all others.
     pub fn waiting_for(&self) -> Option<String> {
-        let mut types = self.types();
-        // A type that an update adds can form only when the update is over, so it must not hold that up.
-        let is_established = |keyed: &Arc<KeyedType>| !keyed.overview.lock().awaits_instances;
-        if types.iter().any(is_established) {
-            types.retain(is_established);
-        }
-        types.iter().find_map(|keyed| Some(format!("{}: {}", keyed.name, keyed.overview.lock().waiting_for.as_ref()?)))
+        let types = self.types();
+        let most_live = types.iter().map(|keyed| keyed.overview.lock().live).max()?;
+        types.iter().find_map(|keyed| {
+            let overview = keyed.overview.lock();
+            // A type that only some instances run is being added or removed by an update, which it must not hold up.
+            if overview.lacks_leader() && overview.live < most_live {
+                return None;
+            }
+            Some(format!("{}: {}", keyed.name, overview.waiting_for.as_ref()?))
+        })
     }
 
     /// Writes the state of all types to an empty directory, while calls go on. Partitions are copied one after another.

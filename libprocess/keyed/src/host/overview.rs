@@ -17,8 +17,8 @@ const ADVISE_AFTER: Duration = secs(15);
 #[derive(Default)]
 pub(crate) struct Overview {
     pub(crate) waiting_for: Option<String>,
-    /// No partition has formed, because some instances do not run the type.
-    pub(crate) awaits_instances: bool,
+    /// How many instances run the type, and answer.
+    pub(crate) live: usize,
     pub(crate) partitions: Vec<PartitionView>,
     /// The number of replicas on this node.
     pub(crate) replicas: usize,
@@ -27,6 +27,10 @@ pub(crate) struct Overview {
 }
 
 impl Overview {
+    pub(crate) fn lacks_leader(&self) -> bool {
+        self.partitions.iter().any(|view| view.leader.is_none())
+    }
+
     pub(crate) fn starting() -> Overview {
         Overview { waiting_for: Some("opening the replicas".to_owned()), ..Overview::default() }
     }
@@ -108,15 +112,8 @@ impl Host {
         let partitions: Vec<PartitionView> = (0..self.keyed.config.partitions).map(|number| self.view(number)).collect();
         let waiting_for =
             partitions.iter().find_map(|view| Some(format!("partition {}: {}", view.partition, self.obstacle(view)?)));
-        let is_new = self.peers.live().all(|peer| peer.report.formed.is_empty());
-        let awaits_instances = is_new && (0..self.peers.own().instances).any(|instance| self.peers.get(instance).is_none());
-        Overview {
-            waiting_for,
-            awaits_instances,
-            partitions,
-            replicas: self.partitions.len(),
-            common: self.peers.common_versions(),
-        }
+        let live = self.peers.live().count();
+        Overview { waiting_for, live, partitions, replicas: self.partitions.len(), common: self.peers.common_versions() }
     }
 
     fn view(&self, number: u32) -> PartitionView {

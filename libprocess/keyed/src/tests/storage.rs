@@ -129,16 +129,23 @@ fn changed_program_is_converted_or_refused() {
 }
 
 #[test]
-fn added_type_does_not_hold_up_its_update() {
+fn type_is_added_removed_and_added_again() {
     simulate(few_seeds(), async |sim| {
         let (program, _) = Program::running(&sim, 3, two_partitions()).await;
-        for instance in 0..3 {
-            let node = program.node(instance);
-            Keyed::<account::Account<account::Added>>::start_with(&node, "loan", (), two_partitions()).await.unwrap();
-            program.ready().await;
+        for balance in 1..=2 {
+            for instance in 0..3 {
+                let node = program.node(instance);
+                Keyed::<account::Account<account::Added>>::start_with(&node, "loan", (), two_partitions()).await.unwrap();
+                program.ready().await;
+            }
+            let loans = Keys::local(&program.node(0), "loan").await.unwrap();
+            assert_eq!(call(&loans, "a", Action::Add(1)).await, Ok(balance));
+            if balance == 1 {
+                for instance in 0..3 {
+                    program.restart(instance).await;
+                }
+            }
         }
-        let loans = Keys::local(&program.node(0), "loan").await.unwrap();
-        assert_eq!(call(&loans, "a", Action::Add(1)).await, Ok(1));
     });
 }
 
