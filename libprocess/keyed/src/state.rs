@@ -183,13 +183,7 @@ impl State {
         }
         let history = match existing {
             Some(history) => history,
-            None => {
-                // The entries are most of a small key's memory, so they grow by less than the usual doubling.
-                if self.histories.len() == self.histories.capacity() {
-                    self.histories.reserve_exact(self.histories.len() / 4);
-                }
-                self.histories.entry(key.into()).or_default()
-            }
+            None => self.histories.entry(key.into()).or_default(),
         };
         history.append(version, events);
         self.history_bytes += growth;
