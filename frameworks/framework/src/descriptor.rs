@@ -19,6 +19,7 @@ pub struct Descriptor {
     pub(crate) authorises_requests: bool,
     pub(crate) uses_gpus: bool,
     pub(crate) runs_replicas: bool,
+    pub(crate) uses_volumes: bool,
     pub(crate) ui: Option<Section>,
     #[doc(hidden)]
     pub local_needs: LocalNeeds,
@@ -59,6 +60,7 @@ impl Descriptor {
             authorises_requests: false,
             uses_gpus: false,
             runs_replicas: false,
+            uses_volumes: false,
             ui: None,
             local_needs: LocalNeeds::Nothing,
             records_authors: true,
@@ -89,7 +91,13 @@ impl Descriptor {
 
     /// Answers inverse offers and looks after reservations, as [replicas](crate::replicas) need.
     pub const fn runs_replicas(self) -> Descriptor {
-        Descriptor { runs_replicas: true, ..self }
+        Descriptor { runs_replicas: true, ..self.uses_volumes() }
+    }
+
+    /// Looks after reservations, as [`Demand::new_volume`](crate::offers::Demand::new_volume) needs.
+    #[doc(hidden)]
+    pub const fn uses_volumes(self) -> Descriptor {
+        Descriptor { uses_volumes: true, ..self }
     }
 
     /// Replaces the default page, which shows the launch queue and the tasks, with the module `main` from `assets`.

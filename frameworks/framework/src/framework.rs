@@ -109,6 +109,13 @@ pub trait Framework: Sized + Send + 'static {
     /// The master has removed an agent, or has marked it unreachable.
     fn on_agent_lost(&mut self, _agent: &AgentId, _step: &mut Step) {}
 
+    /// Whether to keep a task whose agent is unreachable. Its outcome is then [`Outcome::Pending`]. The question is repeated
+    /// after each [`Step::reconcile`], and is not asked for a task that is being killed.
+    #[doc(hidden)]
+    fn keeps_unreachable(&self, _task: &Task, _step: &Step) -> bool {
+        false
+    }
+
     /// Describes the workloads that the [caller](Call::approver) may see, for the generic commands and the web UI.
     ///
     /// By default, each owner is a workload while it has demands or tasks, and for an hour after its last task has ended.

@@ -52,7 +52,7 @@ impl<F: Framework> Instance<F> {
         stored.check_format(table::FORMAT_KEY, F::DESCRIPTOR.format)?;
         stored.check_format(tasks::FORMAT_KEY, tasks::FORMAT)?;
         let mut step = Step::new(&F::DESCRIPTOR, settings, stored, now, random);
-        if F::DESCRIPTOR.runs_replicas {
+        if F::DESCRIPTOR.uses_volumes {
             step.claims.load(stored)?;
         }
         for task in stored.list::<Task>(tasks::KEY_PREFIX)?.into_values() {
@@ -161,7 +161,10 @@ impl<F: Framework> Instance<F> {
             return None;
         }
         self.awaited_results.remove(&task.id);
-        let outcome = Outcome::of(status, task.has_started);
+        let is_kept = status.state == TaskState::Unreachable
+            && !task.is_killing
+            && self.framework.keeps_unreachable(&task, &self.step);
+        let outcome = if is_kept { Outcome::Pending } else { Outcome::of(status, task.has_started) };
         if outcome.is_final() {
             self.step.forget(&task.id);
         } else if !task.has_started && matches!(status.state, TaskState::Starting | TaskState::Running) {

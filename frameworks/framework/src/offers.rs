@@ -59,6 +59,7 @@ mod spread;
 mod subscription;
 #[cfg(test)]
 pub(crate) mod tests;
+mod volumes;
 
 use std::{
     collections::BTreeSet,
@@ -112,7 +113,11 @@ pub struct Demand {
     share: String,
     priority: i32,
     since: Option<Duration>,
+    /// A name, and how many tasks with that name one offer may get.
+    per_offer: Option<(String, u32)>,
     replica: Option<Kind>,
+    /// The ids of volumes that the launch takes too.
+    volumes: BTreeSet<String>,
 }
 
 /// What a replica waits for.
@@ -126,6 +131,8 @@ pub(crate) enum Kind {
     Reserve { group: String, volume: Option<f64>, data_set: Option<String> },
     /// A launch on its reservation.
     OnReservation(Claim),
+    /// A volume on this agent that belongs to no replica.
+    Volume { agent: AgentId, id: String },
 }
 
 /// What a replica's reservation must have.
@@ -161,7 +168,9 @@ impl Demand {
             share: String::new(),
             priority: 0,
             since: None,
+            per_offer: None,
             replica: None,
+            volumes: BTreeSet::new(),
         }
     }
 
@@ -196,6 +205,12 @@ impl Demand {
     #[doc(hidden)]
     pub fn lenient_constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
         Demand { lenient_constraints: constraints.into_iter().collect(), ..self }
+    }
+
+    /// Lets the demands that give this `name` launch at most `limit` tasks on one offer. The rest of it is offered again.
+    #[doc(hidden)]
+    pub fn max_per_offer(self, name: &str, limit: u32) -> Demand {
+        Demand { per_offer: Some((name.to_owned(), limit)), ..self }
     }
 
     /// Uses none of these agents. It is not for replicas.

@@ -21,10 +21,12 @@ pub(super) struct ClassKey {
     executor: Option<ExecutorId>,
     unit: u32,
     holds_offers: bool,
+    per_offer: Option<(String, u32)>,
     constraints: Vec<Vec<String>>,
     lenient_constraints: Vec<Vec<String>>,
     agents: Option<BTreeSet<AgentId>>,
     excluded_agents: BTreeSet<AgentId>,
+    volumes: BTreeSet<String>,
 }
 
 impl ClassKey {
@@ -38,10 +40,12 @@ impl ClassKey {
             executor: demand.executor.as_ref().map(|executor| executor.executor_id.clone()),
             unit: demand.unit(),
             holds_offers: demand.holds_offers,
+            per_offer: demand.per_offer.clone(),
             constraints: parts(&demand.constraints),
             lenient_constraints: parts(&demand.lenient_constraints),
             agents: demand.agents.clone(),
             excluded_agents: demand.excluded_agents.clone(),
+            volumes: demand.volumes.clone(),
         }
     }
 }
@@ -58,6 +62,7 @@ enum ReplicaKey {
     Reserve { group: String, volume_bits: Option<u64>, data_set: Option<String> },
     OnAgent(AgentId),
     OnReservation(Claim),
+    Volume(AgentId),
 }
 
 impl ReplicaKey {
@@ -69,6 +74,7 @@ impl ReplicaKey {
             }
             Kind::OnAgent(agent) => ReplicaKey::OnAgent(agent),
             Kind::OnReservation(claim) => ReplicaKey::OnReservation(claim),
+            Kind::Volume { agent, .. } => ReplicaKey::Volume(agent),
         }
     }
 }

@@ -19,7 +19,7 @@ use mesos_protocol::{
 };
 
 use super::{
-    AgentOffers, Member, Placement, Pool, Reply,
+    AgentOffers, Demand, Member, Placement, Pool, Reply,
     plan::plan,
     queue::{Cursor, Waiting},
 };
@@ -63,6 +63,8 @@ pub(super) struct Slot {
     pub(super) offers: AgentOffers,
     pub(super) operations: Vec<Operation>,
     tasks: Vec<TaskInfo>,
+    /// The tasks by the name in [`Demand::max_per_offer`].
+    counts: BTreeMap<String, u32>,
     /// The executors whose resources this pass has taken from the offers.
     executors: BTreeSet<ExecutorId>,
     /// What the operations leave should be offered again at once.
@@ -73,6 +75,17 @@ pub(super) struct Slot {
 }
 
 impl Slot {
+    pub(super) fn is_full_for(&self, demand: &Demand) -> bool {
+        demand.per_offer.as_ref().is_some_and(|(name, limit)| self.counts.get(name) >= Some(limit))
+    }
+
+    fn count(&mut self, demand: &Demand) {
+        if let Some((name, _)) = &demand.per_offer {
+            *self.counts.entry(name.clone()).or_default() += 1;
+            self.wants_rest |= self.is_full_for(demand);
+        }
+    }
+
     fn cost_of(&self, executor: &ExecutorInfo) -> Resources {
         if self.executors.contains(&executor.executor_id) { Resources::none() } else { self.offers.cost_of(executor) }
     }
@@ -132,13 +145,14 @@ fn match_offers<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut Ste
         offers,
         operations: Vec::new(),
         tasks: Vec::new(),
+        counts: BTreeMap::new(),
         executors: BTreeSet::new(),
         wants_rest: false,
         is_collected: false,
     };
     let slots = merged.into_iter().map(slot).collect();
     let mut pass = Pass { slots, reservations: BTreeMap::new(), position: random, held: BTreeSet::new(), gangs: 0, random };
-    if F::DESCRIPTOR.runs_replicas {
+    if F::DESCRIPTOR.uses_volumes {
         pass.find_reservations(step);
     }
 
@@ -189,6 +203,8 @@ impl Pass {
         } else if let Some(kind) = &waiting.demand.replica {
             let Err(reason) = self.serve_replica(owner, &waiting, kind, framework, step) else { return true };
             Err(reason)
+        } else if !waiting.demand.volumes.is_empty() {
+            self.fit_with_volumes(&waiting)
         } else {
             self.fit(&waiting)
         };
@@ -216,14 +232,14 @@ impl Pass {
     }
 
     /// Takes the resources of one task or gang, each from the first slot that has them. Otherwise describes the closest agent.
-    fn fit(&mut self, waiting: &Waiting) -> Result<Vec<(usize, Matched)>, Option<String>> {
+    pub(super) fn fit(&mut self, waiting: &Waiting) -> Result<Vec<(usize, Matched)>, Option<String>> {
         let (demand, size) = (&waiting.demand, waiting.demand.unit() as usize);
         let mut placed = Placed::new(&demand.constraints, []);
         let (mut matches, mut remainders) = (Vec::new(), Vec::<(usize, Available)>::new());
         let (mut violated, mut closest) = (None, None::<(Vec<Missing>, usize)>);
         let mut unfit_executor = None;
         for (index, slot) in self.slots.iter().enumerate().filter(|(_, slot)| self.is_open(slot, &waiting.role)) {
-            if !demand.allows_agent(&slot.offers.offer().agent_id) {
+            if !demand.allows_agent(&slot.offers.offer().agent_id) || slot.is_full_for(demand) {
                 continue;
             }
             let (location, mut available) = (&slot.offers.location, slot.offers.available.clone());
@@ -323,6 +339,7 @@ impl Pass {
         let mut has_launched = false;
         let earlier: BTreeMap<_, _> = matches.iter().map(|(index, _)| (*index, self.slots[*index].tasks.len())).collect();
         for (rank, (index, matched)) in matches.into_iter().enumerate() {
+            self.slots[index].count(&waiting.demand);
             let placement = Placement {
                 owner: owner.to_owned(),
                 task_id: task_id(owner, step),

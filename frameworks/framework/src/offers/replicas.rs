@@ -55,6 +55,12 @@ impl Pass {
             Kind::Launch { group } => self.spread(waiting, group, step, |offered, random| offered.take(needs, random))?,
             Kind::OnAgent(agent) => self.take_on(agent, waiting)?,
             Kind::OnReservation(claim) => self.resize(claim, needs, step)?,
+            Kind::Volume { agent, id } => {
+                let home = self.create_volume(agent, id, waiting, step)?;
+                step.queue.satisfy(owner);
+                framework.on_reserved(owner, home, step);
+                return Ok(());
+            }
             Kind::Reserve { group, .. } if step.claims.lost.holds(group) => return Err(None),
             Kind::Reserve { group, volume, data_set } => {
                 let unreserved = |needs: Needs| needs.roles([Role::any()]);
@@ -74,7 +80,7 @@ impl Pass {
         Ok(())
     }
 
-    fn take_on(&mut self, agent: &AgentId, waiting: &Waiting) -> Result<(usize, Matched), Option<String>> {
+    pub(super) fn take_on(&mut self, agent: &AgentId, waiting: &Waiting) -> Result<(usize, Matched), Option<String>> {
         let found = self.slots.binary_search_by_key(&(agent, &waiting.role), |slot| {
             let offer = slot.offers.offer();
             (&offer.agent_id, &offer.role)
@@ -116,7 +122,10 @@ impl Pass {
             let slot = &self.slots[index];
             let AgentOffers { location, available, .. } = &slot.offers;
             let offer = slot.offers.offer();
-            if !self.is_open(slot, &waiting.role) || step.maintenance.phase_of(offer, step.now).is_some() {
+            if !self.is_open(slot, &waiting.role)
+                || slot.is_full_for(&waiting.demand)
+                || step.maintenance.phase_of(offer, step.now).is_some()
+            {
                 continue;
             }
             if let Some(constraint) = waiting.demand.violated_at(location, &spread.placed) {
