@@ -20,6 +20,8 @@ use crate::{
     watcher::{self, Watcher},
 };
 pub use config::{Config, Flags};
+#[doc(hidden)]
+pub use {server::Source, zone::Data};
 
 /// Starts the server on a node with the operator role, and returns its supervisor. The node serves the HTTP API.
 pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
@@ -32,7 +34,7 @@ pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
         let sockets = UdpSocket::bind(address).and_then(|udp| Ok((udp, TcpListener::bind(address)?)));
         let sockets = sockets
             .map_err(|error| Exit::failed(format!("cannot listen on {address}: {error}; set --listener or --port")))?;
-        let handler = server::Handler::new(node.clone(), config.clone(), zone.subscribe());
+        let handler = server::Handler::new(node.clone(), config.clone(), Arc::new(zone.subscribe()));
         supervisor = supervisor.with::<server::Listener>("listener", (handler, Arc::new(sockets)), |policy| policy.pinned());
         tracing::info!(%address, domain = %config.domain, "serving DNS");
     }
@@ -42,4 +44,21 @@ pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
         .with::<records::Records>("records", records::Records::new(config, detector, zone), |policy| policy)
         .with::<Watcher<records::Message>>("watcher", watch, |policy| policy);
     Ok(supervisor.start().await?.pid())
+}
+
+/// Serves another system's names below `domain`, and relays other queries to the `resolvers`. It must run on an actor.
+#[doc(hidden)]
+pub async fn serve(
+    node: Node,
+    address: SocketAddr,
+    domain: &str,
+    resolvers: &[SocketAddr],
+    source: Arc<dyn Source>,
+) -> Result<(), Exit> {
+    let sockets = UdpSocket::bind(address).and_then(|udp| Ok((udp, TcpListener::bind(address)?)));
+    let sockets = sockets.map_err(|error| {
+        Exit::failed(format!("cannot listen on {address}: {error}; no other DNS server may listen on all addresses"))
+    })?;
+    let handler = server::Handler::new(node, Arc::new(Config::embedded(domain, resolvers)), source);
+    Ok(server::listen(handler, &sockets)?.block_until_done().await?)
 }

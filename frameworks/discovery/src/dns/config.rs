@@ -125,6 +125,19 @@ impl Default for Config {
 }
 
 impl Config {
+    /// For [`serve`](super::serve). Its clients are on the same host, so they need not cache for long.
+    pub(super) fn embedded(domain: &str, resolvers: &[SocketAddr]) -> Config {
+        Config {
+            domain: domain.to_owned(),
+            resolvers: resolvers.iter().copied().map(Resolver).collect(),
+            ttl: 5,
+            soaminttl: 5,
+            soamname: format!("ns1.{domain}"),
+            soarname: format!("root.ns1.{domain}"),
+            ..Config::default()
+        }
+    }
+
     /// The masters in the syntax of `--master`.
     pub fn masters(&self) -> String {
         [self.masters.join(","), self.zk.clone()]

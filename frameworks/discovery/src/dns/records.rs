@@ -169,7 +169,7 @@ fn respond(path: &str, zone: &Zone, config: &Config) -> Response {
         Data::Service { target, port } => {
             Some(json!({ "service": name, "host": target, "ip": zone.addresses(target).next(), "port": port.to_string() }))
         }
-        Data::Address(_) => None,
+        Data::Address(_) | Data::Alias(_) => None,
     };
     Response::json(&match endpoint {
         "version" => json!({ "Service": "Mesos-DNS", "Version": env!("CARGO_PKG_VERSION") }),
@@ -185,6 +185,7 @@ fn respond(path: &str, zone: &Zone, config: &Config) -> Response {
 fn type_and_value(data: &Data) -> (&'static str, String) {
     match data {
         Data::Address(ip) => (if ip.is_ipv4() { "A" } else { "AAAA" }, ip.to_string()),
+        Data::Alias(target) => ("CNAME", target.clone()),
         Data::Service { target, port } => ("SRV", format!("{target}:{port}")),
     }
 }

@@ -9,10 +9,10 @@ use hickory_server::{
     Server,
     net::{runtime::Time, xfer::Protocol},
     proto::{
-        op::{Edns, Header, HeaderCounts, Message, Metadata, OpCode, Query, ResponseCode},
+        op::{Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
         rr::{
             Name, RData, Record, RecordType,
-            rdata::{NS, SOA, SRV},
+            rdata::{CNAME, NS, SOA, SRV},
         },
     },
     server::{Request, RequestHandler, ResponseHandler, ResponseInfo},
@@ -37,6 +37,40 @@ const MAX_UDP_BYTES: u16 = 1232;
 /// This many SRV records with their addresses fit into one TCP message. Larger services get a random selection.
 const MAX_ANSWERS: usize = 256;
 
+const MAX_ALIASES: usize = 4;
+
+/// The names that a server answers for. They are in lower case and end with a dot.
+pub trait Source: Send + Sync {
+    /// `None` until the names are known.
+    fn serial(&self) -> Option<u32>;
+
+    /// `None` if neither the name nor any below it exists.
+    fn records(&self, name: &str) -> Option<Vec<Data>>;
+}
+
+impl Source for watch::Receiver<Option<Arc<Zone>>> {
+    fn serial(&self) -> Option<u32> {
+        Some(self.borrow().as_ref()?.serial)
+    }
+
+    fn records(&self, name: &str) -> Option<Vec<Data>> {
+        Some(self.borrow().as_ref()?.names.get(name)?.iter().cloned().collect())
+    }
+}
+
+pub(super) fn listen(
+    handler: Handler,
+    sockets: &(std::net::UdpSocket, std::net::TcpListener),
+) -> Result<Server<Handler>, Exit> {
+    let (udp, tcp) = (sockets.0.try_clone()?, sockets.1.try_clone()?);
+    udp.set_nonblocking(true)?;
+    tcp.set_nonblocking(true)?;
+    let mut server = Server::new(handler);
+    server.register_socket(UdpSocket::from_std(udp)?);
+    server.register_listener(TcpListener::from_std(tcp)?, secs(5), 8);
+    Ok(server)
+}
+
 /// Runs hickory's server. Its only message is the reason why that stopped.
 pub(super) struct Listener;
 
@@ -45,12 +79,7 @@ impl Actor for Listener {
     type Message = Exit;
 
     async fn start((handler, sockets): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        let (udp, tcp) = (sockets.0.try_clone()?, sockets.1.try_clone()?);
-        udp.set_nonblocking(true)?;
-        tcp.set_nonblocking(true)?;
-        let mut server = Server::new(handler);
-        server.register_socket(UdpSocket::from_std(udp)?);
-        server.register_listener(TcpListener::from_std(tcp)?, secs(5), 8);
+        let mut server = listen(handler, &sockets)?;
         ctx.pipe(async move { server.block_until_done().await }, |result| result.map_or_else(Exit::from, |()| Exit::Normal));
         Ok(Listener)
     }
@@ -64,7 +93,7 @@ impl Actor for Listener {
 pub(super) struct Handler {
     node: Node,
     config: Arc<Config>,
-    zone: watch::Receiver<Option<Arc<Zone>>>,
+    zone: Arc<dyn Source>,
     relays: Arc<Semaphore>,
 }
 
@@ -89,7 +118,7 @@ impl RequestHandler for Handler {
 }
 
 impl Handler {
-    pub(super) fn new(node: Node, config: Arc<Config>, zone: watch::Receiver<Option<Arc<Zone>>>) -> Handler {
+    pub(super) fn new(node: Node, config: Arc<Config>, zone: Arc<dyn Source>) -> Handler {
         Handler { node, config, zone, relays: Arc::new(Semaphore::new(MAX_RELAYED)) }
     }
 
@@ -101,61 +130,87 @@ impl Handler {
         if request.metadata.op_code != OpCode::Query || matches!(query.query_type, RecordType::AXFR | RecordType::IXFR) {
             return Err(ResponseCode::NotImp);
         }
-        let origin = name(&self.config.domain)?;
-        if !origin.zone_of(&query.name) {
-            return self.relay(request).await;
+        let mut message = self.resolve(query, request.as_slice(), request).await?;
+        // Stub resolvers do not follow an alias themselves. A relayed reply is complete.
+        for _ in 0..MAX_ALIASES {
+            let Some(RData::CNAME(target)) = message.answers.last().map(|record| &record.data) else { break };
+            if !message.metadata.authoritative || query.query_type == RecordType::CNAME {
+                break;
+            }
+            let query = Query::query(target.0.clone(), query.query_type);
+            let mut next = Message::new(request.metadata.id, MessageType::Query, OpCode::Query);
+            next.metadata.recursion_desired = true;
+            next.add_query(query.clone());
+            let encoded = next.to_vec().map_err(|_| ResponseCode::ServFail)?;
+            let Ok(reply) = self.resolve(&query, &encoded, request).await else { break };
+            message.metadata = reply.metadata;
+            if reply.answers.is_empty() {
+                break;
+            }
+            message.answers.extend(reply.answers);
         }
-        let zone = self.zone.borrow().clone().ok_or(ResponseCode::ServFail)?;
-        self.look_up(query, origin, &zone)
+        Ok(message)
     }
 
-    fn look_up(&self, query: &Query, origin: Name, zone: &Zone) -> Result<Message, ResponseCode> {
+    async fn resolve(&self, query: &Query, encoded: &[u8], request: &Request) -> Result<Message, ResponseCode> {
+        let origin = name(&self.config.domain)?;
+        if origin.zone_of(&query.name) { self.look_up(query, origin) } else { self.relay(encoded, request).await }
+    }
+
+    fn look_up(&self, query: &Query, origin: Name) -> Result<Message, ResponseCode> {
         let (config, key) = (&self.config, query.name.to_ascii().to_lowercase());
         let record = |name: &Name, data: RData| Record::from_rdata(name.clone(), config.ttl, data);
         let (primary, contact) = (name(&config.soamname)?, name(&config.soarname)?);
         let soa = SOA::new(
             primary.clone(),
             contact,
-            zone.serial,
+            self.zone.serial().ok_or(ResponseCode::ServFail)?,
             config.soarefresh,
             config.soaretry,
             config.soaexpire,
             config.soaminttl,
         );
-        let (mut all, random) = (Vec::from_iter(zone.get(&key)), self.node.random());
+        let records = self.zone.records(&key);
+        let mut all = Vec::from_iter(records.iter().flatten());
+        let random = self.node.random();
         all.sort_by_cached_key(|_| random.bits());
         let found = all.into_iter().filter_map(|data| match data {
+            Data::Alias(target) => Some(RData::CNAME(CNAME(name(target).ok()?))),
             Data::Address(ip) => Some(RData::from(*ip)),
             Data::Service { target, port } => Some(RData::SRV(SRV::new(0, 1, *port, name(target).ok()?))),
         });
         let apex = if query.name == origin { vec![RData::SOA(soa.clone()), RData::NS(NS(primary))] } else { Vec::new() };
-        let wanted = found.chain(apex).filter(|data| [data.record_type(), RecordType::ANY].contains(&query.query_type));
+        let wanted = found.chain(apex).filter(|data| {
+            query.query_type == RecordType::ANY || [query.query_type, RecordType::CNAME].contains(&data.record_type())
+        });
         let mut message = Message::response(0, OpCode::Query);
         for data in wanted.take(MAX_ANSWERS) {
             if let RData::SRV(service) = &data
                 && message.additionals.iter().all(|added| added.name != service.target)
             {
-                message
-                    .additionals
-                    .extend(zone.addresses(&service.target.to_ascii()).map(|ip| record(&service.target, ip.into())));
+                for data in self.zone.records(&service.target.to_ascii()).unwrap_or_default() {
+                    if let Data::Address(ip) = data {
+                        message.additionals.push(record(&service.target, ip.into()));
+                    }
+                }
             }
             message.answers.push(record(&query.name, data));
         }
         message.authorities.extend(message.answers.is_empty().then(|| record(&origin, RData::SOA(soa))));
         message.metadata.authoritative = true;
-        if !zone.names.contains_key(&key) {
+        if records.is_none() {
             message.metadata.response_code = ResponseCode::NXDomain;
         }
         Ok(message)
     }
 
-    async fn relay(&self, request: &Request) -> Result<Message, ResponseCode> {
+    async fn relay(&self, query: &[u8], request: &Request) -> Result<Message, ResponseCode> {
         if !self.config.externalon || self.config.resolvers.is_empty() {
             return Err(ResponseCode::Refused);
         }
         let _permit = self.relays.try_acquire().map_err(|_| ResponseCode::ServFail)?;
         for resolver in &self.config.resolvers {
-            match within(&self.node, secs(self.config.timeout.max(1).into()), exchange(resolver.0, request)).await {
+            match within(&self.node, secs(self.config.timeout.max(1).into()), exchange(resolver.0, query, request)).await {
                 Ok(mut answer) if answer.metadata.id == request.metadata.id => {
                     answer.metadata.authoritative = false;
                     return Ok(answer);
@@ -172,8 +227,8 @@ fn name(text: &str) -> Result<Name, ResponseCode> {
 }
 
 /// Sends the query unchanged, over the protocol that the client chose.
-async fn exchange(resolver: SocketAddr, request: &Request) -> Result<Message, Exit> {
-    let (query, mut answer) = (request.as_slice(), vec![0; request.max_payload().into()]);
+async fn exchange(resolver: SocketAddr, query: &[u8], request: &Request) -> Result<Message, Exit> {
+    let mut answer = vec![0; request.max_payload().into()];
     if request.protocol() == Protocol::Udp {
         let any: IpAddr = if resolver.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let socket = UdpSocket::bind((any, 0)).await?;

@@ -18,7 +18,9 @@ use crate::{items, port, text};
 const MAX_PORTS: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Data {
+#[doc(hidden)]
+pub enum Data {
+    Alias(String),
     Address(IpAddr),
     Service { target: String, port: u16 },
 }
@@ -267,6 +269,7 @@ mod tests {
     fn answers(zone: &Zone, name: &str) -> String {
         let answer = |data: &Data| match data {
             Data::Address(ip) => ip.to_string(),
+            Data::Alias(target) => answers(zone, target),
             Data::Service { target, port } => format!("{}:{port}", answers(zone, target)),
         };
         zone.get(name).map(answer).collect::<Vec<_>>().join(" ")
