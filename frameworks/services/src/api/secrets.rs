@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use libprocess::{Node, http::Request};
+use mesos_driver::access::SecretName;
 use mesos_framework::{http::Answer, prelude::*};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose};
 use ring::rand::{self, SystemRandom};
@@ -47,7 +48,19 @@ pub(crate) fn create_and_apply(
 /// The names of the secrets that are generated for a revision, by variable.
 fn of(revision: &Revision) -> BTreeMap<String, String> {
     let generated = revision.services.values().find_map(|spec| Some(spec.security.as_ref()?.secrets(&spec.stack)));
-    generated.unwrap_or_default()
+    let mut generated = generated.unwrap_or_default();
+    if let Some(name) = revision.services.values().find_map(|spec| named_authority(spec)) {
+        generated.insert(Security::AUTHORITY.to_owned(), name.clone());
+    }
+    generated
+}
+
+/// A stack may read the secrets of the roles above its own, but its author may not create them.
+fn named_authority(spec: &Spec) -> Option<&String> {
+    let variable = spec.security.as_ref()?.authority.as_ref()?;
+    let name = spec.service.secrets.get(variable)?;
+    let secret: SecretName = name.parse().ok()?;
+    (*secret.role() == spec.stack.role).then_some(name)
 }
 
 /// Creates those that do not exist.

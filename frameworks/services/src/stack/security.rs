@@ -20,6 +20,9 @@ pub(crate) struct Security {
     pub(crate) tls: Param<bool>,
     /// With auth, each of these variables holds a password.
     pub(crate) passwords: Vec<String>,
+    /// A variable in the services' `secrets`. If its secret is missing, a certificate authority is generated into it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) authority: Option<String>,
     /// What `mesos service credentials` prints with auth. The value $NAME stands for that password.
     pub(crate) client: BTreeMap<String, Text>,
 }
@@ -55,6 +58,12 @@ impl Security {
         for (key, value) in &self.client {
             let is_known = value.0.strip_prefix('$').is_none_or(|name| self.passwords.iter().any(|known| known == name));
             require(is_known, || format!("client.{key:.60}: {:.60} is not among passwords", value.0))?;
+        }
+        if let Some(variable) = &self.authority {
+            require(!self.tls.get(), || "authority: tls has an authority of its own; remove one of them")?;
+            require(service.secrets.contains_key(variable), || {
+                format!("authority: add {variable:.60} to the secrets of each service")
+            })?;
         }
         let has_files = self.tls.get() || !self.used_passwords().is_empty();
         require(!has_files || service.command.is_some(), || "tls and passwords need a command in each service")
