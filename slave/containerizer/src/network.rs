@@ -194,7 +194,7 @@ impl Networks {
         for (name, text) in [
             ("hosts", format!("127.0.0.1 localhost\n::1 localhost\n{hosts}")),
             ("hostname", format!("{hostname}\n")),
-            ("resolv.conf", self.flags.dns().resolver_file(&results)),
+            ("resolv.conf", dns::apply_label(self.flags.dns().resolver_file(&results), &networks)?),
         ] {
             let path = directory.join(name);
             let written = fs::write(&path, text).and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)));

@@ -12,6 +12,9 @@ use super::{
 };
 use crate::isolator::refuse;
 
+/// Networks that a daemon on the host defines until the next reboot, such as `mesos kubernetes node`.
+const RUNTIME_DIRECTORY: &str = "/run/mesos-networks";
+
 const FILE_MAX: u64 = 1 << 20;
 
 /// The first version in which plug-ins can be chained.
@@ -41,8 +44,9 @@ pub(super) fn read_all(flags: &NetworkFlags) -> io::Result<Configurations> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with('.') || name.ends_with('~')
     };
-    paths.retain(|path| path.is_file() && !is_leftover(path));
     paths.sort();
+    paths.extend(fs::read_dir(RUNTIME_DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path()));
+    paths.retain(|path| path.is_file() && !is_leftover(path));
     for path in paths {
         match read(&path).and_then(plugins_of) {
             Ok((name, _)) if all.networks.contains_key(&name) => {

@@ -1,9 +1,15 @@
 //! `--default_container_dns`, and the resolver file of a container in a network.
 
-use std::{collections::BTreeSet, fs, net::IpAddr};
+use std::{collections::BTreeSet, fs, io, net::IpAddr};
 
+use mesos_protocol::container::NetworkInfo;
 use serde::Deserialize;
 use serde_json::Value;
+
+use crate::isolator::refuse;
+
+/// The label of a `NetworkInfo` with the container's own [`Dns`], as JSON.
+const LABEL: &str = "mesos.dns";
 
 /// The servers behind systemd-resolved, whose own address is on the host's loopback.
 const UPSTREAM_FILE: &str = "/run/systemd/resolve/resolv.conf";
@@ -100,6 +106,16 @@ impl DefaultDns {
         let named = results.iter().filter_map(|(network, _)| self.find("CNI", Some(network)).cloned());
         let chosen = of_plugins.filter(Dns::is_usable).chain(named).next().or(self.find("CNI", None).cloned());
         chosen.map_or_else(host_file, |dns| dns.to_file())
+    }
+}
+
+/// Replaces the default resolver file if a network has the label.
+pub(super) fn apply_label(default: String, networks: &[NetworkInfo]) -> io::Result<String> {
+    let Some(json) = networks.iter().find_map(|network| network.labels.get(LABEL)) else { return Ok(default) };
+    match serde_json::from_str::<Dns>(json) {
+        Ok(dns) if dns.is_usable() => Ok(dns.to_file()),
+        Ok(_) => refuse(format!("the label {LABEL} needs nameservers, and its names and options cannot have spaces")),
+        Err(error) => refuse(format!("the label {LABEL} must be JSON with nameservers, search and options: {error}")),
     }
 }
 
