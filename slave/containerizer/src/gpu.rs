@@ -69,7 +69,9 @@ fn requested(allocation: &Allocation) -> io::Result<usize> {
 impl Gpus {
     /// Blocks.
     pub(crate) fn discover(flags: &GpuFlags) -> io::Result<Gpus> {
-        let all = discovery::find(flags, "/proc/driver/nvidia/gpus".as_ref(), "/dev".as_ref())?;
+        let driver = "/proc/driver/nvidia/gpus".as_ref();
+        discovery::load_uvm("nvidia-modprobe".as_ref(), driver, "/dev".as_ref())?;
+        let all = discovery::find(flags, driver, "/dev".as_ref())?;
         tracing::info!(gpus = ?Vec::from_iter(all.iter().map(|gpu| &gpu.uuid)), "found GPUs");
         Ok(Gpus { all, held: Mutex::default(), released: Notify::new() })
     }

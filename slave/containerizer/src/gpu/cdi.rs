@@ -108,17 +108,25 @@ struct SpecMount {
     options: Vec<String>,
 }
 
-/// The GPUs of all files by their names there, in the order of the files. Blocks.
+/// The GPUs of all files by their names there, in the order of the files. The last description of a name wins. Blocks.
+///
+/// A file that cannot be used, such as one of an older driver, is skipped if a later directory describes GPUs.
 pub(super) fn read(directories: &[PathBuf]) -> io::Result<Vec<(String, Edits)>> {
     let mut devices: Vec<(String, Edits)> = Vec::new();
-    for directory in directories {
+    for directory in directories.iter().rev() {
+        let is_overridden = !devices.is_empty();
         let mut paths: Vec<_> = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "json" || extension == "yaml"));
         paths.sort();
-        for path in paths {
-            let found = read_file(&path).map_err(context(format!("cannot use the CDI file {}", path.display())))?;
-            devices.retain(|(name, _)| found.iter().all(|(new, _)| new != name));
-            devices.extend(found);
+        for path in paths.iter().rev() {
+            match read_file(path).map_err(context(format!("cannot use the CDI file {}", path.display()))) {
+                Ok(mut found) => {
+                    found.retain(|(name, _)| devices.iter().all(|(known, _)| known != name));
+                    devices.splice(..0, found);
+                }
+                Err(error) if is_overridden => tracing::warn!(%error, "skipping a file that a later directory overrides"),
+                Err(error) => return Err(error),
+            }
         }
     }
     Ok(devices)

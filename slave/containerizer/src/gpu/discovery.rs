@@ -1,6 +1,6 @@
 //! Finds the host's GPUs: in the driver's part of `/proc`, or else in CDI files.
 
-use std::{fs, io, path::Path};
+use std::{fs, io, path::Path, process::Command};
 
 use super::{
     Gpu, GpuFlags,
@@ -10,6 +10,25 @@ use crate::{isolator::refuse, record::cannot};
 
 /// Every user of a GPU needs those of these that exist.
 const CONTROL_DEVICES: [&str; 4] = ["nvidiactl", "nvidia-uvm", "nvidia-uvm-tools", "nvidia-modeset"];
+
+/// CUDA loads the module `nvidia-uvm` at its first use, when a container could no longer be given the device. So this loads
+/// it with the program `modprobe`, on a host that has the driver. Blocks.
+pub(super) fn load_uvm(modprobe: &Path, driver: &Path, dev: &Path) -> io::Result<()> {
+    let node = dev.join("nvidia-uvm");
+    if !driver.exists() || node.exists() {
+        return Ok(());
+    }
+    let cause = match Command::new(modprobe).args(["-u", "-c", "0"]).status() {
+        _ if node.exists() => return Ok(()),
+        Ok(status) => status.to_string(),
+        Err(error) => error.to_string(),
+    };
+    refuse(format!(
+        "CUDA needs {}, and `nvidia-modprobe -u -c 0` has not created it ({cause}); install nvidia-modprobe and the kernel \
+         module nvidia-uvm",
+        node.display()
+    ))
+}
 
 /// Returns the GPUs that the flags select. `driver` has a directory for each GPU, and `dev` the device nodes. Blocks.
 pub(super) fn find(flags: &GpuFlags, driver: &Path, dev: &Path) -> io::Result<Vec<Gpu>> {
@@ -45,7 +64,7 @@ fn of_driver(uuid: &str, node: &Path, dev: &Path, described: &[(String, Edits)])
     let is_same = |(name, edits): &&(String, Edits)| {
         name == uuid || (name.parse::<u32>().is_ok() && edits.devices.iter().any(|device| device.source == node))
     };
-    if let Some((_, edits)) = described.iter().find(is_same) {
+    if let Some((_, edits)) = described.iter().rfind(is_same) {
         return Ok(Gpu { uuid: uuid.into(), edits: edits.clone(), has_cdi: true });
     }
     let controls = CONTROL_DEVICES.iter().map(|name| dev.join(name)).filter(|path| path.exists());
@@ -121,6 +140,34 @@ mod tests {
         assert_eq!(found(&["1"]).unwrap()[0].uuid, "GPU-b");
         assert!(found(&["1", "GPU-b"]).unwrap_err().to_string().contains("twice"));
         assert!(found(&["2"]).unwrap_err().to_string().contains("only 0 (GPU-a), 1 (GPU-b)"));
+    }
+
+    #[test]
+    fn a_missing_uvm_device_is_created_or_refused() {
+        let host = tempfile::tempdir().unwrap();
+        let modprobe = host.path().join("modprobe");
+        let load = || load_uvm(&modprobe, host.path(), host.path());
+        assert!(load().unwrap_err().to_string().contains("install nvidia-modprobe"));
+        // Another process writes it, so that no fork of this one holds it open.
+        let install = r#"printf '#!/bin/sh\necho "$@" >%s/nvidia-uvm' "$PWD" >modprobe; chmod +x modprobe"#;
+        assert!(Command::new("sh").args(["-c", install]).current_dir(&host).status().unwrap().success());
+        load().unwrap();
+        assert_eq!(fs::read_to_string(host.path().join("nvidia-uvm")).unwrap(), "-u -c 0\n");
+    }
+
+    #[test]
+    fn a_later_directory_overrides_a_stale_file() {
+        let directory = |library: &str| {
+            let directory = tempfile::tempdir().unwrap();
+            let edits = format!("{{mounts: [{{hostPath: {library}, containerPath: /lib/a}}]}}");
+            let spec = format!("kind: nvidia.com/gpu\ndevices: [{{name: GPU-a, containerEdits: {edits}}}]");
+            fs::write(directory.path().join("nvidia.yaml"), spec).unwrap();
+            directory
+        };
+        let [stale, older, current] = ["/absent/libcuda.so.1", "/dev/zero", "/dev/null"].map(directory);
+        let found = cdi::read(&[&stale, &older, &current].map(|one| one.path().into())).unwrap();
+        assert_eq!((found.len(), found[0].1.mounts[0].source.to_str()), (1, Some("/dev/null")));
+        assert!(cdi::read(&[&current, &stale].map(|one| one.path().into())).is_err());
     }
 
     #[test]
