@@ -86,6 +86,7 @@ struct Secret {
     region: Option<String>,
     access_key_id: String,
     secret_access_key: String,
+    session_token: Option<String>,
 }
 
 fn service_of(backup: &str) -> &str {
@@ -104,10 +105,14 @@ fn target(location: &str, secret: &str) -> Result<Target, String> {
     let text = secret.trim_start_matches('\u{feff}');
     // The parser's message could quote the secret.
     let secret: Secret = serde_json::from_str(text).map_err(|_| {
-        "the backups' secret must be JSON with endpoint, access_key_id, secret_access_key and optionally region; correct it, \
-         and restart the service"
+        "the backups' secret must be JSON with endpoint, access_key_id, secret_access_key and optionally region and \
+         session_token; correct it, and restart the service"
     })?;
-    let keys = Keys { access_key_id: secret.access_key_id, secret_access_key: secret.secret_access_key };
+    let keys = Keys {
+        access_key_id: secret.access_key_id,
+        secret_access_key: secret.secret_access_key,
+        session_token: secret.session_token,
+    };
     let s3 = S3::new(parse_location(bucket)?, &secret.endpoint, secret.region, &NAMES, move || Ok(keys.clone()))?;
     Ok(Target::S3(Arc::new(s3)))
 }

@@ -82,5 +82,7 @@ fn read_keys(file: Option<&Path>) -> Result<Keys, String> {
     let refusal = |cause| format!("--log_archive_credentials: {}: {cause}", file.display());
     let bytes = fs::read(file).map_err(|error| refusal(error.to_string()))?;
     // The parser's message could quote the secret.
-    serde_json::from_slice(&bytes).map_err(|_| refusal("expected JSON with only access_key_id and secret_access_key".into()))
+    serde_json::from_slice(&bytes).map_err(|_| {
+        refusal("expected JSON with only access_key_id and secret_access_key, and optionally session_token".into())
+    })
 }

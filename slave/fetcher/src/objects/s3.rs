@@ -7,9 +7,12 @@ use std::{
     time::Duration,
 };
 
+use base64::{Engine, prelude::BASE64_STANDARD};
+use md5::{Digest, Md5};
 use reqwest::{Method, StatusCode, Url};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle, actions::ListObjectsV2};
 use serde::Deserialize;
+use xmlparser::{Token, Tokenizer};
 
 use super::OBJECT_MAX;
 use crate::http::Client;
@@ -21,6 +24,11 @@ const PAGE_MAX: usize = 1000;
 
 /// It also covers the difference between the clocks.
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
+
+/// A bucket with Object Lock refuses an object without this header.
+const CHECKSUM: &str = "content-md5";
+
+const ERROR_MAX: u64 = 16 << 10;
 
 /// What errors call the settings.
 pub struct SettingNames {
@@ -43,6 +51,13 @@ pub struct S3 {
 pub struct Keys {
     pub access_key_id: String,
     pub secret_access_key: String,
+    /// Temporary keys have one.
+    pub session_token: Option<String>,
+}
+
+struct Body {
+    data: Vec<u8>,
+    checksum: String,
 }
 
 impl S3 {
@@ -66,24 +81,30 @@ impl S3 {
 
     fn credentials(&self) -> io::Result<Credentials> {
         let keys = (self.read_keys)().map_err(io::Error::other)?;
-        Ok(Credentials::new(keys.access_key_id, keys.secret_access_key))
+        Ok(match keys.session_token {
+            Some(token) => Credentials::new_with_token(keys.access_key_id, keys.secret_access_key, token),
+            None => Credentials::new(keys.access_key_id, keys.secret_access_key),
+        })
     }
 
     pub(super) fn put(&self, key: &str, data: Vec<u8>) -> io::Result<()> {
         let (credentials, key) = (self.credentials()?, format!("{}{key}", self.prefix));
-        self.send(Method::PUT, self.bucket.put_object(Some(&credentials), &key).sign(SIGNATURE_LIFETIME), data).map(drop)
+        let checksum = BASE64_STANDARD.encode(Md5::digest(&data));
+        let mut action = self.bucket.put_object(Some(&credentials), &key);
+        action.headers_mut().insert(CHECKSUM, checksum.clone());
+        self.send(Method::PUT, action.sign(SIGNATURE_LIFETIME), Some(Body { data, checksum })).map(drop)
     }
 
     pub(super) fn get(&self, key: &str) -> io::Result<Vec<u8>> {
         let (credentials, key) = (self.credentials()?, format!("{}{key}", self.prefix));
-        self.send(Method::GET, self.bucket.get_object(Some(&credentials), &key).sign(SIGNATURE_LIFETIME), Vec::new())
+        self.send(Method::GET, self.bucket.get_object(Some(&credentials), &key).sign(SIGNATURE_LIFETIME), None)
     }
 
     pub(super) fn remove(&self, key: &str) -> io::Result<()> {
         let credentials = self.credentials()?;
         let key = format!("{}{key}", self.prefix);
         let url = self.bucket.delete_object(Some(&credentials), &key).sign(SIGNATURE_LIFETIME);
-        self.send(Method::DELETE, url, Vec::new()).map(drop)
+        self.send(Method::DELETE, url, None).map(drop)
     }
 
     /// See [`Store::list`](super::Store::list).
@@ -94,7 +115,7 @@ impl S3 {
         action.with_max_keys(limit.min(PAGE_MAX));
         let mut objects = Vec::new();
         loop {
-            let reply = self.send(Method::GET, action.sign(SIGNATURE_LIFETIME), Vec::new())?;
+            let reply = self.send(Method::GET, action.sign(SIGNATURE_LIFETIME), None)?;
             let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&reply))
                 .map_err(|error| io::Error::other(format!("{} sent an invalid listing: {error}", self.names.endpoint)))?;
             for object in &page.contents {
@@ -107,15 +128,15 @@ impl S3 {
         }
     }
 
-    fn send(&self, method: Method, url: Url, body: Vec<u8>) -> io::Result<Vec<u8>> {
+    fn send(&self, method: Method, url: Url, body: Option<Body>) -> io::Result<Vec<u8>> {
         let SettingNames { endpoint, keys_and_region } = self.names;
         let client = match self.client.get() {
             Some(client) => client,
             None => Client::new(None, None).map(|client| self.client.get_or_init(|| client))?,
         };
         let mut request = client.request(method.clone(), url.as_str()).timeout(REQUEST_TIMEOUT);
-        if method == Method::PUT {
-            request = request.body(body);
+        if let Some(Body { data, checksum }) = body {
+            request = request.header(CHECKSUM, checksum).body(data);
         }
         let response = request.send().map_err(|error| no_reply(endpoint, &error.without_url()))?;
         let status = response.status();
@@ -129,12 +150,29 @@ impl S3 {
                 StatusCode::NOT_FOUND => "; check that the bucket exists",
                 _ => "",
             };
-            return Err(io::Error::other(format!("{endpoint} replied {status} to a {method}{advice}")));
+            let cause = cause(&io::read_to_string(response.take(ERROR_MAX)).unwrap_or_default());
+            return Err(io::Error::other(format!("{endpoint} replied {status} to a {method}{cause}{advice}")));
         }
         let mut reply = Vec::new();
         response.take(OBJECT_MAX).read_to_end(&mut reply).map_err(|error| no_reply(endpoint, &error))?;
         Ok(reply)
     }
+}
+
+/// The code and message of an error's body, each after a colon. Its other elements can repeat the token and the signature.
+fn cause(body: &str) -> String {
+    let mut cause = String::new();
+    let mut is_shown = false;
+    for token in Tokenizer::from(body).map_while(Result::ok) {
+        match token {
+            Token::ElementStart { local, .. } => is_shown = matches!(local.as_str(), "Code" | "Message"),
+            Token::Text { text } if is_shown && !text.trim().is_empty() => {
+                cause += &format!(": {:.300}", text.trim().replace(char::is_control, " "));
+            }
+            _ => {}
+        }
+    }
+    cause
 }
 
 /// Only the innermost cause says what happened.
@@ -161,9 +199,37 @@ pub fn parse_location(location: &str) -> Result<(&str, String), &'static str> {
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        io::{BufRead, BufReader, Write},
+        net::TcpListener,
+    };
+
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn sends_token_and_checksum_and_reports_the_cause() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let request: String =
+                BufReader::new(&stream).lines().map(Result::unwrap).take_while(|line| line != "a").collect();
+            let body = "<Error><Code>ExpiredToken</Code>\n<Message>Too old</Message><Token-0>hidden</Token-0></Error>";
+            write!(stream, "HTTP/1.1 400 Bad Request\r\n\r\n{body}").unwrap();
+            request
+        });
+        let keys = Keys { access_key_id: "a".into(), secret_access_key: "b".into(), session_token: Some("hidden".into()) };
+        let names = &SettingNames { endpoint: "S3", keys_and_region: "the keys" };
+        let s3 = S3::new(("logs", String::new()), &endpoint, None, names, move || Ok(keys.clone())).unwrap();
+        let error = s3.put("key", b"a\n".into()).unwrap_err();
+        assert_eq!(error.to_string(), "S3 replied 400 Bad Request to a PUT: ExpiredToken: Too old");
+        let request = server.join().unwrap();
+        for part in ["X-Amz-Security-Token=hidden", "SignedHeaders=content-md5", "YLcl8QychccNl4gN/oGRsw=="] {
+            assert!(request.contains(part), "{request}");
+        }
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
