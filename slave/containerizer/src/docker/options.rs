@@ -50,13 +50,14 @@ impl Options {
         let burstable = allocation.request(&Name::MEM).filter(|mem| allocation.limits.get(&Name::MEM) > Some(*mem));
         let score = burstable.map(|mem| 1000 - bytes(mem).min(host_memory()) * 1000 / host_memory());
         arguments.extend(score.map(|score| format!("--oom-score-adj={score}")));
-        arguments.extend(flags.cgroups_pids_limit.map(|limit| format!("--pids-limit={limit}")));
+        let environment = environment(request, name)?;
+        arguments.extend(flags.pids_limit(&environment)?.map(|limit| format!("--pids-limit={limit}")));
         arguments.extend(docker.privileged.then(|| "--privileged".to_owned()));
         // Root in the container could leave a setuid program in the sandbox for the task's user.
         if let Some(account) = layout.user.as_ref().filter(|_| layout.is_unprivileged()) {
             arguments.extend([user(account), "--security-opt=no-new-privileges".into()]);
         }
-        for (name, value) in environment(request, name)? {
+        for (name, value) in environment {
             let line = format!("{name}={value}");
             match is_word(&name) && !line.contains(['\n', '\r']) && line.len() < ENV_LINE_MAX {
                 true => env_file += &(line + "\n"),

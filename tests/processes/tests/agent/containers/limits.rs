@@ -34,6 +34,12 @@ fn cgroups_limit_a_task_and_spare_its_neighbour() {
     let forks = host.run("forks", TaskInfo::command("for i in $(seq 60); do sleep 1000 & done"));
     assert_eq!(forks.state, TaskState::Failed);
     assert!(host.file("forks", "stderr").contains("fork"));
+    for (limit, count, state) in
+        [("15", 20, TaskState::Failed), ("1000", 20, TaskState::Finished), ("1000", 60, TaskState::Failed)]
+    {
+        let task = TaskInfo::command(format!("for i in $(seq {count}); do sleep 1000 & done"));
+        assert_eq!(host.run(&format!("{count}-of-{limit}"), task.env("CONTAINER_PIDS_LIMIT", limit)).state, state);
+    }
     host.finish("neighbour");
     host.assert_clean();
 }
