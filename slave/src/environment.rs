@@ -1,6 +1,6 @@
 //! The environment of executors.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::Path, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::LazyLock, time::Duration};
 
 use mesos_protocol::{
     ids::{AgentId, ContainerId, ExecutorId, FrameworkId},
@@ -60,6 +60,23 @@ pub(crate) fn of_executor(whose: Whose<'_>, flag: Option<&BTreeMap<String, Strin
         variables.insert("MESOS_EXECUTOR_TYPE".to_owned(), executor_type.to_owned());
     }
     variables.into_iter().collect()
+}
+
+/// Tells a Java executor where `libmesos.so` is, unless the agent's flag does.
+pub(crate) fn add_java_library(environment: &mut Vec<(String, String)>) {
+    const VARIABLE: &str = "MESOS_NATIVE_JAVA_LIBRARY";
+    static LIBRARY: LazyLock<Option<String>> =
+        LazyLock::new(|| std::env::var(VARIABLE).ok().or_else(|| library_of(&std::env::current_exe().ok()?)));
+    if environment.iter().all(|(name, _)| name != VARIABLE) {
+        environment.extend(LIBRARY.clone().map(|path| (VARIABLE.to_owned(), path)));
+    }
+}
+
+/// The library is beside the program in a build, and in the prefix's `lib` in an installation.
+fn library_of(program: &Path) -> Option<String> {
+    let candidates = ["libmesos.so", "../lib/libmesos.so"].map(|name| program.with_file_name(name));
+    let found = candidates.iter().find_map(|path| path.canonicalize().ok())?;
+    found.into_os_string().into_string().ok()
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ def run_program(*java):
 
 library = {"MESOS_NATIVE_JAVA_LIBRARY": str(LIBRARY)}
 credentials = json.dumps({"credentials": [{"principal": "java", "secret": "right"}]})
-cluster = Cluster(agents=2, services=False, env=library, master_flags=[f"--credentials={credentials}"])
+cluster = Cluster(agents=2, services=False, master_flags=[f"--credentials={credentials}"])
 cluster.env.update(library)
 with cluster, socket.create_server(("127.0.0.1", 5999)):
     sources = [SOURCES / f"{name}.java" for name in ("Checks", "Recorder", "EchoExecutor", *PROGRAMS)]

@@ -82,6 +82,8 @@ public final class Flows {
         deploy("web", "v3", String.format(settings, 3_600_000));
         await("the first step", () -> request("web").getPendingDeployState().get().getDeployProgress().isStepLaunchComplete());
         same(List.of("v1", "v1", "v1", "v3"), tasks("web").getHealthy().stream().map(SingularityTaskId::getDeployId).sorted().toList());
+        Replies.readAll(tasks("web").getHealthy().get(0).getId());
+        same(Set.of(), Replies.MISSING);
         client.cancelPendingDeployForSingularityRequest("web", "v3");
         same(DeployState.CANCELED, result("web", "v3").getDeployState());
         settled("web", "v1", 4);
@@ -128,7 +130,7 @@ public final class Flows {
         finishedRun("cron", "'runId': 'now'", "now");
 
         create("'id': 'job', 'requestType': 'ON_DEMAND'");
-        deploy("job", "v1", "'command': 'echo'");
+        deploy("job", "v1", "'command': 'echo', 'arguments': ['echo']");
         String task = finishedRun("job", "'runId': 'first', 'commandLineArgs': ['a  b', '$HOME']", "first");
         var output = client.readSandBoxFile(task, "stdout", Optional.empty(), Optional.of(0L), Optional.empty());
         check(output.get().getData().contains("a  b $HOME\n"), output);
@@ -217,10 +219,10 @@ public final class Flows {
             String[] path = exchange.getRequestURI().getPath().split("/");
             byte[] body = exchange.getRequestBody().readAllBytes();
             String event = switch (path[1]) {
-                case "REQUEST" -> MAPPER.readValue(body, SingularityRequestHistory.class).getEventType().toString();
-                case "TASK" -> MAPPER.readValue(body, SingularityTaskWebhook.class).getTaskUpdate().getTaskState().toString();
+                case "REQUEST" -> Replies.read(body, SingularityRequestHistory.class).getEventType().toString();
+                case "TASK" -> Replies.read(body, SingularityTaskWebhook.class).getTaskUpdate().getTaskState().toString();
                 default -> {
-                    var update = MAPPER.readValue(body, SingularityDeployUpdate.class);
+                    var update = Replies.read(body, SingularityDeployUpdate.class);
                     yield update.getDeployMarker().getDeployId() + " " + update.getEventType();
                 }
             };
@@ -265,9 +267,12 @@ public final class Flows {
         same(2, client.getHistoryForRequest("flaky", Optional.of(2), Optional.of(1)).size());
         String task = tasks("spread").getHealthy().get(0).getId();
         same(TaskCleanupType.USER_REQUESTED, client.killTask(task, Optional.empty()).get().getCleanupType());
+        Replies.readAll(tasks("web").getHealthy().get(0).getId());
+        same(Set.of(), Replies.MISSING);
     }
 
     static void connect(String host) {
+        Replies.host = host;
         var http = new NingHttpClient(HttpConfig.newBuilder().setObjectMapper(MAPPER).build());
         client = new SingularityClient("singularity/api", http, List.of(host), Optional.empty());
     }

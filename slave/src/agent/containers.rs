@@ -106,6 +106,12 @@ impl Agent {
             flags.executor_environment_variables.as_ref(),
         );
         let is_custom = run.is_some() && info.command.is_some() && labelled_type.is_none();
+        // An image has its own library.
+        let has_image =
+            info.container.as_ref().is_some_and(|container| container.image.is_some() || container.docker.is_some());
+        if is_custom && !has_image {
+            environment::add_java_library(&mut environment);
+        }
         let is_in_group = info.labels.get(TaskLabel::Group.key()).is_some();
         if (is_custom || is_in_group)
             && let Some(credential) = credential::issue_for_nodes(&ctx.node(), &container_id)
