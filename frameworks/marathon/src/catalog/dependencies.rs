@@ -1,7 +1,7 @@
 //! What the paths in `dependencies` refer to.
 
 use super::{Catalog, Edits};
-use crate::model::Id;
+use crate::model::{Id, Spec};
 
 const MAX_WARNINGS: usize = 100;
 
@@ -9,7 +9,8 @@ impl Catalog {
     /// Makes the relative dependencies of `edits` absolute.
     ///
     /// Marathon resolves them against the app, its group or the root, depending on its release and on the route. So a path
-    /// names a sibling if that exists, or else the first of the other readings that exists.
+    /// names a sibling if that exists, or else the first of the other readings that exists. A group's `../` has only one
+    /// reading, which starts at the group itself.
     pub(crate) fn resolve_dependencies(&self, edits: &mut Edits) {
         let exists = |id: &Id| edits.get(id).map_or_else(|| self.get(id).is_some(), |edit| edit.spec.is_some());
         let mut resolved = Vec::new();
@@ -19,7 +20,9 @@ impl Catalog {
                 let Ok(sibling) = id.resolve_dependency(path) else { continue };
                 let is_usable = |other: &Id| exists(other) && other != id && !other.descendants().contains(id);
                 let mut others = [id.parent().resolve(path), Id::parse(path)].into_iter().flatten();
-                let target = if exists(&sibling) { sibling } else { others.find(is_usable).unwrap_or(sibling) };
+                let is_unambiguous = matches!(edit.spec, Some(Spec::Group(_))) && path.starts_with("..");
+                let target =
+                    if is_unambiguous || exists(&sibling) { sibling } else { others.find(is_usable).unwrap_or(sibling) };
                 resolved.push((id.clone(), index, target));
             }
         }

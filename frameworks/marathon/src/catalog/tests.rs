@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::{
     Config,
-    model::{Spec, input::read_app},
+    model::{Group, Spec, input::read_app},
 };
 
 fn id(text: &str) -> Id {
@@ -67,6 +67,16 @@ fn history_is_bounded() {
     }
     assert!(catalog.total_bytes - catalog.current_bytes <= MAX_HISTORY_BYTES);
     assert!(catalog.latest(&id("big0")).is_none() && catalog.get(&id("g/a")).is_some());
+}
+
+#[test]
+fn group_dependency_starts_at_the_group() {
+    let catalog = &mut Catalog::new(Head::default(), 100..200);
+    apply(catalog, json!({ "store": { "cmd": "x" } })).unwrap();
+    let group = Group { dependencies: vec!["../store".into()], ..Group::settings(None) };
+    let mut edits = Edits::from([(id("shop/c"), Edit::put(Spec::Group(group)))]);
+    catalog.resolve_dependencies(&mut edits);
+    assert_eq!(edits[&id("shop/c")].spec.as_ref().unwrap().dependencies(), ["/shop/store"]);
 }
 
 #[test]
