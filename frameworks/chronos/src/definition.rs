@@ -149,7 +149,7 @@ impl Definition {
         let mut job: Definition = json::from_value(document)?;
         check_spelling(document)?;
         require(document["container"]["docker"].is_null(), "/container/docker", "set the image in /container/image")?;
-        job.container.take_if(|container| container.image.is_empty());
+        job.container.take_if(|container| container.is_empty());
         for text in [&mut job.schedule, &mut job.schedule_time_zone, &mut job.epsilon] {
             *text = text.trim().to_owned();
         }
@@ -193,8 +193,14 @@ impl Definition {
             && !name.trim_matches('.').is_empty()
             && name.len() <= MAX_NAME_BYTES;
         require(is_name, "/name", "expected 1 to 128 ASCII letters, digits, inner spaces or . # _ -")?;
-        let has_work = !self.command.trim().is_empty() || self.container.is_some();
+        let has_work = !self.command.trim().is_empty() || self.has_image();
         require(has_work, "/command", "a job needs a command or a container image")?;
+        let lacks_image = self.container.as_ref().is_some_and(container::Container::needs_image) && !self.has_image();
+        require(
+            !lacks_image,
+            "/container/image",
+            "name an image, or use the type MESOS with only volumes and named networks",
+        )?;
         require(!self.command.contains('\0'), "/command", "it contains a NUL character")?;
         require(!self.arguments.concat().contains('\0'), "/arguments", "it contains a NUL character")?;
         require(self.executor.is_empty(), "/executor", "custom executors are not supported; remove it")?;
@@ -218,6 +224,10 @@ impl Definition {
             require(is_known, format!("/constraints({index})"), "expected the operator EQUALS, LIKE or UNLIKE")?;
         }
         Ok(())
+    }
+
+    fn has_image(&self) -> bool {
+        self.container.as_ref().is_some_and(|container| !container.image.is_empty())
     }
 
     /// How late a scheduled run may start.

@@ -104,6 +104,16 @@ fn pairs(pairs: &[Pair]) -> Vec<(String, String)> {
 }
 
 impl Container {
+    /// Forms send such an object for a job without a container.
+    pub(super) fn is_empty(&self) -> bool {
+        let has_network = !self.network_name.is_empty() || !self.network_infos.is_empty();
+        self.image.is_empty() && self.volumes.is_empty() && self.parameters.is_empty() && !has_network
+    }
+
+    pub(super) fn needs_image(&self) -> bool {
+        self.kind == Kind::Docker || self.network == Network::Bridge || !self.parameters.is_empty()
+    }
+
     pub(super) fn host_ports(&self) -> impl Iterator<Item = u16> {
         self.network_infos.iter().flat_map(|network| &network.port_mappings).map(|mapping| mapping.host_port)
     }
@@ -118,6 +128,9 @@ impl Container {
             networks: self.network_infos.iter().chain(&named).map(|network| network.to_mesos(&mut ports)).collect(),
             ..container::with_image(self.image.clone(), self.force_pull_image, None)
         };
+        if self.image.is_empty() {
+            info.image = None;
+        }
         if self.kind == Kind::Docker {
             let network = match self.network {
                 Network::Host => DockerNetwork::Host,

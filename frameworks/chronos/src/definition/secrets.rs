@@ -29,7 +29,7 @@ impl Definition {
             let is_used = !variable.is_empty() || !file.is_empty() || *registry_login;
             require(is_used, &path, "expected variable, file or registryLogin")?;
             require(!variable.contains(['=', '\0']), format!("{path}/variable"), "expected a name without =")?;
-            require(!registry_login || self.container.is_some(), format!("{path}/registryLogin"), "it needs a container")?;
+            require(!registry_login || self.has_image(), format!("{path}/registryLogin"), "it needs a container image")?;
         }
         let logins = self.secrets.iter().filter(|secret| secret.registry_login).count();
         require(logins <= 1, "/secrets", "expected at most one registryLogin")

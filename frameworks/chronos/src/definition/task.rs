@@ -73,7 +73,7 @@ impl Definition {
             return CommandInfo { value: Some(format!("{program} {arguments}").trim_end().to_owned()), ..info };
         }
         let mut arguments = self.arguments.clone();
-        if arguments.is_empty() && self.container.is_none() {
+        if arguments.is_empty() && !self.has_image() {
             arguments.push(program.clone());
         }
         arguments.extend(extra.split_whitespace().map(str::to_owned));
@@ -86,6 +86,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn container_without_an_image_keeps_its_volumes() {
+        let read = |container| {
+            Definition::read(&json!({"name": "a", "command": "ls", "container": container}), None, &Config::default())
+        };
+        let volumes = json!([{"containerPath": "data", "hostPath": "/srv"}]);
+        let info = read(json!({"type": "MESOS", "volumes": volumes})).unwrap().container.unwrap().to_mesos(&[]);
+        assert_eq!((info.image, info.volumes[0].host_path.as_deref()), (None, Some("/srv")));
+        assert!(read(json!({"type": "DOCKER", "volumes": volumes})).is_err());
+        assert!(read(json!({"type": "DOCKER", "image": "", "network": "BRIDGE"})).unwrap().container.is_none());
+    }
 
     #[test]
     fn commands_and_arguments() {
