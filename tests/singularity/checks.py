@@ -113,6 +113,13 @@ with Cluster(agents=1, services=False) as cluster:
     for path in f"tasks/task/{task}/statistics", f"tasks/download?{query}":
         assert status(path, user="bob") == 404, path
 
+    step("one task on each offer, a plain URI, and a reference")
+    script = cluster.directory / "work.sh"
+    script.write_text('[ "$NAME" = "paced-$INSTANCE_NO" ] && exec sleep 600')
+    call("requests", {"id": "paced", "group": "eng", "instances": 3, "maxTasksPerOffer": 1})
+    members = {"uris": [str(script)], "env": {"NAME": "${TASK_REQUEST_ID}-${TASK_INSTANCE_NO}"}}
+    assert deploy("paced", "v1", command="sh", arguments=["sh", "work.sh"], **members) == "SUCCEEDED"
+
     step("a recurrence rule")
     schedule = {"scheduleType": "RFC5545", "schedule": "RRULE:FREQ=SECONDLY;INTERVAL=2"}
     call("requests", {"id": "job", "requestType": "SCHEDULED", **schedule})

@@ -53,7 +53,7 @@ with cluster:
 
     # The client's classes have annotations whose own classes it does not ship.
     lint = ["-Xlint:all,-classfile", "-Werror"]
-    run("javac", *lint, "-cp", JARS, "-d", cluster.directory, ROOT / "tests/singularity/Flows.java")
+    run("javac", *lint, "-cp", JARS, "-d", cluster.directory, *ROOT.glob("tests/singularity/*.java"))
     java = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}:{cluster.directory}", "Flows", f"127.0.0.1:{PORTS[1]}"]
     program = subprocess.Popen(java, env=cluster.env, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     for line in program.stdout:

@@ -81,7 +81,7 @@ pub(crate) fn respond(scheduler: &mut Singularity, call: &Call<'_>, step: &mut S
         }
         _ => return Err(unsupported(call)),
     };
-    views::prune(&mut body);
+    views::complete(&mut body);
     Ok(if body.is_null() { Response { status: 204, ..Response::text("") } } else { Response::json(&body) })
 }
 

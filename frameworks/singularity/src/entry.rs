@@ -3,6 +3,7 @@
 mod acceptance;
 mod actions;
 mod balancer;
+mod command;
 mod deploys;
 mod health;
 mod instances;
@@ -138,9 +139,9 @@ impl Entry {
         let id = record.definition.id.clone();
         let mut entry = Entry::new(record);
         entry.replicas = Replicas::load(&id, stored, step)?;
-        for (version, deploy) in stored.list(&storage::deploy(&id, ""))? {
+        for (version, deploy) in stored.list::<storage::StoredDeploy>(&storage::deploy(&id, ""))? {
             let number = version.parse().map_err(|error| LoadError::new(storage::deploy(&id, version), error))?;
-            entry.deploys.insert(number, deploy);
+            entry.deploys.insert(number, deploy.migrate());
         }
         let runs = stored.list::<PendingRun>(&storage::run(&id, ""))?;
         entry.runs.extend(runs.into_values().map(|run| (run.number, run)));
@@ -202,7 +203,9 @@ impl Entry {
     /// `user` replaces the deploy's.
     pub(crate) fn check_deploy(&self, deploy: &Deploy, user: Option<&str>, approver: &Approver) -> Result<(), Denied> {
         let scope = self.scope_of(Some(deploy));
-        let container = deploy.container_info.as_ref().map(|container| container.to_mesos(&[], 1));
+        // A deploy's id can be `..`, and a rack's name can be any path.
+        let fill = |text: &str| deploy.fill_in(text, &[("RACK_ID", "/".to_owned())]);
+        let container = deploy.container_info.as_ref().map(|container| container.to_mesos(&[], 1, &fill));
         let workload = Workload::new(&scope.role, user.unwrap_or(&scope.user)).container(container.as_ref());
         approver.check_workload(&deploy.privilege().map_or(workload, |privilege| workload.privileged(privilege)))
     }

@@ -88,7 +88,7 @@ pub(crate) fn read<T: Serialize + DeserializeOwned>(body: &[u8]) -> Result<T, Ap
     if given.is_null() {
         given = json!({});
     }
-    rename(&mut given);
+    normalize(&mut given);
     let value: T = json::from_value(&given)?;
     if let Some(path) = dropped_member(&given, &json!(value)) {
         return Err(ApiError::bad_request(format!("{path:.200}: this member is unknown or not supported; remove it")));
@@ -98,7 +98,8 @@ pub(crate) fn read<T: Serialize + DeserializeOwned>(body: &[u8]) -> Result<T, Ap
     Ok(value)
 }
 
-fn rename(value: &mut Value) {
+/// Replaces older names, and the short form of an artifact.
+fn normalize(value: &mut Value) {
     let Some(members) = value.as_object_mut() else { return };
     for (old, new) in RENAMED {
         if let Some(moved) = members.remove(old)
@@ -109,7 +110,11 @@ fn rename(value: &mut Value) {
     }
     for (name, nested) in members {
         if NESTED.contains(&name.as_str()) {
-            rename(nested);
+            normalize(nested);
+        } else if let ("uris" | "extraArtifacts", Some(artifacts)) = (name.as_str(), nested.as_array_mut()) {
+            for artifact in artifacts.iter_mut().filter(|artifact| artifact.is_string()) {
+                *artifact = json!({ "uri": artifact });
+            }
         }
     }
 }

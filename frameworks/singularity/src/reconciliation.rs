@@ -39,6 +39,7 @@ impl Reconciliation {
         let mut statistics = json!({
             "taskReconciliationStartedAt": self.started_at,
             "taskReconciliationDurationMillis": percentile(1.0),
+            "taskReconciliationIterations": 1,
             "taskReconciliationResponseCount": self.delays.len(),
             "taskReconciliationResponseMin": percentile(0.0),
             "taskReconciliationResponseMax": percentile(1.0),

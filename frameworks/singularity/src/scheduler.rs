@@ -39,6 +39,7 @@ impl Framework for Singularity {
 
     const DESCRIPTOR: Descriptor =
         Descriptor::new("singularity", "Run services and jobs through Singularity's API", crate::PORT)
+            .format(storage::FORMAT)
             .routes(api::ROUTES)
             .authorises_requests()
             .runs_replicas()

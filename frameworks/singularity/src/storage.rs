@@ -1,9 +1,9 @@
-//! The keys of the stored state, format 1. All values are JSON.
+//! The keys of the stored state, format 2. All values are JSON.
 //!
 //! | Key | Value |
 //! |---|---|
 //! | `request/<request>` | [`crate::entry::Record`] |
-//! | `deploy/<request>/<version>` | A [deploy](crate::model::Deploy) that is active or pending, or has tasks |
+//! | `deploy/<request>/<version>` | A [deploy](StoredDeploy) that is active or pending, or has tasks |
 //! | `task/<request>/<task>` | An active [task](crate::entry::TaskRecord) |
 //! | `run/<request>/<number>` | A [run](crate::entry::PendingRun) that has not been launched |
 //! | `agent/<agent>`, `rack/<rack>` | [`crate::machines::Machine`] |
@@ -13,6 +13,12 @@
 
 use std::fmt::Display;
 
+use serde::{Deserialize, Serialize};
+
+use crate::model::Deploy;
+
+pub(crate) const FORMAT: u32 = 2;
+
 pub(crate) const REQUESTS: &str = "request/";
 pub(crate) const AGENTS: &str = "agent/";
 pub(crate) const RACKS: &str = "rack/";
@@ -21,6 +27,31 @@ pub(crate) const OUTBOX: &str = "outbox/";
 pub(crate) const TASK_HISTORY: &str = "history/task/";
 pub(crate) const DEPLOY_HISTORY: &str = "history/deploy/";
 pub(crate) const REQUEST_HISTORY: &str = "history/request/";
+
+/// A deploy with the format in which it was made, which decides what some of its members mean.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StoredDeploy {
+    /// Absent in format 1.
+    format: Option<u32>,
+    #[serde(flatten)]
+    deploy: Deploy,
+}
+
+impl StoredDeploy {
+    pub(crate) fn new(deploy: Deploy) -> StoredDeploy {
+        StoredDeploy { format: Some(FORMAT), deploy }
+    }
+
+    pub(crate) fn migrate(mut self) -> Deploy {
+        if self.format.is_none() {
+            self.deploy.is_format_1 = true;
+            if let Some(container) = &mut self.deploy.container_info {
+                container.set_defaults_of_format_1();
+            }
+        }
+        self.deploy
+    }
+}
 
 pub(crate) fn request(id: &str) -> String {
     format!("{REQUESTS}{id}")

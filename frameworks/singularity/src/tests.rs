@@ -3,6 +3,7 @@
 mod checks;
 mod deploys;
 mod inputs;
+mod meanings;
 mod placement;
 mod runs;
 

@@ -1,8 +1,11 @@
 //! Requests, deploys and tasks in the form of Singularity's API. A member with an older name has both.
 
+mod defaults;
+
 use mesos_framework::prelude::*;
 use serde_json::{Value, json};
 
+pub(crate) use self::defaults::complete;
 use crate::{
     entry::{Entry, Expiring, ExpiringKind, Marker, PendingRun, TaskRecord, Update},
     machines::{Change, Kind, Machine},
@@ -88,6 +91,7 @@ fn expiring(entry: &Entry, expiring: &Expiring) -> Value {
         "startMillis": expiring.started_at,
         "actionId": expiring.action.action_id,
         "expiringAPIRequestObject": expiring.action,
+        "bounce": expiring.action.bounce,
         "revertToInstances": expiring.revert_to_instances,
         "revertToSkipHealthchecks": expiring.revert_to_skip_healthchecks,
     })
@@ -109,7 +113,8 @@ pub(crate) fn pending_deploy(entry: &Entry) -> Option<Value> {
             "autoAdvanceDeploySteps": steps.advances,
             "stepComplete": pending.step_ended_at.is_some(),
             "stepLaunchComplete": pending.step_ended_at.is_some(),
-            "stepAcceptanceResults": pending.acceptance.began_at.map(|_| json!({ "acceptance_hook": verdict })),
+            "stepAcceptanceResults": { "acceptance_hook": pending.acceptance.began_at.map(|_| verdict) },
+            "lbUpdates": {},
             "acceptanceResultMessageHistory": pending.acceptance.message.as_slice(),
             "canary": steps.size < count,
             "failedDeployTasks": Vec::from_iter(pending.failures.iter().filter_map(|failure| failure.get("taskId"))),
@@ -143,7 +148,7 @@ pub(crate) fn task_ids(entry: &Entry, step: &Step) -> Value {
 
 /// A pending task: a replica without a task, or a run that has not been launched.
 pub(crate) struct Waiting<'a> {
-    entry: &'a Entry,
+    pub(crate) entry: &'a Entry,
     pub(crate) deploy_id: &'a str,
     instance: u32,
     kind: String,
@@ -223,13 +228,24 @@ impl Waiting<'_> {
 }
 
 fn run_members(run: Option<&PendingRun>) -> Value {
-    let Some(run) = run else { return json!({}) };
-    with(json!(run.body), json!({ "user": run.user, "cmdLineArgsList": run.body.command_line_args }))
+    let mut members = match run {
+        Some(run) => with(json!(run.body), json!({ "user": run.user, "cmdLineArgsList": run.body.command_line_args })),
+        None => json!({}),
+    };
+    defaults::run(&mut members);
+    members
 }
 
 pub(crate) fn update(task: &TaskRecord, update: &Update) -> Value {
     let Update { timestamp, state, message, reason } = update;
-    json!({ "taskId": task.id_object(), "timestamp": timestamp, "taskState": state, "statusMessage": message, "statusReason": reason })
+    json!({
+        "taskId": task.id_object(),
+        "timestamp": timestamp,
+        "taskState": state,
+        "statusMessage": message,
+        "statusReason": reason,
+        "previous": [],
+    })
 }
 
 pub(crate) fn updates(task: &TaskRecord) -> Vec<Value> {
@@ -240,20 +256,35 @@ pub(crate) fn active_task(entry: &Entry, record: &TaskRecord) -> Value {
     task(record, request(&entry.record.definition), json!(entry.deploys.get(&record.version)))
 }
 
-pub(crate) fn task(task: &TaskRecord, request: Value, deploy: Value) -> Value {
+/// The id that a task had while it was pending.
+pub(crate) fn pending_id(task: &TaskRecord) -> Value {
+    let TaskRecord { request_id, deploy_id, instance, .. } = task;
     let kind = task.run.as_ref().map_or("NEW_DEPLOY".to_owned(), |run| run.kind.to_string());
-    let pending_id = json!({
-        "requestId": task.request_id,
-        "deployId": task.deploy_id,
-        "nextRunAt": task.run.as_ref().map_or(task.started_at, |run| run.next_run_at),
-        "instanceNo": task.instance,
+    let next_run_at = task.run.as_ref().map_or(task.started_at, |run| run.next_run_at);
+    let created_at = task.run.as_ref().map_or(task.started_at, |run| run.created_at);
+    json!({
+        "id": format!("{request_id}-{deploy_id}-{next_run_at}-{instance}-{kind}-{created_at}"),
+        "requestId": request_id,
+        "deployId": deploy_id,
+        "nextRunAt": next_run_at,
+        "instanceNo": instance,
         "pendingType": kind,
-        "createdAt": task.run.as_ref().map_or(task.started_at, |run| run.created_at),
-    });
-    let pending = with(run_members(task.run.as_ref()), json!({ "pendingTaskId": pending_id }));
+        "createdAt": created_at,
+    })
+}
+
+pub(crate) fn task(task: &TaskRecord, request: Value, deploy: Value) -> Value {
+    let pending = with(run_members(task.run.as_ref()), json!({ "pendingTaskId": pending_id(task) }));
     let agent = json!({ "value": task.site.agent });
     let offer = json!({ "agentId": agent, "slaveId": agent, "hostname": task.site.location.hostname() });
     let ports = Vec::from_iter(task.site.ports.iter().map(|port| json!({ "begin": port, "end": port })));
+    let mut resources = vec![json!({ "name": "ports", "type": "RANGES", "ranges": { "range": ports } })];
+    let default = json!(crate::model::Resources::DEFAULT);
+    let amounts = pending.get("resources").or(deploy.get("resources")).unwrap_or(&default);
+    for (name, member) in [("cpus", "cpus"), ("mem", "memoryMb"), ("disk", "diskMb")] {
+        let value = amounts[member].as_f64().unwrap_or(0.0);
+        resources.push(json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } }));
+    }
     json!({
         "taskId": task.id_object(),
         "taskRequest": { "request": request, "deploy": deploy, "pendingTask": pending },
@@ -265,7 +296,7 @@ pub(crate) fn task(task: &TaskRecord, request: Value, deploy: Value) -> Value {
             "name": task.request_id,
             "agentId": agent,
             "slaveId": agent,
-            "resources": [{ "name": "ports", "type": "RANGES", "ranges": { "range": ports } }],
+            "resources": resources,
         },
     })
 }

@@ -66,7 +66,7 @@ impl<'a> Past<'a> {
         if let Some(active) =
             entry.record.active.as_ref().filter(|active| !all.iter().any(|one| one["deploy"]["id"] == active.deploy_id))
         {
-            let result = json!({ "deployState": "SUCCEEDED", "timestamp": active.timestamp });
+            let result = json!({ "deployState": "SUCCEEDED", "deployFailures": [], "timestamp": active.timestamp });
             all.push(json!({ "deployMarker": views::marker(self.id, active), "deploy": entry.active_deploy(), "deployResult": result }));
         }
         all
@@ -216,6 +216,7 @@ pub(super) fn track(scheduler: &Singularity, call: &Call<'_>, path: &[&str], ste
     let has_failed = scheduler.shared.journal.task(task.id.as_str()).is_some() && state != Some("TASK_FINISHED");
     Ok(json!({
         "taskId": task.id_object(),
+        "pendingTaskId": views::pending_id(task),
         "runId": task.run_id(),
         "currentState": state,
         "taskHistory": views::updates(task),

@@ -62,7 +62,8 @@ pub(super) fn respond(scheduler: &mut Singularity, call: &Call<'_>, kind: Kind, 
 }
 
 fn expiring(id: &str, machine: &Machine) -> Option<Value> {
-    let change = machine.expiring.as_ref()?;
+    let mut change = machine.expiring.clone()?;
+    change.kill_tasks_on_decommission_timeout.get_or_insert(false);
     let (user, start) = (&machine.current.by.user, machine.current.timestamp);
     Some(views::with(
         json!(change),
@@ -106,6 +107,7 @@ fn change(
     {
         return Err(conflict(format!("{limit} agents are decommissioning; wait, or raise --max_decommissioning_agents")));
     }
+    change.action_id.get_or_insert_with(|| step.new_id());
     let by = by(call, &change.message);
     scheduler.set_machine_state(kind, id, state, by, Some(change).filter(|change| change.duration_millis.is_some()), step);
     Ok(())

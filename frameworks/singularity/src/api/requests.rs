@@ -98,9 +98,24 @@ fn check_share(scheduler: &Singularity, call: &Call<'_>, role: &Role, step: &Ste
     step.check_share(call.approver, role, call.request.body.len(), held)
 }
 
+/// Validates a request, and fills in what follows from its other members.
+fn prepare(request: &mut Request, scheduler: &Singularity, call: &Call<'_>, step: &Step) -> Result<(), ApiError> {
+    let old = find(scheduler, call, &request.id).ok().map(|entry| &entry.record.definition);
+    if let Some(old) = old {
+        request.drop_stale_schedule(old);
+    }
+    let has_new_group = !request.group.is_empty() && old.is_none_or(|old| old.group != request.group);
+    if has_new_group && call.approver.is_under_policy() {
+        Role::new(&request.group).map_err(|why| ApiError::bad_request(format!("group: it names a role; {why}")))?;
+        let role = request.required_role.get_or_insert(request.group.clone());
+        ensure(*role == request.group, "group: it names the request's role, so it must equal requiredRole")?;
+    }
+    request.validate(now(step))
+}
+
 /// Creates or updates a request, and returns its id.
 fn put(scheduler: &mut Singularity, call: &Call<'_>, mut request: Request, step: &mut Step) -> Result<String, ApiError> {
-    request.validate(now(step))?;
+    prepare(&mut request, scheduler, call, step)?;
     let (id, by) = (request.id.clone(), by(call, &None));
     if let Some(existing) = scheduler.entries.get(&id) {
         if !existing.is_visible(call.approver) {
@@ -193,9 +208,11 @@ fn deploy(scheduler: &mut Singularity, call: &Call<'_>, mut new: NewDeploy, step
     let id = new.deploy.request_id.clone();
     ensure(!id.is_empty(), r#"deploy: it needs a requestId; send {"deploy": {"requestId": …}}"#)?;
     check_share(scheduler, call, &find(scheduler, call, &id)?.record.scope.role, step)?;
-    let (entry, shared) = find_to_change(scheduler, call, &id)?;
     if let Some(request) = &mut new.updated_request {
-        request.validate(now(step))?;
+        prepare(request, scheduler, call, step)?;
+    }
+    let (entry, shared) = find_to_change(scheduler, call, &id)?;
+    if let Some(request) = &new.updated_request {
         entry.check_update(request)?;
     }
     if new.deploy.id.is_empty() {

@@ -9,7 +9,7 @@ use crate::{
     Singularity,
     entry::{Entry, State},
     machines::Kind,
-    model::{MachineState, now},
+    model::{MachineState, RequestType, now},
     reconciliation::Reconciliation,
     views,
 };
@@ -47,7 +47,12 @@ pub(super) fn respond(scheduler: &Singularity, call: &Call<'_>, path: &[&str], s
     let now = now(step);
     let tasks = || entries.iter().flat_map(|entry| entry.tasks.values());
     let waiting = Vec::from_iter(entries.iter().flat_map(|entry| views::waiting(entry, step)));
-    let late = Vec::from_iter(waiting.iter().filter(|one| one.is_late(step)).map(views::Waiting::id_object));
+    let mut late = Vec::new();
+    let mut late_on_demand = Vec::new();
+    for one in waiting.iter().filter(|one| one.is_late(step)) {
+        let list = if one.entry.record.definition.kind() == RequestType::OnDemand { &mut late_on_demand } else { &mut late };
+        list.push(one.id_object());
+    }
     let requests = |state| entries.iter().filter(|entry| entry.record.state == state).count();
     let deploys = Vec::from_iter(entries.iter().filter_map(|entry| Some((entry.id(), entry.record.pending.as_ref()?))));
     let mut state = json!({
@@ -60,12 +65,19 @@ pub(super) fn respond(scheduler: &Singularity, call: &Call<'_>, path: &[&str], s
         "maxTaskLag": waiting.iter().map(|one| now.saturating_sub(one.next_run_at)).max().unwrap_or(0),
         "lateTasks": late.len(),
         "listLateTasks": late,
+        "onDemandLateTasks": late_on_demand.len(),
+        "onDemandListLateTasks": late_on_demand,
+        "allRequests": entries.len() - requests(State::Finished) - requests(State::Deleting),
         "activeRequests": requests(State::Active) + requests(State::DeployingToUnpause),
         "pausedRequests": requests(State::Paused),
         "cooldownRequests": requests(State::SystemCooldown),
         "finishedRequests": requests(State::Finished),
         "cleaningRequests": requests(State::Deleting),
         "pendingRequests": 0,
+        "lbCleanupRequests": 0,
+        "avgStatusUpdateDelayMs": 0,
+        "lastHeartbeatAt": 0,
+        "oldestDeployStep": deploys.iter().map(|(_, pending)| now.saturating_sub(pending.step_began_at)).max().unwrap_or(0),
         "numDeploys": deploys.len(),
         "activeDeploys": Vec::from_iter(deploys.iter().map(|(id, pending)| views::marker(id, &pending.marker))),
         "oldestDeploy": deploys.iter().map(|(_, pending)| now.saturating_sub(pending.marker.timestamp)).max().unwrap_or(0),
@@ -89,6 +101,10 @@ pub(super) fn respond(scheduler: &Singularity, call: &Call<'_>, path: &[&str], s
             count(&[MachineState::Decommissioning, MachineState::Decommissioned]).into();
         state[format!("unknown{name}")] = count(&[MachineState::Frozen]).into();
     }
+    // Singularity writes both spellings.
+    for name in ["Slaves", "Racks"] {
+        state[format!("decomissioning{name}")] = state[format!("decommissioning{name}")].clone();
+    }
     let is_subscribed = step.framework_id().is_some();
     state["hostStates"] = json!([{
         "master": true,
@@ -97,6 +113,9 @@ pub(super) fn respond(scheduler: &Singularity, call: &Call<'_>, path: &[&str], s
         "uptime": now.saturating_sub(scheduler.leads_since),
         "driverStatus": if is_subscribed { "SUBSCRIBED" } else { "NOT_STARTED" },
         "mesosConnected": is_subscribed,
+        "offerCacheSize": 0,
+        "availableCachedCpus": 0.0,
+        "availableCachedMemory": 0.0,
     }]);
     Ok(state)
 }

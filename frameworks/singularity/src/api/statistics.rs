@@ -8,6 +8,11 @@ use serde_json::Value;
 use super::{agent, refusal, tasks::find_active};
 use crate::Singularity;
 
+/// Singularity writes these as 0 if the agent's isolators do not measure them.
+const ALWAYS_WRITTEN: &str = "cpusLimit cpusNrPeriods cpusNrThrottled cpusSystemTimeSecs cpusThrottledTimeSecs \
+    cpusUserTimeSecs memAnonBytes memFileBytes memLimitBytes memMappedFileBytes memRssBytes memTotalBytes diskLimitBytes \
+    diskUsedBytes";
+
 pub(super) fn answer(
     scheduler: &Singularity,
     call: &Call<'_>,
@@ -31,7 +36,8 @@ fn view(containers: &Value) -> Result<Response, ApiError> {
     let statistics =
         statistics.ok_or_else(|| ApiError::not_found("the agent has no statistics of the task; retry when it runs"))?;
     let renamed = statistics.iter().map(|(name, value)| (camel_case(name), value.clone()));
-    Ok(Response::json(&Value::Object(renamed.collect())))
+    let zeros = ALWAYS_WRITTEN.split_whitespace().map(|name| (name.to_owned(), Value::from(0)));
+    Ok(Response::json(&Value::Object(zeros.chain(renamed).collect())))
 }
 
 fn camel_case(name: &str) -> String {

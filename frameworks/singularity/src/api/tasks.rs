@@ -91,7 +91,8 @@ fn show(scheduler: &Singularity, call: &Call<'_>, path: &[&str], step: &Step) ->
         ["killed"] => {
             let record = |task: &TaskRecord| {
                 let (time, kind) = task.cleanup.as_ref().map(|cleanup| (cleanup.timestamp, cleanup.kind)).unzip();
-                json!({ "taskId": task.id_object(), "timestamp": time, "originalTimestamp": time, "taskCleanupType": kind })
+                let id = task.id_object();
+                json!({ "taskId": id, "timestamp": time, "originalTimestamp": time, "taskCleanupType": kind, "retries": 0 })
             };
             killed().map(record).collect()
         }

@@ -74,7 +74,7 @@ impl Entry {
             "activeTasksForPendingDeploy": tasks(true),
             "otherActiveTasksForRequest": tasks(false),
         });
-        views::prune(&mut body);
+        views::complete(&mut body);
         Some(body)
     }
 

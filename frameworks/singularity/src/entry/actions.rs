@@ -30,11 +30,15 @@ impl Entry {
     pub(crate) fn check_update(&self, new: &Request) -> Result<(), ApiError> {
         let old = &self.record.definition;
         ensure(new.id == old.id, "updatedRequest: its id must be the deploy's requestId")?;
-        ensure(new.kind() == old.kind(), format!("requestType: it cannot change from {}; use another id", old.kind()))?;
+        let is_alike = new.is_long_running() && old.is_long_running() && !old.is_load_balanced();
+        ensure(
+            new.kind() == old.kind() || is_alike,
+            format!("requestType: it cannot change from {}; use another id", old.kind()),
+        )?;
         ensure(new.is_load_balanced() == old.is_load_balanced(), "loadBalanced: it cannot change; use another id")?;
         let role = &self.record.scope.role;
         let keeps_role = new.required_role.as_ref().is_none_or(|name| name == role.as_str());
-        ensure(keeps_role, format!("requiredRole: it cannot change from {role}; use another id"))
+        ensure(keeps_role, format!("requiredRole or group: it cannot change from {role}; use another id"))
     }
 
     pub(crate) fn update(&mut self, new: Request, by: &By, shared: &mut Shared, step: &mut Step) -> Result<(), ApiError> {

@@ -7,7 +7,7 @@ use mesos_framework::{
 use mesos_protocol::checks::{CheckInfo, CheckProbe, CheckStatus};
 use serde::{Deserialize, Serialize};
 
-use super::{By, CleanupType, Entry, HEALTH, Shared, TaskRecord, deploys::FailureReason, launch::quote};
+use super::{By, CleanupType, Entry, HEALTH, Shared, TaskRecord, command::quote, deploys::FailureReason};
 use crate::model::{Healthcheck, Method, Millis, Protocol, now};
 
 /// A task that is not healthy this long after its launch is killed, unless its deploy is pending.

@@ -7,7 +7,10 @@ use mesos_framework::{
     replicas::{Replicas, Site, index_of},
 };
 
-use super::{Entry, PendingRun, Shared, TaskRecord};
+use super::{
+    Entry, PendingRun, Shared, TaskRecord,
+    command::{command, variables},
+};
 use crate::{
     machines::DEFAULT_RACK,
     model::{Artifact, Deploy, ExternalArtifact, Pair, Request, RunNow, Texts, now, time},
@@ -77,7 +80,10 @@ impl Entry {
         }
 
         let scope = self.scope_of(Some(deploy));
-        let demand = Demand::new(needs).constraints(strict).lenient_constraints(lenient).priority(request.priority());
+        let mut demand = Demand::new(needs).constraints(strict).lenient_constraints(lenient).priority(request.priority());
+        if request.max_tasks_per_offer > 0 {
+            demand = demand.max_per_offer(&request.id, request.max_tasks_per_offer);
+        }
         demand.role(scope.role).user(run.run_as_user_override.clone().unwrap_or(scope.user))
     }
 
@@ -166,7 +172,9 @@ fn draft(task: &TaskRecord, request: &Request, deploy: &Deploy) -> TaskDraft {
         draft = draft.kill_grace(time(grace));
     }
     if let Some(container) = &deploy.container_info {
-        draft = draft.container(container.to_mesos(&task.site.ports, task.instance));
+        draft = draft.container(
+            container.to_mesos(task.offered_ports(deploy, run), task.instance, &|path| task.fill_in(deploy, path)),
+        );
     }
     if let Some(check) = deploy.healthcheck.as_ref().and_then(super::health::file_check) {
         draft = draft.check(check);
@@ -178,52 +186,4 @@ fn draft(task: &TaskRecord, request: &Request, deploy: &Deploy) -> TaskDraft {
     labels.extend(deploy.task_labels.get(&number).cloned().unwrap_or_default());
     labels.extend(deploy.mesos_task_labels.get(&number).into_iter().flatten().map(Pair::to_tuple));
     labels.iter().fold(draft, |draft, (key, value)| draft.label(key, value))
-}
-
-/// One word for the shell.
-pub(super) fn quote(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-/// With arguments, a command is a program and not a line for the shell, unless `shell` says so.
-fn command(deploy: &Deploy, run_arguments: &[String]) -> CommandInfo {
-    let (line, own_arguments) = match &deploy.executor_data {
-        Some(data) => (Some(&data.cmd), &data.extra_cmd_line_args),
-        None => (deploy.command.as_ref(), &deploy.arguments),
-    };
-    let arguments = Vec::from_iter(own_arguments.iter().chain(run_arguments).cloned());
-    let is_docker = deploy.container_info.as_ref().is_some_and(|container| container.docker.is_some());
-    let uses_shell = deploy.shell.unwrap_or(arguments.is_empty() || deploy.executor_data.is_some());
-    match line {
-        Some(line) if uses_shell => {
-            let quoted = arguments.iter().map(|argument| format!(" {}", quote(argument)));
-            CommandInfo::shell(format!("{}{}", line.trim_end(), quoted.collect::<String>()))
-        }
-        Some(program) if !is_docker => CommandInfo::program(program, arguments),
-        _ => CommandInfo { shell: false, value: line.cloned(), arguments, ..CommandInfo::shell("") },
-    }
-}
-
-fn variables(task: &TaskRecord, request: &Request, deploy: &Deploy, run: &RunNow) -> Texts {
-    let resources = run.resources.as_ref().unwrap_or(deploy.resources());
-    let own = [
-        ("INSTANCE_NO", task.instance.to_string()),
-        ("TASK_HOST", task.site.location.hostname().to_owned()),
-        ("TASK_REQUEST_ID", request.id.clone()),
-        ("TASK_DEPLOY_ID", deploy.id.clone()),
-        ("TASK_ID", task.id.to_string()),
-        ("TASK_RACK_ID", task.rack.clone()),
-        ("AVAILABILITY_ZONE", task.rack.clone()),
-        ("ESTIMATED_INSTANCE_COUNT", request.count().to_string()),
-        ("DEPLOY_CPUS", resources.cpus.to_string()),
-        ("DEPLOY_MEM", resources.memory_mb.to_string()),
-    ];
-    let mut variables = Texts::from_iter(own.map(|(name, value)| (name.to_owned(), value)));
-    variables.extend(task.site.ports.first().map(|port| ("PORT".to_owned(), port.to_string())));
-    variables.extend(task.site.ports.iter().enumerate().map(|(index, port)| (format!("PORT{index}"), port.to_string())));
-    variables.extend(task.run.as_ref().and_then(|run| run.user.clone()).map(|user| ("STARTED_BY_USER".to_owned(), user)));
-    variables.extend(deploy.env.clone());
-    variables.extend(deploy.task_env.get(&task.instance.to_string()).cloned().unwrap_or_default());
-    variables.extend(run.env_overrides.clone());
-    variables
 }

@@ -74,16 +74,27 @@ object!(ImageName { name: String });
 object!(NetworkInfo {
     name: Option<String>,
     groups: Vec<String>,
-    port_mappings: Vec<PortMapping>,
+    /// Without it, each of the task's ports is mapped to itself.
+    port_mappings: Option<Vec<PortMapping>>,
 });
 
 object!(PortMapping {
+    /// Both are indexes of the task's ports if they are below `numPorts`.
     host_port: u16,
     container_port: u16,
     protocol: Option<String>,
 });
 
 impl ContainerInfo {
+    pub(crate) fn set_defaults_of_format_1(&mut self) {
+        for volume in &mut self.volumes {
+            volume.mode.get_or_insert(Mode::Rw);
+        }
+        for network in &mut self.network_infos {
+            network.port_mappings.get_or_insert_default();
+        }
+    }
+
     fn mesos_image(&self) -> Option<(&ImageName, bool)> {
         let image = self.mesos.as_ref()?.image.as_ref()?;
         Some((image.docker.as_ref()?, image.cached.unwrap_or(true)))
@@ -97,10 +108,11 @@ impl ContainerInfo {
         self.docker.iter().flat_map(|docker| &docker.port_mappings)
     }
 
-    pub(crate) fn literal_host_ports(&self) -> BTreeSet<u16> {
+    pub(crate) fn literal_host_ports(&self, num_ports: u16) -> BTreeSet<u16> {
         let literal = self.docker_mappings().filter(|mapping| mapping.host_port_type != Some(PortType::FromOffer));
-        let others = self.network_infos.iter().flat_map(|network| &network.port_mappings).map(|mapping| mapping.host_port);
-        literal.map(|mapping| mapping.host_port).chain(others).collect()
+        let others =
+            self.network_infos.iter().flat_map(|network| &network.port_mappings).flatten().map(|mapping| mapping.host_port);
+        literal.map(|mapping| mapping.host_port).chain(others.filter(|port| *port >= num_ports)).collect()
     }
 
     pub(crate) fn validate(&self, num_ports: u16) -> Result<(), ApiError> {
@@ -121,7 +133,10 @@ impl ContainerInfo {
                 ensure(is_index || port > 0, "portMappings: a LITERAL port must not be 0")?;
             }
         }
-        ensure(!self.literal_host_ports().contains(&0), "networkInfos: a hostPort must not be 0")?;
+        ensure(
+            !self.literal_host_ports(num_ports).contains(&0),
+            "networkInfos: the hostPort 0 is the first port; raise numPorts",
+        )?;
         for volume in self.volumes.iter().filter(|volume| volume.source.is_some()) {
             ensure(is_docker, "volumes: a source needs a container of the type DOCKER")?;
             ensure(volume.host_path.is_none(), "volumes: set hostPath or source, not both")?;
@@ -131,15 +146,15 @@ impl ContainerInfo {
         ensure(self.volumes.iter().all(|volume| !volume.container_path.is_empty()), "volumes: each needs a containerPath")
     }
 
-    /// `ports` are the task's host ports.
-    pub(crate) fn to_mesos(&self, ports: &[u16], instance: u32) -> mesos::ContainerInfo {
+    /// `ports` are those for `numPorts`, and `fill` fills in the references of a path.
+    pub(crate) fn to_mesos(&self, ports: &[u16], instance: u32, fill: &dyn Fn(&str) -> String) -> mesos::ContainerInfo {
         let mut info = match (&self.docker, self.mesos_image()) {
             (Some(docker), _) => container::with_image(docker.image.clone(), docker.force_pull_image, None),
             (None, Some((image, is_cached))) => container::with_image(image.name.clone(), !is_cached, None),
             (None, None) => mesos::ContainerInfo::new(mesos::ContainerKind::Mesos),
         };
-        info.volumes = self.volumes.iter().map(|volume| volume.to_mesos(instance)).collect();
-        info.networks = self.network_infos.iter().map(NetworkInfo::to_mesos).collect();
+        info.volumes = self.volumes.iter().map(|volume| volume.to_mesos(instance, fill)).collect();
+        info.networks = self.network_infos.iter().map(|network| network.to_mesos(ports, self.docker.is_none())).collect();
         let Some(docker) = &self.docker else { return info };
 
         let network = match docker.network {
@@ -174,13 +189,18 @@ impl Volume {
         self.source.as_ref()?.docker_volume.as_ref()
     }
 
-    fn to_mesos(&self, instance: u32) -> mesos::Volume {
+    fn to_mesos(&self, instance: u32, fill: &dyn Fn(&str) -> String) -> mesos::Volume {
         let source = self.docker_volume().map(|volume| mesos::VolumeSource::Docker {
             driver: volume.driver.clone(),
             name: volume.name.replace("%i", &instance.to_string()),
             options: volume.driver_options.clone().into_iter().collect(),
         });
-        container::volume(&self.container_path, self.mode == Some(Mode::Ro), self.host_path.clone(), source)
+        container::volume(
+            &fill(&self.container_path),
+            self.mode != Some(Mode::Rw),
+            self.host_path.as_deref().map(fill),
+            source,
+        )
     }
 }
 
@@ -191,15 +211,31 @@ impl Pair {
 }
 
 impl NetworkInfo {
-    fn to_mesos(&self) -> mesos::NetworkInfo {
-        let mapping =
-            |PortMapping { host_port, container_port, protocol }| mesos::PortMapping { host_port, container_port, protocol };
+    fn to_mesos(&self, ports: &[u16], maps_by_default: bool) -> mesos::NetworkInfo {
+        let resolve = |port: u16| ports.get(usize::from(port)).copied().unwrap_or(port);
+        let given = |mapping: &PortMapping| mesos::PortMapping {
+            host_port: resolve(mapping.host_port),
+            container_port: resolve(mapping.container_port),
+            protocol: mapping.protocol.clone(),
+        };
+        let to_itself = |port, protocol: &str| mesos::PortMapping {
+            host_port: port,
+            container_port: port,
+            protocol: Some(protocol.into()),
+        };
+        let port_mappings = match &self.port_mappings {
+            Some(mappings) => mappings.iter().map(given).collect(),
+            None if maps_by_default => {
+                ports.iter().flat_map(|port| [to_itself(*port, "tcp"), to_itself(*port, "udp")]).collect()
+            }
+            None => Vec::new(),
+        };
         mesos::NetworkInfo {
             ip_addresses: Vec::new(),
             name: self.name.clone(),
             groups: self.groups.clone(),
             labels: Labels::none(),
-            port_mappings: self.port_mappings.iter().cloned().map(mapping).collect(),
+            port_mappings,
         }
     }
 }

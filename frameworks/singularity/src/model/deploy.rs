@@ -70,6 +70,10 @@ object!(Deploy {
     load_balancer_template: Option<String>,
     load_balancer_service_id_override: Option<String>,
     load_balancer_upstream_group: Option<String>,
+
+    /// It keeps the command, variables and steps that it had when it was made.
+    #[serde(skip)]
+    is_format_1: bool,
 });
 
 object!(Pair {
@@ -94,6 +98,8 @@ object!(ExecutorData {
     external_artifacts: Vec<ExternalArtifact>,
     successful_exit_codes: Vec<i32>,
     sig_kill_processes_after_millis: Option<Millis>,
+    /// 0 means no limit.
+    max_task_threads: u32,
 });
 
 object!(ExternalArtifact {
@@ -166,6 +172,19 @@ impl Artifact {
     }
 }
 
+impl ExecutorData {
+    /// As in Singularity's executor, the arguments are not quoted.
+    pub(crate) fn line(&self) -> String {
+        self.extra_cmd_line_args.iter().fold(self.cmd.trim_end().to_owned(), |line, argument| line + " " + argument)
+    }
+
+    /// The words of the line, if it needs no shell.
+    pub(crate) fn words(&self) -> Option<Vec<String>> {
+        let line = self.line();
+        shlex::split(&line).filter(|_| !line.contains(['$', '`', ';', '&', '|', '<', '>']))
+    }
+}
+
 impl ExternalArtifact {
     /// The fetcher checks the sum in the fragment. Only a file with a sum is known not to change, and so is cached.
     pub(crate) fn to_mesos(&self) -> Uri {
@@ -207,19 +226,36 @@ impl Deploy {
         self.executor_data.as_ref().and_then(|data| data.user.as_deref()).or(self.user.as_deref())
     }
 
+    pub(crate) fn is_docker(&self) -> bool {
+        self.container_info.as_ref().is_some_and(|container| container.docker.is_some())
+    }
+
+    /// Replaces `${TASK_NAME}` for each name of `of_task`, and for the ids of the request and the deploy.
+    pub(crate) fn fill_in(&self, text: &str, of_task: &[(&str, String)]) -> String {
+        if self.is_format_1 {
+            return text.to_owned();
+        }
+        let own = [("REQUEST_ID", self.request_id.clone()), ("DEPLOY_ID", self.id.clone())];
+        own.iter()
+            .chain(of_task)
+            .fold(text.to_owned(), |text, (name, value)| text.replace(&format!("${{TASK_{name}}}"), value))
+    }
+
     pub(crate) fn steps(&self) -> Steps {
         let none = Canary::default();
         let canary = self.canary_deploy_settings.as_ref().unwrap_or(&none);
         let allowed_failures = canary.allowed_tasks_failures_per_group.max(self.max_task_retries).unwrap_or(0);
         let advances = self.auto_advance_deploy_steps.unwrap_or(true);
         let wait = self.deploy_step_wait_time_ms.unwrap_or(0);
+        let cycles = canary.canary_cycle_count.unwrap_or(3);
         if let Some(size) = self.deploy_instance_count_per_step {
-            return Steps { size, cycles: u32::MAX, wait, advances, allowed_failures };
+            let cycles = if self.is_format_1 || !advances { u32::MAX } else { cycles };
+            return Steps { size, cycles, wait, advances, allowed_failures };
         }
         let is_timed = canary.acceptance_mode == Some(AcceptanceMode::Timed);
         Steps {
             size: if canary.enable_canary_deploy == Some(true) { canary.instance_group_size.unwrap_or(1) } else { u32::MAX },
-            cycles: canary.canary_cycle_count.unwrap_or(3),
+            cycles,
             wait: if is_timed { canary.wait_millis_between_groups.unwrap_or(wait) } else { wait },
             advances,
             allowed_failures,
@@ -305,7 +341,15 @@ impl Deploy {
                 "a deploy needs a command, executorData or an image",
             );
         };
-        ensure(self.command.is_none() && !data.cmd.is_empty(), "executorData: it needs cmd, and replaces command")?;
+        ensure(
+            self.command.is_none() && (!data.cmd.is_empty() || self.is_docker()),
+            "executorData: it needs cmd, and replaces command",
+        )?;
+        ensure(self.arguments.is_empty(), "arguments: with executorData, move them to extraCmdLineArgs")?;
+        ensure(
+            !self.is_docker() || self.shell == Some(true) || data.words().is_some(),
+            r#"executorData: no shell reads a cmd for Docker's entry point; to use the image's sh, set "shell": true"#,
+        )?;
         ensure(data.successful_exit_codes.iter().all(|code| *code == 0), "successfulExitCodes: only 0 is supported")?;
         check_duration("sigKillProcessesAfterMillis", data.sig_kill_processes_after_millis)?;
         for artifact in &data.external_artifacts {
@@ -357,7 +401,7 @@ impl Deploy {
     /// The ports to ask for: `numPorts` times any, then the literal ones of the port mappings.
     pub(crate) fn host_ports(&self, resources: &Resources) -> Vec<u16> {
         let mut ports = vec![0; resources.num_ports.into()];
-        ports.extend(self.container_info.iter().flat_map(ContainerInfo::literal_host_ports));
+        ports.extend(self.container_info.iter().flat_map(|container| container.literal_host_ports(resources.num_ports)));
         ports
     }
 }

@@ -45,6 +45,10 @@ object!(Request {
     allow_bounce_to_same_host: Option<bool>,
     task_priority_level: Option<f64>,
     required_role: Option<String>,
+    /// In a cluster with users, it names the role.
+    group: String,
+    /// 0 means no limit.
+    max_tasks_per_offer: u32,
     hide_even_number_across_racks_hint: Option<bool>,
     data_center: Option<String>,
     /// Before `requestType`, this told services from on-demand requests.
@@ -86,13 +90,22 @@ impl Request {
             None => TimeZone::UTC,
         };
         let after_now = |cron: Cron| Some(cron.after(now as i64)? as Millis);
+        let is_cron = self.schedule.is_some() && (self.quartz_schedule.is_none() || self.quartz_schedule == to_quartz(text));
         let next = match self.schedule_type {
             Some(ScheduleType::Rfc5545) => Recurrence::parse(text, zone, since).map(|rule| rule.after(now)),
-            Some(ScheduleType::Cron) | None if self.schedule.is_some() => Cron::parse(text, zone, now as i64).map(after_now),
-            _ => Cron::parse_quartz(text, zone, now as i64).map(after_now),
+            Some(ScheduleType::Cron) | None if is_cron => Cron::parse(text, zone, now as i64).map(after_now),
+            _ => Cron::parse_quartz(self.quartz_schedule.as_ref().unwrap_or(text), zone, now as i64).map(after_now),
         };
         let next = next.map_err(|why| format!("schedule: {why:.300}"))?;
         next.map(Some).ok_or_else(|| "schedule: it matches no future date".into())
+    }
+
+    /// A client that edits `schedule` in what it has read sends the old Quartz form along, which would take precedence.
+    pub(crate) fn drop_stale_schedule(&mut self, old: &Request) {
+        let has_changed = self.schedule != old.schedule || self.schedule_type != old.schedule_type;
+        if self.schedule.is_some() && has_changed && self.quartz_schedule == old.quartz_schedule {
+            self.quartz_schedule = None;
+        }
     }
 
     /// Checks it, and fills in the members that follow from others.
@@ -100,13 +113,12 @@ impl Request {
         check_id("id", &self.id, 100, "_-")?;
         ensure(serde_json::json!(self).to_string().len() <= MAX_DEFINITION_BYTES, "a request has at most 16 KiB")?;
         let implied = match self.daemon.take() {
-            _ if self.schedule.is_some() || self.quartz_schedule.is_some() => Some(RequestType::Scheduled),
-            Some(false) => Some(RequestType::OnDemand),
-            Some(true) => Some(RequestType::Service),
-            None => None,
+            _ if self.schedule.is_some() || self.quartz_schedule.is_some() => RequestType::Scheduled,
+            Some(false) => RequestType::OnDemand,
+            _ if self.is_load_balanced() => RequestType::Service,
+            _ => RequestType::Worker,
         };
-        self.request_type = self.request_type.or(implied);
-        ensure(self.request_type.is_some(), "requestType: write SERVICE, WORKER, SCHEDULED, ON_DEMAND or RUN_ONCE")?;
+        self.request_type.get_or_insert(implied);
         let limit = match self.kind() {
             RequestType::Scheduled | RequestType::RunOnce => 1,
             _ => self.max_scale.unwrap_or(MAX_INSTANCES).min(MAX_INSTANCES),
@@ -161,21 +173,39 @@ impl Request {
     }
 
     fn validate_schedule(&mut self, now: Millis) -> Result<(), ApiError> {
-        let has_schedule = self.next_run(now, now).map_err(ApiError::bad_request)?.is_some();
-        let is_scheduled = self.kind() == RequestType::Scheduled;
-        ensure(has_schedule == is_scheduled, "schedule: a SCHEDULED request needs one, and the other types take none")?;
         if let Some(schedule) = &self.schedule {
+            let given = self.quartz_schedule.take().filter(|text| !text.is_empty());
             self.quartz_schedule = match self.schedule_type {
-                Some(ScheduleType::Quartz) => Some(schedule.clone()),
+                Some(ScheduleType::Quartz) => given.or(Some(schedule.clone())),
                 Some(ScheduleType::Rfc5545) => None,
-                Some(ScheduleType::Cron) | None => to_quartz(schedule),
+                Some(ScheduleType::Cron) | None => given.or_else(|| convert_cron(schedule)),
             };
         }
-        Ok(())
+        let has_schedule = self.next_run(now, now).map_err(ApiError::bad_request)?.is_some();
+        let is_scheduled = self.kind() == RequestType::Scheduled;
+        ensure(has_schedule == is_scheduled, "schedule: a SCHEDULED request needs one, and the other types take none")
     }
 }
 
-/// The same schedule in Quartz's form, for display. Quartz cannot combine a day of the month with a day of the week.
+/// Singularity's conversion to Quartz's form. A day of the week replaces the day of the month. It has cron's numbers only as a
+/// list or a single range, and otherwise those of Quartz.
+fn convert_cron(cron: &str) -> Option<String> {
+    let mut fields = Vec::from_iter(cron.split_whitespace());
+    let [.., day, _, weekday] = &mut fields[..] else { return None };
+    let weekday = *weekday;
+    if matches!(weekday, "*" | "?") {
+        return to_quartz(cron);
+    }
+    *day = "*";
+    let quartz = to_quartz(&fields.join(" "))?;
+    let is_list = weekday.chars().all(|c| c.is_ascii_digit() || c == ',');
+    if is_list || matches!(weekday.as_bytes(), [_, b'-', _]) {
+        return Some(quartz);
+    }
+    Some(format!("{} {weekday}", quartz.rsplit_once(' ')?.0))
+}
+
+/// The same schedule in Quartz's form. Quartz cannot combine a day of the month with a day of the week.
 pub(crate) fn to_quartz(cron: &str) -> Option<String> {
     const DAYS: [&str; 8] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT", "SUN"];
     let mut fields = Vec::from_iter(cron.split_whitespace());

@@ -11,11 +11,11 @@ fn errors_name_the_member() {
     let deploy = |members| ("deploys", json!({ "deploy": deploy("v1", members) }));
     for ((path, body), expected) in [
         (request(json!({ "instanses": 2 })), "/instanses: this member is unknown or not supported"),
-        (request(json!({ "maxTasksPerOffer": 2 })), "/maxTasksPerOffer"),
+        (request(json!({ "taskLogErrorRegex": "a" })), "/taskLogErrorRegex"),
         (request(json!({ "agentPlacement": "SPREAD_ALL_AGENTS" })), "/agentPlacement"),
         (request(json!({ "id": "a/b" })), "id: write 1 to 100"),
         (request(json!({ "instances": 0 })), "pause the request"),
-        (request(json!({ "requestType": "WORKER" })), "cannot change"),
+        (request(json!({ "requestType": "RUN_ONCE" })), "cannot change"),
         (request(json!({ "id": "new", "requestType": "SCHEDULED", "schedule": "61 * * * *" })), "schedule: "),
         (deploy(json!({ "healthcheck": { "uri": "/", "portIndex": 1 } })), "raise numPorts"),
         (deploy(json!({ "healthcheck": { "uri": "/", "portindex": 1 } })), "/deploy/healthcheck/portindex"),
@@ -150,6 +150,12 @@ proptest! {
             **position.get_mut(&mut leaves_of(&mut calls)) = value;
         }
         assert_no_server_error(calls, fates);
+    }
+
+    #[test]
+    fn any_schedule_is_converted_or_refused(schedule in r"([0-8*?] ){0,6}[0-8*?,#/Lé-]{0,5}") {
+        let (status, reply) = Rig::new("").call("POST", "requests", json!({ "id": "job", "schedule": schedule }));
+        prop_assert!(status == 200 || reply.as_str().unwrap().starts_with("schedule: "), "{}", reply);
     }
 
     #[test]

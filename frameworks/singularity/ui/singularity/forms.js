@@ -112,18 +112,26 @@ export const editForm = (id) => ({
   content: loaded(liveRequest(id), ({ request }) => requestEditor(request)),
 });
 
+/** With `shell`, the arguments of a run are appended to the command. */
+const NEW_DEPLOY = { command: "", shell: true, resources: { cpus: 0.1, memoryMb: 128 } };
+
 /** A copy of a deploy, without its identity and its run. `healthcheck` has the values of the older flat members.
  * @param {Row} deploy */
 function template(deploy) {
   const isOwn = (/** @type {string} */ name) => /^(id|requestId|timestamp|runImmediately|healthcheck.+)$/.test(name);
-  return Object.fromEntries(Object.entries(deploy).filter(([name]) => !isOwn(name)));
+  const copy = Object.fromEntries(Object.entries(deploy).filter(([name]) => !isOwn(name)));
+  // The server derives the canary settings from this member, and they must not outlast it.
+  if (copy.deployInstanceCountPerStep) {
+    copy.canaryDeploySettings = { ...copy.canaryDeploySettings, enableCanaryDeploy: false };
+  }
+  return copy;
 }
 
 /** @param {Row} parent */
 function deployEditor({ request, state, activeDeploy }) {
   const paused = state === "PAUSED";
   return editor({
-    initial: activeDeploy ? template(activeDeploy) : { command: "", resources: { cpus: 0.1, memoryMb: 128 } },
+    initial: activeDeploy ? template(activeDeploy) : NEW_DEPLOY,
     sections: isLongRunning(request) ? [TASK_SECTION, ROLLOUT_SECTION] : [TASK_SECTION],
     toForm: unchanged,
     fromForm: unchanged,
