@@ -91,6 +91,47 @@ def put_key(cluster, name):
     cluster.mesos("secret", "put", name, input=base64.b64encode(os.urandom(32)).decode() + "\n")
 
 
+def check_kafka_settings(cluster, client):
+    brokers = ",".join(cluster.endpoints("kafka"))
+
+    def tool(name, *arguments):
+        java = ["java", "-XX:TieredStopAtLevel=1", "-cp", os.environ["KAFKA_HOME"] + "/jars/*"]
+        return run(*java, name, "--bootstrap-server", brokers, *arguments)
+
+    def topics(*arguments):
+        return tool("org.apache.kafka.tools.TopicCommand", *arguments)
+
+    def publish(writer, size):
+        writer.write([b"x" * size])
+        writer.acknowledge()
+
+    step("a compacted topic, and an oversized batch")
+    cluster.mesos("grant", "ada", "writer", "--topic=odd*")
+    for topic, setting, status in ("odd1", "cleanup.policy=compact", 422), ("odd2", "max.message.bytes=1000", 413):
+        topics("--create", "--topic", topic, "--config", setting)
+        try:
+            publish(client.writer(topic), 2000)
+            raise AssertionError(f"{topic} took the event")
+        except Error as error:
+            assert error.status == status and setting.split("=")[0] in str(error), error
+
+    step("throttled writes are stored once")
+    quota = ["kafka.admin.ConfigCommand", "--alter", "--entity-type", "clients", "--entity-name", "mesos-events"]
+    tool(*quota, "--add-config", "producer_byte_rate=10000")
+    writer = client.writer("odd3", partition=0)
+    started = time.monotonic()
+    for size in 150_000, 10, 10:
+        publish(writer, size)
+    assert time.monotonic() - started > 3, "the quota had no effect"
+    tool(*quota, "--delete-config", "producer_byte_rate")
+    assert run("kcat", "-b", brokers, "-C", "-t", "odd3", "-e", "-q", "-f", "%o ").split() == ["0", "1", "2"]
+
+    step("a deleted topic stays deleted")
+    topics("--delete", "--topic", "odd3")
+    assert "there is no topic odd3" in refusal(lambda: publish(writer, 10))
+    assert "odd3" not in topics("--list")
+
+
 with SeparateHosts(agents=4) as cluster:
     for user, *rights in ("ada",), ("bob", "--role=ops"):
         cluster.mesos("user", "add", user, *rights, "--password-file=-", input=f"{user}-password")
@@ -134,6 +175,8 @@ with SeparateHosts(agents=4) as cluster:
     assert "not authorized" in refusal(lambda: cluster.mesos("events", "publish", "demo", nodes, input="x", env=environment))
     cluster.mesos("revoke", "bob", "reader", "--topic=demo")
     wait_for("the revocation", lambda: refusal(lambda: reader.read(wait=0)), ignore=(AssertionError,))
+
+    check_kafka_settings(cluster, ada)
 
     step("a member's node cannot pose as a back end")
     token = cluster.mesos("cluster", "token", "--role=framework", "--principal=bob").strip()

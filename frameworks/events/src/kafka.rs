@@ -1,39 +1,35 @@
 //! The [`Log`] in Kafka. All sessions of a back end share its connections.
 #![allow(clippy::disallowed_methods, reason = "the client uses real sockets, and the simulator replaces this module")]
 
+mod requests;
+
 use std::{
     collections::BTreeMap,
     sync::Arc,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
 use libprocess::time::{millis, secs};
-use mesos_framework::fetch::root_cause;
 use mesos_protocol::values::Blob;
 use parking_lot::Mutex;
-use rskafka::{
-    BackoffConfig,
-    client::{
-        Client, ClientBuilder,
-        error::{Error as KafkaError, ProtocolError},
-        partition::{Compression, OffsetAt, PartitionClient, UnknownTopicHandling},
-    },
-};
 use tokio::sync::OnceCell;
 
+use self::requests::{Broker, Code, Failure, MetadataResponse, Position, check, only};
 use crate::{
     Error,
     log::{FETCH_BYTES, Fetched, Log},
-    messages::{Partition, Record},
+    messages::Partition,
 };
 
 const TIMEOUT: Duration = secs(15);
-const WATCH_MILLIS: i32 = 2000;
+const LOOKUP_TIMEOUT: Duration = secs(5);
+const WATCH_TIME: Duration = secs(2);
+/// Failed requests are repeated for this long, because the brokers learn of a new topic or leader one after another.
+const RETRY_TIME: Duration = secs(3);
+const RETRY_DELAY: Duration = millis(200);
 /// Kafka is asked again for a topic's partitions after this time.
 const METADATA_AGE: Duration = secs(30);
-/// Leaves the number of replicas to the brokers.
-const DEFAULT_REPLICATION: i16 = -1;
 
 /// A broker handles the requests of a connection one at a time, so a partition has a connection for each of these.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,84 +39,152 @@ enum Purpose {
     Watch,
 }
 
+type Connection = Arc<OnceCell<Arc<Broker>>>;
+
 pub(crate) struct Kafka {
     brokers: Vec<String>,
-    connections: Mutex<Arc<Connections>>,
+    /// The brokers of the last lookup, without those that have failed since.
+    learned: Mutex<Vec<String>>,
+    connections: Mutex<BTreeMap<(Partition, Purpose), Connection>>,
     topics: Mutex<BTreeMap<String, (u32, Instant)>>,
 }
 
-type PartitionCell = Arc<OnceCell<PartitionClient>>;
+/// A host that has vanished never closes its connections.
+async fn within<T>(timeout: Duration, request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let result = tokio::time::timeout(timeout, request).await;
+    result.unwrap_or_else(|_| Err(Failure::Connection(format!("no response within {timeout:?}"))))
+}
 
-#[derive(Default)]
-struct Connections {
-    client: OnceCell<Client>,
-    partitions: Mutex<BTreeMap<(Partition, Purpose), PartitionCell>>,
+/// By the brokers' ids.
+fn addresses(metadata: &MetadataResponse) -> BTreeMap<i32, String> {
+    metadata.brokers.iter().map(|broker| (broker.node_id.0, format!("{}:{}", broker.host.0, broker.port.0))).collect()
 }
 
 impl Kafka {
     pub(crate) fn new(brokers: Vec<String>) -> Kafka {
-        Kafka { brokers, connections: Mutex::default(), topics: Mutex::default() }
+        Kafka { brokers, learned: Mutex::default(), connections: Mutex::default(), topics: Mutex::default() }
     }
 
-    async fn client<'a>(&self, connections: &'a Connections) -> Result<&'a Client, KafkaError> {
-        let backoff = BackoffConfig { init_backoff: millis(100), max_backoff: secs(1), base: 2.0, deadline: Some(secs(2)) };
-        let builder = || ClientBuilder::new(self.brokers.clone()).client_id("mesos-events").backoff_config(backoff).build();
-        connections.client.get_or_try_init(builder).await
-    }
-
-    async fn connection(&self, partition: &Partition, purpose: Purpose) -> Result<Connection, Error> {
-        let connections = self.connections.lock().clone();
-        let cell = connections.partitions.lock().entry((partition.clone(), purpose)).or_default().clone();
-        let connect = async || {
-            let client = self.client(&connections).await?;
-            client.partition_client(&partition.topic, partition.index as i32, UnknownTopicHandling::Retry).await
-        };
-        self.call(cell.get_or_try_init(connect)).await?;
-        Ok(Connection(cell))
-    }
-
-    /// The client would wait for ever for a host that has vanished, so a timeout replaces all connections. So does a wrong
-    /// leader: the client keeps its cached metadata if the former leader accepts connections again.
-    async fn call<T>(&self, request: impl Future<Output = Result<T, KafkaError>>) -> Result<T, Error> {
-        let used = self.connections.lock().clone();
-        let why = match tokio::time::timeout(TIMEOUT, request).await {
-            Ok(Ok(value)) => return Ok(value),
-            Ok(Err(KafkaError::ServerError { protocol_error: ProtocolError::OffsetOutOfRange, .. })) => {
-                let advice = "Kafka may have deleted old events; allocate a new session";
-                return Err(Error::new(410, format!("the partition does not have this position; {advice}")));
-            }
-            Ok(Err(error)) => {
-                let cause = root_cause(error);
-                if cause.contains(&ProtocolError::NotLeaderOrFollower.to_string()) {
-                    self.replace_connections(&used);
+    /// Asks the first broker that responds.
+    async fn look_up(&self, topic: &str) -> Result<MetadataResponse, Failure> {
+        let learned = self.learned.lock().clone();
+        let mut failure = Failure::connection("no broker is known");
+        for address in learned.iter().chain(&self.brokers) {
+            match within(LOOKUP_TIMEOUT, async { Broker::connect(address).await?.metadata(topic).await }).await {
+                Ok(metadata) => {
+                    let mut all = Vec::from_iter(addresses(&metadata).into_values());
+                    all.sort_by_key(|other| other != address);
+                    *self.learned.lock() = all;
+                    return Ok(metadata);
                 }
-                cause
+                Err(error) => failure = error,
             }
-            Err(_) => {
-                self.replace_connections(&used);
-                format!("no response within {TIMEOUT:?}")
-            }
-        };
-        Err(Error::unavailable(format!("Kafka at {} has failed: {why:.500}", self.brokers.join(","))))
+            self.learned.lock().retain(|other| other != address);
+        }
+        Err(failure)
     }
 
-    /// Does nothing if another call has replaced `used` already.
-    fn replace_connections(&self, used: &Arc<Connections>) {
-        let mut current = self.connections.lock();
-        if Arc::ptr_eq(&current, used) {
-            *current = Arc::default();
+    async fn connect_to_leader(&self, partition: &Partition) -> Result<Arc<Broker>, Failure> {
+        let metadata = self.look_up(&partition.topic).await?;
+        let addresses = addresses(&metadata);
+        let topic = only(metadata.topics)?;
+        check(topic.error)?;
+        let found = topic.partitions.iter().find(|found| found.partition_index.0 == partition.index as i32);
+        let leader = found.ok_or(Failure::Refused(Code::UnknownTopicOrPartition))?.leader_id;
+        let address = addresses.get(&leader.0).ok_or(Failure::Refused(Code::LeaderNotAvailable))?;
+        Broker::connect(address).await.map(Arc::new)
+    }
+
+    async fn count_or_create(&self, name: &str, create: Option<u32>) -> Result<u32, Failure> {
+        let metadata = self.look_up(name).await?;
+        let controller = metadata.controller_id.and_then(|id| addresses(&metadata).remove(&id.0));
+        let topic = only(metadata.topics)?;
+        let (Some(Code::UnknownTopicOrPartition), Some(count)) = (topic.error, create) else {
+            check(topic.error)?;
+            return Ok(topic.partitions.len() as u32);
+        };
+        let controller = Broker::connect(&controller.ok_or(Failure::Refused(Code::NotController))?).await?;
+        // If another back end is quicker, this fails, and the client's next attempt finds the topic.
+        controller.create_topic(name, count).await?;
+        tracing::info!(topic = name, partitions = count, "created a topic");
+        Ok(count)
+    }
+
+    /// Sends a request to a partition's leader.
+    async fn call<T, F>(
+        &self,
+        partition: &Partition,
+        purpose: Purpose,
+        request: impl Fn(Arc<Broker>) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        let key = (partition.clone(), purpose);
+        let started = Instant::now();
+        loop {
+            let connection = self.connections.lock().entry(key.clone()).or_default().clone();
+            let attempt = async {
+                let leader = connection.get_or_try_init(|| self.connect_to_leader(partition)).await?;
+                if leader.is_throttled() { Err(Failure::Throttled) } else { request(leader.clone()).await }
+            };
+            let failure = match within(TIMEOUT, attempt).await {
+                Ok(value) => return Ok(value),
+                Err(failure) => failure,
+            };
+            match failure {
+                Failure::Throttled => {}
+                Failure::Connection(_)
+                | Failure::Refused(
+                    Code::NotLeaderOrFollower
+                    | Code::LeaderNotAvailable
+                    | Code::UnknownTopicOrPartition
+                    | Code::KafkaStorageError,
+                ) => {
+                    let mut connections = self.connections.lock();
+                    // Another call may have replaced it already.
+                    if connections.get(&key).is_some_and(|current| Arc::ptr_eq(current, &connection)) {
+                        connections.remove(&key);
+                    }
+                }
+                Failure::Refused(_) => return Err(self.explain(&partition.topic, failure)),
+            }
+            if started.elapsed() >= RETRY_TIME {
+                self.topics.lock().remove(&partition.topic);
+                return Err(self.explain(&partition.topic, failure));
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
-}
 
-/// A cell that is filled.
-struct Connection(PartitionCell);
-
-impl std::ops::Deref for Connection {
-    type Target = PartitionClient;
-
-    fn deref(&self) -> &PartitionClient {
-        self.0.get().expect("it was filled when the connection was made")
+    fn explain(&self, topic: &str, failure: Failure) -> Error {
+        let unavailable =
+            |why: String| Error::unavailable(format!("Kafka at {} has failed: {why:.500}", self.brokers.join(",")));
+        let code = match failure {
+            Failure::Throttled => return Error::busy("Kafka's quota for the client mesos-events is used up"),
+            Failure::Connection(why) => return unavailable(why),
+            Failure::Refused(code) => code,
+        };
+        let refused = |status, advice| Error::new(status, format!("Kafka refuses this for {topic} ({code}); {advice}"));
+        match code {
+            Code::OffsetOutOfRange => {
+                let advice = "Kafka may have deleted old events; allocate a new session";
+                Error::new(410, format!("the partition does not have this position; {advice}"))
+            }
+            Code::UnknownTopicOrPartition => {
+                Error::new(404, format!("there is no topic {topic}; its first writer creates it"))
+            }
+            Code::MessageTooLarge | Code::RecordListTooLarge => {
+                refused(413, "write smaller batches in a new session, or raise the topic's max.message.bytes")
+            }
+            Code::InvalidRecord => {
+                refused(422, "events have no Kafka key, so the topic's cleanup.policy must not be compact")
+            }
+            Code::InvalidTimestamp => refused(422, "check the back ends' clocks"),
+            Code::InvalidTopicException | Code::PolicyViolation => refused(400, "use another topic"),
+            Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed => refused(403, "allow it in Kafka's ACLs"),
+            _ => unavailable(code.to_string()),
+        }
     }
 }
 
@@ -130,80 +194,32 @@ impl Log for Kafka {
         if let Some((count, _)) = self.topics.lock().get(topic).filter(|(_, since)| since.elapsed() < METADATA_AGE) {
             return Ok(*count);
         }
-        let connections = self.connections.lock().clone();
-        let client = self.call(self.client(&connections)).await?;
-        let found = self.call(client.list_topics()).await?.into_iter().find(|found| found.name == topic);
-        let count = match (found, create) {
-            (Some(found), _) if !found.partitions.is_empty() => found.partitions.len() as u32,
-            (_, None) => return Err(Error::new(404, format!("there is no topic {topic}; its first writer creates it"))),
-            (_, Some(count)) => {
-                // If another back end is quicker, this fails, and the client's next attempt finds the topic.
-                let create =
-                    async { client.controller_client()?.create_topic(topic, count as i32, DEFAULT_REPLICATION, 5000).await };
-                self.call(create).await?;
-                tracing::info!(topic, partitions = count, "created a topic");
-                count
-            }
-        };
+        let count =
+            within(TIMEOUT, self.count_or_create(topic, create)).await.map_err(|failure| self.explain(topic, failure))?;
         self.topics.lock().insert(topic.to_owned(), (count, Instant::now()));
         Ok(count)
     }
 
     async fn offsets(&self, partition: &Partition) -> Result<(u64, u64), Error> {
-        let connection = self.connection(partition, Purpose::Fetch).await?;
-        let oldest = self.call(connection.get_offset(OffsetAt::Earliest)).await?;
-        let end = self.call(connection.get_offset(OffsetAt::Latest)).await?;
-        Ok((oldest as u64, end as u64))
+        let request = |leader: Arc<Broker>| async move {
+            Ok((leader.offset(partition, Position::Oldest).await?, leader.offset(partition, Position::End).await?))
+        };
+        self.call(partition, Purpose::Fetch, request).await
     }
 
     async fn append(&self, partition: &Partition, records: Vec<Blob>) -> Result<(), Error> {
-        let connection = self.connection(partition, Purpose::Append).await?;
-        let timestamp = chrono::DateTime::from(SystemTime::now());
-        let record = |value: &Blob| rskafka::record::Record {
-            key: None,
-            value: Some(value.to_vec()),
-            headers: BTreeMap::new(),
-            timestamp,
-        };
-        // The client asks for acks=all.
-        self.call(connection.produce(records.iter().map(record).collect(), Compression::NoCompression)).await.map(drop)
+        let records = &records;
+        self.call(partition, Purpose::Append, |leader| async move { leader.produce(partition, records).await }).await
     }
 
     async fn fetch(&self, partition: &Partition, offset: u64) -> Result<Fetched, Error> {
-        let connection = self.connection(partition, Purpose::Fetch).await?;
-        let (found, end) = self.call(connection.fetch_records(offset as i64, 0..FETCH_BYTES as i32, 0)).await?;
-        let records = found
-            .into_iter()
-            .map(|found| Record { offset: found.offset as u64, value: found.record.value.unwrap_or_default().into() });
-        Ok(Fetched { records: records.collect(), end: end as u64 })
+        let request =
+            |leader: Arc<Broker>| async move { leader.fetch(partition, offset, FETCH_BYTES, Duration::ZERO).await };
+        self.call(partition, Purpose::Fetch, request).await
     }
 
     async fn watch(&self, partition: &Partition, end: u64) -> Result<u64, Error> {
-        let connection = self.connection(partition, Purpose::Watch).await?;
-        let (_, end) = self.call(connection.fetch_records(end as i64, 1..2, WATCH_MILLIS)).await?;
-        Ok(end as u64)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rskafka::client::error::RequestContext;
-
-    use super::*;
-
-    #[test]
-    fn wrong_leader_replaces_the_client() {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        for (protocol_error, is_kept) in
-            [(ProtocolError::NotLeaderOrFollower, false), (ProtocolError::NotEnoughReplicas, true)]
-        {
-            let kafka = Kafka::new(Vec::new());
-            let before = kafka.connections.lock().clone();
-            let request = RequestContext::Partition("orders".into(), 0);
-            let error =
-                KafkaError::ServerError { protocol_error, error_message: None, request, response: None, is_virtual: true };
-            assert_eq!(runtime.block_on(kafka.call::<()>(async { Err(error) })).unwrap_err().status, 503);
-            assert_eq!(Arc::ptr_eq(&before, &kafka.connections.lock()), is_kept);
-        }
+        let request = |leader: Arc<Broker>| async move { leader.fetch(partition, end, 1, WATCH_TIME).await };
+        Ok(self.call(partition, Purpose::Watch, request).await?.end)
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct Writer {
     buffer: VecDeque<Batch>,
     /// How many batches the append in progress has.
     appending: Option<usize>,
+    /// Whether an append may have several batches. It ends when Kafka finds one too large.
+    merges: bool,
     /// Why the last append failed.
     failure: Option<Error>,
     /// The acknowledgement that waits until `stored` has this value.
@@ -73,6 +75,7 @@ impl Actor for Writer {
             buffered,
             buffer: VecDeque::new(),
             appending: None,
+            merges: true,
             failure: None,
             call: None,
             is_disposed: false,
@@ -85,6 +88,11 @@ impl Actor for Writer {
             Message::Api(sender, request) if membership::is_trusted(&ctx.node(), &sender) => self.serve(request, ctx),
             Message::Api(..) => {}
             Message::Appended(Ok(())) => self.on_stored(),
+            Message::Appended(Err(Error { status: 413, .. })) if self.appending > Some(1) => {
+                self.merges = false;
+                self.appending = None;
+            }
+            Message::Appended(Err(error)) if error.retry_after_ms.is_none() => self.on_refused(error),
             Message::Appended(Err(error)) => {
                 // `appending` stays set, so nothing is sent before the delay is over.
                 self.failure = Some(error);
@@ -137,6 +145,9 @@ impl Writer {
 
     /// Buffers the records that it does not have yet.
     fn accept(&mut self, first: u64, mut records: Vec<Blob>) -> Result<(), Error> {
+        if let Some(refusal) = self.failure.as_ref().filter(|failure| failure.retry_after_ms.is_none()) {
+            return Err(refusal.clone());
+        }
         let next = self.stored + self.buffered.load(Relaxed);
         let repeated = next.checked_sub(first).ok_or_else(Error::lost)?;
         records.drain(..records.len().min(repeated as usize));
@@ -165,6 +176,15 @@ impl Writer {
         self.failure = None;
     }
 
+    /// Later events must not overtake the refused ones, so the session accepts no more.
+    fn on_refused(&mut self, error: Error) {
+        self.buffer.clear();
+        self.buffered.store(0, Relaxed);
+        self.appending = None;
+        self.reply(Err(error.clone()));
+        self.failure = Some(error);
+    }
+
     /// Does what the last message has made possible.
     fn advance(&mut self, ctx: &mut Context<Self>) {
         if self.call.as_ref().is_some_and(|(until, _)| *until <= self.stored) {
@@ -185,7 +205,7 @@ impl Writer {
         let (mut records, mut bytes, mut batches) = (Vec::new(), 0, 0);
         for batch in &self.buffer {
             bytes += batch.memory.num_permits();
-            if bytes > MAX_APPEND_BYTES && batches > 0 {
+            if (bytes > MAX_APPEND_BYTES || !self.merges) && batches > 0 {
                 break;
             }
             records.extend(batch.records.iter().cloned());

@@ -47,6 +47,23 @@ fn lost_buffer_is_reported_and_written_again() {
 }
 
 #[test]
+fn only_a_write_that_is_itself_too_large_is_refused() {
+    simulate(seeds(5), async |sim| {
+        let rig = Rig::start(&sim).await;
+        let mut cookie = rig.allocate("write").await;
+        rig.store.lock().response_delay = millis(500);
+        rig.store.lock().max_batch = Some(1);
+        for texts in [&["one"][..], &["two"], &["three"], &["too", "large"], &["later"]] {
+            cookie = rig.ok("write", json!({ "cookie": cookie, "events": events(texts) })).await["cookie"].take();
+        }
+        for _ in 0..2 {
+            assert_eq!(rig.call("acknowledge", json!({ "cookie": cookie })).await.0, 413);
+        }
+        assert_eq!(rig.read_all().await, ["one", "two", "three"]);
+    });
+}
+
+#[test]
 fn orderly_stop_flushes_pending_writes() {
     simulate(seeds(5), async |sim| {
         let rig = Rig::start(&sim).await;

@@ -18,6 +18,8 @@ pub(super) struct Store {
     pub(super) records: BTreeMap<Partition, Vec<Blob>>,
     topics: BTreeMap<String, u32>,
     pub(super) is_down: bool,
+    /// An append of more records is refused.
+    pub(super) max_batch: Option<usize>,
     /// In percent. An append that fails does so before or after it takes effect, or takes effect later.
     pub(super) failure_rate: u64,
     /// The time between an append's effect and its response.
@@ -65,6 +67,9 @@ impl Log for Memory {
 
     async fn append(&self, partition: &Partition, records: Vec<Blob>) -> Result<(), Error> {
         self.request().await?;
+        if self.store.lock().max_batch.is_some_and(|max| records.len() > max) {
+            return Err(Error::new(413, "the batch is too large"));
+        }
         let (store, partition) = (self.store.clone(), partition.clone());
         let append = move || store.lock().records.entry(partition).or_default().extend(records);
         if self.fails() {
