@@ -4,6 +4,7 @@
 //! the processes as `plan.rs` decides, with a child actor for each run. A [`Host`] runs them: as processes on an agent, and
 //! as scripts in the simulator.
 
+mod announce;
 mod description;
 mod executor;
 mod health;
@@ -63,7 +64,9 @@ pub fn task(assignment: &Assignment, command: CommandInfo, container: Option<Con
     if container.as_ref().is_some_and(|container| container.kind == ContainerKind::Docker) {
         return Err("the Thermos executor cannot use the container type DOCKER; use MESOS with a Docker image".into());
     }
-    let shutdown_time = Description::bind(assignment, command.user.as_deref().unwrap_or_default())?.shutdown_time();
+    let mut assignment = assignment.clone();
+    Description::parse(&assignment.data)?.add_port_aliases(&mut assignment.ports);
+    let shutdown_time = Description::bind(&assignment, command.user.as_deref().unwrap_or_default())?.shutdown_time();
     let id = ExecutorId::new(&assignment.task_id).map_err(|error| error.to_string())?;
     // Only an agent that lacks this executor runs the command.
     let value = Some("echo 'this agent has no Thermos executor; upgrade it to 0.3.0' >&2; exit 1".to_owned());
@@ -75,7 +78,7 @@ pub fn task(assignment: &Assignment, command: CommandInfo, container: Option<Con
         ..ExecutorInfo::new(id)
     };
     executor.labels = executor.labels.with(ExecutorLabel::BuiltIn.key(), THERMOS_EXECUTOR);
-    let data = serde_json::to_vec(&Data::V1(assignment.clone())).map_err(|error| error.to_string())?;
+    let data = serde_json::to_vec(&Data::V1(assignment)).map_err(|error| error.to_string())?;
     Ok(TaskDraft::by(executor).data(data).kill_grace(shutdown_time))
 }
 

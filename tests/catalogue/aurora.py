@@ -6,6 +6,7 @@ the program built from tests/clients/gorealis, that runs its scenario too.
 
 import json
 import os
+import signal
 import subprocess
 import urllib.request
 
@@ -17,7 +18,7 @@ from thrift.transport.TTransport import TMemoryBuffer
 
 URL = "http://127.0.0.1:8081"
 PROTOCOLS = {"binary": TBinaryProtocol, "json": TJSONProtocol}
-RUNNING, FINISHED = 2, 3
+RUNNING, FINISHED, LOST, PARTITIONED = 2, 3, 7, 18
 ROLLED_FORWARD, ROLLED_BACK = 4, 5
 
 
@@ -119,6 +120,26 @@ class Client:
             assert wait_for("the service", lambda port=port: get_json(f"http://127.0.0.1:{port}/id")) == [instance]
 
 
+def check_partition(cluster, client):
+    policies = {"later": {1: True, 2: I64(5)}, "never": {1: False}, "killed": {1: False}}
+    on_first_agent = [{1: "rack", 2: {1: {1: False, 2: ["r0"]}}}]
+    for name, policy in policies.items():
+        task = {**client.task(name, "sleep 1000"), 7: True, 20: on_first_agent, 34: policy}
+        client.call("createJob", {1: {6: task, 8: 1, 9: client.key(name)}})
+        client.wait_for_tasks(name, RUNNING, 1)
+    cluster.agents[0].signal(signal.SIGSTOP)
+    (lost,) = client.wait_for_tasks("later", LOST, 1)
+    began, ended = lost[4][-2:]
+    assert began[2] == PARTITIONED and ended[1] - began[1] >= 5000, lost
+    client.call("killTasks", {4: client.key("killed")})
+    client.wait_for_tasks("killed", LOST, 1)
+    (kept,) = client.wait_for_tasks("never", PARTITIONED, 1)
+    cluster.agents[0].signal(signal.SIGCONT)
+    assert client.wait_for_tasks("never", RUNNING, 1)[0][1] == kept[1]
+    for name in "later", "never":
+        client.call("killTasks", {4: client.key(name)})
+
+
 def start_scheduler(cluster):
     scheduler = cluster.spawn("aurora", PROGRAM, "start", "aurora", f"--master={MASTER}", "--lease_ttl=30secs")
     wait_for("the scheduler", lambda: get_json(f"{URL}/v1/ui/jobs"))
@@ -159,6 +180,9 @@ with Cluster(agents=3, own_addresses=True, services=False) as cluster:
     for client in clients:
         client.check_served()
         kill_everything(client)
+
+    step("partition policies")
+    check_partition(cluster, clients[0])
     wait_for("the jobs to end", lambda: not clients[0].call("getJobs", {})[1])
 
     if program := os.environ.get("GOREALIS_CHECK"):

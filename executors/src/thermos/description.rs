@@ -13,6 +13,7 @@ use serde::{
 
 use super::{
     Assignment,
+    announce::{Aliases, Announce},
     plan::Plan,
     stopping::REQUEST_TIMEOUT,
     template::{Reference, expand},
@@ -34,6 +35,7 @@ const SCHEDULER_MEMBERS: &str = "cluster constraints contact container cron_coll
 pub struct Description {
     pub(super) job: Job,
     ports: BTreeSet<String>,
+    aliases: Aliases,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -43,6 +45,7 @@ pub(super) struct Job {
     pub(super) health_check_config: HealthConfig,
     #[serde(default = "default_lifecycle")]
     pub(super) lifecycle: Lifecycle,
+    announce: Option<Announce>,
     #[serde(flatten)]
     others: BTreeMap<String, Option<IgnoredAny>>,
 }
@@ -229,9 +232,21 @@ impl Description {
         Description::read(data).map_err(|cause| format!("invalid Thermos task: {cause}"))
     }
 
-    /// The names in its `{{thermos.ports[NAME]}}` references.
+    /// The names in its `{{thermos.ports[NAME]}}` references. An alias counts as the port that it stands for.
     pub fn port_names(&self) -> BTreeSet<String> {
-        self.ports.clone()
+        self.aliases.needed_for(self.ports.clone())
+    }
+
+    /// Adds the names of `announce.portmap` to the assigned ports.
+    #[doc(hidden)]
+    pub fn add_port_aliases(&self, ports: &mut BTreeMap<String, u16>) {
+        self.aliases.add_to(ports);
+    }
+
+    /// The name in `announce.primary_port`.
+    #[doc(hidden)]
+    pub fn primary_port(&self) -> Option<&str> {
+        self.job.announce.as_ref().map(Announce::primary_port)
     }
 
     fn read(data: &str) -> Result<Description, String> {
@@ -252,7 +267,8 @@ impl Description {
         if ports.len() > MAX_PORTS {
             return Err(format!("it names {} ports, and the limit is {MAX_PORTS}", ports.len()));
         }
-        Ok(Description { job, ports })
+        let aliases = job.announce.as_ref().map(Announce::aliases).transpose()?.unwrap_or_default();
+        Ok(Description { job, ports, aliases })
     }
 
     /// The assignment's description, with values in place of its references.
@@ -286,9 +302,6 @@ impl Job {
 
     fn validate(&self) -> Result<(), String> {
         for (name, _) in self.others.iter().filter(|(_, value)| value.is_some()) {
-            if name == "announce" {
-                return Err("announce is not supported; remove it, and find the tasks through Mesos-DNS".into());
-            }
             if !SCHEDULER_MEMBERS.split_whitespace().any(|known| known == name) {
                 return Err(format!("unknown field `{name:.80}`"));
             }

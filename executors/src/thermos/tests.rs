@@ -79,7 +79,8 @@ fn invalid_descriptions_are_refused_by_name() {
     let many: Vec<_> = (0..257).map(|number| json!({ "name": number.to_string(), "cmdline": "" })).collect();
     let ports: String = (0..65).map(|number| format!("{{{{thermos.ports[{number}]}}}}")).collect();
     for (pointer, value, cause) in [
-        ("/announce", json!({ "primary_port": "http" }), "announce is not supported"),
+        ("/announce", json!({ "zk_path": "/web" }), "zk_path is not supported"),
+        ("/announce", json!({ "portmap": { "a": "b", "b": "a" } }), "has a cycle"),
         ("/colour", json!("red"), "unknown field `colour`"),
         ("/task/user", json!("root"), "task.user is not supported"),
         ("/task/finalization_wait", json!(-1), "not between 0 and"),

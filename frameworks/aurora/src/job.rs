@@ -3,6 +3,7 @@
 //! A *version* is the number of a task configuration within its job.
 
 pub(crate) mod cron;
+pub(crate) mod partition;
 pub(crate) mod sla;
 mod tasks;
 pub(crate) mod update;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesos_executors::thermos::{self, Assignment};
+use mesos_executors::thermos::{self, Assignment, Description};
 use mesos_framework::{container, prelude::*};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, DockerNetwork, Visibility},
@@ -62,6 +62,13 @@ fn constraint(constraint: &model::Constraint) -> Result<Constraint, String> {
 pub(crate) fn container(config: &TaskConfig) -> Result<Option<ContainerInfo>, String> {
     match &config.container {
         Some(Container::Docker(docker)) if docker.image.is_empty() => Err("the Docker container needs an image".to_owned()),
+        // Thermos is built into the agent, whose own containerizer can run it in any image.
+        Some(Container::Docker(docker)) if config.executor_config.is_some() => {
+            if !docker.parameters.is_empty() {
+                return Err("Docker parameters need a task without processes; for volumes, use a Mesos container".to_owned());
+            }
+            Ok(Some(container::with_image(docker.image.clone(), false, None)))
+        }
         Some(Container::Docker(docker)) => {
             let mut info = container::with_image(docker.image.clone(), false, None);
             let parameters = docker.parameters.iter().map(|one| (one.name.clone(), one.value.clone()));
@@ -89,23 +96,31 @@ pub(crate) fn container(config: &TaskConfig) -> Result<Option<ContainerInfo>, St
     }
 }
 
-fn discovery(config: &TaskConfig, ports: &BTreeMap<String, u16>) -> DiscoveryInfo {
-    let port = |(name, number): (&String, &u16)| DiscoveryPort {
-        number: *number,
-        name: Some(name.clone()),
+/// Lists the primary port first.
+fn discovery(config: &TaskConfig, ports: &BTreeMap<String, u16>) -> Result<DiscoveryInfo, String> {
+    let mut ports = ports.clone();
+    let mut primary = None;
+    if let Some(executor) = &config.executor_config {
+        let description = Description::parse(&executor.data)?;
+        description.add_port_aliases(&mut ports);
+        primary = description.primary_port().and_then(|name| ports.remove_entry(name));
+    }
+    let port = |(name, number): (String, u16)| DiscoveryPort {
+        number,
+        name: Some(name),
         protocol: Some("tcp".to_owned()),
         visibility: None,
         labels: Labels::none(),
     };
-    DiscoveryInfo {
+    Ok(DiscoveryInfo {
         visibility: Visibility::Cluster,
         name: Some(format!("{}.{}.{}", config.job.name, config.job.environment, config.job.role)),
         environment: Some(config.job.environment.clone()),
         location: None,
         version: None,
-        ports: ports.iter().map(port).collect(),
+        ports: primary.into_iter().chain(ports).map(port).collect(),
         labels: Labels::none(),
-    }
+    })
 }
 
 /// The library adds the resources. Without an executor, a Docker container runs its image's own command.
@@ -146,5 +161,5 @@ pub(crate) fn task(
     group::check(&metadata).map_err(|why| format!("the task's metadata: {why}"))?;
     draft = draft.group_labels(&group::select(&metadata));
     let id = TaskId::new(id).map_err(|error| error.to_string())?;
-    Ok(draft.id(id).name(config.job.to_string()).discovery(discovery(config, ports)))
+    Ok(draft.id(id).name(config.job.to_string()).discovery(discovery(config, ports)?))
 }

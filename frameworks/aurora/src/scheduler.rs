@@ -13,7 +13,7 @@ use crate::{
     api,
     hosts::Maintenance,
     job::update::Command,
-    job::{Job, cron, sla},
+    job::{Job, cron, partition, sla},
     preemption::{self, Preemptor},
     quota::Amounts,
     storage::{self, Archive},
@@ -117,8 +117,13 @@ impl Framework for Aurora {
         }
         if let Some(job) = self.jobs.get_mut(group) {
             job.on_task(task, outcome, status, &mut self.archive, step);
+            job.set_partition_timer(task, step);
             self.changed.insert(group.to_owned());
         }
+    }
+
+    fn keeps_unreachable(&self, task: &Task, step: &Step) -> bool {
+        self.jobs.get(group_of(&task.owner)).is_some_and(|job| job.keeps_unreachable(task, step.now()))
     }
 
     fn on_maintenance(&mut self, task: &Task, _step: &mut Step) {
@@ -139,6 +144,7 @@ impl Framework for Aurora {
                     job.sla.ask_again();
                 }
             }
+            Some((partition::TIMER, task)) => partition::on_timer(task, step),
             Some((_, group)) => _ = self.change(group),
             None => _ = self.change(key),
         }

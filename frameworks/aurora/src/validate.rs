@@ -107,10 +107,6 @@ fn task(config: &mut TaskConfig) -> Result<(), String> {
     config.production = tier == PREFERRED;
     config.tier = Some(tier);
 
-    require(
-        config.partition_policy.as_ref().is_none_or(|policy| policy.reschedule && policy.delay_secs == 0),
-        "partitionPolicy is supported only with reschedule and no delay: a task on an unreachable agent is replaced at once",
-    )?;
     if let Some(policy) = &config.sla_policy {
         sla_policy(policy)?;
     }

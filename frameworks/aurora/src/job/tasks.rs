@@ -16,6 +16,8 @@ use crate::{
 };
 
 const MAX_MESSAGE_CHARS: usize = 1024;
+/// Only repeated partitions lead to this many.
+const MAX_EVENTS: usize = 32;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct TaskRecord {
@@ -58,7 +60,7 @@ impl Job {
             failure_count: task.failures,
             task_events: task.events.clone(),
             ancestor_id: task.ancestor.clone(),
-            times_partitioned: 0,
+            times_partitioned: task.events.iter().filter(|event| event.status == ScheduleStatus::Partitioned).count() as u32,
         }
     }
 
@@ -127,8 +129,17 @@ impl Job {
             (Outcome::Failed, _) => ScheduleStatus::Failed,
             (Outcome::Killed, _) => ScheduleStatus::Killed,
             _ if outcome.is_final() => ScheduleStatus::Lost,
-            (Outcome::Running, ScheduleStatus::Assigned | ScheduleStatus::Starting) => ScheduleStatus::Running,
-            (_, ScheduleStatus::Assigned) if status.state == TaskState::Starting => ScheduleStatus::Starting,
+            (Outcome::Running, ScheduleStatus::Assigned | ScheduleStatus::Starting | ScheduleStatus::Partitioned) => {
+                ScheduleStatus::Running
+            }
+            (_, ScheduleStatus::Assigned | ScheduleStatus::Starting | ScheduleStatus::Running)
+                if status.state == TaskState::Unreachable =>
+            {
+                ScheduleStatus::Partitioned
+            }
+            (_, ScheduleStatus::Assigned | ScheduleStatus::Partitioned) if status.state == TaskState::Starting => {
+                ScheduleStatus::Starting
+            }
             _ => return,
         };
         self.set_status(instance, next, status.message.as_deref(), step);
@@ -212,6 +223,9 @@ impl Job {
         let key = self.task_key(instance);
         let Some(task) = self.tasks.get_mut(&instance) else { return };
         let message = message.map(|message| message.chars().take(MAX_MESSAGE_CHARS).collect());
+        if task.events.len() >= MAX_EVENTS {
+            task.events.remove(MAX_EVENTS / 2);
+        }
         task.events.push(TaskEvent { timestamp: now_millis(step), status, message });
         step.put(key, task);
     }

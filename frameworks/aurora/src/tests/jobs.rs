@@ -117,7 +117,6 @@ fn unsupported_settings_are_refused_by_name() {
     for (config, expected) in [
         (TaskConfig { tier: Some("revocable".into()), ..base() }, "the tier revocable is not supported"),
         (TaskConfig { tier: Some("preemptible".into()), production: true, ..base() }, "production contradicts"),
-        (TaskConfig { partition_policy: Some(PartitionPolicy::default()), ..base() }, "partitionPolicy"),
         (TaskConfig { container: Some(Container::Mesos(appc)), ..base() }, "AppcImage is not supported"),
         (TaskConfig { constraints: constraint("dedicated", dedicated), ..base() }, "dedicated: it is not supported"),
         (TaskConfig { executor_config: executor("compose", ""), ..base() }, "the executor compose is not supported"),
@@ -201,4 +200,52 @@ fn workloads_of_a_user_are_listed_and_stopped() {
     assert_eq!((stopped, rig.harness.killed.len()), (json!({ "workloads": ["www:prod:own"] }), 2));
     rig.settle("a");
     assert_eq!((rig.active("own").len(), rig.active("other").len()), (0, 1));
+}
+
+#[test]
+fn thermos_runs_in_a_docker_image_with_announced_ports() {
+    let mut rig = Rig::new();
+    let process = json!({ "name": "main", "cmdline": "serve {{thermos.ports[alias]}} {{thermos.ports[tls]}}" });
+    let announce = json!({ "primary_port": "http", "portmap": { "alias": "health", "health": "http", "tls": "443" } });
+    let data = json!({ "task": { "processes": [process] }, "announce": announce }).to_string();
+    let mut config = service("web");
+    config.executor_config = Some(ExecutorConfig { name: "AuroraExecutor".into(), data });
+    config.container = Some(Container::Docker(DockerContainer { image: "python".into(), parameters: Vec::new() }));
+    assert_refused(rig.create(config.clone(), 1), "uses the port http");
+    config.resources.insert(Resource::NamedPort("http".into()));
+    rig.create(config, 1).unwrap();
+    let task = rig.harness.offer("a", "cpus:1;mem:64;disk:64;ports:[31000-31000]").remove(0);
+    assert!(task.executor.unwrap().container.unwrap().image.is_some());
+    let assignment: Value = serde_json::from_slice(&task.data.unwrap()).unwrap();
+    assert_eq!(assignment["V1"]["ports"], json!({ "alias": 31000, "health": 31000, "http": 31000, "tls": 443 }));
+    let names = Vec::from_iter(task.discovery.unwrap().ports.into_iter().filter_map(|port| port.name));
+    assert_eq!(names, ["http", "alias", "health", "tls"]);
+}
+
+#[test]
+fn partition_policy_delays_the_replacement() {
+    let mut rig = Rig::new();
+    for (name, reschedule) in [("later", true), ("never", false)] {
+        rig.start(
+            TaskConfig { partition_policy: Some(PartitionPolicy { reschedule, delay_secs: 100 }), ..service(name) },
+            1,
+        );
+    }
+    let mut report_after = |seconds, state| {
+        rig.harness.advance(secs(seconds));
+        rig.harness.fail_over();
+        ["later", "never"].map(|name| {
+            rig.report(name, 0, state);
+            rig.statuses(name)[0]
+        })
+    };
+    assert_eq!(report_after(0, TaskState::Unreachable), [Status::Partitioned; 2]);
+    assert_eq!(report_after(90, TaskState::Running), [Status::Running; 2]);
+    assert_eq!(report_after(0, TaskState::Unreachable), [Status::Partitioned; 2]);
+    assert_eq!(report_after(99, TaskState::Unreachable), [Status::Partitioned; 2]);
+    assert_eq!(report_after(1, TaskState::Unreachable), [Status::Pending, Status::Partitioned]);
+    assert_eq!(rig.active("never")[0].times_partitioned, 2);
+    rig.call("killTasks", [field(4, key("never"))]).unwrap();
+    rig.report("never", 0, TaskState::Unreachable);
+    assert!(rig.active("never").is_empty());
 }
