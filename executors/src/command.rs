@@ -8,6 +8,7 @@
 //! recovery timeout expires.
 
 pub(crate) mod checks;
+mod hooks;
 #[doc(hidden)]
 pub mod requests;
 mod task;

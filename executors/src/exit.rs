@@ -15,7 +15,7 @@ pub(crate) struct Circumstances {
 }
 
 /// The code that a shell would report: 128 plus the signal, for a process that a signal has ended.
-pub(crate) fn exit_code(status: ExitStatus) -> Option<i32> {
+pub fn exit_code(status: ExitStatus) -> Option<i32> {
     status.code().or(status.signal().map(|signal| 128 + signal))
 }
 

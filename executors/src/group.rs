@@ -4,7 +4,9 @@
 //! a group. When a task fails or is killed, the rest of its group is killed. The executor exits with its last task.
 //! A task with a `Lifecycle` can wait for init tasks, and run several times.
 
+mod files;
 mod runs;
+mod sidecars;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,13 +21,13 @@ use mesos_protocol::{
     task::TaskInfo,
 };
 
-use self::runs::Runs;
+use self::{runs::Runs, sidecars::Sidecar};
 use crate::{
     command,
     driver::{self, Driver, Event, Subscription},
     entry::Identity,
-    lifecycle::{self, Lifecycle},
-    runner::Runners,
+    lifecycle::{self, File, Lifecycle, Receipt, Volumes},
+    runner::{Runner, Runners},
     session::{name_nodes, variable},
 };
 
@@ -44,6 +46,7 @@ enum Message {
     Restart(TaskId),
     /// The sandbox of an earlier run has been deleted.
     Removed,
+    FilesUpdated(Result<Receipt, String>),
 }
 
 impl From<Event> for Message {
@@ -58,12 +61,17 @@ struct Member {
     actor: Option<Pid<ToExecutor>>,
     /// That of its latest run.
     container_id: Option<ContainerId>,
+    runner: Option<Arc<dyn Runner>>,
     group: u64,
+    /// Its index in the group.
+    position: usize,
+    sidecar: Option<Sidecar>,
+    files: Volumes<File>,
     /// It has been told to exit, with a grace period that the end of a sibling must not shorten.
     killing: bool,
     /// The task whose failure has killed this one.
     killed_by: Option<TaskId>,
-    /// The init task that has to finish first.
+    /// The init task that has to finish first, or the sidecar that has to start.
     waits_for: Option<TaskId>,
     runs: Option<Runs>,
 }
@@ -139,8 +147,12 @@ impl Actor for DefaultExecutor {
             }
             Message::Restart(task_id) => self.run(task_id, ctx).await?,
             Message::Task(sender, ToAgent::Update { status }) => self.on_update(&sender, *status, ctx).await?,
-            Message::Event(Event::Disconnected | Event::Message(_)) | Message::Task(..) | Message::Removed => {}
+            Message::Event(Event::Message(data)) => self.on_file_update(&data, ctx),
+            Message::FilesUpdated(Ok(receipt)) => self.driver.send_message(serde_json::to_vec(&receipt)?.into()).await?,
+            Message::FilesUpdated(Err(cause)) => tracing::warn!("cannot update the files of a task: {cause}"),
+            Message::Event(Event::Disconnected) | Message::Task(..) | Message::Removed => {}
         }
+        self.stop_sidecars(ctx).await?;
         if self.groups > 0 && self.tasks.is_empty() {
             ctx.exit(Exit::Normal);
         }
@@ -160,13 +172,19 @@ impl DefaultExecutor {
     async fn launch(&mut self, tasks: Vec<TaskInfo>, ctx: &mut Context<Self>) -> Result<(), Exit> {
         self.groups += 1;
         let mut last_init = None;
-        for info in tasks {
+        for (position, mut info) in tasks.into_iter().enumerate() {
             let task_id = info.task_id.clone();
             let invalid =
                 |error| Exit::failed(format!("the label {} of task {task_id} is invalid: {error}", lifecycle::LABEL));
             let runs = Lifecycle::of(&info).map_err(invalid)?.map(Runs::new);
+            let files = runs.as_ref().map(|runs| files::extract(&mut info, &runs.lifecycle.files)).unwrap_or_default();
+            let is_sidecar = runs.as_ref().is_some_and(|runs| runs.lifecycle.is_sidecar);
             let task = Member {
                 info,
+                runner: None,
+                position,
+                sidecar: is_sidecar.then_some(Sidecar::Serving),
+                files,
                 actor: None,
                 container_id: None,
                 group: self.groups,
@@ -175,7 +193,7 @@ impl DefaultExecutor {
                 waits_for: last_init.clone(),
                 runs,
             };
-            if task.is_init() {
+            if task.is_init() || is_sidecar {
                 last_init = Some(task_id.clone());
             }
             if task.waits_for.is_some() {
@@ -205,12 +223,17 @@ impl DefaultExecutor {
                 ctx.pipe(self.runners.remove(old), |()| Message::Removed);
             }
         }
+        let runner = self.runners.for_task(&task.info, &container_id);
+        if let Some(options) = task.runs.as_ref().and_then(|runs| runs.lifecycle.pod.as_ref()) {
+            runner.prepare_pod(options, &task.files);
+        }
+        task.runner = Some(runner.clone());
         let args = command::Args {
             framework_id: self.identity.framework_id.clone(),
             executor_id: task_id.into(),
             container_id: container_id.clone(),
             agent: self.port.clone(),
-            runner: self.runners.for_task(&task.info, &container_id),
+            runner,
             environment,
             sandbox,
         };
@@ -235,6 +258,11 @@ impl DefaultExecutor {
 
     /// Passes a kill or a shutdown to a task's actor. A task without one ends at once, and its group is returned.
     async fn end(&mut self, task_id: &TaskId, message: ToExecutor, ctx: &mut Context<Self>) -> Result<Option<u64>, Exit> {
+        if let ToExecutor::Kill { kill_policy, .. } = &message
+            && let Some(group) = self.defer_kill(task_id, *kill_policy, ctx.clock().now())
+        {
+            return Ok(Some(group));
+        }
         let Some(task) = self.tasks.get_mut(task_id) else { return Ok(None) };
         task.killing = true;
         if let Some(actor) = &task.actor {
@@ -242,7 +270,8 @@ impl DefaultExecutor {
             return Ok(None);
         }
         ctx.cancel((RESTART, task_id));
-        self.driver.update(task.status(TaskState::Killed, "Killed while it waited to run")).await?;
+        let state = if task.sidecar == Some(Sidecar::Dismissed) { TaskState::Finished } else { TaskState::Killed };
+        self.driver.update(task.status(state, "Killed while it waited to run")).await?;
         Ok(self.tasks.remove(task_id).map(|task| task.group))
     }
 
@@ -269,6 +298,15 @@ impl DefaultExecutor {
         if let (Some(cause), Some(message), TaskState::Killed) = (&task.killed_by, &mut status.message, status.state) {
             *message = format!("{message}; task {cause} of its group has ended");
         }
+        if task.sidecar == Some(Sidecar::Dismissed) && status.state.is_terminal() {
+            status.state = TaskState::Finished;
+        }
+        let mut has_sidecar_started = false;
+        if let Some(runs) = task.runs.as_mut().filter(|_| status.state != TaskState::Starting) {
+            runs.count_pull(task.runner.as_ref().is_some_and(|runner| runner.has_pull_failed()));
+            let has_passed = runs.lifecycle.startup_check.is_none() || status.healthy == Some(true);
+            has_sidecar_started = task.sidecar.is_some() && status.state == TaskState::Running && has_passed;
+        }
         if let Some(runs) = &mut task.runs
             && let Some(delay) = runs.on_update(&mut status, task.killing, ctx.clock().since_epoch())
         {
@@ -278,6 +316,9 @@ impl DefaultExecutor {
         let state = status.state;
         self.driver.update(status).await?;
         actor.send(ToExecutor::Acknowledged { task_id: task_id.clone(), uuid }).await?;
+        if has_sidecar_started {
+            self.release(&task_id, ctx).await?;
+        }
         if state.is_terminal() { self.on_ended(&task_id, state, ctx).await } else { Ok(()) }
     }
 
@@ -287,6 +328,11 @@ impl DefaultExecutor {
             let ends_alone = task.runs.is_some() && !task.is_init() && !task.killing;
             return if ends_alone { Ok(()) } else { self.kill_group(task.group, task_id, ctx).await };
         }
+        self.release(task_id, ctx).await
+    }
+
+    /// Runs the tasks that wait for this one.
+    async fn release(&mut self, task_id: &TaskId, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let mut released = Vec::new();
         for (id, next) in self.tasks.iter_mut().filter(|(_, next)| next.waits_for.as_ref() == Some(task_id)) {
             next.waits_for = None;

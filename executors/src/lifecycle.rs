@@ -3,15 +3,18 @@
 //! A scheduler gives a task a [`Lifecycle`], and finds a [`Report`] in each update from the executor. Both are JSON in a
 //! label whose name has the version. Executors outlive an upgrade of their scheduler, so members may only be added.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use mesos_protocol::{
-    checks::HealthCheck,
+    checks::{HealthCheck, HealthProbe},
+    ids::TaskId,
     labels::{StatusLabel, TaskLabel},
     status::TaskStatus,
     task::TaskInfo,
 };
 use serde::{Deserialize, Serialize};
+
+pub use crate::exit::exit_code;
 
 /// The label of a task that has its [`Lifecycle`].
 pub const LABEL: &str = TaskLabel::Lifecycle.key();
@@ -49,6 +52,64 @@ pub struct Lifecycle {
     pub check_scheme: Option<String>,
     /// Variables that get the group's IP address.
     pub address_variables: Vec<String>,
+    /// The later tasks of the group start when this one has started, and it is stopped when they have ended.
+    pub is_sidecar: bool,
+    /// For the startup check, if that uses HTTP.
+    pub startup_headers: Headers,
+    /// For the health check.
+    pub health_headers: Headers,
+    /// For the check.
+    pub check_headers: Headers,
+    /// The task counts as running once this has succeeded. A failure ends the run.
+    pub post_start: Option<Hook>,
+    /// Runs before SIGTERM, within the grace period.
+    pub pre_stop: Option<Hook>,
+    /// Makes the agent set up the container as a kubelet would. `pod.rs` of the containerizer has the members.
+    pub pod: Option<serde_json::Value>,
+    /// The modes of the secret volumes that a [`FileUpdate`] can replace.
+    pub files: Volumes<u32>,
+}
+
+/// The names and values of HTTP headers.
+pub type Headers = Vec<(String, String)>;
+
+/// By mount point, and then by the path below it. That is empty if the mount point is the file.
+pub type Volumes<T> = BTreeMap<String, BTreeMap<String, T>>;
+
+/// An action at the start or the end of a run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Hook {
+    /// A command or an HTTP request, of which any response counts as a success.
+    Probe(HealthProbe, Headers),
+    /// A pause.
+    Sleep(Duration),
+}
+
+/// A file in a volume.
+#[derive(Clone, Hash, Serialize, Deserialize)]
+pub struct File {
+    /// Its permissions.
+    pub mode: u32,
+    /// It may be secret.
+    pub content: Vec<u8>,
+}
+
+/// A framework message that replaces whole volumes of a task, for this run and later ones.
+#[derive(Serialize, Deserialize)]
+pub struct FileUpdate {
+    /// The executor sends this back once the files are in place.
+    pub receipt: Receipt,
+    /// Other volumes stay as they are.
+    pub volumes: Volumes<File>,
+}
+
+/// Names a [`FileUpdate`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Receipt {
+    /// The task that has the volumes.
+    pub task: TaskId,
+    /// The framework chooses it.
+    pub version: u64,
 }
 
 impl Lifecycle {
@@ -67,6 +128,10 @@ pub struct Report {
     pub current: Option<Run>,
     /// The run before that. Older sandboxes are deleted.
     pub previous: Option<Run>,
+    /// The failures in a row to get the image of a pod's container. They do not count as runs.
+    pub failed_pulls: u32,
+    /// The executor applies [`Lifecycle::pod`]. Those of release 0.3.0 do not.
+    pub is_pod: bool,
 }
 
 /// One run of a task's command. Times are since the Unix epoch.

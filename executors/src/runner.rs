@@ -30,7 +30,10 @@ pub use process::ProcessRunner;
 pub(crate) use process::{container_rlimits, disk_watch_interval, spawn, stop_signal, take_container_settings};
 pub use scripted::{ScriptedRunner, Write};
 
-use crate::backups::Transfer;
+use crate::{
+    backups::Transfer,
+    lifecycle::{File, Headers, Volumes},
+};
 
 /// A boxed future that can run outside an actor.
 pub type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -73,6 +76,22 @@ pub trait Runner: Send + Sync + 'static {
 
     /// Receives the whole task, just before [`start`](Runner::start).
     fn prepare(&self, _task: &TaskInfo) {}
+
+    /// Makes the task a container of a pod, before [`start`](Runner::start).
+    #[doc(hidden)]
+    fn prepare_pod(&self, _options: &serde_json::Value, _files: &Volumes<File>) {}
+
+    /// Replaces files of a pod's container.
+    #[doc(hidden)]
+    fn update_files(&self, _files: Volumes<File>) -> Boxed<Result<(), String>> {
+        Box::pin(async { Err("this runner has no volumes".into()) })
+    }
+
+    /// Whether a pod's container has not started for lack of its image.
+    #[doc(hidden)]
+    fn has_pull_failed(&self) -> bool {
+        false
+    }
 
     /// The kill policy for a task that has none.
     fn kill_policy(&self) -> Option<KillPolicy> {
@@ -122,6 +141,14 @@ pub trait Runner: Send + Sync + 'static {
     fn check_http(&self, scheme: &str, address: SocketAddr, path: &str, timeout: Duration) -> Boxed<io::Result<u16>> {
         let url = format!("{scheme}://{address}{path}");
         Box::pin(blocking::run(move || probes::http(&url, timeout)))
+    }
+
+    /// Like [`check_http`](Runner::check_http), with headers.
+    #[doc(hidden)]
+    fn check_url(&self, url: String, headers: Headers, timeout: Duration) -> Boxed<io::Result<u16>> {
+        Box::pin(blocking::run(move || {
+            Ok(probes::request_with(reqwest::Method::GET, &url, &headers, timeout)?.status().as_u16())
+        }))
     }
 
     /// Connects to a loopback address in the task's network namespace.

@@ -8,6 +8,7 @@ mod authorization;
 mod container_access;
 mod containers;
 mod files;
+mod frameworks;
 mod legacy;
 mod operator;
 mod programs;
@@ -202,6 +203,9 @@ impl Actor for Server {
         for path in ["/files/read", "/files/browse", "/files/download", "/containers", "/containerizer/programs"] {
             api.node.admit_key_holders(path, Role::Framework);
         }
+        // See `frameworks.rs`.
+        api.node.admit_enrolled("/api/v1", Role::Framework);
+        api.node.admit_key_holders("/api/v1", Role::Framework);
         mesos_http::daemon::serve_version(&api.node);
         Ok(Server { api, requests: 0 })
     }

@@ -19,13 +19,17 @@ use mesos_protocol::{
 };
 
 use super::{Executor, Message, task::task_environment};
-use crate::{exit::exit_code, lifecycle::Lifecycle, runner::TaskCommand};
+use crate::{
+    exit::exit_code,
+    lifecycle::{Headers, Lifecycle},
+    runner::{Boxed, TaskCommand},
+};
 
 /// Keeps an interval of zero from using a whole CPU.
 const INTERVAL_MIN: Duration = millis(10);
 
 /// Stands for no timeout, and for times too long to add to a clock.
-const FOREVER: Duration = secs(365 * 24 * 3600);
+pub(super) const FOREVER: Duration = secs(365 * 24 * 3600);
 
 pub(crate) enum Outcome {
     Exited(ExitStatus),
@@ -136,6 +140,10 @@ impl Checks {
         true
     }
 
+    fn health_headers(&self) -> &Headers {
+        if self.lifecycle.startup_check.is_some() { &self.lifecycle.startup_headers } else { &self.lifecycle.health_headers }
+    }
+
     pub(super) fn stop(&mut self) {
         (self.health_probe, self.check_probe) = (None, None);
     }
@@ -155,7 +163,14 @@ impl Executor {
         self.checks.lifecycle = Lifecycle::of(task).ok().flatten().unwrap_or_default();
         match &self.checks.lifecycle.startup_check {
             Some(check) => {
-                self.checks.health_probe = Some(self.schedule(task, check.probe.clone(), check.delay, check.timeout, ctx));
+                self.checks.health_probe = Some(self.schedule(
+                    task,
+                    check.probe.clone(),
+                    self.checks.health_headers(),
+                    check.delay,
+                    check.timeout,
+                    ctx,
+                ));
             }
             None => self.start_regular_checks(ctx),
         }
@@ -165,13 +180,21 @@ impl Executor {
         let Some(task) = self.task.as_ref().map(|task| &task.info) else { return };
         if let Some(check) = &task.health_check {
             self.checks.grace_ends = ctx.clock().now().saturating_add(check.grace_period);
-            self.checks.health_probe = Some(self.schedule(task, check.probe.clone(), check.delay, check.timeout, ctx));
+            self.checks.health_probe = Some(self.schedule(
+                task,
+                check.probe.clone(),
+                self.checks.health_headers(),
+                check.delay,
+                check.timeout,
+                ctx,
+            ));
         }
         if let Some(check) = &task.check {
             self.checks.status = Some(no_result(&check.probe));
             self.checks.check_probe = Some(self.schedule(
                 task,
                 as_health_probe(&check.probe, &self.checks.lifecycle),
+                &self.checks.lifecycle.check_headers,
                 check.delay,
                 check.timeout,
                 ctx,
@@ -179,36 +202,56 @@ impl Executor {
         }
     }
 
-    fn schedule(
+    /// The probe starts when the future is polled.
+    pub(super) fn probe(
         &self,
         task: &TaskInfo,
         probe: HealthProbe,
-        delay: Duration,
+        headers: Headers,
         timeout: Duration,
-        ctx: &mut Context<Self>,
-    ) -> Probe {
-        let timeout = if timeout.is_zero() { FOREVER } else { timeout.min(FOREVER) };
-        let (node, runner, sandbox) = (ctx.node(), self.runner.clone(), self.sandbox.clone());
+    ) -> Boxed<io::Result<Outcome>> {
+        let runner = self.runner.clone();
+        let sandbox = self.sandbox.clone();
         let mut environment = self.environment.clone();
         if let HealthProbe::Command(command) = &probe {
             for command in task.command.iter().chain([&**command]) {
                 environment = task_environment(&environment, command, task);
             }
         }
-        let run = async move {
+        Box::pin(async move {
             match probe {
                 HealthProbe::Command(command) => {
                     runner.check_command(TaskCommand { command: *command, environment, sandbox }).await.map(Outcome::Exited)
                 }
                 HealthProbe::Http { protocol, scheme, port, path, .. } => {
                     let (scheme, path) = (scheme.as_deref().unwrap_or("http"), path.as_deref().unwrap_or("/"));
-                    runner.check_http(scheme, loopback(protocol, port), path, timeout).await.map(Outcome::Responded)
+                    let address = loopback(protocol, port);
+                    let status = if headers.is_empty() {
+                        runner.check_http(scheme, address, path, timeout)
+                    } else {
+                        runner.check_url(format!("{scheme}://{address}{path}"), headers, timeout)
+                    };
+                    status.await.map(Outcome::Responded)
                 }
                 HealthProbe::Tcp { protocol, port } => {
                     runner.check_tcp(loopback(protocol, port), timeout).await.map(|()| Outcome::Connected)
                 }
             }
-        };
+        })
+    }
+
+    fn schedule(
+        &self,
+        task: &TaskInfo,
+        probe: HealthProbe,
+        headers: &Headers,
+        delay: Duration,
+        timeout: Duration,
+        ctx: &mut Context<Self>,
+    ) -> Probe {
+        let timeout = if timeout.is_zero() { FOREVER } else { timeout.min(FOREVER) };
+        let node = ctx.node();
+        let run = self.probe(task, probe, headers.clone(), timeout);
         let outcome = Arc::new(OnceLock::new());
         let (slot, task_runner) = (outcome.clone(), self.runner.clone());
         let (finished, abort) = abortable(async move {
@@ -235,6 +278,7 @@ impl Executor {
             self.checks.check_probe = Some(self.schedule(
                 &task,
                 as_health_probe(&check.probe, &self.checks.lifecycle),
+                &self.checks.lifecycle.check_headers,
                 check.interval,
                 check.timeout,
                 ctx,
@@ -248,7 +292,14 @@ impl Executor {
         }
         let startup_check = self.checks.lifecycle.startup_check.clone();
         if let Some((outcome, check)) = health.zip(startup_check.as_ref().or(task.health_check.as_deref())) {
-            self.checks.health_probe = Some(self.schedule(&task, check.probe.clone(), check.interval, check.timeout, ctx));
+            self.checks.health_probe = Some(self.schedule(
+                &task,
+                check.probe.clone(),
+                self.checks.health_headers(),
+                check.interval,
+                check.timeout,
+                ctx,
+            ));
             if !matches!(outcome, Outcome::Skipped) {
                 self.on_health(&task, check, outcome.failure(), ctx);
             }

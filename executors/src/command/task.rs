@@ -90,7 +90,7 @@ impl Executor {
         });
         self.report(task_id, TaskState::Starting, None, None, ctx);
         let command = TaskCommand { command, environment, sandbox: self.sandbox.clone() };
-        ctx.pipe(self.runner.start(command), Message::Started);
+        ctx.pipe(self.start_with_hook(command, ctx.node()), Message::Started);
         Ok(())
     }
 
@@ -107,7 +107,7 @@ impl Executor {
                 ctx.pipe(started.ended, Message::Ended);
                 self.report(task_id, TaskState::Running, None, None, ctx);
                 if let Some(kill) = kill {
-                    ctx.pipe(self.runner.terminate(), |()| Message::Done);
+                    ctx.pipe(self.terminate_after_hook(ctx.node()), |()| Message::Done);
                     // The grace period may have expired before there was a process to kill.
                     ctx.after(kill.left(ctx.clock().now()), GRACE, Message::GraceOver);
                 } else {
@@ -232,7 +232,7 @@ impl Executor {
             self.report(task_id, TaskState::Killing, None, None, ctx);
         }
         if running {
-            ctx.pipe(self.runner.terminate(), |()| Message::Done);
+            ctx.pipe(self.terminate_after_hook(ctx.node()), |()| Message::Done);
         }
         ctx.after(grace, GRACE, Message::GraceOver);
     }

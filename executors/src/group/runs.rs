@@ -21,14 +21,23 @@ pub(super) struct Runs {
 
 impl Runs {
     pub(super) fn new(lifecycle: Lifecycle) -> Runs {
-        Runs { lifecycle, report: Report::default(), delay: Duration::ZERO, has_been_running: false }
+        let report = Report { is_pod: lifecycle.pod.is_some(), ..Report::default() };
+        Runs { lifecycle, report, delay: Duration::ZERO, has_been_running: false }
     }
 
     /// Starts a run, and returns the one that is no longer reported.
     pub(super) fn begin(&mut self, container: &str) -> Option<Run> {
         let ended = self.report.current.replace(Run { container: container.to_owned(), ..Run::default() })?;
+        if self.report.failed_pulls > 0 {
+            return Some(ended);
+        }
         self.report.restarts += 1;
         self.report.previous.replace(ended)
+    }
+
+    /// Notes whether the launch of the current run got its image.
+    pub(super) fn count_pull(&mut self, has_failed: bool) {
+        self.report.failed_pulls = if has_failed { self.report.failed_pulls + 1 } else { 0 };
     }
 
     /// Turns an update of the current run into one of the task. Returns the delay if another run follows.
@@ -45,6 +54,7 @@ impl Runs {
                 status.state = TaskState::Failed;
             }
             let restarts = match self.lifecycle.restart {
+                _ if self.report.failed_pulls > 0 => true,
                 Restart::Always => true,
                 Restart::OnFailure => status.state != TaskState::Finished,
                 Restart::Never => false,

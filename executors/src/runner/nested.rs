@@ -19,28 +19,60 @@ use libprocess::{Reply, os::process::Signal};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, SandboxOwner, Volume, VolumeSource},
     ids::ContainerId,
-    resources::Resources,
+    resources::{ResourceLimits, Resources},
     status::{Reason, TaskState, TaskStatus},
     task::{CommandInfo, TaskInfo, Variable, VariableValue},
     units::parse_duration,
 };
 use parking_lot::Mutex;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{Boxed, Runner, Runners, Started, TaskCommand};
-use crate::{session::variable, supervisor};
+use crate::{
+    lifecycle::{File, Volumes},
+    session::variable,
+    supervisor,
+};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Added to the recovery timeout, so that the executor gives up on the agent before these calls do.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
+#[derive(Serialize)]
+struct Call<'a, A> {
+    id: &'a str,
+    action: &'a A,
+}
+
+/// The actions that can be large. A `Value` would take 32 bytes for each byte of a file.
+#[derive(Serialize)]
+enum WithFiles<'a> {
+    Launch {
+        command: &'a CommandInfo,
+        container: &'a ContainerInfo,
+        resources: &'a Resources,
+        limits: &'a ResourceLimits,
+        pod: Option<Pod<'a>>,
+    },
+    Files(Volumes<File>),
+}
+
+#[derive(Serialize)]
+struct Pod<'a> {
+    options: &'a Value,
+    files: &'a Volumes<File>,
+}
+
 #[derive(Deserialize)]
 struct Termination {
     status: Option<i32>,
     message: Option<String>,
     limitation: Option<Limitation>,
+    #[serde(default)]
+    termination_log: String,
+    pull_error: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -72,7 +104,7 @@ impl NestedContainers {
     }
 
     /// Repeats the call while the agent restarts. Blocks.
-    fn call(&self, id: &ContainerId, action: &Value) -> Result<Termination, String> {
+    fn call(&self, id: &ContainerId, action: &impl Serialize) -> Result<Termination, String> {
         loop {
             let sent = send(id.as_str(), action).inspect(|_| *self.agent_down_since.lock() = None);
             match sent.and_then(|socket| receive(&socket)) {
@@ -86,9 +118,9 @@ impl NestedContainers {
     }
 }
 
-fn send(id: &str, action: &Value) -> io::Result<UnixStream> {
+fn send(id: &str, action: &impl Serialize) -> io::Result<UnixStream> {
     let mut socket = supervisor::connect_to_agent()?;
-    socket.write_all(format!("{}\n", json!({ "id": id, "action": action })).as_bytes()).map(|()| socket)
+    socket.write_all((serde_json::to_string(&Call { id, action })? + "\n").as_bytes()).map(|()| socket)
 }
 
 fn receive(mut socket: &UnixStream) -> io::Result<Result<Termination, String>> {
@@ -108,8 +140,8 @@ async fn on_thread<T: Send + 'static>(call: impl FnOnce() -> Result<T, String> +
 impl Runners for NestedContainers {
     fn for_task(&self, task: &TaskInfo, container_id: &ContainerId) -> Arc<dyn Runner> {
         let (agent, id, task) = (self.clone(), container_id.clone(), task.clone());
-        let (started, killed, checks, ended) = Default::default();
-        Arc::new(NestedRunner(Arc::new(Container { agent, id, task, started, killed, checks, ended })))
+        let (started, killed, checks, ended, pod, has_pull_failed) = Default::default();
+        Arc::new(NestedRunner(Arc::new(Container { agent, id, task, started, killed, checks, ended, pod, has_pull_failed })))
     }
 
     fn remove(&self, container_id: ContainerId) -> Boxed<()> {
@@ -130,6 +162,9 @@ struct Container {
     killed: AtomicBool,
     checks: AtomicU64,
     ended: OnceLock<Termination>,
+    /// The options and files of a pod's container.
+    pod: OnceLock<(Value, Volumes<File>)>,
+    has_pull_failed: AtomicBool,
 }
 
 impl Container {
@@ -151,8 +186,12 @@ impl Container {
         });
         let inherited = environment.into_iter().map(|(name, value)| Variable { name, value: VariableValue::Plain(value) });
         command.environment.extend(inherited);
-        let launch = json!({ "command": command, "container": container, "resources": resources, "limits": limits });
-        self.agent.call(&self.id, &json!({ "Launch": launch }))?;
+        let pod = self.pod.get().map(|(options, files)| Pod { options, files });
+        let launch = WithFiles::Launch { command: &command, container: &container, resources, limits, pod };
+        if let Some(cause) = self.agent.call(&self.id, &launch)?.pull_error {
+            self.has_pull_failed.store(true, Ordering::Relaxed);
+            return Err(cause);
+        }
         self.started.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -193,6 +232,19 @@ impl Runner for NestedRunner {
         }))
     }
 
+    fn prepare_pod(&self, options: &Value, files: &Volumes<File>) {
+        self.0.pod.get_or_init(|| (options.clone(), files.clone()));
+    }
+
+    fn update_files(&self, files: Volumes<File>) -> Boxed<Result<(), String>> {
+        let reply = call_once(self.0.id.to_string(), WithFiles::Files(files));
+        Box::pin(async move { reply.await.map_err(|error| error.to_string())?.map(drop) })
+    }
+
+    fn has_pull_failed(&self) -> bool {
+        self.0.has_pull_failed.load(Ordering::Relaxed)
+    }
+
     fn terminate(&self) -> Boxed<()> {
         self.signal(Signal::SIGTERM)
     }
@@ -219,6 +271,10 @@ impl Runner for NestedRunner {
         if let Some(Limitation { reason, message, resources }) = ended.get().and_then(|ended| ended.limitation.as_ref()) {
             (status.state, status.reason) = (TaskState::Failed, Some(*reason));
             (status.message, status.limitation) = (Some(message.clone()), Some(resources.clone()));
+        } else if let Some(ended) =
+            ended.get().filter(|ended| self.0.pod.get().is_some() && !ended.termination_log.is_empty())
+        {
+            status.message = Some(ended.termination_log.clone());
         } else if !started.load(Ordering::Relaxed) {
             (status.state, status.reason) = match killed.load(Ordering::Relaxed) {
                 true => (TaskState::Killed, Some(Reason::TaskKilledDuringLaunch)),
@@ -242,7 +298,7 @@ impl Runner for NestedRunner {
 }
 
 /// Fails with [`io::ErrorKind::Interrupted`] while the agent restarts, because the task is not to blame for that.
-async fn call_once(id: String, action: Value) -> io::Result<Result<Termination, String>> {
+async fn call_once(id: String, action: impl Serialize + Send + 'static) -> io::Result<Result<Termination, String>> {
     let interrupted = |cause: String| io::Error::new(io::ErrorKind::Interrupted, cause);
     let sent = on_thread(move || send(&id, &action).map_err(|error| error.to_string())).await;
     let socket = sent.map_err(interrupted)?;

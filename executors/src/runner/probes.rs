@@ -78,8 +78,20 @@ pub(crate) fn http(url: &str, timeout: Duration) -> io::Result<u16> {
 
 /// Sends a request without a body, and follows redirects. Blocks.
 pub(crate) fn request(method: Method, url: &str, timeout: Duration) -> io::Result<Response> {
+    request_with(method, url, &[], timeout)
+}
+
+pub(super) fn request_with(
+    method: Method,
+    url: &str,
+    headers: &[(String, String)],
+    timeout: Duration,
+) -> io::Result<Response> {
     let response = local_client().timeout(timeout).build().and_then(|client| {
-        let request = client.request(method.clone(), url);
+        let mut request = client.request(method.clone(), url);
+        for (name, value) in headers {
+            request = request.header(name, value);
+        }
         // Some servers refuse a POST that states no length.
         if method == Method::POST { request.header("content-length", 0).send() } else { request.send() }
     });

@@ -5,7 +5,7 @@ use std::{
     future::poll_fn,
     io::{self, Read, Seek, SeekFrom, Write},
     os::{
-        fd::OwnedFd,
+        fd::{AsRawFd, OwnedFd},
         unix::fs::{MetadataExt, fchown},
     },
     sync::Arc,
@@ -13,7 +13,10 @@ use std::{
     time::Duration,
 };
 
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::{
+    fcntl::{FcntlArg, OFlag, fcntl},
+    sys::socket::{Shutdown, shutdown},
+};
 use parking_lot::Mutex;
 use tokio::{io::unix::AsyncFd, runtime::Handle};
 
@@ -82,7 +85,8 @@ impl Streams {
         let (work_dir, reactor) = (&monitor.work_dir, monitor.work_dir.shared.reactor.clone());
         let layout = monitor.layout.get();
         let mut input = None;
-        if let Some(process) = layout.and_then(|layout| layout.tty).and(monitor.executor()).filter(|_| monitor.is_running())
+        if let Some(process) =
+            layout.filter(|layout| layout.takes_input()).and(monitor.executor()).filter(|_| monitor.is_running())
         {
             let supervisor = sockets::connect(&work_dir.sockets, &sockets::terminal(process))?;
             supervisor.set_read_timeout(Some(SUPERVISOR_TIMEOUT))?;
@@ -95,8 +99,9 @@ impl Streams {
             file.seek(SeekFrom::End(0))?;
             files.push((name, file, label));
         }
+        let is_terminal = input.is_some() && layout.is_some_and(|layout| layout.tty.is_some());
         let output = Output::Files(Arc::new(Tail { monitor, sandbox, files: files.into() }));
-        Ok(Streams { is_terminal: input.is_some(), input: input.into(), output, reactor })
+        Ok(Streams { is_terminal, input: input.into(), output, reactor })
     }
 }
 
@@ -141,8 +146,9 @@ impl ContainerIo for Streams {
     fn close_input(&self) {
         if self.is_terminal {
             self.reactor.spawn(self.write(vec![END_OF_FILE]));
-        } else {
-            self.input.lock().take();
+        } else if let Some(input) = self.input.lock().take() {
+            // This fails for the pipe of a session, which has no other writer.
+            let _ = shutdown(input.as_raw_fd(), Shutdown::Write);
         }
     }
 

@@ -4,16 +4,22 @@
 //! the connection on. The executor writes one [`Call`] as a JSON line, and reads a `Result` up to the end of file.
 //! Executors outlive an upgrade of the agent, so calls may only be added.
 
-use std::{io, pin::pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::future::select;
+use libprocess::os::blocking;
 use mesos_protocol::{
     container::ContainerInfo,
     ids::ContainerId,
     resources::{ResourceLimits, Resources},
     task::CommandInfo,
 };
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{UnixListener, UnixStream},
@@ -25,11 +31,12 @@ use crate::{
     handover::LENGTH_MAX,
     host::Containers,
     order::Order,
-    sockets,
+    pod, sockets,
     work_dir::WorkDir,
 };
 
 const SIGKILL: i32 = 9;
+const SIGTERM: i32 = 15;
 
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -47,6 +54,7 @@ enum Action {
         container: Option<ContainerInfo>,
         resources: Resources,
         limits: ResourceLimits,
+        pod: Option<Arc<pod::Request>>,
     },
     Wait,
     Signal(i32),
@@ -56,6 +64,18 @@ enum Action {
     Remove,
     /// Fails if the container's first process still runs.
     ConfirmExit,
+    /// Replaces files in the volumes of a pod's container.
+    Files(pod::files::Volumes),
+}
+
+#[derive(Default, Serialize)]
+struct Reply {
+    #[serde(flatten)]
+    termination: Termination,
+    /// The content of a pod's termination log.
+    termination_log: String,
+    /// Why a pod's container was not launched.
+    pull_error: Option<String>,
 }
 
 /// Starts the service, unless it runs already.
@@ -97,21 +117,41 @@ async fn serve(client: Client, mut socket: UnixStream) -> io::Result<()> {
     socket.write_all(&serde_json::to_vec(&reply)?).await
 }
 
-async fn handle(client: &Client, Call { id, action }: Call, socket: &mut UnixStream) -> Result<Termination, ContainerError> {
+async fn handle(client: &Client, Call { id, action }: Call, socket: &mut UnixStream) -> Result<Reply, ContainerError> {
     match action {
-        Action::Launch { command, container, resources, limits } => {
+        Action::Launch { command, container, resources, limits, pod } => {
             let launch = ContainerLaunch { container, resources, limits, ..ContainerLaunch::new(id.clone(), command) };
             let mut order = Order::command(launch);
             order.graceful = true;
-            match client.admit(order) {
-                Ok(()) | Err(ContainerError::AlreadyLaunched(_)) => client.started(&id).await?,
+            order.pod.clone_from(&pod);
+            let started = match client.admit(order) {
+                Ok(()) | Err(ContainerError::AlreadyLaunched(_)) => client.started(&id).await,
                 Err(error) => return Err(error),
             };
+            if pod.is_some_and(|pod| pod.has_pull_failed.load(Ordering::Relaxed)) {
+                return Ok(Reply { pull_error: started.err().map(|error| error.to_string()), ..Reply::default() });
+            }
+            started?;
+        }
+        Action::Files(files) => {
+            client.started(&id).await?;
+            client.table.get(&id)?.instance.update_files(files).await?;
         }
         Action::Remove => client.remove(&id).await?,
         Action::ConfirmExit if client.has_exited(&id) => {}
         Action::ConfirmExit => return Err(ContainerError::Failed(format!("container {id} is running"))),
-        Action::Wait => return client.wait(&id).await,
+        Action::Wait => {
+            let mut reply = Reply { termination: client.wait(&id).await?, ..Reply::default() };
+            if let Ok(entry) = client.table.get(&id) {
+                let read = blocking::run(move || pod::volumes::termination_message(entry.instance.sandbox()));
+                reply.termination_log = read.await.unwrap_or_default();
+            }
+            return Ok(reply);
+        }
+        Action::Signal(SIGTERM) => {
+            let signal = client.table.get(&id)?.instance.stop_signal().unwrap_or(SIGTERM);
+            client.signal(&id, signal).await?;
+        }
         Action::Signal(signal) => client.signal(&id, signal).await?,
         Action::Check(command) => {
             client.launch(ContainerLaunch { session: true, ..ContainerLaunch::new(id.clone(), command) }).await?;
@@ -126,8 +166,8 @@ async fn handle(client: &Client, Call { id, action }: Call, socket: &mut UnixStr
             // This fails if it has exited.
             let _ = client.signal(&id, SIGKILL).await;
             let termination = client.wait(&id).await?;
-            return client.remove(&id).await.map(|()| termination);
+            return client.remove(&id).await.map(|()| Reply { termination, ..Reply::default() });
         }
     }
-    Ok(Termination::default())
+    Ok(Reply::default())
 }

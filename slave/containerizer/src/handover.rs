@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Version of [`Handover`] and all that follows on the socket.
-pub(crate) const VERSION: u32 = 5;
+pub(crate) const VERSION: u32 = 6;
 
 /// A byte from the agent: the container is recorded, and keeps running when the socket closes.
 pub(crate) const DETACH: u8 = b'D';
@@ -45,6 +45,8 @@ pub(crate) enum Program {
     BuiltIn { environment: Vec<(String, String)>, credential: Credential },
     /// With `graceful`, SIGTERM reaches all processes, and the container then lasts until all have exited.
     Exec { path: String, arguments: Vec<String>, graceful: bool },
+    /// See `forward.rs`.
+    Forward { port: u16 },
 }
 
 /// What `supervise` tells the agent.

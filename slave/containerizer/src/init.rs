@@ -29,6 +29,7 @@ use nix::{
 
 use crate::{
     dir::Dir,
+    forward,
     handover::{self, Program},
     isolator::{refuse, rlimits, seccomp},
     mounts,
@@ -50,6 +51,21 @@ pub(crate) fn main(plan: &Plan, program: Program, executor: ExecutorMain) -> io:
             report(&mut control, enter(plan, parent, orphaned))?;
             drop(control);
             Ok(executor(environment, credential.bytes().to_vec()))
+        }
+        Program::Forward { port } => {
+            let stdin = receive(&control)?;
+            let connected = enter(plan, parent, Signal::SIGKILL).and_then(|()| forward::connect(port));
+            forward::relay(&report(&mut control, connected)?, stdin).map(|()| 0)
+        }
+        // The program of a pod is pid 1. The exec closes the socket, which the supervisor takes for success.
+        Program::Exec { path, arguments, .. } if plan.layout.pod.is_some() => {
+            let stdin = receive(&control)?;
+            let failure = enter(plan, parent, Signal::SIGKILL).and_then(|()| {
+                allow_huge_pages(true);
+                let error = command(plan, &path, &arguments, stdin).exec();
+                refuse(format!("cannot run {path}: {error}"))
+            });
+            report(&mut control, failure)
         }
         Program::Exec { path, arguments, graceful } => {
             let stdin = receive(&control)?;
@@ -161,16 +177,22 @@ fn switch_user(plan: &Plan) -> io::Result<()> {
     plan.capabilities.iter().try_for_each(|set| set.grant()).map_err(failed("grant capabilities that the agent lacks"))
 }
 
-fn spawn(plan: &Plan, program: &str, arguments: &[String], stdin: OwnedFd) -> io::Result<Pid> {
+fn command(plan: &Plan, program: &str, arguments: &[String], stdin: OwnedFd) -> Command {
     let layout = &plan.layout;
     // A fetched program takes precedence over PATH.
-    let directories: &[&Path] = if layout.kind == Kind::Session { &[] } else { &[Path::new("."), &layout.inner_sandbox] };
+    let directories: &[&Path] =
+        if layout.kind == Kind::Session || layout.pod.is_some() { &[] } else { &[Path::new("."), &layout.inner_sandbox] };
     let mut command = Command::new(find_program(program, directories));
     if let Some((name, arguments)) = arguments.split_first() {
         command.arg0(name).args(arguments);
     }
     command.env_clear().envs(&layout.environment).stdin(stdin);
     sys::prepare_exec(&mut command, layout.tty.is_some(), layout.rlimits.clone());
+    command
+}
+
+fn spawn(plan: &Plan, program: &str, arguments: &[String], stdin: OwnedFd) -> io::Result<Pid> {
+    let mut command = command(plan, program, arguments, stdin);
     allow_huge_pages(true);
     let child = command.spawn().or_else(|error| refuse(format!("cannot run {program}: {error}")))?;
     allow_huge_pages(false);

@@ -44,7 +44,7 @@ use crate::{
     gpu::Edits,
     mounts::{Mount, NETWORK_FILES, Source},
     network,
-    plan::{Allocation, Kind, Layout, Plan},
+    plan::{Allocation, Kind, Layout, Namespace, Plan},
 };
 
 /// All methods may block.
@@ -113,7 +113,7 @@ impl Container<'_> {
 }
 
 /// The isolators in the order in which they run, by the name that turns each on. An empty name is always on.
-static ISOLATORS: [(&str, &dyn Isolator); 20] = [
+static ISOLATORS: [(&str, &dyn Isolator); 21] = [
     ("", &posix::Posix),
     ("filesystem/linux", &filesystem_linux::Filesystem),
     ("", &network_cni::Network),
@@ -132,6 +132,7 @@ static ISOLATORS: [(&str, &dyn Isolator); 20] = [
     ("filesystem/linux", &volume_secret::SecretVolumes),
     ("posix/rlimits", &rlimits::Rlimits),
     ("linux/capabilities", &capabilities::CapabilityIsolator),
+    ("", &capabilities::PodCapabilities),
     ("linux/seccomp", &seccomp::SeccompIsolator),
     ("linux/nnp", &nnp::NoNewPrivileges),
 ];
@@ -258,7 +259,7 @@ impl Isolation {
             ("rlimits", !info.rlimits.is_empty(), "posix/rlimits"),
             ("capabilities", linux(capabilities::are_requested), "linux/capabilities"),
             ("a seccomp profile", linux(|linux| matches!(linux.seccomp, Some(Seccomp::Profile(_)))), "linux/seccomp"),
-            ("private IPC", linux(|linux| linux.ipc_mode == Some(IpcMode::Private)), "namespaces/ipc"),
+            ("private IPC", linux(has_private_ipc) && !self.has("filesystem/linux"), "namespaces/ipc"),
         ];
         match needs.iter().find(|(_, asked, isolator)| *asked && !self.has(isolator)) {
             Some((what, _, name)) => refuse(format!("the container asks for {what}; add {name} to the agent's --isolation")),
@@ -268,7 +269,16 @@ impl Isolation {
 
     pub(crate) fn prepare(&self, new: &NewContainer, plan: &mut Plan) -> io::Result<()> {
         self.choose_cgroup(new, &mut plan.layout)?;
-        self.all().try_for_each(|isolator| isolator.prepare(new, plan))?;
+        let is_pod = plan.layout.pod.is_some();
+        let wants_ipc = is_pod || new.linux().is_some_and(has_private_ipc);
+        for (name, isolator) in &ISOLATORS {
+            if name.is_empty() || self.has(name) || (wants_ipc && *name == "namespaces/ipc") {
+                isolator.prepare(new, plan)?;
+            }
+        }
+        if is_pod {
+            plan.layout.namespaces.pid = Namespace::Own;
+        }
         // Otherwise a user could put their own /etc/passwd before a setuid program, or bring such a program along.
         let own = network::directory(new.work_dir, new.id);
         let is_network_file = |mount: &Mount| {
@@ -304,6 +314,10 @@ impl Isolation {
             None => Ok(()),
         }
     }
+}
+
+fn has_private_ipc(linux: &LinuxInfo) -> bool {
+    linux.ipc_mode == Some(IpcMode::Private)
 }
 
 pub(crate) fn refuse<T>(cause: impl Into<String>) -> io::Result<T> {

@@ -139,6 +139,22 @@ impl Instance for Monitor {
         self.layout.get().map(|layout| layout.networks.clone()).unwrap_or_default()
     }
 
+    fn stop_signal(&self) -> Option<i32> {
+        self.layout.get()?.pod.as_ref()?.stop_signal
+    }
+
+    fn update_files(self: Arc<Self>, files: crate::pod::files::Volumes) -> Boxed<Result<(), ContainerError>> {
+        let updated = self.run_step(|monitor| async move {
+            let _step = monitor.step.lock().await;
+            let update = move |monitor: &Monitor| match monitor.layout.get().and_then(Layout::pod_files) {
+                Some(store) if monitor.has_process() => store.update(&files),
+                _ => refuse("the container has exited, or has no such files"),
+            };
+            monitor.offload(update).await
+        });
+        Box::pin(async move { updated.await.map_err(|error| ContainerError::Failed(error.0)) })
+    }
+
     fn installation(&self) -> Option<String> {
         self.installation.lock().as_ref().map(mesos_fetcher::Progress::describe)
     }

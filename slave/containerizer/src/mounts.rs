@@ -27,7 +27,7 @@ use crate::{
 };
 
 const DIRECTORY: Node = Node::Directory(0o755);
-const DATA_ONLY: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
+pub(crate) const DATA_ONLY: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
 
 const DEVICES: [&str; 6] = ["/dev/full", "/dev/null", "/dev/random", "/dev/tty", "/dev/urandom", "/dev/zero"];
 const DEVICE_LINKS: [(&str, &str); 5] = [
@@ -55,6 +55,10 @@ pub(crate) enum Source {
     Host(PathBuf),
     /// A host path whose new mounts propagate back to the host.
     Bidirectional(PathBuf),
+    /// A host path that becomes read-only once it has the mount points of the volumes below it.
+    Sealed(PathBuf),
+    /// A host path that may have no symbolic links.
+    Confined(PathBuf),
     /// A path below the sandbox.
     Sandbox(PathBuf),
     /// A directory of the parent container, and a path below it.
@@ -90,8 +94,14 @@ impl Builder<'_> {
         let mut volumes: Vec<_> = self.plan.mounts.iter().collect();
         volumes.sort_by_key(|volume| volume.target.components().count());
         let mount_volumes = |absolute: bool| {
-            let mut chosen = volumes.iter().filter(|volume| volume.target.is_absolute() == absolute);
-            chosen.try_for_each(|volume| self.mount_volume(volume).map_err(cannot("mount a volume at", &volume.target)))
+            let mut sealed = Vec::new();
+            for volume in volumes.iter().filter(|volume| volume.target.is_absolute() == absolute) {
+                let tree = self.mount_volume(volume).map_err(cannot("mount a volume at", &volume.target))?;
+                if matches!(volume.source, Source::Sealed(_)) {
+                    sealed.push(tree);
+                }
+            }
+            sealed.iter().try_for_each(sys::seal_mount)
         };
         mount_volumes(false)?;
         let Some(rootfs) = &self.plan.rootfs else {
@@ -104,14 +114,20 @@ impl Builder<'_> {
         mount_volumes(true)?;
         let created = Dir::root(rootfs)?.create(&layout.working_dir, DIRECTORY, layout.user.as_ref());
         created.map_err(cannot("create the working directory", &layout.working_dir))?;
+        if layout.pod.as_ref().is_some_and(|pod| pod.read_only_root) {
+            sys::seal_mount(&locate(rootfs)?)?;
+        }
         // This stacks the old root on the new one, from where it is unmounted.
         let pivoted = chdir(rootfs).and_then(|()| pivot_root(".", ".")).and_then(|()| umount2(".", MntFlags::MNT_DETACH));
         pivoted.map_err(io::Error::from).map_err(cannot("change the root to", rootfs))
     }
 
-    fn mount_volume(&self, volume: &Mount) -> io::Result<()> {
+    fn mount_volume(&self, volume: &Mount) -> io::Result<File> {
         let (layout, target) = (&self.plan.layout, &volume.target);
         let tree = self.open(&volume.source)?;
+        if let Some(sharing) = self.plan.shared_volumes.get(target).filter(|_| matches!(volume.source, Source::Parent(..))) {
+            sharing.apply(&tree)?;
+        }
         let node = if tree.metadata()?.is_dir() { DIRECTORY } else { Node::File };
         let target = match &self.plan.rootfs {
             _ if target.is_relative() => Dir::open(&layout.sandbox)?.create(target, node, layout.user.as_ref())?,
@@ -121,7 +137,8 @@ impl Builder<'_> {
             })?,
         };
         let propagation = if matches!(volume.source, Source::Bidirectional(_)) { libc::MS_SHARED } else { libc::MS_SLAVE };
-        attach(&tree, &target, volume.read_only, propagation)
+        attach(&tree, &target, volume.read_only, propagation)?;
+        Ok(tree)
     }
 
     /// Returns a detached mount.
@@ -131,8 +148,9 @@ impl Builder<'_> {
             sys::clone_tree(&Dir::open(base)?.create(path, DIRECTORY, user).map_err(cannot("open", path))?)
         };
         match source {
-            Source::Host(path) => sys::clone_tree(&locate(path)?),
+            Source::Host(path) | Source::Sealed(path) => sys::clone_tree(&locate(path)?),
             Source::Bidirectional(path) => self.within(&self.host, || sys::clone_tree(&locate(path)?)),
+            Source::Confined(path) => below(Path::new("/"), path),
             Source::Sandbox(path) => below(sandbox, path),
             Source::Parent(base, path) => self.within(self.parent.ok_or(io::ErrorKind::NotFound)?, || below(base, path)),
             Source::Secret(value) => in_memory("mode=700", |directory| {
@@ -168,6 +186,12 @@ impl Builder<'_> {
         special("tmpfs", "dev", MsFlags::MS_NOSUID, "mode=755,size=64m")?;
         special("devpts", "dev/pts", MsFlags::MS_NOSUID, "newinstance,ptmxmode=0666,mode=0620,gid=5")?;
         special("tmpfs", "dev/shm", DATA_ONLY, "mode=1777")?;
+        if self.plan.layout.pod.is_some()
+            && self.plan.layout.namespaces.ipc != Namespace::Host
+            && Path::new("/proc/sys/fs/mqueue").exists()
+        {
+            special("mqueue", "dev/mqueue", DATA_ONLY, "")?;
+        }
         let standard = DEVICES.iter().map(|device| (Path::new(device), Path::new(device)));
         for (source, device) in standard.chain(self.plan.devices.iter().map(|(source, path)| (&**source, &**path))) {
             copy_device(source, device, &image, rootfs).map_err(cannot("create the device", device))?;
@@ -207,7 +231,7 @@ fn copy_device(source: &Path, device: &Path, image: &Dir, rootfs: &Path) -> io::
     }
 }
 
-fn mount_new(kind: &str, target: &Path, flags: MsFlags, options: &str) -> io::Result<()> {
+pub(crate) fn mount_new(kind: &str, target: &Path, flags: MsFlags, options: &str) -> io::Result<()> {
     mount(Some(kind), target, Some(kind), flags, Some(options)).map_err(io::Error::from).map_err(cannot("mount", target))
 }
 

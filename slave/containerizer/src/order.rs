@@ -1,11 +1,14 @@
 //! The request for a container of any kind. Every way to launch one converts to it.
 
+use std::sync::Arc;
+
 use mesos_protocol::{ids::ContainerId, task::CommandInfo};
 
 use crate::{
     control::ContainerLaunch,
     launcher::ContainerConfig,
     plan::{Allocation, Kind},
+    pod,
     spec::{ContainerSpec, ExecutorProgram},
 };
 
@@ -19,6 +22,7 @@ pub struct Order {
     pub(crate) user: Option<String>,
     /// A task of a group. See [`Program::Exec`](crate::handover::Program::Exec).
     pub(crate) graceful: bool,
+    pub(crate) pod: Option<Arc<pod::Request>>,
     pub(crate) privileged: bool,
     /// The caller may never release it. It stays only if it has exceeded a limit.
     pub(crate) release_at_exit: bool,
@@ -45,6 +49,7 @@ impl Order {
             user: config.user.clone(),
             executor: Some(config),
             graceful: false,
+            pod: None,
             privileged: false,
             release_at_exit: false,
             restrictions: Restrictions::default(),
@@ -77,6 +82,7 @@ impl Order {
             executor: None,
             user,
             graceful: false,
+            pod: None,
             privileged,
             release_at_exit: false,
             restrictions: Restrictions::default(),

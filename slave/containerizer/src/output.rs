@@ -15,7 +15,9 @@ use std::{
 use mesos_protocol::container::TtyInfo;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
-use crate::{dir::Dir, isolator::refuse, log_limits::Rotation, log_spool, plan::Plan, record::cannot, sys};
+use crate::{
+    dir::Dir, isolator::refuse, log_limits::Rotation, log_spool, plan::Plan, pod::log::TimedLog, record::cannot, sys,
+};
 
 /// The largest pipe that an unprivileged task can set up, so one [`Pipe::copy`] covers all earlier writes.
 const COPY_MAX: u64 = 1 << 20;
@@ -71,9 +73,14 @@ impl Pipe {
     }
 
     /// Moves the pipe's content to the file.
-    pub(crate) fn copy(&mut self) -> io::Result<()> {
+    pub(crate) fn copy(&mut self, timed: Option<&mut TimedLog>) -> io::Result<()> {
         self.write()?;
-        match (&self.reader).take(COPY_MAX).read_to_end(&mut self.unwritten) {
+        let read = (&self.reader).take(COPY_MAX).read_to_end(&mut self.unwritten);
+        if let Some(timed) = timed.filter(|_| !self.unwritten.is_empty()) {
+            // This is only a copy. The write below reports a full disk.
+            let _ = timed.append(self.log.name, &self.unwritten);
+        }
+        match read {
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
             _ => self.write(),
         }

@@ -22,6 +22,7 @@ use crate::{
     log_limits::LogLimits,
     log_spool,
     mounts::Mount,
+    pod::{PodLayout, volumes::Sharing},
 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,6 +161,9 @@ pub(crate) struct Layout {
     /// Set for a batch executor. An item that exceeds a limit ends alone, rather than with the container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) item_limits: Option<ItemLimits>,
+    /// Set for a container of a Kubernetes pod.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pod: Option<Box<PodLayout>>,
     /// At launch.
     pub(crate) allocation: Allocation,
 }
@@ -167,6 +171,15 @@ pub(crate) struct Layout {
 impl Layout {
     pub(crate) fn own_cgroup(&self) -> Option<&Cgroup> {
         self.cgroup.as_ref().filter(|_| !self.shares_cgroup)
+    }
+
+    /// Whether a client can attach to its standard input.
+    pub(crate) fn takes_input(&self) -> bool {
+        self.tty.is_some() || self.pod.as_ref().is_some_and(|pod| pod.stdin)
+    }
+
+    pub(crate) fn pod_files(&self) -> Option<&crate::pod::files::Store> {
+        self.pod.as_ref()?.files.as_ref()
     }
 
     pub(crate) fn is_unprivileged(&self) -> bool {
@@ -182,6 +195,8 @@ pub(crate) struct Plan {
     pub(crate) parent: Option<ProcessId>,
     pub(crate) rootfs: Option<PathBuf>,
     pub(crate) mounts: Vec<Mount>,
+    /// By the targets of their mounts.
+    pub(crate) shared_volumes: BTreeMap<PathBuf, Sharing>,
     /// Devices to create in `rootfs` besides the standard ones, each with its path on the host and in the container.
     pub(crate) devices: Vec<(PathBuf, PathBuf)>,
     /// The file of its own network namespace.

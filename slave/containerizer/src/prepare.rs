@@ -5,7 +5,7 @@ use std::{
     io,
     os::unix::fs::chown,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use libprocess::os::{blocking, process::Account};
@@ -21,6 +21,7 @@ use crate::{
     dir::{Dir, fd_path},
     docker,
     flags::ContainerFlags,
+    forward,
     gpu::Edits,
     handover::Program,
     isolator::{NewContainer, refuse, reveal},
@@ -31,6 +32,7 @@ use crate::{
     network,
     order::Order,
     plan::{Kind, Layout, Namespace, Plan},
+    pod::{self, PodLayout},
     process::CONTAINER_ID,
     programs,
     record::{self, Line},
@@ -242,7 +244,11 @@ impl Preparation {
             self.image_volumes.insert(volume.container_path.clone(), rootfs.path);
         }
         let Some(image) = &self.info.image else { return Ok(()) };
-        let rootfs = provision(monitor, transfers, image, &sandbox).await?;
+        let rootfs = provision(monitor, transfers, image, &sandbox).await;
+        if let Some(pod) = &self.order.pod {
+            pod.has_pull_failed.store(rootfs.is_err(), Ordering::Relaxed);
+        }
+        let rootfs = rootfs?;
         layout.images.push(rootfs.path.clone());
         (self.plan.rootfs, self.image) = (Some(rootfs.path), rootfs.config);
         if let Some(command) = self.order.command_info() {
@@ -273,6 +279,10 @@ impl Preparation {
             record::append(&work_dir.record(&monitor.id), &Line::Planned(Box::new(layout.clone())))?;
             return Ok((Plan { layout, ..self.plan }, program));
         }
+        let pod = self.order.pod.clone();
+        if let Some(pod) = &pod {
+            self.begin_pod(&pod.options, monitor)?;
+        }
         let new = NewContainer {
             flags: &shared.flags,
             work_dir: &work_dir.path,
@@ -283,6 +293,10 @@ impl Preparation {
             image_volumes: &self.image_volumes,
         };
         shared.isolation.prepare(&new, &mut self.plan)?;
+        if let Some(pod) = &pod {
+            let directory = work_dir.secrets_file(&monitor.id)?.with_file_name(format!(".files.{}", monitor.id));
+            pod::volumes::plan(pod, monitor.parent_layout(), directory, &mut self.plan)?;
+        }
         let program = self.program(monitor)?;
         if monitor.detached && !self.plan.layout.secret_variables.is_empty() {
             self.plan.layout.secrets_file = Some(work_dir.secrets_file(&monitor.id)?);
@@ -291,12 +305,32 @@ impl Preparation {
         let layout = monitor.layout.get_or_init(|| self.plan.layout.clone());
         record::append(&work_dir.record(&monitor.id), &Line::Planned(Box::new(layout.without_secrets())))?;
         layout.save_secrets()?;
+        if let (Some(pod), Some(store)) = (&pod, layout.pod_files()) {
+            store.create(&pod.files)?;
+        }
         layout.own_cgroup().map_or(Ok(()), |cgroup| cgroup.create())?;
         monitor.isolate(&layout.allocation, |isolator, container| isolator.update(container, None))?;
         if !layout.gpus.is_empty() || layout.kind == Kind::Nested {
             monitor.restrict_gpus(&layout.gpus)?;
         }
         Ok((self.plan, program))
+    }
+
+    /// Applies the options of a pod's container that the isolators depend on.
+    fn begin_pod(&mut self, options: &pod::Options, monitor: &Monitor) -> io::Result<()> {
+        let Some(rootfs) = &self.plan.rootfs else { return refuse("a container of a pod needs an image") };
+        let layout = &mut self.plan.layout;
+        let authorized = account(&self.order, monitor.parent_layout())?.map_or_else(Account::current, Ok)?;
+        let current = layout.user.clone().unwrap_or_else(|| authorized.clone());
+        let user = pod::user::choose(options, &authorized, current, self.image.user.as_ref(), rootfs)?;
+        chown(fd_path(&Dir::open(&layout.sandbox)?.file), Some(user.uid), None)?;
+        layout.user = Some(user);
+        if self.image.working_dir.is_none() {
+            layout.working_dir = "/".into();
+        }
+        layout.no_new_privileges = options.no_new_privileges;
+        layout.pod = Some(Box::new(PodLayout::new(options, self.image.stop_signal)));
+        pod::volumes::require_host_paths(options, &self.info)
     }
 
     fn credential(&self) -> Credential {
@@ -370,6 +404,9 @@ impl Preparation {
             let Some(value) = command.value.clone() else {
                 return refuse("the command has no value, and there is no image");
             };
+            if is_session && value == forward::COMMAND {
+                return Ok(Program::Forward { port: forward::port_of(command)? });
+            }
             let (path, arguments) = match command.shell {
                 true => ("/bin/sh".into(), vec!["sh".into(), "-c".into(), value]),
                 false => (value, command.arguments.clone()),

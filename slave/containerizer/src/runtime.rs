@@ -120,6 +120,16 @@ pub(crate) trait Instance: Send + Sync {
         Vec::new()
     }
 
+    /// What its first process gets in place of SIGTERM.
+    fn stop_signal(&self) -> Option<i32> {
+        None
+    }
+
+    /// Replaces files in the volumes of a pod's container.
+    fn update_files(self: Arc<Self>, _files: crate::pod::files::Volumes) -> Boxed<Result<(), ContainerError>> {
+        Box::pin(async { Err(ContainerError::Unsupported) })
+    }
+
     /// The progress, while its program is being installed.
     fn installation(&self) -> Option<String> {
         None

@@ -36,6 +36,7 @@ impl Layout {
     }
 
     pub(crate) fn remove_secrets(&self) -> io::Result<()> {
+        self.pod_files().map_or(Ok(()), |files| files.remove())?;
         let Some(path) = &self.secrets_file else { return Ok(()) };
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(cannot("remove", path)(error)),

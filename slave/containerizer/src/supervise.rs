@@ -54,6 +54,7 @@ use crate::{
     oom::OomWatch,
     output::Pipe,
     plan::{Kind, Layout, Namespace},
+    pod::log::TimedLog,
     record::{self, Exited, Line, Processes},
     sockets, sys,
 };
@@ -171,6 +172,9 @@ struct Supervisor {
     processes: Processes,
     /// stdout and stderr. A session has neither.
     output: Vec<Pipe>,
+    timed_log: Option<TimedLog>,
+    /// The other end of a standard input that is no terminal. It is a socket, so that any copy can end the input.
+    input: Option<UnixStream>,
     /// The socket to the executor, until it closes.
     control: Option<UnixStream>,
     line: Vec<u8>,
@@ -178,7 +182,7 @@ struct Supervisor {
     parent: Option<ProcessHandle>,
     oom: Option<OomWatch>,
     item_cgroups: Option<ItemCgroups>,
-    /// Hands the container's terminal to an agent that connects.
+    /// Hands the container's terminal or input to an agent that connects.
     terminal: Option<UnixListener>,
     sockets: PathBuf,
     nests_as: Option<ContainerId>,
@@ -190,8 +194,15 @@ impl Supervisor {
             return refuse("the agent and its container starter have different versions; restart the agent");
         }
         become_subreaper()?;
-        let (output, [stdin, stdout, stderr]) = open_streams(&handover, agent)?;
+        let (output, [mut stdin, stdout, stderr]) = open_streams(&handover, agent)?;
         let Handover { plan, program, sockets, nests_as, .. } = handover;
+        let timed_log = plan.layout.pod.as_ref().map(|_| TimedLog::create(&plan.layout.sandbox)).transpose()?;
+        let mut input = None;
+        if plan.layout.takes_input() && plan.layout.tty.is_none() {
+            let (ours, theirs) = UnixStream::pair()?;
+            input = Some(ours);
+            stdin = theirs.into();
+        }
         let watched = plan.layout.cgroup.as_ref().filter(|cgroup| cgroup.has("memory") && plan.layout.item_limits.is_none());
         let oom = watched.map(OomWatch::open).transpose()?;
         let open_parent = |id| ProcessHandle::open(id)?.map_or_else(|| refuse("the parent container has exited"), Ok);
@@ -207,7 +218,7 @@ impl Supervisor {
         parent.iter().try_for_each(|parent| descriptors::send(&control, parent))?;
         let name = match program {
             Program::BuiltIn { .. } => EXECUTOR,
-            Program::Exec { .. } => descriptors::send(&control, stdin).map(|()| INIT)?,
+            Program::Exec { .. } | Program::Forward { .. } => descriptors::send(&control, stdin).map(|()| INIT)?,
         };
         let launch = Launch::new(name).stdin(theirs.into()).stdout(Output::Descriptor(stdout));
         let run = || sys::exit_now(init::main(&plan, program, main).unwrap_or(1));
@@ -218,13 +229,27 @@ impl Supervisor {
         }
         let item_cgroups = ItemCgroups::create(&plan.layout, executor.id().pid)?;
         control.set_nonblocking(true)?;
-        let has_terminal = plan.layout.tty.is_some() && !output.is_empty();
+        let has_terminal = plan.layout.takes_input() && !output.is_empty();
         let terminal = has_terminal.then(|| sockets::listen(&sockets, &sockets::terminal(executor.id()))).transpose()?;
         let inode = |index: usize| output.get(index).map_or(Ok(0), Pipe::inode);
         let processes = Processes { supervisor: me()?, executor: executor.id(), pipes: [inode(0)?, inode(1)?] };
         let (control, line, exited) = (Some(control), Vec::new(), Exited::default());
         Ok((
-            Supervisor { processes, output, control, line, exited, parent, oom, item_cgroups, terminal, sockets, nests_as },
+            Supervisor {
+                processes,
+                output,
+                timed_log,
+                input,
+                control,
+                line,
+                exited,
+                parent,
+                oom,
+                item_cgroups,
+                terminal,
+                sockets,
+                nests_as,
+            },
             executor,
         ))
     }
@@ -273,7 +298,8 @@ impl Supervisor {
                 self.serve_executor();
             }
             if let Some(listener) = self.terminal.as_ref().filter(|_| attached) {
-                let _ = listener.accept().and_then(|(agent, _)| descriptors::send(&agent, self.output[0].reader()));
+                let input = self.input.as_ref().map_or(self.output[0].reader(), AsFd::as_fd);
+                let _ = listener.accept().and_then(|(agent, _)| descriptors::send(&agent, input));
             }
             // A failed write is retried in the next round.
             let _ = self.copy_output();
@@ -281,7 +307,7 @@ impl Supervisor {
     }
 
     fn copy_output(&mut self) -> io::Result<()> {
-        self.output.iter_mut().map(Pipe::copy).fold(Ok(()), Result::and)
+        self.output.iter_mut().map(|pipe| pipe.copy(self.timed_log.as_mut())).fold(Ok(()), Result::and)
     }
 
     fn is_out_of_memory(&mut self) -> bool {

@@ -28,8 +28,16 @@ pub(crate) fn clone_tree(source: &File) -> io::Result<File> {
 
 /// Adds `MOUNT_ATTR_*` attributes to a mount tree, and sets its propagation unless that is 0.
 pub(crate) fn set_mount_attributes(tree: &File, attributes: u64, propagation: u64) -> io::Result<()> {
-    let mount_attr = [attributes, 0, propagation, 0];
-    let (flags, size) = (libc::AT_EMPTY_PATH | libc::AT_RECURSIVE, size_of_val(&mount_attr));
+    mount_setattr(tree, [attributes, 0, propagation, 0], libc::AT_RECURSIVE)
+}
+
+/// Makes one mount read-only, and leaves those below it as they are.
+pub(crate) fn seal_mount(mount: &File) -> io::Result<()> {
+    mount_setattr(mount, [libc::MOUNT_ATTR_RDONLY, 0, 0, 0], 0)
+}
+
+fn mount_setattr(tree: &File, mount_attr: [u64; 4], flags: i32) -> io::Result<()> {
+    let (flags, size) = (libc::AT_EMPTY_PATH | flags, size_of_val(&mount_attr));
     // SAFETY: the array has the layout of `struct mount_attr`.
     Errno::result(unsafe {
         libc::syscall(libc::SYS_mount_setattr, tree.as_raw_fd(), c"".as_ptr(), flags, mount_attr.as_ptr(), size)
@@ -72,7 +80,9 @@ pub(crate) fn prepare_exec(command: &mut Command, terminal: bool, limits: Vec<Rl
     // SAFETY: no other thread can hold a lock at the fork, and the ioctl takes a plain number.
     unsafe {
         command.pre_exec(move || {
-            nix::unistd::setsid()?;
+            if nix::unistd::getsid(None)? != Pid::this() {
+                nix::unistd::setsid()?;
+            }
             if terminal {
                 Errno::result(libc::ioctl(0, libc::TIOCSCTTY, 0))?;
             }

@@ -18,6 +18,7 @@ pub(super) fn root_of(id: &ContainerId) -> ContainerId {
 impl Api {
     /// For waiting, killing and removing. As for files, the owner of the executor's sandbox decides.
     pub(super) async fn require_owner(&self, request: &Request, id: &ContainerId) -> Result<(), Response> {
+        self.require_own_executor(request, id).await?;
         let Some(user) = request.restricted_user() else { return Ok(()) };
         let root = root_of(id);
         let executor = self.host.containers.running().into_iter().find(|found| found.id == root && !found.standalone);

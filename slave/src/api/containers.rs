@@ -13,7 +13,7 @@ use mesos_v1::{
     agent::{self, Call, call, call::Type, response},
 };
 
-use super::{Api, Served, authorization::Use, until};
+use super::{Api, Served, authorization::Use, frameworks::is_framework, until};
 use crate::snapshot::Query;
 
 pub(super) const SIGKILL: i32 = 9;
@@ -87,7 +87,10 @@ impl Api {
     }
 
     pub(super) async fn require_write(&self, request: &mut Request) -> Result<(), Response> {
-        self.node.require_write(request).await?;
+        // `confine_framework` has checked a framework.
+        if !is_framework(request) {
+            self.node.require_write(request).await?;
+        }
         self.recovered().await
     }
 
@@ -108,6 +111,7 @@ impl Api {
         mut launch: ContainerLaunch,
         request: &Request,
     ) -> Result<ContainerLaunch, Response> {
+        self.confine_framework_launch(request, &launch).await?;
         self.authorize_new_container(request, &mut launch).await?;
         self.authorize_launch(request, &mut launch).await?;
         Ok(launch)

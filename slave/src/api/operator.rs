@@ -19,18 +19,20 @@ use mesos_v1::{
     agent::{self, Call, call, call::Type, response},
 };
 
-use super::{Api, Served, attach, container_access::root_of};
+use super::{Api, Served, attach, container_access::root_of, frameworks::is_framework};
 use crate::snapshot::{ExecutorView, FrameworkView, Snapshot};
 
 impl Api {
     pub(super) async fn operator(self: &Arc<Self>, mut request: Request) -> Result<Served, Response> {
         if attach::is_streamed(&request) {
+            self.confine_framework(&request, Type::AttachContainerInput)?;
             return self.attach_input(request).await.map(Served::from);
         }
         let call: Call = mesos_http::decode(&request)?;
         request.body = Vec::new();
         let kind = call.r#type.unwrap_or_default();
         self.confine_token(&request, kind)?;
+        self.confine_framework(&request, kind)?;
         let response = match kind {
             Type::LaunchNestedContainerSession => return self.launch_session(call, request).await,
             Type::AttachContainerOutput => return self.attach_output(call, &request).await,
@@ -107,8 +109,8 @@ impl Api {
     }
 
     async fn containers(&self, wanted: call::GetContainers, request: &Request) -> Result<response::GetContainers, Response> {
-        let executors = self.visible_containers(request).await?;
-        let sees_standalone = self.approver(request).allows_all(Action::ViewStandaloneContainers);
+        let executors = self.own_containers(request).await?;
+        let sees_standalone = !is_framework(request) && self.approver(request).allows_all(Action::ViewStandaloneContainers);
         let running = self.host.containers.running();
         let of_executors: BTreeSet<_> =
             running.iter().filter(|one| !one.standalone && one.id.parent().is_none()).map(|one| one.id.clone()).collect();

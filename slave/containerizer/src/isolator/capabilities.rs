@@ -7,7 +7,10 @@ use mesos_protocol::container::LinuxInfo;
 use serde::{Deserialize, Serialize};
 
 use super::{Isolator, NewContainer, refuse};
-use crate::{flags::ContainerFlags, plan::Plan};
+use crate::{
+    flags::ContainerFlags,
+    plan::{Kind, Plan},
+};
 
 /// A bit mask.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -94,6 +97,40 @@ impl Isolator for CapabilityIsolator {
         bounding.require_within(allowed, "the agent's --bounding_capabilities")?;
         let effective = effective.unwrap_or(if plan.layout.is_unprivileged() { CapabilitySet(0) } else { bounding });
         effective.require_within(bounding, "the container's bounding capabilities")?;
+        plan.capabilities = Some(Capabilities { effective, bounding });
+        Ok(())
+    }
+}
+
+/// What containerd and Docker leave to root.
+const RUNTIME_DEFAULT: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP SETGID \
+                               SETPCAP SETUID SYS_CHROOT";
+
+/// Narrows the capabilities of a pod's container and of its sessions. Other users than root get none, as under a kubelet.
+pub(super) struct PodCapabilities;
+
+impl Isolator for PodCapabilities {
+    fn prepare(&self, new: &NewContainer, plan: &mut Plan) -> io::Result<()> {
+        let container = new.parent.filter(|_| plan.layout.kind == Kind::Session).unwrap_or(&plan.layout);
+        let Some(changes) = container.pod.as_ref().map(|pod| &pod.capabilities) else { return Ok(()) };
+        let held = caps::read(None, CapSet::Permitted).map_err(io::Error::other)?;
+        let held = held.iter().fold(0, |set, capability| set | capability.bitmask());
+        let allowed = plan.capabilities.map_or(held, |planned| planned.bounding.0 & held);
+
+        let is_all = |name: &String| name.eq_ignore_ascii_case("ALL");
+        let named =
+            |names: &[String]| CapabilitySet::of(&Vec::from_iter(names.iter().filter(|name| !is_all(name)).cloned()));
+        let base = if changes.drop.iter().any(is_all) {
+            CapabilitySet(0)
+        } else if changes.add.iter().any(is_all) {
+            CapabilitySet::ALL
+        } else {
+            CapabilitySet::of(&Vec::from_iter(RUNTIME_DEFAULT.split(' ').map(String::from)))?
+        };
+        let added = named(&changes.add)?;
+        added.require_within(CapabilitySet(allowed), "those that the agent may grant")?;
+        let bounding = CapabilitySet((base.0 | added.0) & allowed & !named(&changes.drop)?.0);
+        let effective = if plan.layout.is_unprivileged() { CapabilitySet(0) } else { bounding };
         plan.capabilities = Some(Capabilities { effective, bounding });
         Ok(())
     }
